@@ -14,7 +14,8 @@
 //! 3. **Calls outside a term have no effect.** Every call rechecks the lease authority, and
 //!    requests in flight finish before the lease is released.
 //! 4. **Failures are isolated.** A failing plugin or object does not block the others.
-//! 5. **A plan matches the pass.** Dry runs and live runs differ only in their backend.
+//! 5. **A plan matches the pass.** Dry runs use the same plugins and guards. They simulate
+//!    effects, and skip backups and the host's own records.
 //! 6. **An idle node appends nothing to the log.**
 //!
 //! # Layers
@@ -25,14 +26,13 @@
 //! |---|---|
 //! | `model` | Options, schedules, errors, status and report types |
 //! | [`control`] | Revisions, holds, parked objects and lease requests |
-//! | `backend` | Live and dry-run execution of commands and deletions |
+//! | `backend` | Live and dry-run execution, and the clients of other services |
 //! | `archive` | The backups' format, their replay and their comparison with a database |
 //! | [`guard`] | Safety checks that no plugin can bypass |
+//! | `capability` | Work that spans several calls, such as sweeps and backups, and its state |
 //! | [`source`], `host` | Loading plugins, and serving their calls |
 //! | `scheduler` | Ticks, backoff, canaries and automatic rollback |
 //! | `node`, [`mod@plan`], [`trial`] | A running node, dry runs and plugin tests |
-//!
-//! `capability` has one folder for each optional capability, across `backend`, `guard` and `host`.
 //!
 //! # Example
 //!
@@ -67,9 +67,9 @@ pub mod source;
 mod tests;
 pub mod trial;
 
+pub use backend::http::HttpAccess;
+pub use backend::picomq::PicomqApi;
 pub use backend::services::{LOG_TRIM_WARNING, Services};
-pub use capability::http::HttpAccess;
-pub use capability::streams::PicomqApi;
 pub use control::lease_history::{TermStatus, terms};
 #[doc(inline)]
 pub use control::{compat, explain, hold, parked};
@@ -105,6 +105,7 @@ pub mod internal {
     };
     pub use crate::archive::head::{Addition, Head};
     pub use crate::archive::replay::{Replay, Step, Unusable, replay};
+    pub use crate::capability::orphans::describe::describe_uncatalogued;
     pub use crate::capability::parts::PARTS_BLOCKED;
     pub use crate::control::cluster_plugins::{ClusterPlugin, RunningSettings, cluster_plugins};
     pub use crate::control::confirm::write_keys;
@@ -121,7 +122,6 @@ pub mod internal {
     pub use crate::guard::composites::{RecordedParts, recorded_parts};
     pub use crate::guard::keys::{MAX_KEY_BYTES, PLUGINS as PLUGIN_KEYS};
     pub use crate::guard::store::{verify_objects, verify_objects_with_reader};
-    pub use crate::guard::usage::describe::describe_uncatalogued;
     pub use crate::guard::window::undelete_time_left;
     pub use crate::model::entropy::nonce;
     pub use crate::model::heartbeat::{ArchiveHealth, Heartbeat, Permissions};

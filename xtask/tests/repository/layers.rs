@@ -14,6 +14,7 @@ const RUNTIME: Layers = &[
     &["backend"],
     &["archive"],
     &["guard"],
+    &["capability"],
     &["source", "host"],
     &["scheduler"],
     &["node", "plan", "trial"],
@@ -38,15 +39,9 @@ const ADMIN: Layers = &[
     &["waiting", "simulation"],
 ];
 
-/// The top-level module whose rules apply to a path. A capability's folder spans several.
+/// The top-level module whose rules apply to a path.
 fn owner<'a>(path: &[&'a str]) -> &'a str {
-    match path {
-        ["capability", _, "calls", ..] => "host",
-        ["capability", "http" | "streams", ..] => "backend",
-        ["capability", ..] => "guard",
-        [name, ..] => name,
-        [] => "crate",
-    }
+    path.first().unwrap_or(&"crate")
 }
 
 /// The length of the comment, string or character literal that `text` starts with.

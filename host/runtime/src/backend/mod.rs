@@ -7,10 +7,10 @@ mod catalog;
 mod clock;
 mod dry;
 pub(crate) mod effect;
-
+pub(crate) mod http;
 mod live;
 pub(crate) mod metrics;
-
+pub(crate) mod picomq;
 pub(crate) mod services;
 
 use std::sync::Arc;

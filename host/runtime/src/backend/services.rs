@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use aedile_state::State;
 
-use crate::capability::http::{HttpAccess, Outbound};
-use crate::capability::streams::PicomqApi;
+use crate::backend::http::{HttpAccess, Outbound};
+use crate::backend::picomq::PicomqApi;
 use crate::control::{NodeConfig, builtin_record};
 use crate::model::options::{Builtin, RuntimeOptions};
 

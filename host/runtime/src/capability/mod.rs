@@ -1,13 +1,39 @@
-//! The optional capabilities, one folder each.
+//! Work that spans several host calls, and the state that it keeps during a term.
 //!
-//! A folder has the capability's options, rules and tests. Its module `calls` serves the plugin
-//! and belongs to the `host` layer. The rest belongs to `guard` or, for a client of another
-//! service, to `backend`.
+//! A capability acts only through the guards, which know nothing of it. `host` exposes it to plugins.
 
 pub(crate) mod backup;
-pub(crate) mod bucket;
-pub(crate) mod http;
+pub(crate) mod files;
 pub(crate) mod leftovers;
 pub(crate) mod orphans;
 pub(crate) mod parts;
-pub(crate) mod streams;
+
+use std::sync::Arc;
+
+use self::backup::ArchiveWriter;
+use self::files::FileTotals;
+use self::orphans::OrphanSweeper;
+use self::parts::LeakedParts;
+use crate::guard::{Guards, OrphanOptions};
+
+/// The capabilities of one term or dry run.
+#[derive(Debug)]
+pub(crate) struct Capabilities<B> {
+    pub(crate) guards: Arc<Guards<B>>,
+    pub(crate) orphans: OrphanSweeper,
+    pub(crate) parts: LeakedParts,
+    pub(crate) archive: ArchiveWriter,
+    pub(crate) file_totals: FileTotals,
+}
+
+impl<B> Capabilities<B> {
+    pub(crate) fn new(guards: Guards<B>, orphans: OrphanOptions) -> Self {
+        Self {
+            guards: Arc::new(guards),
+            orphans: OrphanSweeper::new(orphans),
+            parts: LeakedParts::default(),
+            archive: ArchiveWriter::default(),
+            file_totals: FileTotals::default(),
+        }
+    }
+}

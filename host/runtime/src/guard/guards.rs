@@ -14,15 +14,9 @@ use super::delete::DeleteState;
 use super::holds::{HoldFilter, RetentionRules, unread_held_objects};
 use super::ledger::Ledger;
 use super::link_loader::LinkLoader;
-use super::{
-    DeferredDeletes, Deletion, OrphanOptions, OrphanSweeper, StoreTrust, WITHOUT_GUARD, Window,
-    term,
-};
+use super::{DeferredDeletes, StoreTrust, WITHOUT_GUARD, Window, term};
 use crate::backend::services::Services;
 use crate::backend::{Backend, BackendError};
-use crate::capability::backup::writer::ArchiveWriter;
-use crate::capability::bucket::quota::FileTotals;
-use crate::capability::parts::LeakedParts;
 use crate::control::hold::Holds;
 use crate::control::parked::ParkedIndex;
 use crate::model::entropy::Entropy;
@@ -77,10 +71,6 @@ pub(crate) struct Guards<B> {
     pub(crate) ledger: Ledger,
     /// Calls in progress. They are joined before the lease is released.
     pub(crate) in_flight: TaskTracker,
-    pub(crate) orphans: OrphanSweeper,
-    pub(crate) parts: LeakedParts,
-    pub(crate) archive: ArchiveWriter,
-    pub(crate) file_totals: FileTotals,
     pub(crate) window: Window,
     pub(crate) services: Services,
     pub(crate) append_budgets: AppendBudgets,
@@ -110,10 +100,6 @@ impl<B: Backend> Guards<B> {
             counters: Counters::default(),
             ledger: Ledger::default(),
             in_flight: TaskTracker::new(),
-            orphans: OrphanSweeper::default(),
-            parts: LeakedParts::default(),
-            archive: ArchiveWriter::default(),
-            file_totals: FileTotals::default(),
             window: Window::default(),
             services: Services::default(),
             append_budgets: AppendBudgets::new(None),
@@ -121,12 +107,6 @@ impl<B: Backend> Guards<B> {
             links: LinkLoader::default(),
             deletes: DeleteState::default(),
         }
-    }
-
-    /// Sets the options of the orphan sweep.
-    pub(crate) fn with_orphans(mut self, options: OrphanOptions) -> Self {
-        self.orphans = OrphanSweeper::new(options);
-        self
     }
 
     /// Sets the outside services. The default has none.
@@ -177,11 +157,10 @@ impl<B: Backend> Guards<B> {
         for round in 0..ROUNDS {
             self.authority()?;
             let view = self.backend.fresh().await?;
-            let sweeping = self.orphans.sweeping(self.boot());
             let holds = self.holds.of(&view.state);
             let missing = {
                 let mut links = self.links.lock();
-                if !sweeping {
+                if !self.links.is_pinned() {
                     links.prune(&view.state);
                 }
                 let mut missing = links.missing(&view.state, self.boot());
@@ -259,15 +238,6 @@ impl<B: Backend> Guards<B> {
     pub(crate) fn held(&self, state: &State) -> Vec<(ObjectId, Operation, String)> {
         self.holds
             .held(&self.retention_rules(state), state, &self.links.lock())
-    }
-
-    /// Deletes orphans that the sweep found eligible. Results are in input order.
-    pub(crate) async fn delete_orphans(
-        &self,
-        plugin: &str,
-        ids: &[ObjectId],
-    ) -> Result<Vec<Deletion>, BackendError> {
-        self.orphans.delete(self, plugin, ids).await
     }
 
     /// Describes a store-level problem: failed verification or an unreadable live

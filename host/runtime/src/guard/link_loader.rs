@@ -1,13 +1,14 @@
 //! Fills a term's link index from the record of composites, and from the composites that it lacks.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use aedile_state::{ObjectId, Operation, State};
 use aedile_storage::Composite;
 
 use super::composites::manifest::Manifest;
+use super::composites::marked::MarkedLinks;
 use super::links::LinkState;
 use super::{LinkIndex, READ_CONCURRENCY, term};
 use crate::backend::{Backend, BackendError};
@@ -27,9 +28,27 @@ const MAX_LINKS: usize = 2_000_000;
 pub(crate) struct LinkLoader {
     index: Mutex<LinkIndex>,
     has_preloaded: AtomicBool,
+    pub(crate) marked: MarkedLinks,
+    pins: Arc<()>,
+}
+
+/// Keeps the index from being pruned, for work that decides on an older view.
+#[derive(Debug)]
+pub(crate) struct LinkPin {
+    _shared: Arc<()>,
 }
 
 impl LinkLoader {
+    pub(crate) fn pin(&self) -> LinkPin {
+        LinkPin {
+            _shared: self.pins.clone(),
+        }
+    }
+
+    pub(crate) fn is_pinned(&self) -> bool {
+        Arc::strong_count(&self.pins) > 1
+    }
+
     pub(crate) fn lock(&self) -> MutexGuard<'_, LinkIndex> {
         lock(&self.index)
     }

@@ -17,11 +17,12 @@ mod judge;
 mod judge_tests;
 pub(crate) mod keys;
 mod ledger;
+pub(crate) mod leftover;
 mod link_loader;
 mod links;
 #[cfg(test)]
 mod links_tests;
-
+mod orphan;
 mod parking;
 mod protection;
 pub(crate) mod store;
@@ -36,21 +37,21 @@ use std::collections::{HashMap, HashSet};
 use aedile_state::ObjectId;
 use foldhash::fast::RandomState;
 
-pub use crate::capability::orphans::judge::{NotOrphan, known};
 pub use clock::{accept_clock, check_clock};
 pub(crate) use judge::{CleanVerdict, judge_clean};
 pub use judge::{Conflict, PartVerdict, Verdict, WITHOUT_GUARD, judge, judge_part};
 pub use links::{LinkIndex, LinkState};
+pub use orphan::{NotOrphan, known};
 pub use store::{
     ConfirmStore, StoreConfirmation, StoreVerdict, confirm_store, verify_store,
     verify_store_with_reader,
 };
 
-pub(crate) use crate::capability::orphans::OrphanSweeper;
 pub(crate) use delete::deferred::{DeferReason, DeferredDeletes, RetryPolicy};
 pub(crate) use delete::{CallLimit, Deletion, NOT_SENT, Refusal};
 pub(crate) use guards::{Guards, Item, item};
 pub(crate) use keys::KeyRule;
+pub(crate) use link_loader::LinkPin;
 pub(crate) use parking::update_parked;
 pub(crate) use protection::{Basis, Protection, Protections, Streams};
 pub(crate) use store::StoreTrust;

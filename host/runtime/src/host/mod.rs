@@ -4,17 +4,20 @@
 //! that do I/O run as tasks of the term, so they are joined before the lease is released
 //! even if the tick is cancelled.
 
+mod backup;
+mod bucket;
 mod commands;
-
-pub(crate) mod destructive;
-pub(crate) mod effects;
-
+mod destructive;
+mod effects;
+mod http;
+mod leftovers;
 pub(crate) mod log_buffer;
 pub(crate) mod notes;
-
+mod orphans;
+mod parts;
 mod quota;
 mod storage;
-
+mod streams;
 mod view;
 
 use std::future::Future;
@@ -35,17 +38,20 @@ use aedile_state::{Registry, State, StreamId};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::quota::KvQuota;
+use self::quota::KvQuota;
 use crate::backend::{Backend, BackendError};
-use crate::capability::streams::calls::names::{self, StreamNames};
-use crate::capability::streams::calls::usage;
+use crate::capability::Capabilities;
 use crate::guard::{Guards, Item, KeyRule};
 use crate::host::notes::TickRecorder;
+use crate::host::streams::names::{self, StreamNames};
+use crate::host::streams::usage;
+use crate::model::settings::PluginSettings;
 
 /// The host for one tick of one plugin.
 #[derive(Debug)]
 pub(crate) struct PluginHost<B> {
     pub(crate) guards: Arc<Guards<B>>,
+    pub(crate) capabilities: Arc<Capabilities<B>>,
     /// Name of the plugin.
     pub(crate) plugin: Arc<str>,
     /// The view of this tick.
@@ -76,6 +82,34 @@ pub(crate) struct PluginHost<B> {
 }
 
 impl<B: Backend> PluginHost<B> {
+    /// The host for a tick on `view` at database time `now`.
+    pub(crate) fn new(
+        capabilities: &Arc<Capabilities<B>>,
+        plugin: &str,
+        settings: &PluginSettings,
+        view: Arc<View>,
+        now: i64,
+    ) -> Self {
+        Self {
+            guards: capabilities.guards.clone(),
+            capabilities: capabilities.clone(),
+            plugin: plugin.into(),
+            view,
+            now,
+            input: None,
+            stop: CancellationToken::new(),
+            keys: KeyRule::new(plugin, settings.kv_prefixes.clone()),
+            quota: KvQuota::new(settings.limits.kv_bytes),
+            file_bytes: None,
+            names: OnceLock::new(),
+            shares: OnceLock::new(),
+            api_deadline: OnceLock::new(),
+            effects: Arc::default(),
+            advanced: Arc::default(),
+            notes: Arc::default(),
+        }
+    }
+
     pub(crate) fn stream_names(&self) -> &StreamNames {
         let has_api = self.guards.services.picomq.is_some();
         self.names

@@ -12,8 +12,8 @@ const WRITE_GRANT: &str = "backup.write";
 pub(super) fn of(context: &NodeContext, status: &Status) -> Option<ArchiveHealth> {
     let view = context.deps.log.view();
     let leases = &context.leases;
-    let written = leases.find_in_terms(|guards| guards.archive.health());
-    let refusal = leases.find_in_terms(|it| it.trust.continuity().refusal(&view.state));
+    let written = leases.find_in_terms(|term| term.archive.health());
+    let refusal = leases.find_in_terms(|term| term.guards.trust.continuity().refusal(&view.state));
     if let Some(reason) = refusal.or_else(|| lock(&context.store_health.divergence).clone()) {
         return Some(ArchiveHealth {
             problem: Some(reason),

@@ -13,6 +13,7 @@ use super::lease_state::LeaseState;
 use super::store_health::StoreHealth;
 use crate::backend::services::Services;
 use crate::backend::{ClockGuard, Live, fence};
+use crate::capability::Capabilities;
 use crate::control::hold::{self, LostHolds};
 use crate::control::parked::ParkedIndex;
 use crate::control::stop_file::{self, StopList};
@@ -114,7 +115,7 @@ impl NodeContext {
     pub(crate) fn store_suspect(&self) -> Option<String> {
         let view = self.deps.log.view();
         self.leases
-            .find_in_terms(|guards| guards.store_problem(&view.state))
+            .find_in_terms(|term| term.guards.store_problem(&view.state))
             .or_else(|| self.store_health.problem())
     }
 
@@ -123,13 +124,13 @@ impl NodeContext {
         !self.deps.options.min_age.is_zero() || hold::any(&self.deps.log.view().state)
     }
 
-    /// Builds the guards for a term. They send nothing once `hard` is cancelled.
-    pub(crate) fn guards(
+    /// Builds the capabilities for a term. They send nothing once `hard` is cancelled.
+    pub(crate) fn capabilities(
         &self,
         term: &Term,
         authority: Authority,
         hard: CancellationToken,
-    ) -> Arc<Guards<Live>> {
+    ) -> Arc<Capabilities<Live>> {
         let backend = Live {
             log: self.deps.log.clone(),
             store: self.deps.store.clone(),
@@ -149,9 +150,8 @@ impl NodeContext {
             self.deps.entropy.clone(),
         );
         let guards = guards
-            .with_orphans(self.deps.options.orphans)
             .with_services(self.deps.services.clone())
             .with_window(Window::new(self.deps.options.min_age));
-        Arc::new(guards)
+        Arc::new(Capabilities::new(guards, self.deps.options.orphans))
     }
 }

@@ -305,7 +305,7 @@ impl Leader {
         context.leases.history.enqueue(self.record(&term));
         let soft = CancellationToken::new();
         let hard = CancellationToken::new();
-        let guards = context.guards(&term, authority, hard.clone());
+        let capabilities = context.capabilities(&term, authority, hard.clone());
         // Forget deferred objects that other leaders have since cleaned.
         let view = context.deps.log.view();
         context
@@ -317,11 +317,12 @@ impl Leader {
         }
         context
             .leases
-            .begin_term(self.lease.clone(), guards.clone());
+            .begin_term(self.lease.clone(), capabilities.clone());
         let leading = Arc::new(TermContext {
             lease: self.lease.clone(),
             clock: context.deps.clock.clone(),
-            guards,
+            guards: capabilities.guards.clone(),
+            capabilities,
             identity: Arc::new(LeaderIdentity {
                 node: context.deps.options.node.clone(),
                 epoch: term.epoch,

@@ -8,8 +8,8 @@ use aedile_clock::watch;
 use aedile_lease::{Keeper, Leadership};
 
 use crate::backend::Live;
+use crate::capability::Capabilities;
 use crate::control::lease_history::LeaseHistory;
-use crate::guard::Guards;
 use crate::model::lock;
 use crate::model::status::{NamedLease, Role};
 
@@ -27,8 +27,8 @@ pub(crate) struct LeaseState {
     holder: String,
     /// The holder name and leadership of each named lease.
     named: Mutex<BTreeMap<String, (String, watch::Receiver<Leadership>)>>,
-    /// The guards of the terms in progress.
-    active: Mutex<BTreeMap<Option<String>, Arc<Guards<Live>>>>,
+    /// The capabilities of the terms in progress.
+    active: Mutex<BTreeMap<Option<String>, Arc<Capabilities<Live>>>>,
     term_count: AtomicU64,
 }
 
@@ -44,9 +44,9 @@ impl LeaseState {
         }
     }
 
-    pub(crate) fn begin_term(&self, lease: Option<String>, guards: Arc<Guards<Live>>) {
+    pub(crate) fn begin_term(&self, lease: Option<String>, capabilities: Arc<Capabilities<Live>>) {
         self.term_count.fetch_add(1, Ordering::Relaxed);
-        lock(&self.active).insert(lease, guards);
+        lock(&self.active).insert(lease, capabilities);
     }
 
     pub(crate) fn end_term(&self, lease: &Option<String>) {
@@ -59,8 +59,13 @@ impl LeaseState {
     }
 
     /// The first result of `query` among the terms in progress, starting with the shared lease.
-    pub(crate) fn find_in_terms<T>(&self, query: impl Fn(&Guards<Live>) -> Option<T>) -> Option<T> {
-        lock(&self.active).values().find_map(|guards| query(guards))
+    pub(crate) fn find_in_terms<T>(
+        &self,
+        query: impl Fn(&Capabilities<Live>) -> Option<T>,
+    ) -> Option<T> {
+        lock(&self.active)
+            .values()
+            .find_map(|capabilities| query(capabilities))
     }
 
     pub(crate) fn add_named(&self, lease: &str, keeper: &Keeper) {

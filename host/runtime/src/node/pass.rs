@@ -9,9 +9,10 @@ use aedile_lease::{Authority, Keeper, Leadership, Term};
 use tokio_util::sync::CancellationToken;
 
 use crate::backend::{BackendError, Live};
+use crate::capability::Capabilities;
 use crate::control::lease_history::record;
 use crate::control::requested::queue::waiting_runs;
-use crate::guard::{Guards, update_parked};
+use crate::guard::update_parked;
 use crate::model::error::RuntimeError;
 use crate::model::reclaimed::{Reclaimed, WithReclaimed};
 use crate::model::report::{Outcome, PassTotals};
@@ -62,8 +63,8 @@ pub(crate) async fn run(
     let term = held.term.clone();
     let new_record = || record(None, node, &term.holder, term.epoch, clock.unix());
     context.leases.history.enqueue(new_record());
-    let outcome = lead(context, &held.guards, &held.term, stop).await;
-    let reclaimed = held.guards.ledger.take_report();
+    let outcome = lead(context, &held.capabilities, &held.term, stop).await;
+    let reclaimed = held.capabilities.guards.ledger.take_report();
     election.update_reservation(context);
     held.end(keeper).await;
     let mut end = new_record();
@@ -76,10 +77,10 @@ pub(crate) async fn run(
     outcome.map(|report| WithReclaimed { report, reclaimed })
 }
 
-/// An acquired term and its guards.
+/// An acquired term and its capabilities.
 #[derive(Debug)]
 pub(crate) struct AcquiredTerm {
-    pub(crate) guards: Arc<Guards<Live>>,
+    pub(crate) capabilities: Arc<Capabilities<Live>>,
     term: Term,
     /// Nothing is sent once it is cancelled.
     hard: CancellationToken,
@@ -105,15 +106,19 @@ impl AcquiredTerm {
         let (term, authority) = acquire(context, wait, stop).await?;
         // Once asked to stop, the pass sends no further requests.
         let hard = stop.child_token();
-        let guards = context.guards(&term, authority, hard.clone());
-        Ok(Self { guards, term, hard })
+        let capabilities = context.capabilities(&term, authority, hard.clone());
+        Ok(Self {
+            capabilities,
+            term,
+            hard,
+        })
     }
 
     /// Stop, join what is in flight, then release.
     pub(crate) async fn end(self, keeper: &Keeper) {
         self.hard.cancel();
-        self.guards.in_flight.close();
-        self.guards.in_flight.wait().await;
+        self.capabilities.guards.in_flight.close();
+        self.capabilities.guards.in_flight.wait().await;
         keeper.release(&self.term).await;
     }
 }
@@ -169,10 +174,11 @@ async fn acquire(
 
 async fn lead(
     context: &Arc<NodeContext>,
-    guards: &Arc<Guards<Live>>,
+    capabilities: &Arc<Capabilities<Live>>,
     term: &Term,
     stop: &CancellationToken,
 ) -> Result<Outcome, RuntimeError> {
+    let guards = &capabilities.guards;
     let set = context.plugins.for_single_pass();
     let all = context.plugins.set.borrow().clone();
     for (name, loaded) in &all.plugins {
@@ -231,18 +237,30 @@ async fn lead(
             RuntimeError::LeaseLost
         }
     };
-    let served = Box::pin(serve_requests(guards, &set, &identity, control, recorder()));
+    let served = Box::pin(serve_requests(
+        capabilities,
+        &set,
+        &identity,
+        control,
+        recorder(),
+    ));
     let served = served.await.map_err(interrupted)?;
     let until = context.deps.log.view().state.next_mark_seq();
     let mut ticks = served.ticks;
     let mut runs = std::collections::HashMap::new();
-    let drained = drain(guards, &set, &identity, control, async |loaded, ticked| {
-        ticks += 1;
-        runs.entry(loaded.name().to_owned())
-            .or_insert_with(recorder)
-            .note(loaded, ticked)
-            .await;
-    })
+    let drained = drain(
+        capabilities,
+        &set,
+        &identity,
+        control,
+        async |loaded, ticked| {
+            ticks += 1;
+            runs.entry(loaded.name().to_owned())
+                .or_insert_with(recorder)
+                .note(loaded, ticked)
+                .await;
+        },
+    )
     .await;
     // The last tick can end normally even though its write was fenced out.
     let over = guards.backend.stop.is_cancelled() && !stop.is_cancelled();
@@ -272,14 +290,14 @@ async fn lead(
                 .iter()
                 .map(|problem| (problem.origin.clone(), problem.text.clone())),
         )
-        .chain(guards.orphans.blocked().map(|reason| {
+        .chain(capabilities.orphans.blocked().map(|reason| {
             (
                 "orphans".to_owned(),
                 format!("orphan deletion is blocked: {reason}"),
             )
         }))
         .chain(
-            guards
+            capabilities
                 .parts
                 .blocked()
                 .map(|text| ("parts".to_owned(), text)),

@@ -71,10 +71,10 @@ impl<'a> StatusBuilder<'a> {
         status.stop_file = self.stop_file(&stops, &set);
         status.store_suspect = self.context.store_suspect();
         status.store_notes = deps.store.notes();
-        let blocked = leases.find_in_terms(|guards| guards.parts.blocked());
+        let blocked = leases.find_in_terms(|term| term.parts.blocked());
         status.store_notes.extend(blocked);
         status.orphans = leases
-            .find_in_terms(|guards| guards.orphans.found())
+            .find_in_terms(|term| term.orphans.found())
             .map(|found| OrphanStatus {
                 at: found.at,
                 listed: found.listed,

@@ -71,7 +71,7 @@ pub async fn preflight(
         let view = reader.view().await.map_err(RuntimeError::Log)?;
         let services = crate::backend::services::Services::default().assuming_configured();
         let run = DryRun::begin(view, options, &services, clock, &reader, store).await?;
-        let ticked = tick(&run.guards, &loaded, &run.identity, control()).await;
+        let ticked = tick(&run.capabilities, &loaded, &run.identity, control()).await;
         if ticked.end.failure.is_some() {
             return Err(PreflightError::Tick(ticked.end.text));
         }

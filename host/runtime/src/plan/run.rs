@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use super::{Plan, PlanTotals, PlannedOrphan, PlannedOrphans, PlannedTicks};
 use crate::backend::services::Services;
 use crate::backend::{Backend as _, ClockGuard, DatabaseTime, Dry};
+use crate::capability::Capabilities;
 use crate::control::stop_file;
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust, Window};
 use crate::model::entropy::Entropy;
@@ -114,7 +115,7 @@ fn dry_run<'a>(
         )
         .await?;
         let origin = DeploySource {
-            state: &run.guards.backend.latest().state,
+            state: &run.capabilities.guards.backend.latest().state,
             store,
             standby: &services.standby,
             bound: load_timeout(&engine),
@@ -124,10 +125,16 @@ fn dry_run<'a>(
         // A live pass on this node would skip these too.
         let stops = stop_file::read(options.stop_file.as_deref());
         set.plugins.retain(|name, _| !stops.stops(name));
-        let result = drain(&run.guards, &set, &run.identity, control, async |_, _| {})
-            .await
-            .map_err(|_| RuntimeError::LeaseLost)?;
-        let guards = run.guards.clone();
+        let result = drain(
+            &run.capabilities,
+            &set,
+            &run.identity,
+            control,
+            async |_, _| {},
+        )
+        .await
+        .map_err(|_| RuntimeError::LeaseLost)?;
+        let guards = run.capabilities.guards.clone();
         let mut report = run.end(&result);
         report.problems = set.problems;
         // The ledger of a dry run has only the removals that need no mark.
@@ -153,7 +160,7 @@ pub(super) fn control() -> Control {
 
 /// A dry run on the current state.
 pub(super) struct DryRun {
-    pub(super) guards: Arc<Guards<Dry>>,
+    pub(super) capabilities: Arc<Capabilities<Dry>>,
     pub(super) identity: LeaderIdentity,
     index: u64,
     now: i64,
@@ -179,25 +186,22 @@ impl DryRun {
         if jump.is_none() {
             window.update(&view.state, now.0);
         }
-        let guards = Arc::new(
-            Guards::new(
-                Dry::new(view, now, store, clock)
-                    .with_catalog(Some(reader.clone()))
-                    .with_clock_jump(jump),
-                Arc::new(DeferredDeletes::new(RetryPolicy::Once)),
-                StoreTrust::new(options.confirm_empty_store),
-                Arc::new(Entropy::new(options.seed)),
-            )
-            .with_orphans(options.orphans)
-            .with_services(services.clone())
-            .with_window(window),
-        );
+        let guards = Guards::new(
+            Dry::new(view, now, store, clock)
+                .with_catalog(Some(reader.clone()))
+                .with_clock_jump(jump),
+            Arc::new(DeferredDeletes::new(RetryPolicy::Once)),
+            StoreTrust::new(options.confirm_empty_store),
+            Arc::new(Entropy::new(options.seed)),
+        )
+        .with_services(services.clone())
+        .with_window(window);
         let identity = LeaderIdentity {
             node: options.node.clone(),
             epoch: 0,
         };
         Ok(Self {
-            guards,
+            capabilities: Arc::new(Capabilities::new(guards, options.orphans)),
             identity,
             index,
             now: now.0,
@@ -206,7 +210,7 @@ impl DryRun {
     }
 
     pub(super) fn end(self, result: &[PluginPass]) -> Plan {
-        let guards = &self.guards;
+        let guards = &self.capabilities.guards;
         let end = guards.backend.latest();
         let left = left_over(guards, &end.state, self.until);
         let noted = guards.backend.take_effects();
@@ -222,7 +226,7 @@ impl DryRun {
             refused: left.refused,
             held: left.held,
             store_suspect: guards.store_problem(&end.state),
-            orphans: orphans(guards),
+            orphans: orphans(&self.capabilities),
             plugins: result
                 .iter()
                 .map(|result| PlannedTicks {
@@ -244,9 +248,10 @@ impl DryRun {
 }
 
 /// The orphans that the last sweep left, and why.
-fn orphans(guards: &Guards<Dry>) -> Option<PlannedOrphans> {
-    let found = guards.orphans.found()?;
-    let grace = guards.orphans.grace();
+fn orphans(capabilities: &Capabilities<Dry>) -> Option<PlannedOrphans> {
+    let guards = &capabilities.guards;
+    let found = capabilities.orphans.found()?;
+    let grace = capabilities.orphans.grace();
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let reason = |counted: Duration| match &found.held {
         Some(_) if !guards.backend.latest().state.is_dialect_confirmed() => {
@@ -260,7 +265,7 @@ fn orphans(guards: &Guards<Dry>) -> Option<PlannedOrphans> {
         ),
         None => "the plugin did not request its deletion".to_owned(),
     };
-    let orphans = guards
+    let orphans = capabilities
         .orphans
         .left()
         .into_iter()
@@ -270,7 +275,7 @@ fn orphans(guards: &Guards<Dry>) -> Option<PlannedOrphans> {
             bytes: orphan.size,
             first_seen: orphan.age.first_seen,
             age_ms: millis(orphan.age.counted),
-            reason: guards
+            reason: capabilities
                 .orphans
                 .spared(orphan.id)
                 .unwrap_or_else(|| reason(orphan.age.counted)),

@@ -16,6 +16,7 @@ use aedile_state::Command;
 use super::tick::tick_seeded;
 use super::{LeaderIdentity, PluginHealthRegistry};
 use crate::backend::{Backend as _, BackendError, Dry, Effects, Live, fingerprint};
+use crate::capability::Capabilities;
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy};
 use crate::model::schedule::Failure;
 use crate::source::{Canary, LoadedPlugin};
@@ -226,14 +227,14 @@ fn text(value: &[u8]) -> String {
 
 /// Makes a dry run of both versions on one view and compares the plans.
 pub(crate) async fn step(
-    guards: &Arc<Guards<Live>>,
+    capabilities: &Arc<Capabilities<Live>>,
     loaded: &LoadedPlugin,
     canary: &Canary,
     identity: &LeaderIdentity,
     control: impl Fn() -> Control,
     health: &PluginHealthRegistry,
 ) -> Step {
-    let backend = &guards.backend;
+    let backend = &capabilities.guards.backend;
     let pinned = async { Ok::<_, BackendError>((backend.fresh().await?, backend.now().await?)) };
     let update = |change: &dyn Fn(&mut Progress) -> Step| {
         // The canary may have been replaced during its tick.
@@ -251,13 +252,13 @@ pub(crate) async fn step(
     };
     let seed = crate::model::entropy::tick_seed(loaded.plugin.digest(), view.index);
     let plan = async |loaded: &LoadedPlugin| {
-        let scratch = scratch(guards, &view, now);
-        let pinned = (scratch.backend.latest(), seed);
+        let scratch = scratch(capabilities, &view, now);
+        let pinned = (scratch.guards.backend.latest(), seed);
         let ticked = tick_seeded(&scratch, loaded, identity, control(), pinned, |host| {
             Box::new(host)
         })
         .await;
-        (ticked, Actions::of(scratch.backend.take_effects()))
+        (ticked, Actions::of(scratch.guards.backend.take_effects()))
     };
     let (ticked, new) = plan(&canary.loaded).await;
     let text = &ticked.end.text;
@@ -281,8 +282,9 @@ pub(crate) async fn step(
     update(&|progress| progress.compared(difference.clone()))
 }
 
-/// Guards for a dry run on `view`, configured like those of the term.
-fn scratch(guards: &Guards<Live>, view: &Arc<View>, now: UnixMillis) -> Arc<Guards<Dry>> {
+/// Capabilities for a dry run on `view`, configured like those of the term.
+fn scratch(live: &Capabilities<Live>, view: &Arc<View>, now: UnixMillis) -> Arc<Capabilities<Dry>> {
+    let guards = &live.guards;
     let backend = &guards.backend;
     let dry = Dry::new(
         View::clone(view),
@@ -291,17 +293,15 @@ fn scratch(guards: &Guards<Live>, view: &Arc<View>, now: UnixMillis) -> Arc<Guar
         backend.clock.clone(),
     )
     .with_catalog(backend.catalog());
-    Arc::new(
-        Guards::new(
-            dry,
-            Arc::new(DeferredDeletes::new(RetryPolicy::Once)),
-            guards.trust.for_dry_run(),
-            guards.entropy.clone(),
-        )
-        .with_orphans(guards.orphans.options())
-        .with_services(guards.services.clone())
-        .with_window(guards.window.snapshot()),
+    let guards = Guards::new(
+        dry,
+        Arc::new(DeferredDeletes::new(RetryPolicy::Once)),
+        guards.trust.for_dry_run(),
+        guards.entropy.clone(),
     )
+    .with_services(guards.services.clone())
+    .with_window(guards.window.snapshot());
+    Arc::new(Capabilities::new(guards, live.orphans.options()))
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use aedile_state::State;
 
 use super::{LeaderIdentity, TickResult, audit, tick};
 use crate::backend::{Backend, BackendError};
+use crate::capability::Capabilities;
 use crate::guard::{DeferReason, Guards};
 use crate::model::report::{LeftObject, left};
 use crate::source::{LoadedPlugin, PluginSet};
@@ -34,12 +35,13 @@ pub(crate) struct PluginPass {
 
 /// Tick every plugin until nothing is left to do.
 pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
-    guards: &Arc<Guards<B>>,
+    capabilities: &Arc<Capabilities<B>>,
     set: &PluginSet,
     identity: &LeaderIdentity,
     control: impl Fn() -> Control,
     mut after: impl AsyncFnMut(&LoadedPlugin, &TickResult),
 ) -> Result<Vec<PluginPass>, BackendError> {
+    let guards = &capabilities.guards;
     let mut all: Vec<PluginPass> = set
         .plugins
         .values()
@@ -67,7 +69,7 @@ pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
         {
             loop {
                 guards.authority()?;
-                let ticked = tick(guards, &result.loaded, identity, control()).await;
+                let ticked = tick(capabilities, &result.loaded, identity, control()).await;
                 result.ticks += 1;
                 effects += ticked.effects;
                 *damage = audit::damage(&result.loaded, &ticked);

@@ -461,15 +461,21 @@ impl PluginTask {
         let soft = stop.child_token();
         let halt = CancellationToken::new();
         let control = term.control(&soft, &halt);
-        let ticking = tick_with(&term.guards, loaded, &term.identity, control, |host| {
-            // Catching up with the log may just have revealed this.
-            if is_withdrawn(&host.view.state, &self.name, loaded.revision) {
-                halt.cancel();
-            }
-            host.input = self.requests.input();
-            self.tracker
-                .tick_began(&loaded.manifest().version.to_string(), &host.notes);
-        });
+        let ticking = tick_with(
+            &term.capabilities,
+            loaded,
+            &term.identity,
+            control,
+            |host| {
+                // Catching up with the log may just have revealed this.
+                if is_withdrawn(&host.view.state, &self.name, loaded.revision) {
+                    halt.cancel();
+                }
+                host.input = self.requests.input();
+                self.tracker
+                    .tick_began(&loaded.manifest().version.to_string(), &host.notes);
+            },
+        );
         tokio::pin!(ticking);
         let ticking = self.runs.during(ticking);
         tokio::pin!(ticking);
@@ -502,7 +508,7 @@ impl PluginTask {
         let halt = CancellationToken::new();
         let control = || term.control(stop, &halt);
         let step = canary::step(
-            &term.guards,
+            &term.capabilities,
             loaded,
             canary,
             &term.identity,

@@ -10,8 +10,8 @@ use super::requests::{Admission, QueueOwner, Requests};
 use super::tick::tick_with;
 use super::{LeaderIdentity, RunRecorder};
 use crate::backend::{BackendError, Live};
+use crate::capability::Capabilities;
 use crate::control::requested::queue::waiting_runs;
-use crate::guard::Guards;
 use crate::source::PluginSet;
 
 /// What a pass did with the requested runs.
@@ -24,30 +24,31 @@ pub(crate) struct Served {
 
 /// Serves each plugin's queue until it is empty, or until its next run must wait for a retry.
 pub(crate) async fn serve_requests(
-    guards: &Arc<Guards<Live>>,
+    capabilities: &Arc<Capabilities<Live>>,
     set: &PluginSet,
     identity: &LeaderIdentity,
     control: impl Fn() -> Control,
     mut runs: RunRecorder,
 ) -> Result<Served, BackendError> {
     let owner = QueueOwner {
-        guards: guards.clone(),
-        clock: guards.backend.clock.clone(),
+        guards: capabilities.guards.clone(),
+        clock: capabilities.guards.backend.clock.clone(),
         lease: None,
         epoch: identity.epoch,
         stop: control().stop,
     };
     let mut served = Served::default();
     for (name, loaded) in &set.plugins {
-        let waiting = || waiting_runs(&guards.backend.log.view().state, name);
+        let waiting = || waiting_runs(&capabilities.guards.backend.log.view().state, name);
         if !loaded.settings.enabled || waiting() == 0 {
             continue;
         }
-        let can_run = !loaded.canary_only && !matches!(guards.is_store_refused().await, Ok(true));
+        let can_run = !loaded.canary_only
+            && !matches!(capabilities.guards.is_store_refused().await, Ok(true));
         let mut requests = Requests::new(owner.clone(), name.clone());
         let last_tick = served.ticks + MAX_UNSEEN_TICKS;
         while can_run && served.ticks < last_tick {
-            guards.authority()?;
+            capabilities.guards.authority()?;
             if requests.admit(loaded, set).await == Admission::Ended {
                 continue;
             }
@@ -55,7 +56,7 @@ pub(crate) async fn serve_requests(
                 break;
             }
             let input = requests.input();
-            let tick = tick_with(guards, loaded, identity, control(), |host| {
+            let tick = tick_with(capabilities, loaded, identity, control(), |host| {
                 host.input = input
             });
             let tick = std::pin::pin!(tick);

@@ -14,6 +14,7 @@ use super::requests::QueueOwner;
 use super::step_down::step_down;
 use super::{LeaderIdentity, PluginHealthRegistry, cron};
 use crate::backend::{Backend as _, BackendError, Live};
+use crate::capability::Capabilities;
 use crate::control::StepDown;
 use crate::control::stop_file::StopList;
 use crate::guard::{Guards, update_parked};
@@ -37,6 +38,7 @@ pub(crate) struct TermContext {
     pub(crate) lease: Option<String>,
     pub(crate) clock: SharedClock,
     pub(crate) guards: Arc<Guards<Live>>,
+    pub(crate) capabilities: Arc<Capabilities<Live>>,
     pub(crate) identity: Arc<LeaderIdentity>,
     pub(crate) health: Arc<PluginHealthRegistry>,
     pub(crate) watchdog: Arc<Watchdog>,
@@ -123,6 +125,7 @@ async fn housekeeping(term: &TermContext, set: watch::Receiver<Arc<PluginSet>>) 
             term.soft.cancel();
             return;
         }
+        term.capabilities.orphans.abandon_if_idle(term.clock.boot());
         let mut kept = term.guards.refresh_retention().await;
         if lease.is_none() {
             kept = kept.and(record_clock_jump(&term.guards).await);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
@@ -11,14 +11,15 @@ use aedile_log::{Answer, View};
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span};
 
+use crate::backend::http::HTTP_REQUEST;
 use crate::backend::{Backend, BackendError};
-use crate::capability::bucket::quota::file_bytes;
-use crate::capability::http::HTTP_REQUEST;
+use crate::capability::Capabilities;
+use crate::capability::files::file_bytes;
 use crate::control::rollback::is_withdrawn;
 use crate::control::state_version;
-use crate::guard::{Guards, KeyRule};
-use crate::host::notes::{TickRecord, TickRecorder};
-use crate::host::{KvQuota, PluginHost};
+use crate::guard::Guards;
+use crate::host::PluginHost;
+use crate::host::notes::TickRecord;
 use crate::model::entropy::tick_seed;
 use crate::model::reclaimed::Reclaimed;
 use crate::model::schedule::Failure;
@@ -166,17 +167,17 @@ impl TickResult {
 
 /// Runs one traced tick on a view that has caught up with the log.
 pub(crate) async fn tick<B: Backend + std::fmt::Debug>(
-    guards: &Arc<Guards<B>>,
+    capabilities: &Arc<Capabilities<B>>,
     loaded: &LoadedPlugin,
     identity: &LeaderIdentity,
     control: Control,
 ) -> TickResult {
-    tick_with(guards, loaded, identity, control, |_| {}).await
+    tick_with(capabilities, loaded, identity, control, |_| {}).await
 }
 
 /// [`tick`] with a host that `prepare` has adjusted.
 pub(super) async fn tick_with<B: Backend + std::fmt::Debug>(
-    guards: &Arc<Guards<B>>,
+    capabilities: &Arc<Capabilities<B>>,
     loaded: &LoadedPlugin,
     identity: &LeaderIdentity,
     control: Control,
@@ -197,7 +198,7 @@ pub(super) async fn tick_with<B: Backend + std::fmt::Debug>(
         storage_operations = Empty,
         otel.status_code = Empty,
     );
-    let ticked = untraced(guards, loaded, identity, control, prepare)
+    let ticked = untraced(capabilities, loaded, identity, control, prepare)
         .instrument(span.clone())
         .await;
     ticked.record_in_span(&span);
@@ -205,12 +206,13 @@ pub(super) async fn tick_with<B: Backend + std::fmt::Debug>(
 }
 
 async fn untraced<B: Backend + std::fmt::Debug>(
-    guards: &Arc<Guards<B>>,
+    capabilities: &Arc<Capabilities<B>>,
     loaded: &LoadedPlugin,
     identity: &LeaderIdentity,
     control: Control,
     prepare: impl FnOnce(&mut PluginHost<B>),
 ) -> TickResult {
+    let guards = &capabilities.guards;
     let clock = guards.backend.clock().clone();
     let (began, started) = (clock.boot(), clock.unix());
     let view = async {
@@ -220,7 +222,7 @@ async fn untraced<B: Backend + std::fmt::Debug>(
     };
     match view.await {
         Ok(view) => {
-            tick_on(guards, loaded, identity, control, view, |mut host| {
+            tick_on(capabilities, loaded, identity, control, view, |mut host| {
                 prepare(&mut host);
                 Box::new(host)
             })
@@ -235,7 +237,7 @@ async fn untraced<B: Backend + std::fmt::Debug>(
 
 /// Runs one tick on `view`. `wrap` can intercept its host calls.
 pub(crate) async fn tick_on<B: Backend + std::fmt::Debug>(
-    guards: &Arc<Guards<B>>,
+    capabilities: &Arc<Capabilities<B>>,
     loaded: &LoadedPlugin,
     identity: &LeaderIdentity,
     control: Control,
@@ -243,18 +245,19 @@ pub(crate) async fn tick_on<B: Backend + std::fmt::Debug>(
     wrap: impl FnOnce(PluginHost<B>) -> Box<dyn Host>,
 ) -> TickResult {
     let seed = tick_seed(loaded.plugin.digest(), view.index);
-    tick_seeded(guards, loaded, identity, control, (view, seed), wrap).await
+    tick_seeded(capabilities, loaded, identity, control, (view, seed), wrap).await
 }
 
 /// Run one tick on a view, with this seed.
 pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
-    guards: &Arc<Guards<B>>,
+    capabilities: &Arc<Capabilities<B>>,
     loaded: &LoadedPlugin,
     identity: &LeaderIdentity,
     control: Control,
     (view, seed): (Arc<View>, u64),
     wrap: impl FnOnce(PluginHost<B>) -> Box<dyn Host>,
 ) -> TickResult {
+    let guards = &capabilities.guards;
     let clock = guards.backend.clock().clone();
     let (began, started) = (clock.boot(), clock.unix());
     if let Err(reason) =
@@ -280,9 +283,6 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
             };
         }
     };
-    let effects = Arc::new(AtomicU64::new(0));
-    let advanced = Arc::new(AtomicBool::new(false));
-    let notes = Arc::new(TickRecorder::default());
     let name = loaded.name();
     guards.append_budgets.begin_tick(name, began);
     let input = TickInput {
@@ -293,23 +293,12 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
         config: loaded.config.clone(),
         seed,
     };
-    let host = PluginHost {
-        input: None,
-        guards: guards.clone(),
-        plugin: name.into(),
-        view,
-        now: now.0,
-        stop: control.stop.clone(),
-        keys: KeyRule::new(name, loaded.settings.kv_prefixes.clone()),
-        quota: KvQuota::new(loaded.settings.limits.kv_bytes),
-        file_bytes: file_bytes(guards.services.file_bytes, &loaded.manifest().grants),
-        names: std::sync::OnceLock::new(),
-        shares: std::sync::OnceLock::new(),
-        api_deadline: std::sync::OnceLock::new(),
-        effects: effects.clone(),
-        advanced: advanced.clone(),
-        notes: notes.clone(),
-    };
+    let mut host = PluginHost::new(capabilities, name, &loaded.settings, view, now.0);
+    host.stop = control.stop.clone();
+    host.file_bytes = file_bytes(guards.services.file_bytes, &loaded.manifest().grants);
+    let effects = host.effects.clone();
+    let advanced = host.advanced.clone();
+    let notes = host.notes.clone();
     let limits = &loaded.settings.limits;
     let tick = loaded.plugin.tick(input, wrap(host), limits, control).await;
     if let dropped @ 1.. = tick.usage.log_dropped {

@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::cluster::{Cluster, LONG, composite};
 use crate::backend::Live;
+use crate::capability::orphans::OrphanSweeper;
 use crate::control::hold::{self, Target};
 use crate::guard::testing::World;
 use crate::guard::{
@@ -84,11 +85,7 @@ impl Site {
             Arc::new(DeferredDeletes::new(RetryPolicy::Once)),
             StoreTrust::new(false),
             Arc::new(Entropy::new(Some(1))),
-        )
-        .with_orphans(OrphanOptions {
-            grace: Duration::ZERO,
-            ..OrphanOptions::default()
-        });
+        );
         Self {
             cluster,
             server,
@@ -211,9 +208,11 @@ async fn a_late_commit_or_a_hold_saves_a_waiting_orphan() {
     let orphans = world.marked(6, Operation::Delete);
     world.clean(&orphans);
     let site = Site::new(world.clone()).await;
-    while !site
-        .guards
-        .orphans
+    let sweeper = OrphanSweeper::new(OrphanOptions {
+        grace: Duration::ZERO,
+        ..OrphanOptions::default()
+    });
+    while !sweeper
         .step(&site.guards, "orphans", 0)
         .await
         .expect("a step")
@@ -226,7 +225,7 @@ async fn a_late_commit_or_a_hold_saves_a_waiting_orphan() {
         site.cluster.append(&world.commands).await;
         site.hold(orphans[4]).await;
     };
-    let call = site.guards.delete_orphans("orphans", &orphans);
+    let call = sweeper.delete(&site.guards, "orphans", &orphans);
     site.during(call, change).await.expect("results");
     assert_eq!(site.stored(&orphans), orphans[3..5]);
 }

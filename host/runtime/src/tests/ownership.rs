@@ -10,6 +10,7 @@ use aedile_storage::DeleteOutcome;
 
 use super::cluster::Cluster;
 use crate::backend::{Backend as _, BackendError, Dry};
+use crate::capability::orphans::OrphanSweeper;
 use crate::guard::testing::{NOW, World};
 use crate::guard::{
     CallLimit, ConfirmStore, DeferredDeletes, Deletion, Guards, Refusal, RetryPolicy, StoreTrust,
@@ -113,11 +114,7 @@ impl Site {
             StoreTrust::new(false),
             Arc::new(Entropy::new(Some(1))),
         );
-        let orphans = OrphanOptions {
-            grace: Duration::ZERO,
-            ..OrphanOptions::default()
-        };
-        (guards.with_orphans(orphans), clock)
+        (guards, clock)
     }
 }
 
@@ -245,13 +242,17 @@ async fn the_sweep_of_a_clone_keeps_uploads_that_production_committed() {
     site.cluster.put(&[ObjectId(0xffff)], b"data");
     let (guards, _) = site.guards().await;
     assert_eq!(guards.is_store_refused().await, Ok(false));
-    let swept = guards.orphans.step(&guards, "orphans", 0).await;
+    let sweeper = OrphanSweeper::new(OrphanOptions {
+        grace: Duration::ZERO,
+        ..OrphanOptions::default()
+    });
+    let swept = sweeper.step(&guards, "orphans", 0).await;
     assert!(
         matches!(&swept, Err(BackendError::Unavailable(text)) if text.contains("object 65535")),
         "{swept:?}"
     );
-    guards
-        .delete_orphans("orphans", &uploads)
+    sweeper
+        .delete(&guards, "orphans", &uploads)
         .await
         .expect("answers");
     guards

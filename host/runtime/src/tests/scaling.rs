@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::cluster::{Cluster, LONG};
 use crate::PluginSettings;
 use crate::backend::Live;
+use crate::capability::Capabilities;
 use crate::guard::testing::{EPOCH, NODE, World};
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust};
 use crate::model::entropy::Entropy;
@@ -61,10 +62,17 @@ async fn retention_fuel(engine: &Engine, streams: usize) -> u64 {
     };
     let deferred = Arc::new(DeferredDeletes::new(RetryPolicy::Once));
     let entropy = Arc::new(Entropy::new(Some(1)));
-    let guards = Arc::new(Guards::new(live, deferred, StoreTrust::new(false), entropy));
+    let guards = Guards::new(live, deferred, StoreTrust::new(false), entropy);
+    let capabilities = Arc::new(Capabilities::new(guards, Default::default()));
     let (node, authority) = ("a".to_owned(), Arc::new(|| true));
     let identity = LeaderIdentity { node, epoch: 1 };
-    let ticked = tick(&guards, &loaded, &identity, Control { authority, stop }).await;
+    let ticked = tick(
+        &capabilities,
+        &loaded,
+        &identity,
+        Control { authority, stop },
+    )
+    .await;
     log.close().await;
     assert!(
         ticked.end.failure.is_none() && !ticked.end.lost,

@@ -211,9 +211,9 @@ async fn once(runner: &Runner<'_>, quiet: bool) -> (crate::scheduler::TickResult
         false => Journal::default(),
     };
     let journal = Arc::new(Mutex::new(journal));
-    let guards = runner.holder(runner.start());
-    let view = guards.backend.latest();
-    let ticked = runner.tick(&guards, &journal, view).await;
+    let capabilities = runner.holder(runner.start());
+    let view = capabilities.guards.backend.latest();
+    let ticked = runner.tick(&capabilities, &journal, view).await;
     let boundary = lock(&journal).boundary.clone();
     (ticked, boundary)
 }

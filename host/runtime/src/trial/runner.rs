@@ -13,6 +13,7 @@ use super::{
 };
 use crate::backend::services::Services;
 use crate::backend::{Backend as _, Dry, World};
+use crate::capability::Capabilities;
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust};
 use crate::model::entropy::Entropy;
 use crate::scheduler::{LeaderIdentity, TickResult, left_over, tick_on};
@@ -32,7 +33,7 @@ struct RunResult {
     rest: Vec<World>,
     ticks: Vec<TickResult>,
     journal: SharedJournal,
-    guards: Arc<Guards<Dry>>,
+    capabilities: Arc<Capabilities<Dry>>,
     /// Why the run did not converge.
     failure: Option<String>,
 }
@@ -99,8 +100,8 @@ impl<'a> Runner<'a> {
         self
     }
 
-    /// Creates the guards of a new leader, with empty caches.
-    pub(super) fn holder(&self, world: World) -> Arc<Guards<Dry>> {
+    /// Creates the capabilities of a new leader, with empty caches.
+    pub(super) fn holder(&self, world: World) -> Arc<Capabilities<Dry>> {
         let environment = self.environment;
         let backend = Dry::of(
             world,
@@ -115,11 +116,10 @@ impl<'a> Runner<'a> {
             Arc::new(Entropy::new(Some(1))),
         );
         let services = self.services.clone().assuming_configured();
-        Arc::new(
-            guards
-                .with_orphans(environment.orphans)
-                .with_services(services),
-        )
+        Arc::new(Capabilities::new(
+            guards.with_services(services),
+            environment.orphans,
+        ))
     }
 
     pub(super) fn start(&self) -> World {
@@ -129,7 +129,7 @@ impl<'a> Runner<'a> {
     /// One tick of a holder on a view.
     pub(super) async fn tick(
         &self,
-        guards: &Arc<Guards<Dry>>,
+        capabilities: &Arc<Capabilities<Dry>>,
         journal: &SharedJournal,
         view: Arc<View>,
     ) -> TickResult {
@@ -139,7 +139,7 @@ impl<'a> Runner<'a> {
         };
         let journal = journal.clone();
         tick_on(
-            guards,
+            capabilities,
             &self.loaded,
             &self.identity,
             control,
@@ -163,31 +163,33 @@ impl<'a> Runner<'a> {
             rest: Vec::new(),
             ticks: Vec::new(),
             journal: Arc::new(Mutex::new(journal)),
-            guards: self.holder(self.start()),
+            capabilities: self.holder(self.start()),
             failure: None,
         };
         let mut seen = vec![self.start()];
         let (mut retries, mut disturbed) = (0, false);
         while ended.ticks.len() < TICKS {
             let number = ended.ticks.len();
-            let view = ended.guards.backend.latest();
-            let mut ticked = self.tick(&ended.guards, &ended.journal, view.clone()).await;
+            let view = ended.capabilities.guards.backend.latest();
+            let mut ticked = self
+                .tick(&ended.capabilities, &ended.journal, view.clone())
+                .await;
             if fault == Fault::Double || fault == Fault::DoubleOne(number) {
-                let twin = self.holder(ended.guards.backend.world());
+                let twin = self.holder(ended.capabilities.guards.backend.world());
                 ticked = self.tick(&twin, &ended.journal, view).await;
-                ended.guards = twin;
+                ended.capabilities = twin;
             }
             ended.ticks.push(ticked.clone());
             if lock(&ended.journal).stopped && !disturbed {
                 // Continue as a new leader. This applies after a lost response too, since
                 // the old leader may have deferred an object.
                 disturbed = true;
-                ended.guards = self.holder(ended.guards.backend.world());
+                ended.capabilities = self.holder(ended.capabilities.guards.backend.world());
                 continue;
             }
             if ticked.end.outcome == "retry" && fault != Fault::Nothing && retries < RETRIES {
                 retries += 1;
-                ended.guards = self.holder(ended.guards.backend.world());
+                ended.capabilities = self.holder(ended.capabilities.guards.backend.world());
                 continue;
             }
             retries = 0;
@@ -198,7 +200,7 @@ impl<'a> Runner<'a> {
             if ticked.should_continue() {
                 continue;
             }
-            let world = ended.guards.backend.world();
+            let world = ended.capabilities.guards.backend.world();
             if let Some(at) = seen
                 .iter()
                 .position(|past| difference(past, &world).is_none())
@@ -271,7 +273,7 @@ impl<'a> Runner<'a> {
 
     /// Adds the baseline run's results to the report.
     fn report(&self, baseline: &RunResult, until: u64, trial: &mut Trial) {
-        let guards = &baseline.guards;
+        let guards = &baseline.capabilities.guards;
         let noted = guards.backend.take_effects();
         let state = guards.backend.latest().state.clone();
         let left = left_over(guards, &state, until);

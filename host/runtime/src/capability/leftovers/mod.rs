@@ -3,8 +3,6 @@
 //! A plugin only names candidates. Each is listed again and judged against a caught-up view
 //! immediately before its request, so no state is carried from a scan to a removal.
 
-mod calls;
-pub(crate) mod judge;
 mod scan;
 #[cfg(test)]
 mod tests;
@@ -18,10 +16,12 @@ use aedile_clock::UnixMillis;
 use aedile_storage::{DeleteOutcome, Leftover, LeftoverKind, StorageError};
 use futures_util::future::{join_all, try_join_all};
 
-use self::judge::{Observed, Retained, Rules, data_object};
 use self::scan::{Cursor, Scope};
+use super::Capabilities;
+use super::orphans::OrphanSweeper;
 use crate::backend::{Backend, BackendError, Effect, Mode};
 use crate::control::hold::Holds;
+use crate::guard::leftover::{Observed, Retained, Rules, data_object};
 use crate::guard::{Guards, Item, READ_CONCURRENCY};
 use crate::model::reclaimed::Reclaimed;
 
@@ -100,6 +100,7 @@ fn freed(entry: &Leftover) -> Reclaimed {
 /// One plugin call on the uploads or the versions of the store.
 pub(crate) struct Leftovers<'a, B> {
     guards: &'a Guards<B>,
+    orphans: &'a OrphanSweeper,
     kind: LeftoverKind,
     grace: Duration,
 }
@@ -136,9 +137,10 @@ impl Removal {
 impl<'a, B: Backend> Leftovers<'a, B> {
     /// Checks that the store and the node's settings allow work on this kind.
     pub(crate) async fn open(
-        guards: &'a Guards<B>,
+        capabilities: &'a Capabilities<B>,
         kind: LeftoverKind,
     ) -> Result<Self, LeftoverError> {
+        let guards = &*capabilities.guards;
         guards.authority()?;
         let services = &guards.services;
         let grace = match kind {
@@ -157,6 +159,7 @@ impl<'a, B: Backend> Leftovers<'a, B> {
         };
         Ok(Self {
             guards,
+            orphans: &capabilities.orphans,
             kind,
             grace,
         })
@@ -342,7 +345,7 @@ impl<'a, B: Backend> Leftovers<'a, B> {
     /// Loads the links of marked composites, which keep their parts' versions.
     async fn read_marked_composites(&self) -> Result<(), BackendError> {
         if self.kind == LeftoverKind::Version {
-            self.guards.orphans.known_composites(self.guards).await?;
+            self.orphans.known_composites(self.guards).await?;
         }
         Ok(())
     }

@@ -10,8 +10,8 @@ use aedile_storage::{
 use serde::{Deserialize, Serialize};
 
 use super::LeftoverError;
-use super::judge::{Observed, observe};
 use crate::backend::BackendError;
+use crate::guard::leftover::{Observed, observe};
 
 /// Maximum length of a cursor, in bytes. A key has at most 1024 before escaping.
 const CURSOR_BYTES: usize = 8 << 10;

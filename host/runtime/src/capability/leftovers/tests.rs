@@ -7,13 +7,13 @@ use aedile_state::{Command, Dialect, ObjectId, Operation, State};
 use aedile_storage::LeftoverKind::{Upload, Version};
 use aedile_storage::{Composite, Leftover, LeftoverKind, object_key};
 
-use super::judge::Retained::{self, Protected, WithinGrace};
-use super::judge::{Observed, Rules, observe};
 use crate::control::hold::{self, Holds};
 use crate::guard::LinkIndex;
 use crate::guard::NotOrphan::{Held, Linked, Live, Marked, Reserved, Unissued};
 use crate::guard::Protection::{self, MaybeHeld, MaybeLinked, Referenced};
 use crate::guard::composites::Delays;
+use crate::guard::leftover::Retained::{self, Protected, WithinGrace};
+use crate::guard::leftover::{Observed, Rules, observe};
 use crate::guard::testing::{NOW, World, ids};
 
 const GRACE_MS: i64 = 1000;

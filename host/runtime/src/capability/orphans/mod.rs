@@ -6,11 +6,10 @@
 //! orphans from the listing.
 
 pub(crate) mod ages;
-mod calls;
 mod cohort;
+pub(crate) mod describe;
 mod found;
 pub(crate) mod inspection;
-pub(crate) mod judge;
 #[cfg(test)]
 mod tests;
 
@@ -32,8 +31,8 @@ use crate::control::uncommitted::Uncommitted;
 use crate::guard::delete::Recheck;
 use crate::guard::holds::{check_no_new_stream_hold, read_streams};
 use crate::guard::{
-    Basis, CHUNK, Deletion, Guards, OrphanOptions, Protection, Protections, READ_CONCURRENCY,
-    Refusal, Streams, known,
+    Basis, CHUNK, Deletion, Guards, LinkPin, OrphanOptions, Protection, Protections,
+    READ_CONCURRENCY, Refusal, Streams, known,
 };
 use crate::model::lock;
 use crate::model::orphan::Orphan;
@@ -104,6 +103,7 @@ pub(crate) struct SweepStep {
 /// A sweep that is under way.
 #[derive(Debug)]
 struct Listing {
+    _pin: LinkPin,
     before: Arc<View>,
     cursor: aedile_storage::Listing,
     found: SweepTotals,
@@ -118,6 +118,7 @@ struct Listing {
 /// A sweep that is complete.
 #[derive(Debug)]
 struct Ready {
+    _pin: LinkPin,
     found: SweepTotals,
     /// Eligible orphans not yet returned to the plugin.
     waiting: Vec<ObjectId>,
@@ -154,7 +155,7 @@ pub(crate) struct OrphanSweeper {
     /// Those that need not be read again, sorted.
     expendable: Mutex<Arc<Vec<Candidate>>>,
     /// Why the last attempt to sweep was refused, if it was.
-    refusal: Mutex<Option<String>>,
+    pub(crate) refusal: Mutex<Option<String>>,
     /// Those that it kept because of their index, with the reasons.
     spared: Mutex<BTreeMap<ObjectId, String>>,
 }
@@ -192,14 +193,13 @@ impl OrphanSweeper {
         }
     }
 
-    /// Whether a sweep is in progress. Abandons one that has been idle for too long.
-    pub(crate) fn sweeping(&self, now: BootInstant) -> bool {
-        let left = lock(&self.taken).is_some_and(|taken| now.since(taken) >= IDLE_TIMEOUT);
+    /// Abandons a sweep that has been idle for too long.
+    pub(crate) fn abandon_if_idle(&self, now: BootInstant) {
+        let is_idle = lock(&self.taken).is_some_and(|taken| now.since(taken) >= IDLE_TIMEOUT);
         let mut state = lock(&self.state);
-        if left && !matches!(*state, SweepState::Taken) {
+        if is_idle && !matches!(*state, SweepState::Taken) {
             *state = SweepState::Idle;
         }
-        !matches!(*state, SweepState::Idle)
     }
 
     /// The sweep's options.
@@ -314,12 +314,14 @@ impl OrphanSweeper {
 
     /// Verifies the store and takes the sweep's initial view.
     async fn begin(&self, guards: &Guards<impl Backend>) -> Result<Listing, BackendError> {
+        let pin = guards.links.pin();
         let before = self.known_composites(guards).await?;
         guards
             .trust
             .verify_for_sweep(&guards.backend, &before.state)
             .await?;
         Ok(Listing {
+            _pin: pin,
             before,
             cursor: aedile_storage::Listing::default(),
             found: SweepTotals::default(),
@@ -464,6 +466,7 @@ impl OrphanSweeper {
         *lock(&self.expendable) = Arc::new(std::mem::take(&mut inspection.expendable));
         *lock(&self.spared) = inspection.report();
         Ok(Ready {
+            _pin: guards.links.pin(),
             found,
             waiting,
             unread: std::mem::take(&mut inspection.unread),

@@ -14,6 +14,7 @@ use tempfile::TempDir;
 use super::ages::noted;
 use super::{Bounds, SweepStep};
 use crate::backend::{Backend as _, BackendError, Dry};
+use crate::capability::Capabilities;
 use crate::guard::testing::{EPOCH, NODE, NOW, World};
 use crate::guard::{
     DeferredDeletes, Deletion, Guards, OrphanOptions, Refusal, RetryPolicy, StoreTrust,
@@ -66,30 +67,30 @@ impl Site {
         ids
     }
 
-    fn guards(&self, options: OrphanOptions) -> Guards<Dry> {
-        self.guards_of(self.world.state.clone(), NOW, options, false)
+    fn term(&self, options: OrphanOptions) -> Capabilities<Dry> {
+        self.term_of(self.world.state.clone(), NOW, options, false)
     }
 
     /// A holder on this state at this time.
-    fn guards_of(
+    fn term_of(
         &self,
         state: State,
         now: i64,
         options: OrphanOptions,
         confirmed: bool,
-    ) -> Guards<Dry> {
+    ) -> Capabilities<Dry> {
         let clock: SharedClock = Arc::new(SystemClock);
         let uri: StorageUri = format!("-2@file://{}", self.dir.path().display())
             .parse()
             .expect("a URI");
         let store = Store::open(&uri, StoreOptions::default(), clock.clone()).expect("a store");
-        Guards::new(
+        let guards = Guards::new(
             Dry::new(View { index: 1, state }, UnixMillis(now), store, clock),
             Arc::new(DeferredDeletes::new(RetryPolicy::Once)),
             StoreTrust::new(confirmed),
             Arc::new(Entropy::new(Some(1))),
-        )
-        .with_orphans(options)
+        );
+        Capabilities::new(guards, options)
     }
 }
 
@@ -100,14 +101,14 @@ fn at_once() -> OrphanOptions {
     }
 }
 
-async fn step(guards: &Guards<Dry>) -> Result<SweepStep, BackendError> {
-    guards.orphans.step(guards, "orphans", 0).await
+async fn step(term: &Capabilities<Dry>) -> Result<SweepStep, BackendError> {
+    term.orphans.step(&term.guards, "orphans", 0).await
 }
 
 /// Sweep until it is complete.
-async fn sweep(guards: &Guards<Dry>) -> SweepStep {
+async fn sweep(term: &Capabilities<Dry>) -> SweepStep {
     for _ in 0..100 {
-        let portion = step(guards).await.expect("a portion");
+        let portion = step(term).await.expect("a portion");
         if portion.complete {
             return portion;
         }
@@ -116,17 +117,17 @@ async fn sweep(guards: &Guards<Dry>) -> SweepStep {
     panic!("the sweep never ends");
 }
 
-async fn refused(guards: &Guards<Dry>) -> String {
-    match step(guards).await {
+async fn refused(term: &Capabilities<Dry>) -> String {
+    match step(term).await {
         Err(BackendError::Unavailable(text)) => text,
         other => panic!("a refusal, not {other:?}"),
     }
 }
 
 /// Deletes the orphans and returns the results.
-async fn delete(guards: &Guards<Dry>, ids: &[ObjectId]) -> Vec<Deletion> {
-    guards
-        .delete_orphans("orphans", ids)
+async fn delete(term: &Capabilities<Dry>, ids: &[ObjectId]) -> Vec<Deletion> {
+    term.orphans
+        .delete(&term.guards, "orphans", ids)
         .await
         .expect("answers")
 }
@@ -163,8 +164,8 @@ fn commit(state: &State, world: &World, id: ObjectId) -> Command {
 }
 
 /// Applies commands while the sweep is in progress.
-async fn meanwhile(guards: &Guards<Dry>, commands: Vec<Command>) {
-    guards
+async fn meanwhile(term: &Capabilities<Dry>, commands: Vec<Command>) {
+    term.guards
         .backend
         .propose("node", commands)
         .await
@@ -177,15 +178,15 @@ async fn meanwhile(guards: &Guards<Dry>, commands: Vec<Command>) {
 async fn infino_549_a_commit_after_the_sweep_saves_its_object() {
     let mut site = Site::new();
     let ids = site.abandoned(3);
-    let guards = site.guards(at_once());
-    assert_eq!(sweep(&guards).await.eligible, [ids[2], ids[1], ids[0]]);
-    let late = commit(&guards.backend.latest().state, &site.world, ids[1]);
-    meanwhile(&guards, vec![late]).await;
-    let answers = delete(&guards, &ids).await;
+    let term = site.term(at_once());
+    assert_eq!(sweep(&term).await.eligible, [ids[2], ids[1], ids[0]]);
+    let late = commit(&term.guards.backend.latest().state, &site.world, ids[1]);
+    meanwhile(&term, vec![late]).await;
+    let answers = delete(&term, &ids).await;
     assert_eq!(answers[0], Deletion::Outcome(DeleteOutcome::Deleted));
     assert!(conflict(&answers[1]).contains("live"));
     assert_eq!(answers[2], Deletion::Outcome(DeleteOutcome::Deleted));
-    let planned = guards.backend.take_effects().deletes;
+    let planned = term.guards.backend.take_effects().deletes;
     let planned: Vec<u64> = planned.iter().map(|delete| delete.id).collect();
     assert_eq!(planned, [ids[0].0, ids[2].0]);
 }
@@ -194,19 +195,19 @@ async fn infino_549_a_commit_after_the_sweep_saves_its_object() {
 async fn what_is_committed_or_uploaded_while_keys_are_listed_is_no_orphan() {
     let mut site = Site::new();
     let ids = site.abandoned(12);
-    let mut guards = site.guards(at_once());
-    guards.orphans.bounds = Bounds {
+    let mut term = site.term(at_once());
+    term.orphans.bounds = Bounds {
         page: 2,
         pages: 1,
         ..Bounds::default()
     };
     // One commits late; another is reserved and uploaded and its reservation is
     // lost, all behind the view that the sweep began with.
-    let new = guards.backend.latest().state.next_object_id();
+    let new = term.guards.backend.latest().state.next_object_id();
     site.put_all(&[new]);
-    let first = step(&guards).await.expect("a portion");
+    let first = step(&term).await.expect("a portion");
     assert!(!first.complete && first.advanced);
-    let late = commit(&guards.backend.latest().state, &site.world, ids[3]);
+    let late = commit(&term.guards.backend.latest().state, &site.world, ids[3]);
     let prepare = Command::PrepareObject {
         node: NODE,
         node_epoch: EPOCH,
@@ -215,8 +216,8 @@ async fn what_is_committed_or_uploaded_while_keys_are_listed_is_no_orphan() {
         now_ms: NOW,
     };
     let expire = Command::ExpirePreparedObjects { now_ms: NOW };
-    meanwhile(&guards, vec![late, prepare, expire]).await;
-    let found = sweep(&guards).await;
+    meanwhile(&term, vec![late, prepare, expire]).await;
+    let found = sweep(&term).await;
     let expected: Vec<ObjectId> = ids
         .iter()
         .copied()
@@ -247,8 +248,8 @@ async fn only_the_very_keys_of_data_objects_are_looked_at() {
     for key in others {
         site.put(key, b"not ours");
     }
-    let guards = site.guards(at_once());
-    let portion = sweep(&guards).await;
+    let term = site.term(at_once());
+    let portion = sweep(&term).await;
     assert_eq!(portion.eligible, [id]);
     assert_eq!(
         (portion.found.listed, portion.found.objects),
@@ -264,13 +265,13 @@ async fn parts_stay_for_as_long_as_a_composite_links_them() {
     site.put(&object_key(id.0), &composite(&parts));
     site.world.clean(&parts);
     let none: [ObjectId; 0] = [];
-    assert_eq!(sweep(&site.guards(at_once())).await.eligible, none);
+    assert_eq!(sweep(&site.term(at_once())).await.eligible, none);
     // A marked composite protects its parts, whatever the operation.
     site.world.compact(&[id], &[Operation::Delete]);
-    assert_eq!(sweep(&site.guards(at_once())).await.eligible, none);
+    assert_eq!(sweep(&site.term(at_once())).await.eligible, none);
     // Once its mark is cleaned, the composite and its parts are orphans.
     site.world.clean(&[id]);
-    let mut given = sweep(&site.guards(at_once())).await.eligible;
+    let mut given = sweep(&site.term(at_once())).await.eligible;
     given.sort_unstable();
     let mut expected = parts.clone();
     expected.push(id);
@@ -285,20 +286,20 @@ async fn a_composite_that_ends_while_keys_are_listed_still_protects_its_parts() 
     site.put_all(&parts);
     site.put(&object_key(id.0), &composite(&parts));
     site.world.clean(&parts);
-    let mut guards = site.guards(at_once());
-    guards.orphans.bounds = Bounds {
+    let mut term = site.term(at_once());
+    term.orphans.bounds = Bounds {
         page: 1,
         pages: 1,
         ..Bounds::default()
     };
-    let first = step(&guards).await.expect("a portion");
+    let first = step(&term).await.expect("a portion");
     assert!(!first.complete);
     let mut after = site.world.clone();
     after.compact(&[id], &[Operation::Delete]);
     after.clean(&[id]);
     let commands = after.commands[site.world.commands.len()..].to_vec();
-    meanwhile(&guards, commands).await;
-    assert_eq!(sweep(&guards).await.eligible, []);
+    meanwhile(&term, commands).await;
+    assert_eq!(sweep(&term).await.eligible, []);
 }
 
 /// As when a replica lagged, or what was deleted by mistake is restored.
@@ -309,13 +310,13 @@ async fn a_marked_composite_that_comes_back_protects_its_parts_again() {
     site.put_all(&parts);
     site.world.clean(&parts);
     site.world.compact(&[id], &[Operation::Delete]);
-    let mut guards = site.guards(at_once());
-    guards.orphans.bounds.pages = 1;
-    guards.orphans.bounds.page = 1;
-    let first = step(&guards).await.expect("a portion");
+    let mut term = site.term(at_once());
+    term.orphans.bounds.pages = 1;
+    term.orphans.bounds.page = 1;
+    let first = step(&term).await.expect("a portion");
     assert!(!first.complete);
     site.put(&object_key(id.0), &composite(&parts));
-    assert_eq!(sweep(&guards).await.eligible, []);
+    assert_eq!(sweep(&term).await.eligible, []);
 }
 
 #[tokio::test]
@@ -328,13 +329,13 @@ async fn a_composite_that_cannot_be_read_stops_the_sweep_live_or_marked() {
     let mut torn = whole.clone();
     torn.remove(20);
     site.put(&object_key(id.0), &torn);
-    let text = refused(&site.guards(at_once())).await;
+    let text = refused(&site.term(at_once())).await;
     assert!(text.contains(&format!("composite {id}")), "{text}");
     site.world.compact(&[id], &[Operation::Delete]);
-    let text = refused(&site.guards(at_once())).await;
+    let text = refused(&site.term(at_once())).await;
     assert!(text.contains(&format!("marked object {id}")), "{text}");
     site.put(&object_key(id.0), &whole);
-    assert_eq!(sweep(&site.guards(at_once())).await.eligible.len(), 1);
+    assert_eq!(sweep(&site.term(at_once())).await.eligible.len(), 1);
 }
 
 #[tokio::test]
@@ -343,16 +344,16 @@ async fn a_store_that_lacks_a_live_object_or_cannot_be_known_stops_the_sweep() {
     site.abandoned(1);
     let gone = object_key(site.live[1].0);
     std::fs::remove_file(site.dir.path().join(&gone)).expect("it was there");
-    let text = refused(&site.guards(at_once())).await;
+    let text = refused(&site.term(at_once())).await;
     assert!(text.contains(&gone), "{text}");
     // Without a live object, the operator must confirm the store.
     let live = site.live.clone();
     site.world.compact(&live, &[Operation::Delete; 3]);
     site.world.clean(&live);
-    let text = refused(&site.guards(at_once())).await;
+    let text = refused(&site.term(at_once())).await;
     assert!(text.contains("--confirm-empty-store"), "{text}");
     let state = site.world.state.clone();
-    let confirmed = site.guards_of(state, NOW, at_once(), true);
+    let confirmed = site.term_of(state, NOW, at_once(), true);
     assert_eq!(
         sweep(&confirmed).await.eligible.len(),
         3,
@@ -366,23 +367,23 @@ async fn a_store_that_lacks_a_live_object_or_cannot_be_known_stops_the_sweep() {
 async fn ravel_1880_a_listing_that_fails_takes_nothing_and_changes_no_figure() {
     let mut site = Site::new();
     site.abandoned(8);
-    let mut guards = site.guards(OrphanOptions::default());
-    guards.orphans.bounds = Bounds {
+    let mut term = site.term(OrphanOptions::default());
+    term.orphans.bounds = Bounds {
         page: 2,
         pages: 1,
         ..Bounds::default()
     };
-    let portion = sweep(&guards).await;
+    let portion = sweep(&term).await;
     assert_eq!((portion.found.candidates, portion.eligible.len()), (8, 0));
-    let before = guards.orphans.found();
+    let before = term.orphans.found();
     assert!(before.is_some());
-    let first = step(&guards).await.expect("it starts again");
+    let first = step(&term).await.expect("it starts again");
     assert!(!first.complete);
     let away = site.dir.path().with_extension("away");
     std::fs::rename(site.dir.path(), &away).expect("moved");
-    let text = refused(&guards).await;
+    let text = refused(&term).await;
     assert!(text.contains("cannot be listed"), "{text}");
-    assert_eq!(guards.orphans.found(), before);
+    assert_eq!(term.orphans.found(), before);
     std::fs::rename(&away, site.dir.path()).expect("moved back");
 }
 
@@ -390,17 +391,17 @@ async fn ravel_1880_a_listing_that_fails_takes_nothing_and_changes_no_figure() {
 async fn nothing_is_deleted_that_no_complete_sweep_of_the_term_gave() {
     let mut site = Site::new();
     let ids = site.abandoned(2);
-    let guards = site.guards(at_once());
-    assert!(conflict(&delete(&guards, &ids[..1]).await[0]).contains("no sweep"));
-    sweep(&guards).await;
+    let term = site.term(at_once());
+    assert!(conflict(&delete(&term, &ids[..1]).await[0]).contains("no sweep"));
+    sweep(&term).await;
     let asked = [site.live[0], ids[0], ids[0], ObjectId(9999)];
-    let answers = delete(&guards, &asked).await;
+    let answers = delete(&term, &asked).await;
     assert!(conflict(&answers[0]).contains("did not find it"));
     assert_eq!(answers[1], Deletion::Outcome(DeleteOutcome::Deleted));
     assert_eq!(answers[2], answers[1]);
     assert!(conflict(&answers[3]).contains("did not find it"));
     // A deleted orphan is not sent again.
-    assert!(conflict(&delete(&guards, &ids[..1]).await[0]).contains("did not find it"));
+    assert!(conflict(&delete(&term, &ids[..1]).await[0]).contains("did not find it"));
 }
 
 // thanos#1577, iceberg#4194, slatedb#204: the age counts from when it became an
@@ -414,24 +415,24 @@ async fn slatedb_204_an_orphan_waits_for_the_grace_and_a_new_holder_goes_on_coun
     let mut given = 0;
     for hour in 0..=24 {
         // Each sweep is that of a new holder.
-        let guards = site.guards_of(state.clone(), NOW + hour * HOUR_MS, options, false);
-        let portion = sweep(&guards).await;
+        let term = site.term_of(state.clone(), NOW + hour * HOUR_MS, options, false);
+        let portion = sweep(&term).await;
         assert_eq!(portion.found.candidates, 2, "hour {hour}");
         given = portion.eligible.len();
         assert_eq!(given, if hour < 24 { 0 } else { 2 }, "hour {hour}");
         if given == 0 {
-            let left = guards.orphans.left();
+            let left = term.orphans.left();
             assert_eq!(left[0].age.first_seen, NOW);
             assert_eq!(left[0].age.counted.as_secs(), hour as u64 * 3600);
         } else {
-            let answers = delete(&guards, &ids).await;
+            let answers = delete(&term, &ids).await;
             let gone = Deletion::Outcome(DeleteOutcome::Deleted);
             assert!(answers.iter().all(|answer| *answer == gone));
             // The sweep's final call removes their age records.
-            assert!(!noted(&guards.backend.latest().state).is_empty());
-            sweep(&guards).await;
+            assert!(!noted(&term.guards.backend.latest().state).is_empty());
+            sweep(&term).await;
         }
-        state = guards.backend.latest().state.clone();
+        state = term.guards.backend.latest().state.clone();
     }
     assert_eq!(given, 2);
     assert!(noted(&state).is_empty());
@@ -443,16 +444,16 @@ async fn slatedb_204_an_orphan_waits_for_the_grace_and_a_new_holder_goes_on_coun
 async fn juicefs_2989_a_crash_after_the_bytes_leaves_no_note_for_ever() {
     let mut site = Site::new();
     let ids = site.abandoned(2);
-    let guards = site.guards(OrphanOptions::default());
-    sweep(&guards).await;
-    let state = guards.backend.latest().state.clone();
+    let term = site.term(OrphanOptions::default());
+    sweep(&term).await;
+    let state = term.guards.backend.latest().state.clone();
     assert!(!noted(&state).is_empty());
     for id in ids {
         std::fs::remove_file(site.dir.path().join(object_key(id.0))).expect("it was there");
     }
-    let successor = site.guards_of(state, NOW, OrphanOptions::default(), false);
+    let successor = site.term_of(state, NOW, OrphanOptions::default(), false);
     sweep(&successor).await;
-    assert!(noted(&successor.backend.latest().state).is_empty());
+    assert!(noted(&successor.guards.backend.latest().state).is_empty());
 }
 
 // ravel#528, ravel#1777: a catalog that has lost records condemns everything.
@@ -464,8 +465,8 @@ async fn ravel_528_too_many_at_once_are_held_until_the_operator_raises_the_break
         breaker_count: 19,
         ..at_once()
     };
-    let guards = site.guards(tight);
-    let portion = sweep(&guards).await;
+    let term = site.term(tight);
+    let portion = sweep(&term).await;
     let held = portion.found.held.expect("held");
     assert!(held.contains("20 of the 23"), "{held}");
     assert_eq!((portion.eligible.len(), portion.found.ripe), (0, 20));
@@ -473,12 +474,12 @@ async fn ravel_528_too_many_at_once_are_held_until_the_operator_raises_the_break
         breaker_count: 20,
         ..tight
     };
-    assert_eq!(sweep(&site.guards(raised)).await.eligible.len(), 20);
+    assert_eq!(sweep(&site.term(raised)).await.eligible.len(), 20);
     let share = OrphanOptions {
         breaker_percent: 87,
         ..tight
     };
-    assert_eq!(sweep(&site.guards(share)).await.eligible.len(), 20);
+    assert_eq!(sweep(&site.term(share)).await.eligible.len(), 20);
 }
 
 // iceberg#3703, iceberg#4152, paimon#9409: the list of candidates outgrew memory.
@@ -486,18 +487,18 @@ async fn ravel_528_too_many_at_once_are_held_until_the_operator_raises_the_break
 async fn iceberg_3703_a_sweep_keeps_a_bounded_number_and_the_next_takes_the_rest() {
     let mut site = Site::new();
     let ids = site.abandoned(25);
-    let mut guards = site.guards(at_once());
-    guards.orphans.bounds.kept = 10;
+    let mut term = site.term(at_once());
+    term.orphans.bounds.kept = 10;
     let mut gone = Vec::new();
     for expected in [(25, 10), (15, 10), (5, 5)] {
-        let portion = sweep(&guards).await;
+        let portion = sweep(&term).await;
         assert_eq!(
             (portion.found.candidates, portion.eligible.len()),
             (expected.0, expected.1)
         );
-        delete(&guards, &portion.eligible).await;
+        delete(&term, &portion.eligible).await;
         gone.extend(portion.eligible);
-        assert_eq!(sweep(&guards).await.eligible, [], "that sweep has no more");
+        assert_eq!(sweep(&term).await.eligible, [], "that sweep has no more");
     }
     gone.sort_unstable();
     assert_eq!(gone, ids);
@@ -509,12 +510,12 @@ async fn a_long_destroyed_queue_is_looked_at_in_parts_and_then_a_sweep_begins() 
     let ids = site.abandoned(1);
     let marked = site.world.marked(217, Operation::Delete);
     site.put_all(&marked);
-    let mut guards = site.guards(at_once());
-    guards.orphans.bounds.marks = 200;
-    let text = refused(&guards).await;
+    let mut term = site.term(at_once());
+    term.orphans.bounds.marks = 200;
+    let text = refused(&term).await;
     assert!(text.contains("17 objects of the destroyed queue"), "{text}");
     // With holds or a long undelete window, the queue may never be short.
-    assert_eq!(sweep(&guards).await.eligible, ids);
+    assert_eq!(sweep(&term).await.eligible, ids);
 }
 
 /// Its plugin was disabled, or fails each time.
@@ -522,12 +523,14 @@ async fn a_long_destroyed_queue_is_looked_at_in_parts_and_then_a_sweep_begins() 
 async fn an_idle_sweep_is_abandoned() {
     let mut site = Site::new();
     site.abandoned(1);
-    let guards = site.guards(at_once());
-    assert_eq!(sweep(&guards).await.eligible.len(), 1);
-    let now = guards.boot();
-    assert!(guards.orphans.sweeping(now));
-    assert!(guards.orphans.sweeping(now + Duration::from_secs(5 * 3600)));
-    assert!(!guards.orphans.sweeping(now + Duration::from_secs(7 * 3600)));
+    let term = site.term(at_once());
+    assert_eq!(sweep(&term).await.eligible.len(), 1);
+    let now = term.guards.boot();
+    for (hours, is_pinned) in [(0, true), (5, true), (7, false)] {
+        term.orphans
+            .abandon_if_idle(now + Duration::from_hours(hours));
+        assert_eq!(term.guards.links.is_pinned(), is_pinned);
+    }
 }
 
 fn hold(world: &mut World, target: &str) {
@@ -546,19 +549,19 @@ async fn a_held_composite_without_a_mark_protects_its_parts() {
     let bytes = crate::guard::testing::composite_bytes(&[part]);
     site.put(&object_key(held.0), &bytes);
     hold(&mut site.world, &format!("object/{held}"));
-    let mut eligible = sweep(&site.guards(at_once())).await.eligible;
+    let mut eligible = sweep(&site.term(at_once())).await.eligible;
     eligible.sort_unstable();
     assert_eq!(eligible, [unlinked, newer]);
 
     // If it cannot be read, any older object may be a part.
-    let guards = site.guards(at_once());
+    let term = site.term(at_once());
     let damaged = aedile_storage::Composite::Unreadable("damaged".to_owned());
-    let now = guards.boot();
-    guards
+    let now = term.guards.boot();
+    term.guards
         .links
         .lock()
         .record(&site.world.state, held, damaged, now);
-    assert_eq!(sweep(&guards).await.eligible, [newer]);
+    assert_eq!(sweep(&term).await.eligible, [newer]);
 }
 
 #[test]
@@ -576,12 +579,12 @@ fn a_stream_hold_added_during_the_check_invalidates_it() {
 async fn an_approval_covers_one_sweep_of_at_most_that_many_orphans() {
     let mut site = Site::new();
     site.abandoned(20);
-    let guards = site.guards(OrphanOptions {
+    let term = site.term(OrphanOptions {
         breaker_count: 5,
         ..at_once()
     });
     let eligible = async |approved| {
-        let step = guards.orphans.step(&guards, "orphans", approved).await;
+        let step = term.orphans.step(&term.guards, "orphans", approved).await;
         step.expect("a step").eligible.len()
     };
     assert_eq!(
@@ -590,5 +593,5 @@ async fn an_approval_covers_one_sweep_of_at_most_that_many_orphans() {
     );
     // The first call ends that sweep, and the second makes another.
     assert_eq!([eligible(0).await, eligible(0).await], [0, 0]);
-    assert!(guards.orphans.found().expect("a sweep").held.is_some());
+    assert!(term.orphans.found().expect("a sweep").held.is_some());
 }

@@ -4,7 +4,6 @@
 //! composite linked it, and its own index shows that nothing in it can be read. The links are kept in
 //! a stored record. A part of a composite that no leader has read is left to the orphan sweep.
 
-mod calls;
 mod judge;
 mod queue;
 mod writer;
@@ -16,7 +15,7 @@ use std::time::Duration;
 
 use aedile_clock::BootInstant;
 use aedile_state::{ObjectId, Operation, State, StreamId};
-use aedile_storage::{Composite, DeleteOutcome, ObjectIndex};
+use aedile_storage::{DeleteOutcome, ObjectIndex};
 
 use self::judge::{Blocks, Judge, Verdict};
 use self::queue::{Part, Queue};
@@ -82,40 +81,6 @@ impl LeakedParts {
         Some(format!("{PARTS_BLOCKED}: {reason}"))
     }
 
-    /// Learns the links of the composites among these marked objects, before they are deleted. One
-    /// that cannot be read is left to the orphan sweep, and does not delay its own deletion.
-    pub(crate) async fn learn_marked(
-        &self,
-        guards: &Guards<impl Backend>,
-        state: &State,
-        ids: impl Iterator<Item = ObjectId>,
-    ) -> Result<(), BackendError> {
-        let mut unread = Vec::new();
-        {
-            let (mut queue, links) = (lock(&self.queue), guards.links.lock());
-            for id in queue.unknown(state, &links, ids) {
-                match links.parts(id) {
-                    Some(parts) => queue.learn(id, parts),
-                    None => unread.push(id.0),
-                }
-            }
-        }
-        unread.truncate(READS_PER_STEP);
-        if unread.is_empty() {
-            return Ok(());
-        }
-        let read = guards.backend.store().links_many(&unread, READ_CONCURRENCY);
-        for (id, found) in guards.read_store(read).await? {
-            let parts = match found {
-                Ok(Composite::Links(parts)) => parts,
-                Ok(_) => Vec::new(),
-                Err(_) => continue,
-            };
-            lock(&self.queue).learn(ObjectId(id), parts.into_iter().map(ObjectId).collect());
-        }
-        Ok(())
-    }
-
     /// Brings the record up to date, and deletes some parts that are due.
     pub(crate) async fn step(
         &self,
@@ -135,8 +100,10 @@ impl LeakedParts {
         let view = guards.synced_view().await?;
         let state = &view.state;
         let marks = state.marks_after(None).map(|(_, id, _)| id);
-        self.learn_marked(guards, state, marks.take(MARKS_PER_STEP))
+        guards
+            .learn_marked(state, marks.take(MARKS_PER_STEP))
             .await?;
+        guards.links.marked.record(state, &mut guards.links.lock());
         let any_destroyed = lock(&self.queue).record(state, &mut guards.links.lock());
         if any_destroyed {
             let now = backend.now().await?.0;

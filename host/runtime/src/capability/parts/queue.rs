@@ -3,17 +3,13 @@
 //! The queue follows from the record, so a new leader rebuilds it.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
 
 use aedile_clock::BootInstant;
-use aedile_state::{MarkSize, ObjectId, State};
+use aedile_state::{ObjectId, State};
 
 use crate::control::hold::{self, Target};
 use crate::guard::LinkIndex;
 use crate::guard::composites::Entry;
-
-/// The composites kept until a plugin first asks, which it never does if it is disabled.
-const MAX_UNCLAIMED: usize = 10_000;
 
 /// A part, with the last composite that linked it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,11 +29,8 @@ struct Leak {
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     leaks: BTreeMap<ObjectId, Leak>,
-    /// The parts of objects that were first read when they were marked, if they have any.
-    marked: BTreeMap<ObjectId, Arc<[ObjectId]>>,
     /// The last part that the current round has reached.
     cursor: Option<Part>,
-    is_claimed: bool,
 }
 
 /// Whether no newer composite has taken a part over. A link to a newer object is damage.
@@ -47,39 +40,8 @@ pub(super) fn is_leaked(links: &LinkIndex, part: Part) -> bool {
 }
 
 impl Queue {
-    /// Those of the marked objects that may be composites whose links are still to be learned.
-    pub(super) fn unknown(
-        &self,
-        state: &State,
-        links: &LinkIndex,
-        ids: impl Iterator<Item = ObjectId>,
-    ) -> Vec<ObjectId> {
-        if !self.is_claimed && self.marked.len() >= MAX_UNCLAIMED {
-            return Vec::new();
-        }
-        ids.filter(|&id| matches!(state.mark_size(id), MarkSize::Linked(_)))
-            .filter(|&id| links.composites.get(id).is_none() && !self.marked.contains_key(&id))
-            .collect()
-    }
-
-    /// Keeps the parts of a marked object for the next [`Self::record`].
-    pub(super) fn learn(&mut self, marked: ObjectId, parts: Arc<[ObjectId]>) {
-        self.marked.insert(marked, parts);
-    }
-
-    /// Records the live composites of `state`, and those that were learned from their marks.
-    /// Returns whether any recorded one is not live.
+    /// Records the live composites of `state`. Returns whether any recorded one is not live.
     pub(super) fn record(&mut self, state: &State, links: &mut LinkIndex) -> bool {
-        self.is_claimed = true;
-        let is_done = |&id: &ObjectId, parts: &mut Arc<[ObjectId]>| {
-            !parts.is_empty() || state.mark(id).is_none()
-        };
-        for (id, parts) in self.marked.extract_if(.., is_done) {
-            if !parts.is_empty() && links.composites.get(id).is_none() {
-                links.add(id, parts);
-                links.composites.set(id, Some(Entry::default()));
-            }
-        }
         for id in state.composites() {
             // A restore can bring back one that is recorded as destroyed.
             let is_current = |entry: Entry| entry.destroyed.is_none();

@@ -6,6 +6,7 @@
 
 pub(crate) mod file;
 pub(crate) mod manifest;
+pub(super) mod marked;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -152,7 +153,7 @@ impl LinkIndex {
     }
 
     /// An index with the recorded links. If the record cannot be read, it is empty.
-    pub(super) async fn of_record(store: &Store, state: &State) -> Self {
+    pub(crate) async fn of_record(store: &Store, state: &State) -> Self {
         let (mut links, manifest) = (Self::default(), Manifest::of(state));
         let read = Box::pin(manifest.read(store)).await;
         links.load_record(manifest, read.map_err(|error| error.to_string()).flatten());

@@ -135,9 +135,7 @@ impl<B: Backend> Guards<B> {
                 if self.trust.is_verified(self.boot()) {
                     next = rest;
                 }
-                self.parts
-                    .learn_marked(self, &view.state, next.iter().copied())
-                    .await?;
+                self.learn_marked(&view.state, next.iter().copied()).await?;
                 let plain = |&id| DeleteCandidate {
                     id,
                     operation: Operation::Delete,

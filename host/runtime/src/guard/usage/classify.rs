@@ -19,7 +19,7 @@ const BATCH: usize = 512;
 
 /// What the catalog says about a data object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Class {
+pub(crate) enum Class {
     Live,
     /// Live in one possible dialect and destroyed in another.
     Disputed,
@@ -48,7 +48,7 @@ pub(super) enum Class {
 }
 
 impl Class {
-    pub(super) fn category(self) -> Category {
+    pub(crate) fn category(self) -> Category {
         match self {
             Self::Live | Self::Disputed => Category::Live,
             Self::Part(_) | Self::PossiblePart => Category::CompositeParts,
@@ -61,7 +61,7 @@ impl Class {
         }
     }
 
-    pub(super) fn is_garbage(self) -> bool {
+    pub(crate) fn is_garbage(self) -> bool {
         matches!(
             self,
             Self::Destroyed | Self::Parked | Self::Abandoned | Self::Orphan
@@ -71,14 +71,14 @@ impl Class {
 
 /// A listed data object.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Object {
-    pub(super) id: ObjectId,
-    pub(super) size: u64,
-    pub(super) class: Class,
+pub(crate) struct Object {
+    pub(crate) id: ObjectId,
+    pub(crate) size: u64,
+    pub(crate) class: Class,
 }
 
 /// The category of a key that does not name a data object.
-pub(super) fn key_category(key: &str) -> Category {
+pub(crate) fn key_category(key: &str) -> Category {
     match key_kind(key) {
         KeyKind::Wal | KeyKind::Index | KeyKind::Probe => Category::WalAndIndex,
         KeyKind::Module => Category::Aedile,
@@ -89,20 +89,20 @@ pub(super) fn key_category(key: &str) -> Category {
 }
 
 /// A view, with everything else that classification needs.
-pub(super) struct Classifier {
-    pub(super) state: State,
-    pub(super) links: LinkIndex,
-    pub(super) holds: Holds,
-    pub(super) store: Store,
+pub(crate) struct Classifier {
+    pub(crate) state: State,
+    pub(crate) links: LinkIndex,
+    pub(crate) holds: Holds,
+    pub(crate) store: Store,
     /// The database time, in Unix milliseconds.
-    pub(super) now: i64,
+    pub(crate) now: i64,
     parked: HashSet<u64>,
 }
 
 impl Classifier {
     /// Completes `links` with the composites that are live, held or marked DeepDelete. Other
     /// marks leave their parts behind as orphans, so they need no request.
-    pub(super) async fn load(
+    pub(crate) async fn load(
         state: State,
         mut links: LinkIndex,
         now: i64,
@@ -135,12 +135,12 @@ impl Classifier {
         }
     }
 
-    pub(super) fn into_links(self) -> LinkIndex {
+    pub(crate) fn into_links(self) -> LinkIndex {
         self.links
     }
 
     /// Classifies an object, except for [stream holds](Self::apply_stream_holds).
-    pub(super) fn classify(&self, id: ObjectId) -> Class {
+    pub(crate) fn classify(&self, id: ObjectId) -> Class {
         let Self { state, links, .. } = self;
         let held = || self.protections().object_hold(id).is_some();
         match known(state, links, id) {
@@ -208,13 +208,13 @@ impl Classifier {
     }
 
     /// Whether a hold on an object would block this operation.
-    pub(super) fn is_held(&self, id: ObjectId, operation: Operation) -> bool {
+    pub(crate) fn is_held(&self, id: ObjectId, operation: Operation) -> bool {
         self.protections().mark_hold(id, operation).is_some()
     }
 
     /// Reclassifies the garbage that a stream hold protects. While a stream is held, this
     /// reads each such object's index.
-    pub(super) async fn apply_stream_holds(&self, objects: &mut [Object]) {
+    pub(crate) async fn apply_stream_holds(&self, objects: &mut [Object]) {
         if self.holds.streams.is_empty() {
             return;
         }
@@ -233,7 +233,7 @@ impl Classifier {
     }
 
     /// Describes a destroyed composite whose parts are unknown, if there is one.
-    pub(super) fn unreadable_mark(&self) -> Option<String> {
+    pub(crate) fn unreadable_mark(&self) -> Option<String> {
         deep_marks(&self.state).find_map(|id| match self.links.known(id)? {
             LinkState::Unreadable(reason) | LinkState::Failed(reason) => Some(format!(
                 "the links of destroyed object {id} cannot be read, so any parts of it are \

@@ -10,9 +10,9 @@ use futures_util::future::join_all;
 use super::classify::Classifier;
 use super::tally::Tally;
 use super::{Category, PAGE, Scan, Usage};
-use crate::capability::leftovers::judge::{Rules, is_wal_version};
 use crate::guard::READ_CONCURRENCY;
 use crate::guard::composites::Delays;
+use crate::guard::leftover::{Rules, is_wal_version};
 
 /// Adds the categories that the store can list to `usage`.
 pub(super) async fn measure(scan: &Scan, view: &Classifier, usage: &mut Usage) {

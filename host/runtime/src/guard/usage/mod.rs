@@ -5,8 +5,7 @@
 //! again afterwards, so neither does one that is committed meanwhile.
 
 mod census;
-mod classify;
-pub(crate) mod describe;
+pub(crate) mod classify;
 mod leftovers;
 mod saved;
 mod spared;
@@ -14,7 +13,7 @@ mod streams;
 mod tally;
 #[cfg(test)]
 mod tests;
-mod trash;
+pub(crate) mod trash;
 
 use std::sync::Mutex;
 

@@ -3,7 +3,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 /// Formats a database time.
-pub(super) fn time(millis: i64) -> impl std::fmt::Display {
+pub(crate) fn time(millis: i64) -> impl std::fmt::Display {
     let since_epoch = Duration::from_millis(u64::try_from(millis).unwrap_or(0));
     humantime::format_rfc3339_seconds(UNIX_EPOCH + since_epoch)
 }

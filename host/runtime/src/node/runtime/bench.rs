@@ -11,10 +11,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Parts, build_context, close};
 use crate::backend::{Backend as _, BackendError, Live};
-use crate::guard::{Guards, KeyRule, RetryPolicy};
-use crate::host::{KvQuota, PluginHost};
+use crate::guard::{Guards, RetryPolicy};
+use crate::host::PluginHost;
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
+use crate::model::settings::PluginSettings;
 use crate::node::context::NodeContext;
 use crate::node::pass::AcquiredTerm;
 use crate::source::PluginSet;
@@ -59,7 +60,7 @@ impl Ticks {
     }
 
     fn guards(&self) -> &Arc<Guards<Live>> {
-        &self.held.guards
+        &self.held.capabilities.guards
     }
 
     /// The host of one tick of this plugin, on a view that has caught up with the
@@ -71,23 +72,13 @@ impl Ticks {
         let backend = &self.guards().backend;
         let pinned = async { Ok((backend.fresh().await?, backend.now().await?.0)) };
         let (view, now) = pinned.await.map_err(runtime_error)?;
-        let host = PluginHost {
-            input: None,
-            guards: self.guards().clone(),
-            plugin: plugin.into(),
+        let host = PluginHost::new(
+            &self.held.capabilities,
+            plugin,
+            &PluginSettings::default(),
             view,
             now,
-            stop: CancellationToken::new(),
-            keys: KeyRule::new(plugin, Vec::new()),
-            quota: KvQuota::new(aedile_engine::Limits::default().kv_bytes),
-            file_bytes: None,
-            names: std::sync::OnceLock::new(),
-            shares: std::sync::OnceLock::new(),
-            api_deadline: std::sync::OnceLock::new(),
-            effects: Arc::default(),
-            advanced: Arc::default(),
-            notes: Arc::default(),
-        };
+        );
         Ok((Box::new(host), now))
     }
 

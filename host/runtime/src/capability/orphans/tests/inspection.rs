@@ -35,9 +35,9 @@ impl Site {
 
     /// Sweeps as a new leader, keeps what it recorded, and returns the eligible orphans.
     async fn sweep_once(&mut self) -> Vec<ObjectId> {
-        let guards = self.guards(at_once());
-        let mut eligible = sweep(&guards).await.eligible;
-        self.world.state = guards.backend.latest().state.clone();
+        let term = self.term(at_once());
+        let mut eligible = sweep(&term).await.eligible;
+        self.world.state = term.guards.backend.latest().state.clone();
         eligible.sort();
         eligible
     }
@@ -81,10 +81,10 @@ async fn only_orphans_whose_records_the_catalog_has_are_eligible() {
     assert_eq!(site.sweep_once().await, [duplicate, truncated]);
     assert_eq!(Uncommitted::read(&site.world.state).count(), 3);
 
-    let mut guards = site.guards(at_once());
-    guards.orphans.bounds.indexes = 2;
-    assert_eq!(sweep(&guards).await.eligible.len(), 2);
-    for deletion in delete(&guards, &kept).await {
+    let mut term = site.term(at_once());
+    term.orphans.bounds.indexes = 2;
+    assert_eq!(sweep(&term).await.eligible.len(), 2);
+    for deletion in delete(&term, &kept).await {
         conflict(&deletion);
     }
 }
@@ -93,13 +93,13 @@ async fn only_orphans_whose_records_the_catalog_has_are_eligible() {
 async fn a_new_leader_reads_an_orphan_again_only_if_it_was_replaced() {
     let mut site = Site::new();
     let orphan = site.orphan(&upload(site.world.stream, 0, 30));
-    let first = site.guards(OrphanOptions::default());
+    let first = site.term(OrphanOptions::default());
     sweep(&first).await;
-    site.world.state = first.backend.latest().state.clone();
+    site.world.state = first.guards.backend.latest().state.clone();
 
     // A sweep that may read one index per call needs a call for each that it reads.
     let others = site.abandoned(1);
-    let mut second = site.guards(at_once());
+    let mut second = site.term(at_once());
     second.orphans.bounds.indexes = 1;
     let portion = step(&second).await.expect("a step");
     assert_eq!(portion.eligible, [others[0], orphan]);
@@ -143,17 +143,17 @@ async fn an_orphan_whose_offsets_are_reused_stays() {
 async fn a_failed_read_keeps_an_orphan() {
     let mut site = Site::new();
     let orphan = site.orphan(&upload(site.world.stream, 0, 30));
-    let mut guards = site.guards(at_once());
-    guards.orphans.bounds.indexes = 0;
-    assert!(!step(&guards).await.expect("a step").complete);
+    let mut term = site.term(at_once());
+    term.orphans.bounds.indexes = 0;
+    assert!(!step(&term).await.expect("a step").complete);
     // The listing is complete. Opening a link to itself fails, even for root.
     let path = site.dir.path().join(object_key(orphan.0));
     let folder = path.parent().expect("a folder");
     std::fs::remove_dir_all(folder).expect("removed");
     std::os::unix::fs::symlink(folder, folder).expect("a link");
-    guards.orphans.bounds.indexes = 1;
-    let eligible = sweep(&guards).await.eligible;
-    let deletions = delete(&guards, &[orphan]).await;
+    term.orphans.bounds.indexes = 1;
+    let eligible = sweep(&term).await.eligible;
+    let deletions = delete(&term, &[orphan]).await;
     let [Deletion::Outcome(DeleteOutcome::Retry(reason))] = &deletions[..] else {
         panic!("{eligible:?}: {deletions:?}");
     };

@@ -10,8 +10,14 @@ use crate::host::PluginHost;
 
 impl<B: Backend> PluginHost<B> {
     pub(crate) async fn reclaim_leaked_parts(&self) -> Reply<ReclaimedParts> {
-        let (guards, plugin) = (self.guards.clone(), self.plugin.clone());
-        let step = self.capability(async move { Ok(guards.parts.step(&guards, &plugin).await?) });
+        let capabilities = self.capabilities.clone();
+        let plugin = self.plugin.clone();
+        let step = self.capability(async move {
+            Ok(capabilities
+                .parts
+                .step(&capabilities.guards, &plugin)
+                .await?)
+        });
         Ok(step.await?.map(|step| {
             self.advanced.fetch_or(step.more, Ordering::Relaxed);
             let (ids, deletions): (Vec<_>, Vec<_>) = step.deletions.into_iter().unzip();

@@ -18,11 +18,11 @@ use crate::model::error::chain;
 const RESPONSE_FACTOR: usize = 8;
 
 /// Consecutive records, and the offset that follows them.
-pub(super) type Batch = (Vec<StreamRecord>, u64);
+pub(crate) type Batch = (Vec<StreamRecord>, u64);
 
 impl PicomqApi {
     /// Reads up to `limit` records that fit in `max_bytes`, from an offset before the stream's end.
-    pub(super) async fn read(
+    pub(crate) async fn read(
         &self,
         mut url: Url,
         offset: u64,

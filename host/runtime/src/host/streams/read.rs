@@ -4,11 +4,11 @@ use aedile_engine::Reply;
 use aedile_engine::wit::{CallError, ErrorKind, RecordPage};
 use aedile_state::{Registry, State, Stream, StreamId};
 
+use crate::backend::picomq::Route;
 use crate::backend::{Backend, Effect};
-use crate::capability::streams::Route;
-use crate::capability::streams::calls::api::{ApiSession, Stop, TIMED_OUT};
 use crate::guard::Item;
 use crate::host::effects::CapabilityError;
+use crate::host::streams::api::{ApiSession, Stop, TIMED_OUT};
 use crate::host::{PluginHost, destructive};
 
 /// The name of a read in plans. Reading reopens a closed stream and extends a topic's TTL, so a dry

@@ -5,8 +5,8 @@ use std::time::Duration;
 use aedile_engine::Reply;
 use aedile_engine::wit::{Request, Response};
 
+use crate::backend::http::{CheckedRequest, HTTP_REQUEST};
 use crate::backend::{Backend, BackendError, Mode};
-use crate::capability::http::{CheckedRequest, HTTP_REQUEST};
 use crate::guard::Item;
 use crate::host::PluginHost;
 

@@ -4,7 +4,6 @@
 //! plugin therefore cannot open a destination, or name a file to read as a secret.
 
 mod access;
-mod calls;
 mod exchange;
 mod protected;
 mod request;

@@ -10,11 +10,11 @@ use aedile_state::{Registry, State, Stream, StreamId};
 use futures_util::future::try_join_all;
 use reqwest::Url;
 
+use crate::backend::picomq::{Refusal, Route};
 use crate::backend::{Backend, Effect};
-use crate::capability::streams::calls::api::{ApiSession, Stop, TIMED_OUT};
-use crate::capability::streams::{Refusal, Route};
 use crate::control::compat::require_confirmed;
 use crate::guard::{Guards, Item};
+use crate::host::streams::api::{ApiSession, Stop, TIMED_OUT};
 use crate::host::{PluginHost, destructive};
 
 const COMMAND: &str = "DeleteNamedStream";

@@ -97,9 +97,9 @@ impl<B: Backend> PluginHost<B> {
         cursor: Option<String>,
         limit: usize,
     ) -> Reply<(Vec<Scanned>, Option<String>)> {
-        let guards = self.guards.clone();
+        let capabilities = self.capabilities.clone();
         self.capability(async move {
-            let leftovers = Leftovers::open(&guards, kind).await?;
+            let leftovers = Leftovers::open(&capabilities, kind).await?;
             let (mut found, next) = leftovers.scan(cursor.as_deref(), limit).await?;
             for reason in found.iter_mut().filter_map(|found| found.retained.as_mut()) {
                 reason.truncate(reason.floor_char_boundary(REASON_BYTES));
@@ -114,9 +114,10 @@ impl<B: Backend> PluginHost<B> {
         kind: LeftoverKind,
         candidates: Vec<Candidate>,
     ) -> Reply<Vec<Answer>> {
-        let (guards, plugin) = (self.guards.clone(), self.plugin.clone());
+        let capabilities = self.capabilities.clone();
+        let plugin = self.plugin.clone();
         let items = self.capability(async move {
-            let leftovers = Leftovers::open(&guards, kind).await?;
+            let leftovers = Leftovers::open(&capabilities, kind).await?;
             Ok(leftovers.remove(&plugin, &candidates).await?)
         });
         Ok(items

@@ -15,7 +15,7 @@ use crate::model::elapsed;
 
 /// Why an upload or a version is kept.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Retained {
+pub(crate) enum Retained {
     NotData,
     Current,
     /// The listing does not show exactly one current version, so the age is unknown.
@@ -42,7 +42,7 @@ impl fmt::Display for Retained {
 }
 
 /// The data object that a key names.
-pub(super) fn data_object(key: &str) -> Option<ObjectId> {
+pub(crate) fn data_object(key: &str) -> Option<ObjectId> {
     match key_kind(key) {
         KeyKind::Data(id) => Some(ObjectId(id)),
         _ => None,
@@ -61,14 +61,14 @@ fn is_own_version(entry: &Leftover) -> bool {
 
 /// An entry, with the times that determine its age.
 #[derive(Clone, Debug)]
-pub(super) struct Observed {
-    pub(super) entry: Leftover,
+pub(crate) struct Observed {
+    pub(crate) entry: Leftover,
     /// When the upload began or the version became noncurrent, if that is known.
-    pub(super) since: Option<UnixMillis>,
+    pub(crate) since: Option<UnixMillis>,
     /// The store's clock when it listed the entry.
-    pub(super) store_time: UnixMillis,
+    pub(crate) store_time: UnixMillis,
     /// Whether the store spells its id differently in every listing.
-    pub(super) is_alias: bool,
+    pub(crate) is_alias: bool,
 }
 
 /// Dates all the entries of one key.
@@ -76,7 +76,7 @@ pub(super) struct Observed {
 /// A version became noncurrent when its successor was written. Services do not all list
 /// versions and delete markers in one order, so the successor is found by time. Among equal
 /// timestamps the order is unknown, and the next later one is used.
-pub(super) fn observe(history: &[Leftover], store_time: UnixMillis) -> Vec<Observed> {
+pub(crate) fn observe(history: &[Leftover], store_time: UnixMillis) -> Vec<Observed> {
     let mut times: Vec<UnixMillis> = history.iter().map(|entry| entry.created).collect();
     times.sort_unstable();
     let complete = history.iter().filter(|entry| entry.current).count() == 1;
@@ -115,7 +115,7 @@ pub(crate) struct Rules<'a> {
 
 impl Rules<'_> {
     /// Succeeds if the entry may be removed.
-    pub(super) fn judge(&self, observed: &Observed) -> Result<(), Retained> {
+    pub(crate) fn judge(&self, observed: &Observed) -> Result<(), Retained> {
         let entry = &observed.entry;
         let grace = self.grace_of(entry).ok_or(Retained::NotData)?;
         if entry.current {

@@ -7,11 +7,11 @@ use aedile_state::{ObjectId, State};
 use aedile_storage::{StorageError, Store};
 use humantime::format_duration;
 
-use super::LinkIndex;
-use super::classify::{Class, Classifier, Object};
-use super::trash;
-use crate::capability::orphans::ages;
+use super::ages;
 use crate::control::compat::require_confirmed;
+use crate::guard::LinkIndex;
+use crate::guard::usage::classify::{Class, Classifier, Object};
+use crate::guard::usage::trash;
 
 /// Says what an issued object is that is neither live, reserved nor marked, and what its deletion
 /// waits for. `now` is the database's time, and `blocked` the leader's reason to delete no orphan.

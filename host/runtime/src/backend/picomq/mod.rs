@@ -2,7 +2,6 @@
 //!
 //! It never retries and never follows a redirect by itself. The caller limits its time.
 
-pub(crate) mod calls;
 mod records;
 mod route;
 
@@ -93,7 +92,7 @@ impl PicomqApi {
             value.set_sensitive(true);
             headers.insert(AUTHORIZATION, value);
         }
-        let mut builder = crate::capability::http::direct_client().default_headers(headers);
+        let mut builder = crate::backend::http::direct_client().default_headers(headers);
         if let Some(pem) = ca {
             let certificates = Certificate::from_pem_bundle(pem)
                 .ok()

@@ -6,8 +6,8 @@ use aedile_engine::Call;
 use aedile_engine::wit::{DeleteOutcome, HostError, Sweep};
 use aedile_state::ObjectId;
 
-use super::SweepStep;
 use crate::backend::Backend;
+use crate::capability::orphans::SweepStep;
 use crate::control::compat::require_confirmed;
 use crate::host::PluginHost;
 use crate::model::lock;
@@ -18,7 +18,7 @@ impl<B: Backend> PluginHost<B> {
         // A plan lists the orphans that wait for the verification, as `usage` counts them.
         let previews = self.guards.backend.is_dry_run() && !state.is_ambiguous();
         let refusal = require_confirmed(state).err().filter(|_| !previews);
-        lock(&self.guards.orphans.refusal).clone_from(&refusal);
+        lock(&self.capabilities.orphans.refusal).clone_from(&refusal);
         if let Some(reason) = refusal {
             return Ok(Ok(Sweep {
                 listed: 0,
@@ -29,10 +29,16 @@ impl<B: Backend> PluginHost<B> {
                 held: Some(reason),
             }));
         }
-        let (guards, plugin) = (self.guards.clone(), self.plugin.clone());
+        let capabilities = self.capabilities.clone();
+        let plugin = self.plugin.clone();
         let approved = self.approved_orphans().unwrap_or(0);
         let portion = self
-            .tracked(async move { guards.orphans.step(&guards, &plugin, approved).await })
+            .tracked(async move {
+                capabilities
+                    .orphans
+                    .step(&capabilities.guards, &plugin, approved)
+                    .await
+            })
             .await?;
         if let Ok(SweepStep { found, .. }) = &portion
             && let Some(reason) = found.held.as_ref().filter(|_| approved > 0)
@@ -69,9 +75,15 @@ impl<B: Backend> PluginHost<B> {
             return Ok(Err(HostError::Unavailable(reason)));
         }
         let asked: Vec<ObjectId> = ids.iter().copied().map(ObjectId).collect();
-        let (guards, plugin) = (self.guards.clone(), self.plugin.clone());
+        let capabilities = self.capabilities.clone();
+        let plugin = self.plugin.clone();
         let deletions = self
-            .tracked(async move { guards.delete_orphans(&plugin, &asked).await })
+            .tracked(async move {
+                capabilities
+                    .orphans
+                    .delete(&capabilities.guards, &plugin, &asked)
+                    .await
+            })
             .await?;
         Ok(deletions.map(|deletions| self.outcomes(&ids, deletions)))
     }

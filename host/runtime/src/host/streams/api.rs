@@ -13,8 +13,8 @@ use aedile_engine::wit::{Answer, CallError, ErrorKind, HostError};
 use aedile_state::{Registry, State, Stream};
 use reqwest::Url;
 
+use crate::backend::picomq::{PicomqApi, Refusal, Route};
 use crate::backend::{Backend, BackendError};
-use crate::capability::streams::{PicomqApi, Refusal, Route};
 use crate::guard::{Guards, Item};
 use crate::host::PluginHost;
 

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 
 use crate::backend::{Backend, BackendError, Effect, Mode, Simulated};
+use crate::capability::Capabilities;
 use crate::guard::Guards;
 use crate::host::PluginHost;
 use crate::host::effects::CapabilityError;
@@ -46,6 +47,7 @@ fn fail<T>(kind: ErrorKind, message: String) -> Result<T> {
 /// One plugin's files, for the duration of a call.
 pub(crate) struct Bucket<B> {
     guards: Arc<Guards<B>>,
+    capabilities: Arc<Capabilities<B>>,
     plugin: Arc<str>,
     /// The total size that the files may have.
     quota: Option<u64>,
@@ -59,6 +61,7 @@ impl<B: Backend> PluginHost<B> {
     pub(crate) fn bucket(&self) -> Bucket<B> {
         Bucket {
             guards: self.guards.clone(),
+            capabilities: self.capabilities.clone(),
             plugin: self.plugin.clone(),
             quota: self.file_bytes,
             view: self.view.clone(),

@@ -17,4 +17,4 @@ pub(crate) fn file_bytes(configured: Option<u64>, grants: &[Grant]) -> Option<u6
 /// An upper bound on the size of each plugin's files in this term. It ignores deletes and replaced
 /// files, so the files are listed before any write is refused.
 #[derive(Debug, Default)]
-pub(crate) struct FileTotals(pub(super) Mutex<HashMap<Arc<str>, u64>>);
+pub(crate) struct FileTotals(pub(crate) Mutex<HashMap<Arc<str>, u64>>);

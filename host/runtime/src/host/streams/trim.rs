@@ -8,11 +8,11 @@ use aedile_log::View;
 use aedile_state::{Command, Registry, Stream, StreamId, StreamState};
 
 use crate::backend::Backend;
+use crate::backend::picomq::{Refusal, Route};
 use crate::backend::services::LOG_TRIM_WARNING;
-use crate::capability::streams::calls::api::{ApiSession, Stop};
-use crate::capability::streams::{Refusal, Route};
 use crate::control::compat::require_confirmed;
 use crate::guard::{Guards, Item, item};
+use crate::host::streams::api::{ApiSession, Stop};
 use crate::host::{PluginHost, destructive};
 
 const COMMAND: &str = "TrimStream";
