@@ -183,14 +183,14 @@ settings! {
         scope: Pass, heading: "PicoMQ",
         "Send trims to this PicoMQ stream listener [default: append them to the log]",
         "Any node of this database's cluster, as in http://pico:4437. A node does not notice a \
-         trim that reaches only the log. Plugins also need it to read records and to delete \
+         trim that reaches only the log. Plugins also need it to read and append records and to delete \
          streams by name. See docs/reference/picomq-api.md.";
     PICOMQ_TOKEN = "picomq-token", "AEDILE_PICOMQ_TOKEN", Some("TOKEN"), file: false, secret: true,
-        scope: Node, heading: "PicoMQ",
+        scope: Pass, heading: "PicoMQ",
         "Bearer token for --picomq-url; docs/reference/picomq-api.md lists its permissions",
         "Pass it in the environment, not on the command line. It is never printed.";
     PICOMQ_CA = "picomq-ca", "AEDILE_PICOMQ_CA", Some("FILE"), file: true, secret: false,
-        scope: Node, heading: "PicoMQ",
+        scope: Pass, heading: "PicoMQ",
         "Certificates to trust for --picomq-url, in PEM format [default: the system's]",
         "Use the file that PicoMQ's own clients get in PICO_CA_CERTIFICATE. It is read at start-up.";
     HTTP_ALLOW = "http-allow", "AEDILE_HTTP_ALLOW", Some("PLUGIN=ORIGIN"), file: true, secret: true,
@@ -364,6 +364,11 @@ settings! {
         "The same format as in --plugin-dir. For a_b.wasm, a-b.toml is found too, also in the \
          module's Cargo project. A test without a file uses the grants that the manifest \
          requests, an empty configuration and the default limits.";
+    RECORDS = "records", "AEDILE_RECORDS", Some("FILE"), file: false, secret: false,
+        "JSON Lines file with the records that the plugin reads",
+        "Each line is like {\"stream\": \"/orders\", \"body\": \"text\"}, and may add key, headers, \
+         timestamp, offset, partition and content_type. Streams that the state lacks are created. \
+         At most 64 MiB.";
     EXPECT = "expect", "AEDILE_EXPECT", Some("FILE"), file: false, secret: false,
         "JSON file with the expected result, a subset of the --json output",
         "Objects may omit keys. Arrays must be complete and in order.";

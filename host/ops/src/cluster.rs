@@ -38,6 +38,8 @@ pub struct Cluster {
     pub version_grace: Option<Duration>,
     /// The same for `--wal-version-grace`.
     pub wal_version_grace: Option<Duration>,
+    /// PicoMQ's API, from which a new module's dry run reads records.
+    pub picomq: Option<aedile_runtime::PicomqApi>,
     /// The limits on validating and compiling a module.
     pub engine: EngineOptions,
     /// Where modules are compiled and cached.
@@ -54,6 +56,7 @@ impl Cluster {
             dialect: DialectOptions::default(),
             storage: None,
             wal: None,
+            picomq: None,
             builtins: aedile_builtins::defaults(),
             trust: Trust::default(),
             orphans: OrphanOptions::default(),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use aedile_clock::Workers;
 use aedile_engine::{Engine, EngineOptions, Grant, Inspection, Plugin};
 use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule};
-use aedile_runtime::internal::{state_version, waiting_runs};
+use aedile_runtime::internal::{preflight_with, state_version, waiting_runs};
 use aedile_runtime::{Candidate, Plan, PlanParts, PluginSettings, PreflightError, RuntimeOptions};
 use aedile_storage::Store;
 use aedile_supply::{Bundle, SupplyError, Trust, Verdict, check_signature_text, sha256_hex};
@@ -201,7 +201,7 @@ impl Upload {
             reader: cluster.reader().await?,
             store: self.store.clone(),
         };
-        let plan = aedile_runtime::preflight(candidate, &options, parts).await;
+        let plan = preflight_with(candidate, &options, parts, cluster.picomq.clone()).await;
         plan.map_err(|error| match error {
             PreflightError::Runtime(error) => error.into(),
             error => Error::refused(&format!("`{}`", self.name()))(error),

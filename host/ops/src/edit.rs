@@ -185,7 +185,13 @@ impl<'a> Editor<'a> {
             Edit::Grant(grants) => self.draft(Action::Grant, |record| grants.add_to(record)),
             Edit::Revoke(grants) => self.draft(Action::Revoke, |record| {
                 let (names, prefixes) = (grants.checked_names()?, &grants.kv_prefixes);
-                record.grants.retain(|name| !names.contains(name));
+                // Without a name prefix, a grant is revoked for all of them.
+                let is_revoked = |text: &str| {
+                    names
+                        .iter()
+                        .any(|name| name == text || text.split(':').next() == Some(name))
+                };
+                record.grants.retain(|text| !is_revoked(text));
                 record.kv_prefixes.retain(|old| !prefixes.contains(old));
                 Ok(())
             }),

@@ -169,6 +169,9 @@ impl Grants {
                 return Err(invalid("must not contain a NUL character".to_owned()));
             }
         }
+        for name in &self.names {
+            aedile_runtime::internal::check_scope(name).map_err(Error::Invalid)?;
+        }
         add_missing(&mut record.grants, &self.checked_names()?);
         add_missing(&mut record.kv_prefixes, &self.kv_prefixes);
         Ok(())
@@ -176,14 +179,14 @@ impl Grants {
 
     pub(crate) fn checked_names(&self) -> Result<Vec<String>, Error> {
         let check = |name: &String| {
-            let grant: Grant = name.parse().map_err(|error: UnknownGrant| {
+            name.parse::<Grant>().map_err(|error: UnknownGrant| {
                 Error::Invalid(if name.contains('*') || name == "all" {
                     format!("{error}; wildcards are not supported, so name each grant")
                 } else {
                     error.to_string()
                 })
             })?;
-            Ok(grant.to_string())
+            Ok(name.clone())
         };
         self.names.iter().map(check).collect()
     }

@@ -116,6 +116,7 @@ pub mod internal {
     pub use crate::control::requested::plugin_of;
     pub use crate::control::requested::queue::waiting_runs;
     pub use crate::control::run_now::submit_run;
+    pub use crate::control::settings::check_scope;
     pub use crate::control::state_version::{
         key as state_version_key, read as state_version, write as put_state_version,
     };
@@ -130,6 +131,9 @@ pub mod internal {
     };
     pub use crate::model::store_record::KEY as STORE_KEY;
     pub use crate::node::observer::{archive_health, own_heartbeat};
+    pub use crate::plan::preflight::preflight_with;
+    pub use crate::trial::records::TestRecords;
+    pub use crate::trial::runner::trial_with_records;
 }
 
 // Released names.

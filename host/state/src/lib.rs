@@ -97,6 +97,7 @@ pub use state::State;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::apply::repair::Repair;
+    pub use crate::registry::description::Description;
     pub use crate::registry::records as names;
     pub use crate::succession::contradiction;
 }

@@ -53,6 +53,7 @@ fn testing(name: &'static str) -> Command {
             s::PLUGIN_CONFIG,
             s::PICOMQ_URL,
             s::INPUT,
+            s::RECORDS,
             s::EXPECT,
             s::ATTACKS,
             s::HTTP_ALLOW,

@@ -69,6 +69,19 @@ async fn read_state(config: &Config) -> anyhow::Result<State> {
     Ok(view?.state)
 }
 
+/// Prints the first warning about each plugin in a dry run's commands.
+fn print_warnings(commands: &[aedile_runtime::plan::PlannedCommand]) {
+    let mut reported = std::collections::BTreeSet::new();
+    for command in commands {
+        if let Some(warning) = command.warning()
+            && reported.insert(&command.plugin)
+        {
+            let text = format!("{}: {warning}", command.plugin);
+            crate::output::line(&crate::output::style::Style::stdout().warn(&text));
+        }
+    }
+}
+
 /// The configured cluster, for actions that need only its database.
 fn database(config: &Config) -> anyhow::Result<Cluster> {
     let mut cluster = Cluster::new(config.meta_url()?);

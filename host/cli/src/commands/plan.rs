@@ -101,6 +101,7 @@ fn print(plan: &Plan, reclaimed: &Reclaimed, limit: Option<usize>) {
             ticks.plugin, ticks.version
         )));
     }
+    super::print_warnings(&plan.commands);
     for problem in &plan.problems {
         output::line(&style.bad(&format!(
             "\n{} cannot run: {}",

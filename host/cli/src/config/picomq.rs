@@ -13,7 +13,7 @@ const MAX_CA_BYTES: u64 = 1 << 20;
 
 impl Config {
     /// A client, if a URL is set.
-    pub(super) fn picomq(&self) -> Result<Option<PicomqApi>, ConfigError> {
+    pub(crate) fn picomq(&self) -> Result<Option<PicomqApi>, ConfigError> {
         let (token, ca) = (
             self.text(settings::PICOMQ_TOKEN),
             self.text(settings::PICOMQ_CA),

@@ -104,6 +104,9 @@ async fn check_file(engine: &Engine, file: &Path) -> Result<String, Cause> {
     let settings = settings.map_err(|error| with_path(&toml, error))?;
     let grants: Result<Grants, _> = settings.grants.iter().map(|name| name.parse()).collect();
     let grants = grants.map_err(|error| with_path(&toml, error))?;
+    for text in &settings.grants {
+        aedile_runtime::internal::check_scope(text)?;
+    }
     let plugin = engine.load(bytes, &grants).await?;
     check_settings(&plugin, &settings).await?;
     let (name, version) = (&plugin.manifest().name, &plugin.manifest().version);

@@ -1,18 +1,20 @@
 //! The dry-run backend. Commands change a scratch copy of the state; deletes are only
 //! recorded.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, UnixMillis};
 use aedile_log::{Answer, View};
-use aedile_state::{Changes, Command, ObjectId, Operation, Rejection, State, Value};
+use aedile_state::{Changes, Command, ObjectId, Operation, Rejection, State, StreamId, Value};
 use aedile_storage::{DeleteCheck, DeleteOutcome, Store, Stored, object_key};
 use async_trait::async_trait;
 
 use super::effect::Overlay;
-use super::{Backend, BackendError, Catalog, DeleteCandidate, Effect, Mode, Simulated};
+use super::{
+    Backend, BackendError, Catalog, DeleteCandidate, Effect, Mode, Simulated, SimulatedStream,
+};
 use crate::backend::{ClockJump, DatabaseTime};
 use crate::model::error::chain;
 use crate::model::orphan::{Orphan, is_note};
@@ -35,6 +37,18 @@ pub(crate) struct Effects {
     pub(crate) proposed: Vec<Command>,
     /// The identity of each [`Effect`]. They are also listed in `commands`.
     pub(crate) external: Vec<String>,
+    /// By plugin.
+    pub(crate) records: BTreeMap<String, RecordsSeen>,
+}
+
+/// What a dry run could show a plugin of the records that it asked for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct RecordsSeen {
+    pub(crate) count: u64,
+    /// Why some were skipped. A failure of the plugin then proves nothing.
+    pub(crate) skipped: Option<String>,
+    /// The failure of PicoMQ that caused a skip, if one did.
+    pub(crate) outage: Option<String>,
 }
 
 /// The simulated state of a dry run.
@@ -44,6 +58,7 @@ pub(crate) struct World {
     /// Objects whose deletion was simulated. They read as absent.
     pub(crate) gone: HashSet<ObjectId>,
     pub(crate) overlay: Overlay,
+    pub(crate) streams: BTreeMap<StreamId, SimulatedStream>,
 }
 
 #[derive(Debug)]
@@ -115,6 +130,26 @@ impl Dry {
     /// The current simulated state.
     pub(crate) fn world(&self) -> World {
         self.scratch().world.clone()
+    }
+
+    /// Reads or changes the simulated state.
+    pub(crate) fn with_world<T>(&self, change: impl FnOnce(&mut World) -> T) -> T {
+        change(&mut self.scratch().world)
+    }
+
+    /// Reads or changes what a plugin has seen of records.
+    pub(crate) fn records_seen<T>(
+        &self,
+        plugin: &str,
+        change: impl FnOnce(&mut RecordsSeen) -> T,
+    ) -> T {
+        change(
+            self.scratch()
+                .effects
+                .records
+                .entry(plugin.to_owned())
+                .or_default(),
+        )
     }
 
     /// Takes the recorded effects.
@@ -330,8 +365,8 @@ impl Backend for Dry {
         self.scratch().world.gone.contains(&id)
     }
 
-    fn is_dry_run(&self) -> bool {
-        true
+    fn dry(&self) -> Option<&Dry> {
+        Some(self)
     }
 
     /// As in a live run, the answer is up to date from the next tick on: reading the

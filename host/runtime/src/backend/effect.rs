@@ -50,6 +50,8 @@ pub(crate) struct Effect {
     pub(super) command: &'static str,
     pub(super) detail: String,
     content: Option<u64>,
+    /// Memory that its simulation keeps outside `changes`.
+    kept_bytes: usize,
     changes: Vec<(String, Simulated)>,
 }
 
@@ -60,6 +62,7 @@ impl Effect {
             command,
             detail: detail.into(),
             content: None,
+            kept_bytes: 0,
             changes: Vec::new(),
         }
     }
@@ -67,6 +70,12 @@ impl Effect {
     /// Sets the payload, which a canary compares but nothing displays.
     pub(crate) fn content(mut self, bytes: &[u8]) -> Self {
         self.content = Some(fingerprint(bytes));
+        self
+    }
+
+    /// Counts memory that the caller keeps for the simulation against the dry run's limit.
+    pub(crate) fn keeps(mut self, bytes: usize) -> Self {
+        self.kept_bytes = bytes;
         self
     }
 
@@ -127,7 +136,7 @@ impl Overlay {
             Simulated::Written(bytes) => resource.len() + bytes.len(),
             Simulated::Removed | Simulated::Copied { .. } => resource.len(),
         });
-        let bytes = self.bytes + effect.detail.len() + sizes.sum::<usize>();
+        let bytes = self.bytes + effect.kept_bytes + effect.detail.len() + sizes.sum::<usize>();
         check_capacity(bytes)?;
         self.bytes = bytes;
         self.resources.extend(effect.changes.iter().cloned());

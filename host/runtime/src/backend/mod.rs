@@ -6,6 +6,7 @@
 mod catalog;
 mod clock;
 mod dry;
+mod dry_streams;
 pub(crate) mod effect;
 pub(crate) mod http;
 mod live;
@@ -28,7 +29,8 @@ use crate::model::orphan::Orphan;
 pub(crate) use catalog::{Catalog, Sizes, Tailed, stored_size};
 pub use clock::ClockJump;
 pub(crate) use clock::{ClockGuard, DatabaseTime, clock_acceptance};
-pub(crate) use dry::{Dry, Effects, World};
+pub(crate) use dry::{Dry, Effects, RecordsSeen, World};
+pub(crate) use dry_streams::SimulatedStream;
 pub(crate) use effect::{Effect, Mode, Simulated, fingerprint};
 pub(crate) use live::{Live, PluginLookup, fence};
 
@@ -160,7 +162,12 @@ pub(crate) trait Backend: Send + Sync + 'static {
 
     /// Whether commands and deletes are only simulated.
     fn is_dry_run(&self) -> bool {
-        false
+        self.dry().is_some()
+    }
+
+    /// This backend, if it is a dry run's.
+    fn dry(&self) -> Option<&Dry> {
+        None
     }
 
     /// For an object missing from the store, returns its metadata as of the dry run's view

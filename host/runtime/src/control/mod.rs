@@ -37,7 +37,7 @@ mod record;
 pub(crate) mod requested;
 pub(crate) mod rollback;
 pub(crate) mod run_now;
-mod settings;
+pub(crate) mod settings;
 pub(crate) mod state_version;
 mod step_down;
 pub(crate) mod stop_file;

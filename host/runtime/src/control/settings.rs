@@ -154,7 +154,12 @@ impl LimitChanges {
 pub fn missing_grants(wanted: &[Grant], record: &Record) -> Vec<Grant> {
     wanted
         .iter()
-        .filter(|wanted| !record.grants.iter().any(|text| *text == wanted.to_string()))
+        .filter(|wanted| {
+            !record
+                .grants
+                .iter()
+                .any(|text| text.parse() == Ok(**wanted))
+        })
         .copied()
         .collect()
 }
@@ -164,9 +169,38 @@ pub fn grant_command(name: &str, grants: &[Grant]) -> String {
     let mut text = format!("aedile plugin grant {name}");
     for grant in grants {
         text.push(' ');
-        text.push_str(&grant.to_string());
+        text.push_str(&grant_argument(grant));
     }
     text
+}
+
+/// A grant as an operator must write it.
+pub(crate) fn grant_argument(grant: &Grant) -> String {
+    let scope = if grant.needs_scope() { ":PREFIX" } else { "" };
+    format!("{grant}{scope}")
+}
+
+/// Checks the name prefix in a grant that an operator gives.
+///
+/// # Errors
+/// The grant needs a prefix, and has none that can be granted.
+pub fn check_scope(text: &str) -> Result<(), String> {
+    let Some(grant) = text.parse().ok().filter(Grant::needs_scope) else {
+        return Ok(());
+    };
+    let prefix = Grant::scope(text).unwrap_or_default();
+    if !prefix.starts_with('/') || prefix.contains(|c: char| c == '*' || c.is_control()) {
+        return Err(format!(
+            "`{grant}` must be limited to the start of a stream name, as in `{grant}:/orders`; begin it \
+             with a slash, and use no wildcards"
+        ));
+    }
+    if prefix.starts_with("/_") {
+        return Err(format!(
+            "`{prefix}` is reserved for PicoMQ's internal streams"
+        ));
+    }
+    Ok(())
 }
 
 /// Plugins whose work PicoMQ nodes also do while they hold the shared lease.

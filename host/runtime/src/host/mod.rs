@@ -20,6 +20,7 @@ mod storage;
 mod streams;
 mod view;
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -27,12 +28,13 @@ use std::time::Duration;
 
 use aedile_clock::BootInstant;
 use aedile_engine::wit::{
-    Answer, Archive, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, Extent,
-    HostError, KvEntry, Level, Mark, Node, NodeStatus, Object, Put, ReadableStream, ReclaimedParts,
-    RecordPage, Request, Reservation, Response, Stored, Stream, StreamAt, StreamCursor, StreamEnd,
-    StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
+    Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
+    DeleteOutcome, Extent, HostError, KvEntry, Level, Mark, NewRecord, Node, NodeStatus, Object,
+    Put, ReadableStream, ReclaimedParts, RecordPage, Request, Reservation, Response, Stored,
+    Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamObject, StreamUsage, Sweep,
+    Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
-use aedile_engine::{Call, Fatal, Host, Reply};
+use aedile_engine::{Call, Fatal, Grant, Host, Reply};
 use aedile_log::View;
 use aedile_state::{Registry, State, StreamId};
 use async_trait::async_trait;
@@ -63,6 +65,10 @@ pub(crate) struct PluginHost<B> {
     /// Cancelled when the tick is asked to return.
     pub(crate) stop: CancellationToken,
     pub(crate) keys: KeyRule,
+    /// The prefixes of the stream names that the plugin may create and append to.
+    append_prefixes: Vec<String>,
+    /// The streams that `records.create` has returned, which `view` may lack.
+    created: BTreeMap<StreamId, String>,
     /// The plugin's key-value quota.
     pub(crate) quota: KvQuota,
     /// The total size that the plugin's files may have.
@@ -100,6 +106,12 @@ impl<B: Backend> PluginHost<B> {
             stop: CancellationToken::new(),
             keys: KeyRule::new(plugin, settings.kv_prefixes.clone()),
             quota: KvQuota::new(settings.limits.kv_bytes),
+            append_prefixes: settings
+                .grants
+                .iter()
+                .filter_map(|text| Some(Grant::scope(text)?.to_owned()))
+                .collect(),
+            created: BTreeMap::new(),
             file_bytes: None,
             names: OnceLock::new(),
             shares: OnceLock::new(),
@@ -335,6 +347,23 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
         max_bytes: usize,
     ) -> Reply<RecordPage> {
         self.records(StreamId(id), offset, limit, max_bytes).await
+    }
+
+    async fn create_stream(&mut self, name: String, content_type: String) -> Reply<u64> {
+        self.create(&name, content_type).await
+    }
+
+    async fn append_records(
+        &mut self,
+        id: u64,
+        offset: u64,
+        items: Vec<NewRecord>,
+    ) -> Result<Result<u64, AppendError>, Fatal> {
+        self.append(StreamId(id), offset, items).await
+    }
+
+    fn describe_stream(&mut self, name: &str) -> Result<Option<StreamDescription>, CallError> {
+        self.description(name)
     }
 
     async fn http_send(&mut self, request: Request, max_bytes: usize) -> Reply<Response> {

@@ -61,6 +61,16 @@ pub struct PlannedCommand {
     pub detail: String,
 }
 
+/// Precedes the reason in the detail of a read whose records a dry run has skipped.
+pub(crate) const NOT_EXERCISED: &str = "the code that handles records was not exercised: ";
+
+impl PlannedCommand {
+    /// A warning, if this is a read whose records the dry run has skipped.
+    pub fn warning(&self) -> Option<&str> {
+        self.detail.find(NOT_EXERCISED).map(|at| &self.detail[at..])
+    }
+}
+
 /// An orphan that a pass would not delete yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

@@ -1,6 +1,6 @@
 //! Dry runs: compute what a pass would do, without writing anything.
 
-mod preflight;
+pub(crate) mod preflight;
 mod run;
 
 pub use preflight::{Candidate, PreflightError, preflight};

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use super::Plan;
 use super::run::{DryRun, PlanParts, close, control};
+use crate::backend::picomq::PicomqApi;
+use crate::backend::services::Services;
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
 use crate::model::settings::PluginSettings;
@@ -15,7 +17,8 @@ use crate::source::{GrantSource, load};
 pub struct Candidate {
     /// The module's bytes.
     pub bytes: Arc<[u8]>,
-    /// The settings. `grants` is ignored: a dry run changes nothing, so the module receives
+    /// The settings. `grants` only limits appends to its name prefixes, if it has any:
+    /// a dry run changes nothing, so the module receives
     /// the grants that its manifest requests.
     pub settings: PluginSettings,
 }
@@ -45,6 +48,19 @@ pub async fn preflight(
     options: &RuntimeOptions,
     parts: PlanParts,
 ) -> Result<Plan, PreflightError> {
+    preflight_with(candidate, options, parts, None).await
+}
+
+/// [`preflight`] that reads real records from `picomq`.
+///
+/// # Errors
+/// As [`preflight`].
+pub async fn preflight_with(
+    candidate: Candidate,
+    options: &RuntimeOptions,
+    parts: PlanParts,
+    picomq: Option<PicomqApi>,
+) -> Result<Plan, PreflightError> {
     let PlanParts {
         clock,
         engine,
@@ -69,18 +85,22 @@ pub async fn preflight(
         .await
         .map_err(|failure| PreflightError::Refused(failure.text))?;
         let view = reader.view().await.map_err(RuntimeError::Log)?;
-        let services = crate::backend::services::Services::default().assuming_configured();
+        let services = Services {
+            picomq,
+            ..Services::default().assuming_configured()
+        };
         let run = DryRun::begin(view, options, &services, clock, &reader, store).await?;
         let ticked = tick(&run.capabilities, &loaded, &run.identity, control()).await;
-        if ticked.end.failure.is_some() {
-            return Err(PreflightError::Tick(ticked.end.text));
-        }
         let result = PluginPass {
             loaded,
             ticks: 1,
-            failure: None,
+            failure: ticked.end.failure.map(|_| ticked.end.text),
         };
-        Ok(run.end(&[result]))
+        let plan = run.end(&[result]);
+        match plan.plugins.iter().find_map(|ticks| ticks.failure.clone()) {
+            Some(failure) => Err(PreflightError::Tick(failure)),
+            None => Ok(plan),
+        }
     }
     .await;
     close(reader).await;

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Plan, PlanTotals, PlannedOrphan, PlannedOrphans, PlannedTicks};
 use crate::backend::services::Services;
-use crate::backend::{Backend as _, ClockGuard, DatabaseTime, Dry};
+use crate::backend::{Backend as _, ClockGuard, DatabaseTime, Dry, Effects};
 use crate::capability::Capabilities;
 use crate::control::stop_file;
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust, Window};
@@ -43,7 +43,7 @@ pub async fn plan(options: RuntimeOptions, parts: PlanParts) -> Result<Plan, Run
     plan_with(options, parts, &Services::default()).await
 }
 
-/// [`plan`] for a node that has these services. Nothing is sent to them.
+/// [`plan`] for a node that has these services. Only reads of records are sent to them.
 ///
 /// # Errors
 /// As [`plan`].
@@ -213,7 +213,11 @@ impl DryRun {
         let guards = &self.capabilities.guards;
         let end = guards.backend.latest();
         let left = left_over(guards, &end.state, self.until);
-        let noted = guards.backend.take_effects();
+        let mut noted = guards.backend.take_effects();
+        let plugins = result
+            .iter()
+            .map(|pass| planned_ticks(pass, &mut noted))
+            .collect();
         let mut plan = Plan {
             index: self.index,
             now: self.now,
@@ -227,16 +231,7 @@ impl DryRun {
             held: left.held,
             store_suspect: guards.store_problem(&end.state),
             orphans: orphans(&self.capabilities),
-            plugins: result
-                .iter()
-                .map(|result| PlannedTicks {
-                    plugin: result.loaded.name().to_owned(),
-                    version: result.loaded.manifest().version.clone(),
-                    digest: result.loaded.plugin.digest().to_owned(),
-                    ticks: result.ticks,
-                    failure: result.failure.clone(),
-                })
-                .collect(),
+            plugins,
             problems: Vec::new(),
             totals: PlanTotals::default(),
         };
@@ -244,6 +239,26 @@ impl DryRun {
         plan.totals = totals(&plan);
         plan.totals.waiting = left.waiting;
         plan
+    }
+}
+
+/// Reports a plugin's ticks. If records were skipped, a failure is only added to that warning,
+/// because a correct plugin may fail without them.
+fn planned_ticks(pass: &PluginPass, effects: &mut Effects) -> PlannedTicks {
+    let name = pass.loaded.name();
+    let mut failure = pass.failure.clone();
+    let mut commands = effects.commands.iter_mut();
+    if let Some(read) = commands.find(|it| it.plugin == name && it.warning().is_some())
+        && let Some(failure) = failure.take()
+    {
+        read.detail = format!("{}; without them, its tick failed: {failure}", read.detail);
+    }
+    PlannedTicks {
+        plugin: name.to_owned(),
+        version: pass.loaded.manifest().version.clone(),
+        digest: pass.loaded.plugin.digest().to_owned(),
+        ticks: pass.ticks,
+        failure,
     }
 }
 

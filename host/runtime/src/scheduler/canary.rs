@@ -15,9 +15,10 @@ use aedile_state::Command;
 
 use super::tick::tick_seeded;
 use super::{LeaderIdentity, PluginHealthRegistry};
-use crate::backend::{Backend as _, BackendError, Dry, Effects, Live, fingerprint};
+use crate::backend::{Backend as _, BackendError, Dry, Effects, Live, RecordsSeen, fingerprint};
 use crate::capability::Capabilities;
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy};
+use crate::model::plan::NOT_EXERCISED;
 use crate::model::schedule::Failure;
 use crate::source::{Canary, LoadedPlugin};
 
@@ -40,6 +41,8 @@ pub(crate) struct Progress {
     retries: u32,
     /// Why the last tick did not advance the count.
     obstacle: Option<String>,
+    /// What its ticks have read, if it reads records.
+    records: Option<RecordsSeen>,
 }
 
 /// The result of one canary tick.
@@ -120,6 +123,15 @@ impl Progress {
         Step::Inconclusive { news, after }
     }
 
+    /// Adds what one tick has read.
+    fn saw(&mut self, tick: &RecordsSeen) {
+        let records = self.records.get_or_insert_default();
+        records.count += tick.count;
+        if tick.skipped.is_some() {
+            records.skipped.clone_from(&tick.skipped);
+        }
+    }
+
     /// Records one comparison.
     fn compared(&mut self, difference: Option<String>) -> Step {
         (self.retries, self.obstacle) = (0, None);
@@ -134,6 +146,15 @@ impl Progress {
         let ticks = match self.done {
             1 => "1 canary tick".to_owned(),
             done => format!("{done} canary ticks"),
+        };
+        let ticks = match &self.records {
+            None => ticks,
+            Some(RecordsSeen {
+                skipped: Some(reason),
+                ..
+            }) => format!("{ticks} ({NOT_EXERCISED}{reason})"),
+            Some(RecordsSeen { count: 0, .. }) => format!("{ticks} ({NOT_EXERCISED}it read none)"),
+            Some(RecordsSeen { count, .. }) => format!("{ticks} (records read: {count})"),
         };
         let summary = match (&self.last, self.differing) {
             (Some(last), differing) => {
@@ -258,11 +279,25 @@ pub(crate) async fn step(
             Box::new(host)
         })
         .await;
-        (ticked, Actions::of(scratch.guards.backend.take_effects()))
+        let mut effects = scratch.guards.backend.take_effects();
+        let records = effects.records.remove(loaded.name()).unwrap_or_default();
+        (ticked, Actions::of(effects), records)
     };
-    let (ticked, new) = plan(&canary.loaded).await;
+    let (ticked, new, mut records) = plan(&canary.loaded).await;
     let text = &ticked.end.text;
-    match ticked.end.failure {
+    if let Some(reason) = &records.outage
+        && records.count == 0
+    {
+        return update(&|progress| progress.retried(reason, Duration::ZERO, false));
+    }
+    let mut failure = ticked.end.failure;
+    // A correct version may fail without the records that it asked for.
+    if let Some(reason) = &mut records.skipped
+        && failure.take().is_some()
+    {
+        *reason = format!("{reason}; without them, its tick failed: {text}");
+    }
+    match failure {
         Some(Failure::Reject | Failure::Fault) => {
             return update(&|progress| progress.failed(text.clone()));
         }
@@ -279,7 +314,12 @@ pub(crate) async fn step(
         plan(loaded).await.1
     };
     let difference = Actions::difference(&old, &new);
-    update(&|progress| progress.compared(difference.clone()))
+    update(&|progress| {
+        if canary.loaded.manifest().requests("records.read") {
+            progress.saw(&records);
+        }
+        progress.compared(difference.clone())
+    })
 }
 
 /// Capabilities for a dry run on `view`, configured like those of the term.

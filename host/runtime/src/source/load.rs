@@ -7,6 +7,7 @@ use aedile_engine::{Engine, Grant, Grants, Manifest, Plugin};
 
 use super::PluginSettings;
 use crate::control::check_named_lease_allowed;
+use crate::control::settings::{check_scope, grant_argument};
 use crate::model::error::chain;
 use crate::model::schedule::Interval;
 use crate::model::timetable::{Cron, Timetable};
@@ -92,7 +93,7 @@ pub(crate) struct LoadFailure {
 pub(crate) async fn load(
     engine: &Engine,
     bytes: Arc<[u8]>,
-    settings: PluginSettings,
+    mut settings: PluginSettings,
     grant_source: GrantSource,
     origin: String,
 ) -> Result<Arc<LoadedPlugin>, LoadFailure> {
@@ -114,7 +115,19 @@ pub(crate) async fn load(
         text,
     };
     let granted = match grant_source {
-        GrantSource::Builtin => manifest.grants.clone(),
+        GrantSource::Builtin => {
+            if !settings
+                .grants
+                .iter()
+                .any(|text| Grant::scope(text).is_some())
+            {
+                let scoped = manifest.grants.iter().filter(|grant| grant.needs_scope());
+                settings
+                    .grants
+                    .extend(scoped.map(|grant| format!("{grant}:/")));
+            }
+            manifest.grants.clone()
+        }
         // A disabled plugin never ticks, so it needs no approval.
         GrantSource::Settings if !settings.enabled => manifest.grants.clone(),
         GrantSource::Settings => {
@@ -206,6 +219,7 @@ fn parse(texts: &[String]) -> Result<Vec<Grant>, String> {
     texts
         .iter()
         .map(|text| {
+            check_scope(text).map_err(|reason| format!("`grants`: {reason}"))?;
             text.parse::<Grant>()
                 .map_err(|error| format!("`grants`: {}", chain(&error)))
         })
@@ -216,14 +230,14 @@ fn parse(texts: &[String]) -> Result<Vec<Grant>, String> {
 fn missing_grants_error(wanted: &[Grant], granted: &[Grant], lacking: &[&Grant]) -> String {
     let quoted = |grants: &mut dyn Iterator<Item = &Grant>| {
         grants
-            .map(|grant| format!("\"{grant}\""))
+            .map(|grant| format!("\"{}\"", grant_argument(grant)))
             .collect::<Vec<_>>()
             .join(", ")
     };
     let mut all: Vec<&Grant> = granted.iter().collect();
     all.extend(wanted.iter().filter(|grant| !granted.contains(grant)));
     let destructive = if lacking.iter().any(|grant| grant.destructive()) {
-        ", including a destructive grant that can remove live data from the catalog"
+        ", including a destructive grant that can change or remove live data"
     } else {
         ""
     };

@@ -1,11 +1,13 @@
 //! Describes the difference between two final states.
 
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 use std::fmt::Debug;
 
+use aedile_engine::wit::StreamRecord;
 use aedile_state::State;
 
-use crate::backend::{Simulated, World, fingerprint};
+use crate::backend::{Simulated, SimulatedStream, World, fingerprint};
 use crate::model::report::operation_name;
 
 /// Longest value that is shown, in bytes.
@@ -14,7 +16,8 @@ const SHOWN: usize = 64;
 /// Returns the first difference, if any. Ignores the order of marks in the destroyed queue.
 pub(super) fn difference(one: &World, other: &World) -> Option<String> {
     let (a, b) = (&one.view.state, &other.view.state);
-    first("key", keys(a), keys(b))
+    appended(one, other)
+        .or_else(|| first("key", keys(a), keys(b)))
         .or_else(|| first("the mark of object", marks(a), marks(b)))
         .or_else(|| {
             let objects = |state: &State| {
@@ -55,6 +58,31 @@ pub(super) fn difference(one: &World, other: &World) -> Option<String> {
         })
         .or_else(|| first("the bytes of object", gone(one), gone(other)))
         .or_else(|| first("resource", resources(one), resources(other)))
+}
+
+/// The first simulated record that differs.
+fn appended(one: &World, other: &World) -> Option<String> {
+    let none = SimulatedStream::default();
+    let ids = BTreeSet::from_iter(one.streams.keys().chain(other.streams.keys()));
+    ids.into_iter().find_map(|id| {
+        let [mut expected, mut found] =
+            [one, other].map(|world| world.streams.get(id).unwrap_or(&none).records_from(0));
+        let mut pairs = std::iter::repeat_with(|| (expected.next(), found.next()));
+        let (expected, found) =
+            pairs.find(|(expected, found)| expected != found || expected.is_none())?;
+        let listed = |record: Option<&StreamRecord>| {
+            Vec::from_iter(record.map(|record| {
+                let body = shown(record.body.as_deref().unwrap_or_default());
+                let hash = fingerprint(format!("{record:?}").as_bytes()) as u32;
+                (record.offset, format!("{body} ({hash:08x})"))
+            }))
+        };
+        first(
+            &format!("the record of stream {id} at offset"),
+            listed(expected),
+            listed(found),
+        )
+    })
 }
 
 /// Sorted keys with their display values.

@@ -15,7 +15,8 @@
 mod diff;
 mod measure;
 mod recording;
-mod runner;
+pub(crate) mod records;
+pub(crate) mod runner;
 mod wire;
 
 use std::collections::BTreeMap;
@@ -25,11 +26,9 @@ use aedile_clock::{SharedClock, UnixMillis};
 use aedile_engine::Engine;
 use aedile_log::View;
 use aedile_storage::Store;
-use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use crate::backend::services::Services;
-use crate::control::check_input;
 use crate::model::orphan::OrphanOptions;
 use crate::model::plan::{PlannedClean, PlannedCommand, PlannedDelete, PlannedExpiry};
 use crate::model::report::LeftObject;
@@ -202,26 +201,7 @@ pub async fn trial_with_input(
     services: &Services,
     input: Option<&str>,
 ) -> Result<Trial, TrialError> {
-    trial_with_input_boxed(environment, subject, attacks, services, input).await
-}
-
-#[inline(never)]
-fn trial_with_input_boxed<'a>(
-    environment: &'a TestEnvironment,
-    subject: &'a Subject,
-    attacks: usize,
-    services: &'a Services,
-    input: Option<&'a str>,
-) -> BoxFuture<'a, Result<Trial, TrialError>> {
-    Box::pin(async move {
-        input
-            .map(check_input)
-            .transpose()
-            .map_err(TrialError::Unfit)?;
-        let mut runner = runner::Runner::prepare(environment, subject).await?;
-        runner.input = input.map(str::to_owned);
-        Ok(runner.with_services(services.clone()).run(attacks).await)
-    })
+    runner::trial_with_records(environment, subject, attacks, services, input, None).await
 }
 
 // Released names.

@@ -4,10 +4,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use aedile_engine::wit::{
-    Answer, Archive, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, ErrorKind,
-    Extent, KvEntry, Level, Mark, Node, NodeStatus, Object, Put, ReadableStream, ReclaimedParts,
-    RecordPage, Request, Reservation, Response, Stored, Stream, StreamAt, StreamCursor, StreamEnd,
-    StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
+    Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
+    DeleteOutcome, ErrorKind, Extent, KvEntry, Level, Mark, NewRecord, Node, NodeStatus, Object,
+    Put, ReadableStream, ReclaimedParts, RecordPage, Request, Reservation, Response, Stored,
+    Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamObject, StreamUsage, Sweep,
+    Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 use aedile_engine::{Call, Fatal, Host, Reply};
 use async_trait::async_trait;
@@ -179,23 +180,37 @@ impl<H: Host> RecordingHost<H> {
     }
 }
 
+/// The error of a call whose response was lost.
+trait LostResponse: Wire {
+    fn lost() -> Self;
+}
+
+impl LostResponse for CallError {
+    fn lost() -> Self {
+        Self::new(ErrorKind::Unavailable, "the response was lost")
+    }
+}
+
+impl LostResponse for AppendError {
+    fn lost() -> Self {
+        Self::Unknown(CallError::lost().message)
+    }
+}
+
 /// Forwards and records a call with a single effect, injecting any scheduled fault.
-async fn send_one<T: Wire>(
+async fn send_one<T: Wire, E: LostResponse>(
     journal: &SharedJournal,
     function: &str,
     to_host: usize,
-    call: impl Future<Output = Reply<T>>,
-) -> Reply<T> {
+    call: impl Future<Output = Result<Result<T, E>, Fatal>>,
+) -> Result<Result<T, E>, Fatal> {
     let how = lock(journal).sends(function, 1);
     if how == Some(Stop::Before) {
         return Err(Fatal::LeaseLost);
     }
     let reply = match (how, call.await?) {
         (Some(Stop::After | Stop::Half), _) => return Err(Fatal::LeaseLost),
-        (Some(Stop::AnswerLost), Ok(_)) => Err(CallError::new(
-            ErrorKind::Unavailable,
-            "the response was lost",
-        )),
+        (Some(Stop::AnswerLost), Ok(_)) => Err(E::lost()),
         (_, reply) => reply,
     };
     lock(journal).crossed(function, to_host, reply.wire());
@@ -479,6 +494,29 @@ impl<H: Host> Host for RecordingHost<H> {
         let reply = self.host.read_records(id, offset, limit, max_bytes).await;
         self.note("records.read", 20, &reply);
         reply
+    }
+
+    async fn create_stream(&mut self, name: String, content_type: String) -> Reply<u64> {
+        let to_host = name.wire() + content_type.wire();
+        let call = self.host.create_stream(name, content_type);
+        send_one(&self.journal, "records.create", to_host, call).await
+    }
+
+    async fn append_records(
+        &mut self,
+        id: u64,
+        offset: u64,
+        items: Vec<NewRecord>,
+    ) -> Result<Result<u64, AppendError>, Fatal> {
+        let to_host = items.wire();
+        let call = self.host.append_records(id, offset, items);
+        send_one(&self.journal, "records.append", to_host, call).await
+    }
+
+    fn describe_stream(&mut self, name: &str) -> Result<Option<StreamDescription>, CallError> {
+        self.reads("streams.describe", name.len(), |host| {
+            host.describe_stream(name)
+        })
     }
 
     async fn bucket_compose(

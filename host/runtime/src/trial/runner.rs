@@ -4,16 +4,19 @@ use std::sync::{Arc, Mutex};
 
 use aedile_engine::Control;
 use aedile_log::View;
+use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
 use super::diff::difference;
 use super::recording::{Journal, RecordingHost, SharedJournal, Stop, lock};
+use super::records::TestRecords;
 use super::{
     CONVERGENCE_TICKS, Divergence, Subject, TestEnvironment, Trial, TrialError, TrialTick,
 };
 use crate::backend::services::Services;
 use crate::backend::{Backend as _, Dry, World};
 use crate::capability::Capabilities;
+use crate::control::check_input;
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust};
 use crate::model::entropy::Entropy;
 use crate::scheduler::{LeaderIdentity, TickResult, left_over, tick_on};
@@ -25,6 +28,33 @@ const TICKS: usize = 10_000;
 const RETRIES: usize = 3;
 /// Maximum ticks searched to find the one that is unsafe to repeat.
 const DOUBLED: usize = 32;
+
+/// Tests a plugin with an input and records, if they are given.
+///
+/// # Errors
+/// Fails if the plugin cannot be loaded, or a node would refuse the input.
+#[inline(never)]
+pub fn trial_with_records<'a>(
+    environment: &'a TestEnvironment,
+    subject: &'a Subject,
+    attacks: usize,
+    services: &'a Services,
+    input: Option<&'a str>,
+    records: Option<TestRecords>,
+) -> BoxFuture<'a, Result<Trial, TrialError>> {
+    Box::pin(async move {
+        input
+            .map(check_input)
+            .transpose()
+            .map_err(TrialError::Unfit)?;
+        let mut runner = Runner::prepare(environment, subject).await?;
+        runner.input = input.map(str::to_owned);
+        if let Some(TestRecords(world)) = records {
+            runner.start = world;
+        }
+        Ok(runner.with_services(services.clone()).run(attacks).await)
+    })
+}
 
 /// How a run ended.
 #[derive(Debug)]
@@ -231,7 +261,7 @@ impl<'a> Runner<'a> {
             plugin: manifest.name.clone(),
             version: manifest.version.to_string(),
             digest: self.loaded.plugin.digest().to_owned(),
-            index: self.start.view.index,
+            index: self.environment.view.index,
             now: self.environment.now.0,
             ..Trial::default()
         };

@@ -3,11 +3,11 @@
 
 use aedile_engine::Fatal;
 use aedile_engine::wit::{
-    Answer, Archive, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, Extent,
-    Header, HostError, KvEntry, Mark, Node, NodeStatus, Object, Put, ReadableStream,
-    ReclaimedParts, RecordHeader, RecordPage, Refusal, Request, Reservation, Response, Stored,
-    Stream, StreamAt, StreamEnd, StreamObject, StreamRecord, StreamUsage, Sweep, Transfer, Trim,
-    Upload, UploadPage, Version, VersionPage,
+    Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
+    DeleteOutcome, Extent, Header, HostError, KvEntry, Mark, NewRecord, Node, NodeStatus, Object,
+    Put, ReadableStream, ReclaimedParts, RecordHeader, RecordPage, Refusal, Request, Reservation,
+    Response, Stored, Stream, StreamAt, StreamDescription, StreamEnd, StreamObject, StreamRecord,
+    StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 
 /// A value passed between plugin and host.
@@ -84,6 +84,7 @@ records! {
     Compaction: objects;
     Header: name, value;
     KvEntry: key, value;
+    NewRecord: key, headers, body;
     Node: http_address;
     Put: key, value;
     ReadableStream: usage;
@@ -93,6 +94,7 @@ records! {
     Request: method, url, headers, body;
     Response: headers, body;
     Stored: key;
+    StreamDescription: name, partitions, content_type;
     StreamRecord: key, headers, body;
     StreamUsage: name;
     Sweep: ripe, held;
@@ -112,6 +114,16 @@ impl Wire for HostError {
 impl<T: Wire, E: Wire> Wire for Result<T, E> {
     fn heap(&self) -> usize {
         self.as_ref().map_or_else(Wire::heap, Wire::heap)
+    }
+}
+
+impl Wire for AppendError {
+    fn heap(&self) -> usize {
+        match self {
+            Self::WrongOffset(_) => 0,
+            Self::Unknown(text) => text.heap(),
+            Self::Failed(error) => error.heap(),
+        }
     }
 }
 

@@ -9,6 +9,7 @@
 //! | `log/partition/<topic id>/<index>`, `log/group/<name in hex>` | version 1, stream id, ... |
 //! | `idx/sid/<stream id>` | the key that names the stream |
 
+pub(crate) mod description;
 pub mod records;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -10,11 +10,11 @@ pub type Records = Vec<(String, Vec<u8>)>;
 
 pub(super) const STREAM_VERSION: u8 = 1;
 pub(super) const NEWEST_TOPIC_VERSION: u8 = 3;
-const CONTENT_TYPE: &str = "application/octet-stream";
+pub(super) const CONTENT_TYPE: &str = "application/octet-stream";
 /// Before topics, the Pico protocol appends only to streams of this type.
-const PICO_TYPE: &str = "application/x-picomq";
+pub(super) const PICO_TYPE: &str = "application/x-picomq";
 /// The optional TTL and expiry: a flag and eight bytes each.
-const EXPIRY_BYTES: usize = 18;
+pub(super) const EXPIRY_BYTES: usize = 18;
 
 /// The start of a partition record's key.
 pub const PARTITION_PREFIX: &str = "log/partition/";
@@ -26,14 +26,14 @@ fn text(text: &str) -> Vec<u8> {
 }
 
 /// The text at `at`, and the position after it.
-fn text_at(record: &[u8], at: usize) -> Option<(&str, usize)> {
+pub(super) fn text_at(record: &[u8], at: usize) -> Option<(&str, usize)> {
     let (length, rest) = record.get(at..)?.split_first_chunk()?;
     let text = rest.get(..u32::from_be_bytes(*length) as usize)?;
     Some((str::from_utf8(text).ok()?, at + 4 + text.len()))
 }
 
 /// The optional number at `at`: a flag and eight bytes.
-fn optional_at(record: &[u8], at: usize) -> Option<Option<i64>> {
+pub(super) fn optional_at(record: &[u8], at: usize) -> Option<Option<i64>> {
     let (flag, value) = record.get(at..)?.split_first()?;
     Some(Some(i64::from_be_bytes(*value.first_chunk()?)).filter(|_| *flag == 1))
 }
@@ -153,7 +153,7 @@ pub fn topic_records(id: u128, name: &str, record: Vec<u8>) -> Records {
     ]
 }
 
-fn unknown(record: &[u8]) -> String {
+pub(super) fn unknown(record: &[u8]) -> String {
     let version = record.first().copied().unwrap_or_default();
     format!(
         "its name record has version {version} or a layout that this version of Aedile does not know"

@@ -4,7 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use aedile_engine::Engine;
-use aedile_runtime::trial::{self, Trial};
+use aedile_runtime::internal::{TestRecords, trial_with_records};
+use aedile_runtime::trial::{TestEnvironment, Trial};
 use clap::ArgMatches;
 use serde_json::Value;
 
@@ -20,6 +21,9 @@ use crate::settings;
 const ATTACKS: usize = 400;
 /// Maximum value of `--attacks`.
 const MAX_COUNT: usize = 1_000_000;
+
+/// Maximum size of the `--records` file.
+const MAX_RECORDS_BYTES: u64 = 64 << 20;
 
 /// Tests a plugin and prints the report.
 pub(crate) async fn test(config: &Config, leaf: &ArgMatches, file: &Path) -> anyhow::Result<Exit> {
@@ -74,12 +78,13 @@ pub(super) async fn run(
     let prepared = environment::prepare(config, &clock, engine, &plugin.inspection).await?;
     let services = config.services()?;
     let input = config.text(settings::INPUT);
-    let trial = trial::trial_with_input(
+    let trial = trial_with_records(
         &prepared.environment,
         &plugin.subject,
         attacks,
         &services,
         input,
+        records(config, &prepared.environment)?,
     )
     .await
     .map_err(|error| plugin.refused(file, error))?;
@@ -90,6 +95,18 @@ pub(super) async fn run(
         unmet,
         settings_file: plugin.settings_file,
     })
+}
+
+fn records(config: &Config, environment: &TestEnvironment) -> anyhow::Result<Option<TestRecords>> {
+    let Some(path) = config.text(settings::RECORDS) else {
+        return Ok(None);
+    };
+    let invalid = |reason: String| config.invalid(settings::RECORDS, format!("`{path}`: {reason}"));
+    let file = aedile_supply::file::read(path.as_ref(), MAX_RECORDS_BYTES)
+        .map_err(|error| invalid(format!("the file cannot be read: {error}")))?;
+    Ok(Some(
+        TestRecords::parse(environment, &file).map_err(invalid)?,
+    ))
 }
 
 fn expected(config: &Config) -> anyhow::Result<Option<Value>> {
@@ -154,6 +171,7 @@ pub(super) fn print(config: &Config, tested: &Tested) -> anyhow::Result<()> {
         |left| format!("{}  {}", left.id, left.reason),
     );
     output::line("");
+    commands::print_warnings(&trial.commands);
     if let Some(failure) = &trial.failure {
         output::line(&style.bad(&format!("failed: {failure}")));
     }

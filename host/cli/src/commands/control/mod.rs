@@ -50,17 +50,19 @@ pub(crate) fn cluster(config: &Config, change: Option<&Change>) -> anyhow::Resul
         cluster.storage = Some(config.storage()?);
         cluster.trust = config.trust()?;
         cluster.orphans = config.orphans()?;
+        cluster.picomq = or_default(config.picomq());
     }
     if let Some(Change::Edit(_, Edit::Rollback(_))) = change {
         cluster.compile = config.compile();
         cluster.engine = or_default(config.engine());
         cluster.trust = or_default(config.trust());
         cluster.orphans = or_default(config.orphans());
+        cluster.picomq = or_default(config.picomq());
     }
     Ok(cluster)
 }
 
-/// A setting for a rollback's preflight.
+/// A setting that only a preflight uses.
 fn or_default<T: Default>(setting: Result<T, impl std::fmt::Display>) -> T {
     setting.unwrap_or_else(|error| {
         tracing::warn!("{error}; the preflight uses the default instead");

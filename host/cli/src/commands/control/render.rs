@@ -75,6 +75,7 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
             format::count(plan.totals.expires, "reservation"),
             format::count(plan.totals.commands, "other command"),
         ));
+        crate::commands::print_warnings(&plan.commands);
         if let Some(reason) = &plan.store_suspect {
             let what = match plan.totals.deletes {
                 0 => "nothing would be deleted",
@@ -92,7 +93,12 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
 fn deployment(report: &Report) {
     let (name, record, requested) = (&report.plugin, &report.record, &report.requested);
     let missing = missing_grants(requested, record);
-    let granted = list(requested.iter().filter(|grant| !missing.contains(grant)));
+    let granted = list(requested.iter().flat_map(|grant| {
+        record
+            .grants
+            .iter()
+            .filter(|text| text.parse() == Ok(*grant))
+    }));
     if !granted.is_empty() {
         line(&format!("  grants    {granted}"));
     }

@@ -1,8 +1,9 @@
-//! A client for the requests of PicoMQ's HTTP API that read, trim and delete streams.
+//! A client for the requests of PicoMQ's HTTP API that create, read, append to, trim and delete streams.
 //!
 //! It never retries and never follows a redirect by itself. The caller limits its time.
 
-mod records;
+pub(crate) mod append;
+pub(crate) mod records;
 mod route;
 
 use std::ops::Range;

@@ -85,7 +85,11 @@ fn is_ordered(records: &[StreamRecord], offsets: Range<u64>) -> bool {
 }
 
 /// Keeps the first records that fit in a page.
-fn fit((mut records, next): Batch, limit: usize, max_bytes: usize) -> Result<Batch, CallError> {
+pub(crate) fn fit(
+    (mut records, next): Batch,
+    limit: usize,
+    max_bytes: usize,
+) -> Result<Batch, CallError> {
     let length = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
     let mut total = 0;
     let fits = |record: &&StreamRecord| {

@@ -113,8 +113,8 @@ impl<B: Backend> Attempt<B> {
             return Err(Stop::Item(Item::Redundant));
         };
         self.recheck().await?;
-        if self.ends.is_some() {
-            // PicoMQ cannot make a delete conditional, but a seal. That checks one partition only.
+        // A seal can be conditional, unlike a delete. PicoMQ refuses it for several partitions.
+        if self.ends.is_some() && partitions.len() == 1 {
             let sealed = session.limited(session.api.seal(url.clone(), end)).await?;
             sealed.ok_or_else(|| Refusal::Stream(TIMED_OUT.to_owned()))??;
             self.locate_all(session, &partitions, &view.state).await?;
@@ -167,6 +167,11 @@ impl<B: Backend> Attempt<B> {
         state: &State,
     ) -> Result<(Url, u64), Stop> {
         let (url, end) = session.locate(route, stream, state).await?;
+        self.check_end(stream, end)?;
+        Ok((url, end))
+    }
+
+    fn check_end(&self, stream: &Stream, end: u64) -> Result<(), Stop> {
         let (name, id) = (&self.name, stream.id);
         let problem = match self.stated_end(id) {
             Some(stated) if end != stated => {
@@ -177,7 +182,7 @@ impl<B: Backend> Attempt<B> {
                  at {} in the catalog",
                 stream.end_offset
             ),
-            _ => return Ok((url, end)),
+            _ => return Ok(()),
         };
         Err(Refusal::Stream(problem).into())
     }
@@ -196,6 +201,14 @@ impl<B: Backend> Attempt<B> {
             .collect();
         if streams.iter().all(|stream| backend.is_removed(stream)) {
             return Err(Stop::Item(Item::Redundant));
+        }
+        for id in &self.streams {
+            let known = backend
+                .dry()
+                .and_then(|dry| dry.with_world(|world| Some(world.streams.get(id)?.end())));
+            if let (Some(end), Some(stream)) = (known, self.seen.state.stream(*id)) {
+                self.check_end(&stream, end)?;
+            }
         }
         let effect = Effect::new(COMMAND, format!("{} ({})", self.name, streams.join(", ")));
         let _simulated =

@@ -1,19 +1,20 @@
 //! Implements `records.read`.
 
+use std::ops::Range;
+
 use aedile_engine::Reply;
 use aedile_engine::wit::{CallError, ErrorKind, RecordPage};
-use aedile_state::{Registry, State, Stream, StreamId};
+use aedile_state::StreamId;
+use reqwest::Url;
 
-use crate::backend::picomq::Route;
-use crate::backend::{Backend, Effect};
+use super::api::{ApiSession, Stop, TIMED_OUT};
+use super::dry::DrySession;
+use super::lookup::NamedStream;
+use crate::backend::Backend;
+use crate::backend::picomq::records::Batch;
 use crate::guard::Item;
+use crate::host::PluginHost;
 use crate::host::effects::CapabilityError;
-use crate::host::streams::api::{ApiSession, Stop, TIMED_OUT};
-use crate::host::{PluginHost, destructive};
-
-/// The name of a read in plans. Reading reopens a closed stream and extends a topic's TTL, so a dry
-/// run must not send it.
-const COMMAND: &str = "ReadRecords";
 
 impl From<Stop> for CapabilityError {
     fn from(stop: Stop) -> Self {
@@ -35,55 +36,37 @@ impl<B: Backend> PluginHost<B> {
         limit: usize,
         max_bytes: usize,
     ) -> Reply<RecordPage> {
-        let checked = self
+        let stream = match self
             .require_api("reading records")
-            .and_then(|()| self.name_for_reading(id));
-        let name = match checked {
-            Ok(name) => name,
+            .and(self.named_stream(id))
+        {
+            Ok(stream) => stream,
             Err(error) => return Ok(Err(error)),
         };
         let read = Read {
-            id,
-            name,
+            stream,
             offset,
             limit,
             max_bytes,
         };
-        let (session, guards, plugin) =
-            (self.api_session(), self.guards.clone(), self.plugin.clone());
+        let session = self.api_session();
+        let guards = self.guards.clone();
+        let plugin = self.plugin.clone();
         self.capability(async move {
             match session {
                 Some(session) => read.send(&session).await,
-                None => read.simulate(&guards.backend, &plugin),
+                None => DrySession::new(&guards, &plugin)?.read(&read).await,
             }
         })
         .await
     }
-
-    fn name_for_reading(&self, id: StreamId) -> Result<String, CallError> {
-        let names = &self.stream_names().registry;
-        destructive::not_internal(&self.view.state, names, id).map_err(|_| {
-            CallError::new(
-                ErrorKind::Denied,
-                format!("stream {id} is internal to PicoMQ and cannot be read"),
-            )
-        })?;
-        let name = names.name(id).ok_or_else(|| {
-            CallError::new(
-                ErrorKind::NotFound,
-                format!("stream {id} has no name, and PicoMQ reads by name"),
-            )
-        })?;
-        Ok(name.to_owned())
-    }
 }
 
-struct Read {
-    id: StreamId,
-    name: String,
-    offset: u64,
-    limit: usize,
-    max_bytes: usize,
+pub(super) struct Read {
+    pub(super) stream: NamedStream,
+    pub(super) offset: u64,
+    pub(super) limit: usize,
+    pub(super) max_bytes: usize,
 }
 
 impl Read {
@@ -92,25 +75,14 @@ impl Read {
         session: &ApiSession<B>,
     ) -> Result<RecordPage, CapabilityError> {
         let view = session.guards.backend.fresh().await?;
-        let (route, stream) = self.resolve(&view.state)?;
+        let (route, stream) = self.stream.resolve(&view.state)?;
         let (url, end) = session.locate(&route, &stream, &view.state).await?;
-        if self.offset > end {
-            let message = format!(
-                "offset {} is past the end of stream {}, which is {end}",
-                self.offset, self.id
-            );
-            return Err(CallError::new(ErrorKind::InvalidArgument, message).into());
-        }
+        self.check_offset(end)?;
         let from = self.offset.max(stream.start_offset);
-        let (items, next_offset) = if self.limit == 0 || from >= end {
-            (Vec::new(), from)
-        } else {
-            let read = session.limited(session.api.read(url, from, self.limit, self.max_bytes));
-            read.await?
-                .ok_or_else(|| CallError::new(ErrorKind::Timeout, TIMED_OUT))??
-        };
+        let (items, next_offset) = self.fetch(session, url, from..end).await?;
         // The name may have been given to a new stream meanwhile.
-        self.resolve(&session.guards.backend.fresh().await?.state)?;
+        self.stream
+            .resolve(&session.guards.backend.fresh().await?.state)?;
         Ok(RecordPage {
             items,
             next_offset,
@@ -119,33 +91,31 @@ impl Read {
         })
     }
 
-    fn simulate(self, backend: &impl Backend, plugin: &str) -> Result<RecordPage, CapabilityError> {
-        let (_, stream) = self.resolve(&backend.latest().state)?;
-        let from = self.offset.max(stream.start_offset);
-        let detail = format!("{} (stream {}) from offset {from}", self.name, self.id);
-        let _simulated = backend.begin(plugin, Effect::new(COMMAND, detail))?;
-        // The plugin may have read past the catalog's end in an earlier, live tick.
-        let end_offset = stream.end_offset.max(from);
-        Ok(RecordPage {
-            items: Vec::new(),
-            next_offset: if self.limit == 0 { from } else { end_offset },
-            start_offset: stream.start_offset,
-            end_offset,
-        })
+    pub(super) fn check_offset(&self, end: u64) -> Result<(), CallError> {
+        if self.offset > end {
+            let message = format!(
+                "offset {} is past the end of stream {}, which is {end}",
+                self.offset, self.stream.id
+            );
+            return Err(CallError::new(ErrorKind::InvalidArgument, message));
+        }
+        Ok(())
     }
 
-    fn resolve(&self, state: &State) -> Result<(Route, Stream), CallError> {
-        let stream = Registry::partition(state, &self.name, self.id).and(state.stream(self.id));
-        let stream = stream.ok_or_else(|| {
-            CallError::new(
-                ErrorKind::NotFound,
-                format!("stream {} ({:?}) has been deleted", self.id, self.name),
-            )
-        })?;
-        let route = Route::of(state, &self.name, self.id);
-        Ok((
-            route.map_err(|reason| CallError::new(ErrorKind::Unsupported, reason))?,
-            stream,
-        ))
+    /// Fetches the first page of `offsets`. It can include records that were appended since.
+    pub(super) async fn fetch<B: Backend>(
+        &self,
+        session: &ApiSession<B>,
+        url: Url,
+        offsets: Range<u64>,
+    ) -> Result<Batch, CapabilityError> {
+        if self.limit == 0 || offsets.is_empty() {
+            return Ok((Vec::new(), offsets.start));
+        }
+        let read = session
+            .api
+            .read(url, offsets.start, self.limit, self.max_bytes);
+        let batch = session.limited(read).await?;
+        Ok(batch.ok_or_else(|| CallError::new(ErrorKind::Timeout, TIMED_OUT))??)
     }
 }

@@ -133,7 +133,13 @@ pub(super) fn choose(
         }
         match &entry.load_state {
             LoadState::Ready(loaded) => {
-                let beyond = beyond(&loaded.manifest().grants, ceiling.as_ref());
+                let mut beyond = beyond(&loaded.manifest().grants, ceiling.as_ref());
+                // A grant with name prefixes is within the ceiling if all of them are.
+                let is_revoked = |text: &String| {
+                    Grant::scope(text).is_some()
+                        && ceiling.as_ref().is_some_and(|it| !it.contains(text))
+                };
+                beyond.retain(|grant| !grant.needs_scope() || record.grants.iter().any(is_revoked));
                 if !beyond.is_empty() {
                     choice.ruled_out.push((index, beyond));
                 } else if is_canary {

@@ -1,0 +1,93 @@
+//! The streams that a dry run has read, created or appended to.
+
+use std::sync::Arc;
+
+use aedile_engine::wit::StreamRecord;
+use aedile_log::View;
+use aedile_state::internal::names;
+use aedile_state::{Command, NodeId, State, StreamId};
+
+use super::World;
+
+/// A stream as a dry run sees it: the real records up to a fixed end, then simulated ones.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SimulatedStream {
+    /// Fixed at the first use, so that a plan ends although producers continue.
+    pub(crate) real_end: u64,
+    /// In order, and none is empty.
+    batches: Vec<Arc<[StreamRecord]>>,
+}
+
+impl SimulatedStream {
+    pub(crate) fn new(real_end: u64) -> Self {
+        Self {
+            real_end,
+            batches: Vec::new(),
+        }
+    }
+
+    pub(crate) fn end(&self) -> u64 {
+        let last = self.batches.last().and_then(|batch| batch.last());
+        last.map_or(self.real_end, |record| record.offset + 1)
+    }
+
+    /// Adds records whose offsets ascend from the end or later.
+    pub(crate) fn push(&mut self, batch: Vec<StreamRecord>) {
+        self.batches.push(batch.into());
+    }
+
+    /// The simulated records from `offset` on.
+    pub(crate) fn records_from(&self, offset: u64) -> impl Iterator<Item = &StreamRecord> {
+        let batches = self.batches.iter();
+        batches.flat_map(move |batch| &batch[batch.partition_point(|it| it.offset < offset)..])
+    }
+}
+
+impl World {
+    /// Adds an open, empty stream with a name that is not in use, as PicoMQ would.
+    pub(crate) fn create_stream(
+        &mut self,
+        name: &str,
+        content_type: &str,
+    ) -> Result<StreamId, String> {
+        let mut state = self.view.state.clone();
+        let apply = |state: &mut State, command| {
+            state
+                .apply(&command)
+                .map_err(|rejection| rejection.to_string())
+        };
+        if state.live_nodes().next().is_none() {
+            let register = Command::RegisterNode {
+                node: NodeId(1),
+                node_epoch: 1,
+                http_address: String::new(),
+                slots: 1,
+            };
+            apply(&mut state, register)?;
+        }
+        let owner = state.live_nodes().next().map(|(id, node)| (id, node.epoch));
+        let (node, node_epoch) = owner.ok_or("no PicoMQ node is live")?;
+        let stream = state.next_stream_id();
+        apply(&mut state, Command::CreateStream { node, node_epoch })?;
+        apply(
+            &mut state,
+            Command::OpenStream {
+                node,
+                node_epoch,
+                stream,
+                epoch: 1,
+            },
+        )?;
+        let mut records = names::new_name(&state, name, stream, u128::MAX - u128::from(stream.0))?;
+        records.extend(names::renamed(records.clone(), name, Some(content_type))?);
+        for (key, value) in records {
+            apply(&mut state, Command::PutKv { key, value })?;
+        }
+        self.view = Arc::new(View {
+            index: self.view.index + 1,
+            state,
+        });
+        self.streams.insert(stream, SimulatedStream::default());
+        Ok(stream)
+    }
+}
