@@ -153,6 +153,8 @@ impl Cluster {
             let limits = record.limits.clone();
             settings.apply(editor.name, record)?;
             revalidate |= limits != record.limits;
+            revalidate |=
+                settings.lease.is_some() && record.lease.is_some() && self.storage.is_some();
             Ok(())
         })?;
         if *settings == Settings::default() {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use aedile_clock::Workers;
 use aedile_engine::{Engine, EngineOptions, Grant, Inspection, Plugin};
 use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule};
-use aedile_runtime::internal::{preflight_with, state_version, waiting_runs};
+use aedile_runtime::internal::{check_declared_lease, preflight_with, state_version, waiting_runs};
 use aedile_runtime::{Candidate, Plan, PlanParts, PluginSettings, PreflightError, RuntimeOptions};
 use aedile_storage::Store;
 use aedile_supply::{Bundle, SupplyError, Trust, Verdict, check_signature_text, sha256_hex};
@@ -292,11 +292,14 @@ pub(crate) async fn revalidate(
     valid.map_err(Error::refused(&format!("`{}`", inspection.manifest.name)))
 }
 
-/// Asks the plugin to validate its configuration.
+/// Checks the lease, and asks the plugin to validate its configuration.
 pub(crate) async fn validate_config(
     plugin: &Plugin,
     settings: &PluginSettings,
 ) -> Result<(), String> {
+    if settings.lease.is_some() {
+        check_declared_lease(&plugin.manifest().name, plugin.declarations())?;
+    }
     let config = settings.config.to_string();
     match plugin.validate_config(&config, &settings.limits).await {
         Ok(valid) => valid.map_err(|text| format!("the plugin rejected its configuration: {text}")),

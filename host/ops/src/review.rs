@@ -1,10 +1,12 @@
 //! Reviews a node's settings against the cluster's dialect and contents.
 
+use aedile_engine::Manifest;
 use aedile_log::View;
 use aedile_runtime::compat::{DialectStatus, unenforced_holds};
 use aedile_runtime::control::{NodeConfig, Uncommitted};
 use aedile_runtime::{Builtin, LOG_TRIM_WARNING, LeaseStatus, Services, hold};
 use aedile_state::{PICOMQ_PREFIXES, Registry, State};
+use serde_json::Value;
 
 use crate::Error;
 use crate::check::{Findings, NodeSettings};
@@ -120,7 +122,7 @@ pub(crate) fn guess_warning(state: &State) -> Option<&'static str> {
 /// warnings.
 ///
 /// # Errors
-/// A `kv-ttl` rule reaches the keys of a released PicoMQ.
+/// A rule would delete the keys of a released PicoMQ.
 pub fn builtins(
     builtins: &[Builtin],
     services: &Services,
@@ -137,23 +139,14 @@ pub(crate) fn rules(
     state: &State,
 ) -> Result<Vec<String>, Error> {
     let dialect = state.dialect();
-    let rules = |plugin: &'static str, key: &'static str| {
-        let enabled = builtins
-            .iter()
-            .filter(move |builtin| builtin.name == plugin && builtin.settings.enabled);
-        enabled
-            .filter_map(|builtin| builtin.settings.config["rules"].as_array())
-            .flatten()
-            .filter_map(move |rule| rule[key].as_str())
-    };
     let mut warnings = Vec::new();
-    for prefix in rules("kv-ttl", "prefix") {
+    for (plugin, prefix) in prefixes(builtins, "deleted-keys") {
         if let Some(own) = PICOMQ_PREFIXES
             .iter()
             .find(|own| own.starts_with(prefix) || prefix.starts_with(**own))
         {
             let text = format!(
-                "the kv-ttl rule for {prefix:?} reaches PicoMQ's own keys under {own:?}; expiring \
+                "the {plugin} rule for {prefix:?} reaches PicoMQ's own keys under {own:?}; expiring \
                  them can make acknowledged writes unreachable"
             );
             if !dialect.is_prerelease() {
@@ -161,18 +154,19 @@ pub(crate) fn rules(
             }
             warnings.push(text);
         } else if state.kv_scan(prefix, None).next().is_none() {
-            warnings.push(format!("the kv-ttl rule for {prefix:?} matches no key"));
+            warnings.push(format!("the {plugin} rule for {prefix:?} matches no key"));
         }
     }
+    let trimmed = prefixes(builtins, "trimmed-streams");
     let registry = std::cell::LazyCell::new(|| Registry::of(state));
-    if through_log && !dialect.has_senders() && rules("retention", "streams").next().is_some() {
+    if through_log && !dialect.has_senders() && !trimmed.is_empty() {
         warnings.push(LOG_TRIM_WARNING.to_owned());
     }
-    for prefix in rules("retention", "streams") {
+    for (plugin, prefix) in trimmed {
         let canonical = registry.canonical(prefix);
         if through_log && dialect.has_senders() {
             warnings.push(format!(
-                "the retention rule for {prefix:?} cannot act in dialect {dialect}, where only a \
+                "the {plugin} rule for {prefix:?} cannot act in dialect {dialect}, where only a \
                  stream's live owner may trim it; set --picomq-url, or use PicoMQ's own retention"
             ));
         } else if !registry
@@ -180,9 +174,38 @@ pub(crate) fn rules(
             .any(|(_, name)| name.starts_with(&canonical))
         {
             warnings.push(format!(
-                "the retention rule for {prefix:?} matches no stream"
+                "the {plugin} rule for {prefix:?} matches no stream"
             ));
         }
     }
     Ok(warnings)
+}
+
+/// The configured values that the enabled plugins' schemas declare as prefixes of this kind, each
+/// after the name of its plugin.
+fn prefixes<'a>(builtins: &'a [Builtin], kind: &str) -> Vec<(&'a str, &'a str)> {
+    let mut found = Vec::new();
+    for builtin in builtins.iter().filter(|it| it.settings.enabled) {
+        let manifest = Manifest::of_module(&builtin.bytes).ok();
+        let schema = manifest.and_then(|it| it.config_schema).unwrap_or_default();
+        for prefix in annotated(&schema, &builtin.settings.config, kind) {
+            found.push((builtin.name.as_str(), prefix));
+        }
+    }
+    found
+}
+
+fn annotated<'a>(schema: &Value, value: &'a Value, kind: &str) -> Vec<&'a str> {
+    match value {
+        Value::String(text) if schema["x-aedile-prefix"] == kind => vec![text],
+        Value::Array(items) => items
+            .iter()
+            .flat_map(|item| annotated(&schema["items"], item, kind))
+            .collect(),
+        Value::Object(fields) => fields
+            .iter()
+            .flat_map(|(name, field)| annotated(&schema["properties"][name], field, kind))
+            .collect(),
+        _ => Vec::new(),
+    }
 }

@@ -116,7 +116,7 @@ pub mod internal {
     pub use crate::control::requested::plugin_of;
     pub use crate::control::requested::queue::waiting_runs;
     pub use crate::control::run_now::submit_run;
-    pub use crate::control::settings::check_scope;
+    pub use crate::control::settings::{check_declared_lease, check_scope};
     pub use crate::control::state_version::{
         key as state_version_key, read as state_version, write as put_state_version,
     };

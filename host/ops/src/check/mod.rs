@@ -9,7 +9,9 @@ mod storage;
 use std::error::Error as StdError;
 
 use aedile_clock::SharedClock;
+use aedile_engine::Manifest;
 use aedile_log::{DialectOptions, MetaUrl};
+use aedile_runtime::Builtin;
 use aedile_runtime::{RuntimeOptions, Services};
 use aedile_storage::StorageUri;
 use serde::Serialize;
@@ -161,4 +163,10 @@ mod tests {
         findings.fail("d", ErrorKind::Plugin, "refused", "");
         assert_eq!(findings.failure(), Some(ErrorKind::Storage));
     }
+}
+
+/// Whether an enabled built-in plugin requests a grant.
+fn any_requests(builtins: &[Builtin], grant: &str) -> bool {
+    let mut enabled = builtins.iter().filter(|it| it.settings.enabled);
+    enabled.any(|it| Manifest::of_module(&it.bytes).is_ok_and(|manifest| manifest.requests(grant)))
 }

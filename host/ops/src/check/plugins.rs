@@ -4,7 +4,7 @@ use std::path::Path;
 
 use aedile_clock::SharedClock;
 use aedile_engine::{Engine, EngineOptions, Grants, Plugin};
-use aedile_runtime::control::check_named_lease_allowed;
+use aedile_runtime::internal::{check_declared_lease, check_scope};
 use aedile_runtime::source::SettingsFile;
 use aedile_runtime::{Builtin, PluginSettings, RuntimeOptions};
 
@@ -86,7 +86,7 @@ async fn check_builtin(engine: &Engine, builtin: &Builtin) -> Result<(), Cause> 
 
 async fn check_settings(plugin: &Plugin, settings: &PluginSettings) -> Result<(), Cause> {
     if settings.lease.is_some() {
-        check_named_lease_allowed(&plugin.manifest().name)?;
+        check_declared_lease(&plugin.manifest().name, plugin.declarations())?;
     }
     if settings.enabled {
         validate_config(plugin, settings).await?;
@@ -105,7 +105,7 @@ async fn check_file(engine: &Engine, file: &Path) -> Result<String, Cause> {
     let grants: Result<Grants, _> = settings.grants.iter().map(|name| name.parse()).collect();
     let grants = grants.map_err(|error| with_path(&toml, error))?;
     for text in &settings.grants {
-        aedile_runtime::internal::check_scope(text)?;
+        check_scope(text)?;
     }
     let plugin = engine.load(bytes, &grants).await?;
     check_settings(&plugin, &settings).await?;

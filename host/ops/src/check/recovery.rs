@@ -11,7 +11,7 @@ use aedile_storage::{KeyKind, Listing, StorageError, Store, key_kind};
 
 use super::{Findings, NodeSettings};
 use crate::in_force::{self, Nodes};
-use crate::recovery::{BACKUP_PLUGIN, reported_health};
+use crate::recovery::reported_health;
 use crate::{ErrorKind, format};
 
 const BACKUP: &str = "backup";
@@ -80,9 +80,7 @@ pub(super) async fn check(
         return Ok(());
     }
     let builtins = in_force::builtins(&node.runtime.builtins, &node.services.standby, state);
-    let archives = builtins
-        .iter()
-        .any(|it| it.name == BACKUP_PLUGIN && it.settings.enabled);
+    let archives = super::any_requests(&builtins, "backup.write");
     match Box::pin(backups(store, reader, view, archives, findings)).await {
         Ok(()) => {}
         Err(error) => {

@@ -57,8 +57,7 @@ pub(super) async fn check(
             ref known => Some(*known == Versioning::On),
         });
     properties(probe, &report, findings);
-    let aborts_uploads = |it: &Builtin| it.name == "multipart" && it.settings.enabled;
-    if node.runtime.builtins.iter().any(aborts_uploads) {
+    if super::any_requests(&node.runtime.builtins, "uploads.abort") {
         uploads(&store, findings).await;
     }
     let (reader, view) = match database {

@@ -34,6 +34,7 @@ pub mod parked;
 pub(crate) mod prune;
 mod read;
 mod record;
+pub(crate) mod released;
 pub(crate) mod requested;
 pub(crate) mod rollback;
 pub(crate) mod run_now;
@@ -58,13 +59,11 @@ pub use node_config::NodeConfig;
 pub use prune::Prune;
 pub use read::{Damage, Damaged, Revision, before, first_number, history, latest, names, revision};
 pub use record::{Action, LimitChanges, ModuleRef, Record, Schedule, StoredModule};
+pub use released::check_named_lease_allowed;
 pub use requested::{RequestedRun, RunState};
 pub(crate) use run_now::check_input;
 pub use run_now::{RunRequest, ask_for_run, ask_for_tick, run_now, run_requests};
-pub use settings::{
-    RecordError, check_lease, check_named_lease_allowed, check_prefix, grant_command,
-    missing_grants,
-};
+pub use settings::{RecordError, check_lease, check_prefix, grant_command, missing_grants};
 pub(crate) use step_down::step_downs;
 pub use step_down::{COOL_DOWN, LONGEST_COOL_DOWN, StepDown, ask_to_step_down};
 pub use uncommitted::Uncommitted;

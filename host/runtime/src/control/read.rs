@@ -2,7 +2,6 @@
 
 use aedile_state::State;
 
-use super::local::Source;
 use super::{Action, ModuleRef, PREFIX, Record, VERSION, is_name, revision_key};
 
 /// Key prefix of the markers `<name>/NNNNNNNNNN`, below which revisions have been pruned.
@@ -153,24 +152,10 @@ pub(super) fn read(name: &str, key: &str, value: &[u8]) -> Result<Revision, Dama
     };
     match Record::decode(value) {
         Ok(mut record) => {
-            migrate(name, value, &mut record);
+            super::released::migrate(name, value, &mut record);
             Ok(Revision { number, record })
         }
         Err(damage) => Err(damaged(damage)),
-    }
-}
-
-/// The built-in `scrub` reads composites since version 0.1.1. Without that grant, a revision
-/// from before would stop it.
-fn migrate(name: &str, value: &[u8], record: &mut Record) {
-    let has = |grant: &str| record.grants.iter().any(|given| given == grant);
-    if name == "scrub"
-        && record.module == ModuleRef::Embedded
-        && has("storage.head")
-        && !has("storage.read")
-        && Source::stored(value).is_none()
-    {
-        record.grants.push("storage.read".to_owned());
     }
 }
 

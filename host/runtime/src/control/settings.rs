@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aedile_engine::{Grant, Limits};
+use aedile_engine::{Declarations, Grant, Limits};
 
 use super::{LimitChanges, Record, SHARED_LEASE, Schedule, is_name};
 use crate::model::schedule::check_interval;
@@ -203,9 +203,6 @@ pub fn check_scope(text: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Plugins whose work PicoMQ nodes also do while they hold the shared lease.
-const SHARED_LEASE_ONLY: [&str; 2] = ["cleaner", "expiry"];
-
 /// Validates the name of a named lease.
 ///
 /// # Errors
@@ -228,8 +225,8 @@ pub fn check_lease(lease: &str) -> Result<(), String> {
 ///
 /// # Errors
 /// The plugin must use the shared lease.
-pub fn check_named_lease_allowed(plugin: &str) -> Result<(), String> {
-    if SHARED_LEASE_ONLY.contains(&plugin) {
+pub fn check_declared_lease(plugin: &str, declared: &Declarations) -> Result<(), String> {
+    if declared.shared_lease {
         return Err(format!(
             "`{plugin}` must use the shared lease, because PicoMQ nodes do the same work while \
              they hold it; remove `lease` from its settings"

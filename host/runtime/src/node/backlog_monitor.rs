@@ -67,15 +67,21 @@ pub(crate) async fn follow(context: &NodeContext) -> Infallible {
         let (builder, view) = (StatusBuilder::new(context), context.deps.log.view());
         let status = builder.build();
         let lapsed = view.state.lapsed(clock.unix().0).next().map(|(_, id)| id.0);
-        for (head, entry, backlog, name) in [
+        for (head, entry, backlog, grant) in [
             (
                 &mut marks,
                 builder.oldest_due(),
                 "destroyed queue",
-                "cleaner",
+                "commands.clean-destroyed",
             ),
-            (&mut reservations, lapsed, "overdue reservations", "expiry"),
+            (
+                &mut reservations,
+                lapsed,
+                "overdue reservations",
+                "commands.expire-reservations",
+            ),
         ] {
+            let name = context.plugins.set.borrow().responsible_for(grant);
             let plugin = status.plugins.iter().find(|plugin| plugin.name == name);
             if let Some(waited) = head.observe(entry, plugin, clock.boot()) {
                 let last = plugin.and_then(|plugin| Some(&*plugin.last.as_ref()?.summary));

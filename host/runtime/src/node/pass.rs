@@ -292,7 +292,7 @@ async fn lead(
         )
         .chain(capabilities.orphans.blocked().map(|reason| {
             (
-                "orphans".to_owned(),
+                set.responsible_for("storage.find-orphans"),
                 format!("orphan deletion is blocked: {reason}"),
             )
         }))
@@ -300,7 +300,7 @@ async fn lead(
             capabilities
                 .parts
                 .blocked()
-                .map(|text| ("parts".to_owned(), text)),
+                .map(|text| (set.responsible_for("storage.reclaim-parts"), text)),
         )
         .collect();
     let store_suspect = guards.store_problem(&view.state);

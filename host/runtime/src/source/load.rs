@@ -6,8 +6,7 @@ use std::time::Duration;
 use aedile_engine::{Engine, Grant, Grants, Manifest, Plugin};
 
 use super::PluginSettings;
-use crate::control::check_named_lease_allowed;
-use crate::control::settings::{check_scope, grant_argument};
+use crate::control::settings::{check_declared_lease, check_scope, grant_argument};
 use crate::model::error::chain;
 use crate::model::schedule::Interval;
 use crate::model::timetable::{Cron, Timetable};
@@ -167,7 +166,7 @@ pub(crate) async fn ready(
     revision: Option<u64>,
 ) -> Result<LoadedPlugin, String> {
     if settings.lease.is_some() {
-        check_named_lease_allowed(&plugin.manifest().name)?;
+        check_declared_lease(&plugin.manifest().name, plugin.declarations())?;
     }
     let timetable = timetable(&plugin, &settings)?;
     let config = settings.config.to_string();

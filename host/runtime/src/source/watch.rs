@@ -19,6 +19,7 @@ use super::deployed::{Deployed, Deployments, RevisionLoader};
 use super::directory::Directory;
 use super::load::{GrantSource, LoadedPlugin, load};
 use crate::backend::PluginLookup;
+use crate::control::released::LATER_BUILTINS;
 use crate::control::requested::queue;
 use crate::model::error::RuntimeError;
 use crate::model::options::{Builtin, RuntimeOptions};
@@ -61,6 +62,20 @@ pub(crate) struct PluginSet {
     pub(crate) builtins: Arc<BTreeMap<String, Vec<String>>>,
     /// The keys of the requests that were queued when this node saw their plugin's file disappear.
     pub(crate) orphaned_requests: BTreeSet<String>,
+}
+
+impl PluginSet {
+    /// The name of the plugin that does the work of a grant, or `none`. An enabled one is preferred,
+    /// and then a built-in one.
+    pub(crate) fn responsible_for(&self, grant: &str) -> String {
+        let candidates = self
+            .plugins
+            .values()
+            .filter(|it| it.manifest().requests(grant));
+        let best = candidates
+            .max_by_key(|it| (it.settings.enabled, self.builtins.contains_key(it.name())));
+        best.map_or("none", |it| it.name()).to_owned()
+    }
 }
 
 impl PluginLookup for watch::Receiver<Arc<PluginSet>> {
@@ -159,9 +174,9 @@ impl Sources {
                     reason: error.to_string(),
                 })?;
                 // A file may use the name of a disabled built-in plugin, so that adding an optional
-                // one does not displace anybody's plugin. Earlier releases lacked these too.
+                // one does not displace anybody's plugin.
                 let enabled = builtins.iter().filter(|loaded| {
-                    loaded.settings.enabled && !["backup", "parts"].contains(&loaded.name())
+                    loaded.settings.enabled && !LATER_BUILTINS.contains(&loaded.name())
                 });
                 let reserved = enabled.map(|loaded| loaded.name().to_owned()).collect();
                 let trust = options.trust.clone();
