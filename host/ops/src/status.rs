@@ -3,6 +3,7 @@
 use aedile_log::{DivergenceRecord, LogError, NodeRecord, Reader, RunRecord};
 use aedile_runtime::compat::DialectStatus;
 use aedile_runtime::control::NodeConfig;
+use aedile_runtime::internal::last_pass_warnings;
 use aedile_runtime::status::is_gone;
 use aedile_runtime::{Counted, LeaseStatus, Reclaimed, ReclaimedTotals, Status};
 use serde::Serialize;
@@ -11,6 +12,9 @@ use crate::in_force::Nodes;
 use crate::recovery::BackupStatus;
 use crate::recovery::internal::backup_status;
 use crate::review;
+
+/// How many records of the lease history are searched for the last pass.
+const RECENT_TERMS: u32 = 50;
 
 /// The status of a cluster. It serializes as `aedile status --json`. Times are Unix milliseconds.
 #[derive(Debug, Serialize)]
@@ -115,7 +119,8 @@ impl ClusterStatus {
         let nodes = reader.nodes().await?;
         let runs = reader.runs(runs).await?.into_iter();
         let divergences = reader.divergences().await?.into_iter();
-        let warnings = review::cluster(&view.state, &Nodes::new(&nodes, now), own);
+        let mut warnings = review::cluster(&view.state, &Nodes::new(&nodes, now), own);
+        warnings.extend(last_pass_warnings(&reader.terms(RECENT_TERMS).await?));
         let backup = backup_status(&nodes, now);
         let nodes: Vec<_> = nodes
             .into_iter()

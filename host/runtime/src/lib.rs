@@ -110,6 +110,7 @@ pub mod internal {
     pub use crate::control::cluster_plugins::{ClusterPlugin, RunningSettings, cluster_plugins};
     pub use crate::control::confirm::write_keys;
     pub use crate::control::health::knows_state;
+    pub use crate::control::lease_history::last_pass_warnings;
     pub use crate::control::prune::delete_keys;
     pub use crate::control::requested::finish::{cancel_run, record_cancellations};
     pub use crate::control::requested::lookup::Tables;

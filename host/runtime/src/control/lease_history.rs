@@ -19,6 +19,9 @@ use crate::model::status::LeaseStatus;
 
 /// Maximum number of queued records. The oldest are dropped first.
 const MAX_QUEUED: usize = 100;
+/// The field of a record's detail that lists problems, and its maximum length.
+const PROBLEMS: &str = "problems";
+const MAX_PROBLEMS: usize = 20;
 /// Timeout for writing one record.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -50,6 +53,30 @@ pub(crate) fn record(
         summary: String::new(),
         detail: serde_json::json!({ "holder": holder }),
     }
+}
+
+/// Adds the plugins' problems to the last record of a single pass, which has no heartbeat.
+pub(crate) fn add_problems(end: &mut RunRecord, problems: &[(String, String)]) {
+    let problems = problems.iter().take(MAX_PROBLEMS);
+    end.detail[PROBLEMS] = problems
+        .map(|(plugin, text)| format!("{plugin}: {text}"))
+        .collect();
+}
+
+/// The problems that the latest term of the shared lease left, if it was a single pass. `records`
+/// are ordered newest first.
+pub fn last_pass_warnings(records: &[RunRecord]) -> Vec<String> {
+    let last = records.iter().find(|record| {
+        record.plugin.strip_prefix(OF_LEASE) == Some(SHARED_LEASE) && !record.node.is_empty()
+    });
+    let problems = last.and_then(|record| record.detail[PROBLEMS].as_array());
+    let texts = problems
+        .into_iter()
+        .flatten()
+        .filter_map(|text| text.as_str());
+    texts
+        .map(|text| format!("the last pass left work undone: {text}"))
+        .collect()
 }
 
 /// Queues records so that a term never waits for them to be written.

@@ -17,7 +17,7 @@
 //! An unreadable composite therefore blocks only older objects that were not live when it
 //! was first found unreadable. See [`LinkIndex::holds_back`].
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +25,7 @@ use aedile_clock::BootInstant;
 use aedile_state::{ObjectId, Operation, State};
 use aedile_storage::Composite;
 
+use super::backlinks::Backlinks;
 use super::composites::Record;
 use crate::control::hold::{self, Target};
 
@@ -69,8 +70,7 @@ pub struct UnreadableComposite {
 pub struct LinkIndex {
     /// The parts of each object that was read; empty for plain objects.
     read: HashMap<ObjectId, Arc<[ObjectId]>>,
-    /// Pairs of a part and a composite that links it.
-    by_part: BTreeSet<(ObjectId, ObjectId)>,
+    by_part: Backlinks,
     /// The recorded composites, whose links are never pruned.
     pub(crate) composites: Record,
     /// Objects that could not be read.
@@ -118,7 +118,9 @@ impl LinkIndex {
     pub(crate) fn add(&mut self, id: ObjectId, links: Arc<[ObjectId]>) {
         self.unread.remove(&id);
         if !self.read.contains_key(&id) {
-            self.by_part.extend(links.iter().map(|&part| (part, id)));
+            for &part in &*links {
+                self.by_part.insert(part, id);
+            }
             self.read.insert(id, links);
         }
     }
@@ -200,7 +202,7 @@ impl LinkIndex {
         let is_needed = |id| protects_parts(state, id) || self.composites.get(id).is_some();
         for (id, parts) in self.read.extract_if(|&id, _| !is_needed(id)) {
             for &part in &*parts {
-                self.by_part.remove(&(part, id));
+                self.by_part.remove(part, id);
             }
         }
         self.prune_at = 2 * self.read.len() + SLACK;
@@ -208,8 +210,7 @@ impl LinkIndex {
 
     /// The known composites that link an object, oldest first.
     pub(super) fn linking(&self, part: ObjectId) -> impl DoubleEndedIterator<Item = ObjectId> + '_ {
-        let pairs = (part, ObjectId(0))..=(part, ObjectId(u64::MAX));
-        self.by_part.range(pairs).map(|&(_, composite)| composite)
+        self.by_part.of(part)
     }
 
     /// A live composite that links the object.

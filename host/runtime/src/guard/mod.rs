@@ -6,6 +6,7 @@
 //! ([`verify_store`]). The lease is checked before every request.
 
 mod append_budget;
+mod backlinks;
 mod clock;
 pub(crate) mod composites;
 mod decision;

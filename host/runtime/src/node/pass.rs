@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::backend::{BackendError, Live};
 use crate::capability::Capabilities;
-use crate::control::lease_history::record;
+use crate::control::lease_history::{add_problems, record};
 use crate::control::requested::queue::waiting_runs;
 use crate::guard::update_parked;
 use crate::model::error::RuntimeError;
@@ -72,6 +72,9 @@ pub(crate) async fn run(
         Err(RuntimeError::LeaseLost) => ("lost".to_owned(), String::new()),
         _ => ("stopped".to_owned(), "a single pass".to_owned()),
     };
+    if let Ok(Outcome::LeftOver { plugins, .. }) = &outcome {
+        add_problems(&mut end, plugins);
+    }
     context.leases.history.enqueue(end);
     context.leases.history.write(&context.deps.log, clock).await;
     outcome.map(|report| WithReclaimed { report, reclaimed })

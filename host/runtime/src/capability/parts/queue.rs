@@ -2,7 +2,8 @@
 //!
 //! The queue follows from the record, so a new leader rebuilds it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use aedile_clock::BootInstant;
 use aedile_state::{ObjectId, State};
@@ -19,11 +20,39 @@ pub(super) struct Part {
 }
 
 /// What is left of a destroyed composite.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Leak {
-    /// Sorted.
-    parts: VecDeque<ObjectId>,
+    /// Sorted. Usually shared with the link index.
+    parts: Arc<[ObjectId]>,
+    /// For each of `parts`.
+    is_queued: Vec<bool>,
     not_before: BootInstant,
+}
+
+impl Leak {
+    fn new(links: &LinkIndex, composite: ObjectId, mut parts: Arc<[ObjectId]>) -> Self {
+        if !parts.is_sorted_by(|a, b| a < b) {
+            parts = BTreeSet::from_iter(parts.iter().copied())
+                .into_iter()
+                .collect();
+        }
+        Self {
+            is_queued: parts
+                .iter()
+                .map(|&id| is_leaked(links, Part { composite, id }))
+                .collect(),
+            parts,
+            not_before: BootInstant::default(),
+        }
+    }
+
+    /// The parts that are still queued, from a position on.
+    fn queued(&self, from: usize) -> impl Iterator<Item = ObjectId> {
+        let positions = from..self.parts.len();
+        positions
+            .filter(|&at| self.is_queued[at])
+            .map(|at| self.parts[at])
+    }
 }
 
 #[derive(Debug, Default)]
@@ -69,7 +98,7 @@ impl Queue {
         let destroyed: Vec<_> = links.composites.iter().filter(is_destroyed).collect();
         for (composite, mut entry) in destroyed {
             if !self.leaks.contains_key(&composite) {
-                let mut parts = links.parts(composite).unwrap_or_default().to_vec();
+                let parts = links.parts(composite).unwrap_or_default();
                 // An unreadable successor may still use the parts, so their wait has not begun.
                 if parts
                     .iter()
@@ -77,13 +106,11 @@ impl Queue {
                 {
                     continue;
                 }
-                parts.retain(|&id| is_leaked(links, Part { composite, id }));
-                parts.sort_unstable();
-                parts.dedup();
-                self.leaks.entry(composite).or_default().parts = parts.into();
+                self.leaks
+                    .insert(composite, Leak::new(links, composite, parts));
             }
             entry.destroyed.get_or_insert(now);
-            let is_needed = !self.leaks[&composite].parts.is_empty()
+            let is_needed = self.leaks[&composite].is_queued.contains(&true)
                 || state.mark(composite).is_some()
                 || hold::held(state, Target::Object(composite)).is_some();
             links.composites.set(composite, is_needed.then_some(entry));
@@ -109,9 +136,7 @@ impl Queue {
             .flat_map(|(&composite, leak)| {
                 let done =
                     (leak.parts).partition_point(|&id| Some(Part { composite, id }) <= cursor);
-                leak.parts
-                    .range(done..)
-                    .map(move |&id| Part { composite, id })
+                leak.queued(done).map(move |id| Part { composite, id })
             })
             .take(limit)
             .collect();
@@ -122,7 +147,10 @@ impl Queue {
     /// Delays the next round of a part's composite, if the part is still queued.
     pub(super) fn postpone(&mut self, part: Part, until: BootInstant) {
         if let Some(leak) = self.leaks.get_mut(&part.composite)
-            && leak.parts.binary_search(&part.id).is_ok()
+            && leak
+                .parts
+                .binary_search(&part.id)
+                .is_ok_and(|at| leak.is_queued[at])
         {
             leak.not_before = until;
         }
@@ -132,11 +160,14 @@ impl Queue {
         if let Some(leak) = self.leaks.get_mut(&part.composite)
             && let Ok(at) = leak.parts.binary_search(&part.id)
         {
-            leak.parts.remove(at);
+            leak.is_queued[at] = false;
         }
     }
 
     pub(super) fn waiting(&self) -> u64 {
-        self.leaks.values().map(|it| it.parts.len() as u64).sum()
+        self.leaks
+            .values()
+            .map(|it| it.queued(0).count() as u64)
+            .sum()
     }
 }
