@@ -6,8 +6,12 @@ use std::ops::Range;
 use bytes::Bytes;
 use object_store::GetRange;
 
-use crate::composite::{self, FOOTER, Footer};
-use crate::contents::{self, ENTRY, TAIL};
+pub use crate::format::blocks::{Batch, ObjectWriter};
+use crate::format::composite::{self, FOOTER, Footer};
+use crate::format::contents::{self, ENTRY, TAIL};
+pub use crate::format::index::IndexEntry;
+use crate::format::index::{index_entry, is_filler};
+pub use crate::format::{payload, wal};
 use crate::plugin_files::on_key;
 pub use crate::plugin_files::{ARCHIVE_PREFIX, OWN_PREFIX};
 use crate::store::Backend;
@@ -46,14 +50,8 @@ pub async fn leftovers_at(
 
 /// The store's source of time.
 pub fn clock(store: &Store) -> &aedile_clock::SharedClock {
-    let (_, clock, _) = store.pacing();
-    clock
+    store.clock()
 }
-
-/// Marks an object whose records only stand in for lost ones. PicoMQ ignores the footer's padding.
-const FILLER_MARK: &[u8; 8] = b"AEDILE01";
-/// Where the padding begins in the footer.
-const PADDING_AT: usize = 12;
 
 /// A stored key, or one of its noncurrent versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,19 +72,6 @@ impl From<&Stored> for Source {
             size: stored.size,
         }
     }
-}
-
-/// A block of one stream's records, as an object's index describes it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct IndexEntry {
-    /// The stream.
-    pub stream: u64,
-    /// The offsets of its records.
-    pub offsets: Range<u64>,
-    /// The number of record batches.
-    pub batches: u32,
-    /// Where the block is in the object.
-    pub bytes: Range<u64>,
 }
 
 /// What an object contains.
@@ -147,7 +132,7 @@ pub async fn layout(store: &Store, source: &Source) -> Result<Layout, StorageErr
         None => read(store, source, range).await,
     };
     let footer = &tail[tail.len().saturating_sub(FOOTER as usize)..];
-    match composite::footer(footer, size, store.pacing().2.link_list_bytes) {
+    match composite::footer(footer, size, store.options().link_list_bytes) {
         Footer::Bad(reason) => return Ok(Layout::Invalid(reason)),
         Footer::LinkList(length) => {
             return Ok(
@@ -175,59 +160,11 @@ pub async fn layout(store: &Store, source: &Source) -> Result<Layout, StorageErr
         .chunks_exact(ENTRY as usize)
         .map(|entry| index_entry(entry, position));
     let invalid = || Layout::Invalid("an entry of its index is out of range".to_owned());
-    let layout = match footer[PADDING_AT..].starts_with(FILLER_MARK) {
+    let layout = match is_filler(footer) {
         true => Layout::Filler,
         false => Layout::Blocks,
     };
     Ok(entries.collect::<Option<_>>().map_or_else(invalid, layout))
-}
-
-/// Parses an entry whose block must end within `limit` bytes.
-fn index_entry(entry: &[u8], limit: u64) -> Option<IndexEntry> {
-    let number = |at: Range<usize>| {
-        entry[at]
-            .iter()
-            .fold(0, |all, byte| all << 8 | u64::from(*byte))
-    };
-    let (stream, start, position) = (number(0..8), number(8..16), number(24..32));
-    // PicoMQ's ids and offsets are signed.
-    i64::try_from(stream.max(start)).ok()?;
-    let end = position
-        .checked_add(number(32..36))
-        .filter(|end| *end <= limit)?;
-    Some(IndexEntry {
-        stream,
-        offsets: start..start + number(16..20),
-        batches: number(20..24) as u32,
-        bytes: position..end,
-    })
-}
-
-/// Appends the index and the footer to a data object's blocks.
-pub fn finish_object(mut blocks: Vec<u8>, index: &[IndexEntry]) -> Bytes {
-    let position = blocks.len() as u64;
-    for entry in index {
-        let length = |range: &Range<u64>| (range.end - range.start) as u32;
-        blocks.extend(entry.stream.to_be_bytes());
-        blocks.extend(entry.offsets.start.to_be_bytes());
-        blocks.extend(length(&entry.offsets).to_be_bytes());
-        blocks.extend(entry.batches.to_be_bytes());
-        blocks.extend(entry.bytes.start.to_be_bytes());
-        blocks.extend(length(&entry.bytes).to_be_bytes());
-    }
-    blocks.extend(position.to_be_bytes());
-    blocks.extend(((index.len() as u64 * ENTRY) as u32).to_be_bytes());
-    blocks.extend([0; 28]);
-    blocks.extend(composite::DATA_MAGIC.to_be_bytes());
-    blocks.into()
-}
-
-/// [`finish_object`] for a [`Layout::Filler`].
-pub fn finish_filler(blocks: Vec<u8>, index: &[IndexEntry]) -> Bytes {
-    let mut object = Vec::from(finish_object(blocks, index));
-    let padding = object.len() - FOOTER as usize + PADDING_AT;
-    object[padding..][..FILLER_MARK.len()].copy_from_slice(FILLER_MARK);
-    object.into()
 }
 
 /// Uploads a data object under an id that the caller has reserved.

@@ -199,7 +199,9 @@ impl Store {
     ///
     /// Waiting is a separate step so that the caller's safety checks can come after it.
     pub async fn admit_removals(&self, wanted: NonZeroUsize) -> usize {
-        let (limiter, clock, options) = self.pacing();
+        let limiter = self.limiter();
+        let clock = self.clock();
+        let options = self.options();
         while let Some(delay) = limiter.delay(clock.boot()) {
             clock.sleep(delay).await;
         }
@@ -232,7 +234,9 @@ impl Store {
             return DeleteOutcome::NotSent;
         };
         let outcome = bucket.remove_leftover(entry, limit).await;
-        let (limiter, clock, options) = self.pacing();
+        let limiter = self.limiter();
+        let clock = self.clock();
+        let options = self.options();
         match outcome {
             DeleteOutcome::Throttled => limiter.throttled(clock.boot(), 1, 0),
             _ => limiter.succeeded(clock.boot(), 1, options.single_concurrency),

@@ -37,8 +37,6 @@
 mod bench_fixture;
 mod capabilities;
 mod clients;
-mod composite;
-mod contents;
 mod delete;
 mod dir_cleanup;
 #[cfg(test)]
@@ -46,6 +44,7 @@ mod directory_tests;
 mod environment;
 mod error;
 mod file;
+mod format;
 mod identity;
 #[doc(hidden)]
 pub mod internal;
@@ -74,9 +73,9 @@ mod wire;
 
 pub use bench_fixture::TRIAL_IDS;
 pub use capabilities::{DeleteAccess, Found, StoreProbe, Versioning};
-pub use contents::{Block, Contents, ObjectIndex};
 pub use delete::DeleteCheck;
 pub use error::StorageError;
+pub use format::contents::{Block, Contents, ObjectIndex};
 pub use keys::{KeyKind, key_kind, object_key};
 pub use leftovers::{Leftover, LeftoverKind, LeftoverPage, ListMarker};
 pub use listing::{Listing, ListingPage, Skipped};

@@ -9,10 +9,10 @@ use bytes::Bytes;
 use futures_util::StreamExt as _;
 use object_store::GetRange;
 
-use crate::composite::{self, FOOTER, Footer, PREFIX};
 use crate::delete::{DeleteCheck, DeleteContext, Unchecked};
 use crate::dir_cleanup::{self, Pause};
 use crate::file::FileStore;
+use crate::format::composite::{self, FOOTER, Footer, PREFIX};
 use crate::limiter::AdaptiveLimiter;
 use crate::plugin_files::{ARCHIVE_PREFIX, FILES_PREFIX};
 use crate::s3::S3Store;
@@ -56,8 +56,16 @@ impl Store {
     }
 
     /// The rate limiter of all deletes, with the clock and options that it works from.
-    pub(crate) fn pacing(&self) -> (&AdaptiveLimiter, &SharedClock, &StoreOptions) {
-        (&self.inner.limiter, &self.inner.clock, &self.inner.options)
+    pub(crate) fn limiter(&self) -> &AdaptiveLimiter {
+        &self.inner.limiter
+    }
+
+    pub(crate) fn clock(&self) -> &SharedClock {
+        &self.inner.clock
+    }
+
+    pub(crate) fn options(&self) -> &StoreOptions {
+        &self.inner.options
     }
 }
 

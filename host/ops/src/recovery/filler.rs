@@ -4,16 +4,13 @@ use std::ops::Range;
 
 use aedile_state::internal::names;
 use aedile_state::{Dialect, Stream};
+use aedile_storage::internal::payload::{self, envelope, framed, kafka_batch};
+use aedile_storage::internal::{Batch, ObjectWriter};
 use bytes::Bytes;
 
-use super::blocks::{Batch, ObjectWriter, number};
-
-const HEADER_NAME: &[u8] = b"aedile-lost";
-const HEADER_VALUE: &[u8] = b"1";
 /// The longest gap that is filled with one record for each offset. PicoMQ makes a larger filler
 /// part of a composite, and the versions that need such fillers cannot read those.
 const LONGEST_FRAMED: u64 = 100_000;
-const CRC32C: crc::Crc<u32> = crc::Crc::<u32>::new(&crc::CRC_32_ISCSI);
 
 /// The encoding of a stream's records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,22 +47,13 @@ impl Format {
 
     /// The time of a batch's last record, if the format has one.
     pub(super) fn timestamp(self, batch: &Batch) -> Option<i64> {
-        let payload = &batch.payload[..];
-        let at = match self {
-            Self::Raw | Self::Internal => return None,
-            Self::Kafka if payload.get(16) == Some(&2) => 35,
-            Self::Envelope if payload.first() == Some(&1) => match batch.offsets.end
-                - batch.offsets.start
-            {
-                1 => 1,
-                count => {
-                    let skip = |at: usize, _| Some(at + 4 + number(payload, at..at + 4)? as usize);
-                    (1..count).try_fold(5, skip)? + 4 + 1
-                }
-            },
-            Self::Kafka | Self::Envelope => return None,
-        };
-        number(payload, at..at + 8).map(u64::cast_signed)
+        match self {
+            Self::Raw | Self::Internal => None,
+            Self::Kafka => payload::kafka_timestamp(&batch.payload),
+            Self::Envelope => {
+                payload::envelope_timestamp(&batch.payload, batch.offsets.end - batch.offsets.start)
+            }
+        }
     }
 
     /// An object that covers these offsets of a stream.
@@ -89,69 +77,6 @@ impl Format {
         }
         object.finish_filler()
     }
-}
-
-fn sized(bytes: &[u8]) -> Vec<u8> {
-    [&(bytes.len() as u32).to_be_bytes(), bytes].concat()
-}
-
-fn envelope(timestamp: i64) -> Vec<u8> {
-    let mut record = vec![1];
-    record.extend(timestamp.to_be_bytes());
-    record.extend(1_u32.to_be_bytes());
-    record.extend(sized(HEADER_NAME));
-    record.extend(sized(HEADER_VALUE));
-    record
-}
-
-fn framed(record: &[u8], count: u64) -> Vec<u8> {
-    if count == 1 {
-        return record.to_vec();
-    }
-    let mut payload = vec![1];
-    payload.extend((count as u32).to_be_bytes());
-    payload.extend(sized(record).repeat(count as usize));
-    payload
-}
-
-/// A batch whose only record is at its last offset. PicoMQ rejects an empty batch, and its HTTP
-/// readers stall after an earlier record.
-fn kafka_batch(start: u64, count: u64, timestamp: i64) -> Vec<u8> {
-    const LOG_APPEND_TIME: i16 = 8;
-    const MAGIC: u8 = 2;
-    let last = (count - 1) as i32;
-    // No attributes, and then: the same time, the offset, no key, an empty value and one header.
-    let mut record = vec![0];
-    record.extend([0, last, -1, 0, 1].into_iter().flat_map(varint));
-    for text in [HEADER_NAME, HEADER_VALUE] {
-        record.extend(varint(text.len() as i32));
-        record.extend(text);
-    }
-    let mut checked = LOG_APPEND_TIME.to_be_bytes().to_vec();
-    checked.extend(last.to_be_bytes());
-    checked.extend(timestamp.to_be_bytes().repeat(2));
-    // No producer id, producer epoch or sequence.
-    checked.extend([0xFF; 8 + 2 + 4]);
-    checked.extend(1_i32.to_be_bytes());
-    checked.extend(varint(record.len() as i32));
-    checked.extend(record);
-
-    // No leader epoch.
-    let mut body = vec![0xFF, 0xFF, 0xFF, 0xFF, MAGIC];
-    body.extend(CRC32C.checksum(&checked).to_be_bytes());
-    body.extend(checked);
-    [&start.to_be_bytes()[..], &sized(&body)].concat()
-}
-
-fn varint(value: i32) -> Vec<u8> {
-    let mut rest = (value << 1 ^ value >> 31).cast_unsigned();
-    let mut bytes = Vec::new();
-    while rest >= 0x80 {
-        bytes.push(rest as u8 | 0x80);
-        rest >>= 7;
-    }
-    bytes.push(rest as u8);
-    bytes
 }
 
 #[cfg(test)]

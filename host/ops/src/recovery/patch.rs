@@ -136,7 +136,7 @@ impl NewObject {
         store: &Store,
         id: u64,
         stream: &Stream,
-    ) -> Result<Option<blocks::Batch>, Error> {
+    ) -> Result<Option<aedile_storage::internal::Batch>, Error> {
         let Some(source) = store.head(id).await?.as_ref().map(Source::from) else {
             return Ok(None);
         };

@@ -6,14 +6,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use aedile_runtime::internal::{self as archive, Abandoned, Chain, Excluded, Replay};
 use aedile_state::{ObjectId, Operation, State, StreamId};
 use aedile_storage::TRIAL_IDS;
-use aedile_storage::internal::{ARCHIVE_PREFIX, IndexEntry, Layout, Source, layout};
+use aedile_storage::internal::{ARCHIVE_PREFIX, Batch, IndexEntry, Layout, Source, layout};
 use aedile_storage::{KeyKind, Listing, StorageError, Store, key_kind, object_key};
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::versions::{self, Version};
 use crate::format;
-use crate::recovery::blocks::{Batch, Block};
+use crate::recovery::blocks::Block;
 use crate::recovery::patch::Stores;
 use crate::recovery::{CONCURRENCY, Progress};
 

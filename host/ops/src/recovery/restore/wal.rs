@@ -5,19 +5,14 @@ use std::ops::Range;
 
 use aedile_state::{NodeId, State};
 use aedile_storage::Store;
-use aedile_storage::internal::{IndexEntry, read};
+use aedile_storage::internal::read;
+use aedile_storage::internal::wal::{self, HEADER_BYTES, split_header};
 use futures_util::{StreamExt as _, stream};
 
 use super::versions::Version;
 use crate::Error;
-use crate::recovery::blocks::{Block, number};
+use crate::recovery::blocks::Block;
 
-const HEADER_MAGIC: u32 = 0xEDCB_A987;
-/// An older header, which lacks the trim offset.
-const OLD_HEADER_MAGIC: u32 = 0x1234_5678;
-const HEADER_BYTES: u64 = 48;
-const RECORD_MAGIC: u32 = 0x8765_4321;
-const RECORD_HEADER_BYTES: usize = 24;
 /// Objects have up to 8 MiB by default.
 const CONCURRENCY: usize = 8;
 
@@ -270,46 +265,22 @@ impl Wal {
         bytes: &[u8],
         fate: impl Fn(i64) -> Option<Fate>,
     ) -> Option<()> {
-        let (_, mut rest) = split_header(bytes)?;
-        while !rest.is_empty() {
-            let (header, after) = rest.split_at_checked(RECORD_HEADER_BYTES)?;
-            let (batch, after) = after.split_at_checked(number(header, 4..8)? as usize)?;
-            rest = after;
-            (number(header, 20..24)? == checksum(&header[..20])).then_some(())?;
-            let position = number(header, 8..16)?
-                .cast_signed()
-                .saturating_sub(RECORD_HEADER_BYTES as i64);
-            let is_padding = number(header, 0..4)? != u64::from(RECORD_MAGIC);
-            let (Some(fate), false) = (fate(position), is_padding) else {
-                continue;
-            };
-            (number(header, 16..20)? == checksum(batch)).then_some(())?;
-            let stream = number(batch, 1..9)?;
-            // A negative stream id marks a trim, and a negative count a link record.
-            if stream.cast_signed() < 0 {
-                continue;
-            }
-            let start = number(batch, 17..25)?;
-            let count = (number(batch, 25..29)? as i32).unsigned_abs();
-            let end = (bytes.len() - rest.len()) as u64;
-            let entry = IndexEntry {
-                stream,
-                offsets: start..start.checked_add(count.into())?,
-                batches: 1,
-                bytes: end - batch.len() as u64..end,
+        let is_wanted = |position| fate(position).is_some();
+        wal::read_batches(bytes, is_wanted, |position, epoch, entry| {
+            let Some(fate) = fate(position) else {
+                return;
             };
             self.records.push(Record {
                 process: object.process,
                 written: object.version.written,
-                epoch: number(batch, 9..17)?.cast_signed(),
+                epoch,
                 block: Block {
                     source: object.version.source.clone(),
                     entry,
                 },
                 fate,
             });
-        }
-        Some(())
+        })
     }
 }
 
@@ -328,17 +299,4 @@ fn unfenced(log: &[Object], since: Option<i64>) -> Vec<&Object> {
         objects.push(object);
     }
     objects
-}
-
-/// The position up to which the log was trimmed, and the records.
-fn split_header(object: &[u8]) -> Option<(i64, &[u8])> {
-    match u32::from_be_bytes(*object.first_chunk()?) {
-        HEADER_MAGIC => Some((number(object, 40..48)?.cast_signed(), &object[48..])),
-        OLD_HEADER_MAGIC => Some((-1, object.get(40..)?)),
-        _ => None,
-    }
-}
-
-fn checksum(bytes: &[u8]) -> u64 {
-    (crc32fast::hash(bytes) & 0x7FFF_FFFF).into()
 }

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::StorageError;
-use crate::composite::{DATA_MAGIC, FOOTER, MAGIC};
+use crate::format::composite::{DATA_MAGIC, FOOTER, MAGIC};
 use crate::store::Store;
 
 /// The most that is read of an object's end at first. It holds an index of up to 112 blocks.
