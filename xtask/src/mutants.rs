@@ -66,7 +66,7 @@ pub fn record() -> io::Result<()> {
             }
             Err(_) => ("make mutants".to_owned(), "mutants"),
         };
-        let figures = json!({
+        let totals = json!({
             "begun": first["start_time"],
             "command": command,
             "noticed": noticed,
@@ -83,7 +83,7 @@ pub fn record() -> io::Result<()> {
             ),
         );
         aedile_tests_support::evidence::write(&format!("mutation-testing-{part}"), &[score])?;
-        summary.insert(format!("aedile-{part}"), figures);
+        summary.insert(format!("aedile-{part}"), totals);
     }
     let text = serde_json::to_string_pretty(&summary)? + "\n";
     fs::write(root().join(SUMMARY), text)

@@ -74,7 +74,7 @@ pub(crate) fn ready(app: &AppState, status: &Status) -> Ready {
     let storage = match (app.observer.store_said(), &status.store_suspect) {
         (Some(Err(error)), _) => Some(error),
         (None, _) => Some("not checked yet".to_owned()),
-        (Some(Ok(())), doubt) => doubt.clone(),
+        (Some(Ok(())), problem) => problem.clone(),
     };
     let lease = if !leadership.is_kept() {
         Some("the lease thread has died; restart the node".to_owned())

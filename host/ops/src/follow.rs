@@ -156,9 +156,9 @@ impl Follower {
 
     /// Whether this report says more than the previous one from its node.
     fn has_advanced(&mut self, run: &Running) -> bool {
-        let mut figures = run.clone();
-        (figures.elapsed_ms, figures.latest) = (0, String::new());
-        self.running.insert(run.node.clone(), figures.clone()) != Some(figures)
+        let mut totals = run.clone();
+        (totals.elapsed_ms, totals.latest) = (0, String::new());
+        self.running.insert(run.node.clone(), totals.clone()) != Some(totals)
     }
 }
 

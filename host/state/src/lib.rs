@@ -18,12 +18,12 @@
 //! 3. Equal states have equal snapshots, and snapshots round-trip:
 //!    `a_snapshot_survives_a_decode`.
 //! 4. [`Changes::None`] is returned exactly when the state is unchanged, which identifies
-//!    duplicate expire and clean commands: `changes_tell_whether_the_state_changed`,
+//!    duplicate expire and clean commands: `changes_report_whether_the_state_changed`,
 //!    `a_twin_changes_nothing`.
 //! 5. Decoders never panic or allocate for more elements than the payload contains:
 //!    `random_bytes_never_panic`, `declared_lengths_are_not_trusted`.
 //! 6. Derived indexes are consistent with the snapshot's lists: `derived_indexes_agree`.
-//! 7. Cloning takes constant time, and clones are independent: `a_clone_shares_and_stays`.
+//! 7. Cloning takes constant time, and clones are independent: `clone_shares_structure_and_is_unchanged`.
 //! 8. A state never contradicts its predecessors: `no_state_contradicts_its_past`.
 //!
 //! # Example

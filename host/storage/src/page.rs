@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_tells_whether_and_how_it_goes_on() {
+    fn page_reports_its_continuation() {
         let of = |inner: &str| {
             let page = read(inner).expect("a page");
             (page.objects.len(), page.truncated, page.token)

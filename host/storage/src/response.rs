@@ -464,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_told_apart() {
+    fn errors_are_distinguished() {
         let of = |status, code: &str| {
             ErrorResponse {
                 status,
@@ -496,12 +496,12 @@ mod tests {
         let inside = "<Code>AccessDenied</Code><Message>not for you</Message>";
         let read =
             |root: &str| ErrorResponse::read(403, format!("<{root}>{inside}</{root}>").as_bytes());
-        let told = ErrorResponse {
+        let reported = ErrorResponse {
             status: 403,
             code: "AccessDenied".into(),
             message: "not for you".into(),
         };
-        assert_eq!(read("Error"), told);
+        assert_eq!(read("Error"), reported);
         let bare = ErrorResponse {
             status: 403,
             ..ErrorResponse::default()

@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said() {
+    fn errors_name_the_problem() {
         for (text, part) in [
             ("", "expected `file://PATH`"),
             ("./objects", "expected `file://PATH`"),

@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn what_goes_meanwhile_is_passed_over_and_what_cannot_be_read_is_told() {
+    fn deleted_entries_are_skipped_and_unreadable_ones_reported() {
         let (around, root) = objects();
         let path = |key: &str| around.path().join(key);
         let mut walk = Walk::new("", None);
@@ -201,8 +201,8 @@ mod tests {
         walk.begun = true;
         fs::write(path("10000000"), b"").expect("a file");
         walk.ahead.extend(["10000000/", "d/"].map(str::to_owned));
-        let (told, _) = walk.next(&root).expect_err("a file");
-        assert_eq!(told, "10000000/");
+        let (reported, _) = walk.next(&root).expect_err("a file");
+        assert_eq!(reported, "10000000/");
         assert_eq!(walk.skipped, [Skipped::Unreadable]);
     }
 }

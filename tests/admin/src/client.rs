@@ -152,11 +152,11 @@ impl Client {
         let exchange = async {
             let mut stream = TcpStream::connect(self.address).await?;
             stream.write_all(request.as_bytes()).await?;
-            let mut said = Vec::new();
-            while !String::from_utf8_lossy(&said).contains("event: overview") {
-                if stream.read_buf(&mut said).await? == 0 {
-                    let said = String::from_utf8_lossy(&said).into_owned();
-                    return Err(std::io::Error::other(said));
+            let mut reply_text = Vec::new();
+            while !String::from_utf8_lossy(&reply_text).contains("event: overview") {
+                if stream.read_buf(&mut reply_text).await? == 0 {
+                    let reply_text = String::from_utf8_lossy(&reply_text).into_owned();
+                    return Err(std::io::Error::other(reply_text));
                 }
             }
             Ok(stream)

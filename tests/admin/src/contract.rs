@@ -9,7 +9,7 @@ use boon::{Compiler, SchemaIndex, Schemas};
 use serde_json::Value;
 
 /// Base URI for resolving schema references. It is never fetched.
-const PLACE: &str = "http://aedile.example/openapi.json";
+const DOCUMENT_URL: &str = "http://aedile.example/openapi.json";
 
 /// The OpenAPI document with its compiled schemas.
 pub struct Contract {
@@ -41,7 +41,7 @@ impl Contract {
         let mut schemas = Schemas::new();
         let mut compiler = Compiler::new();
         compiler
-            .add_resource(PLACE, document.clone())
+            .add_resource(DOCUMENT_URL, document.clone())
             .expect("the document can be used");
         let names = document["components"]["schemas"].as_object();
         let names = names.into_iter().flat_map(|schemas| schemas.keys());
@@ -49,7 +49,7 @@ impl Contract {
             .map(|name| {
                 let reference = format!("#/components/schemas/{name}");
                 let index = compiler
-                    .compile(&format!("{PLACE}{reference}"), &mut schemas)
+                    .compile(&format!("{DOCUMENT_URL}{reference}"), &mut schemas)
                     .unwrap_or_else(|error| panic!("{name}: {error:#}"));
                 (reference, index)
             })

@@ -105,11 +105,11 @@ impl Recording {
         self.replay(alerts, &[("anna", true), ("bert", true)]);
     }
 
-    /// The input series of one node, including `up`. If it `stays`, its final state
+    /// The input series of one node, including `up`. If it `is_retained`, its final state
     /// persists.
-    fn series(&self, node: &str, stays: bool) -> Vec<Value> {
+    fn series(&self, node: &str, is_retained: bool) -> Vec<Value> {
         let after = AFTER / self.every;
-        let up = format!("1x{} {}x{after}", self.taken - 1, u8::from(stays));
+        let up = format!("1x{} {}x{after}", self.taken - 1, u8::from(is_retained));
         let up = json!({
             "series": format!("up{{job=\"aedile\",instance=\"{node}\"}}"),
             "values": up,
@@ -125,7 +125,7 @@ impl Recording {
                 .collect();
             // Do not extend a series that was missing from the last scrape.
             let last = values.last().copied().flatten();
-            if let Some(last) = last.filter(|_| stays && values.len() == self.taken) {
+            if let Some(last) = last.filter(|_| is_retained && values.len() == self.taken) {
                 let lasts = last > 0.0 && LASTING.iter().any(|name| key.starts_with(name));
                 let step = if lasts { self.every } else { 0 };
                 replayed.pop();
@@ -140,7 +140,7 @@ impl Recording {
     fn replay(&self, alerts: &[&str], nodes: &[(&str, bool)]) {
         let series = nodes
             .iter()
-            .flat_map(|&(node, stays)| self.series(node, stays));
+            .flat_map(|&(node, is_retained)| self.series(node, is_retained));
         let fired = r#"group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[1d]))"#;
         let expected = alerts
             .iter()

@@ -28,8 +28,8 @@ async fn generated_requests_cause_no_server_errors() {
         .args(["--exclude-path", "/api/v1/events"])
         .args(["--max-examples", EACH, "--max-time", "30", "--seed", "1"])
         .args(["--request-timeout", "20", "--warnings", "off", "--no-color"]);
-    let said = tokio::task::spawn_blocking(move || passes(&mut tool)).await;
-    println!("{}", said.unwrap());
+    let printed = tokio::task::spawn_blocking(move || passes(&mut tool)).await;
+    println!("{}", printed.unwrap());
     assert_eq!(client.get("/livez").await["alive"], true);
     node.stop().await;
 }

@@ -119,7 +119,7 @@ async fn a_waiting_node_enforces_access_checks() {
     // On a non-loopback address, the failure reason requires the token.
     let bert = wait("bert", "0.0.0.0:0");
     let address = Client::of(&bert).await.address.to_string();
-    for (token, tells) in [
+    for (token, is_shown) in [
         (None, false),
         (Some("not-the-token-at-all"), false),
         (Some(TOKEN), true),
@@ -127,10 +127,14 @@ async fn a_waiting_node_enforces_access_checks() {
         let mut ask = vec!["probe", "ready", "--admin", &address];
         ask.extend(token.iter().flat_map(|token| ["--admin-token", token]));
         let asked = binary::run(&ask);
-        let said = String::from_utf8_lossy(&asked.stderr).into_owned();
-        assert_eq!(asked.status.code(), Some(12), "{said}");
-        assert_eq!(said.contains("cannot be reached"), tells, "{said}");
-        assert_eq!(said.contains("--admin-token-file"), !tells, "{said}");
+        let printed = String::from_utf8_lossy(&asked.stderr).into_owned();
+        assert_eq!(asked.status.code(), Some(12), "{printed}");
+        assert_eq!(printed.contains("cannot be reached"), is_shown, "{printed}");
+        assert_eq!(
+            printed.contains("--admin-token-file"),
+            !is_shown,
+            "{printed}"
+        );
     }
 }
 
@@ -152,8 +156,8 @@ async fn a_nonexistent_database_fails_startup() {
             &storage,
         ];
         let output = aedile_tests_support::binary::run(&args);
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert_eq!(output.status.code(), Some(3), "{said}");
-        assert!(said.contains("refuses the login"), "{said}");
+        let printed = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert_eq!(output.status.code(), Some(3), "{printed}");
+        assert!(printed.contains("refuses the login"), "{printed}");
     }
 }

@@ -95,22 +95,22 @@ pub async fn run(task: Task, input: &str) -> anyhow::Result<()> {
     let (seconds, objects, resident) = match task {
         Task::Decode => {
             let state = State::new().restore(&payload)?;
-            told(&clock, start, before, &state)?
+            report_of(&clock, start, before, &state)?
         }
         Task::Open => {
             let url: MetaUrl = input.parse()?;
             let log = Log::open(&url, LogOptions::default(), clock.clone()).await?;
-            let told = told(&clock, start, before, &log.view().state)?;
+            let report_of = report_of(&clock, start, before, &log.view().state)?;
             log.close().await;
-            told
+            report_of
         }
         Task::Read => {
             let url: MetaUrl = input.parse()?;
             let reader = Reader::open(&url, &clock).await?;
             let view = reader.view().await?;
-            let told = told(&clock, start, before, &view.state)?;
+            let report_of = report_of(&clock, start, before, &view.state)?;
             reader.close().await;
-            told
+            report_of
         }
         Task::Plugins => {
             let plugins = plugins(&clock, input.parse()?).await?;
@@ -178,7 +178,7 @@ async fn plugins(clock: &SharedClock, count: usize) -> anyhow::Result<Vec<Plugin
     Ok(plugins)
 }
 
-fn told(
+fn report_of(
     clock: &SharedClock,
     start: aedile_clock::BootInstant,
     before: u64,

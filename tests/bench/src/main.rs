@@ -80,7 +80,7 @@ async fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-fn said(program: &str, arguments: &[&str]) -> anyhow::Result<String> {
+fn output_of(program: &str, arguments: &[&str]) -> anyhow::Result<String> {
     let output = Command::new(program).args(arguments).output()?;
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
@@ -90,7 +90,7 @@ fn now() -> anyhow::Result<String> {
     let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
     Ok(format!(
         "ended {} at a load of {}",
-        said("date", &["-u", "+%Y-%m-%d %H:%M UTC"])?,
+        output_of("date", &["-u", "+%Y-%m-%d %H:%M UTC"])?,
         load.split(' ').next().unwrap_or("unknown")
     ))
 }
@@ -106,14 +106,17 @@ fn machine() -> anyhow::Result<[(&'static str, String); 2]> {
     Ok([
         (
             "machine",
-            format!("{cores} cores of {model}, {}", said("uname", &["-sr"])?),
+            format!(
+                "{cores} cores of {model}, {}",
+                output_of("uname", &["-sr"])?
+            ),
         ),
         (
             "versions",
             format!(
                 "aedile {}, {}",
                 env!("CARGO_PKG_VERSION"),
-                said("rustc", &["--version"])?
+                output_of("rustc", &["--version"])?
             ),
         ),
     ])

@@ -26,14 +26,14 @@ const PAGE: usize = 1000;
 
 /// A database and a store.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Place {
+pub(crate) struct Endpoints {
     pub(crate) url: String,
     pub(crate) storage: String,
     /// The maximum number of keys deleted per second.
     pub(crate) rate: Option<NonZeroU32>,
 }
 
-impl Place {
+impl Endpoints {
     fn store(&self, clock: &SharedClock) -> anyhow::Result<Store> {
         let options = StoreOptions {
             keys_per_second: self.rate,
@@ -56,7 +56,7 @@ impl Place {
 /// of keys listed. With `deletes` it has no grace period, and every orphan must go.
 pub(crate) async fn sweep(
     clock: &SharedClock,
-    place: Place,
+    place: Endpoints,
     deletes: bool,
 ) -> anyhow::Result<usize> {
     let mut options = RuntimeOptions::default();
@@ -89,7 +89,7 @@ pub(crate) async fn sweep(
 }
 
 /// Starts a term that has loaded no plugin.
-pub(crate) async fn term(clock: &SharedClock, place: &Place) -> anyhow::Result<Ticks> {
+pub(crate) async fn term(clock: &SharedClock, place: &Endpoints) -> anyhow::Result<Ticks> {
     let engine = Engine::new(EngineOptions::default(), clock.clone())?;
     let (options, store) = (RuntimeOptions::default(), place.store(clock)?);
     cleaning::begin(engine.into(), options, &place.url()?, store, clock).await
@@ -108,7 +108,7 @@ pub(crate) async fn reclaim_in(ticks: &Ticks) -> anyhow::Result<usize> {
 }
 
 /// [`reclaim_in`] a term of its own, which verifies the store first.
-pub(crate) async fn reclaim(clock: &SharedClock, place: Place) -> anyhow::Result<usize> {
+pub(crate) async fn reclaim(clock: &SharedClock, place: Endpoints) -> anyhow::Result<usize> {
     let ticks = term(clock, &place).await?;
     anyhow::ensure!(!ticks.is_store_refused().await?, "the store is refused");
     let waiting = reclaim_in(&ticks).await;
@@ -124,7 +124,7 @@ fn answer<T>(call: Result<Result<T, impl Debug>, aedile_engine::Fatal>) -> anyho
 }
 
 /// Measures the store and returns the number of objects.
-pub(crate) async fn usage(clock: &SharedClock, place: Place) -> anyhow::Result<usize> {
+pub(crate) async fn usage(clock: &SharedClock, place: Endpoints) -> anyhow::Result<usize> {
     let (reader, store) = (
         Reader::open(&place.url()?, clock).await?,
         place.store(clock)?,
@@ -140,7 +140,7 @@ pub(crate) async fn usage(clock: &SharedClock, place: Place) -> anyhow::Result<u
 
 /// Archives a snapshot as the leader. Returns the seconds that it took, and the longest time for
 /// which the lease went without a renewal meanwhile.
-pub(crate) async fn archive(clock: &SharedClock, place: Place) -> anyhow::Result<(f64, f64)> {
+pub(crate) async fn archive(clock: &SharedClock, place: Endpoints) -> anyhow::Result<(f64, f64)> {
     let module = Module::load(clock).await?;
     let ticks = module
         .begin(&place.url()?, place.store(clock)?, clock)
@@ -182,7 +182,7 @@ pub(crate) async fn archive(clock: &SharedClock, place: Place) -> anyhow::Result
 }
 
 /// The cluster as an operator's commands reach it.
-pub(crate) fn operator(place: &Place) -> anyhow::Result<aedile_ops::Cluster> {
+pub(crate) fn operator(place: &Endpoints) -> anyhow::Result<aedile_ops::Cluster> {
     let keys = [
         ("AWS_ACCESS_KEY_ID", ACCESS_KEY_ID),
         ("AWS_SECRET_ACCESS_KEY", SECRET_ACCESS_KEY),
@@ -194,7 +194,7 @@ pub(crate) fn operator(place: &Place) -> anyhow::Result<aedile_ops::Cluster> {
 }
 
 /// Restores into a new database, and returns the number of streams.
-pub(crate) async fn restore(place: Place) -> anyhow::Result<usize> {
+pub(crate) async fn restore(place: Endpoints) -> anyhow::Result<usize> {
     let cluster = operator(&place)?;
     let report = cluster.restore(true, &Default::default()).await?;
     let is_whole = report.streams.iter().all(|stream| stream.gaps.is_empty());
@@ -203,7 +203,7 @@ pub(crate) async fn restore(place: Place) -> anyhow::Result<usize> {
 }
 
 /// Lists every key, page by page, and returns the count.
-pub(crate) async fn list(clock: &SharedClock, place: Place) -> anyhow::Result<usize> {
+pub(crate) async fn list(clock: &SharedClock, place: Endpoints) -> anyhow::Result<usize> {
     let store = place.store(clock)?;
     let mut listed = 0;
     let mut last: Option<String> = None;
@@ -227,7 +227,7 @@ pub(crate) struct Drained {
 }
 
 /// Drains the queue, measuring from the first tick to the end of the last.
-pub(crate) async fn drain(clock: &SharedClock, place: Place) -> anyhow::Result<Drained> {
+pub(crate) async fn drain(clock: &SharedClock, place: Endpoints) -> anyhow::Result<Drained> {
     let module = Module::load(clock).await?;
     let ticks = module
         .begin(&place.url()?, place.store(clock)?, clock)
@@ -262,7 +262,7 @@ fn cpu() -> anyhow::Result<f64> {
 }
 
 /// Holds the lease and cleans until standard input ends.
-pub(crate) async fn clean(clock: &SharedClock, place: Place) -> anyhow::Result<()> {
+pub(crate) async fn clean(clock: &SharedClock, place: Endpoints) -> anyhow::Result<()> {
     let module = Module::load(clock).await?;
     let ticks = module
         .begin(&place.url()?, place.store(clock)?, clock)

@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_percentile_is_told_of_many_runs() {
+    fn percentile_is_reported_for_many_runs() {
         let runs = |count: u32| range(&(1..=count).map(f64::from).collect());
         assert_eq!(runs(99), "1.00 to 99 (99 runs)");
         assert_eq!(runs(200), "1.00 to 200, p99 198 (200 runs)");

@@ -15,7 +15,7 @@ fn scale() -> usize {
 }
 
 /// Calls `run` on an input. If it panics, prints how to add the input to the corpus.
-fn told(name: &str, input: &[u8], run: impl Fn(&[u8]) + RefUnwindSafe) {
+fn run_reporting(name: &str, input: &[u8], run: impl Fn(&[u8]) + RefUnwindSafe) {
     if let Err(panic) = catch_unwind(|| run(input)) {
         let line = corpus::line(input);
         eprintln!("\nto keep this input, add to tests/fuzz/corpus/{name}.txt:\n{line}\n");
@@ -30,11 +30,11 @@ fn holds(name: &str) {
     assert!(!seeds.is_empty());
     let from = [kept, seeds].concat();
     for input in &from {
-        told(name, input, target.run);
+        run_reporting(name, input, target.run);
     }
     let mut mutator = Mutator::new(7);
     for _ in 0..target.inputs * scale() {
-        told(name, &mutator.input(&from, target.longest), target.run);
+        run_reporting(name, &mutator.input(&from, target.longest), target.run);
     }
 }
 

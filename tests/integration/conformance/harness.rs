@@ -34,7 +34,7 @@ fn changed(text: &str, from: &str, to: &str) -> String {
 
 /// Asserts that a renamed capture passes, and that it fails once `from` is replaced with
 /// `to`.
-fn fails_after(name: &str, stored: &str, from: &str, to: &str, told: &str) {
+fn fails_after(name: &str, stored: &str, from: &str, to: &str, reported: &str) {
     let text = own(stored);
     let sound = checked(&[(name, text.as_bytes())]);
     assert!(
@@ -44,7 +44,7 @@ fn fails_after(name: &str, stored: &str, from: &str, to: &str, told: &str) {
     );
     let damaged = checked(&[(name, changed(&text, from, to).as_bytes())]);
     let first = damaged.failures.first().expect("the damage is seen");
-    assert!(first.contains(name) && first.contains(told), "{first}");
+    assert!(first.contains(name) && first.contains(reported), "{first}");
 }
 
 #[test]
@@ -176,7 +176,7 @@ fn another_state_of_a_database_is_seen() {
             damaged
                 .failures
                 .first()
-                .is_some_and(|told| told.starts_with(file)),
+                .is_some_and(|reported| reported.starts_with(file)),
             "{database}"
         );
     }

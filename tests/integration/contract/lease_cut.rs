@@ -196,7 +196,7 @@ async fn dropped(mut case: Case, asked: Asked, wait: usize) -> bool {
     // First: the keeper is not to come further before it is asked.
     held.at(wait);
     if matches!(asked, Asked::Release) {
-        node.unfit();
+        node.make_ineligible();
     }
     let mut kept = None;
     let through = match asked {

@@ -37,7 +37,7 @@ async fn fail(raw: &mut Raw, state: &str) {
     raw.run(&sql).await.expect("a trigger");
 }
 
-async fn mend(raw: &mut Raw) {
+async fn repair(raw: &mut Raw) {
     let sql = match raw {
         Raw::Sqlite(_) | Raw::Mariadb(_) => "DROP TRIGGER harm",
         Raw::Postgres(_) => "DROP TRIGGER harm ON meta_lease; DROP FUNCTION harm()",
@@ -67,7 +67,7 @@ async fn kuberhealthy_1533_one_error_on_every_node_ends_no_contention(kind: Kind
         })
         .await;
     }
-    mend(&mut raw).await;
+    repair(&mut raw).await;
     // Each of them still contends: the one that leads goes, another leads.
     let mut epoch = before;
     while !nodes.is_empty() {
@@ -135,7 +135,7 @@ async fn cockroach_85541_no_error_of_the_server_ends_the_contention(kind: Kind) 
         })
         .await;
         assert!(!authority.holds(), "{state}");
-        mend(&mut raw).await;
+        repair(&mut raw).await;
         let (next, _) = node.term().await;
         assert!(next.epoch > term.epoch, "{state}");
     }

@@ -97,13 +97,13 @@ impl Blocked {
             .worker_threads(1)
             .build()
             .expect("a runtime");
-        let (read, told) = mpsc::channel();
-        let (tell, held) = mpsc::channel();
+        let (read, reported) = mpsc::channel();
+        let (sender, held) = mpsc::channel();
         runtime.spawn(async move {
             // On purpose: nothing else runs here meanwhile.
-            let _ = told.recv();
+            let _ = reported.recv();
             let held = authorities.iter().filter(|one| one.holds()).count();
-            let _ = tell.send(held);
+            let _ = sender.send(held);
         });
         Self {
             read,

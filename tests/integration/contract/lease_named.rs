@@ -20,13 +20,13 @@ for_each_database!(
     freezing_and_unfreezing_can_be_dropped,
 );
 
-struct Site {
+struct TestEnvironment {
     _database: Database,
     url: String,
     raw: Raw,
 }
 
-impl Site {
+impl TestEnvironment {
     async fn new(kind: Kind) -> Self {
         let database = Database::create(kind).await.expect("a database");
         let url = database.url();
@@ -63,8 +63,8 @@ fn contend(group: &LeaseGroup, lease: &str) -> Node {
 }
 
 async fn leases_of_one_node_are_renewed_together_and_released_apart(kind: Kind) {
-    let mut site = Site::new(kind).await;
-    let group = site.group("a");
+    let mut env = TestEnvironment::new(kind).await;
+    let group = env.group("a");
     let names = ["one", "two", "three", "it''s"];
     let mut nodes: Vec<Node> = names
         .iter()
@@ -76,17 +76,17 @@ async fn leases_of_one_node_are_renewed_together_and_released_apart(kind: Kind) 
     }
     let mut before = Vec::new();
     for (name, (term, _)) in names.iter().zip(&terms) {
-        let row = site.row(name).await;
+        let row = env.row(name).await;
         assert_eq!((&row.holder, row.epoch), (&term.holder, 1), "{name}");
         before.push(row.expires_at_ms);
     }
 
     for ((name, before), (_, authority)) in names.iter().zip(before).zip(&terms) {
-        site.renewal(name, before).await;
+        env.renewal(name, before).await;
         assert!(authority.holds(), "{name}");
     }
     // One is handed over, and the others never notice.
-    let other = site.group("b");
+    let other = env.group("b");
     let mut successor = contend(&other, "two");
     successor.following().await;
     nodes[1].hand_over(&terms[1].0).await;
@@ -96,8 +96,8 @@ async fn leases_of_one_node_are_renewed_together_and_released_apart(kind: Kind) 
     for node in nodes {
         node.stop().await;
     }
-    assert_eq!(site.row("one").await.expires_at_ms, 0, "released");
-    assert!(site.row("two").await.expires_at_ms > 0, "another's");
+    assert_eq!(env.row("one").await.expires_at_ms, 0, "released");
+    assert!(env.row("two").await.expires_at_ms > 0, "another's");
     // The name is free again for the group that gave it up.
     let mut again = contend(&group, "one");
     assert_eq!(again.term().await.0.epoch, 2);
@@ -108,8 +108,8 @@ async fn leases_of_one_node_are_renewed_together_and_released_apart(kind: Kind) 
 }
 
 async fn takeover_affects_only_one_lease_of_a_group(kind: Kind) {
-    let mut site = Site::new(kind).await;
-    let group = site.group("a");
+    let mut env = TestEnvironment::new(kind).await;
+    let group = env.group("a");
     let mut one = contend(&group, "one");
     let mut two = contend(&group, "two");
     let (lost, kept) = (one.term().await, two.term().await);
@@ -118,13 +118,13 @@ async fn takeover_affects_only_one_lease_of_a_group(kind: Kind) {
         "UPDATE aedile_lease SET holder = 'x', epoch = 9, expires_at_ms = {later} \
          WHERE name = 'one'"
     );
-    site.raw.run(&sql).await.expect("an update");
+    env.raw.run(&sql).await.expect("an update");
     one.lost().await;
     assert!(!lost.1.holds());
-    let before = site.row("two").await.expires_at_ms;
-    site.renewal("two", before).await;
+    let before = env.row("two").await.expires_at_ms;
+    env.renewal("two", before).await;
     assert!(kept.1.holds(), "the answer is read for each of them");
-    let taken = site.row("one").await;
+    let taken = env.row("one").await;
     assert_eq!((taken.holder.as_str(), taken.expires_at_ms), ("x", later));
     for node in [one, two] {
         node.stop().await;
@@ -134,27 +134,27 @@ async fn takeover_affects_only_one_lease_of_a_group(kind: Kind) {
 
 async fn leases_that_expire_together_are_all_taken_over(kind: Kind) {
     const LEASES: usize = 12;
-    let mut site = Site::new(kind).await;
+    let mut env = TestEnvironment::new(kind).await;
     let all = |group: &LeaseGroup| -> Vec<Node> {
         let names = (0..LEASES).map(|number| format!("l{number}"));
         names.map(|name| contend(group, &name)).collect()
     };
-    let crashing = site.group("c");
+    let crashing = env.group("c");
     let mut held = all(&crashing);
     for node in &mut held {
         node.term().await;
     }
-    let (a, b) = (site.group("a"), site.group("b"));
+    let (a, b) = (env.group("a"), env.group("b"));
     let (mut ours, mut others) = (all(&a), all(&b));
     for node in ours.iter_mut().chain(&mut others) {
         node.following().await;
     }
     let clock = clock();
     drop(held);
-    let abandoned = site.row("l0").await;
+    let abandoned = env.row("l0").await;
     abandoned.assert_expires_within_ttl();
     expire(
-        &mut site.raw,
+        &mut env.raw,
         &format!("aedile_lease WHERE holder = '{}'", abandoned.holder),
     )
     .await;
@@ -178,19 +178,19 @@ async fn leases_that_expire_together_are_all_taken_over(kind: Kind) {
 }
 
 async fn nobody_holds_a_lease_while_they_are_frozen(kind: Kind) {
-    let mut site = Site::new(kind).await;
+    let mut env = TestEnvironment::new(kind).await;
     let (mut one, mut two) = (
-        Node::start(options(&site.url, "a")),
-        Node::idle(options(&site.url, "b")),
+        Node::start(options(&env.url, "a")),
+        Node::idle(options(&env.url, "b")),
     );
     let (term, authority) = one.term().await;
     two.fit();
     two.following().await;
-    let group = site.group("a");
+    let group = env.group("a");
     let mut named = contend(&group, "one");
     let (_, of_named) = named.term().await;
 
-    let freezer = Freezer::new(site.url.clone(), clock());
+    let freezer = Freezer::new(env.url.clone(), clock());
     let frozen = freezer.freeze("ann (it's \\ OPS-7)", None).await;
     let frozen = frozen.expect("it is frozen");
     assert_eq!((frozen.epoch, frozen.until_ms), (term.epoch + 1, None));
@@ -207,7 +207,7 @@ async fn nobody_holds_a_lease_while_they_are_frozen(kind: Kind) {
     let mut late = contend(&group, "two");
     late.until("frozen", |now| by(now).is_some()).await;
     let mut native = Native::new(
-        Database::raw(&site._database).await.expect("a connection"),
+        Database::raw(&env._database).await.expect("a connection"),
         "node-1-1",
     );
     assert!(!native.acquire(TTL).await);
@@ -243,24 +243,21 @@ async fn nobody_holds_a_lease_while_they_are_frozen(kind: Kind) {
     }
     group.stop().await;
     assert_eq!(
-        shared_row(&mut site.raw)
-            .await
-            .expect("a row")
-            .expires_at_ms,
+        shared_row(&mut env.raw).await.expect("a row").expires_at_ms,
         0
     );
 }
 
 async fn a_freeze_ends_by_itself_at_its_time(kind: Kind) {
-    let site = Site::new(kind).await;
-    let freezer = Freezer::new(site.url.clone(), clock());
+    let env = TestEnvironment::new(kind).await;
+    let freezer = Freezer::new(env.url.clone(), clock());
     let length = Duration::from_secs(3);
     let began = clock().boot();
     let frozen = freezer.freeze("ann", Some(length)).await.expect("frozen");
     let left = frozen.until_ms.expect("an end") - wall_ms();
     assert!(left <= 3_000, "frozen for another {left} ms");
-    let mut node = Node::start(options(&site.url, "a"));
-    let group = site.group("a");
+    let mut node = Node::start(options(&env.url, "a"));
+    let group = env.group("a");
     let mut named = contend(&group, "one");
     node.term().await;
     named.term().await;
@@ -272,8 +269,8 @@ async fn a_freeze_ends_by_itself_at_its_time(kind: Kind) {
 }
 
 async fn freezing_and_unfreezing_can_be_dropped(kind: Kind) {
-    let site = Site::new(kind).await;
-    let freezer = Freezer::new(&site.url, clock());
+    let env = TestEnvironment::new(kind).await;
+    let freezer = Freezer::new(&env.url, clock());
     let mut cuts = at_every_await(async |cut| {
         let through = cut.off(freezer.freeze("ann", None)).await.is_some();
         // Whatever became of that, the next word holds.
@@ -287,7 +284,7 @@ async fn freezing_and_unfreezing_can_be_dropped(kind: Kind) {
         let through = cut.off(freezer.unfreeze()).await.is_some();
         freezer.unfreeze().await.expect("an answer");
         let mut node = Node::of(
-            aedile_lease::Keeper::start(options(&site.url, "a"), clock()).expect("a keeper"),
+            aedile_lease::Keeper::start(options(&env.url, "a"), clock()).expect("a keeper"),
             clock(),
         );
         node.fit();

@@ -399,7 +399,7 @@ async fn kubernetes_71490_a_lease_is_released_after_its_ticks_and_not_before(kin
     let (term, authority) = node.term().await;
     let mut other = Node::start(options(&url, "b"));
     other.following().await;
-    node.unfit();
+    node.make_ineligible();
     node.lost().await;
     // A tick that goes on for ever: the lease lapses, nothing releases it.
     assert!(authority.holds(), "what runs may finish");

@@ -197,7 +197,7 @@ async fn many_proposers_survive_lost_messages(kind: Kind) {
         mut raw,
         _database,
     } = line(kind, LogOptions::default()).await;
-    let mut told = Vec::new();
+    let mut acknowledged = Vec::new();
     for round in 0..6 {
         proxy.lose(
             if round % 2 == 0 {
@@ -214,12 +214,12 @@ async fn many_proposers_survive_lost_messages(kind: Kind) {
             })
             .collect();
         for asked in asked {
-            told.push(asked.await.unwrap());
+            acknowledged.push(asked.await.unwrap());
         }
     }
     all_lost(&proxy, 6).await;
-    told.sort_unstable();
-    assert_eq!(told, (0..192).collect::<Vec<_>>());
+    acknowledged.sort_unstable();
+    assert_eq!(acknowledged, (0..192).collect::<Vec<_>>());
     assert_eq!(streams(&mut raw).await, 192);
     log.close().await;
 }
@@ -462,14 +462,14 @@ async fn a_server_that_stops_and_starts_loses_nothing(kind: Kind) {
         .map(|_| {
             let log = log.clone();
             tokio::spawn(async move {
-                let mut told = Vec::new();
+                let mut acknowledged = Vec::new();
                 for _ in 0..40 {
                     match log.propose(vec![create_stream()]).await.unwrap().remove(0) {
                         Answer::Unknown => {}
-                        answer => told.push(id(&answer)),
+                        answer => acknowledged.push(id(&answer)),
                     }
                 }
-                told
+                acknowledged
             })
         })
         .collect();
@@ -483,21 +483,21 @@ async fn a_server_that_stops_and_starts_loses_nothing(kind: Kind) {
     })
     .await;
     cluster.restart().await.unwrap();
-    let mut told = Vec::new();
+    let mut acknowledged = Vec::new();
     for asked in asked {
-        told.extend(asked.await.unwrap());
+        acknowledged.extend(asked.await.unwrap());
     }
-    let count = told.len();
-    told.sort_unstable();
-    told.dedup();
-    assert_eq!(told.len(), count, "an id was acknowledged twice");
+    let count = acknowledged.len();
+    acknowledged.sort_unstable();
+    acknowledged.dedup();
+    assert_eq!(acknowledged.len(), count, "an id was acknowledged twice");
     assert!(count >= 8 * 40 - 8, "{count}");
     let view = log.catch_up(BOUND).await.unwrap();
     assert_eq!(*log.health().borrow(), LogHealth::Healthy);
     let mut raw = Raw::connect(&url).await.unwrap();
     let (state, _) = raw.read().await.unwrap().state();
     assert_eq!(state.encode_snapshot(), view.state.encode_snapshot());
-    for stream in told {
+    for stream in acknowledged {
         assert!(state.stream(aedile_state::StreamId(stream)).is_some());
     }
     raw.close().await.unwrap();

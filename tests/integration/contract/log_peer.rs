@@ -62,14 +62,14 @@ async fn inserts(mut raw: Raw, stop: Arc<AtomicBool>) -> (usize, usize) {
 }
 
 async fn proposer(log: Log, stop: Arc<AtomicBool>) -> (Vec<u64>, usize) {
-    let (mut told, mut unknown) = (Vec::new(), 0);
+    let (mut acknowledged, mut unknown) = (Vec::new(), 0);
     while !stop.load(Ordering::SeqCst) {
         match propose(&log, create_stream()).await {
             Answer::Unknown => unknown += 1,
-            answer => told.push(id(&answer)),
+            answer => acknowledged.push(id(&answer)),
         }
     }
-    (told, unknown)
+    (acknowledged, unknown)
 }
 
 async fn beside_a_peer_that_truncates_at_the_tip(kind: Kind) {
@@ -93,10 +93,10 @@ async fn beside_a_peer_that_truncates_at_the_tip(kind: Kind) {
     })
     .await;
     stop.store(true, Ordering::SeqCst);
-    let (mut told, mut unknown) = (Vec::new(), 0);
+    let (mut acknowledged, mut unknown) = (Vec::new(), 0);
     for proposer in proposers {
         let (more, not) = proposer.await.unwrap();
-        told.extend(more);
+        acknowledged.extend(more);
         unknown += not;
     }
     peer.await.unwrap();
@@ -108,10 +108,10 @@ async fn beside_a_peer_that_truncates_at_the_tip(kind: Kind) {
 
     let mut raw = database.raw().await.unwrap();
     let (state, _) = raw.read().await.unwrap().state();
-    let distinct: BTreeSet<u64> = told.iter().copied().collect();
+    let distinct: BTreeSet<u64> = acknowledged.iter().copied().collect();
     assert_eq!(
         distinct.len(),
-        told.len(),
+        acknowledged.len(),
         "a stream id was acknowledged twice"
     );
     for stream in &distinct {
@@ -130,11 +130,11 @@ async fn beside_a_peer_that_truncates_at_the_tip(kind: Kind) {
         "a client differs from a fresh replay"
     );
     let stored = stored.load(Ordering::SeqCst);
-    assert!(told.len() > 50, "{} commands", told.len());
+    assert!(acknowledged.len() > 50, "{} commands", acknowledged.len());
     eprintln!(
         "{kind:?}: {} streams, {unknown} unknown, {stored} snapshots, {above} inserts above and \
          {below} below one",
-        told.len()
+        acknowledged.len()
     );
     log.close().await;
     second.close().await;

@@ -43,15 +43,15 @@ for_each_database!(
 
 /// What a proposer was told.
 #[derive(Debug, Default)]
-struct Told {
+struct Answers {
     streams: Vec<u64>,
     /// First ids and their count.
     objects: Vec<(u64, u32)>,
     unknown: usize,
 }
 
-async fn proposer(log: Log, number: u64, stop: Arc<AtomicBool>) -> Told {
-    let mut told = Told::default();
+async fn proposer(log: Log, number: u64, stop: Arc<AtomicBool>) -> Answers {
+    let mut acknowledged = Answers::default();
     let mut turn = number;
     while !stop.load(Ordering::Relaxed) {
         turn += 1;
@@ -62,12 +62,12 @@ async fn proposer(log: Log, number: u64, stop: Arc<AtomicBool>) -> Told {
             (prepare(count, 3_600_000), false)
         };
         match propose(&log, command).await {
-            Answer::Unknown => told.unknown += 1,
-            answer if stream => told.streams.push(id(&answer)),
-            answer => told.objects.push((id(&answer), count)),
+            Answer::Unknown => acknowledged.unknown += 1,
+            answer if stream => acknowledged.streams.push(id(&answer)),
+            answer => acknowledged.objects.push((id(&answer), count)),
         }
     }
-    told
+    acknowledged
 }
 
 /// Every row that ever stood, as a poller on its own connection sees them.
@@ -160,14 +160,14 @@ async fn race(kind: Kind, every: u64, tail: u64) {
         .await;
     }
     stop.store(true, Ordering::SeqCst);
-    let mut told = Told::default();
+    let mut acknowledged = Answers::default();
     let mut least = usize::MAX;
     for proposer in proposers {
         let one = proposer.await.unwrap();
         least = least.min(one.streams.len() + one.objects.len());
-        told.streams.extend(one.streams);
-        told.objects.extend(one.objects);
-        told.unknown += one.unknown;
+        acknowledged.streams.extend(one.streams);
+        acknowledged.objects.extend(one.objects);
+        acknowledged.unknown += one.unknown;
     }
     let seen = poller.await.unwrap();
     let (a, b) = tokio::join!(first.catch_up(BOUND), second.catch_up(BOUND));
@@ -176,16 +176,16 @@ async fn race(kind: Kind, every: u64, tail: u64) {
     second.close().await;
 
     // No id twice.
-    let streams = told.streams.len();
-    told.streams.sort_unstable();
-    told.streams.dedup();
+    let streams = acknowledged.streams.len();
+    acknowledged.streams.sort_unstable();
+    acknowledged.streams.dedup();
     assert_eq!(
-        told.streams.len(),
+        acknowledged.streams.len(),
         streams,
         "a stream id was acknowledged twice"
     );
-    told.objects.sort_unstable();
-    for pair in told.objects.windows(2) {
+    acknowledged.objects.sort_unstable();
+    for pair in acknowledged.objects.windows(2) {
         let ((first, count), (next, _)) = (pair[0], pair[1]);
         assert!(
             first + u64::from(count) <= next,
@@ -208,14 +208,14 @@ async fn race(kind: Kind, every: u64, tail: u64) {
         b.state.encode_snapshot() == encoded,
         "a client differs from a fresh replay"
     );
-    for stream in &told.streams {
+    for stream in &acknowledged.streams {
         let stream = aedile_state::StreamId(*stream);
         assert!(
             state.stream(stream).is_some(),
             "stream {stream} was acknowledged and lost"
         );
     }
-    for (first, count) in &told.objects {
+    for (first, count) in &acknowledged.objects {
         for object in *first..first + u64::from(*count) {
             let object = aedile_state::ObjectId(object);
             assert!(
@@ -225,8 +225,11 @@ async fn race(kind: Kind, every: u64, tail: u64) {
         }
     }
     // A reply was never lost here, so each command that stands was answered.
-    let unanswered = state.counts().streams - told.streams.len();
-    assert!(unanswered <= told.unknown, "{unanswered} {told:?}");
+    let unanswered = state.counts().streams - acknowledged.streams.len();
+    assert!(
+        unanswered <= acknowledged.unknown,
+        "{unanswered} {acknowledged:?}"
+    );
 
     // The run was one that could have failed.
     assert!(least > 0, "a proposer starved");
@@ -244,9 +247,9 @@ async fn race(kind: Kind, every: u64, tail: u64) {
     eprintln!(
         "{kind:?}, a snapshot every {every} rows, tail {tail}: {} commands in {} rows, \
          {} unknown, {} looks, {} snapshots seen",
-        streams + told.objects.len(),
+        streams + acknowledged.objects.len(),
         a.index,
-        told.unknown,
+        acknowledged.unknown,
         seen.looks,
         seen.moved,
     );
@@ -254,12 +257,12 @@ async fn race(kind: Kind, every: u64, tail: u64) {
     let mut rows: Vec<_> = seen.rows.into_iter().collect();
     rows.sort_unstable_by_key(|(index, _)| *index);
     if rows.first().is_some_and(|(index, _)| *index == 1) && rows.len() as u64 == a.index {
-        replay_whole(&rows, &told, &encoded);
+        replay_whole(&rows, &acknowledged, &encoded);
     }
 }
 
 /// The poller saw every row: the whole history gives the same state.
-fn replay_whole(rows: &[(i64, Vec<u8>)], told: &Told, encoded: &[u8]) {
+fn replay_whole(rows: &[(i64, Vec<u8>)], acknowledged: &Answers, encoded: &[u8]) {
     let mut state = aedile_state::State::new();
     let mut streams = 0;
     for (_, payload) in rows {
@@ -273,7 +276,7 @@ fn replay_whole(rows: &[(i64, Vec<u8>)], told: &Told, encoded: &[u8]) {
             }
         }
     }
-    assert!(streams >= told.streams.len());
+    assert!(streams >= acknowledged.streams.len());
     assert!(
         state.encode_snapshot() == encoded,
         "the whole history gives another state"

@@ -62,14 +62,14 @@ async fn clients_stop_after_a_restore_and_reissue_no_id(kind: Kind) {
     let follower = open(&database.url(), LogOptions::default()).await.unwrap();
     let mut raw = database.raw().await.unwrap();
     propose(&holder, register()).await;
-    let mut told = BTreeSet::new();
+    let mut acknowledged = BTreeSet::new();
     for _ in 0..3 {
-        assert!(told.insert(id(&propose(&holder, create_stream()).await)));
+        assert!(acknowledged.insert(id(&propose(&holder, create_stream()).await)));
     }
     snapshot(&mut raw).await;
     raw.run(BACKUP).await.unwrap();
     for _ in 0..5 {
-        assert!(told.insert(id(&propose(&holder, create_stream()).await)));
+        assert!(acknowledged.insert(id(&propose(&holder, create_stream()).await)));
     }
     snapshot(&mut raw).await;
     holder.catch_up(BOUND).await.unwrap();
@@ -102,7 +102,7 @@ async fn clients_stop_after_a_restore_and_reissue_no_id(kind: Kind) {
     let (ids, error) = asked.await.unwrap();
     assert!(matches!(error, LogError::Stopped(_)), "{error}");
     for id in ids {
-        assert!(told.insert(id), "stream {id} was answered twice");
+        assert!(acknowledged.insert(id), "stream {id} was answered twice");
     }
     // Nothing was added to yesterday's log, by neither.
     assert_eq!(raw.last().await.unwrap(), 4);

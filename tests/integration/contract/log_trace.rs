@@ -34,12 +34,15 @@ async fn trace_names_each_command_that_changed_the_subject(kind: Kind) {
     let trace = reader.trace(reserved).await.unwrap();
     assert_eq!((trace.since, trace.first), (0, false));
     assert_eq!(trace.view.index, 2);
-    let told: Vec<_> = trace
+    let reported: Vec<_> = trace
         .changes
         .iter()
         .map(|change| (change.index, change.time, change.ours, change.now))
         .collect();
-    assert_eq!(told, [(1, None, false, true), (2, Some(7), true, false)]);
+    assert_eq!(
+        reported,
+        [(1, None, false, true), (2, Some(7), true, false)]
+    );
     assert!(matches!(
         trace.changes[1].command,
         Command::ExpirePreparedObjects { .. }

@@ -17,7 +17,7 @@ const GO: Range<u64> = 0..60;
 const CHUNK: usize = 6;
 const AT_ONCE: usize = 2;
 /// What stays.
-const STAY: Range<u64> = 100..110;
+const RETAINED: Range<u64> = 100..110;
 /// A composite of some of those.
 const COMPOSITE: u64 = 200;
 
@@ -58,7 +58,7 @@ fn there(folder: &Path, range: Range<u64>) -> usize {
 }
 
 fn fill(folder: &Path) {
-    for id in GO.chain(STAY) {
+    for id in GO.chain(RETAINED) {
         write(
             folder,
             id,
@@ -85,7 +85,7 @@ async fn deletes(store: &Store, folder: &Path, quiet: impl AsyncFn()) -> usize {
             let gone = matches!(outcome, DeleteOutcome::Deleted | DeleteOutcome::Absent);
             assert!(gone, "{cut:?}: {id}: {outcome:?}");
         }
-        assert_eq!((there(folder, GO), there(folder, STAY)), (0, 10));
+        assert_eq!((there(folder, GO), there(folder, RETAINED)), (0, 10));
         through
     })
     .await
@@ -94,7 +94,7 @@ async fn deletes(store: &Store, folder: &Path, quiet: impl AsyncFn()) -> usize {
 /// Look at things with a cut; then once more, to the end.
 async fn looks(store: &Store, folder: &Path) -> usize {
     fill(folder);
-    let ids = ids(STAY);
+    let ids = ids(RETAINED);
     let mut cuts = 0;
     cuts += at_every_await(async |cut| {
         let through = cut.off(store.head_many(&ids, 3)).await.is_some();

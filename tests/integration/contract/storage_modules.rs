@@ -10,7 +10,7 @@ use bytes::Bytes;
 use tempfile::TempDir;
 
 /// A kind of store, and the folder where its objects can be reached past it.
-struct Place {
+struct Fixture {
     name: &'static str,
     store: Store,
     folder: PathBuf,
@@ -18,19 +18,19 @@ struct Place {
     _directory: Option<TempDir>,
 }
 
-async fn places() -> Vec<Place> {
+async fn places() -> Vec<Fixture> {
     let directory = TempDir::new().expect("a directory");
     let uri = format!("-2@file://{}", directory.path().display());
     let server = S3Server::start("objects").await.expect("a server");
     vec![
-        Place {
+        Fixture {
             name: "directory",
             store: open(&uri, StoreOptions::default()),
             folder: directory.path().to_path_buf(),
             server: None,
             _directory: Some(directory),
         },
-        Place {
+        Fixture {
             name: "bucket",
             store: open(&server.uri(), options()),
             folder: server.folder(),
@@ -46,8 +46,8 @@ fn module() -> Bytes {
 
 #[tokio::test]
 async fn a_module_is_stored_once_and_comes_back() {
-    for place in places().await {
-        let (store, bytes) = (&place.store, module());
+    for fixture in places().await {
+        let (store, bytes) = (&fixture.store, module());
         let digest = ModuleDigest::of(&bytes);
         let size = bytes.len() as u64;
         assert!(!store.has_module(&digest).await.expect("asked"));
@@ -55,40 +55,40 @@ async fn a_module_is_stored_once_and_comes_back() {
         assert!(matches!(missing, ModuleError::Missing { .. }) && !missing.transient());
 
         let put = store.put_module(bytes.clone()).await.expect("stored");
-        assert!(put.written && put.digest == digest, "{}", place.name);
+        assert!(put.written && put.digest == digest, "{}", fixture.name);
         let again = store.put_module(bytes.clone()).await.expect("stored");
-        assert!(!again.written, "{}", place.name);
+        assert!(!again.written, "{}", fixture.name);
         assert!(store.has_module(&digest).await.expect("asked"));
         assert_eq!(store.module(&digest, size).await.expect("there"), bytes);
         assert_eq!(
-            fs::read(place.folder.join(digest.key())).expect("the object"),
+            fs::read(fixture.folder.join(digest.key())).expect("the object"),
             bytes
         );
-        let beside = fs::read_dir(place.folder.join("aedile/modules")).expect("a folder");
+        let beside = fs::read_dir(fixture.folder.join("aedile/modules")).expect("a folder");
         assert_eq!(
             beside.count(),
             1,
             "{}: nothing is left beside it",
-            place.name
+            fixture.name
         );
 
         let empty = store.put_module(Bytes::new()).await.expect("stored");
         let none = store.module(&empty.digest, 0).await.expect("there");
-        assert!(none.is_empty(), "{}", place.name);
+        assert!(none.is_empty(), "{}", fixture.name);
     }
 }
 
 #[tokio::test]
 async fn damaged_module_is_detected_and_replaced() {
-    for place in places().await {
-        let (store, bytes) = (&place.store, module());
+    for fixture in places().await {
+        let (store, bytes) = (&fixture.store, module());
         let digest = store
             .put_module(bytes.clone())
             .await
             .expect("stored")
             .digest;
         let size = bytes.len() as u64;
-        let path = place.folder.join(digest.key());
+        let path = fixture.folder.join(digest.key());
         let mut flipped = bytes.to_vec();
         flipped[9] ^= 1;
         let longer = [&bytes[..], b"!"].concat();
@@ -105,7 +105,7 @@ async fn damaged_module_is_detected_and_replaced() {
             assert!(
                 text.contains(says) && text.contains("deploy the same file again"),
                 "{}: {text}",
-                place.name
+                fixture.name
             );
             let mended = store.put_module(bytes.clone()).await.expect("mended");
             assert!(mended.written);
@@ -116,32 +116,36 @@ async fn damaged_module_is_detected_and_replaced() {
 
 #[tokio::test]
 async fn a_module_that_is_too_large_is_not_stored() {
-    for place in places().await {
+    for fixture in places().await {
         let large = Bytes::from(vec![0; usize::try_from(MODULE_BYTES).expect("it fits") + 1]);
-        let error = place.store.put_module(large).await.expect_err("too large");
+        let error = fixture
+            .store
+            .put_module(large)
+            .await
+            .expect_err("too large");
         assert!(error.to_string().contains("limit is 33554432"), "{error}");
-        assert!(!place.folder.join("aedile").exists(), "{}", place.name);
+        assert!(!fixture.folder.join("aedile").exists(), "{}", fixture.name);
     }
 }
 
 #[tokio::test]
 async fn concurrent_uploads_both_succeed() {
-    for place in places().await {
+    for fixture in places().await {
         let bytes = module();
-        let puts = (0..8).map(|_| place.store.put_module(bytes.clone()));
+        let puts = (0..8).map(|_| fixture.store.put_module(bytes.clone()));
         for put in futures_util::future::join_all(puts).await {
             assert_eq!(put.expect("stored").digest, ModuleDigest::of(&bytes));
         }
         let digest = ModuleDigest::of(&bytes);
-        let there = place.store.module(&digest, bytes.len() as u64).await;
+        let there = fixture.store.module(&digest, bytes.len() as u64).await;
         assert_eq!(there.expect("there"), bytes);
     }
 }
 
 #[tokio::test]
 async fn throttled_upload_is_retried() {
-    let place = places().await.pop().expect("a bucket");
-    let (server, store) = (place.server.expect("a server"), place.store);
+    let fixture = places().await.pop().expect("a bucket");
+    let (server, store) = (fixture.server.expect("a server"), fixture.store);
     let digest = store.put_module(module()).await.expect("stored").digest;
     let size = module().len() as u64;
     server.faults().refuse(Kind::Get, 503, "SlowDown", 1);

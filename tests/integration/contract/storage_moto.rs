@@ -41,9 +41,12 @@ async fn objects_are_read_listed_and_deleted() {
         assert_eq!(all_keys(&store, page).await, keys);
     }
 
-    let mut doomed = store.put_trial(3).await.unwrap();
-    doomed.extend(ids(1..1100));
-    assert_eq!(deleted(&store.delete(&doomed, &OPEN).await), doomed.len());
+    let mut candidates = store.put_trial(3).await.unwrap();
+    candidates.extend(ids(1..1100));
+    assert_eq!(
+        deleted(&store.delete(&candidates, &OPEN).await),
+        candidates.len()
+    );
     assert!(store.traits().bulk_delete);
     assert_eq!(all_keys(&store, 10).await, [object_key(0)]);
     assert_eq!(store.head(1).await.unwrap(), None);

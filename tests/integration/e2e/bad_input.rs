@@ -32,11 +32,11 @@ fn refused_with(code: i32, args: &[&str], variables: &[(&str, &str)], parts: &[&
 }
 
 /// A captured cluster, and both commands that open everything.
-struct Place {
+struct Fixture {
     captured: Captured,
 }
 
-impl Place {
+impl Fixture {
     fn new() -> Self {
         Self {
             captured: Captured::unpack("node-a"),
@@ -67,22 +67,22 @@ impl Place {
 
 #[test]
 fn invalid_url_lists_the_valid_forms() {
-    let place = Place::new();
-    let storage = place.captured.storage();
+    let fixture = Fixture::new();
+    let storage = fixture.captured.storage();
     for (url, part) in [
         ("oracle://localhost/pico", "sqlite:PATH"),
         ("sqlite::memory:", "give a file"),
         ("pico.db", "sqlite:"),
     ] {
         let at = ["--meta-url", url, "--storage", &storage];
-        place.refuses(2, &at, &["--meta-url", url, part]);
+        fixture.refuses(2, &at, &["--meta-url", url, part]);
     }
-    let url = place.captured.meta_url();
+    let url = fixture.captured.meta_url();
     for (storage, part) in [
         ("-2@ftp://host/path", "file://"),
         ("70000@file:///tmp", "70000"),
     ] {
-        place.refuses(
+        fixture.refuses(
             2,
             &["--meta-url", &url, "--storage", storage],
             &["--storage", part],
@@ -126,12 +126,12 @@ fn misspelt_key_is_reported_with_its_line() {
 
 #[test]
 fn unreachable_database_is_reported_with_its_address() {
-    let place = Place::new();
-    let storage = place.captured.storage();
+    let fixture = Fixture::new();
+    let storage = fixture.captured.storage();
     let port = closed_port();
     let url = format!("postgres://pico:secret@127.0.0.1:{port}/pico");
     let at = ["--meta-url", &url, "--storage", &storage];
-    place.refuses(3, &at, &["cannot be reached", &port.to_string(), "refused"]);
+    fixture.refuses(3, &at, &["cannot be reached", &port.to_string(), "refused"]);
     for command in [&["check"][..], &["plan"], &["run", "--until-idle"]] {
         let output = binary::run(&[command, &at].concat());
         let text = String::from_utf8_lossy(&output.stderr).into_owned()
@@ -183,8 +183,8 @@ async fn read_only_role_is_reported() {
 
 #[tokio::test]
 async fn a_foreign_table_is_named_with_its_columns() {
-    let place = Place::new();
-    let storage = place.captured.storage();
+    let fixture = Fixture::new();
+    let storage = fixture.captured.storage();
     for kind in [Kind::Sqlite, Kind::Postgres, Kind::Mariadb] {
         let database = Database::create(kind).await.unwrap();
         let mut raw = database.raw().await.unwrap();
@@ -193,7 +193,7 @@ async fn a_foreign_table_is_named_with_its_columns() {
             .unwrap();
         raw.close().await.unwrap();
         let url = database.url();
-        place.refuses(
+        fixture.refuses(
             4,
             &["--meta-url", &url, "--storage", &storage],
             &["meta_log", "name", "idx", "right database"],
@@ -206,8 +206,8 @@ async fn a_foreign_table_is_named_with_its_columns() {
 /// With a mistyped URL a change would be said to be done, and no node would see it.
 #[tokio::test]
 async fn change_to_an_uninitialized_database_is_refused() {
-    let place = Place::new();
-    let storage = place.captured.storage();
+    let fixture = Fixture::new();
+    let storage = fixture.captured.storage();
     let module =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../../host/builtins/modules/kv_ttl.wasm");
     let module = module.display().to_string();
@@ -258,8 +258,8 @@ async fn change_to_an_uninitialized_database_is_refused() {
 }
 
 /// Put a payload behind the end of the log.
-async fn append(place: &Place, payload: &[u8]) -> i64 {
-    let mut raw = inspect::connect(&place.captured.meta_url()).await;
+async fn append(fixture: &Fixture, payload: &[u8]) -> i64 {
+    let mut raw = inspect::connect(&fixture.captured.meta_url()).await;
     let index = raw.last().await.unwrap() + 1;
     assert!(raw.append(index, payload).await.unwrap());
     raw.close().await.unwrap();
@@ -274,10 +274,10 @@ async fn a_row_that_cannot_be_read_is_named_by_its_index() {
         (b"\x00\x01\x00\x00\x00\xfa", "250"),
         (b"\x00\xff\xff\xff\x7f", ""),
     ] {
-        let place = Place::new();
-        let index = append(&place, payload).await;
-        let (url, storage) = (place.captured.meta_url(), place.captured.storage());
-        place.refuses(
+        let fixture = Fixture::new();
+        let index = append(&fixture, payload).await;
+        let (url, storage) = (fixture.captured.meta_url(), fixture.captured.storage());
+        fixture.refuses(
             4,
             &["--meta-url", &url, "--storage", &storage],
             &[&format!("row {index}"), part],
@@ -287,13 +287,13 @@ async fn a_row_that_cannot_be_read_is_named_by_its_index() {
 
 #[tokio::test]
 async fn a_snapshot_of_an_unknown_version_is_named() {
-    let place = Place::new();
-    let mut raw = inspect::connect(&place.captured.meta_url()).await;
+    let fixture = Fixture::new();
+    let mut raw = inspect::connect(&fixture.captured.meta_url()).await;
     let index = raw.last().await.unwrap();
     assert!(raw.store_snapshot(index, &[9, 0, 0, 0]).await.unwrap());
     raw.close().await.unwrap();
-    let (url, storage) = (place.captured.meta_url(), place.captured.storage());
-    place.refuses(
+    let (url, storage) = (fixture.captured.meta_url(), fixture.captured.storage());
+    fixture.refuses(
         4,
         &["--meta-url", &url, "--storage", &storage],
         &["snapshot", &index.to_string(), "version"],
@@ -302,10 +302,10 @@ async fn a_snapshot_of_an_unknown_version_is_named() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn missing_and_denied_stores_are_distinguished() {
-    let place = Place::new();
-    let url = place.captured.meta_url();
-    let nowhere = format!("-2@file://{}/nowhere", place.captured.dir().display());
-    place.refuses(
+    let fixture = Fixture::new();
+    let url = fixture.captured.meta_url();
+    let nowhere = format!("-2@file://{}/nowhere", fixture.captured.dir().display());
+    fixture.refuses(
         5,
         &["--meta-url", &url, "--storage", &nowhere],
         &["nowhere", "--storage"],
@@ -316,7 +316,7 @@ async fn missing_and_denied_stores_are_distinguished() {
     let missing = server.uri_of("no-such-bucket");
     let at = ["--meta-url", url.as_str(), "--storage", missing.as_str()];
     tokio::task::block_in_place(|| {
-        place.refuses_with(5, &at, &credentials, &["no-such-bucket"]);
+        fixture.refuses_with(5, &at, &credentials, &["no-such-bucket"]);
     });
     let uri = server.uri();
     let at = ["--meta-url", url.as_str(), "--storage", uri.as_str()];
@@ -325,7 +325,7 @@ async fn missing_and_denied_stores_are_distinguished() {
         ("AWS_SECRET_ACCESS_KEY", "not the secret"),
     ];
     tokio::task::block_in_place(|| {
-        place.refuses_with(5, &at, &wrong, &["records", "denied access", "credentials"]);
+        fixture.refuses_with(5, &at, &wrong, &["records", "denied access", "credentials"]);
     });
 }
 
@@ -382,8 +382,8 @@ fn preview1() -> Vec<u8> {
 
 #[test]
 fn a_plugin_without_its_grants_fails_check_with_the_line_to_add() {
-    let place = Place::new();
-    let (url, storage) = (place.captured.meta_url(), place.captured.storage());
+    let fixture = Fixture::new();
+    let (url, storage) = (fixture.captured.meta_url(), fixture.captured.storage());
     let dir = tempfile::tempdir().unwrap();
     let module =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../../host/builtins/modules/kv_ttl.wasm");

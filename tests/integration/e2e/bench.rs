@@ -47,9 +47,12 @@ fn bench_previews_its_writes() {
     let url = format!("--meta-url=sqlite:{}/pico.db", dir.path().display());
     let store = format!("--storage=-2@file://{}", dir.path().display());
     for (what, place) in [("log", &url), ("lease", &url), ("storage", &store)] {
-        let said = binary::run_for(2, &["bench", what, place]);
-        assert!(said.contains("run it again with --yes"), "{said}");
-        assert!(said.contains(&dir.path().display().to_string()), "{said}");
+        let printed = binary::run_for(2, &["bench", what, place]);
+        assert!(printed.contains("run it again with --yes"), "{printed}");
+        assert!(
+            printed.contains(&dir.path().display().to_string()),
+            "{printed}"
+        );
     }
     assert!(files(dir.path()).is_empty());
 }

@@ -308,9 +308,9 @@ fn optional_plugins_run_only_when_configured() {
         "--config",
         config,
     ]);
-    let said = String::from_utf8_lossy(&output.stderr).into_owned()
+    let printed = String::from_utf8_lossy(&output.stderr).into_owned()
         + &String::from_utf8_lossy(&output.stdout);
-    assert!(said.contains("rules is empty"), "{said}");
+    assert!(printed.contains("rules is empty"), "{printed}");
 }
 
 #[tokio::test]

@@ -222,9 +222,9 @@ async fn large_store_keeps_its_live_objects() {
 async fn composites_are_deleted_as_captured() {
     let captured = Captured::unpack("store-c");
     let passed = pass(&captured, 0).await;
-    let told: Value = serde_json::from_slice(&captured::fixture("store-c.json")).unwrap();
+    let reported: Value = serde_json::from_slice(&captured::fixture("store-c.json")).unwrap();
     let expect = |name: &str| -> BTreeSet<u64> {
-        let list = told["expect_after_one_pass"][name].as_array().unwrap();
+        let list = reported["expect_after_one_pass"][name].as_array().unwrap();
         list.iter().map(|id| id.as_u64().unwrap()).collect()
     };
     assert!(!expect("gone").is_empty() && !expect("there").is_empty());

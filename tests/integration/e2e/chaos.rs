@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use aedile_tests_support::catalog;
-use aedile_tests_support::chaos::database::Ground;
+use aedile_tests_support::chaos::database::ChaosEnvironment;
 use aedile_tests_support::chaos::load::Load;
 use aedile_tests_support::chaos::nodes::{Nodes, Start};
 use aedile_tests_support::chaos::registers::{FENCED, UNFENCED};
@@ -64,7 +64,7 @@ async fn four_nodes_on_postgres_survive_all_faults() {
         format!("postgres://postgres@127.0.0.1:{port}/postgres?sslmode=disable")
     });
     let urls = urls.collect();
-    let ground = Ground {
+    let ground = ChaosEnvironment {
         url,
         server: Some(server),
         ways,
@@ -88,7 +88,7 @@ async fn four_nodes_on_postgres_survive_all_faults() {
 async fn three_nodes_on_sqlite_survive_all_faults() {
     let database = Database::create(Kind::Sqlite).await.expect("a database");
     let url = database.url();
-    let ground = Ground {
+    let ground = ChaosEnvironment {
         url: url.clone(),
         server: None,
         ways: Vec::new(),
@@ -125,7 +125,12 @@ fn note(on: &str, seconds: u64, nodes: usize, verdict: &Verdict) {
     aedile_tests_support::evidence::write(&name, &[found]).expect("written");
 }
 
-async fn chaos(mut ground: Ground, urls: Vec<String>, nodes: &[Fault], database: &[Fault]) {
+async fn chaos(
+    mut ground: ChaosEnvironment,
+    urls: Vec<String>,
+    nodes: &[Fault],
+    database: &[Fault],
+) {
     let seconds = number("AEDILE_CHAOS_SECONDS").unwrap_or(SECONDS);
     let clock = clock();
     let seed =

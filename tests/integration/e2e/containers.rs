@@ -137,12 +137,12 @@ fn the_linters_find_nothing() {
     let files = ["Dockerfile", COMPOSE, KUBERNETES].map(|file| root().join(file));
     let [dockerfile, compose, kubernetes] = &files;
     passes(packaged("e2e", "hadolint").arg(dockerfile));
-    let said = passes(
+    let printed = passes(
         packaged("e2e", "kubernetes-validate")
             .arg("--strict")
             .arg(kubernetes),
     );
-    assert_eq!(said.matches(" passed ").count(), 2, "{said}");
+    assert_eq!(printed.matches(" passed ").count(), 2, "{printed}");
     let parse = "import sys, compose_spec; \
                  compose_spec.PyCompose.from_yaml(open(sys.argv[1]).read()).validate()";
     passes(packaged("e2e", "python").args(["-c", parse]).arg(compose));
@@ -194,10 +194,10 @@ async fn the_image_runs_as_the_compose_file_says() {
     assert_eq!(node.stop(), Some(0));
     let after = check.output().unwrap();
     assert_eq!(after.status.code(), Some(12), "{after:?}");
-    let said = String::from_utf8_lossy(&after.stderr).into_owned();
+    let printed = String::from_utf8_lossy(&after.stderr).into_owned();
     assert!(
-        said.contains("cannot reach a node at http://127.0.0.1:"),
-        "{said}"
+        printed.contains("cannot reach a node at http://127.0.0.1:"),
+        "{printed}"
     );
 }
 

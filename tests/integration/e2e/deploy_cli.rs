@@ -300,7 +300,7 @@ async fn claudette_580_a_module_that_asks_for_more_waits_and_no_rollback_gives_a
     assert_eq!(back["record"]["version"], "2.0.0");
 }
 
-async fn of_two_deploys_at_once_the_loser_is_told_who_won(kind: Kind) {
+async fn conflicting_deploy_names_the_winner(kind: Kind) {
     let place = PluginCli::new(kind).await;
     let storage = place.env.storage();
     let files: Vec<String> = (0..4)
@@ -366,12 +366,12 @@ async fn of_two_deploys_at_once_the_loser_is_told_who_won(kind: Kind) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_deploy_reports_the_winner_on_sqlite() {
-    of_two_deploys_at_once_the_loser_is_told_who_won(Kind::Sqlite).await;
+    conflicting_deploy_names_the_winner(Kind::Sqlite).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_deploy_reports_the_winner_on_postgres() {
-    of_two_deploys_at_once_the_loser_is_told_who_won(Kind::Postgres).await;
+    conflicting_deploy_names_the_winner(Kind::Postgres).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -39,11 +39,11 @@ async fn one_pass_leaves_what_each_fixture_states(kind: Kind) {
                 expected["reservations_left"]
             );
             let files = inspect::files(&pico.dir().join("objects"));
-            for (list, stays) in [("must_be_gone", false), ("must_remain", true)] {
+            for (list, is_retained) in [("must_be_gone", false), ("must_remain", true)] {
                 for key in expected[list].as_array().unwrap() {
                     assert_eq!(
                         files.contains_key(key.as_str().unwrap()),
-                        stays,
+                        is_retained,
                         "{dialect} {name} {key}"
                     );
                 }

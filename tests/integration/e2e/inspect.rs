@@ -54,23 +54,26 @@ async fn runs_and_objects_are_explained(kind: Kind) {
     assert!(failed.contains("no matching runs"), "{failed}");
     let slip = binary::run(&["runs", "--plugin", "claener", "--meta-url", url]);
     assert_eq!(slip.status.code(), Some(2));
-    let said = String::from_utf8_lossy(&slip.stderr).into_owned();
-    assert!(said.contains("did you mean `cleaner`"), "{said}");
+    let printed = String::from_utf8_lossy(&slip.stderr).into_owned();
+    assert!(printed.contains("did you mean `cleaner`"), "{printed}");
     binary::run_for(2, &["runs", "show", "999999", "--meta-url", url]);
     binary::run_for(2, &["runs", "--since", "yesterday", "--meta-url", url]);
 
     // Who marked it, when it went, what the store said.
     let gone = env.catalog.marked[3];
     let key = object_key(gone);
-    let told = binary::json_for(0, &["explain", &key, "--json", "--meta-url", url]);
-    assert_eq!(told["object"], gone);
+    let reported = binary::json_for(0, &["explain", &key, "--json", "--meta-url", url]);
+    assert_eq!(reported["object"], gone);
     assert!(
-        told["answer"].as_str().unwrap().starts_with("it is gone"),
-        "{told}"
+        reported["answer"]
+            .as_str()
+            .unwrap()
+            .starts_with("it is gone"),
+        "{reported}"
     );
-    assert_eq!(told["deletions"][0]["outcome"], "deleted");
-    assert_eq!(told["deletions"][0]["run"]["node"], "anna");
-    let steps: Vec<&str> = told["history"]["steps"]
+    assert_eq!(reported["deletions"][0]["outcome"], "deleted");
+    assert_eq!(reported["deletions"][0]["run"]["node"], "anna");
+    let steps: Vec<&str> = reported["history"]["steps"]
         .as_array()
         .unwrap()
         .iter()

@@ -14,7 +14,7 @@ use aedile_tests_support::tools::{passes, program, text};
 
 const UNIT: &str = "examples/deployment/aedile.service";
 /// Where the unit has the binary.
-const PLACE: &str = "/usr/local/bin/aedile";
+const INSTALLED: &str = "/usr/local/bin/aedile";
 
 /// The values of a key of the unit, in order.
 fn values(key: &str) -> Vec<String> {
@@ -29,10 +29,10 @@ fn systemd_takes_the_unit_and_finds_it_well_confined() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("aedile.service");
     let here = binary::path().to_str().unwrap();
-    std::fs::write(&path, text(UNIT).replace(PLACE, here)).unwrap();
+    std::fs::write(&path, text(UNIT).replace(INSTALLED, here)).unwrap();
     let mut verify = program("systemd-analyze");
-    let said = passes(verify.args(["verify", "--man=no"]).arg(&path));
-    assert_eq!(said, "", "systemd has remarks");
+    let printed = passes(verify.args(["verify", "--man=no"]).arg(&path));
+    assert_eq!(printed, "", "systemd has remarks");
     // In tenths of its exposure level, from 0 to 100.
     let bound = ["security", "--offline=yes", "--no-pager", "--threshold=15"];
     passes(program("systemd-analyze").args(bound).arg(&path));
@@ -117,7 +117,7 @@ async fn the_unit_starts_a_node_and_allows_every_system_call_that_it_makes() {
     std::fs::write(&config, settings).unwrap();
     let start = values("ExecStart").remove(0);
     let start = start
-        .replace(PLACE, binary::path().to_str().unwrap())
+        .replace(INSTALLED, binary::path().to_str().unwrap())
         .replace("/etc/aedile/aedile.toml", config.to_str().unwrap());
     let credentials = credentials(&env);
     let calls_made = env.dir().join("calls");

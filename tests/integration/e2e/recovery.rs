@@ -77,9 +77,9 @@ async fn assert_nothing_is_lost(cluster: &mut Picomq, report: &Value) {
     for (id, name, count, in_wal) in ACKNOWLEDGED {
         let mut streams = report["streams"].as_array().unwrap().iter();
         let reported = streams.find(|stream| stream["id"] == id).unwrap();
-        let figures = json!([reported["readable"], reported["in_wal"], reported["gaps"]]);
+        let totals = json!([reported["readable"], reported["in_wal"], reported["gaps"]]);
         assert_eq!(
-            figures,
+            totals,
             json!([{"start": 0, "end": count}, in_wal, []]),
             "{name}"
         );

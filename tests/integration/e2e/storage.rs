@@ -196,12 +196,12 @@ async fn in_the_wrong_bucket_nothing_is_deleted_nor_cleaned() {
     let bytes = checksums::read(&captured.objects());
     for command in [&["plan"][..], &["run", "--until-idle"], &["check"]] {
         let output = binary::run(&[command, &place[..]].concat());
-        let said = String::from_utf8_lossy(&output.stdout);
-        assert_eq!(output.status.code(), Some(5), "{command:?}: {said}");
-        assert!(said.contains("wrong bucket"), "{command:?}: {said}");
+        let printed = String::from_utf8_lossy(&output.stdout);
+        assert_eq!(output.status.code(), Some(5), "{command:?}: {printed}");
+        assert!(printed.contains("wrong bucket"), "{command:?}: {printed}");
         assert!(
-            said.contains("--storage"),
-            "{command:?} does not say what to do: {said}"
+            printed.contains("--storage"),
+            "{command:?} does not say what to do: {printed}"
         );
     }
     let after = inspect::state(&mut raw).await;

@@ -144,7 +144,7 @@ fn must_remain(root: &Path, there: &Checksums, expected: &Expected) -> BTreeSet<
 }
 
 /// A store to run a pass on.
-struct Place<'a> {
+struct Fixture<'a> {
     meta_url: String,
     storage: String,
     /// Where its bytes lie.
@@ -159,9 +159,9 @@ fn now() -> i64 {
 }
 
 /// Plan, pass, pass again; everything is compared with what must remain.
-async fn balance(place: Place<'_>, expected: Expected) -> (Checksums, Checksums) {
-    let before = checksums::read(&place.root);
-    let keep = must_remain(&place.root, &before, &expected);
+async fn balance(env: Fixture<'_>, expected: Expected) -> (Checksums, Checksums) {
+    let before = checksums::read(&env.root);
+    let keep = must_remain(&env.root, &before, &expected);
     let go: BTreeSet<String> = before
         .keys()
         .filter(|name| !keep.contains(*name))
@@ -171,24 +171,24 @@ async fn balance(place: Place<'_>, expected: Expected) -> (Checksums, Checksums)
         &[
             "--json",
             "--meta-url",
-            &place.meta_url,
+            &env.meta_url,
             "--storage",
-            &place.storage,
+            &env.storage,
             "--enable",
             "orphans,trimmed",
             "--orphan-grace",
             "0s",
         ][..],
-        place.more,
+        env.more,
     ]
     .concat();
-    let mut raw = inspect::connect(&place.meta_url).await;
+    let mut raw = inspect::connect(&env.meta_url).await;
     let index = raw.last().await.unwrap();
 
     let plan = binary::json_with(
         0,
         &[&["plan", "--all"], &common[..]].concat(),
-        place.variables,
+        env.variables,
     );
     let planned: BTreeSet<String> = list(&plan, "deletes")
         .iter()
@@ -198,14 +198,14 @@ async fn balance(place: Place<'_>, expected: Expected) -> (Checksums, Checksums)
     assert_eq!(planned, go, "what the plan lists is not what must go");
     assert_eq!(raw.last().await.unwrap(), index, "the plan appended");
     assert!(
-        checksums::read(&place.root) == before,
+        checksums::read(&env.root) == before,
         "the plan changed bytes"
     );
 
     let run = [&["run", "--until-idle"], &common[..]].concat();
-    let outcome = binary::json_with(0, &run, place.variables);
+    let outcome = binary::json_with(0, &run, env.variables);
     assert_eq!(outcome["outcome"], "idle", "{outcome}");
-    let after = checksums::read(&place.root);
+    let after = checksums::read(&env.root);
     let remains: BTreeSet<String> = after.keys().cloned().collect();
     assert_eq!(
         remains.difference(&keep).collect::<Vec<_>>(),
@@ -225,10 +225,10 @@ async fn balance(place: Place<'_>, expected: Expected) -> (Checksums, Checksums)
     assert_eq!(inspect::live(&state), expected.live);
     assert_eq!(inspect::reservations(&state), expected.reserved);
     let last = raw.last().await.unwrap();
-    binary::json_with(0, &run, place.variables);
+    binary::json_with(0, &run, env.variables);
     assert_eq!(raw.last().await.unwrap(), last, "a second pass appended");
     assert!(
-        checksums::read(&place.root) == after,
+        checksums::read(&env.root) == after,
         "a second pass changed bytes"
     );
     raw.close().await.unwrap();
@@ -240,8 +240,8 @@ fn stated(name: &str) -> Value {
 }
 
 /// The place of a capture whose object directory was captured too.
-fn archived(captured: &Captured) -> Place<'static> {
-    Place {
+fn archived(captured: &Captured) -> Fixture<'static> {
+    Fixture {
         meta_url: captured.meta_url(),
         storage: captured.storage(),
         root: captured.objects(),
@@ -338,11 +338,11 @@ async fn real(name: &'static str, besides: &[u64], more: &[&str]) -> (Checksums,
     let captured = Captured::unpack(name);
     let stated = stated(name);
     made(&captured.objects(), &stated, besides);
-    let place = Place {
+    let env = Fixture {
         more,
         ..archived(&captured)
     };
-    balance(place, expected(&stated["final_state"], now())).await
+    balance(env, expected(&stated["final_state"], now())).await
 }
 
 #[tokio::test]
@@ -391,12 +391,12 @@ async fn two_real_nodes_on_postgres_balance() {
     raw.close().await.unwrap();
     let dir = TempDir::new().unwrap();
     made(dir.path(), &stated, &[]);
-    let place = Place {
+    let env = Fixture {
         meta_url: database.url(),
         storage: format!("-2@file://{}", dir.path().display()),
         root: dir.path().to_owned(),
         variables: &[],
         more: &[],
     };
-    balance(place, expected(&stated["final_state"], now())).await;
+    balance(env, expected(&stated["final_state"], now())).await;
 }

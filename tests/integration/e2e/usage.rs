@@ -90,9 +90,9 @@ impl Count {
 }
 
 /// A database URL and a storage URI.
-pub(crate) struct Place(pub(crate) String, pub(crate) String);
+pub(crate) struct Fixture(pub(crate) String, pub(crate) String);
 
-impl Place {
+impl Fixture {
     fn of(pico: &Picomq) -> Self {
         Self(
             pico.url(),
@@ -142,9 +142,9 @@ impl Place {
     }
 }
 
-fn unpack(name: &'static str) -> (Captured, Place) {
+fn unpack(name: &'static str) -> (Captured, Fixture) {
     let captured = Captured::unpack(name);
-    let place = Place(captured.meta_url(), captured.storage());
+    let place = Fixture(captured.meta_url(), captured.storage());
     (captured, place)
 }
 
@@ -226,7 +226,7 @@ async fn nothing_is_reclaimable_in_a_store_that_may_be_anothers() {
         (large.meta_url(), &small),
         (empty.url(), &small),
     ] {
-        let place = Place(url, store.storage());
+        let place = Fixture(url, store.storage());
         let usage = place.usage(5);
         let all = Count::of(&store.objects(), |_| "any").0;
         assert_eq!(
@@ -276,7 +276,7 @@ async fn odd_files_are_counted_and_odd_names_escaped() {
     let usage = pico.json("usage");
     count.assert_equals(&usage);
     assert_eq!(usage["live"]["streams"][0]["name"], name);
-    let text = Place::of(&pico).run(0, "usage --price 0,023€ --save");
+    let text = Fixture::of(&pico).run(0, "usage --price 0,023€ --save");
     assert_says(&text, r"/注文\u{1b}[2J\n\u{202e}x");
     assert_says(&text, "symbolic links were not followed (1)");
     assert!(
@@ -300,7 +300,7 @@ async fn a_read_only_role_is_enough() {
         .database()
         .role(&["SELECT ON meta_log, meta_snapshot, meta_lease"])
         .await;
-    let usage = Place(role.unwrap(), env.storage()).usage(0);
+    let usage = Fixture(role.unwrap(), env.storage()).usage(0);
     Count::of(&env.objects(), |id| {
         if id < 2 { "live" } else { "awaiting_deletion" }
     })

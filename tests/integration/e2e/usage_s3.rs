@@ -14,7 +14,7 @@ use serde_json::Value;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::usage::{Count, Place};
+use crate::usage::{Count, Fixture};
 
 const DENIED: &str = "HTTP/1.1 403 Forbidden\r\nconnection: close\r\n\r\n\
                       <Error><Code>AccessDenied</Code></Error>";
@@ -63,8 +63,8 @@ impl Bucket {
         let (start, port) = uri.rsplit_once(':').unwrap();
         let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let storage = format!("{start}:{}", proxy.local_addr().unwrap().port());
-        let place = Place(self.env.url().to_owned(), storage);
-        let mut command = tokio::task::spawn_blocking(move || place.run(code, "usage --json"));
+        let fixture = Fixture(self.env.url().to_owned(), storage);
+        let mut command = tokio::task::spawn_blocking(move || fixture.run(code, "usage --json"));
         loop {
             let mut client = tokio::select! {
                 output = &mut command => return serde_json::from_str(&output.unwrap()).unwrap_or_default(),
@@ -151,10 +151,10 @@ async fn versions_and_uploads_are_counted_or_reported_as_denied() {
     assert_eq!(bucket.denying(5, "/DEFAULT/").await["reclaimable_bytes"], 0);
     assert_eq!(bucket.denying(5, "list-type=").await, Value::Null);
 
-    let place = Place(bucket.env.url().to_owned(), bucket.server.uri());
-    bucket.count.assert_equals(&place.usage(0));
-    place.reclaim("awaiting_deletion", "aedile run --until-idle");
-    place.reclaim(
+    let fixture = Fixture(bucket.env.url().to_owned(), bucket.server.uri());
+    bucket.count.assert_equals(&fixture.usage(0));
+    fixture.reclaim("awaiting_deletion", "aedile run --until-idle");
+    fixture.reclaim(
         "incomplete_uploads",
         "aedile run --until-idle --enable multipart",
     );
@@ -164,7 +164,7 @@ async fn versions_and_uploads_are_counted_or_reported_as_denied() {
         (clock().unix().0 > end).then_some(())
     })
     .await;
-    place.reclaim(
+    fixture.reclaim(
         "noncurrent_versions",
         "aedile run --until-idle --enable versions --version-grace 1s",
     );

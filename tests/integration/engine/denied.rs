@@ -6,7 +6,7 @@ use std::sync::Arc;
 use aedile_clock::{SharedClock, SystemClock};
 use aedile_engine::{Grant, Grants, LoadError};
 use aedile_log::View;
-use aedile_runtime::trial::{Ground, Subject, trial};
+use aedile_runtime::trial::{Subject, TestEnvironment, trial};
 use aedile_runtime::{OrphanOptions, PluginSettings};
 use aedile_state::{Command, State};
 use aedile_storage::{Store, StoreOptions};
@@ -65,18 +65,18 @@ async fn each_import_is_denied_until_it_alone_is_granted() {
     assert_eq!(seen, Grant::all().collect(), "a grant without an import");
 }
 
-struct Place {
-    ground: Ground,
+struct Fixture {
+    environment: TestEnvironment,
     _directory: TempDir,
 }
 
-fn place(state: State) -> Place {
+fn place(state: State) -> Fixture {
     let directory = tempfile::tempdir().expect("a directory");
     let clock: SharedClock = Arc::new(SystemClock);
     let uri = format!("file://{}", directory.path().display());
     let uri = uri.parse().expect("a URI");
-    Place {
-        ground: Ground {
+    Fixture {
+        environment: TestEnvironment {
             now: clock.unix(),
             engine: Arc::new(engine().clone()),
             view: View { index: 1, state },
@@ -92,7 +92,7 @@ fn place(state: State) -> Place {
 /// Nobody has to set anything for these two, and for no other.
 #[tokio::test]
 async fn without_settings_only_what_is_harmless_is_granted() {
-    let place = place(State::new());
+    let fixture = fixture(State::new());
     for import in imports() {
         let Some(grant) = needed(&import) else {
             continue;
@@ -103,7 +103,7 @@ async fn without_settings_only_what_is_harmless_is_granted() {
             settings: PluginSettings::default(),
             grant_wanted: false,
         };
-        let tried = trial(&place.ground, &subject, 0).await;
+        let tried = trial(&fixture.environment, &subject, 0).await;
         match tried {
             Ok(_) => assert!(["state", "metrics"].contains(&&*name), "{name} is granted"),
             Err(error) => {
@@ -172,7 +172,7 @@ async fn no_spelling_of_a_key_reaches_the_control_range() {
         };
         state.apply(&put).expect("a key can be put");
     }
-    let place = place(state);
+    let fixture = fixture(state);
     // As an operator may set them, and as none can.
     let wide = [
         "a",
@@ -195,7 +195,9 @@ async fn no_spelling_of_a_key_reaches_the_control_range() {
                     },
                     grant_wanted: true,
                 };
-                let trial = trial(&place.ground, &subject, 0).await.expect("it loads");
+                let trial = trial(&fixture.environment, &subject, 0)
+                    .await
+                    .expect("it loads");
                 assert!(!trial.sent.is_empty(), "the call was made");
                 assert_eq!(trial.failure, None);
                 // Only keys that lie elsewhere were opened by the wide prefixes.
@@ -215,7 +217,7 @@ async fn no_spelling_of_a_key_reaches_the_control_range() {
 /// What looks like a way out of the plugin's own part is a plain key in it.
 #[tokio::test]
 async fn a_path_below_its_own_prefix_is_only_a_name() {
-    let place = place(State::new());
+    let fixture = fixture(State::new());
     for key in [
         "aedile/kv/guest/../../plugin/guest/rev/0000000001",
         "aedile/kv/guest//x",
@@ -226,7 +228,9 @@ async fn a_path_below_its_own_prefix_is_only_a_name() {
             settings: PluginSettings::default(),
             grant_wanted: true,
         };
-        let trial = trial(&place.ground, &subject, 0).await.expect("it loads");
+        let trial = trial(&fixture.environment, &subject, 0)
+            .await
+            .expect("it loads");
         let details: Vec<_> = trial
             .commands
             .iter()

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use aedile_clock::{SharedClock, SystemClock};
 use aedile_log::View;
-use aedile_runtime::trial::{Ground, Subject, Trial, TrialTick, trial};
+use aedile_runtime::trial::{Subject, TestEnvironment, Trial, TrialTick, trial};
 use aedile_runtime::{OrphanOptions, PluginSettings};
 use aedile_state::State;
 use aedile_storage::{Store, StoreOptions};
@@ -25,7 +25,7 @@ async fn tried(name: &str) -> Trial {
     }
     let uri = format!("-2@file://{}", directory.path().display());
     let uri = uri.parse().expect("a URI");
-    let ground = Ground {
+    let environment = TestEnvironment {
         now,
         engine: Arc::new(engine().clone()),
         view: View { index: 1, state },
@@ -39,7 +39,7 @@ async fn tried(name: &str) -> Trial {
         settings: PluginSettings::default(),
         grant_wanted: true,
     };
-    trial(&ground, &subject, 0).await.expect("it loads")
+    trial(&environment, &subject, 0).await.expect("it loads")
 }
 
 fn first(trial: &Trial) -> &TrialTick {

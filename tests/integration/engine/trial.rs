@@ -5,7 +5,7 @@ use std::sync::Arc;
 use aedile_clock::{SharedClock, SystemClock};
 use aedile_engine::{Engine, EngineOptions};
 use aedile_log::View;
-use aedile_runtime::trial::{Ground, Stop, Subject, Trial, measure, trial};
+use aedile_runtime::trial::{Stop, Subject, TestEnvironment, Trial, measure, trial};
 use aedile_runtime::{OrphanOptions, PluginSettings};
 use aedile_storage::{Store, StoreOptions};
 use aedile_tests_support::guests::{guest, module};
@@ -36,12 +36,12 @@ const KEYS: &str = r#";; grants: state, commands.put-kv, commands.put-kv-if-abse
     (i32.eq (i32.const 1) (i32.load8_u (i32.load (i32.const 3076)))))
 "#;
 
-struct Place {
-    ground: Ground,
+struct Fixture {
+    environment: TestEnvironment,
     _directory: TempDir,
 }
 
-fn place() -> Place {
+fn place() -> Fixture {
     let directory = tempfile::tempdir().expect("a directory");
     let clock: SharedClock = Arc::new(SystemClock);
     let uri = format!("file://{}", directory.path().display());
@@ -51,8 +51,8 @@ fn place() -> Place {
         clock.clone(),
     );
     let engine = Engine::new(EngineOptions::default(), clock.clone());
-    Place {
-        ground: Ground {
+    Fixture {
+        environment: TestEnvironment {
             now: clock.unix(),
             engine: Arc::new(engine.expect("an engine")),
             view: View::default(),
@@ -83,8 +83,8 @@ fn keyed(tick: &str) -> Subject {
 }
 
 async fn tried(tick: &str) -> Trial {
-    let place = place();
-    trial(&place.ground, &keyed(tick), 1000)
+    let fixture = fixture();
+    trial(&fixture.environment, &keyed(tick), 1000)
         .await
         .expect("it loads")
 }
@@ -182,10 +182,10 @@ async fn a_plugin_that_goes_round_in_a_circle_rests_there() {
 
 #[tokio::test]
 async fn attacks_are_spread_where_there_are_too_many() {
-    let place = place();
+    let fixture = fixture();
     let subject = keyed("(if (i32.eqz (call $has_b)) (then (call $put_a) (call $put_b)))");
     let trial_of = async |most| {
-        trial(&place.ground, &subject, most)
+        trial(&fixture.environment, &subject, most)
             .await
             .expect("it loads")
     };
@@ -196,7 +196,7 @@ async fn attacks_are_spread_where_there_are_too_many() {
 
 #[tokio::test]
 async fn a_failing_plugin_is_reported_without_fault_injection() {
-    let place = place();
+    let fixture = fixture();
     for (name, words) in [
         ("trap_in_tick", "trap"),
         ("infinite_loop", "limit `cpu`"),
@@ -204,14 +204,16 @@ async fn a_failing_plugin_is_reported_without_fault_injection() {
     ] {
         let mut subject = subject(guest(name));
         subject.settings.limits.cpu = std::time::Duration::from_millis(50);
-        let trial = trial(&place.ground, &subject, 100).await.expect("it loads");
+        let trial = trial(&fixture.environment, &subject, 100)
+            .await
+            .expect("it loads");
         let failure = trial.failure.expect(name);
         assert!(failure.contains(words), "{name}: {failure}");
         assert_eq!(trial.tried, 0);
     }
     let mut ungranted = keyed("(call $put_a)");
     ungranted.grant_wanted = false;
-    let error = trial(&place.ground, &ungranted, 0)
+    let error = trial(&fixture.environment, &ungranted, 0)
         .await
         .expect_err("no grant");
     assert!(error.to_string().contains("commands.put-kv"), "{error}");
@@ -219,9 +221,13 @@ async fn a_failing_plugin_is_reported_without_fault_injection() {
 
 #[tokio::test]
 async fn a_tick_is_measured_beside_its_limits() {
-    let place = place();
+    let fixture = fixture();
     let subject = keyed("(if (i32.eqz (call $has_a)) (then (call $put_both)))");
-    let measured = async || measure(&place.ground, &subject, 5).await.expect("it loads");
+    let measured = async || {
+        measure(&fixture.environment, &subject, 5)
+            .await
+            .expect("it loads")
+    };
     let (one, two) = (measured().await, measured().await);
     assert!(!one.failed(), "{one:?}");
     assert!(one.fuel > 0);
@@ -253,7 +259,7 @@ async fn a_tick_is_measured_beside_its_limits() {
 /// `tests/beside` runs these guests.
 #[tokio::test]
 async fn spin_3132_production_limits_hold_in_a_trial() {
-    let place = place();
+    let fixture = fixture();
     for (name, words) in [
         ("memory_bomb", "limit: limit `memory`"),
         ("infinite_loop", "limit: limit `cpu`"),
@@ -267,7 +273,9 @@ async fn spin_3132_production_limits_hold_in_a_trial() {
         subject.settings.limits.cpu = std::time::Duration::from_millis(300);
         subject.settings.limits.commands = 100;
         subject.settings.limits.storage_operations = 100;
-        let trial = trial(&place.ground, &subject, 0).await.expect("it loads");
+        let trial = trial(&fixture.environment, &subject, 0)
+            .await
+            .expect("it loads");
         let failure = trial.failure.expect(name);
         assert!(failure.starts_with(words), "{name}: {failure}");
     }
@@ -276,8 +284,8 @@ async fn spin_3132_production_limits_hold_in_a_trial() {
 /// fluvio#2326: a panic's text was lost on its way to the author.
 #[tokio::test]
 async fn fluvio_2326_a_panics_text_reaches_the_author() {
-    let place = place();
-    let trial = trial(&place.ground, &subject(guest("last_words")), 0).await;
+    let fixture = fixture();
+    let trial = trial(&fixture.environment, &subject(guest("last_words")), 0).await;
     let failure = trial.expect("it loads").failure.expect("it traps");
     assert!(failure.contains("its last error: "), "{failure}");
 }

@@ -1,8 +1,8 @@
 //! Hostile plugins in a real node on a real database. The built-in plugins and the lease
 //! must survive each of them, and all of them at once.
 
+mod environment;
 mod guests;
-mod site;
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use aedile_tests_support::databases::Kind;
 use aedile_tests_support::evidence::Found;
 use aedile_tests_support::guests::{Peak, resident};
 
+use environment::{TestEnvironment, ended};
 use guests::{Expected, GUESTS};
-use site::{Site, ended};
 
 /// The plugin's memory limit plus an allowance for the host.
 const MEMORY: usize = (16 << 20) + (8 << 20);
@@ -29,26 +29,27 @@ fn no_guest_is_left_out() {
     assert_eq!(named, aedile_tests_support::guests::guests());
 }
 
-async fn one(site: &Site, name: &str, expected: Expected) {
-    let before = site.status();
-    site.put(name, expected);
-    site.until(name, |status| ended(status, name, expected).is_some())
+async fn one(environment: &TestEnvironment, name: &str, expected: Expected) {
+    let before = environment.status();
+    environment.put(name, expected);
+    environment
+        .until(name, |status| ended(status, name, expected).is_some())
         .await;
-    site.goes_on(name, &before).await;
-    site.remove(name).await;
+    environment.goes_on(name, &before).await;
+    environment.remove(name).await;
 }
 
 /// Runs one guest at a time, so that memory use can be attributed.
 async fn in_turn(longer: Duration) {
-    let site = Site::start(Kind::Sqlite).await;
+    let environment = TestEnvironment::start(Kind::Sqlite).await;
     // Warm up, to exclude one-time allocations from the measurement.
-    one(&site, "well_behaved", Expected::Ends("done", "")).await;
+    one(&environment, "well_behaved", Expected::Ends("done", "")).await;
     let until = SystemClock.boot() + longer;
     let (base, peak) = (resident(), Peak::start());
     let mut rounds = 0;
     while rounds == 0 || SystemClock.boot() < until {
         for (name, expected) in GUESTS {
-            one(&site, name, expected).await;
+            one(&environment, name, expected).await;
         }
         rounds += 1;
         // The peak spans all rounds, so a leak would accumulate.
@@ -60,7 +61,7 @@ async fn in_turn(longer: Duration) {
         );
         assert!(more <= MEMORY, "{more} bytes more in {rounds} rounds");
     }
-    site.end().await;
+    environment.end().await;
     if longer >= LONG {
         note(longer, rounds, peak.more());
     }
@@ -86,19 +87,22 @@ fn note(longer: Duration, rounds: usize, more: usize) {
 
 /// All of them in one directory.
 async fn at_once() {
-    let site = Site::start(Kind::Postgres).await;
-    let before = site.status();
+    let environment = TestEnvironment::start(Kind::Postgres).await;
+    let before = environment.status();
     for (name, expected) in GUESTS {
-        site.put(name, expected);
+        environment.put(name, expected);
     }
-    site.until("each has ended", |status| {
-        let ended = |(name, expected)| ended(status, name, expected).is_some();
-        GUESTS.into_iter().all(ended)
-    })
-    .await;
-    site.goes_on("all", &before).await;
-    site.goes_on("what is left of them", &site.status()).await;
-    site.end().await;
+    environment
+        .until("each has ended", |status| {
+            let ended = |(name, expected)| ended(status, name, expected).is_some();
+            GUESTS.into_iter().all(ended)
+        })
+        .await;
+    environment.goes_on("all", &before).await;
+    environment
+        .goes_on("what is left of them", &environment.status())
+        .await;
+    environment.end().await;
 }
 
 /// A single sequential test, because it measures process memory.

@@ -24,7 +24,7 @@ where
         assert!(
             !failed,
             "{what}: not so: {name}\n{}\n{:#?}",
-            told(&path.clone().into_actions()),
+            describe(&path.clone().into_actions()),
             path.last_state()
         );
     }
@@ -66,15 +66,15 @@ where
     let actions: Vec<_> = up_to.filter_map(|(_, action)| action.clone()).collect();
     println!(
         "{what} breaks \"{property}\" ({states} states):\n{}",
-        told(&actions)
+        describe(&actions)
     );
     actions
 }
 
-fn told<A: Debug>(actions: &[A]) -> String {
-    let mut told = String::new();
+fn describe<A: Debug>(actions: &[A]) -> String {
+    let mut describe = String::new();
     for (step, action) in actions.iter().enumerate() {
-        let _ = writeln!(told, "  {:>3}. {action:?}", step + 1);
+        let _ = writeln!(describe, "  {:>3}. {action:?}", step + 1);
     }
-    told
+    describe
 }

@@ -121,10 +121,10 @@ impl Suite {
         }
     }
 
-    /// Runs one plan. With `told`, it prints the events.
-    pub fn run(self, plan: &Plan, told: bool) -> Outcome {
+    /// Runs one plan. With `verbose`, it prints the events.
+    pub fn run(self, plan: &Plan, verbose: bool) -> Outcome {
         match self {
-            Self::Faults | Self::Commands => run(plan, told),
+            Self::Faults | Self::Commands => run(plan, verbose),
             Self::Trash => trash::run(plan),
             Self::Disasters => disaster::run(plan),
         }
@@ -287,8 +287,8 @@ impl Campaign {
         };
         for share in shares {
             let output = share.wait_with_output().expect("its words");
-            let told = serde_json::from_slice(&output.stdout);
-            ended.join(told.unwrap_or_else(|error| panic!("{}: {error}", output.status)));
+            let verbose = serde_json::from_slice(&output.stdout);
+            ended.join(verbose.unwrap_or_else(|error| panic!("{}: {error}", output.status)));
         }
         ended.took = SystemClock.boot().since(began);
         ended
@@ -297,16 +297,16 @@ impl Campaign {
 
 /// Runs every `step`th seed in `first..end`.
 pub fn share(suite: Suite, first: u64, end: u64, step: usize) -> Ended {
-    let told = std::env::var_os("AEDILE_SIM_TOLD").is_some();
+    let verbose = std::env::var_os("AEDILE_SIM_TOLD").is_some();
     let mut ended = Ended {
         suite,
         ..Ended::default()
     };
     for seed in (first..end).step_by(step) {
-        if told {
+        if verbose {
             eprintln!("seed {seed}");
         }
-        ended.add(seed, suite.run(&plan(suite, seed), told));
+        ended.add(seed, suite.run(&plan(suite, seed), verbose));
         if ended.failures.len() >= ENOUGH {
             break;
         }

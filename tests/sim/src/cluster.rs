@@ -81,12 +81,12 @@ impl Drop for Cluster {
 }
 
 impl Cluster {
-    /// Creates the machines and schedules their start. If `told` is true, prints every event.
-    pub(crate) fn new(plan: Plan, engine: Arc<Engine>, told: bool) -> Self {
+    /// Creates the machines and schedules their start. If `verbose` is true, prints every event.
+    pub(crate) fn new(plan: Plan, engine: Arc<Engine>, verbose: bool) -> Self {
         ticks::listen();
         let mut random = Random::new(plan.seed ^ 0xa11c_e5ed);
         let mut world = World::new(&plan, random.fork());
-        world.told = told;
+        world.verbose = verbose;
         let readings: Vec<Arc<Reading>> = (0..plan.nodes + 2)
             .map(|_| {
                 let boot = random.between(Duration::from_secs(60), Duration::from_secs(90_000));

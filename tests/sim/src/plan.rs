@@ -100,7 +100,7 @@ pub struct Plan {
     /// remaining work. If false, running nodes must recover without a restart.
     pub restarts: bool,
     /// The length of the fault phase.
-    pub trouble: Duration,
+    pub fault_period: Duration,
     /// The faults and their start times.
     pub faults: Vec<(Duration, Fault)>,
     /// The configuration of the plugins that commands manage, if the plan has commands.
@@ -124,10 +124,10 @@ impl Plan {
         let stock = random.in_thousand(500) || !dialect.is_prerelease();
         let jobs = random.in_thousand(300);
         let ttl = Duration::from_secs(*random.pick(&[3, 5, 10]).unwrap_or(&10));
-        let mut trouble = random.between(Duration::from_secs(10), Duration::from_secs(40));
+        let mut fault_period = random.between(Duration::from_secs(10), Duration::from_secs(40));
         if jobs {
             // Orphans must also become due while faults are injected.
-            trouble += ORPHAN_GRACE;
+            fault_period += ORPHAN_GRACE;
         }
         let mut plan = Self {
             seed,
@@ -146,7 +146,7 @@ impl Plan {
             fenced: random.in_thousand(600),
             ttl,
             restarts: random.in_thousand(300),
-            trouble,
+            fault_period,
             faults: Vec::new(),
             setup: None,
             kept: None,
@@ -154,7 +154,7 @@ impl Plan {
         // Only one seed in eight may lose commits, because few invariants hold afterwards.
         let forgets = random.in_thousand(125);
         let mut at = random.between(Duration::from_secs(1), Duration::from_secs(4));
-        while at < trouble {
+        while at < fault_period {
             plan.faults.push((at, plan.fault(&mut random, forgets)));
             at += random.between(Duration::from_millis(200), Duration::from_secs(5));
         }
@@ -168,18 +168,18 @@ impl Plan {
         plan.jobs = false;
         plan.named_leases = false;
         plan.take_over |= !plan.needs_leader();
-        plan.trouble = plan.trouble.min(Duration::from_secs(30));
+        plan.fault_period = plan.fault_period.min(Duration::from_secs(30));
         // Lost commits would take the operator's commands with them. Holds and hostile plugins
         // need the workload, which these plans omit.
         plan.faults.retain(|(at, fault)| {
-            *at < plan.trouble
+            *at < plan.fault_period
                 && !matches!(
                     fault,
                     Fault::FailOver(_) | Fault::Deploy(_) | Fault::Hold(..)
                 )
         });
         for fault in [Fault::Lossy, Fault::Slow] {
-            let at = random.between(Duration::ZERO, plan.trouble);
+            let at = random.between(Duration::ZERO, plan.fault_period);
             let length = random.between(Duration::ZERO, Duration::from_secs(5));
             plan.faults
                 .push((at, fault(plan.nodes + 1, Server::Database, length)));
@@ -188,12 +188,14 @@ impl Plan {
             // The model must know of every restart.
             plan.restarts = false;
             for node in 0..plan.nodes {
-                plan.faults
-                    .push((plan.trouble, Fault::Crash(node, Duration::from_millis(50))));
+                plan.faults.push((
+                    plan.fault_period,
+                    Fault::Crash(node, Duration::from_millis(50)),
+                ));
             }
         }
         plan.setup = Some(Setup::random(&mut random));
-        let end = plan.trouble + Duration::from_secs(30);
+        let end = plan.fault_period + Duration::from_secs(30);
         for (at, plugin, command) in commands::schedule(&mut random, end) {
             plan.faults.push((at, Fault::Command(plugin, command)));
         }
@@ -215,7 +217,7 @@ impl Plan {
             fenced: false,
             ttl: Duration::from_secs(10),
             restarts: false,
-            trouble: Duration::ZERO,
+            fault_period: Duration::ZERO,
             faults: Vec::new(),
             setup: None,
             kept: None,

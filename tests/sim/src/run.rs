@@ -42,10 +42,10 @@ struct Run {
     indices: (u64, u64),
 }
 
-/// Runs a plan. If `told` is true, prints every event.
-pub fn run(plan: &Plan, told: bool) -> Outcome {
+/// Runs a plan. If `verbose` is true, prints every event.
+pub fn run(plan: &Plan, verbose: bool) -> Outcome {
     let mut run = Run {
-        cluster: Cluster::new(plan.clone(), node::shared_engine().clone(), told),
+        cluster: Cluster::new(plan.clone(), node::shared_engine().clone(), verbose),
         indices: (0, 0),
     };
     let ended = run.play();
@@ -60,7 +60,7 @@ pub fn run(plan: &Plan, told: bool) -> Outcome {
 
 impl Run {
     fn play(&mut self) -> Result<(), String> {
-        let end = nanos(self.cluster.plan.trouble);
+        let end = nanos(self.cluster.plan.fault_period);
         self.watch(end, |_| false)?;
         self.heal();
         // The last orphan appears when a hold or a reservation ends, and then has to age.
@@ -97,13 +97,13 @@ impl Run {
             .hosts
             .iter()
             .filter_map(|host| host.window.look());
-        let mut doubts = nodes.filter_map(|seen| seen.runtime.status().store_suspect);
+        let mut suspicions = nodes.filter_map(|seen| seen.runtime.status().store_suspect);
         // The database may contradict its own store only after losing commits.
         let advice = match self.cluster.shared.lock().failovers {
             0 => "--confirm-empty-store",
             _ => "aedile store confirm",
         };
-        if self.cluster.confirmed || !doubts.any(|doubt| doubt.contains(advice)) {
+        if self.cluster.confirmed || !suspicions.any(|problem| problem.contains(advice)) {
             return;
         }
         self.cluster.confirmed = true;
@@ -246,7 +246,7 @@ impl Run {
     }
 
     /// Returns the holder's explanation of why the `waiting` objects have not been cleaned.
-    fn said_of_the_queue(&self, waiting: &[u64]) -> String {
+    fn describe_queue(&self, waiting: &[u64]) -> String {
         let nodes = self
             .cluster
             .hosts
@@ -263,7 +263,7 @@ impl Run {
         match found {
             Some(left) => format!("object {}: {}", left.id, left.reason),
             None => match &holder.store_suspect {
-                Some(doubt) => format!("{} doubts its store: {doubt}", holder.node),
+                Some(problem) => format!("{} doubts its store: {problem}", holder.node),
                 None => format!("{} gives no reason: {:?}", holder.node, holder.backlog),
             },
         }
@@ -301,7 +301,7 @@ impl Run {
         let waiting = world.truth.waiting(&world.bucket);
         if !waiting.is_empty() {
             drop(world);
-            let why = self.said_of_the_queue(&waiting);
+            let why = self.describe_queue(&waiting);
             return Some(format!("objects {waiting:?} wait to be cleaned: {why}"));
         }
         let reservations = world.truth.state().reservations().values();

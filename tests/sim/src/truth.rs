@@ -253,8 +253,8 @@ impl Truth {
     /// although nothing else refers to it.
     fn left_behind(&self, composite: u64, bucket: &Bucket) -> Option<u64> {
         // Leftover parts are expected after a failover or a delete by PicoMQ's cleaner.
-        let told = self.past.is_empty() && !self.undone.contains(&composite);
-        if !told || self.machine.mark(composite) != Some(Operation::DeepDelete) {
+        let reported = self.past.is_empty() && !self.undone.contains(&composite);
+        if !reported || self.machine.mark(composite) != Some(Operation::DeepDelete) {
             return None;
         }
         let known = |id: u64| {

@@ -106,7 +106,7 @@ pub struct World {
     pub(crate) wakes: Vec<(usize, Waker)>,
     trace: Fnv,
     /// Whether to print every event.
-    pub(crate) told: bool,
+    pub(crate) verbose: bool,
     /// Whether the client workload has stopped.
     pub(crate) resting: bool,
     /// Whether PicoMQ has stopped cleaning and taking snapshots.
@@ -173,7 +173,7 @@ impl World {
             fired: BTreeMap::new(),
             wakes: Vec::new(),
             trace: Fnv(0xcbf2_9ce4_8422_2325),
-            told: false,
+            verbose: false,
             resting: plan.setup.is_some(),
             stalled: false,
             failovers: 0,
@@ -241,7 +241,7 @@ impl World {
     pub(crate) fn note(&mut self, kind: &str, what: &(impl Hash + fmt::Debug)) {
         (self.now, kind).hash(&mut self.trace);
         what.hash(&mut self.trace);
-        if self.told {
+        if self.verbose {
             let mut line = String::new();
             let seconds = self.now as f64 / 1e9;
             // Writing to a string does not fail.

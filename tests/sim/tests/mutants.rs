@@ -152,7 +152,7 @@ fn a_row_is_appended_twice() {
 fn only(fault: fn(Duration) -> Fault) -> impl Fn(Plan) -> Plan {
     let long = Duration::from_secs(15);
     move |plan| Plan {
-        trouble: long * 2,
+        fault_period: long * 2,
         ..plan.keep(&[]).with(Duration::from_secs(2), fault(long))
     }
 }

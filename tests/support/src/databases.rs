@@ -99,11 +99,11 @@ impl Kind {
 /// A database that belongs to one test and is removed on drop.
 #[derive(Debug)]
 pub struct Database {
-    place: Place,
+    place: Location,
 }
 
 #[derive(Debug)]
-enum Place {
+enum Location {
     Sqlite {
         directory: TempDir,
     },
@@ -121,14 +121,14 @@ impl Database {
     /// No server is available, or the server rejects the request.
     pub async fn create(kind: Kind) -> Result<Self, DatabaseError> {
         let place = match kind {
-            Kind::Sqlite => Place::Sqlite {
+            Kind::Sqlite => Location::Sqlite {
                 directory: TempDir::new()?,
             },
             Kind::Postgres | Kind::Mariadb => {
                 let server = Server::shared(kind).await?;
                 let name = unique("aedile_test");
                 server.execute(format!("CREATE DATABASE {name}")).await?;
-                Place::Server {
+                Location::Server {
                     server,
                     name,
                     roles: Mutex::default(),
@@ -141,50 +141,50 @@ impl Database {
     /// The database's backend.
     pub fn kind(&self) -> Kind {
         match &self.place {
-            Place::Sqlite { .. } => Kind::Sqlite,
-            Place::Server { server, .. } => server.kind(),
+            Location::Sqlite { .. } => Kind::Sqlite,
+            Location::Server { server, .. } => server.kind(),
         }
     }
 
     /// The database's URL, in `--meta-url` format.
     pub fn url(&self) -> String {
         match &self.place {
-            Place::Sqlite { directory } => {
+            Location::Sqlite { directory } => {
                 format!("sqlite:{}", directory.path().join("meta.db").display())
             }
-            Place::Server { server, name, .. } => server.url(name),
+            Location::Server { server, name, .. } => server.url(name),
         }
     }
 
     /// The file of a SQLite database, which may not exist yet.
     pub fn path(&self) -> Option<PathBuf> {
         match &self.place {
-            Place::Sqlite { directory } => Some(directory.path().join("meta.db")),
-            Place::Server { .. } => None,
+            Location::Sqlite { directory } => Some(directory.path().join("meta.db")),
+            Location::Server { .. } => None,
         }
     }
 
     /// The directory of a SQLite database.
     pub fn directory(&self) -> Option<&Path> {
         match &self.place {
-            Place::Sqlite { directory } => Some(directory.path()),
-            Place::Server { .. } => None,
+            Location::Sqlite { directory } => Some(directory.path()),
+            Location::Server { .. } => None,
         }
     }
 
     /// The server's host and port, or `None` for SQLite.
     pub fn address(&self) -> Option<(String, u16)> {
         match &self.place {
-            Place::Sqlite { .. } => None,
-            Place::Server { server, .. } => Some(server.address()),
+            Location::Sqlite { .. } => None,
+            Location::Server { server, .. } => Some(server.address()),
         }
     }
 
     /// The database's URL through a proxy at `host` and `port`, or `None` for SQLite.
     pub fn url_by(&self, host: &str, port: u16) -> Option<String> {
         match &self.place {
-            Place::Sqlite { .. } => None,
-            Place::Server { server, name, .. } => Some(server.url_by(name, host, port)),
+            Location::Sqlite { .. } => None,
+            Location::Server { server, name, .. } => Some(server.url_by(name, host, port)),
         }
     }
 
@@ -197,7 +197,7 @@ impl Database {
     /// # Panics
     /// On SQLite, which has no roles.
     pub async fn role(&self, grants: &[&str]) -> Result<String, DatabaseError> {
-        let Place::Server {
+        let Location::Server {
             server,
             name,
             roles,
@@ -233,7 +233,7 @@ impl Database {
 
 impl Drop for Database {
     fn drop(&mut self) {
-        let Place::Server {
+        let Location::Server {
             server,
             name,
             roles,

@@ -120,7 +120,7 @@ impl Node {
     }
 
     /// Makes the node ineligible for the lease.
-    pub fn unfit(&self) {
+    pub fn make_ineligible(&self) {
         self.keeper.set_eligible(Err("unfit".to_owned()));
     }
 
@@ -178,7 +178,7 @@ impl Node {
     /// Ends the term as the keeper's owner would once its ticks have ended: becomes ineligible,
     /// then releases the lease.
     pub async fn hand_over(&self, term: &Term) {
-        self.unfit();
+        self.make_ineligible();
         self.keeper.release(term).await;
     }
 

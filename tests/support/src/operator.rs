@@ -195,7 +195,7 @@ impl Operator {
             last = self.statuses().await;
             let mut found = Vec::new();
             for node in nodes {
-                let (_, status) = last.iter().find(|(told, _)| told == node)?;
+                let (_, status) = last.iter().find(|(reporter, _)| reporter == node)?;
                 let plugin = status.plugins.iter().find(|plugin| plugin.name == name)?;
                 if !good(plugin) {
                     return None;
@@ -210,8 +210,9 @@ impl Operator {
     /// Waits until any node reports a status that satisfies `good`.
     pub async fn any(&self, what: &str, mut good: impl FnMut(&Status) -> bool) -> Status {
         until(what, BOUND, async || {
-            let told = self.statuses().await;
-            told.into_iter()
+            let reporter = self.statuses().await;
+            reporter
+                .into_iter()
                 .map(|(_, status)| status)
                 .find(|status| good(status))
         })

@@ -66,12 +66,12 @@ fn print(plan: &Plan, reclaimed: &Reclaimed, limit: Option<usize>) {
         plan.index,
         format::time(plan.now)
     ));
-    if let Some(doubt) = &plan.store_suspect {
+    if let Some(suspicion) = &plan.store_suspect {
         let what = match plan.totals.deletes {
             0 => "Nothing would be deleted",
             _ => "Some deletes would be blocked",
         };
-        output::line(&style.bad(&format!("\n{what}: {doubt}")));
+        output::line(&style.bad(&format!("\n{what}: {suspicion}")));
     }
     deletes(plan, limit, style);
     cleans(plan, limit, style);

@@ -100,11 +100,11 @@ impl Observations {
         if left.is_zero() {
             return Some(seen.read);
         }
-        let lapses = seen.read + left;
+        let expires = seen.read + left;
         // A frozen row is never renewed, so staying unchanged does not make it stale.
         Some(match frozen_by(&seen.row.holder) {
-            Some(_) => lapses,
-            None => lapses.min(seen.first + seen.stale_after),
+            Some(_) => expires,
+            None => expires.min(seen.first + seen.stale_after),
         })
     }
 
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_that_lapses_in_this_millisecond_is_still_held() {
+    fn lease_that_expires_in_this_millisecond_is_still_held() {
         assert_eq!(claims(&[(0, row("b", 1, 1_000))]), None);
         assert_eq!(claims(&[(0, row("b", 1, 999))]), Some(Claim::Lapsed));
     }

@@ -127,12 +127,12 @@ fn client_go_448_a_lease_that_lapsed_long_ago_is_taken_at_once() {
 fn a_crash_is_taken_over_as_soon_as_the_lease_has_lapsed() {
     let (mut world, epoch) = held(2);
     world.run(&Op::Pause(0, true)).expect("paused");
-    let lapse = world.row.as_ref().expect("a row").expires_at_ms;
+    let expiry = world.row.as_ref().expect("a row").expires_at_ms;
     while world.holding() != [(1, epoch + 1)] {
         world.smooth(Duration::from_millis(1)).expect("smooth");
-        assert!(world.db_now() < lapse + 100, "within 100 ms of the lapse");
+        assert!(world.db_now() < expiry + 100, "within 100 ms of the lapse");
     }
-    assert!(world.db_now() > lapse);
+    assert!(world.db_now() > expiry);
 }
 
 #[test]
@@ -439,7 +439,7 @@ fn a_native_node_is_waited_for_and_warned_about_once() {
 }
 
 #[test]
-fn a_native_node_is_taken_over_from_when_told_so() {
+fn lease_is_taken_from_a_native_node_on_request() {
     let mut world = World::new(vec![super::Rules {
         take_over: true,
         ..rules(0)

@@ -110,7 +110,7 @@ impl ArchiveWriter {
         if progress.paused_until <= Some(guards.boot()) && !guards.backend.is_dry_run() {
             guards.authority()?;
             let result = guards
-                .read_store(Box::pin(progress.write(guards, snapshot)))
+                .until_term_ends(Box::pin(progress.write(guards, snapshot)))
                 .await?;
             guards.authority()?;
             wrote_snapshot = matches!(result, Ok(true));
@@ -141,7 +141,7 @@ impl ArchiveWriter {
     ) -> Result<u32, BackendError> {
         let mut progress = std::mem::take(&mut *lock(&self.progress));
         let pruning = Box::pin(progress.prune(guards, keep.max(MIN_KEEP)));
-        let pruned = guards.read_store(pruning).await?;
+        let pruned = guards.until_term_ends(pruning).await?;
         guards.authority()?;
         let problem = pruned.as_ref().err().map(ToString::to_string);
         if problem != progress.prune_problem

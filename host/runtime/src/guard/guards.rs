@@ -132,7 +132,7 @@ impl<B: Backend> Guards<B> {
     }
 
     /// Awaits a store read, cancelling it if the term ends.
-    pub(crate) async fn read_store<T>(
+    pub(crate) async fn until_term_ends<T>(
         &self,
         read: impl Future<Output = T>,
     ) -> Result<T, BackendError> {
@@ -196,7 +196,8 @@ impl<B: Backend> Guards<B> {
         self.links.load(&self.backend, &view.state, &due).await?;
         {
             let links = self.links.lock();
-            self.deferred.release(|id| links.in_doubt(&view.state, id));
+            self.deferred
+                .release(|id| links.is_unreadable(&view.state, id));
         }
         self.trust.review_refusal(&self.backend).await
     }

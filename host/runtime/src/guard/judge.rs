@@ -78,8 +78,8 @@ pub fn judge(state: &State, links: &LinkIndex, id: ObjectId) -> Verdict {
     if let Some(conflict) = in_use(state, links, id) {
         return Verdict::Conflict(conflict);
     }
-    if let Some(doubt) = links.holds_back(state, id) {
-        return Verdict::Held(doubt);
+    if let Some(blocker) = links.holds_back(state, id) {
+        return Verdict::Held(blocker);
     }
     if operation == Operation::DeepDelete {
         return judge_links(links, id);
@@ -146,7 +146,7 @@ pub fn judge_part(
         return PartVerdict::Stays;
     }
     match links.holds_back(state, part) {
-        Some(doubt) => PartVerdict::Held(doubt),
+        Some(blocker) => PartVerdict::Held(blocker),
         None => PartVerdict::Take,
     }
 }

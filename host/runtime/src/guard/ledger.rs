@@ -206,7 +206,7 @@ impl<B: Backend> Guards<B> {
             return deleted;
         }
         match self
-            .read_store(self.backend.store().deletes_free_space())
+            .until_term_ends(self.backend.store().deletes_free_space())
             .await
         {
             Ok(true) => deleted,

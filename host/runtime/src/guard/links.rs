@@ -266,7 +266,7 @@ impl LinkIndex {
     }
 
     /// Whether a composite is live and still cannot be read.
-    pub(super) fn in_doubt(&self, state: &State, composite: ObjectId) -> bool {
+    pub(super) fn is_unreadable(&self, state: &State, composite: ObjectId) -> bool {
         self.unread.contains_key(&composite) && state.is_live(composite)
     }
 

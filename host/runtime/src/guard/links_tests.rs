@@ -24,8 +24,8 @@ fn a_live_composite_is_asked_for_until_it_is_read() {
     let mut links = LinkIndex::default();
     assert_eq!(links.missing(&world.state, at(0)), [composite]);
     links.record(&world.state, composite, unreadable(), at(0));
-    let doubt = links.doubt(&world.state).expect("not known");
-    assert!(doubt.contains(&composite.to_string()) && doubt.contains("cut short"));
+    let problem = links.doubt(&world.state).expect("not known");
+    assert!(problem.contains(&composite.to_string()) && problem.contains("cut short"));
     // It is reread after a delay instead of for every chunk, even if nothing is deleted.
     assert_eq!(links.missing(&world.state, at(29)), []);
     assert_eq!(links.due(&world.state, at(29)), []);

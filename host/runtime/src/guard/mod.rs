@@ -56,7 +56,7 @@ pub(crate) use link_loader::LinkPin;
 pub(crate) use parking::update_parked;
 pub(crate) use protection::{Basis, Protection, Protections, Streams};
 pub(crate) use store::StoreTrust;
-pub(crate) use window::{Window, ripe};
+pub(crate) use window::{Window, window_cutoff};
 
 pub use crate::backend::ClockJump;
 pub use crate::model::orphan::OrphanOptions;

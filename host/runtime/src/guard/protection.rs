@@ -22,7 +22,7 @@ pub(crate) enum Protection {
     /// A hold covers it, for this reason.
     Held(String),
     /// Its mark is within the undelete window.
-    YoungMark,
+    MarkWithinWindow,
     /// It has not been unreferenced for long enough to leave the trash or the undelete window.
     Trash,
 }
@@ -34,7 +34,9 @@ impl fmt::Display for Protection {
             Self::MaybeLinked(by) => write!(f, "the unreadable live composite {by} may link it"),
             Self::MaybeHeld(by) => write!(f, "it may be a part of the held object {by}"),
             Self::Held(reason) => f.write_str(reason),
-            Self::YoungMark => f.write_str("the mark is within the undelete window (--min-age)"),
+            Self::MarkWithinWindow => {
+                f.write_str("the mark is within the undelete window (--min-age)")
+            }
             Self::Trash => f.write_str("it is in the trash or within the undelete window"),
         }
     }
@@ -116,7 +118,7 @@ impl<'a> Protections<'a> {
         match basis {
             Basis::Mark { cutoff } if cutoff == u64::MAX && self.holds.is_empty() => None,
             Basis::Mark { cutoff } => match self.state.youngest_mark(id)? {
-                (place, _) if place >= cutoff => Some(Protection::YoungMark),
+                (place, _) if place >= cutoff => Some(Protection::MarkWithinWindow),
                 (_, Operation::KeepData) => None,
                 (_, operation) => {
                     let held = self.mark_hold(id, operation).map(Protection::Held);
@@ -124,18 +126,18 @@ impl<'a> Protections<'a> {
                 }
             },
             Basis::DeepPart { cutoff } => {
-                let is_young =
+                let is_within_window =
                     |(place, operation)| place >= cutoff && operation != Operation::KeepData;
-                let is_young = self.state.youngest_mark(id).is_some_and(is_young);
+                let is_within_window = self.state.youngest_mark(id).is_some_and(is_within_window);
                 let held = self.object_hold(id).map(Protection::Held);
                 held.or_else(stream_hold)
-                    .or(is_young.then_some(Protection::YoungMark))
+                    .or(is_within_window.then_some(Protection::MarkWithinWindow))
             }
             Basis::Unreferenced { age, now, delays } => {
-                let is_young = || self.is_young(id, age, now, delays);
+                let is_within_window = || self.is_within_window(id, age, now, delays);
                 self.reference(id)
                     .or_else(stream_hold)
-                    .or_else(|| is_young().then_some(Protection::Trash))
+                    .or_else(|| is_within_window().then_some(Protection::Trash))
             }
         }
     }
@@ -161,10 +163,15 @@ impl<'a> Protections<'a> {
 
     /// Whether an unreferenced object is still in the trash or the undelete window. Its own `age`
     /// and the record are each enough to show that it is not.
-    fn is_young(&self, id: ObjectId, age: Duration, now: i64, delays: Delays) -> bool {
+    fn is_within_window(&self, id: ObjectId, age: Duration, now: i64, delays: Delays) -> bool {
         match self.links.origin(id) {
             Some((_, entry)) => age.max(entry.age(now)) < entry.delay(self.state, delays),
-            None if self.links.composites.time_in_doubt(delays, now).is_zero() => {
+            None if self
+                .links
+                .composites
+                .protection_after_damage(delays, now)
+                .is_zero() =>
+            {
                 age < delays.window
             }
             None => age < delays.trash,

@@ -70,8 +70,8 @@ impl Checkpoints {
     fn cutoff(&self, now: i64, window: i64) -> u64 {
         let clock = self.clock(now, window);
         let old = |since: i64| clock.saturating_sub(since) >= window;
-        let ripe = self.marks.iter().filter(|(_, since)| old(*since));
-        ripe.map(|(place, _)| *place).max().unwrap_or(0)
+        let window_cutoff = self.marks.iter().filter(|(_, since)| old(*since));
+        window_cutoff.map(|(place, _)| *place).max().unwrap_or(0)
     }
 
     fn time_left(&self, mark: u64, now: i64, window: Duration) -> Duration {
@@ -93,9 +93,9 @@ impl Checkpoints {
         if !(unseen && apart) && (0..part).contains(&now.saturating_sub(self.at)) {
             return None;
         }
-        let ripe = self.cutoff(now, window);
+        let window_cutoff = self.cutoff(now, window);
         let mut marks = self.marks.clone();
-        marks.retain(|(place, _)| *place >= ripe);
+        marks.retain(|(place, _)| *place >= window_cutoff);
         if unseen && apart {
             marks.push((next, clock));
         }
@@ -114,7 +114,7 @@ fn millis(window: Duration) -> i64 {
 
 /// The sequence number below which marks have left the window at database time `now`.
 /// [`u64::MAX`] if the window is disabled.
-pub(crate) fn ripe(state: &State, now: i64, window: Duration) -> u64 {
+pub(crate) fn window_cutoff(state: &State, now: i64, window: Duration) -> u64 {
     if window.is_zero() {
         return u64::MAX;
     }
@@ -131,7 +131,7 @@ pub fn undelete_time_left(state: &State, mark: u64, now: i64, window: Duration) 
 #[derive(Debug)]
 pub(crate) struct Window {
     length: Duration,
-    ripe: AtomicU64,
+    window_cutoff: AtomicU64,
     /// The time of the next refresh.
     next_refresh: Mutex<BootInstant>,
 }
@@ -144,10 +144,10 @@ impl Default for Window {
 
 impl Window {
     pub(crate) fn new(length: Duration) -> Self {
-        let ripe = if length.is_zero() { u64::MAX } else { 0 };
+        let window_cutoff = if length.is_zero() { u64::MAX } else { 0 };
         Self {
             length,
-            ripe: AtomicU64::new(ripe),
+            window_cutoff: AtomicU64::new(window_cutoff),
             next_refresh: Mutex::default(),
         }
     }
@@ -155,7 +155,7 @@ impl Window {
     /// A snapshot for a concurrent dry run.
     pub(crate) fn snapshot(&self) -> Self {
         let window = Self::new(self.length);
-        window.ripe.store(self.cutoff(), Ordering::Relaxed);
+        window.window_cutoff.store(self.cutoff(), Ordering::Relaxed);
         window
     }
 
@@ -165,13 +165,13 @@ impl Window {
 
     /// The sequence number below which marks have left the window.
     pub(crate) fn cutoff(&self) -> u64 {
-        self.ripe.load(Ordering::Relaxed)
+        self.window_cutoff.load(Ordering::Relaxed)
     }
 
     /// Recomputes the cutoff at database time `now`.
     pub(crate) fn update(&self, state: &State, now: i64) {
-        self.ripe
-            .store(ripe(state, now, self.length), Ordering::Relaxed);
+        self.window_cutoff
+            .store(window_cutoff(state, now, self.length), Ordering::Relaxed);
     }
 
     /// Whether a refresh is due. If so, schedules the next one.
@@ -191,11 +191,16 @@ impl Window {
     /// Records a checkpoint and advances the cutoff. Does no I/O if the window is disabled
     /// or no mark is waiting.
     pub(super) async fn refresh(&self, backend: &impl Backend) -> Result<(), BackendError> {
-        let ripe = self.cutoff();
-        if ripe == u64::MAX {
+        let window_cutoff = self.cutoff();
+        if window_cutoff == u64::MAX {
             return Ok(());
         }
-        let waits = |state: &State| state.marks_after(ripe.checked_sub(1)).next().is_some();
+        let waits = |state: &State| {
+            state
+                .marks_after(window_cutoff.checked_sub(1))
+                .next()
+                .is_some()
+        };
         if !waits(&backend.latest().state) || !self.due(backend.clock().boot()) {
             return Ok(());
         }
@@ -262,8 +267,8 @@ mod tests {
                     }
                     Step::LinkState { stale } => {
                         let now = real + offset;
-                        let ripe = kept.cutoff(now, WINDOW);
-                        for &at in came.iter().take(ripe as usize) {
+                        let window_cutoff = kept.cutoff(now, WINDOW);
+                        for &at in came.iter().take(window_cutoff as usize) {
                             let leapt = leaps.iter().filter(|leap| **leap >= at).count() as i64;
                             prop_assert!(real - at >= WINDOW - leapt * (WINDOW / 4));
                         }
@@ -295,8 +300,8 @@ mod tests {
         // Add one mark per step and refresh every half interval.
         for step in 0..1000 {
             let now = start + step * part / 2;
-            let ripe = seen.cutoff(now, WINDOW) as i64;
-            let oldest = step - ripe;
+            let window_cutoff = seen.cutoff(now, WINDOW) as i64;
+            let oldest = step - window_cutoff;
             assert!(oldest * part / 2 <= WINDOW + 3 * part, "{step}: {oldest}");
             if let Some(new) = seen.after(step as u64 + 1, now, WINDOW) {
                 seen = new;
@@ -310,7 +315,7 @@ mod tests {
 
     #[test]
     fn without_a_window_every_mark_may_go_and_nothing_is_read() {
-        assert_eq!(ripe(&State::new(), 0, Duration::ZERO), u64::MAX);
+        assert_eq!(window_cutoff(&State::new(), 0, Duration::ZERO), u64::MAX);
         assert_eq!(Window::default().cutoff(), u64::MAX);
         assert_eq!(Window::new(Duration::from_secs(1)).cutoff(), 0);
     }

@@ -52,7 +52,7 @@ impl<B: Backend> PluginHost<B> {
             .tracked(async move {
                 guards.authority()?;
                 let read = listed(&guards.backend, &prefix, after, limit);
-                guards.read_store(read).await
+                guards.until_term_ends(read).await
             })
             .await?;
         Ok(page.and_then(|page| {
@@ -70,7 +70,7 @@ impl<B: Backend> PluginHost<B> {
                     return Ok(Ok(None));
                 }
                 let read = guards.backend.store().head(id);
-                let found = guards.read_store(read).await?;
+                let found = guards.until_term_ends(read).await?;
                 let earlier = || guards.backend.destroyed_since(ObjectId(id));
                 Ok(found.map(|found| found.or_else(earlier)))
             })
@@ -92,7 +92,7 @@ impl<B: Backend> PluginHost<B> {
                     return Ok(Ok(None));
                 }
                 let read = guards.backend.store().read(id, offset, length);
-                guards.read_store(read).await
+                guards.until_term_ends(read).await
             })
             .await?;
         Ok(

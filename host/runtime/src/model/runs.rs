@@ -165,17 +165,17 @@ mod tests {
     }
 
     #[test]
-    fn a_run_tells_what_the_store_answered() {
+    fn run_records_the_store_responses() {
         let runs = [run("cleaner", "done", 10)];
-        let told = |id| -> Vec<String> {
+        let reported = |id| -> Vec<String> {
             let found = deletions(&runs, ObjectId(id)).into_iter();
             found.map(|deletion| deletion.outcome).collect()
         };
         for id in [3, 9, 12] {
-            assert_eq!(told(id), ["deleted"], "{id}");
+            assert_eq!(reported(id), ["deleted"], "{id}");
         }
-        assert_eq!(told(10), ["denied"]);
-        assert!(told(11).is_empty() && told(2).is_empty());
+        assert_eq!(reported(10), ["denied"]);
+        assert!(reported(11).is_empty() && reported(2).is_empty());
         // Malformed details are ignored.
         let mut odd = run("cleaner", "done", 10);
         for detail in [

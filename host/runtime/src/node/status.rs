@@ -10,7 +10,7 @@ use super::context::NodeContext;
 use crate::control::hold::Holds;
 use crate::control::parked::is_conflict;
 use crate::control::stop_file::StopList;
-use crate::guard::{DeferReason, ripe};
+use crate::guard::{DeferReason, window_cutoff};
 use crate::model::report::left;
 use crate::model::status::{Backlog, OrphanStatus, Role, Status, StopFile, UndeleteWindow};
 use crate::source::PluginSet;
@@ -81,7 +81,7 @@ impl<'a> StatusBuilder<'a> {
                 objects: found.objects,
                 orphans: found.candidates,
                 bytes: found.bytes,
-                ripe: found.ripe,
+                ripe: found.past_grace,
                 held: found.held,
             });
         self.backlog(&mut status);
@@ -119,7 +119,7 @@ impl<'a> StatusBuilder<'a> {
         let length = self.context.deps.options.min_age;
         (!length.is_zero()).then(|| UndeleteWindow {
             min_age_ms: u64::try_from(length.as_millis()).unwrap_or(u64::MAX),
-            ripe: ripe(&self.view.state, self.context.deps.clock.unix().0, length),
+            ripe: window_cutoff(&self.view.state, self.context.deps.clock.unix().0, length),
         })
     }
 

@@ -125,15 +125,18 @@ pub(crate) struct Remaining {
 pub(crate) fn left_over<B: Backend>(guards: &Guards<B>, state: &State, until: u64) -> Remaining {
     let mut left_over = Remaining::default();
     // A suspect store is reported once, not for each object.
-    let doubt = guards.trust.refusal().is_some();
-    let aside: std::collections::HashMap<u64, DeferReason> =
+    let is_refused = guards.trust.refusal().is_some();
+    let deferrals: std::collections::HashMap<u64, DeferReason> =
         guards.deferred.list().into_iter().collect();
     let parked = guards.parked.of(state);
-    let ripe = guards.window.cutoff();
+    let cutoff = guards.window.cutoff();
     let held = guards.held(state).into_iter();
     let held: std::collections::HashMap<_, _> = held.map(|(id, _, why)| (id, why)).collect();
     for (seq, id, operation) in state.marks_after(None) {
-        if state.youngest_mark(id).is_some_and(|(seq, _)| seq >= ripe) {
+        if state
+            .youngest_mark(id)
+            .is_some_and(|(seq, _)| seq >= cutoff)
+        {
             left_over.waiting += 1;
             continue;
         }
@@ -145,7 +148,7 @@ pub(crate) fn left_over<B: Backend>(guards: &Guards<B>, state: &State, until: u6
             left_over.parked.push(left(id.0, operation, &parked.reason));
             continue;
         }
-        match aside.get(&id.0) {
+        match deferrals.get(&id.0) {
             Some(DeferReason::Unreadable(text)) => {
                 left_over.parked.push(left(id.0, operation, text))
             }
@@ -155,7 +158,7 @@ pub(crate) fn left_over<B: Backend>(guards: &Guards<B>, state: &State, until: u6
             Some(why @ (DeferReason::Failed(_) | DeferReason::Blocked(_))) => {
                 left_over.failed.push(left(id.0, operation, why.text()));
             }
-            None if seq < until && !doubt => {
+            None if seq < until && !is_refused => {
                 left_over.failed.push(left(id.0, operation, UNHANDLED));
             }
             None => {}

@@ -58,8 +58,8 @@ impl Probation {
             Some(_) if ticked.rejects_input() => Verdict::Undecided,
             Some(Failure::Reject | Failure::Fault) => {
                 self.failures = self.failures.saturating_add(1);
-                let stays = after == 0 || mutant(Mutant::KeepsBadRevisions);
-                if self.good || stays || self.failures < after {
+                let never_rolls_back = after == 0 || mutant(Mutant::KeepsBadRevisions);
+                if self.good || never_rolls_back || self.failures < after {
                     return Verdict::Undecided;
                 }
                 Verdict::Failed(ticked.end.text.clone())

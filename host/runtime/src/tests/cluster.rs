@@ -131,7 +131,7 @@ impl Cluster {
     }
 
     /// Makes the object deletable again.
-    pub(super) fn mend(&self, id: ObjectId) {
+    pub(super) fn repair(&self, id: ObjectId) {
         std::fs::remove_dir_all(self.path(id)).expect("a directory");
         self.put(&[id], b"data");
     }

@@ -9,7 +9,7 @@ use crate::capability::orphans::ages;
 use crate::capability::orphans::inspection::Inspection;
 use crate::control;
 use crate::control::hold;
-use crate::guard::ripe;
+use crate::guard::window_cutoff;
 
 fn number() -> impl Strategy<Value = i64> {
     prop_oneof![
@@ -72,7 +72,7 @@ proptest! {
         }
         let grace = Duration::from_secs(86_400);
         // No mark was ever handed out, so there is none that could be old enough.
-        prop_assert!(ripe(&state, now, grace) <= state.next_mark_seq());
+        prop_assert!(window_cutoff(&state, now, grace) <= state.next_mark_seq());
         let mut orphans = [1, 7].map(|id| crate::model::orphan::Orphan::new(ObjectId(id), 1));
         ages::age(&state, &mut orphans, &Inspection::default(), now, grace);
         prop_assert_eq!(ages::age_of(&state, ObjectId(7), now, grace), None);

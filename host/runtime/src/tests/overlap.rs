@@ -29,7 +29,7 @@ const TERM: Duration = Duration::from_secs(3600);
 const DELETED: Deletion = Deletion::Outcome(DeleteOutcome::Deleted);
 
 /// A leader with a real log and S3 server, on a manual clock.
-struct Site {
+struct TestEnvironment {
     cluster: Cluster,
     server: S3Server,
     clock: ManualClock,
@@ -40,7 +40,7 @@ struct Site {
     marked: Vec<ObjectId>,
 }
 
-impl Site {
+impl TestEnvironment {
     /// Adds live and marked objects to `world`, and stores every object.
     async fn new(mut world: World) -> Self {
         let live = world.objects(3);
@@ -174,17 +174,15 @@ impl Site {
 
 #[tokio::test]
 async fn a_confirmed_hold_saves_a_waiting_object() {
-    let site = Site::new(World::new()).await;
-    let next = site.marked[IN_FLIGHT];
-    let results = site
-        .during(site.delete(&site.marked), site.hold(next))
-        .await;
+    let env = TestEnvironment::new(World::new()).await;
+    let next = env.marked[IN_FLIGHT];
+    let results = env.during(env.delete(&env.marked), env.hold(next)).await;
     assert!(matches!(
         results[IN_FLIGHT],
         Deletion::Refused(Refusal::Retained(_))
     ));
-    assert_eq!(site.stored(&site.marked), [next]);
-    assert_eq!(site.clean().await, site.marked.len() - 1);
+    assert_eq!(env.stored(&env.marked), [next]);
+    assert_eq!(env.clean().await, env.marked.len() - 1);
 }
 
 #[tokio::test]
@@ -193,13 +191,13 @@ async fn a_confirmed_hold_saves_the_waiting_parts_of_a_composite() {
     let parts = world.objects(6);
     let whole = [world.compose(&parts)];
     world.compact(&whole, &[Operation::DeepDelete]);
-    let site = Site::new(world).await;
-    site.server
+    let env = TestEnvironment::new(world).await;
+    env.server
         .put(&object_key(whole[0].0), &composite(&parts))
         .expect("stored");
-    site.during(site.delete(&whole), site.hold(whole[0])).await;
-    assert_eq!(site.stored(&parts), parts[IN_FLIGHT..]);
-    assert_eq!(site.stored(&whole), whole);
+    env.during(env.delete(&whole), env.hold(whole[0])).await;
+    assert_eq!(env.stored(&parts), parts[IN_FLIGHT..]);
+    assert_eq!(env.stored(&whole), whole);
 }
 
 #[tokio::test]
@@ -207,103 +205,100 @@ async fn a_late_commit_or_a_hold_saves_a_waiting_orphan() {
     let mut world = World::new();
     let orphans = world.marked(6, Operation::Delete);
     world.clean(&orphans);
-    let site = Site::new(world.clone()).await;
+    let env = TestEnvironment::new(world.clone()).await;
     let sweeper = OrphanSweeper::new(OrphanOptions {
         grace: Duration::ZERO,
         ..OrphanOptions::default()
     });
     while !sweeper
-        .step(&site.guards, "orphans", 0)
+        .step(&env.guards, "orphans", 0)
         .await
         .expect("a step")
         .complete
     {}
-    world.state = site.cluster.view().await.state;
+    world.state = env.cluster.view().await.state;
     world.commands.clear();
     world.commit(&orphans[3..4]);
     let change = async {
-        site.cluster.append(&world.commands).await;
-        site.hold(orphans[4]).await;
+        env.cluster.append(&world.commands).await;
+        env.hold(orphans[4]).await;
     };
-    let call = sweeper.delete(&site.guards, "orphans", &orphans);
-    site.during(call, change).await.expect("results");
-    assert_eq!(site.stored(&orphans), orphans[3..5]);
+    let call = sweeper.delete(&env.guards, "orphans", &orphans);
+    env.during(call, change).await.expect("results");
+    assert_eq!(env.stored(&orphans), orphans[3..5]);
 }
 
 #[tokio::test]
 async fn a_mark_cannot_be_cleaned_while_its_delete_is_in_flight() {
-    let site = Site::new(World::new()).await;
-    let early = async { assert_eq!(site.clean().await, 0) };
-    site.during(site.delete(&site.marked), early).await;
-    assert_eq!(site.clean().await, site.marked.len());
+    let env = TestEnvironment::new(World::new()).await;
+    let early = async { assert_eq!(env.clean().await, 0) };
+    env.during(env.delete(&env.marked), early).await;
+    assert_eq!(env.clean().await, env.marked.len());
 }
 
 #[tokio::test]
 async fn no_request_starts_after_the_term_has_ended() {
-    let site = Site::new(World::new()).await;
-    site.assert_ended_by(|| site.guards.backend.stop.cancel())
+    let env = TestEnvironment::new(World::new()).await;
+    env.assert_ended_by(|| env.guards.backend.stop.cancel())
         .await;
 }
 
 #[tokio::test]
 async fn a_stopped_tick_joins_its_requests_and_can_clean_them() {
-    let site = Site::new(World::new()).await;
-    site.assert_ended_by(|| site.stop.cancel()).await;
-    assert_eq!(site.clean().await, IN_FLIGHT);
+    let env = TestEnvironment::new(World::new()).await;
+    env.assert_ended_by(|| env.stop.cancel()).await;
+    assert_eq!(env.clean().await, IN_FLIGHT);
 }
 
 #[tokio::test]
 async fn a_slow_call_returns_so_that_a_crash_repeats_little() {
-    let site = Site::new(World::new()).await;
-    site.assert_ended_by(|| site.clock.advance(Duration::from_secs(3)))
+    let env = TestEnvironment::new(World::new()).await;
+    env.assert_ended_by(|| env.clock.advance(Duration::from_secs(3)))
         .await;
-    assert_eq!(site.clean().await, IN_FLIGHT);
-    site.delete(&site.marked).await;
-    assert_eq!(site.stored(&site.marked), []);
+    assert_eq!(env.clean().await, IN_FLIGHT);
+    env.delete(&env.marked).await;
+    assert_eq!(env.stored(&env.marked), []);
 }
 
 #[tokio::test]
 async fn no_request_starts_without_the_log() {
-    let site = Site::new(World::new()).await;
-    site.during(
-        site.delete(&site.marked),
-        site.guards.backend.log.clone().close(),
+    let env = TestEnvironment::new(World::new()).await;
+    env.during(
+        env.delete(&env.marked),
+        env.guards.backend.log.clone().close(),
     )
     .await;
-    assert_eq!(site.stored(&site.marked), site.marked[IN_FLIGHT..]);
+    assert_eq!(env.stored(&env.marked), env.marked[IN_FLIGHT..]);
 }
 
 #[tokio::test]
 async fn no_request_overlaps_the_verification_of_a_wrong_store() {
-    let site = Site::new(World::new()).await;
-    site.lose_live_objects();
-    for result in site.delete(&site.marked).await {
+    let env = TestEnvironment::new(World::new()).await;
+    env.lose_live_objects();
+    for result in env.delete(&env.marked).await {
         assert!(matches!(
             result,
             Deletion::Refused(Refusal::StoreSuspect(_))
         ));
     }
-    assert_eq!(site.stored(&site.marked), site.marked);
+    assert_eq!(env.stored(&env.marked), env.marked);
 }
 
 #[tokio::test]
 async fn a_verdict_that_expires_during_a_call_is_renewed() {
     for lost in [false, true] {
-        let site = Site::new(World::new()).await;
-        assert_eq!(site.guards.is_store_refused().await, Ok(false));
-        site.clock.advance(Duration::from_secs(29));
+        let env = TestEnvironment::new(World::new()).await;
+        assert_eq!(env.guards.is_store_refused().await, Ok(false));
+        env.clock.advance(Duration::from_secs(29));
         let change = async {
             if lost {
-                site.lose_live_objects();
+                env.lose_live_objects();
             }
-            site.clock.advance(Duration::from_secs(1));
+            env.clock.advance(Duration::from_secs(1));
         };
-        site.during(site.delete(&site.marked), change).await;
-        let all = site.marked.len();
+        env.during(env.delete(&env.marked), change).await;
+        let all = env.marked.len();
         let expected = if lost { (all - IN_FLIGHT, 0) } else { (0, all) };
-        assert_eq!(
-            (site.stored(&site.marked).len(), site.clean().await),
-            expected
-        );
+        assert_eq!((env.stored(&env.marked).len(), env.clean().await), expected);
     }
 }

@@ -20,14 +20,14 @@ use crate::model::entropy::Entropy;
 use crate::{OrphanOptions, Outcome, RuntimeError, RuntimeOptions, StoreVerdict, verify_store};
 
 /// A cluster whose store holds its live and marked objects.
-struct Site {
+struct TestEnvironment {
     cluster: Cluster,
     world: World,
     live: Vec<ObjectId>,
     marked: Vec<ObjectId>,
 }
 
-impl Site {
+impl TestEnvironment {
     async fn new(live: u32, marked: u32) -> Self {
         let mut world = World::new();
         let mut ids = world.objects(live + marked);
@@ -128,15 +128,15 @@ fn foreign(objects: u64, bytes: &[u8]) -> Cluster {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_larger_smaller_or_equal_foreign_cluster_is_refused() {
     for live in [20, 0] {
-        let site = Site::new(live, 40 - live).await;
+        let env = TestEnvironment::new(live, 40 - live).await;
         for objects in [300, 40, 25, 3] {
             let other = foreign(objects, b"other data");
-            site.assert_refused(&other, "another size").await;
+            env.assert_refused(&other, "another size").await;
         }
-        site.assert_refused(&foreign(41, b"same"), "has not issued")
+        env.assert_refused(&foreign(41, b"same"), "has not issued")
             .await;
         assert_eq!(
-            site.cluster.pass().await.totals().deleted,
+            env.cluster.pass().await.totals().deleted,
             u64::from(40 - live)
         );
     }
@@ -144,78 +144,74 @@ async fn a_larger_smaller_or_equal_foreign_cluster_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn marked_objects_of_unknown_size_do_not_identify_a_store() {
-    let site = Site::new(0, 10).await;
-    let view = site.cluster.view().await;
-    site.cluster
+    let env = TestEnvironment::new(0, 10).await;
+    let view = env.cluster.view().await;
+    env.cluster
         .store_snapshot(view.index as i64, &view.state.encode_snapshot())
         .await;
-    site.assert_refused(&foreign(10, b"other data"), "no live object")
+    env.assert_refused(&foreign(10, b"other data"), "no live object")
         .await;
-    site.confirm(&site.cluster, false).await.expect("confirmed");
-    assert_eq!(site.cluster.pass().await.totals().deleted, 10);
+    env.confirm(&env.cluster, false).await.expect("confirmed");
+    assert_eq!(env.cluster.pass().await.totals().deleted, 10);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_identical_store_elsewhere_needs_a_confirmation() {
-    let site = Site::new(20, 5).await;
-    site.cluster.pass().await;
+    let env = TestEnvironment::new(20, 5).await;
+    env.cluster.pass().await;
     let copy = foreign(25, b"data");
-    site.assert_refused(&copy, "last verified with").await;
-    site.confirm(&copy, false).await.expect("confirmed");
-    assert_eq!(site.verdict(&copy).await.refusal(), None);
-    site.assert_refused(&site.cluster, "last verified with")
-        .await;
-    site.confirm(&site.cluster, true).await.expect("confirmed");
+    env.assert_refused(&copy, "last verified with").await;
+    env.confirm(&copy, false).await.expect("confirmed");
+    assert_eq!(env.verdict(&copy).await.refusal(), None);
+    env.assert_refused(&env.cluster, "last verified with").await;
+    env.confirm(&env.cluster, true).await.expect("confirmed");
     let linked = Cluster::empty();
     std::fs::remove_dir(linked.objects()).expect("removed");
     std::os::unix::fs::symlink(copy.objects(), linked.objects()).expect("linked");
-    for store in [&copy, &site.cluster, &linked] {
-        assert_eq!(site.verdict(store).await.refusal(), None);
+    for store in [&copy, &env.cluster, &linked] {
+        assert_eq!(env.verdict(store).await.refusal(), None);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bucket_shared_with_a_younger_cluster_is_refused_and_cannot_be_confirmed() {
-    let site = Site::new(400, 5).await;
-    site.cluster.put(&site.live[..12], b"overwritten");
-    site.assert_refused(&site.cluster, "another cluster writes")
+    let env = TestEnvironment::new(400, 5).await;
+    env.cluster.put(&env.live[..12], b"overwritten");
+    env.assert_refused(&env.cluster, "another cluster writes")
         .await;
-    let error = site
-        .confirm(&site.cluster, false)
-        .await
-        .expect_err("refused");
+    let error = env.confirm(&env.cluster, false).await.expect_err("refused");
     assert!(error.to_string().contains("another size"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_few_damaged_objects_do_not_stop_cleaning() {
-    let site = Site::new(20, 5).await;
-    site.cluster.put(&site.live[..3], b"cut");
-    site.cluster.remove(&site.live[3..6]);
-    let StoreVerdict::Damaged(text) = site.verdict(&site.cluster).await else {
+    let env = TestEnvironment::new(20, 5).await;
+    env.cluster.put(&env.live[..3], b"cut");
+    env.cluster.remove(&env.live[3..6]);
+    let StoreVerdict::Damaged(text) = env.verdict(&env.cluster).await else {
         panic!("the damage is not reported");
     };
     assert!(
         text.contains("3 missing") && text.contains("3 of another size"),
         "{text}"
     );
-    assert_eq!(site.cluster.pass().await.totals().deleted, 5);
+    assert_eq!(env.cluster.pass().await.totals().deleted, 5);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_confirmed_restore_does_not_cover_later_changes_to_the_store() {
-    let site = Site::new(20, 5).await;
-    let store = &site.cluster;
-    store.remove(&site.live[..15]);
-    site.assert_refused(store, "are missing").await;
+    let env = TestEnvironment::new(20, 5).await;
+    let store = &env.cluster;
+    store.remove(&env.live[..15]);
+    env.assert_refused(store, "are missing").await;
     store.put(&[ObjectId(25), ObjectId(30)], b"newer than the backup");
-    site.assert_refused(store, "has not issued").await;
-    site.confirm(store, false).await.expect("confirmed");
+    env.assert_refused(store, "has not issued").await;
+    env.confirm(store, false).await.expect("confirmed");
     assert_eq!(store.pass().await.totals().deleted, 5);
 
     // From here on this database is a clone, and production goes on writing.
     store.put(&[ObjectId(31)], b"new");
-    site.assert_refused(store, "object 31").await;
+    env.assert_refused(store, "object 31").await;
     store.remove(&[ObjectId(31)]);
     let reused = std::fs::File::open(store.path(ObjectId(25))).expect("a file");
     let written = reused
@@ -225,22 +221,22 @@ async fn a_confirmed_restore_does_not_cover_later_changes_to_the_store() {
     reused
         .set_modified(written + Duration::from_secs(3600))
         .expect("set");
-    site.assert_refused(store, "object 25").await;
+    env.assert_refused(store, "object 25").await;
     store.remove(&[ObjectId(25)]);
-    store.remove(&site.live[15..]);
-    assert!(site.verdict(store).await.refusal().is_some());
+    store.remove(&env.live[15..]);
+    assert!(env.verdict(store).await.refusal().is_some());
 }
 
 #[tokio::test]
 async fn the_sweep_of_a_clone_keeps_uploads_that_production_committed() {
-    let mut site = Site::new(400, 1).await;
-    let uploads = site.change(|world| world.reserve(3, 0)).await;
-    site.change(|world| world.apply(Command::ExpirePreparedObjects { now_ms: NOW }))
+    let mut env = TestEnvironment::new(400, 1).await;
+    let uploads = env.change(|world| world.reserve(3, 0)).await;
+    env.change(|world| world.apply(Command::ExpirePreparedObjects { now_ms: NOW }))
         .await;
-    site.cluster.put(&uploads, b"data");
+    env.cluster.put(&uploads, b"data");
     // Neither probed nor on the first page: only the full listing shows it.
-    site.cluster.put(&[ObjectId(0xffff)], b"data");
-    let (guards, _) = site.guards().await;
+    env.cluster.put(&[ObjectId(0xffff)], b"data");
+    let (guards, _) = env.guards().await;
     assert_eq!(guards.is_store_refused().await, Ok(false));
     let sweeper = OrphanSweeper::new(OrphanOptions {
         grace: Duration::ZERO,
@@ -256,7 +252,7 @@ async fn the_sweep_of_a_clone_keeps_uploads_that_production_committed() {
         .await
         .expect("answers");
     guards
-        .delete("cleaner", &site.marked, &CallLimit::default())
+        .delete("cleaner", &env.marked, &CallLimit::default())
         .await
         .expect("answers");
     assert_eq!(guards.backend.take_effects().deletes, []);
@@ -264,23 +260,23 @@ async fn the_sweep_of_a_clone_keeps_uploads_that_production_committed() {
 
 #[tokio::test]
 async fn the_verdict_is_renewed_during_a_term() {
-    let site = Site::new(5, 2).await;
-    let (guards, clock) = site.guards().await;
+    let env = TestEnvironment::new(5, 2).await;
+    let (guards, clock) = env.guards().await;
     let delete = async |at: usize| {
         guards
-            .delete("cleaner", &[site.marked[at]], &CallLimit::default())
+            .delete("cleaner", &[env.marked[at]], &CallLimit::default())
             .await
             .expect("answers")
             .remove(0)
     };
     assert_eq!(delete(0).await, Deletion::Outcome(DeleteOutcome::Deleted));
-    site.cluster.put(&[ObjectId(7)], b"data");
+    env.cluster.put(&[ObjectId(7)], b"data");
     clock.advance(Duration::from_secs(30));
     assert!(matches!(
         delete(1).await,
         Deletion::Refused(Refusal::StoreSuspect(_))
     ));
-    site.cluster.remove(&[ObjectId(7)]);
+    env.cluster.remove(&[ObjectId(7)]);
     clock.advance(Duration::from_secs(30));
     guards.recheck_blockers().await.expect("inspected");
     assert_eq!(guards.trust.refusal(), None);
@@ -290,21 +286,21 @@ async fn the_verdict_is_renewed_during_a_term() {
 #[tokio::test]
 async fn what_picomq_uploads_or_deletes_after_the_view_is_not_evidence() {
     for uploads in [true, false] {
-        let mut site = Site::new(20, 5).await;
-        let sampled = site.cluster.view().await;
-        let (live, marked) = (site.live.clone(), site.marked.clone());
-        site.change(|world| world.compact(&live, &[Operation::Delete; 20]))
+        let mut env = TestEnvironment::new(20, 5).await;
+        let sampled = env.cluster.view().await;
+        let (live, marked) = (env.live.clone(), env.marked.clone());
+        env.change(|world| world.compact(&live, &[Operation::Delete; 20]))
             .await;
-        site.cluster.remove(&live);
-        site.cluster.remove(&marked);
+        env.cluster.remove(&live);
+        env.cluster.remove(&marked);
         if uploads {
-            let new = site.change(|world| world.objects(3)).await;
-            site.cluster.put(&new, b"data");
+            let new = env.change(|world| world.objects(3)).await;
+            env.cluster.put(&new, b"data");
         } else {
-            site.change(|world| world.clean(&[live, marked].concat()))
+            env.change(|world| world.clean(&[live, marked].concat()))
                 .await;
         }
-        let (reader, store) = (site.reader().await, site.cluster.store());
+        let (reader, store) = (env.reader().await, env.cluster.store());
         let options = RuntimeOptions::default();
         let verdict = verify_store_with_reader(&reader, &sampled, &store, &options).await;
         assert!(
@@ -320,11 +316,11 @@ async fn what_picomq_uploads_or_deletes_after_the_view_is_not_evidence() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scrub_in_a_plan_reports_only_objects_that_are_still_live() {
-    let mut site = Site::new(30, 1).await;
-    let guards = Arc::new(site.guards().await.0);
-    let destroyed = site.live[1..].to_vec();
-    site.change(|world| world.compact(&destroyed, &[])).await;
-    site.cluster.remove(&site.live);
+    let mut env = TestEnvironment::new(30, 1).await;
+    let guards = Arc::new(env.guards().await.0);
+    let destroyed = env.live[1..].to_vec();
+    env.change(|world| world.compact(&destroyed, &[])).await;
+    env.cluster.remove(&env.live);
     let scrub = super::cluster::builtin(super::cluster::SCRUB, serde_json::json!({})).await;
     let identity = crate::scheduler::LeaderIdentity {
         node: "plan".to_owned(),

@@ -100,7 +100,7 @@ async fn thanos_7497_undeletable_objects_stay_parked_across_leaders() {
 
     // Once fixed and retried, the objects and their parked entries are deleted.
     for &id in &stuck {
-        cluster.mend(id);
+        cluster.repair(id);
     }
     ask(
         &cluster,

@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_difference_is_told() {
+    fn first_difference_is_reported() {
         let mut made = testing::World::new();
         made.marked(2, Operation::Delete);
         let before = world(made.state.clone());

@@ -108,7 +108,7 @@ impl<'a> Runner<'a> {
             "trial".to_owned(),
         )
         .await
-        .map_err(|unfit| TrialError::Unfit(unfit.text))?;
+        .map_err(|error| TrialError::Unfit(error.text))?;
         Ok(Self {
             environment,
             loaded,

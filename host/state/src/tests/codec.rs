@@ -51,7 +51,7 @@ fn corrupt(at: usize, what: &'static str) -> DecodeError {
 }
 
 #[test]
-fn errors_tell_class_and_position() {
+fn errors_report_class_and_position() {
     assert_eq!(decode_batch(&[]), Err(corrupt(0, "no version byte")));
     assert_eq!(
         decode_batch(&[1, 0, 0, 0, 0]),

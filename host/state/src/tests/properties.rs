@@ -63,7 +63,7 @@ proptest! {
     }
 
     #[test]
-    fn changes_tell_whether_the_state_changed(commands in sequence(60)) {
+    fn changes_report_whether_the_state_changed(commands in sequence(60)) {
         let mut state = State::new();
         for command in &commands {
             let before = state.clone();

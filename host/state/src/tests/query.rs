@@ -191,7 +191,7 @@ fn a_sample_is_spread_and_distinct() {
 }
 
 #[test]
-fn attributes_tell_composite_and_bucket() {
+fn attributes_encode_composite_and_bucket() {
     assert_eq!((bucket(262_136), is_composite(262_136)), (-2, false));
     assert_eq!((bucket(262_137), is_composite(262_137)), (-2, true));
     assert_eq!((bucket(1 << 18), is_composite(0b11)), (0, false));
@@ -201,7 +201,7 @@ fn attributes_tell_composite_and_bucket() {
 /// A clone is a handle to the same data: equal afterwards whatever happens to
 /// the other, and sharing all that has not changed.
 #[test]
-fn a_clone_shares_and_stays() {
+fn clone_shares_structure_and_is_unchanged() {
     let (mut world, stream) = mixed(2000);
     let view = world.state.clone();
     let bytes = view.encode_snapshot();

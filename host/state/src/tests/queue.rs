@@ -48,7 +48,7 @@ fn a_mark_keeps_its_place_and_takes_the_new_operation() {
 }
 
 #[test]
-fn a_clean_tells_which_objects_were_queued() {
+fn clean_reports_which_objects_were_queued() {
     let mut world = World::new();
     let stream = world.opened();
     mark(

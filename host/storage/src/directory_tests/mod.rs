@@ -268,7 +268,7 @@ async fn a_linked_directory_does_not_lead_out() {
 }
 
 #[tokio::test]
-async fn a_link_in_the_place_of_an_object_goes_not_what_it_names() {
+async fn symlink_is_deleted_but_not_its_target() {
     let objects = Objects::new([1]);
     let outside = objects.around.path().join("precious");
     write(&outside, b"precious");
@@ -283,7 +283,7 @@ async fn a_link_in_the_place_of_an_object_goes_not_what_it_names() {
 }
 
 #[tokio::test]
-async fn a_file_in_the_place_of_a_directory_is_told() {
+async fn file_instead_of_a_directory_is_reported() {
     let objects = Objects::new([]);
     write(&objects.root().join("10000000"), b"x");
     assert!(denied(&objects.delete(&[1]).await[0]));

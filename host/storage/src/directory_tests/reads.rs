@@ -76,7 +76,7 @@ async fn objects_are_looked_up_and_read() {
 }
 
 #[tokio::test]
-async fn a_pipe_in_the_place_of_an_object_holds_nobody_up() {
+async fn pipe_instead_of_an_object_does_not_block() {
     let objects = Objects::new([]);
     fs::create_dir_all(objects.path(1).parent().expect("a parent")).expect("directories");
     nix::unistd::mkfifo(&objects.path(1), nix::sys::stat::Mode::S_IRWXU).expect("a pipe");

@@ -172,7 +172,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_composite_that_is_cut_off_anywhere_is_told() {
+    fn truncated_composite_is_reported() {
         let good = object(&[1, 2, 3], 10);
         for end in PREFIX as usize..good.len() {
             assert!(
@@ -183,7 +183,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn damage_is_told_not_guessed() {
+    fn damage_is_reported() {
         let good = object(&[1, 2, 3], 10);
         let change = |at: usize, byte: u8| {
             let mut bytes = good.clone();

@@ -19,9 +19,9 @@ fn page<'a>(keys: impl IntoIterator<Item = &'a str>, token: Option<&str>) -> Res
     Response::ok(format!("<ListBucketResult>{body}</ListBucketResult>"))
 }
 
-async fn list(place: &Fixture, prefix: &str, after: Option<&str>, limit: usize) -> Vec<String> {
-    let found = place
-        .run(place.store.list(prefix, after, limit))
+async fn list(fixture: &Fixture, prefix: &str, after: Option<&str>, limit: usize) -> Vec<String> {
+    let found = fixture
+        .run(fixture.store.list(prefix, after, limit))
         .await
         .unwrap();
     found.into_iter().map(|stored| stored.key).collect()
@@ -35,7 +35,7 @@ async fn the_addressing_style_is_detected_once() {
         ("b.localhost", "b.localhost/", 1),
         ("b.localhost", "b.localhost/b", 2),
     ] {
-        let place = Fixture::new(move |asked| match asked.method {
+        let fixture = Fixture::new(move |asked| match asked.method {
             _ if asked.address != served => Response::error(404, "NoSuchKey"),
             Method::GET => page([], None),
             _ => confirm(asked, &[]),
@@ -43,26 +43,26 @@ async fn the_addressing_style_is_detected_once() {
         .at(&format!("s3://b?endpoint=http://{host}:1"));
         for id in [1, 2] {
             assert_eq!(
-                place.delete(&[id]).await,
+                fixture.delete(&[id]).await,
                 [DeleteOutcome::Deleted],
                 "{served}"
             );
         }
-        assert_eq!(place.asked().len(), listings + 2, "{host} {served}");
+        assert_eq!(fixture.asked().len(), listings + 2, "{host} {served}");
     }
 }
 
 #[tokio::test]
 async fn no_object_is_absent_while_the_style_is_unknown() {
-    let place = Fixture::new(|_| Response::error(404, "NoSuchKey"))
+    let fixture = Fixture::new(|_| Response::error(404, "NoSuchKey"))
         .at("s3://b?endpoint=http://localhost:1");
-    assert!(place.run(place.store.head(1)).await.is_err());
+    assert!(fixture.run(fixture.store.head(1)).await.is_err());
     assert!(matches!(
-        place.delete(&[1]).await[0],
+        fixture.delete(&[1]).await[0],
         DeleteOutcome::Retry(_)
     ));
     assert!(
-        place
+        fixture
             .asked()
             .iter()
             .all(|asked| asked.method == Method::GET)
@@ -71,18 +71,18 @@ async fn no_object_is_absent_while_the_style_is_unknown() {
 
 #[tokio::test]
 async fn detecting_the_style_needs_no_permission_to_list() {
-    let place = Fixture::new(|asked| match asked.method {
+    let fixture = Fixture::new(|asked| match asked.method {
         _ if asked.address != "b.localhost/" => Response::error(403, "SecondLevelDomainForbidden"),
         Method::GET => Response::error(403, "AccessDenied"),
         _ => confirm(asked, &[]),
     })
     .at("s3://b?endpoint=http://localhost:1");
-    assert_eq!(place.delete(&[1]).await, [DeleteOutcome::Deleted]);
+    assert_eq!(fixture.delete(&[1]).await, [DeleteOutcome::Deleted]);
 }
 
 #[tokio::test]
 async fn short_and_empty_pages_do_not_end_a_listing() {
-    let place = Fixture::new(|asked| {
+    let fixture = Fixture::new(|asked| {
         let position = asked
             .field("start-after")
             .or(asked.field("continuation-token"));
@@ -93,8 +93,8 @@ async fn short_and_empty_pages_do_not_end_a_listing() {
             _ => page(["d"], None),
         }
     });
-    assert!(!place.run(place.store.check()).await.unwrap().empty);
-    assert_eq!(list(&place, "", Some("a"), 10).await, ["b", "c", "d"]);
+    assert!(!fixture.run(fixture.store.check()).await.unwrap().empty);
+    assert_eq!(list(&fixture, "", Some("a"), 10).await, ["b", "c", "d"]);
     let stuck = Fixture::new(|_| page([], Some("same")));
     assert!(stuck.run(stuck.store.list("", None, 10)).await.is_err());
 }
@@ -108,18 +108,18 @@ async fn any_refusal_of_bulk_deletes_falls_back_to_single_deletes() {
         (404, "NoSuchKey", 4),
         (500, "InternalError", 4),
     ] {
-        let place = Fixture::new(move |asked| match asked.method {
+        let fixture = Fixture::new(move |asked| match asked.method {
             Method::POST => Response::error(status, code),
             _ => confirm(asked, &[]),
         });
         for _ in 0..failed_calls {
             assert!(matches!(
-                place.delete(&[1, 2]).await[1],
+                fixture.delete(&[1, 2]).await[1],
                 DeleteOutcome::Retry(_)
             ));
         }
         assert_eq!(
-            place.delete(&[1, 2]).await,
+            fixture.delete(&[1, 2]).await,
             vec![DeleteOutcome::Deleted; 2],
             "{status} {code}"
         );
@@ -128,10 +128,10 @@ async fn any_refusal_of_bulk_deletes_falls_back_to_single_deletes() {
 
 #[tokio::test]
 async fn an_outage_is_not_flooded_with_single_deletes() {
-    let place = Fixture::new(|_| Response::error(500, "InternalError"));
+    let fixture = Fixture::new(|_| Response::error(500, "InternalError"));
     for _ in 0..10 {
-        place.delete(&[1, 2, 3, 4, 5]).await;
-        assert!(place.asked().len() <= 2);
+        fixture.delete(&[1, 2, 3, 4, 5]).await;
+        assert!(fixture.asked().len() <= 2);
     }
 }
 
@@ -140,7 +140,7 @@ async fn a_directory_bucket_is_listed_in_order() {
     let keys: Vec<String> = (0..25).map(|n| format!("d/{:02}", n * 7 % 25)).collect();
     let mut expected = keys.clone();
     expected.sort();
-    let place = Fixture::new(move |asked| {
+    let fixture = Fixture::new(move |asked| {
         assert_eq!(asked.field("start-after"), None);
         assert!(
             asked
@@ -157,24 +157,28 @@ async fn a_directory_bucket_is_listed_in_order() {
     .at(EXPRESS);
     let mut found: Vec<String> = Vec::new();
     for _ in 0..9 {
-        found.extend(list(&place, "", found.last().map(String::as_str), 3).await);
+        found.extend(list(&fixture, "", found.last().map(String::as_str), 3).await);
     }
     assert_eq!(found, expected);
-    assert_eq!(place.asked().len(), 1 + 3 * 2, "a session and three scans");
-    assert_eq!(place.run(place.store.sample(5)).await.unwrap().len(), 5);
-    assert_eq!(place.asked().len(), 1);
-    assert_eq!(list(&place, "d/1", None, 100).await, expected[10..20]);
+    assert_eq!(
+        fixture.asked().len(),
+        1 + 3 * 2,
+        "a session and three scans"
+    );
+    assert_eq!(fixture.run(fixture.store.sample(5)).await.unwrap().len(), 5);
+    assert_eq!(fixture.asked().len(), 1);
+    assert_eq!(list(&fixture, "d/1", None, 100).await, expected[10..20]);
 }
 
 #[tokio::test]
 async fn a_session_response_does_not_confirm_a_delete() {
     for (session, allowed) in [(SESSION, true), ("garbled", false)] {
-        let place = Fixture::new(move |asked| match asked.method {
+        let fixture = Fixture::new(move |asked| match asked.method {
             Method::GET => Response::ok(session),
             _ => confirm(asked, &[]),
         })
         .at(EXPRESS);
-        let (_, access) = place.run(place.store.preflight()).await;
+        let (_, access) = fixture.run(fixture.store.preflight()).await;
         assert_eq!(access == DeleteAccess::Allowed, allowed, "{access:?}");
     }
 }
@@ -183,11 +187,11 @@ async fn a_session_response_does_not_confirm_a_delete() {
 async fn preflight_deletes_nothing_unless_versioning_is_known_to_be_off() {
     let enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
     for response in [Response::ok(enabled), Response::error(403, "AccessDenied")] {
-        let place = Fixture::new(move |_| response.clone());
-        let (_, access) = place.run(place.store.preflight()).await;
+        let fixture = Fixture::new(move |_| response.clone());
+        let (_, access) = fixture.run(fixture.store.preflight()).await;
         assert!(matches!(access, DeleteAccess::Unverified(_)), "{access:?}");
         assert!(
-            place
+            fixture
                 .asked()
                 .iter()
                 .all(|asked| asked.method == Method::GET)

@@ -20,9 +20,9 @@ fn sizes(asked: &[Received]) -> Vec<usize> {
 }
 
 /// Deletes `count` objects and asserts that all succeed.
-async fn assert_all_deleted(place: &Fixture, count: u64) {
+async fn assert_all_deleted(fixture: &Fixture, count: u64) {
     let ids: Vec<u64> = (0..count).collect();
-    assert_eq!(place.delete(&ids).await, vec![GONE; ids.len()]);
+    assert_eq!(fixture.delete(&ids).await, vec![GONE; ids.len()]);
 }
 
 fn retried(outcome: &DeleteOutcome) -> bool {
@@ -35,11 +35,11 @@ fn denied(outcome: &DeleteOutcome) -> bool {
 
 #[tokio::test]
 async fn chunks_go_a_few_at_a_time_and_each_object_once() {
-    let place = Fixture::with(options(3, 10), |asked| confirm(asked, &[]));
+    let fixture = Fixture::with(options(3, 10), |asked| confirm(asked, &[]));
     let mut ids: Vec<u64> = (0..75).rev().collect();
     ids.extend([3, 3]);
-    assert_eq!(place.delete(&ids).await, vec![GONE; 77]);
-    let asked = place.asked();
+    assert_eq!(fixture.delete(&ids).await, vec![GONE; 77]);
+    let asked = fixture.asked();
     let sizes = sizes(&asked);
     assert_eq!(sizes, [10, 10, 10, 10, 10, 10, 10, 5]);
     let mut keys: Vec<_> = asked.iter().flat_map(|asked| asked.keys.clone()).collect();
@@ -51,22 +51,22 @@ async fn chunks_go_a_few_at_a_time_and_each_object_once() {
     assert_eq!(asked[0].others, 0);
     assert_eq!(asked.iter().map(|asked| asked.others).max(), Some(2));
     assert_eq!(asked.last().unwrap().at, 30);
-    assert_eq!(place.delete(&[]).await, []);
-    assert_eq!(place.asked(), []);
+    assert_eq!(fixture.delete(&[]).await, []);
+    assert_eq!(fixture.asked(), []);
 }
 
 #[tokio::test]
 async fn each_answer_in_a_bulk_delete_is_its_own_objects() {
     let codes = [(2, "AccessDenied"), (3, "NoSuchKey"), (4, "InternalError")];
-    let place = Fixture::new(move |asked| confirm(asked, &codes));
-    let outcomes = place.delete(&[1, 2, 3, 4, 5]).await;
+    let fixture = Fixture::new(move |asked| confirm(asked, &codes));
+    let outcomes = fixture.delete(&[1, 2, 3, 4, 5]).await;
     assert!(
         denied(&outcomes[1]) && retried(&outcomes[3]),
         "{outcomes:?}"
     );
     assert_eq!(outcomes[2], DeleteOutcome::Absent);
     assert_eq!((&outcomes[0], &outcomes[4]), (&GONE, &GONE));
-    assert_eq!(place.asked().len(), 1);
+    assert_eq!(fixture.asked().len(), 1);
 }
 
 /// Each case gives a request-level error, the outcome for both objects, and the request
@@ -95,21 +95,25 @@ async fn a_refused_request_is_charged_to_no_object() {
         (0, "", retried, 1),
     ];
     for (status, code, means, requests) in table {
-        let place = Fixture::new(move |asked| match asked.method {
+        let fixture = Fixture::new(move |asked| match asked.method {
             Method::POST if status == 0 => Response::DISCONNECT,
             Method::POST => Response::error(status, code),
             _ => confirm(asked, &[]),
         });
-        let outcomes = place.delete(&[1, 2]).await;
+        let outcomes = fixture.delete(&[1, 2]).await;
         assert!(outcomes.iter().all(means), "{status} {code}: {outcomes:?}");
-        assert_eq!(place.asked().len(), requests, "{status} {code}");
+        assert_eq!(fixture.asked().len(), requests, "{status} {code}");
         let known = !matches!(status, 501 | 405 | 400);
-        assert_eq!(place.store.traits().bulk_delete, known, "{status} {code}");
-        let noted = place.store.notes().iter().any(|note| note.contains("bulk"));
+        assert_eq!(fixture.store.traits().bulk_delete, known, "{status} {code}");
+        let noted = fixture
+            .store
+            .notes()
+            .iter()
+            .any(|note| note.contains("bulk"));
         assert_eq!(noted, !known);
         // The detected capability is remembered.
-        place.delete(&[3]).await;
-        let next = &place.asked()[0].method;
+        fixture.delete(&[3]).await;
+        let next = &fixture.asked()[0].method;
         assert_eq!(*next == Method::POST, known, "{status} {code}");
     }
 }
@@ -121,41 +125,41 @@ async fn a_malformed_response_falls_back_to_single_deletes() {
         "<html/>",
         "<DeleteResult><Deleted><Key>x</Key></Deleted></DeleteResult>",
     ] {
-        let place = Fixture::new(move |asked| match asked.method {
+        let fixture = Fixture::new(move |asked| match asked.method {
             Method::POST => Response::ok(body),
             _ => confirm(asked, &[(2, "AccessDenied")]),
         });
-        let outcomes = place.delete(&[1, 2, 3]).await;
+        let outcomes = fixture.delete(&[1, 2, 3]).await;
         assert!(denied(&outcomes[1]), "{outcomes:?}");
         assert_eq!((&outcomes[0], &outcomes[2]), (&GONE, &GONE), "{body}");
-        assert_eq!(place.asked().len(), 4);
-        assert!(place.store.traits().bulk_delete);
+        assert_eq!(fixture.asked().len(), 4);
+        assert!(fixture.store.traits().bulk_delete);
     }
 }
 
 #[tokio::test]
 async fn a_service_that_takes_fewer_keys_gets_fewer() {
-    let place = Fixture::new(|asked| match asked.keys.len() {
+    let fixture = Fixture::new(|asked| match asked.keys.len() {
         101.. => Response::error(400, "MalformedXML"),
         _ => confirm(asked, &[]),
     });
-    assert_all_deleted(&place, 250).await;
-    let sizes = sizes(&place.asked());
+    assert_all_deleted(&fixture, 250).await;
+    let sizes = sizes(&fixture.asked());
     assert_eq!(sizes, [250, 100, 100, 50]);
-    assert_all_deleted(&place, 250).await;
-    assert_eq!(place.asked()[0].keys.len(), 100);
-    assert!(place.store.traits().bulk_delete);
+    assert_all_deleted(&fixture, 250).await;
+    assert_eq!(fixture.asked()[0].keys.len(), 100);
+    assert!(fixture.store.traits().bulk_delete);
 }
 
 #[tokio::test]
 async fn a_service_that_takes_no_keys_at_all_is_not_asked_for_ever() {
     for (count, bulks) in [(100, 1), (101, 3)] {
-        let place = Fixture::new(|asked| match asked.method {
+        let fixture = Fixture::new(|asked| match asked.method {
             Method::POST => Response::error(400, "MalformedXML"),
             _ => confirm(asked, &[]),
         });
-        assert_all_deleted(&place, count).await;
-        let asked = place.asked();
+        assert_all_deleted(&fixture, count).await;
+        let asked = fixture.asked();
         let bulk = asked.iter().filter(|asked| asked.method == Method::POST);
         assert_eq!(bulk.count(), bulks, "{count}");
     }
@@ -163,29 +167,29 @@ async fn a_service_that_takes_no_keys_at_all_is_not_asked_for_ever() {
 
 #[tokio::test]
 async fn single_deletes_use_higher_concurrency() {
-    let place = Fixture::with(options(1, 10), |asked| match asked.method {
+    let fixture = Fixture::with(options(1, 10), |asked| match asked.method {
         Method::POST => Response::error(501, "NotImplemented"),
         _ => confirm(asked, &[]),
     });
-    assert_all_deleted(&place, 30).await;
-    let asked = place.asked();
+    assert_all_deleted(&fixture, 30).await;
+    let asked = fixture.asked();
     assert_eq!(asked.len(), 31);
     assert_eq!(asked.iter().map(|asked| asked.others).max(), Some(3));
 }
 
 #[tokio::test]
-async fn a_bulk_delete_that_hangs_takes_no_place_of_objects_that_go_alone() {
+async fn hung_bulk_delete_does_not_block_single_deletes() {
     // Each of the first forty is retried individually.
-    let place = Fixture::with(options(2, 40), |asked| match asked.keys.first() {
+    let fixture = Fixture::with(options(2, 40), |asked| match asked.keys.first() {
         Some(_) if asked.keys.contains(&object_key(0)) => Response::error(403, "AccessDenied"),
         Some(_) => Response::status(NEVER, ""),
         None => confirm(asked, &[]),
     });
     let ids: Vec<u64> = (0..80).collect();
-    let outcomes = place.delete(&ids).await;
+    let outcomes = fixture.delete(&ids).await;
     assert_eq!(outcomes[..40], vec![GONE; 40]);
     assert!(outcomes[40..].iter().all(retried));
-    let asked = place.asked();
+    let asked = fixture.asked();
     let alone = asked.iter().filter(|asked| asked.method == Method::DELETE);
     // Three other single deletes and the hung bulk delete.
     assert_eq!(alone.map(|asked| asked.others).max(), Some(4));
@@ -193,10 +197,10 @@ async fn a_bulk_delete_that_hangs_takes_no_place_of_objects_that_go_alone() {
 
 #[tokio::test]
 async fn a_throttled_object_is_sent_three_times_with_rests() {
-    let place = Fixture::new(|asked| confirm(asked, &[(1, "SlowDown")]));
-    let outcomes = place.delete(&[1, 2]).await;
+    let fixture = Fixture::new(|asked| confirm(asked, &[(1, "SlowDown")]));
+    let outcomes = fixture.delete(&[1, 2]).await;
     assert_eq!(outcomes, [DeleteOutcome::Throttled, GONE]);
-    let asked = place.asked();
+    let asked = fixture.asked();
     let sizes = sizes(&asked);
     assert_eq!(sizes, [2, 1, 1]);
     assert!(
@@ -214,30 +218,30 @@ async fn a_throttled_object_is_sent_three_times_with_rests() {
 
 #[tokio::test]
 async fn a_store_that_takes_nothing_is_left_alone() {
-    let place = Fixture::with(options(1, 10), |_| Response::error(503, "SlowDown"));
+    let fixture = Fixture::with(options(1, 10), |_| Response::error(503, "SlowDown"));
     let ids: Vec<u64> = (0..1000).collect();
-    let outcomes = place.delete(&ids).await;
+    let outcomes = fixture.delete(&ids).await;
     assert!(
         outcomes
             .iter()
             .all(|outcome| *outcome == DeleteOutcome::Throttled)
     );
-    assert_eq!(place.asked().len(), 4);
+    assert_eq!(fixture.asked().len(), 4);
 }
 
 #[tokio::test]
-async fn a_store_that_throttles_is_asked_for_less_and_it_is_told() {
+async fn throttling_lowers_the_rate_and_is_reported() {
     let busy = AtomicUsize::new(0);
-    let place = Fixture::with(options(4, 100), move |asked| {
+    let fixture = Fixture::with(options(4, 100), move |asked| {
         match busy.fetch_add(1, Ordering::Relaxed) {
             9 => Response::error(503, "SlowDown"),
             _ => confirm(asked, &[]),
         }
     });
-    assert!(place.store.notes().is_empty());
-    assert_all_deleted(&place, 2000).await;
-    let found = place.store.traits().keys_per_second.unwrap();
-    assert!(place.store.notes()[0].contains("throttling"), "{found}");
+    assert!(fixture.store.notes().is_empty());
+    assert_all_deleted(&fixture, 2000).await;
+    let found = fixture.store.traits().keys_per_second.unwrap();
+    assert!(fixture.store.notes()[0].contains("throttling"), "{found}");
 }
 
 #[tokio::test]
@@ -246,17 +250,17 @@ async fn the_operators_cap_is_kept() {
         keys_per_second: std::num::NonZeroU32::new(1000),
         ..options(4, 1000)
     };
-    let place = Fixture::with(capped, |asked| confirm(asked, &[]));
-    assert_all_deleted(&place, 3000).await;
-    let took = place.asked().last().unwrap().at;
+    let fixture = Fixture::with(capped, |asked| confirm(asked, &[]));
+    assert_all_deleted(&fixture, 3000).await;
+    let took = fixture.asked().last().unwrap().at;
     assert!((2800..3100).contains(&took), "{took} ms");
-    assert_eq!(place.store.traits().keys_per_second, Some(1000.0));
-    assert!(place.store.notes().is_empty(), "a cap is no news");
+    assert_eq!(fixture.store.traits().keys_per_second, Some(1000.0));
+    assert!(fixture.store.notes().is_empty(), "a cap is no news");
 }
 
 #[tokio::test]
 async fn nothing_is_sent_through_a_shut_gate_and_what_was_sent_ends() {
-    let place = Fixture::with(options(1, 10), |asked| confirm(asked, &[]));
+    let fixture = Fixture::with(options(1, 10), |asked| confirm(asked, &[]));
     let left = AtomicU64::new(3);
     let gate = || {
         let open = |left: u64| left.checked_sub(1);
@@ -265,7 +269,7 @@ async fn nothing_is_sent_through_a_shut_gate_and_what_was_sent_ends() {
             .map(|left| Duration::from_millis((left - 1) * 100))
     };
     let ids: Vec<u64> = (0..50).collect();
-    let outcomes = place.run(place.store.delete(&ids, &gate)).await;
+    let outcomes = fixture.run(fixture.store.delete(&ids, &gate)).await;
     let count = |of: &DeleteOutcome| outcomes.iter().filter(|(_, it)| it == of).count();
     // On the third call the gate returns a zero time limit.
     assert_eq!((count(&GONE), count(&DeleteOutcome::NotSent)), (20, 30));
@@ -276,42 +280,42 @@ async fn a_request_ends_with_its_time_and_with_the_gates() {
     for method in [Method::POST, Method::DELETE] {
         for (gate, expected) in [(3600, 15_000), (2, 2_000)] {
             let hangs = method.clone();
-            let place = Fixture::new(move |asked| match asked.method == hangs {
+            let fixture = Fixture::new(move |asked| match asked.method == hangs {
                 true => Response::status(NEVER, ""),
                 false => Response::error(501, "NotImplemented"),
             });
-            let begun = place.service.clock.boot();
+            let begun = fixture.service.clock.boot();
             let gate = || Some(Duration::from_secs(gate));
-            let outcomes = place.run(place.store.delete(&[1], &gate)).await;
+            let outcomes = fixture.run(fixture.store.delete(&[1], &gate)).await;
             assert!(retried(&outcomes[0].1), "{outcomes:?}");
-            let took = place.service.clock.boot().since(begun).as_millis();
+            let took = fixture.service.clock.boot().since(begun).as_millis();
             assert!((expected..expected + 50).contains(&took), "{took} ms");
         }
     }
 }
 
 #[tokio::test]
-async fn bytes_that_stay_under_a_marker_are_told() {
+async fn bytes_retained_under_a_delete_marker_are_reported() {
     for by_header in [false, true] {
-        let place = Fixture::new(move |asked| {
+        let fixture = Fixture::new(move |asked| {
             let key = &asked.keys[0];
             let marker = if by_header {
                 ""
             } else {
                 "<DeleteMarker>true</DeleteMarker>"
             };
-            let said = format!("<Deleted><Key>{key}</Key>{marker}</Deleted>");
-            let mut says = Response::ok(format!("<DeleteResult>{said}</DeleteResult>"));
+            let reply_text = format!("<Deleted><Key>{key}</Key>{marker}</Deleted>");
+            let mut says = Response::ok(format!("<DeleteResult>{reply_text}</DeleteResult>"));
             if by_header {
                 says.headers
                     .push(("x-amz-delete-marker", "true".to_owned()));
             }
             says
         });
-        assert!(!place.store.traits().versioned);
-        assert_eq!(place.delete(&[1]).await, [GONE]);
-        assert!(place.store.traits().versioned);
-        assert!(place.store.notes()[0].contains("versions"));
+        assert!(!fixture.store.traits().versioned);
+        assert_eq!(fixture.delete(&[1]).await, [GONE]);
+        assert!(fixture.store.traits().versioned);
+        assert!(fixture.store.notes()[0].contains("versions"));
     }
 }
 
@@ -329,7 +333,7 @@ async fn a_detected_limitation_is_logged_once() {
         let log = tracing_subscriber::fmt().with_writer(file.clone()).finish();
         let _guard = tracing::subscriber::set_default(log);
         let answered = AtomicUsize::new(0);
-        let place = Fixture::with(options(4, 200), move |asked| {
+        let fixture = Fixture::with(options(4, 200), move |asked| {
             let begins = answered.fetch_add(1, Ordering::Relaxed) < 8;
             if !begins && asked.keys.len() > 100 && status != 200 {
                 return Response::error(status, code);
@@ -341,11 +345,11 @@ async fn a_detected_limitation_is_logged_once() {
             }
             says
         });
-        assert_all_deleted(&place, 2400).await;
+        assert_all_deleted(&fixture, 2400).await;
         (&*file).rewind().unwrap();
-        let said = std::io::read_to_string(&*file).unwrap();
-        assert_eq!(said.matches("WARN").count(), 1, "{said}");
-        assert!(said.contains(word), "{said}");
+        let reply_text = std::io::read_to_string(&*file).unwrap();
+        assert_eq!(reply_text.matches("WARN").count(), 1, "{reply_text}");
+        assert!(reply_text.contains(word), "{reply_text}");
     }
 }
 
@@ -366,8 +370,8 @@ impl crate::DeleteCheck for Deadline {
 }
 
 /// Deletes objects 0 to 3, with a deadline just before the limiter's first wait ends.
-async fn delete_until_deadline(place: &Fixture, ends_call: bool) -> Vec<(u64, DeleteOutcome)> {
-    let clock = place.service.clock.clone();
+async fn delete_until_deadline(fixture: &Fixture, ends_call: bool) -> Vec<(u64, DeleteOutcome)> {
+    let clock = fixture.service.clock.clone();
     let at = clock.boot() + Duration::from_millis(99);
     let mut check = Deadline {
         clock,
@@ -375,8 +379,12 @@ async fn delete_until_deadline(place: &Fixture, ends_call: bool) -> Vec<(u64, De
         ends_call,
     };
     let gate = || Some(Duration::from_secs(60));
-    place
-        .run(place.store.delete_checked(&[0, 1, 2, 3], &gate, &mut check))
+    fixture
+        .run(
+            fixture
+                .store
+                .delete_checked(&[0, 1, 2, 3], &gate, &mut check),
+        )
         .await
 }
 
@@ -386,18 +394,18 @@ async fn a_request_is_checked_after_it_has_waited_for_the_rate() {
         keys_per_second: std::num::NonZeroU32::new(20),
         ..StoreOptions::default()
     };
-    let place = Fixture::with(capped, |asked| confirm(asked, &[]));
-    let outcomes = delete_until_deadline(&place, false).await;
+    let fixture = Fixture::with(capped, |asked| confirm(asked, &[]));
+    let outcomes = delete_until_deadline(&fixture, false).await;
     assert_eq!(outcomes, [(0, GONE), (1, GONE), (2, GONE)]);
-    assert_eq!(sizes(&place.asked()), [2, 1]);
+    assert_eq!(sizes(&fixture.asked()), [2, 1]);
 }
 
 #[tokio::test]
 async fn a_retry_is_checked_again_and_is_no_failure_if_withdrawn() {
     for ends_call in [false, true] {
-        let place = Fixture::new(|asked| confirm(asked, &[(1, "SlowDown")]));
-        let outcomes = delete_until_deadline(&place, ends_call).await;
+        let fixture = Fixture::new(|asked| confirm(asked, &[(1, "SlowDown")]));
+        let outcomes = delete_until_deadline(&fixture, ends_call).await;
         assert_eq!(outcomes, [(0, GONE), (2, GONE), (3, GONE)]);
-        assert_eq!(sizes(&place.asked()), [4]);
+        assert_eq!(sizes(&fixture.asked()), [4]);
     }
 }

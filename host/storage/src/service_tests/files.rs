@@ -58,14 +58,14 @@ async fn an_error_document_fails_any_write_whatever_its_status() {
 #[tokio::test]
 async fn upload_gets_time_in_proportion_to_its_size() {
     for (bytes, seconds) in [(100, 15), (1 << 20, 23)] {
-        let place = Fixture::new(|_| Response::status(super::NEVER, ""));
+        let env = Fixture::new(|_| Response::status(super::NEVER, ""));
         let key = crate::internal::archive_key("file").unwrap();
-        let clock = crate::internal::clock(&place.store);
+        let clock = crate::internal::clock(&env.store);
         let began = clock.boot();
-        let put = place.store.put_file(&key, vec![0; bytes].into(), &|| {
+        let put = env.store.put_file(&key, vec![0; bytes].into(), &|| {
             Some(std::time::Duration::MAX)
         });
-        assert!(place.run(put).await.is_err());
+        assert!(env.run(put).await.is_err());
         assert_eq!(clock.boot().since(began).as_secs(), seconds);
     }
 }

@@ -56,22 +56,22 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
             context.size(15, 6, 2),
         ),
     ] {
-        let site = Site::new(context, objects, latency).await?;
+        let env = TestEnvironment::new(context, objects, latency).await?;
         let sequential = if latency == USUAL {
             AT_USUAL
         } else {
             Bar::RatioAtLeast(1.0)
         };
         figures.extend([
-            site.unguarded_lookups().await?,
-            site.unguarded_deletes().await?,
-            site.against_batches().await?.must(ON_PAR),
-            site.against_whole_queue().await?.must(ON_PAR),
-            site.against_native().await?.must(ON_PAR),
-            site.against_sequential(alone).await?.must(sequential),
+            env.unguarded_lookups().await?,
+            env.unguarded_deletes().await?,
+            env.against_batches().await?.must(ON_PAR),
+            env.against_whole_queue().await?.must(ON_PAR),
+            env.against_native().await?.must(ON_PAR),
+            env.against_sequential(alone).await?.must(sequential),
         ]);
     }
-    let mut long = Site::new(context, context.size(40_000, 20_000, 20), DISTANT).await?;
+    let mut long = TestEnvironment::new(context, context.size(40_000, 20_000, 20), DISTANT).await?;
     long.name.push_str(", long queue");
     figures.push(long.unguarded_deletes().await?);
     figures.push(long.against_whole_queue().await?.must(ON_PAR));
@@ -111,7 +111,7 @@ async fn files(context: &Context, objects: usize) -> anyhow::Result<Vec<Figure>>
 }
 
 /// A queue and the S3 server that holds its objects.
-struct Site<'a> {
+struct TestEnvironment<'a> {
     context: &'a Context,
     name: String,
     queue: Queue,
@@ -120,7 +120,7 @@ struct Site<'a> {
     store: Store,
 }
 
-impl<'a> Site<'a> {
+impl<'a> TestEnvironment<'a> {
     async fn new(context: &'a Context, objects: usize, latency: Duration) -> anyhow::Result<Self> {
         let bucket = Bucket::start().await?;
         Ok(Self {

@@ -9,7 +9,7 @@ use aedile_tests_support::databases::{Database, Kind};
 
 use crate::child::Task;
 use crate::cleaning::Queue;
-use crate::node::Place;
+use crate::node::Endpoints;
 use crate::numbers::Numbers;
 use crate::other::Other;
 use crate::{Bar, Context, Figure, Samples, Unit, database};
@@ -43,7 +43,7 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     for database in [&own, &other] {
         let url = database::on_server(&database.url(), &queue.payload, &context.clock).await?;
         let log = Log::open(&url, LogOptions::default(), context.clock.clone()).await?;
-        let place = Place {
+        let place = Endpoints {
             url: url.expose(),
             storage: numbers.uri(),
             rate: NonZeroU32::new(3500),
@@ -110,7 +110,7 @@ async fn beside(
     context: &Context,
     log: &Log,
     cleaned: &Log,
-    place: &Place,
+    place: &Endpoints,
     rounds: usize,
 ) -> anyhow::Result<Measured> {
     let appends = context.size(TURN, 400, 5);

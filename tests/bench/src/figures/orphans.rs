@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::child::{self, Report, Task};
-use crate::node::Place;
+use crate::node::Endpoints;
 use crate::numbers::Numbers;
 use crate::{Bar, Context, Figure, Samples, Unit, database, world};
 
@@ -58,7 +58,7 @@ async fn measure(
     let fresh = create("swept", &payload).await?;
 
     let spawn = async |task, url: &String| {
-        let place = Place {
+        let place = Endpoints {
             url: url.clone(),
             storage: numbers.uri(),
             rate: None,

@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::child::{self, Report, Task};
-use crate::node::{self, Place};
+use crate::node::{self, Endpoints};
 use crate::world::{EPOCH, NODE, NOW, World};
 use crate::{Bar, Context, Figure, Unit, database};
 
@@ -241,7 +241,7 @@ enum Stored {
 /// A database, and the client through which PicoMQ's commands reach it.
 struct Cluster<'a> {
     context: &'a Context,
-    place: Place,
+    place: Endpoints,
     log: Log,
     _dir: tempfile::TempDir,
 }
@@ -258,7 +258,7 @@ impl<'a> Cluster<'a> {
         Ok(Self {
             context,
             log: Log::open(&url, LogOptions::default(), context.clock.clone()).await?,
-            place: Place {
+            place: Endpoints {
                 url: url.expose(),
                 storage: service.uri.clone(),
                 rate: None,

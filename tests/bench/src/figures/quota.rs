@@ -7,7 +7,7 @@ use futures_util::future::try_join_all;
 
 use crate::child::{self, Report, Task};
 use crate::cleaning::Queue;
-use crate::node::Place;
+use crate::node::Endpoints;
 use crate::numbers::Numbers;
 use crate::{Bar, Context, Figure, Samples, Unit, database};
 
@@ -30,7 +30,7 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
 async fn drain(context: &Context, queue: &Queue, numbers: &Numbers) -> anyhow::Result<Report> {
     let dir = aedile_tests_support::scratch::memory_dir()?;
     let url = database::with_snapshot(&dir.path().join("meta.db"), &queue.payload).await?;
-    let place = Place {
+    let place = Endpoints {
         url: url.expose(),
         storage: numbers.uri(),
         rate: None,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::child::{self, Task};
-use crate::node::Place;
+use crate::node::Endpoints;
 use crate::numbers::Numbers;
 use crate::{Bar, Context, Figure, Samples, Unit, database, world};
 
@@ -31,7 +31,7 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
         let path = dir.path().join(round.to_string());
         let url = database::with_snapshot(&path, &payload).await?.expose();
         let run = async |task, url: &str| {
-            let place = Place {
+            let place = Endpoints {
                 url: url.to_owned(),
                 storage: numbers.uri(),
                 rate: None,

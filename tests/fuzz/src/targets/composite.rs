@@ -12,14 +12,14 @@ const OBJECT: u64 = 46;
 const MAGIC: u64 = 0x88E2_41B7_85F4_CFF8;
 const FOOTER: usize = 48;
 
-struct Place {
+struct Fixture {
     _directory: TempDir,
     path: PathBuf,
     store: Store,
     runtime: Runtime,
 }
 
-impl Place {
+impl Fixture {
     fn new() -> Self {
         let directory = tempfile::tempdir().expect("a directory can be made");
         let uri = format!("file://{}", directory.path().display());
@@ -40,7 +40,7 @@ impl Place {
 }
 
 thread_local! {
-    static PLACE: Place = Place::new();
+    static FIXTURE: Fixture = Fixture::new();
 }
 
 /// A reference parser for the links of an object that ends with a composite footer.
@@ -58,9 +58,9 @@ fn links(object: &[u8]) -> Option<Vec<u64>> {
 }
 
 pub(crate) fn run(input: &[u8]) {
-    let found = PLACE.with(|place| {
-        std::fs::write(&place.path, input).expect("a file can be written");
-        place.runtime.block_on(place.store.links(OBJECT))
+    let found = FIXTURE.with(|fixture| {
+        std::fs::write(&fixture.path, input).expect("a file can be written");
+        fixture.runtime.block_on(fixture.store.links(OBJECT))
     });
     let found = found.expect("a file can be read");
     let composite = input.ends_with(&MAGIC.to_be_bytes());

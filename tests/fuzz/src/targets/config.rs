@@ -15,8 +15,8 @@ pub(crate) fn run(input: &[u8]) {
         return;
     };
     if let Err(error) = aedile::config::check_file(Path::new("aedile.toml"), text) {
-        let told = error.to_string();
-        assert!(told.starts_with("aedile.toml:"), "{told}");
+        let reported = error.to_string();
+        assert!(reported.starts_with("aedile.toml:"), "{reported}");
     }
     match parse_settings(text) {
         Ok(settings) => assert!(settings.limits.validate().is_ok()),

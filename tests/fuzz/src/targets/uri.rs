@@ -49,11 +49,14 @@ fn keeps_its_password(text: &str) {
 }
 
 fn hides<E: std::error::Error>(text: &str, parsed: Result<String, E>) {
-    let told = match parsed {
+    let reported = match parsed {
         Ok(shown) => shown,
         Err(error) => format!("{error} {error:?}"),
     };
-    assert!(!told.contains(PASSWORD), "of {text} it tells {told}");
+    assert!(
+        !reported.contains(PASSWORD),
+        "of {text} it tells {reported}"
+    );
 }
 
 pub(crate) fn seeds() -> Vec<Vec<u8>> {

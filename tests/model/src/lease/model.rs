@@ -227,12 +227,12 @@ impl Model for LeaseModel {
             }
             Action::AnswerLate(n, i) => {
                 let (attempt, reply) = world.nodes[n].late_replies.remove(i);
-                world.tell(n, Event::Reply { attempt, reply }, setup);
+                world.notify(n, Event::Reply { attempt, reply }, setup);
             }
-            Action::Wake(n) => world.tell(n, Event::Timer, setup),
+            Action::Wake(n) => world.notify(n, Event::Timer, setup),
             Action::Announce(n) => {
                 world.nodes[n].announced = false;
-                world.tell(n, Event::Announced, setup);
+                world.notify(n, Event::Announced, setup);
             }
             Action::Pause(n) => {
                 world.left.faults -= 1;
@@ -259,7 +259,7 @@ impl Model for LeaseModel {
             }
             Action::Stop(n) => {
                 world.left.stops -= 1;
-                world.tell(n, Event::Stop, setup);
+                world.notify(n, Event::Stop, setup);
             }
             Action::FailOver(back) => world.fail_over(back),
             Action::NativeAttempt => world.native_attempt(fired),

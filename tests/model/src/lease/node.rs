@@ -95,7 +95,7 @@ impl Node {
     }
 
     /// Delivers an event to the keeper and processes its immediate effects.
-    pub(super) fn tell(&mut self, event: Event, clock: BootInstant, variant: Variant) {
+    pub(super) fn notify(&mut self, event: Event, clock: BootInstant, variant: Variant) {
         let mut events = vec![event];
         while let Some(event) = events.pop() {
             if let Event::Reply { attempt, reply } = &event {
@@ -194,7 +194,7 @@ impl Node {
         if let Some(epoch) = self.tick.take() {
             let over = self.authority(clock) != Some(epoch) || self.ending == Some(epoch);
             if over {
-                self.tell(done(epoch), clock, variant);
+                self.notify(done(epoch), clock, variant);
             }
         }
     }
@@ -202,7 +202,7 @@ impl Node {
     /// Makes the node ineligible: it stops renewing and steps down from any current term.
     pub(super) fn fall_ill(&mut self, clock: BootInstant, variant: Variant) {
         self.ill = true;
-        self.tell(Event::Eligible(Err("ill".to_owned())), clock, variant);
+        self.notify(Event::Eligible(Err("ill".to_owned())), clock, variant);
         if let Some(epoch) = self.authority(clock) {
             self.give_up(epoch, clock, variant);
         }
@@ -212,7 +212,7 @@ impl Node {
     pub(super) fn give_up(&mut self, epoch: u64, clock: BootInstant, variant: Variant) {
         self.ending = Some(epoch);
         if self.tick.is_none() || variant == Variant::ReleaseBeforeStop {
-            self.tell(done(epoch), clock, variant);
+            self.notify(done(epoch), clock, variant);
         }
     }
 }

@@ -95,13 +95,13 @@ impl World {
             granted: 0,
             breaches: Breaches::default(),
         };
-        world.tell(0, Event::Eligible(Ok(())), setup);
+        world.notify(0, Event::Eligible(Ok(())), setup);
         if !setup.race {
             // Node `a` reads the row, then acquires the lease.
             world.round_trip(0, setup, fired);
             world.round_trip(0, setup, fired);
         }
-        world.tell(1, Event::Eligible(Ok(())), setup);
+        world.notify(1, Event::Eligible(Ok(())), setup);
         world
     }
 
@@ -129,9 +129,9 @@ impl World {
     }
 
     /// Delivers an event to node `n`'s keeper.
-    pub fn tell(&mut self, n: usize, event: Event, setup: &Setup) {
+    pub fn notify(&mut self, n: usize, event: Event, setup: &Setup) {
         let clock = self.clock(n);
-        self.nodes[n].tell(event, clock, setup.variant);
+        self.nodes[n].notify(event, clock, setup.variant);
     }
 
     /// Executes a node's new request and delivers the reply immediately. A paused node
@@ -142,7 +142,7 @@ impl World {
             if self.nodes[n].paused {
                 self.nodes[n].late_replies.push((attempt, reply));
             } else {
-                self.tell(n, Event::Reply { attempt, reply }, setup);
+                self.notify(n, Event::Reply { attempt, reply }, setup);
             }
         }
     }

@@ -136,7 +136,7 @@ fn a_later_term_may_fill_the_hole_that_a_picomq_node_made_after_a_failover() {
 /// other nodes write as many new rows and a snapshot at the same index. The node keeps its
 /// stale view until a later snapshot contradicts it.
 #[test]
-fn a_snapshot_of_the_same_index_after_a_failover_is_not_told_apart() {
+fn snapshot_of_the_same_index_after_a_failover_is_indistinguishable() {
     let setup = Setup {
         terms: 1,
         rows: 1,

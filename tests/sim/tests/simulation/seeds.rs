@@ -106,7 +106,7 @@ fn a_wrong_bucket_or_a_clock_jump_loses_nothing() {
     for seed in 1..=20 {
         for fault in [Fault::WrongBucket(long), Fault::ClockJump(long)] {
             let plan = Plan {
-                trouble: long * 2,
+                fault_period: long * 2,
                 ..Plan::of(seed).keep(&[])
             };
             let outcome = run(&plan.with(Duration::from_millis(400 * seed), fault), false);

@@ -10,7 +10,7 @@ use crate::wait::clock;
 
 /// The targets of database faults: the server, if any, and each node's proxy to it.
 #[derive(Debug)]
-pub struct Ground {
+pub struct ChaosEnvironment {
     /// A direct database URL that bypasses the nodes' proxies.
     pub url: String,
     /// The server.
@@ -19,7 +19,7 @@ pub struct Ground {
     pub ways: Vec<Proxy>,
 }
 
-impl Ground {
+impl ChaosEnvironment {
     /// Injects faults until the schedule is finished.
     pub async fn suffer(&mut self, hand: &mut Hand) {
         while let Some(fault) = hand.next().await {

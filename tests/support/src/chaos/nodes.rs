@@ -108,8 +108,8 @@ impl Nodes {
                 let offset = OFFSETS[hand.dice.below(OFFSETS.len())];
                 *node = start.run(&self.dir, &offset_by(offset));
                 clock.sleep(hand.dice.time(2000, 4000)).await;
-                let said = times(&node.log(), "starting").last();
-                said.is_some_and(|said| (said - clock.unix().0).abs() > 100_000)
+                let logged = times(&node.log(), "starting").last();
+                logged.is_some_and(|logged| (logged - clock.unix().0).abs() > 100_000)
             }
             Fault::Full => {
                 for node in &self.nodes {

@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn anomalies_are_told_from_takeovers() {
+    fn anomalies_are_distinguished_from_takeovers() {
         let of = |writes: &[(u64, u64)]| {
             let write = |&(epoch, count): &(u64, u64)| Write { epoch, count };
             let found = judge(&writes.iter().map(write).collect::<Vec<_>>());

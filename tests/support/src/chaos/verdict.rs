@@ -158,8 +158,9 @@ async fn same_state_everywhere(nodes: &Nodes, raw: &mut Raw, witness: &mut Witne
         let what = format!("{} finds its own state in row {index}", node.name);
         until(&what, REST, async || {
             let log = node.log();
-            let said = |line: &str| line.contains(SAME) && line.contains(&format!("index={index}"));
-            log.lines().any(said).then_some(())
+            let logged =
+                |line: &str| line.contains(SAME) && line.contains(&format!("index={index}"));
+            log.lines().any(logged).then_some(())
         })
         .await;
     }

@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// The maximum number of failures reported in full for one file.
-const TOLD: usize = 20;
+const MAX_REPORTED: usize = 20;
 
 /// Counts of what was compared, and the failures.
 #[derive(Debug, Default)]
@@ -50,7 +50,7 @@ impl Report {
     /// Records a failure in the current file.
     pub fn fail(&mut self, what: impl fmt::Display) {
         self.in_file += 1;
-        if self.in_file <= TOLD {
+        if self.in_file <= MAX_REPORTED {
             self.failures.push(format!("{}: {what}", self.file));
         }
     }

@@ -15,7 +15,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 
 /// Where the keeper waits for the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
+enum FailurePoint {
     Connect,
     Read,
     Seed,
@@ -25,14 +25,14 @@ enum Place {
     Announced,
 }
 
-const PLACES: [Place; 7] = [
-    Place::Connect,
-    Place::Read,
-    Place::Seed,
-    Place::Acquire,
-    Place::Renew,
-    Place::Release,
-    Place::Announced,
+const PLACES: [FailurePoint; 7] = [
+    FailurePoint::Connect,
+    FailurePoint::Read,
+    FailurePoint::Seed,
+    FailurePoint::Acquire,
+    FailurePoint::Renew,
+    FailurePoint::Release,
+    FailurePoint::Announced,
 ];
 
 /// The injected failure.
@@ -63,14 +63,14 @@ const HARMS: [Injected; 5] = [
 /// The failure to inject, its location, and the remaining and fired counts.
 #[derive(Debug)]
 struct Plan {
-    place: Place,
+    place: FailurePoint,
     injected: Injected,
     left: Mutex<u32>,
     fired: watch::Sender<u32>,
 }
 
 impl Plan {
-    async fn pass(&self, place: Place) -> Result<(), StoreError> {
+    async fn pass(&self, place: FailurePoint) -> Result<(), StoreError> {
         if place != self.place {
             return Ok(());
         }
@@ -106,7 +106,7 @@ struct HarmedSession {
 #[async_trait]
 impl Connector for Harmed {
     async fn connect(&self) -> Result<Box<dyn Session>, StoreError> {
-        self.plan.pass(Place::Connect).await?;
+        self.plan.pass(FailurePoint::Connect).await?;
         Ok(Box::new(HarmedSession {
             inner: self.inner.connect().await?,
             plan: self.plan.clone(),
@@ -118,18 +118,18 @@ impl Connector for Harmed {
 impl Session for HarmedSession {
     async fn perform(&mut self, request: &Request) -> Result<Option<Row>, StoreError> {
         let place = match request {
-            Request::Read => Place::Read,
-            Request::Seed { .. } => Place::Seed,
-            Request::Acquire { .. } => Place::Acquire,
-            Request::Renew { .. } => Place::Renew,
-            Request::Release { .. } => Place::Release,
+            Request::Read => FailurePoint::Read,
+            Request::Seed { .. } => FailurePoint::Seed,
+            Request::Acquire { .. } => FailurePoint::Acquire,
+            Request::Renew { .. } => FailurePoint::Renew,
+            Request::Release { .. } => FailurePoint::Release,
         };
         self.plan.pass(place).await?;
         self.inner.perform(request).await
     }
 
     async fn announced(&mut self) -> Result<(), StoreError> {
-        self.plan.pass(Place::Announced).await?;
+        self.plan.pass(FailurePoint::Announced).await?;
         self.inner.announced().await
     }
 }
@@ -143,7 +143,7 @@ struct Fixture {
 }
 
 impl Fixture {
-    fn start(place: Place, injected: Injected, times: u32) -> Self {
+    fn start(place: FailurePoint, injected: Injected, times: u32) -> Self {
         let directory = TempDir::new().expect("a directory");
         let url = format!("sqlite:{}", directory.path().join("meta.db").display());
         let mut options = LeaseOptions::new(url, "n").with_ttl(Duration::from_secs(1));
@@ -204,10 +204,10 @@ impl Fixture {
 }
 
 /// Checks that the keeper recovers from `times` consecutive failures at `place`.
-async fn survives(place: Place, injected: Injected, times: u32) {
+async fn survives(place: FailurePoint, injected: Injected, times: u32) {
     let mut fixture = Fixture::start(place, injected, times);
     let (mut term, _) = fixture.term_after(0).await;
-    if matches!(place, Place::Renew | Place::Announced) {
+    if matches!(place, FailurePoint::Renew | FailurePoint::Announced) {
         fixture.fired(times).await;
         // If the failure ended the term, a new one is acquired.
         (term, _) = fixture.term_after(0).await;
@@ -240,7 +240,7 @@ async fn cockroach_85541_no_error_at_any_place_ends_the_contention() {
 async fn cockroach_85541_a_keeper_that_panics_at_any_place_reads_as_not_leading() {
     for place in PLACES {
         let mut fixture = Fixture::start(place, Injected::Panic, 1);
-        if matches!(place, Place::Release) {
+        if matches!(place, FailurePoint::Release) {
             let (term, _) = fixture.term_after(0).await;
             // The release does not wait for the dead thread either.
             fixture.keeper.release(&term).await;

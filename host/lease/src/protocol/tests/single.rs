@@ -253,16 +253,16 @@ fn an_expiry_is_noticed_within_a_fiftieth_of_the_ttl() {
                 interval: 3 * TTL,
                 ..rules(keeper)
             });
-            let lapse = single.now + ttl;
+            let expiry = single.now + ttl;
             single.reply_until("other", 7, ttl);
-            while single.now < lapse {
+            while single.now < expiry {
                 single.wake();
-                if single.now < lapse {
-                    single.reply_until("other", 7, lapse.since(single.now));
+                if single.now < expiry {
+                    single.reply_until("other", 7, expiry.since(single.now));
                 }
             }
             // The row is free from the next millisecond on.
-            let late = single.now.since(lapse).as_millis();
+            let late = single.now.since(expiry).as_millis();
             assert!(late <= spread + 1, "{late} ms");
         }
     }

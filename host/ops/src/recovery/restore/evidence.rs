@@ -34,9 +34,9 @@ pub(super) struct Evidence {
     /// The evidence of another history.
     pub(super) fork: Option<String>,
     /// The current objects that are set aside.
-    pub(super) aside: BTreeSet<ObjectId>,
+    pub(super) quarantined: BTreeSet<ObjectId>,
     /// The current objects of the write-ahead log that have records which are set aside.
-    pub(super) aside_wal: Vec<Source>,
+    pub(super) quarantined_wal: Vec<Source>,
     /// What later restores must ignore.
     pub(super) excluded: Excluded,
     pub(super) warnings: Vec<String>,
@@ -87,8 +87,8 @@ impl Evidence {
             pieces: BTreeMap::new(),
             cut: None,
             fork: None,
-            aside: BTreeSet::new(),
-            aside_wal: Vec::new(),
+            quarantined: BTreeSet::new(),
+            quarantined_wal: Vec::new(),
             excluded,
             warnings: Vec::new(),
         };
@@ -186,8 +186,8 @@ impl Evidence {
                 }
             }
             let source = record.block.source;
-            if source.version.is_none() && self.aside_wal.last() != Some(&source) {
-                self.aside_wal.push(source);
+            if source.version.is_none() && self.quarantined_wal.last() != Some(&source) {
+                self.quarantined_wal.push(source);
             }
         }
     }
@@ -265,10 +265,10 @@ impl Evidence {
                 || self.differences.parts.contains(&object.id.0);
             fork.is_some_and(|it| it.has_written(object.id)) || object.modified > cut && !is_known
         });
-        self.aside = removed.map(|object| object.id).collect();
+        self.quarantined = removed.map(|object| object.id).collect();
 
         let kept_below = |id: ObjectId| objects.partition_point(|object| object.id < id);
-        let mut ids = self.aside.clone();
+        let mut ids = self.quarantined.clone();
         for (&id, versions) in &*versions {
             let is_kept = objects
                 .get(kept_below(id))

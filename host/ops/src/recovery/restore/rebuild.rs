@@ -348,7 +348,9 @@ impl Rebuild<'_> {
     fn hold_left_out(&mut self, replaced: &BTreeSet<ObjectId>) {
         let base = self.base;
         let Evidence {
-            differences, aside, ..
+            differences,
+            quarantined,
+            ..
         } = self.evidence;
         let Context { now, nonce, .. } = self.context;
         let mut held: BTreeSet<Target> = hold::holds(self.latest)
@@ -359,14 +361,14 @@ impl Rebuild<'_> {
             .unknown
             .keys()
             .filter(|&&id| is_newer(base, id) || base.is_live(id));
-        for &id in unknown.chain(replaced).chain(aside) {
+        for &id in unknown.chain(replaced).chain(quarantined) {
             if self.repair.state().is_live(id) || !held.insert(Target::Object(id)) {
                 continue;
             }
             // An expired reservation would hand the object to PicoMQ's cleaner.
             self.repair.end_reservation(id);
             let reason = match differences.unknown.get(&id) {
-                _ if aside.contains(&id) => {
+                _ if quarantined.contains(&id) => {
                     "it was written after the restored history ends".to_owned()
                 }
                 Some(Layout::Filler(_)) => "it is a filler of an earlier restore".to_owned(),

@@ -75,10 +75,10 @@ pub(super) async fn save_wal(
     evidence: &Evidence,
     progress: &Progress,
 ) -> Result<(), Error> {
-    for (at, source) in evidence.aside_wal.iter().enumerate() {
+    for (at, source) in evidence.quarantined_wal.iter().enumerate() {
         progress.set(format!(
             "saving the write-ahead log: {at} of {}",
-            evidence.aside_wal.len()
+            evidence.quarantined_wal.len()
         ));
         if let Some(bytes) = storage::read(stores.wal, source, 0..source.size).await? {
             save(

@@ -147,7 +147,7 @@ impl<'a, B: Backend> Leftovers<'a, B> {
             LeftoverKind::Upload => services.upload_grace(),
             LeftoverKind::Version => {
                 guards
-                    .read_store(guards.backend.store().require_versioning())
+                    .until_term_ends(guards.backend.store().require_versioning())
                     .await??;
                 // Without the nodes' settings, a dry run reports the most that could be purged.
                 let assumed = services.assume_configured && guards.backend.is_dry_run();
@@ -180,7 +180,7 @@ impl<'a, B: Backend> Leftovers<'a, B> {
         let backend = &self.guards.backend;
         let cursor = cursor.map(Cursor::parse).transpose()?;
         let page = scan::page(backend.store(), self.scope(), cursor, limit);
-        let (mut found, next) = self.guards.read_store(page).await??;
+        let (mut found, next) = self.guards.until_term_ends(page).await??;
         found.retain(|Observed { entry, .. }| {
             !backend.is_removed(&describe(entry)) && !backend.is_removed(&describe_all(entry))
         });
@@ -254,7 +254,7 @@ impl<'a, B: Backend> Leftovers<'a, B> {
                 let admitted = backend
                     .clock()
                     .timeout(time, backend.store().admit_removals(wanted));
-                Ok(self.guards.read_store(admitted).await?.ok())
+                Ok(self.guards.until_term_ends(admitted).await?.ok())
             }
             wanted => Ok(wanted.map(NonZeroUsize::get)),
         }
@@ -269,7 +269,7 @@ impl<'a, B: Backend> Leftovers<'a, B> {
     ) -> Result<(), LeftoverError> {
         let backend = &self.guards.backend;
         let lookups = try_join_all(batch.iter().map(|candidate| self.look_up(candidate)));
-        let found = self.guards.read_store(lookups).await??;
+        let found = self.guards.until_term_ends(lookups).await??;
         // The store can be slow, so the view comes last: a late commit or hold still counts.
         let verdicts = self.judge_each(found, |rules, observed| -> Result<Observed, Item> {
             let observed = observed?;

@@ -75,7 +75,8 @@ impl Inspection {
         let view = guards.backend.latest();
         let listed: Vec<_> = batch.iter().map(|&(id, size)| (id, Some(size))).collect();
         let read = uncommitted::inspect(guards.backend.store(), &view.state, listed);
-        for (candidate, (id, verdict)) in batch.into_iter().zip(guards.read_store(read).await?) {
+        for (candidate, (id, verdict)) in batch.into_iter().zip(guards.until_term_ends(read).await?)
+        {
             match verdict {
                 Verdict::Expendable => found.push(candidate),
                 Verdict::Uncommitted(finding) => drop(self.uncommitted.insert(id, finding)),

@@ -82,7 +82,7 @@ pub(crate) struct SweepTotals {
     pub(crate) candidates: u64,
     pub(crate) bytes: u64,
     /// Orphans past the grace period.
-    pub(crate) ripe: u64,
+    pub(crate) past_grace: u64,
     /// Why the circuit breaker blocks all deletes, if it does.
     pub(crate) held: Option<String>,
     /// The database's time when it was complete.
@@ -344,7 +344,7 @@ impl OrphanSweeper {
         for _ in 0..pages {
             guards.authority()?;
             let read = listing.cursor.next(guards.backend.store(), size);
-            let page = guards.read_store(read).await?.map_err(|error| {
+            let page = guards.until_term_ends(read).await?.map_err(|error| {
                 BackendError::Unavailable(format!("the store cannot be listed: {error}"))
             })?;
             self.scan_page(guards, listing, &page.objects);
@@ -432,10 +432,13 @@ impl OrphanSweeper {
                  jumped or no node ran a sweep"
             );
         }
-        let is_ripe = |orphan: &Orphan| {
+        let is_past_grace = |orphan: &Orphan| {
             orphan.age.counted >= grace && inspection.is_eligible((orphan.id, orphan.size))
         };
-        found.ripe = orphans.iter().filter(|orphan| is_ripe(orphan)).count() as u64;
+        found.past_grace = orphans
+            .iter()
+            .filter(|orphan| is_past_grace(orphan))
+            .count() as u64;
         found.at = now;
         let breaker_count = self.options.breaker_count.max(approved);
         let breaker = OrphanOptions {
@@ -445,7 +448,9 @@ impl OrphanSweeper {
         .breaker(found.candidates - recorded, found.objects);
         // Only a dry run sweeps while the dialect is not confirmed.
         found.held = breaker.clone().or(require_confirmed(&after.state).err());
-        let last = Found::new(orphans, |orphan| found.held.is_none() && is_ripe(orphan));
+        let last = Found::new(orphans, |orphan| {
+            found.held.is_none() && is_past_grace(orphan)
+        });
         // Batches are taken from the end. Id order spreads them across partitions.
         let eligible = last
             .iter()
@@ -509,8 +514,8 @@ impl OrphanSweeper {
             .collect::<BTreeSet<_>>()
             .into_iter()
             .filter(|id| {
-                let ripe = lock(&self.last).at(Stage::Eligible, *id).is_some();
-                if !ripe {
+                let past_grace = lock(&self.last).at(Stage::Eligible, *id).is_some();
+                if !past_grace {
                     let refusal =
                         "the sweep did not find it, or its grace period has not ended".to_owned();
                     answers.insert(*id, Deletion::Refused(Refusal::Conflict(refusal)));
@@ -518,7 +523,7 @@ impl OrphanSweeper {
                     answers.insert(*id, Deletion::Outcome(DeleteOutcome::Retry(reason.clone())));
                     return false;
                 }
-                ripe
+                past_grace
             })
             .collect();
         for chunk in asked.chunks(CHUNK) {
@@ -543,7 +548,7 @@ impl OrphanSweeper {
         let holds = guards.backend.fresh().await?;
         let held = guards.holds(&holds.state);
         let read = read_streams(guards.backend.store(), &held, chunk);
-        let streams = guards.read_store(read).await?;
+        let streams = guards.until_term_ends(read).await?;
         let (now, delays) = (guards.backend.now().await?.0, guards.delays());
         guards
             .trust
@@ -552,8 +557,8 @@ impl OrphanSweeper {
         let mut judge = |state: &State, ids: &[ObjectId]| {
             check_no_new_stream_hold(&holds.state, state)?;
             let links = guards.links.lock();
-            if let Some(doubt) = links.doubt(state) {
-                return Err(BackendError::Unavailable(doubt));
+            if let Some(problem) = links.doubt(state) {
+                return Err(BackendError::Unavailable(problem));
             }
             let held = guards.holds(state);
             let protections = Protections::new(state, &links, &held);
@@ -627,8 +632,8 @@ impl OrphanSweeper {
     ) -> Result<Arc<View>, BackendError> {
         let view = guards.synced_view().await?;
         guards.links.load_record(&guards.backend).await?;
-        if let Some(doubt) = guards.links.lock().doubt(&view.state) {
-            return Err(BackendError::Unavailable(doubt));
+        if let Some(problem) = guards.links.lock().doubt(&view.state) {
+            return Err(BackendError::Unavailable(problem));
         }
         let mut ids: Vec<u64> = {
             let mut plain = lock(&self.plain);
@@ -646,7 +651,7 @@ impl OrphanSweeper {
         let later = ids.len().saturating_sub(self.bounds.marks);
         ids.truncate(self.bounds.marks);
         let read = guards.backend.store().links_many(&ids, READ_CONCURRENCY);
-        for (id, found) in guards.read_store(read).await? {
+        for (id, found) in guards.until_term_ends(read).await? {
             let id = ObjectId(id);
             let unreadable = |reason: String| {
                 BackendError::Unavailable(format!(

@@ -26,24 +26,24 @@ const DAY: Duration = Duration::from_secs(86_400);
 const HOUR_MS: i64 = 3_600_000;
 
 /// A catalog and a directory.
-struct Site {
+struct TestEnvironment {
     dir: TempDir,
     world: World,
     live: Vec<ObjectId>,
 }
 
-impl Site {
+impl TestEnvironment {
     /// Starts with three live objects in the store.
     fn new() -> Self {
         let mut world = World::new();
         let live = world.objects(3);
-        let site = Self {
+        let env = Self {
             dir: TempDir::new().expect("a directory"),
             world,
             live,
         };
-        site.put_all(&site.live);
-        site
+        env.put_all(&env.live);
+        env
     }
 
     fn put(&self, key: &str, bytes: &[u8]) {
@@ -176,11 +176,11 @@ async fn meanwhile(term: &Capabilities<Dry>, commands: Vec<Command>) {
 // newest, or while its commit was under way.
 #[tokio::test]
 async fn infino_549_a_commit_after_the_sweep_saves_its_object() {
-    let mut site = Site::new();
-    let ids = site.abandoned(3);
-    let term = site.term(at_once());
+    let mut env = TestEnvironment::new();
+    let ids = env.abandoned(3);
+    let term = env.term(at_once());
     assert_eq!(sweep(&term).await.eligible, [ids[2], ids[1], ids[0]]);
-    let late = commit(&term.guards.backend.latest().state, &site.world, ids[1]);
+    let late = commit(&term.guards.backend.latest().state, &env.world, ids[1]);
     meanwhile(&term, vec![late]).await;
     let answers = delete(&term, &ids).await;
     assert_eq!(answers[0], Deletion::Outcome(DeleteOutcome::Deleted));
@@ -193,9 +193,9 @@ async fn infino_549_a_commit_after_the_sweep_saves_its_object() {
 
 #[tokio::test]
 async fn what_is_committed_or_uploaded_while_keys_are_listed_is_no_orphan() {
-    let mut site = Site::new();
-    let ids = site.abandoned(12);
-    let mut term = site.term(at_once());
+    let mut env = TestEnvironment::new();
+    let ids = env.abandoned(12);
+    let mut term = env.term(at_once());
     term.orphans.bounds = Bounds {
         page: 2,
         pages: 1,
@@ -204,10 +204,10 @@ async fn what_is_committed_or_uploaded_while_keys_are_listed_is_no_orphan() {
     // One commits late; another is reserved and uploaded and its reservation is
     // lost, all behind the view that the sweep began with.
     let new = term.guards.backend.latest().state.next_object_id();
-    site.put_all(&[new]);
+    env.put_all(&[new]);
     let first = step(&term).await.expect("a portion");
     assert!(!first.complete && first.advanced);
-    let late = commit(&term.guards.backend.latest().state, &site.world, ids[3]);
+    let late = commit(&term.guards.backend.latest().state, &env.world, ids[3]);
     let prepare = Command::PrepareObject {
         node: NODE,
         node_epoch: EPOCH,
@@ -230,8 +230,8 @@ async fn what_is_committed_or_uploaded_while_keys_are_listed_is_no_orphan() {
 
 #[tokio::test]
 async fn only_the_very_keys_of_data_objects_are_looked_at() {
-    let mut site = Site::new();
-    let id = site.abandoned(1)[0];
+    let mut env = TestEnvironment::new();
+    let id = env.abandoned(1)[0];
     let wal = "C4CA4238A0B923820DCC509A6F75849B/_kafka_picomq/1/1796191747112/wal/0-1";
     let others = [
         wal,
@@ -246,9 +246,9 @@ async fn only_the_very_keys_of_data_objects_are_looked_at() {
         "backup/lost+found/x",
     ];
     for key in others {
-        site.put(key, b"not ours");
+        env.put(key, b"not ours");
     }
-    let term = site.term(at_once());
+    let term = env.term(at_once());
     let portion = sweep(&term).await;
     assert_eq!(portion.eligible, [id]);
     assert_eq!(
@@ -259,19 +259,19 @@ async fn only_the_very_keys_of_data_objects_are_looked_at() {
 
 #[tokio::test]
 async fn parts_stay_for_as_long_as_a_composite_links_them() {
-    let mut site = Site::new();
-    let (id, parts) = site.world.composite();
-    site.put_all(&parts);
-    site.put(&object_key(id.0), &composite(&parts));
-    site.world.clean(&parts);
+    let mut env = TestEnvironment::new();
+    let (id, parts) = env.world.composite();
+    env.put_all(&parts);
+    env.put(&object_key(id.0), &composite(&parts));
+    env.world.clean(&parts);
     let none: [ObjectId; 0] = [];
-    assert_eq!(sweep(&site.term(at_once())).await.eligible, none);
+    assert_eq!(sweep(&env.term(at_once())).await.eligible, none);
     // A marked composite protects its parts, whatever the operation.
-    site.world.compact(&[id], &[Operation::Delete]);
-    assert_eq!(sweep(&site.term(at_once())).await.eligible, none);
+    env.world.compact(&[id], &[Operation::Delete]);
+    assert_eq!(sweep(&env.term(at_once())).await.eligible, none);
     // Once its mark is cleaned, the composite and its parts are orphans.
-    site.world.clean(&[id]);
-    let mut given = sweep(&site.term(at_once())).await.eligible;
+    env.world.clean(&[id]);
+    let mut given = sweep(&env.term(at_once())).await.eligible;
     given.sort_unstable();
     let mut expected = parts.clone();
     expected.push(id);
@@ -281,12 +281,12 @@ async fn parts_stay_for_as_long_as_a_composite_links_them() {
 
 #[tokio::test]
 async fn a_composite_that_ends_while_keys_are_listed_still_protects_its_parts() {
-    let mut site = Site::new();
-    let (id, parts) = site.world.composite();
-    site.put_all(&parts);
-    site.put(&object_key(id.0), &composite(&parts));
-    site.world.clean(&parts);
-    let mut term = site.term(at_once());
+    let mut env = TestEnvironment::new();
+    let (id, parts) = env.world.composite();
+    env.put_all(&parts);
+    env.put(&object_key(id.0), &composite(&parts));
+    env.world.clean(&parts);
+    let mut term = env.term(at_once());
     term.orphans.bounds = Bounds {
         page: 1,
         pages: 1,
@@ -294,10 +294,10 @@ async fn a_composite_that_ends_while_keys_are_listed_still_protects_its_parts() 
     };
     let first = step(&term).await.expect("a portion");
     assert!(!first.complete);
-    let mut after = site.world.clone();
+    let mut after = env.world.clone();
     after.compact(&[id], &[Operation::Delete]);
     after.clean(&[id]);
-    let commands = after.commands[site.world.commands.len()..].to_vec();
+    let commands = after.commands[env.world.commands.len()..].to_vec();
     meanwhile(&term, commands).await;
     assert_eq!(sweep(&term).await.eligible, []);
 }
@@ -305,55 +305,55 @@ async fn a_composite_that_ends_while_keys_are_listed_still_protects_its_parts() 
 /// As when a replica lagged, or what was deleted by mistake is restored.
 #[tokio::test]
 async fn a_marked_composite_that_comes_back_protects_its_parts_again() {
-    let mut site = Site::new();
-    let (id, parts) = site.world.composite();
-    site.put_all(&parts);
-    site.world.clean(&parts);
-    site.world.compact(&[id], &[Operation::Delete]);
-    let mut term = site.term(at_once());
+    let mut env = TestEnvironment::new();
+    let (id, parts) = env.world.composite();
+    env.put_all(&parts);
+    env.world.clean(&parts);
+    env.world.compact(&[id], &[Operation::Delete]);
+    let mut term = env.term(at_once());
     term.orphans.bounds.pages = 1;
     term.orphans.bounds.page = 1;
     let first = step(&term).await.expect("a portion");
     assert!(!first.complete);
-    site.put(&object_key(id.0), &composite(&parts));
+    env.put(&object_key(id.0), &composite(&parts));
     assert_eq!(sweep(&term).await.eligible, []);
 }
 
 #[tokio::test]
 async fn a_composite_that_cannot_be_read_stops_the_sweep_live_or_marked() {
-    let mut site = Site::new();
-    site.abandoned(1);
-    let (id, parts) = site.world.composite();
-    site.put_all(&parts);
+    let mut env = TestEnvironment::new();
+    env.abandoned(1);
+    let (id, parts) = env.world.composite();
+    env.put_all(&parts);
     let whole = composite(&parts);
     let mut torn = whole.clone();
     torn.remove(20);
-    site.put(&object_key(id.0), &torn);
-    let text = refused(&site.term(at_once())).await;
+    env.put(&object_key(id.0), &torn);
+    let text = refused(&env.term(at_once())).await;
     assert!(text.contains(&format!("composite {id}")), "{text}");
-    site.world.compact(&[id], &[Operation::Delete]);
-    let text = refused(&site.term(at_once())).await;
+    env.world.compact(&[id], &[Operation::Delete]);
+    let text = refused(&env.term(at_once())).await;
     assert!(text.contains(&format!("marked object {id}")), "{text}");
-    site.put(&object_key(id.0), &whole);
-    assert_eq!(sweep(&site.term(at_once())).await.eligible.len(), 1);
+    env.put(&object_key(id.0), &whole);
+    assert_eq!(sweep(&env.term(at_once())).await.eligible.len(), 1);
 }
 
 #[tokio::test]
 async fn a_store_that_lacks_a_live_object_or_cannot_be_known_stops_the_sweep() {
-    let mut site = Site::new();
-    site.abandoned(1);
-    let gone = object_key(site.live[1].0);
-    std::fs::remove_file(site.dir.path().join(&gone)).expect("it was there");
-    let text = refused(&site.term(at_once())).await;
+    let mut env = TestEnvironment::new();
+    env.abandoned(1);
+    let gone = object_key(env.live[1].0);
+    std::fs::remove_file(env.dir.path().join(&gone)).expect("it was there");
+    let text = refused(&env.term(at_once())).await;
     assert!(text.contains(&gone), "{text}");
     // Without a live object, the operator must confirm the store.
-    let live = site.live.clone();
-    site.world.compact(&live, &[Operation::Delete; 3]);
-    site.world.clean(&live);
-    let text = refused(&site.term(at_once())).await;
+    let live = env.live.clone();
+    env.world.compact(&live, &[Operation::Delete; 3]);
+    env.world.clean(&live);
+    let text = refused(&env.term(at_once())).await;
     assert!(text.contains("--confirm-empty-store"), "{text}");
-    let state = site.world.state.clone();
-    let confirmed = site.term_of(state, NOW, at_once(), true);
+    let state = env.world.state.clone();
+    let confirmed = env.term_of(state, NOW, at_once(), true);
     assert_eq!(
         sweep(&confirmed).await.eligible.len(),
         3,
@@ -365,9 +365,9 @@ async fn a_store_that_lacks_a_live_object_or_cannot_be_known_stops_the_sweep() {
 // reported as an empty result.
 #[tokio::test]
 async fn ravel_1880_a_listing_that_fails_takes_nothing_and_changes_no_figure() {
-    let mut site = Site::new();
-    site.abandoned(8);
-    let mut term = site.term(OrphanOptions::default());
+    let mut env = TestEnvironment::new();
+    env.abandoned(8);
+    let mut term = env.term(OrphanOptions::default());
     term.orphans.bounds = Bounds {
         page: 2,
         pages: 1,
@@ -379,22 +379,22 @@ async fn ravel_1880_a_listing_that_fails_takes_nothing_and_changes_no_figure() {
     assert!(before.is_some());
     let first = step(&term).await.expect("it starts again");
     assert!(!first.complete);
-    let away = site.dir.path().with_extension("away");
-    std::fs::rename(site.dir.path(), &away).expect("moved");
+    let away = env.dir.path().with_extension("away");
+    std::fs::rename(env.dir.path(), &away).expect("moved");
     let text = refused(&term).await;
     assert!(text.contains("cannot be listed"), "{text}");
     assert_eq!(term.orphans.found(), before);
-    std::fs::rename(&away, site.dir.path()).expect("moved back");
+    std::fs::rename(&away, env.dir.path()).expect("moved back");
 }
 
 #[tokio::test]
 async fn nothing_is_deleted_that_no_complete_sweep_of_the_term_gave() {
-    let mut site = Site::new();
-    let ids = site.abandoned(2);
-    let term = site.term(at_once());
+    let mut env = TestEnvironment::new();
+    let ids = env.abandoned(2);
+    let term = env.term(at_once());
     assert!(conflict(&delete(&term, &ids[..1]).await[0]).contains("no sweep"));
     sweep(&term).await;
-    let asked = [site.live[0], ids[0], ids[0], ObjectId(9999)];
+    let asked = [env.live[0], ids[0], ids[0], ObjectId(9999)];
     let answers = delete(&term, &asked).await;
     assert!(conflict(&answers[0]).contains("did not find it"));
     assert_eq!(answers[1], Deletion::Outcome(DeleteOutcome::Deleted));
@@ -408,14 +408,14 @@ async fn nothing_is_deleted_that_no_complete_sweep_of_the_term_gave() {
 // orphan, whatever its bytes' age is.
 #[tokio::test]
 async fn slatedb_204_an_orphan_waits_for_the_grace_and_a_new_holder_goes_on_counting() {
-    let mut site = Site::new();
-    let ids = site.abandoned(2);
+    let mut env = TestEnvironment::new();
+    let ids = env.abandoned(2);
     let options = OrphanOptions::default();
-    let mut state = site.world.state.clone();
+    let mut state = env.world.state.clone();
     let mut given = 0;
     for hour in 0..=24 {
         // Each sweep is that of a new holder.
-        let term = site.term_of(state.clone(), NOW + hour * HOUR_MS, options, false);
+        let term = env.term_of(state.clone(), NOW + hour * HOUR_MS, options, false);
         let portion = sweep(&term).await;
         assert_eq!(portion.found.candidates, 2, "hour {hour}");
         given = portion.eligible.len();
@@ -442,16 +442,16 @@ async fn slatedb_204_an_orphan_waits_for_the_grace_and_a_new_holder_goes_on_coun
 // juicefs#2989, juicefs#5451: a crash after a delete left a stale record.
 #[tokio::test]
 async fn juicefs_2989_a_crash_after_the_bytes_leaves_no_note_for_ever() {
-    let mut site = Site::new();
-    let ids = site.abandoned(2);
-    let term = site.term(OrphanOptions::default());
+    let mut env = TestEnvironment::new();
+    let ids = env.abandoned(2);
+    let term = env.term(OrphanOptions::default());
     sweep(&term).await;
     let state = term.guards.backend.latest().state.clone();
     assert!(!noted(&state).is_empty());
     for id in ids {
-        std::fs::remove_file(site.dir.path().join(object_key(id.0))).expect("it was there");
+        std::fs::remove_file(env.dir.path().join(object_key(id.0))).expect("it was there");
     }
-    let successor = site.term_of(state, NOW, OrphanOptions::default(), false);
+    let successor = env.term_of(state, NOW, OrphanOptions::default(), false);
     sweep(&successor).await;
     assert!(noted(&successor.guards.backend.latest().state).is_empty());
 }
@@ -459,35 +459,35 @@ async fn juicefs_2989_a_crash_after_the_bytes_leaves_no_note_for_ever() {
 // ravel#528, ravel#1777: a catalog that has lost records condemns everything.
 #[tokio::test]
 async fn ravel_528_too_many_at_once_are_held_until_the_operator_raises_the_breaker() {
-    let mut site = Site::new();
-    site.abandoned(20);
+    let mut env = TestEnvironment::new();
+    env.abandoned(20);
     let tight = OrphanOptions {
         breaker_count: 19,
         ..at_once()
     };
-    let term = site.term(tight);
+    let term = env.term(tight);
     let portion = sweep(&term).await;
     let held = portion.found.held.expect("held");
     assert!(held.contains("20 of the 23"), "{held}");
-    assert_eq!((portion.eligible.len(), portion.found.ripe), (0, 20));
+    assert_eq!((portion.eligible.len(), portion.found.past_grace), (0, 20));
     let raised = OrphanOptions {
         breaker_count: 20,
         ..tight
     };
-    assert_eq!(sweep(&site.term(raised)).await.eligible.len(), 20);
+    assert_eq!(sweep(&env.term(raised)).await.eligible.len(), 20);
     let share = OrphanOptions {
         breaker_percent: 87,
         ..tight
     };
-    assert_eq!(sweep(&site.term(share)).await.eligible.len(), 20);
+    assert_eq!(sweep(&env.term(share)).await.eligible.len(), 20);
 }
 
 // iceberg#3703, iceberg#4152, paimon#9409: the list of candidates outgrew memory.
 #[tokio::test]
 async fn iceberg_3703_a_sweep_keeps_a_bounded_number_and_the_next_takes_the_rest() {
-    let mut site = Site::new();
-    let ids = site.abandoned(25);
-    let mut term = site.term(at_once());
+    let mut env = TestEnvironment::new();
+    let ids = env.abandoned(25);
+    let mut term = env.term(at_once());
     term.orphans.bounds.kept = 10;
     let mut gone = Vec::new();
     for expected in [(25, 10), (15, 10), (5, 5)] {
@@ -506,11 +506,11 @@ async fn iceberg_3703_a_sweep_keeps_a_bounded_number_and_the_next_takes_the_rest
 
 #[tokio::test]
 async fn a_long_destroyed_queue_is_looked_at_in_parts_and_then_a_sweep_begins() {
-    let mut site = Site::new();
-    let ids = site.abandoned(1);
-    let marked = site.world.marked(217, Operation::Delete);
-    site.put_all(&marked);
-    let mut term = site.term(at_once());
+    let mut env = TestEnvironment::new();
+    let ids = env.abandoned(1);
+    let marked = env.world.marked(217, Operation::Delete);
+    env.put_all(&marked);
+    let mut term = env.term(at_once());
     term.orphans.bounds.marks = 200;
     let text = refused(&term).await;
     assert!(text.contains("17 objects of the destroyed queue"), "{text}");
@@ -521,9 +521,9 @@ async fn a_long_destroyed_queue_is_looked_at_in_parts_and_then_a_sweep_begins() 
 /// Its plugin was disabled, or fails each time.
 #[tokio::test]
 async fn an_idle_sweep_is_abandoned() {
-    let mut site = Site::new();
-    site.abandoned(1);
-    let term = site.term(at_once());
+    let mut env = TestEnvironment::new();
+    env.abandoned(1);
+    let term = env.term(at_once());
     assert_eq!(sweep(&term).await.eligible.len(), 1);
     let now = term.guards.boot();
     for (hours, is_pinned) in [(0, true), (5, true), (7, false)] {
@@ -542,25 +542,25 @@ fn hold(world: &mut World, target: &str) {
 
 #[tokio::test]
 async fn a_held_composite_without_a_mark_protects_its_parts() {
-    let mut site = Site::new();
-    let [unlinked, part, held, newer] = site.abandoned(4)[..] else {
+    let mut env = TestEnvironment::new();
+    let [unlinked, part, held, newer] = env.abandoned(4)[..] else {
         panic!("four ids");
     };
     let bytes = crate::guard::testing::composite_bytes(&[part]);
-    site.put(&object_key(held.0), &bytes);
-    hold(&mut site.world, &format!("object/{held}"));
-    let mut eligible = sweep(&site.term(at_once())).await.eligible;
+    env.put(&object_key(held.0), &bytes);
+    hold(&mut env.world, &format!("object/{held}"));
+    let mut eligible = sweep(&env.term(at_once())).await.eligible;
     eligible.sort_unstable();
     assert_eq!(eligible, [unlinked, newer]);
 
     // If it cannot be read, any older object may be a part.
-    let term = site.term(at_once());
+    let term = env.term(at_once());
     let damaged = aedile_storage::Composite::Unreadable("damaged".to_owned());
     let now = term.guards.boot();
     term.guards
         .links
         .lock()
-        .record(&site.world.state, held, damaged, now);
+        .record(&env.world.state, held, damaged, now);
     assert_eq!(sweep(&term).await.eligible, [newer]);
 }
 
@@ -577,9 +577,9 @@ fn a_stream_hold_added_during_the_check_invalidates_it() {
 
 #[tokio::test]
 async fn an_approval_covers_one_sweep_of_at_most_that_many_orphans() {
-    let mut site = Site::new();
-    site.abandoned(20);
-    let term = site.term(OrphanOptions {
+    let mut env = TestEnvironment::new();
+    env.abandoned(20);
+    let term = env.term(OrphanOptions {
         breaker_count: 5,
         ..at_once()
     });

@@ -212,7 +212,7 @@ impl LeakedParts {
         let ids: Vec<u64> = due.keys().copied().collect();
         let mut sized = Vec::new();
         let heads = store.head_many(&ids, READ_CONCURRENCY);
-        for (id, found) in guards.read_store(heads).await? {
+        for (id, found) in guards.until_term_ends(heads).await? {
             match found {
                 Ok(Some(stored)) if !guards.backend.gone(ObjectId(id)) => {
                     sized.push((id, Some(stored.size)));
@@ -222,7 +222,7 @@ impl LeakedParts {
             }
         }
         let indexes = store.indexes(&sized, READ_CONCURRENCY);
-        let indexes = guards.read_store(indexes).await?;
+        let indexes = guards.until_term_ends(indexes).await?;
 
         let view = guards.backend.latest();
         let holds = guards.holds(&view.state);

@@ -81,7 +81,7 @@ impl Writer {
         };
         let manifest = guards.links.lock().composites.manifest().clone();
         let damage = Box::pin(manifest.damage(guards.backend.store(), turn));
-        if let Some(reason) = guards.read_store(damage).await?
+        if let Some(reason) = guards.until_term_ends(damage).await?
             && !std::mem::replace(&mut lock(&self.0).needs_base, true)
         {
             tracing::warn!("rewriting the record of composites: {reason}");
@@ -139,7 +139,7 @@ async fn write(guards: &Guards<impl Backend>, needs_base: bool) -> Result<(), Ba
         backend.authority()
     });
     let put = backend.store().put_file(&key, bytes.into(), &gate);
-    guards.read_store(put).await?.map_err(unavailable)?;
+    guards.until_term_ends(put).await?.map_err(unavailable)?;
 
     guards.propose(PROPOSER, vec![file.commit()]).await?;
     let view = backend.fresh().await?;
@@ -167,14 +167,14 @@ async fn write(guards: &Guards<impl Backend>, needs_base: bool) -> Result<(), Ba
 async fn prune(guards: &Guards<impl Backend>, first: u64) -> Result<(), BackendError> {
     let (store, gate) = (guards.backend.store(), || guards.backend.authority());
     let prefix = format!("{ARCHIVE_PREFIX}{FOLDER}");
-    let listed = guards.read_store(store.list(&prefix, None, PRUNE_FILES));
+    let listed = guards.until_term_ends(store.list(&prefix, None, PRUNE_FILES));
     for stored in listed.await?.map_err(unavailable)? {
         let name = stored.key.strip_prefix(ARCHIVE_PREFIX).unwrap_or_default();
         if manifest::number_of(name).is_some_and(|number| number < first)
             && let Ok(key) = archive_key(name)
         {
             let delete = store.delete_file(&key, &gate);
-            guards.read_store(delete).await?.map_err(unavailable)?;
+            guards.until_term_ends(delete).await?.map_err(unavailable)?;
         }
     }
     Ok(())

@@ -68,12 +68,12 @@ pub(crate) fn edit(state: &State, parked: &Parked, due: &[ParkedObject]) -> Edit
 
     let mut chunks: BTreeMap<u32, Vec<ParkedObject>> = BTreeMap::new();
     let mut changed: BTreeSet<u32> = BTreeSet::new();
-    let stays = |id: u64| !leave.contains(&id) && state.mark(ObjectId(id)).is_some();
+    let is_retained = |id: u64| !leave.contains(&id) && state.mark(ObjectId(id)).is_some();
     for chunk in &parked.chunks {
         let kept: Vec<_> = chunk
             .objects
             .iter()
-            .filter(|object| stays(object.id))
+            .filter(|object| is_retained(object.id))
             .cloned()
             .collect();
         if kept.len() < chunk.objects.len() {

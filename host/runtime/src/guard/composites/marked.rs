@@ -80,7 +80,7 @@ impl<B: Backend> Guards<B> {
             return Ok(());
         }
         let read = self.backend.store().links_many(&unread, READ_CONCURRENCY);
-        for (id, found) in self.read_store(read).await? {
+        for (id, found) in self.until_term_ends(read).await? {
             let parts = match found {
                 Ok(Composite::Links(parts)) => parts,
                 Ok(_) => Vec::new(),

@@ -116,7 +116,7 @@ impl Record {
 
     /// How much longer an object without an entry may be a part in the trash, because entries were
     /// lost to damage.
-    pub(super) fn time_in_doubt(&self, delays: Delays, now: i64) -> Duration {
+    pub(super) fn protection_after_damage(&self, delays: Delays, now: i64) -> Duration {
         let lost_at = self
             .is_damaged
             .then_some(now)

@@ -193,9 +193,9 @@ impl<B: Backend> Guards<B> {
             for (id, block) in blocked {
                 batch.composites.remove(&id);
                 let deletion = match block {
-                    Block::Held(doubt) => {
-                        let text = doubt.text.clone();
-                        self.defer(id, DeferReason::Blocked(doubt));
+                    Block::Held(blocker) => {
+                        let text = blocker.text.clone();
+                        self.defer(id, DeferReason::Blocked(blocker));
                         Deletion::Refused(Refusal::Parked(text))
                     }
                     Block::Retained(text) => Deletion::Refused(Refusal::Retained(text)),
@@ -231,9 +231,9 @@ impl<B: Backend> Guards<B> {
                 }
                 match verdict {
                     PartVerdict::Stays => {}
-                    PartVerdict::Held(mut doubt) => {
-                        doubt.text = format!("its part {part}: {}", doubt.text);
-                        blocked.push((id, Block::Held(doubt)));
+                    PartVerdict::Held(mut blocker) => {
+                        blocker.text = format!("its part {part}: {}", blocker.text);
+                        blocked.push((id, Block::Held(blocker)));
                         break;
                     }
                     PartVerdict::Take => match batch.failed.get(&part) {

@@ -41,7 +41,7 @@ impl DeferReason {
     pub(crate) fn text(&self) -> &str {
         match self {
             Self::Failed(text) | Self::Conflict(text) | Self::Unreadable(text) => text,
-            Self::Blocked(doubt) => &doubt.text,
+            Self::Blocked(blocker) => &blocker.text,
         }
     }
 
@@ -168,9 +168,9 @@ impl DeferredDeletes {
     }
 
     /// Removes entries whose blocking composite is readable again or no longer live.
-    pub(in crate::guard) fn release(&self, in_doubt: impl Fn(ObjectId) -> bool) {
+    pub(in crate::guard) fn release(&self, is_unreadable: impl Fn(ObjectId) -> bool) {
         self.entries().retain(|_, entry| match &entry.why {
-            DeferReason::Blocked(doubt) => in_doubt(doubt.composite),
+            DeferReason::Blocked(blocker) => is_unreadable(blocker.composite),
             _ => true,
         });
     }

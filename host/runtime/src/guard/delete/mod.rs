@@ -265,7 +265,7 @@ impl<B: Backend> Guards<B> {
                         candidates.push(id);
                         continue;
                     }
-                    Some(stay) => Refusal::Retained(stay.to_string()),
+                    Some(protection) => Refusal::Retained(protection.to_string()),
                 },
                 Verdict::NotMarked => {
                     self.refuse(id, "the object is not in the destroyed queue");
@@ -279,9 +279,9 @@ impl<B: Backend> Guards<B> {
                     self.conflict(id, conflict);
                     Refusal::Conflict(conflict.to_string())
                 }
-                Verdict::Held(doubt) => {
-                    let text = doubt.text.clone();
-                    self.defer(id, DeferReason::Blocked(doubt));
+                Verdict::Held(blocker) => {
+                    let text = blocker.text.clone();
+                    self.defer(id, DeferReason::Blocked(blocker));
                     Refusal::Parked(text)
                 }
                 // The store was busy or unreachable, which does not imply damage.

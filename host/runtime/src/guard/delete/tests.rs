@@ -494,7 +494,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 150, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_live_byte_goes_and_no_dead_one_stays(steps in prop::collection::vec(step(), 1..30)) {
+    fn only_and_all_dead_bytes_are_deleted(steps in prop::collection::vec(step(), 1..30)) {
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
         runtime.block_on(async {
             let mut run = run(steps).await;
@@ -630,7 +630,7 @@ async fn a_composite_with_a_held_part_stays_whole_and_is_no_failure() {
 }
 
 #[tokio::test]
-async fn a_composite_that_cannot_be_read_stays_alone() {
+async fn only_the_unreadable_composite_is_retained() {
     let mut run = Run::new();
     let (bad, parts) = deep(&mut run);
     run.bench.put(bad, &composite_bytes(&parts)[1..]);

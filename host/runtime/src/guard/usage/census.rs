@@ -247,7 +247,7 @@ impl Census {
             usage.notes.extend(self.trash.note());
             let record = &rules.links.composites;
             let delays = record.manifest().delays().unwrap_or_default();
-            if record.is_damaged() || !record.time_in_doubt(delays, rules.now).is_zero() {
+            if record.is_damaged() || !record.protection_after_damage(delays, rules.now).is_zero() {
                 let note = "the record of composites is unusable or was rebuilt recently, so any \
                             orphan may be in the trash";
                 usage.notes.push(note.to_owned());

@@ -186,7 +186,7 @@ impl Classifier {
             Some((_, entry)) => entry
                 .delay(&self.state, delays)
                 .saturating_sub(entry.age(self.now)),
-            None => record.time_in_doubt(delays, self.now),
+            None => record.protection_after_damage(delays, self.now),
         };
         let left = i64::try_from(left.as_millis()).ok()?;
         let until = self.now.saturating_add(left);

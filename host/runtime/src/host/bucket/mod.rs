@@ -393,7 +393,7 @@ impl<B: Backend> Bucket<B> {
     ) -> Result<T> {
         self.guards.authority()?;
         self.guards
-            .read_store(Box::pin(request))
+            .until_term_ends(Box::pin(request))
             .await?
             .map_err(Into::into)
     }

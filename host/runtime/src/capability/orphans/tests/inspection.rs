@@ -26,7 +26,7 @@ fn upload(stream: StreamId, epoch: i64, end: u64) -> Vec<u8> {
     .concat()
 }
 
-impl Site {
+impl TestEnvironment {
     fn orphan(&mut self, bytes: &[u8]) -> ObjectId {
         let id = self.abandoned(1)[0];
         self.put(&object_key(id.0), bytes);
@@ -69,19 +69,19 @@ impl Site {
 
 #[tokio::test]
 async fn only_orphans_whose_records_the_catalog_has_are_eligible() {
-    let mut site = Site::new();
-    let (stream, unissued) = (site.world.stream, site.world.state.next_stream_id());
-    let duplicate = site.orphan(&upload(stream, 0, 30));
-    let truncated = site.orphan(&upload(stream, 0, 31)[..70]);
+    let mut env = TestEnvironment::new();
+    let (stream, unissued) = (env.world.stream, env.world.state.next_stream_id());
+    let duplicate = env.orphan(&upload(stream, 0, 30));
+    let truncated = env.orphan(&upload(stream, 0, 31)[..70]);
     let kept = [
-        site.orphan(&upload(stream, 0, 31)),
-        site.orphan(&upload(unissued, 0, 1)),
-        site.orphan(&upload(stream, 0, 30)[1..]),
+        env.orphan(&upload(stream, 0, 31)),
+        env.orphan(&upload(unissued, 0, 1)),
+        env.orphan(&upload(stream, 0, 30)[1..]),
     ];
-    assert_eq!(site.sweep_once().await, [duplicate, truncated]);
-    assert_eq!(Uncommitted::read(&site.world.state).count(), 3);
+    assert_eq!(env.sweep_once().await, [duplicate, truncated]);
+    assert_eq!(Uncommitted::read(&env.world.state).count(), 3);
 
-    let mut term = site.term(at_once());
+    let mut term = env.term(at_once());
     term.orphans.bounds.indexes = 2;
     assert_eq!(sweep(&term).await.eligible.len(), 2);
     for deletion in delete(&term, &kept).await {
@@ -91,63 +91,63 @@ async fn only_orphans_whose_records_the_catalog_has_are_eligible() {
 
 #[tokio::test]
 async fn a_new_leader_reads_an_orphan_again_only_if_it_was_replaced() {
-    let mut site = Site::new();
-    let orphan = site.orphan(&upload(site.world.stream, 0, 30));
-    let first = site.term(OrphanOptions::default());
+    let mut env = TestEnvironment::new();
+    let orphan = env.orphan(&upload(env.world.stream, 0, 30));
+    let first = env.term(OrphanOptions::default());
     sweep(&first).await;
-    site.world.state = first.guards.backend.latest().state.clone();
+    env.world.state = first.guards.backend.latest().state.clone();
 
     // A sweep that may read one index per call needs a call for each that it reads.
-    let others = site.abandoned(1);
-    let mut second = site.term(at_once());
+    let others = env.abandoned(1);
+    let mut second = env.term(at_once());
     second.orphans.bounds.indexes = 1;
     let portion = step(&second).await.expect("a step");
     assert_eq!(portion.eligible, [others[0], orphan]);
 
     let ahead = [
-        &upload(site.world.stream, 0, 31)[..27],
-        &upload(site.world.stream, 0, 31),
+        &upload(env.world.stream, 0, 31)[..27],
+        &upload(env.world.stream, 0, 31),
     ]
     .concat();
-    site.put(&object_key(orphan.0), &ahead);
-    assert_eq!(site.sweep_once().await, others);
+    env.put(&object_key(orphan.0), &ahead);
+    assert_eq!(env.sweep_once().await, others);
 }
 
 #[tokio::test]
 async fn an_orphan_whose_records_are_recovered_becomes_eligible() {
-    let mut site = Site::new();
-    let orphan = site.orphan(&upload(site.world.stream, 0, 40));
-    assert_eq!(site.sweep_once().await, []);
-    site.append();
-    assert_eq!(site.sweep_once().await, [orphan]);
-    assert_eq!(Uncommitted::read(&site.world.state).count(), 0);
+    let mut env = TestEnvironment::new();
+    let orphan = env.orphan(&upload(env.world.stream, 0, 40));
+    assert_eq!(env.sweep_once().await, []);
+    env.append();
+    assert_eq!(env.sweep_once().await, [orphan]);
+    assert_eq!(Uncommitted::read(&env.world.state).count(), 0);
 }
 
 #[tokio::test]
-async fn an_orphan_whose_offsets_are_reused_stays() {
+async fn orphan_whose_offsets_are_reused_is_retained() {
     for reopened_first in [false, true] {
-        let mut site = Site::new();
-        site.orphan(&upload(site.world.stream, 0, 40));
-        site.close();
+        let mut env = TestEnvironment::new();
+        env.orphan(&upload(env.world.stream, 0, 40));
+        env.close();
         if reopened_first {
-            site.reopen();
+            env.reopen();
         }
-        assert_eq!(site.sweep_once().await, []);
-        site.reopen();
-        site.append();
-        assert_eq!(site.sweep_once().await, [], "{reopened_first}");
+        assert_eq!(env.sweep_once().await, []);
+        env.reopen();
+        env.append();
+        assert_eq!(env.sweep_once().await, [], "{reopened_first}");
     }
 }
 
 #[tokio::test]
 async fn a_failed_read_keeps_an_orphan() {
-    let mut site = Site::new();
-    let orphan = site.orphan(&upload(site.world.stream, 0, 30));
-    let mut term = site.term(at_once());
+    let mut env = TestEnvironment::new();
+    let orphan = env.orphan(&upload(env.world.stream, 0, 30));
+    let mut term = env.term(at_once());
     term.orphans.bounds.indexes = 0;
     assert!(!step(&term).await.expect("a step").complete);
     // The listing is complete. Opening a link to itself fails, even for root.
-    let path = site.dir.path().join(object_key(orphan.0));
+    let path = env.dir.path().join(object_key(orphan.0));
     let folder = path.parent().expect("a folder");
     std::fs::remove_dir_all(folder).expect("removed");
     std::os::unix::fs::symlink(folder, folder).expect("a link");

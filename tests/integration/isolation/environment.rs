@@ -27,7 +27,7 @@ const EXPIRY: &[u8] = include_bytes!("../../../host/builtins/modules/expiry.wasm
 const LONG: Duration = Duration::from_secs(120);
 
 /// The node, its database and its store, whose catalog contradicts itself.
-pub(crate) struct Site {
+pub(crate) struct TestEnvironment {
     directory: TempDir,
     _database: Database,
     clock: SharedClock,
@@ -38,7 +38,7 @@ pub(crate) struct Site {
     authority: Authority,
 }
 
-impl Site {
+impl TestEnvironment {
     pub(crate) async fn start(kind: Kind) -> Self {
         let directory = TempDir::new().expect("a directory");
         std::fs::create_dir(directory.path().join("plugins")).expect("a directory");
