@@ -266,7 +266,8 @@ mod tests {
             left_ms: 10_000,
             ..LeaseStatus::default()
         };
-        let (mut history, next) = (History::default(), Duration::from_secs(30));
+        let mut history = History::default();
+        let next = Duration::from_secs(30);
         history.record_poll(&row, "a-1", at(1), next);
         assert_eq!(history.frozen(at(2)), Some("ann"));
         assert!(history.holder(at(2)).is_none());
@@ -289,7 +290,8 @@ mod tests {
         let ineligible = Leadership::Ineligible {
             reason: "it has stepped down".to_owned(),
         };
-        let (mut history, next) = (History::default(), Duration::from_secs(30));
+        let mut history = History::default();
+        let next = Duration::from_secs(30);
         history.observe(&ineligible, at(0));
         history.record_poll(&row(10_000), "a-1", at(1), next);
         // The poll takes effect immediately, without waiting for the next sample.
@@ -322,7 +324,8 @@ mod tests {
         let ineligible = Leadership::Ineligible {
             reason: "a stop file names all plugins".to_owned(),
         };
-        let (mut history, next) = (History::default(), Duration::from_secs(35));
+        let mut history = History::default();
+        let next = Duration::from_secs(35);
         history.observe(&follower, at(0));
         history.record_poll(&row(9_000), "a-1", at(1), next);
         // Without the database, the node still knows when the observed lease expires.

@@ -68,7 +68,8 @@ impl Program {
         }
         let pipes = child.stdin.take().zip(child.stdout.take());
         let (mut stdin, stdout) = pipes.ok_or(io::ErrorKind::BrokenPipe)?;
-        let (mut stdout, mut output) = (stdout.take(MAX_OUTPUT_BYTES + 1), Vec::new());
+        let mut stdout = stdout.take(MAX_OUTPUT_BYTES + 1);
+        let mut output = Vec::new();
         // A write error means that the child exited early, which its output shows.
         let write = async move { stdin.write_all(&request).await };
         let (_, read) = tokio::join!(write, stdout.read_to_end(&mut output));

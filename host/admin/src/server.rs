@@ -190,7 +190,8 @@ impl Acceptor {
                             metrics::count_rejection("busy");
                             continue;
                         };
-                        let (router, clock) = (self.router.clone(), self.clock.clone());
+                        let router = self.router.clone();
+                        let clock = self.clock.clone();
                         let connection =
                             connection(stream, router, clock, self.stop.clone(), permit);
                         self.tasks.spawn(connection);

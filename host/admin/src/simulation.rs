@@ -23,7 +23,8 @@ pub struct Api(Router);
 impl Api {
     /// Like [`Listener::serve`](crate::Listener::serve).
     pub fn start(observer: Observer, options: AdminOptions) -> Self {
-        let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
+        let stop = CancellationToken::new();
+        let tasks = TaskTracker::new();
         Self(server::start(observer, options, &stop, &tasks))
     }
 

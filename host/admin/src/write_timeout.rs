@@ -38,7 +38,8 @@ impl<S> WriteTimeout<S> {
             self.due = None;
             return written;
         }
-        let (clock, limit) = (&self.clock, self.limit);
+        let clock = &self.clock;
+        let limit = self.limit;
         let due = self.due.get_or_insert_with(|| clock.sleep(limit));
         if due.as_mut().poll(cx).is_pending() {
             return Poll::Pending;

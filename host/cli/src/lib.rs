@@ -135,8 +135,10 @@ fn execute(matches: &ArgMatches) -> anyhow::Result<Exit> {
         logging::start(&config, "warn", None)?
     };
     // `check` lists them in its report.
-    for warning in config.warnings().iter().filter(|_| path != ["check"]) {
-        tracing::warn!("{warning}");
+    if path != ["check"] {
+        for warning in config.warnings().iter() {
+            tracing::warn!("{warning}");
+        }
     }
     let exit = block_on(run(&path, leaf, &config));
     if exit.is_err() {

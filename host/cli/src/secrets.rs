@@ -134,7 +134,8 @@ pub(crate) fn mask(text: &str) -> Cow<'_, str> {
         return Cow::Borrowed(text);
     }
     spans.sort_unstable();
-    let (mut masked, mut done) = (String::new(), 0);
+    let mut masked = String::new();
+    let mut done = 0;
     for (start, end) in spans {
         if start >= done {
             masked.extend([&text[done..start], MASK]);

@@ -200,7 +200,8 @@ impl<T> Receiver<T> {
     /// # Errors
     /// [`Closed`] if all senders were dropped and no change is unseen.
     pub async fn changed(&mut self) -> Result<(), Closed> {
-        let (shared, seen) = (&self.shared, &mut self.seen);
+        let shared = &self.shared;
+        let seen = &mut self.seen;
         cooperative(async {
             loop {
                 // Register before checking, so that no change is missed.
@@ -236,7 +237,8 @@ impl<T> Receiver<T> {
         &mut self,
         mut is_so: impl FnMut(&T) -> bool,
     ) -> Result<Ref<'_, T>, Closed> {
-        let (shared, seen) = (&*self.shared, &mut self.seen);
+        let shared = &*self.shared;
+        let seen = &mut self.seen;
         cooperative(async {
             loop {
                 // Register before checking, so that no change is missed.
@@ -288,7 +290,8 @@ mod tests {
         let order = Arc::new(Mutex::new(Vec::new()));
         let waits: Vec<_> = (0..50)
             .map(|number| {
-                let (mut receiver, order) = (sender.subscribe(), order.clone());
+                let mut receiver = sender.subscribe();
+                let order = order.clone();
                 tokio::spawn(async move {
                     receiver.changed().await.expect("a change");
                     order.lock().expect("no panic").push(number);

@@ -139,7 +139,8 @@ impl Freezer {
     /// # Errors
     /// As [`Freezer::unfreeze`].
     pub async fn end_reservation(&self) -> Result<(), LeaseError> {
-        let (freezer, name) = (self.clone().reserving(false), LeaseName::Shared);
+        let freezer = self.clone().reserving(false);
+        let name = LeaseName::Shared;
         self.bounded(async {
             if let Some(Row { epoch, .. }) = freezer.read(&name).await? {
                 // Refused, harmlessly, if the row has another holder.

@@ -105,7 +105,8 @@ impl Keeper {
         publisher: LeadershipPublisher,
         connector: Box<dyn Connector>,
     ) -> Result<Self, LeaseError> {
-        let (seed, workers) = (seed(&clock)?, clock.workers());
+        let seed = seed(&clock)?;
+        let workers = clock.workers();
         let (mut keeper, driver_task, watchdog_task) =
             Self::build(options, clock, publisher, connector, seed);
         let driver = spawn(workers, "lease-keeper", driver_task)?;
@@ -147,7 +148,8 @@ impl Keeper {
             driver.run(state).await;
             exit.stopped = true;
         };
-        let (watched, over) = (publisher.clone(), ended.clone());
+        let watched = publisher.clone();
+        let over = ended.clone();
         let watchdog_task = async move { watched.watchdog(over).await };
         let keeper = Self {
             options,

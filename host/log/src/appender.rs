@@ -162,7 +162,8 @@ impl Appender {
             && (self.pending.is_unconfirmed(flight.id) || mutant(Mutant::AppendsTwice))
         {
             let (after, position) = self.position(flight)?;
-            let (began, fence) = (self.clock.boot(), flight.fence.as_deref());
+            let began = self.clock.boot();
+            let fence = flight.fence.as_deref();
             let appended = self.store.append(&position, &flight.rows, fence).await;
             metrics::append(self.clock.boot().since(began), &appended);
             let lost = flight.lost_after.is_some();

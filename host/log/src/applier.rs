@@ -75,7 +75,8 @@ impl Applier {
 
     /// Settles the dialect after a state has matched a snapshot.
     pub(crate) fn verify(&mut self, verification: Verification) {
-        let (state, fitting) = (&mut self.view.state, verification.fitting());
+        let state = &mut self.view.state;
+        let fitting = verification.fitting();
         if state.narrow(fitting).is_ok() && fitting.contains(state.dialect()) {
             state.set_verified();
             self.verification = Some(verification);

@@ -49,7 +49,8 @@ async fn rewrite(
 /// The last index and the keys. Rows may differ in dialect, so that converting again
 /// repairs a conversion that raced with a writer.
 async fn replay(store: &dyn Store) -> Result<(u64, State), LogError> {
-    let (mut last, mut state) = (0, State::in_dialect(Dialect::NEWEST));
+    let mut last = 0;
+    let mut state = State::in_dialect(Dialect::NEWEST);
     loop {
         let fetch = store.fetch(last + 1, LogOptions::default().fetch).await?;
         if fetch.snapshot.is_some() {

@@ -53,7 +53,9 @@ impl Forecast {
         now: BootInstant,
     ) -> Duration {
         if index != self.index {
-            (self.index, self.advanced, self.polls) = (index, Some(now), 0);
+            self.index = index;
+            self.advanced = Some(now);
+            self.polls = 0;
         }
         if self
             .anchors
@@ -93,8 +95,12 @@ mod tests {
     fn run(rate: u64, timed: bool) -> (usize, f64) {
         let row_us = 1_000_000 / rate;
         let mut forecast = Forecast::new(0, 0);
-        let (mut now, mut polls, mut compared) = (0, 0, 0);
-        let (mut applied, mut snapshot, mut earliest) = (0, 0, 0);
+        let mut now = 0;
+        let mut polls = 0;
+        let mut compared = 0;
+        let mut applied = 0;
+        let mut snapshot = 0;
+        let mut earliest = 0;
         for _ in 0..20 {
             let taken = ((snapshot + ROWS) * row_us).max(earliest);
             while now < taken + 1000 {

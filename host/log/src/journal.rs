@@ -51,7 +51,8 @@ impl Journal {
         let rows = self.lock();
         let oldest = rows.next - rows.payloads.len() as u64;
         let position = |index: u64| usize::try_from(index.checked_sub(oldest)?).ok();
-        let (first, last) = (position(first)?, position(last)?);
+        let first = position(first)?;
+        let last = position(last)?;
         let complete = first <= last && last < rows.payloads.len();
         complete.then(|| rows.payloads.range(first..=last).cloned().collect())
     }

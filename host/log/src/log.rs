@@ -364,7 +364,8 @@ impl Log {
             commands = rest;
         }
         let mut answers = Vec::with_capacity(count);
-        let (mut appended, mut failure) = (false, None);
+        let mut appended = false;
+        let mut failure = None;
         for (count, reply) in replies {
             // The sender is dropped if no answer will come.
             match reply.await {

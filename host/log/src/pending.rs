@@ -71,7 +71,9 @@ struct Batch {
 impl Batch {
     /// Removes the first row, which is committed at `index`, and returns its waiters.
     fn advance(&mut self, index: u64) -> Vec<Waiter> {
-        (self.first, self.landed, self.context) = (Some(index + 1), true, None);
+        self.first = Some(index + 1);
+        self.landed = true;
+        self.context = None;
         self.rows
             .pop_front()
             .map_or_else(Vec::new, |row| row.waiters)
@@ -183,7 +185,9 @@ impl Pending {
     /// Marks a batch as committed at `first` and stores the append's context, if known.
     pub(crate) fn landed(&self, id: BatchId, first: u64, context: Option<AppendContext>) {
         if let Some(batch) = self.lock().unconfirmed(id) {
-            (batch.first, batch.landed, batch.context) = (Some(first), true, context);
+            batch.first = Some(first);
+            batch.landed = true;
+            batch.context = context;
         }
     }
 

@@ -78,7 +78,8 @@ impl Proposer {
                 continue;
             }
             self.gather(&queue).await;
-            let (encoding, fence) = (first.encoding, first.fence.clone());
+            let encoding = first.encoding;
+            let fence = first.fence.clone();
             let (rows, until) = self.pack(first, &mut queue, &mut carried_over);
             self.send(rows, encoding, until, fence).await;
         }
@@ -95,7 +96,8 @@ impl Proposer {
     ) {
         loop {
             let registers = self.next_registration(encoding);
-            let (mut drafts, mut kept) = (Vec::new(), Vec::new());
+            let mut drafts = Vec::new();
+            let mut kept = Vec::new();
             for (commands, waiters) in rows {
                 let copy = registers.map(|_| commands.clone());
                 if let Some(draft) = self.draft(encoding, commands, waiters) {
@@ -145,7 +147,8 @@ impl Proposer {
             // Bounded, so that a slow tailer does not delay appends.
             () = self.clock.sleep(LINGER) => {}
         }
-        let (mut before, mut idle_rounds) = (queue.len(), 0);
+        let mut before = queue.len();
+        let mut idle_rounds = 0;
         while idle_rounds < 2 && before < self.options.batch_max {
             tokio::task::yield_now().await;
             let now = queue.len();

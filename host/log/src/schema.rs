@@ -184,7 +184,8 @@ impl Table {
 
     /// The statement that adds its first row if it is not there.
     pub(crate) fn seeding(&self, backend: Backend) -> Option<String> {
-        let (name, seed) = (self.name, self.seed?);
+        let name = self.name;
+        let seed = self.seed?;
         Some(match backend {
             Backend::Sqlite | Backend::Postgres => {
                 format!("INSERT INTO {name} {seed} ON CONFLICT DO NOTHING")

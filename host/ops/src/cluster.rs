@@ -48,6 +48,13 @@ pub struct Cluster {
     pub clock: SharedClock,
 }
 
+/// Whether a change is written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Write,
+    DryRun,
+}
+
 impl Cluster {
     /// A cluster whose nodes have the default configuration.
     pub fn new(url: MetaUrl) -> Self {
@@ -77,7 +84,7 @@ impl Cluster {
     /// # Errors
     /// The change is invalid or conflicts with another, or the database or store fails.
     pub async fn apply(&self, change: Change, author: &Author) -> Result<Report, Error> {
-        self.change(change, author, false).await
+        self.change(change, author, Mode::Write).await
     }
 
     /// Validates a change and reports its effect without writing it.
@@ -85,15 +92,10 @@ impl Cluster {
     /// # Errors
     /// As for [`Cluster::apply`].
     pub async fn dry_run(&self, change: Change, author: &Author) -> Result<Report, Error> {
-        self.change(change, author, true).await
+        self.change(change, author, Mode::DryRun).await
     }
 
-    async fn change(
-        &self,
-        change: Change,
-        author: &Author,
-        dry_run: bool,
-    ) -> Result<Report, Error> {
+    async fn change(&self, change: Change, author: &Author, mode: Mode) -> Result<Report, Error> {
         let (name, step) = match change {
             Change::Deploy(request) => Step::install(deploy::Upload::deploy(self, request)?),
             Change::Import(request) => Step::install(deploy::Upload::import(self, request)?),
@@ -128,7 +130,7 @@ impl Cluster {
             if disabled && report.follows == Some(0) {
                 crate::rollout::check_name_is_free(self, &name).await?;
             }
-            if dry_run {
+            if mode == Mode::DryRun {
                 report.follows = report.follows.filter(|_| matches!(step, Step::Install(_)));
                 return Ok(report);
             }
@@ -189,7 +191,8 @@ impl Cluster {
             if record.module != ModuleRef::Embedded {
                 record.version.clear();
             }
-            (record.module, record.canary) = (ModuleRef::Embedded, 0);
+            record.module = ModuleRef::Embedded;
+            record.canary = 0;
             // A built-in module needs no approval.
             let manifest = self.engine()?.inspect(module)?.manifest;
             add_missing(&mut record.grants, &manifest.grants);

@@ -50,12 +50,14 @@ impl Upload {
             return Err(bad(reason).into());
         }
         let mut deploy = Deploy::new(bundle.module, request.source);
-        (deploy.signature, deploy.grants) = (bundle.signature, request.grants);
+        deploy.signature = bundle.signature;
+        deploy.grants = request.grants;
         Self::new(cluster, deploy, Some(record))
     }
 
     fn new(cluster: &Cluster, request: Deploy, imported: Option<Record>) -> Result<Self, Error> {
-        let (module, origin) = (&request.module, origin(&request.source));
+        let module = &request.module;
+        let origin = origin(&request.source);
         let engine = Arc::new(cluster.engine()?);
         let verdict = cluster.trust.check(module, request.signature.as_deref());
         Ok(Self {
@@ -106,7 +108,8 @@ impl Upload {
         cluster: &Cluster,
         editor: &Editor<'_>,
     ) -> Result<Report, Error> {
-        let (name, requested) = (self.name(), &self.inspection.manifest.grants);
+        let name = self.name();
+        let requested = &self.inspection.manifest.grants;
         rollout::check_name_is_free(cluster, name).await?;
         let current = editor.current()?;
         let before = current.record.as_ref();
@@ -150,7 +153,8 @@ impl Upload {
         before: Option<&Record>,
         file: Option<&FileSettings>,
     ) -> Result<Record, Error> {
-        let (request, digest) = (&self.request, &self.inspection.digest);
+        let request = &self.request;
+        let digest = &self.inspection.digest;
         let fresh = || Record::new(Action::Deploy, ModuleRef::Embedded, String::new());
         let mut record = match self.imported.clone() {
             Some(imported) => editor.attribute(adopt(imported, before), Action::Import),
@@ -243,7 +247,8 @@ fn adopt(mut record: Record, before: Option<&Record>) -> Record {
         name.parse().is_ok_and(|grant: Grant| !grant.destructive())
             || before.is_some_and(|before| before.grants.contains(name))
     });
-    (record.canary, record.removed) = (0, false);
+    record.canary = 0;
+    record.removed = false;
     record.enabled = before.is_none_or(|before| before.enabled);
     record.lease = before.and_then(|before| before.lease.clone());
     record
@@ -257,7 +262,8 @@ async fn check_manifest(
 ) -> Result<PluginSettings, Error> {
     let name = format!("`{}`", module.manifest.name);
     let settings = record.settings().map_err(Error::refused(&name))?;
-    let (needed, limit) = (module.minimum_memory, settings.limits.memory as u64);
+    let needed = module.minimum_memory;
+    let limit = settings.limits.memory as u64;
     if needed > limit {
         return Err(Error::refused(&name)(format!(
             "the module needs {} of initial memory, but its limit is {}; raise the limit with \
@@ -328,7 +334,9 @@ mod tests {
     #[test]
     fn import_keeps_the_local_enabled_state() {
         let mut stopped = record(&[]);
-        (stopped.enabled, stopped.canary, stopped.removed) = (false, 7, true);
+        stopped.enabled = false;
+        stopped.canary = 7;
+        stopped.removed = true;
         let first = adopt(stopped.clone(), None);
         assert!(first.enabled && first.canary == 0 && !first.removed);
         assert!(!adopt(record(&[]), Some(&stopped)).enabled);

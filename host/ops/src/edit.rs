@@ -184,7 +184,8 @@ impl<'a> Editor<'a> {
             Edit::Disable => switch(Action::Disable),
             Edit::Grant(grants) => self.draft(Action::Grant, |record| grants.add_to(record)),
             Edit::Revoke(grants) => self.draft(Action::Revoke, |record| {
-                let (names, prefixes) = (grants.checked_names()?, &grants.kv_prefixes);
+                let names = grants.checked_names()?;
+                let prefixes = &grants.kv_prefixes;
                 // Without a name prefix, a grant is revoked for all of them.
                 let is_revoked = |text: &str| {
                     names
@@ -203,7 +204,8 @@ impl<'a> Editor<'a> {
     }
 
     fn draft_promotion(&self) -> Result<Report, Error> {
-        let (name, current) = (self.name, self.current()?);
+        let name = self.name;
+        let current = self.current()?;
         let canary = existing(&current, name)?;
         // If the leader has just promoted it, there is nothing to change and no error.
         if canary.canary == 0 && canary.action != Action::Promote {
@@ -218,7 +220,8 @@ impl<'a> Editor<'a> {
     }
 
     fn draft_removal(&self) -> Result<Report, Error> {
-        let (name, current) = (self.name, self.current()?);
+        let name = self.name;
+        let current = self.current()?;
         if current.previous == 0 {
             return Err(Error::Invalid(format!(
                 "cannot remove `{name}`: it was never deployed (see `aedile plugin list`). To \
@@ -231,7 +234,8 @@ impl<'a> Editor<'a> {
             None => current.wanted(name)?,
         };
         let mut record = self.attribute(previous.clone(), Action::Remove);
-        (record.removed, record.canary) = (true, 0);
+        record.removed = true;
+        record.canary = 0;
         let mut report = Report::draft(name, current.previous, Some(previous), record);
         if let waiting @ 1.. = waiting_runs(&self.log.view().state, name) {
             let runs = crate::format::count(waiting as u64, "requested run");
@@ -248,7 +252,8 @@ impl<'a> Editor<'a> {
     /// Writes a draft, and drops the fields that only a dry run reports.
     pub(crate) async fn write(&self, mut report: Report) -> Result<Report, Error> {
         let follows = report.follows.take().unwrap_or_default();
-        (report.previous, report.first_tick) = (None, None);
+        report.previous = None;
+        report.first_tick = None;
         let written = control::write(self.log, self.name, follows, report.record.clone()).await?;
         (report.outcome, report.revision) = match written {
             WriteOutcome::Unchanged { number } => (Outcome::Unchanged, Some(number)),

@@ -41,7 +41,8 @@ impl FileSettings {
     pub(crate) fn applies(&self, editor: &Editor<'_>, before: Option<&Record>) -> bool {
         let applies = self.explicit || before.is_none_or(|before| from_file(editor, before));
         if !applies {
-            let (path, name) = (self.path.display(), editor.name);
+            let path = self.path.display();
+            let name = editor.name;
             tracing::warn!(
                 "{path} is not used, because the current settings of `{name}` did not come from \
                  a settings file; to replace them, pass --settings {path}"
@@ -52,7 +53,8 @@ impl FileSettings {
 
     /// Applies the file to a record that already has the explicitly granted permissions.
     pub(crate) fn apply(&self, plugin: &str, record: &mut Record) -> Result<(), Error> {
-        let (file, path) = (self.record.clone(), self.path.display());
+        let file = self.record.clone();
+        let path = self.path.display();
         let invalid = |reason: String| Error::Invalid(format!("{path}: {reason}"));
         if file.lease.is_some() {
             control::check_named_lease_allowed(plugin).map_err(invalid)?;

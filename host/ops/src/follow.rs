@@ -67,10 +67,8 @@ impl Follower {
     /// The database cannot be read. A retry misses nothing that it still has.
     pub async fn poll(&mut self, feed: &mut RunFeed) -> Result<Vec<Event>, Error> {
         // Heartbeats come first: a run is recorded before the next one logs.
-        let (nodes, now) = (
-            feed.reader.nodes().await?,
-            feed.reader.database_now().await?.0,
-        );
+        let nodes = feed.reader.nodes().await?;
+        let now = feed.reader.database_now().await?.0;
         let activities = nodes.iter().filter_map(|node| {
             Some((
                 node.node.clone(),
@@ -157,7 +155,8 @@ impl Follower {
     /// Whether this report says more than the previous one from its node.
     fn has_advanced(&mut self, run: &Running) -> bool {
         let mut totals = run.clone();
-        (totals.elapsed_ms, totals.latest) = (0, String::new());
+        totals.elapsed_ms = 0;
+        totals.latest = String::new();
         self.running.insert(run.node.clone(), totals.clone()) != Some(totals)
     }
 }

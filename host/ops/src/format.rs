@@ -219,13 +219,15 @@ mod tests {
     fn unknown_and_versioned_sizes_are_not_shown_as_freed() {
         let mut amount = Reclaimed::default();
         assert_eq!(reclaimed(&amount), "nothing");
-        (amount.objects, amount.unknown_size_objects) = (3, 3);
+        amount.objects = 3;
+        amount.unknown_size_objects = 3;
         assert_eq!(
             reclaimed(&amount),
             "an unknown amount from 3 objects (3 of unknown size)"
         );
         assert_eq!(reclaimed_cell(Some(amount)), "unknown");
-        (amount.bytes, amount.unknown_size_objects) = (2048, 1);
+        amount.bytes = 2048;
+        amount.unknown_size_objects = 1;
         assert_eq!(reclaimed_cell(Some(amount)), "≥ 2.0 KiB");
         (
             amount.bytes,

@@ -100,7 +100,8 @@ impl Nodes {
             .filter(|_| !own.plugins.is_empty())
         {
             let name = plugin.name;
-            let (ours, other) = (own.plugins.get(name), theirs.plugins.get(name));
+            let ours = own.plugins.get(name);
+            let other = theirs.plugins.get(name);
             match other.and_then(|record| record.as_ref()?.settings().ok()) {
                 _ if ours == other => {}
                 Some(settings) if !is_own(name) => {
@@ -256,7 +257,8 @@ pub(crate) fn builtins(configured: &[Builtin], standby: &[Builtin], state: &Stat
 
 /// Describes an enabled built-in plugin of [`builtins`], and where its settings come from.
 pub(crate) fn describe_builtin(builtin: &Builtin, state: &State) -> String {
-    let (name, config) = (&builtin.name, &builtin.settings.config);
+    let name = &builtin.name;
+    let config = &builtin.settings.config;
     let source = match revision(state, name).map(|found| found.number) {
         None => "is enabled and configured by this command's own configuration".to_owned(),
         Some(number) if control::uses_local_settings(state, name, number) => format!(

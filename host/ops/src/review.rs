@@ -28,7 +28,8 @@ pub fn before_start(settings: &NodeSettings, view: &View) -> Result<(), Error> {
 
 /// Collects the warnings and failures. `leases` is `None` for a node that is about to start.
 pub(crate) fn node(node: &NodeSettings, view: &View, leases: Option<&[LeaseStatus]>) -> Findings {
-    let (state, mut findings) = (&view.state, Findings::default());
+    let state = &view.state;
+    let mut findings = Findings::default();
     let restriction = DialectStatus::new(view, None).restriction;
     for warning in restriction
         .as_deref()
@@ -40,7 +41,10 @@ pub(crate) fn node(node: &NodeSettings, view: &View, leases: Option<&[LeaseStatu
     let delays_deletes = hold::any(state) || !node.runtime.min_age.is_zero() || node.limits_deletes;
     let will_take_over = leases.is_none() && node.take_over;
     let unenforced = unenforced_holds(state.dialect(), leases.unwrap_or_default());
-    if let Some(warning) = unenforced.filter(|_| delays_deletes && !will_take_over) {
+    if let Some(warning) = unenforced
+        && delays_deletes
+        && !will_take_over
+    {
         findings.warn("holds", warning, "");
     }
     for warning in node.services.http_warnings(state) {

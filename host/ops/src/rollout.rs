@@ -103,7 +103,8 @@ pub fn live(nodes: &[NodeRecord], now: i64) -> impl Iterator<Item = &NodeRecord>
 /// Refuses a name that a file in a live node's plugin directory uses.
 pub(crate) async fn check_name_is_free(cluster: &Cluster, name: &str) -> Result<(), Error> {
     let reader = cluster.reader().await?;
-    let (now, nodes) = (reader.database_now().await, reader.nodes().await);
+    let now = reader.database_now().await;
+    let nodes = reader.nodes().await;
     reader.close().await;
     for heartbeat in live(&nodes?, now?.0).map(Heartbeat::of) {
         let node = &heartbeat.status.node;
@@ -158,7 +159,9 @@ fn progress(plugin: Option<&PluginStatus>, number: u64, removed: bool) -> Progre
 /// Follows a change through the later revisions. Returns its verdict, and the revision that
 /// carries it: its own, or its promotion.
 fn follow(state: &State, report: &Report, written: u64) -> (Verdict, u64) {
-    let (name, mut current, mut superseded) = (&report.plugin, written, false);
+    let name = &report.plugin;
+    let mut current = written;
+    let mut superseded = false;
     let start = control::first_number(state, name).max(written + 1);
     let later = (start..).map_while(|number| control::revision(state, name, number));
     for Revision { number, record } in later.flatten() {
@@ -166,7 +169,8 @@ fn follow(state: &State, report: &Report, written: u64) -> (Verdict, u64) {
             Action::Promote if number == current + 1 => current = number,
             Action::Rollback if record.of < Some(written) => {
                 let separator = if record.why.is_empty() { "" } else { ": " };
-                let (who, why) = (record.who, record.why);
+                let who = record.who;
+                let why = record.why;
                 let reason = format!("revision {written} was rolled back by {who}{separator}{why}");
                 return (Verdict::RolledBack(reason), current);
             }
@@ -218,7 +222,8 @@ fn assess(
     records: &[NodeRecord],
     deadline: i64,
 ) -> (Rollout, bool) {
-    let (mut nodes, mut pending) = (Vec::new(), false);
+    let mut nodes = Vec::new();
+    let mut pending = false;
     for heartbeat in records.iter().map(Heartbeat::of) {
         let node = &heartbeat.status.node;
         let plugin = heartbeat.plugin(&report.plugin);
@@ -251,7 +256,8 @@ fn assess(
 /// The database cannot be read. The change stays in effect.
 pub async fn wait(cluster: &Cluster, report: &Report, timeout: Duration) -> Result<Rollout, Error> {
     let Some(number @ 1..) = report.revision else {
-        let (nodes, verdict) = (Vec::new(), Verdict::Undecided);
+        let nodes = Vec::new();
+        let verdict = Verdict::Undecided;
         return Ok(Rollout { nodes, verdict });
     };
     let started = cluster.clock.boot();

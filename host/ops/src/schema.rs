@@ -38,7 +38,8 @@ pub enum SchemaError {
 /// The configuration or the schema is invalid, or validation timed out. Validation cannot
 /// be cancelled: after a timeout its thread runs until it finishes or the process exits.
 pub fn check(schema: &Value, config: &Map<String, Value>) -> Result<(), SchemaError> {
-    let (schema, config) = (schema.clone(), Value::Object(config.clone()));
+    let schema = schema.clone();
+    let config = Value::Object(config.clone());
     let (reply, answer) = mpsc::channel();
     let thread = std::thread::Builder::new().name("config-schema".to_owned());
     thread

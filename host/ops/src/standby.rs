@@ -30,7 +30,8 @@ pub(crate) async fn configure(
     editor: &Editor<'_>,
     report: &mut Report,
 ) -> Result<(), Error> {
-    let (name, record) = (editor.name, &mut report.record);
+    let name = editor.name;
+    let record = &mut report.record;
     let (Some(module), ModuleRef::Embedded) = (module(name), &record.module) else {
         return Ok(());
     };

@@ -40,6 +40,13 @@ pub enum Task {
     Undelete(crate::recovery::Undelete),
 }
 
+impl Task {
+    /// List the archive.
+    pub const LIST_BACKUPS: Self = Self::Backups(false);
+    /// List and verify the archive.
+    pub const VERIFY_BACKUPS: Self = Self::Backups(true);
+}
+
 /// Why a task failed.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {

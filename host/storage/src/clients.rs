@@ -151,7 +151,8 @@ impl Clients {
 /// Apply every variable that the client library knows, as PicoMQ does, except the
 /// endpoint: the library would let a variable override the URI.
 fn library_settings(variables: &Variables) -> (AmazonS3Builder, ClientOptions) {
-    let (mut builder, mut client) = (AmazonS3Builder::new(), ClientOptions::new());
+    let mut builder = AmazonS3Builder::new();
+    let mut client = ClientOptions::new();
     for (name, value) in variables.iter() {
         match name.to_ascii_lowercase().parse() {
             Ok(AmazonS3ConfigKey::Endpoint | AmazonS3ConfigKey::S3Endpoint) | Err(_) => {}

@@ -328,7 +328,8 @@ impl Run<'_> {
             .iter()
             .filter(|(_, verdict)| *verdict == Verdict::Done(DeleteOutcome::Throttled))
             .count();
-        let (now, accepted) = (self.context.clock.boot(), verdicts.len() - throttled);
+        let now = self.context.clock.boot();
+        let accepted = verdicts.len() - throttled;
         self.context
             .limiter
             .answered(sent..now, throttled, accepted, max);

@@ -84,7 +84,8 @@ impl Variables {
         // A caller with its own transport does not expect the user's files to be read.
         let home = std::env::var_os("HOME").filter(|_| options.http.is_none());
         let profile = Profile::select(&variables, home.as_ref().map(AsRef::as_ref));
-        let (had_keys, settings) = (variables.get(KEY_ID).is_some(), profile.load(&variables));
+        let had_keys = variables.get(KEY_ID).is_some();
+        let settings = profile.load(&variables);
         let variables = variables.or(settings);
         let supplies_keys = !had_keys && variables.get(KEY_ID).is_some();
         (variables, supplies_keys.then_some(profile))

@@ -121,7 +121,8 @@ pub async fn read(
 /// A request fails.
 pub async fn layout(store: &Store, source: &Source) -> Result<Layout, StorageError> {
     let gone = || Layout::Invalid("it disappeared while it was being read".to_owned());
-    let (size, tail_start) = (source.size, source.size.saturating_sub(TAIL));
+    let size = source.size;
+    let tail_start = source.size.saturating_sub(TAIL);
     let Some(tail) = read(store, source, tail_start..size).await? else {
         return Ok(gone());
     };

@@ -161,8 +161,10 @@ impl Store {
         kind: LeftoverKind,
         key: &str,
     ) -> Result<LeftoverPage, StorageError> {
-        let (bucket, key) = (self.bucket_with(kind)?, key.to_owned());
-        let (mut entries, mut after) = (Vec::new(), None);
+        let bucket = self.bucket_with(kind)?;
+        let key = key.to_owned();
+        let mut entries = Vec::new();
+        let mut after = None;
         for _ in 0..OBJECT_PAGES {
             let page = bucket
                 .leftovers(kind, &key, after.as_ref(), usize::MAX)

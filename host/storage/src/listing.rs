@@ -54,7 +54,8 @@ impl Listing {
     /// # Errors
     /// A request fails, or the store lists its keys out of order.
     pub async fn next(&mut self, store: &Store, limit: usize) -> Result<ListingPage, StorageError> {
-        let (after, limit) = (self.after.clone(), limit.max(1));
+        let after = self.after.clone();
+        let limit = limit.max(1);
         let mut page = match store.backend() {
             Backend::File(files) => {
                 on_file(files, move |files| files.list("", after.as_deref(), limit)).await?

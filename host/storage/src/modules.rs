@@ -253,7 +253,8 @@ mod tests {
 
     #[test]
     fn transient_module_errors_are_identified() {
-        let (place, reason) = (String::new(), String::new());
+        let place = String::new();
+        let reason = String::new();
         let denied = StorageError::Denied {
             place: place.clone(),
             reason: reason.clone(),

@@ -29,7 +29,9 @@ impl Page {
     pub(crate) fn read(body: &[u8]) -> Result<Self, String> {
         expect_root(body, "ListBucketResult")?;
         let mut page = Self::default();
-        let (mut key, mut size, mut modified) = (None, None, None);
+        let mut key = None;
+        let mut size = None;
+        let mut modified = None;
         elements(body, |name, text| {
             match name {
                 b"Key" => key = Some(text.to_owned()),
@@ -61,7 +63,8 @@ pub(crate) fn elements(
 ) -> Result<(), String> {
     let mut reader = quick_xml::Reader::from_reader(body);
     reader.config_mut().expand_empty_elements = true;
-    let (mut text, mut depth) = (String::new(), 0_usize);
+    let mut text = String::new();
+    let mut depth = 0_usize;
     loop {
         let event = reader
             .read_event()

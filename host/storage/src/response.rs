@@ -222,7 +222,8 @@ impl BulkResponse {
     pub(crate) fn read(body: &[u8]) -> Result<Self, String> {
         expect_root(body, "DeleteResult")?;
         let mut answer = Self::default();
-        let (mut key, mut error) = (None, ErrorResponse::default());
+        let mut key = None;
+        let mut error = ErrorResponse::default();
         elements(body, |name, text| {
             match name {
                 b"Key" if key.is_some() => return Err("an entry has several keys"),

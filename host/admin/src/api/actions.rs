@@ -98,7 +98,8 @@ pub(super) fn author(
 
 impl From<Error> for Problem {
     fn from(error: Error) -> Self {
-        let (kind, message) = (error.kind(), error.to_string());
+        let kind = error.kind();
+        let message = error.to_string();
         match error {
             Error::Control(error) => error.into(),
             Error::Precondition(_) => Self::conflict(message),

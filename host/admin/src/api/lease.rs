@@ -69,7 +69,8 @@ pub(super) async fn step_down(
         )));
     }
     let mut request = controls::StepDown::default();
-    (request.if_epoch, request.cool_down) = (body.epoch, cool_down);
+    request.if_epoch = body.epoch;
+    request.cool_down = cool_down;
     request.lease = body.lease.unwrap_or(request.lease);
     let asked = Controls::through(&app.observer, &author)
         .step_down(&request)

@@ -29,12 +29,12 @@ pub(super) struct DeletedRequest {
 
 /// `POST /api/v1/backups/list`.
 pub(super) async fn list(State(app): App, _: Json<Empty>) -> ApiResult {
-    tasks::run(&app, Task::Backups(false)).await
+    tasks::run(&app, Task::LIST_BACKUPS).await
 }
 
 /// `POST /api/v1/backups/verify`.
 pub(super) async fn verify(State(app): App, _: Json<Empty>) -> ApiResult {
-    tasks::run(&app, Task::Backups(true)).await
+    tasks::run(&app, Task::VERIFY_BACKUPS).await
 }
 
 /// `POST /api/v1/undelete/list`.

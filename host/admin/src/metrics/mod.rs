@@ -71,7 +71,8 @@ pub(crate) fn record_locally() -> Option<metrics::LocalRecorderGuard<'static>> {
 
 fn describe() {
     for metric in TABLE.iter().filter(|metric| metric.counted) {
-        let (name, help) = (metric.name, metric.help);
+        let name = metric.name;
+        let help = metric.help;
         match metric.kind {
             Kind::Counter => metrics::describe_counter!(name, help),
             Kind::Gauge => metrics::describe_gauge!(name, help),

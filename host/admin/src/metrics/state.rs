@@ -51,7 +51,8 @@ fn lease(app: &AppState, status: &aedile_runtime::Status, page: &mut Page) {
     page.one("aedile_lease_authority_seconds", left as f64 / 1000.0);
     // Read under one lock so that the three values are consistent.
     let (leaderless, frozen, native) = {
-        let (history, now) = (app.history(), app.clock.boot());
+        let history = app.history();
+        let now = app.clock.boot();
         let native = history.holder(now).is_some_and(|(seen, _)| seen.native);
         let leaderless = history.leaderless(now).filter(|_| !held);
         (leaderless, history.frozen(now).is_some(), native && !held)

@@ -17,7 +17,8 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     let mut findings = Findings::default();
     configuration(config, &mut findings);
-    let (node, clock) = (node_settings(config), commands::clock());
+    let node = node_settings(config);
+    let clock = commands::clock();
     let cluster = progress::during(&clock, "checking", check::run(&node, &clock), || None).await;
     findings.0.extend(cluster.0);
     for Finding { text, fix, .. } in &mut findings.0 {
@@ -25,7 +26,8 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     }
     let exit = findings.failure().map_or(Exit::Ok, Exit::from);
     if json {
-        let (exit_code, items) = (exit.code(), findings.0);
+        let exit_code = exit.code();
+        let items = findings.0;
         output::json(&serde_json::json!(Checked { exit_code, items }))?;
     } else {
         print(&findings.0);
@@ -158,7 +160,8 @@ fn print(findings: &[Finding]) {
             .filter(|item| item.severity == state)
             .count()
     };
-    let (warnings, failures) = (count(Severity::Warn), count(Severity::Fail));
+    let warnings = count(Severity::Warn);
+    let failures = count(Severity::Fail);
     output::line("");
     let plural = |count: usize, noun: &str| aedile_ops::format::count(count as u64, noun);
     output::line(&match (failures, warnings) {

@@ -9,10 +9,8 @@ use crate::{commands, settings};
 /// Record that the configured store belongs to the database.
 pub(crate) async fn store(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
-    let (author, alias) = (
-        author(config, settings::WHY)?,
-        config.switch(settings::ALIAS)?,
-    );
+    let author = author(config, settings::WHY)?;
+    let alias = config.switch(settings::ALIAS)?;
     let cluster = commands::recovery::cluster(config)?;
     let controls = cluster.controls(&author);
     let confirming = controls.confirm_store(alias);

@@ -37,7 +37,8 @@ pub(crate) async fn convert(config: &Config) -> anyhow::Result<Exit> {
         .ok_or_else(|| config.missing(settings::DIALECT))?;
     let clock = commands::clock();
     let reader = commands::reader(config, &clock).await?;
-    let (now, nodes) = (reader.database_now().await, reader.nodes().await);
+    let now = reader.database_now().await;
+    let nodes = reader.nodes().await;
     reader.close().await;
     let now = now?.0;
     if let Some(node) = rollout::live(&nodes?, now).next() {

@@ -33,7 +33,8 @@ pub(crate) async fn run(config: &Config, wanted: &str) -> anyhow::Result<Exit> {
 }
 
 fn print(report: &ObjectReport) {
-    let (found, now) = (&report.explanation.state, report.now);
+    let found = &report.explanation.state;
+    let now = report.now;
     let Timeline { since, steps } = &report.explanation.history;
     let registry = Registry::of(&report.state);
     let style = Style::stdout();

@@ -48,10 +48,8 @@ struct Named<'a> {
 
 /// `aedile hold add`.
 pub(crate) async fn add(config: &Config, text: &str) -> anyhow::Result<Exit> {
-    let (author, cluster) = (
-        author(config, settings::REASON)?,
-        commands::database(config)?,
-    );
+    let author = author(config, settings::REASON)?;
+    let cluster = commands::database(config)?;
     let controls = cluster.controls(&author);
     let until = config.until(settings::UNTIL, controls.now().await?)?;
     let Held {
@@ -116,7 +114,8 @@ fn note(state: &State, target: Target) -> &'static str {
 
 /// `aedile hold rm`.
 pub(crate) async fn remove(config: &Config, text: &str) -> anyhow::Result<Exit> {
-    let (author, cluster) = (Author::new("", ""), commands::database(config)?);
+    let author = Author::new("", "");
+    let cluster = commands::database(config)?;
     let Released { holds, .. } = cluster.controls(&author).release(text).await?;
     if config.switch(settings::JSON)? {
         output::json(&Done::Released { holds: &holds })?;
@@ -135,7 +134,8 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     let now = reader.database_now().await;
     let view = reader.view().await;
     reader.close().await;
-    let (now, state) = (now?.0, view?.state);
+    let now = now?.0;
+    let state = view?.state;
     let found = holds(&state);
     let registry = Registry::of(&state);
     if json {

@@ -11,7 +11,9 @@ use crate::settings;
 /// Clears a node's divergence record.
 pub(crate) async fn clear(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
-    let (url, node, clock) = (config.meta_url()?, config.node()?, commands::clock());
+    let url = config.meta_url()?;
+    let node = config.node()?;
+    let clock = commands::clock();
     let cleared = clear_divergence(&url, &node, &clock).await?;
     let reader = commands::reader(config, &clock).await?;
     let now = reader.database_now().await?.0;

@@ -191,7 +191,8 @@ fn keys(ids: &[u64]) -> String {
 
 /// Stores a request for the leader.
 async fn submit(config: &Config, asked: Asked) -> anyhow::Result<Exit> {
-    let (author, cluster) = (Author::new(config.node()?, ""), commands::database(config)?);
+    let author = Author::new(config.node()?, "");
+    let cluster = commands::database(config)?;
     let count = cluster.controls(&author).request(asked).await?;
     if config.switch(settings::JSON)? {
         output::json(&Requested {

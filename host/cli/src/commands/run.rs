@@ -23,7 +23,8 @@ use crate::{builtins, commands, settings, signals, version};
 
 /// Parses a node's configuration. Doing so first reports errors before anything is opened.
 pub(crate) fn node(config: &Config) -> anyhow::Result<Node> {
-    let (url, storage) = (config.meta_url()?, config.storage()?);
+    let url = config.meta_url()?;
+    let storage = config.storage()?;
     let runtime = runtime_options(config)?;
     let mut node = Node::new(&runtime.node, url, storage);
     node.runtime = runtime;
@@ -168,7 +169,8 @@ async fn serve(
             opened = setup.open() => opened?,
             () = stop.cancelled() => return Ok(End::Finished(Exit::Stopped)),
         };
-        let (logins, stop) = (Logins::new(&setup.url, &opened), stop.child_token());
+        let logins = Logins::new(&setup.url, &opened);
+        let stop = stop.child_token();
         let mut pass = Box::pin(pass(setup, opened, wait, stop.clone(), json));
         return tokio::select! {
             biased;
@@ -184,7 +186,8 @@ async fn serve(
         opened = start::open_with_retry(&setup, listener) => opened?,
         () = stop.cancelled() => return Ok(End::Finished(Exit::Ok)),
     };
-    let (node, heartbeat) = (setup.runtime.node.clone(), setup.runtime.heartbeat);
+    let node = setup.runtime.node.clone();
+    let heartbeat = setup.runtime.heartbeat;
     let logins = Logins::new(&setup.url, &opened);
     let access = setup.services.http.clone();
     let handle = Runtime::start_with(setup.runtime, opened, setup.services).await?;
@@ -248,7 +251,8 @@ async fn pass(
     stop: CancellationToken,
     json: bool,
 ) -> anyhow::Result<Exit> {
-    let (log, clock) = (parts.log.clone(), parts.clock.clone());
+    let log = parts.log.clone();
+    let clock = parts.clock.clone();
     let marks = move || log.view().state.counts().marks as u64;
     // The queue can grow during the pass, so the total is its largest size so far.
     let most = AtomicU64::new(0);

@@ -51,14 +51,17 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
         // Read one extra run to detect truncation.
         limit.is_some_and(|limit| found.len() > limit)
     });
-    let (read, nodes) = (read.await, reader.nodes().await);
+    let read = read.await;
+    let nodes = reader.nodes().await;
     reader.close().await;
     read?;
     let mut running = activity::running(&nodes?, now);
     names.extend(running.iter().map(|run| run.plugin.clone()));
     running
         .retain(|run| !choice.failed && choice.plugin.as_ref().is_none_or(|of| *of == run.plugin));
-    if let Some(plugin) = choice.plugin.as_deref().filter(|_| found.is_empty()) {
+    if let Some(plugin) = choice.plugin.as_deref()
+        && found.is_empty()
+    {
         check_name(plugin, &names)?;
     }
     let more = limit.is_some_and(|limit| found.len() > limit);

@@ -32,7 +32,8 @@ pub(super) fn warn_if_overlooked(config: &Config, module: &Path, plugin: &str) {
     if find(config, module).is_none()
         && let Some(path) = places.iter().find(|path| path.is_file())
     {
-        let (path, module) = (path.display(), module.display());
+        let path = path.display();
+        let module = module.display();
         tracing::warn!(
             "{path} is not used, because its path does not match {module}; to use it, pass \
              --settings {path}"

@@ -85,7 +85,8 @@ mod tests {
 
     #[test]
     fn startup_retries_only_transient_failures() {
-        let (url, reason) = ("postgres://db/pico".to_owned(), "refused".to_owned());
+        let url = "postgres://db/pico".to_owned();
+        let reason = "refused".to_owned();
         let place = url.clone();
         let unreachable = || LogError::Unreachable {
             url: url.clone(),

@@ -98,7 +98,8 @@ pub(super) fn print(found: &ClusterStatus) {
     );
     field("backlog", &backlog);
     let totals = &found.reclaimed;
-    let (known, unknown) = (totals.pending_bytes, totals.pending_unknown_size_objects);
+    let known = totals.pending_bytes;
+    let unknown = totals.pending_unknown_size_objects;
     if known > 0 || unknown > 0 {
         let pending = format::bytes_at_least(known, unknown);
         field("", &format!("{pending} is marked for deletion"));
@@ -168,7 +169,8 @@ fn retained(found: &ClusterStatus) {
     }
     if let Some(window) = leader.undelete_window {
         let age = std::time::Duration::from_millis(window.min_age_ms);
-        let (marks, age) = (format::count(backlog.waiting, "mark"), format::span(age));
+        let marks = format::count(backlog.waiting, "mark");
+        let age = format::span(age);
         field(
             "window",
             &format!("{marks} within the undelete window of {age}"),

@@ -159,7 +159,8 @@ pub(super) fn read(file: &Path) -> anyhow::Result<Vec<u8>> {
     let limit = aedile_engine::EngineOptions::default().module_bytes as u64;
     aedile_supply::file::read(file, limit).map_err(|error| match error.kind() {
         std::io::ErrorKind::FileTooLarge => {
-            let (what, reason) = (file.display().to_string(), error.to_string());
+            let what = file.display().to_string();
+            let reason = error.to_string();
             crate::exit::Refused { what, reason }.into()
         }
         _ => file_error(file, format!("the file cannot be read: {error}")),

@@ -10,7 +10,8 @@ use crate::{output, settings};
 
 /// Uninstalls, or previews that.
 pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
-    let (json, mut request) = (config.switch(settings::JSON)?, Uninstall::default());
+    let json = config.switch(settings::JSON)?;
+    let mut request = Uninstall::default();
     request.write = config.switch(settings::YES)?;
     request.files = config.switch(settings::PURGE)?;
     let mut cluster = cluster(config, None)?;

@@ -347,7 +347,8 @@ impl Config {
 
     /// The options of the Wasm engine.
     pub(crate) fn engine(&self) -> Result<aedile_engine::EngineOptions, ConfigError> {
-        let (least, most) = (Duration::from_secs(1), Duration::from_secs(600));
+        let least = Duration::from_secs(1);
+        let most = Duration::from_secs(600);
         let mut options = aedile_engine::EngineOptions::default();
         if let Some(timeout) = self.duration(settings::COMPILE_TIMEOUT, least, most)? {
             options.compile_timeout = timeout;

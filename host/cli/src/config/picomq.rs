@@ -14,10 +14,8 @@ const MAX_CA_BYTES: u64 = 1 << 20;
 impl Config {
     /// A client, if a URL is set.
     pub(crate) fn picomq(&self) -> Result<Option<PicomqApi>, ConfigError> {
-        let (token, ca) = (
-            self.text(settings::PICOMQ_TOKEN),
-            self.text(settings::PICOMQ_CA),
-        );
+        let token = self.text(settings::PICOMQ_TOKEN);
+        let ca = self.text(settings::PICOMQ_CA);
         let Some(url) = self.text(settings::PICOMQ_URL) else {
             return match token.or(ca) {
                 Some(_) => Err(self.missing(settings::PICOMQ_URL)),

@@ -19,7 +19,8 @@ pub(crate) fn controls(text: &str, style: fn() -> Style) -> Cow<'_, str> {
     if !text.contains(is_unsafe) {
         return Cow::Borrowed(text);
     }
-    let (mut escaped, coloured) = (String::with_capacity(text.len()), style().enabled());
+    let mut escaped = String::with_capacity(text.len());
+    let coloured = style().enabled();
     for (at, character) in text.char_indices() {
         let is_style = || {
             let rest = text[at..].strip_prefix("\x1b[").unwrap_or_default();

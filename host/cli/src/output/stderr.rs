@@ -177,7 +177,8 @@ mod tests {
 
     #[test]
     fn a_full_queue_drops_lines_and_reports_them_once_it_is_drained() {
-        let (queue, mut out) = (Queue::default(), Vec::new());
+        let queue = Queue::default();
+        let mut out = Vec::new();
         let line = |letter: &str| letter.repeat(QUEUE_BYTES / 2);
         let queued = ["a", "b", "c", "d"].map(|letter| queue.push(line(letter)));
         assert_eq!(queued, [true, true, false, false]);

@@ -14,7 +14,9 @@ fn status_fits_100_columns_without_dropping_text() {
     let freeze = ["lease", "freeze", "--who=operator", &why, &meta];
     cluster::run(cluster.path(), &freeze).exits(0);
     // Each value repeats a character that appears nowhere else, so that it can be counted.
-    let (node, plugin, reason) = ("Q".repeat(128), "J".repeat(64), "障害 ".repeat(100));
+    let node = "Q".repeat(128);
+    let plugin = "J".repeat(64);
+    let reason = "障害 ".repeat(100);
     let digest = "f".repeat(64);
     let statements = format!(
         "UPDATE aedile_node SET node = '{node}', seen_ms = unixepoch() * 1000, \

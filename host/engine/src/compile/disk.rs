@@ -168,7 +168,8 @@ mod tests {
     #[test]
     fn damaged_moved_or_shared_entry_is_not_read() {
         let dir = tempfile::tempdir().unwrap();
-        let (one, other) = (entry(dir.path(), "a"), entry(dir.path(), "b"));
+        let one = entry(dir.path(), "a");
+        let other = entry(dir.path(), "b");
         let path = dir.path().join(&one.name);
         one.write(b"code");
         assert_eq!(one.read().unwrap(), b"code");

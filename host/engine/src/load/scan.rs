@@ -295,7 +295,10 @@ impl<'o> Pass<'o> {
 
     /// Adds a function's control-flow cost. Parameters are few enough to ignore.
     fn flow(&mut self, body: &FunctionBody<'_>, locals: u64) -> Result<(), LoadError> {
-        let (mut flow, mut depth, mut loops, mut indirect_calls) = (0_u64, 0_u64, 0_u64, 0_u64);
+        let mut flow = 0_u64;
+        let mut depth = 0_u64;
+        let mut loops = 0_u64;
+        let mut indirect_calls = 0_u64;
         for operator in body.get_operators_reader().map_err(invalid)? {
             let mut cost = locals;
             match operator.map_err(invalid)? {

@@ -64,7 +64,8 @@ pub(crate) async fn run(
     context: Context,
     expect_long: bool,
 ) -> CallOutcome {
-    let (started, slot) = (context.started, context.slot.clone());
+    let started = context.started;
+    let slot = context.slot.clone();
     let _abort = AbortOnDrop(context.abort.clone());
     // No state that a panic could leave inconsistent is used afterwards.
     let outcome = AssertUnwindSafe(run_in_store(shared.clone(), pre.clone(), call, context));

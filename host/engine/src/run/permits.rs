@@ -124,7 +124,9 @@ mod tests {
     #[tokio::test]
     async fn only_long_ticks_wait_for_a_permit() {
         let permits = CpuPermits::with_count(1);
-        let (one, two, short) = (permits.slot(), permits.slot(), permits.slot());
+        let one = permits.slot();
+        let two = permits.slot();
+        let short = permits.slot();
         one.yield_now(LONG_TICK_THRESHOLD).await;
         let mut waiting = Box::pin(two.yield_now(LONG_TICK_THRESHOLD));
         short.yield_now(LONG_TICK_THRESHOLD / 2).await;

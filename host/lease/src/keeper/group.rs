@@ -90,7 +90,8 @@ impl LeaseGroup {
         let holder = holder::unique(&options.node, &*self.clock)?;
         let rules = rules(&options, &holder, seed(&self.clock)?);
         let reply_timeout = reply_timeout(&rules);
-        let (name, clock) = (options.name.clone(), self.clock.clone());
+        let name = options.name.clone();
+        let clock = self.clock.clone();
         let publisher = Arc::new(LeadershipPublisher::new(clock, name, holder.clone()));
         let ended = CancellationToken::new();
         let id = self.next.fetch_add(1, Ordering::Relaxed);

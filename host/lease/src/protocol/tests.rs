@@ -208,7 +208,8 @@ fn synapse_406_the_epochs_of_a_deleted_row_do_not_repeat() {
 #[test]
 fn a_clock_that_ran_ahead_leaves_no_vacancy() {
     let mut world = world(1);
-    let (holder, epoch) = ("gone".to_owned(), 7);
+    let holder = "gone".to_owned();
+    let epoch = 7;
     let expires_at_ms = world.db_now() + 86_400_000;
     world.row = Some(Row {
         holder,
@@ -507,7 +508,8 @@ fn cockroach_85541_an_acquisition_that_misses_a_table_is_not_tried_in_circles() 
         expires_at_ms: 0,
         now_ms: 1_000,
     };
-    let (mut attempt, mut sent) = (1, 0);
+    let mut attempt = 1;
+    let mut sent = 0;
     let (mut now, end) = (now, now + TTL);
     while now < end {
         let mut answers = vec![Reply::Row(free.clone())];
@@ -520,7 +522,8 @@ fn cockroach_85541_an_acquisition_that_misses_a_table_is_not_tried_in_circles() 
                     request,
                 } = action
                 {
-                    (attempt, sent) = (number, sent + 1);
+                    attempt = number;
+                    sent = sent + 1;
                     answers.push(match request {
                         Request::Acquire { .. } => Reply::Missing,
                         _ => Reply::Row(free.clone()),
@@ -537,7 +540,8 @@ fn cockroach_85541_an_acquisition_that_misses_a_table_is_not_tried_in_circles() 
                 attempt: number, ..
             } = action
             {
-                (attempt, sent) = (number, sent + 1);
+                attempt = number;
+                sent = sent + 1;
             }
         }
     }

@@ -175,7 +175,8 @@ impl BatchBuilder {
             .iter()
             .map(|named| self.syntax.encode(Literal::Text(&named.name)))
             .collect();
-        let (now, freeze) = (self.dialect.now, self.freeze());
+        let now = self.dialect.now;
+        let freeze = self.freeze();
         format!(
             "SELECT {COLUMNS}, {now} AS now_ms FROM {TABLE} WHERE name IN ({}) \
              UNION ALL SELECT '', holder, epoch, expires_at_ms, {now} {freeze}",
@@ -184,7 +185,8 @@ impl BatchBuilder {
     }
 
     fn renew(&self, requests: &[NamedRequest], ttl_ms: i64) -> String {
-        let (now, terms) = (self.dialect.now, self.terms(requests));
+        let now = self.dialect.now;
+        let terms = self.terms(requests);
         let change = format!(
             "UPDATE {TABLE} SET expires_at_ms = {now} + {ttl_ms} WHERE {terms} \
              AND expires_at_ms >= {now} AND NOT EXISTS (SELECT 1 {})",
@@ -216,7 +218,8 @@ impl BatchBuilder {
         else {
             return String::new();
         };
-        let (now, greatest) = (self.dialect.now, self.dialect.greatest);
+        let now = self.dialect.now;
+        let greatest = self.dialect.greatest;
         let [name, holder, seen_holder] = [&named.name, &named.holder, &seen.holder]
             .map(|text| self.syntax.encode(Literal::Text(text)));
         let [floor, epoch, not_after] = [to_column(*floor), to_column(seen.epoch), *not_after_ms]

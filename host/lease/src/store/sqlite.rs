@@ -265,7 +265,8 @@ mod tests {
             .expect("seeded")
             .expect("a row");
         assert_eq!((free.epoch, free.expires_at_ms), (4, 0));
-        let (now, soon) = (free.now_ms, free.now_ms + 60_000);
+        let now = free.now_ms;
+        let soon = free.now_ms + 60_000;
 
         let mut ask = async |request: Request| session.perform(&request).await.expect("an answer");
         let late = acquire(&free, Claim::Lapsed, 0, now - 1);

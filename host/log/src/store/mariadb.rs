@@ -101,7 +101,8 @@ fn session_setup(access: Access, statement: Duration, longest: Duration) -> Stri
     };
     let lock = statement.as_secs_f64().ceil().max(1.0);
     // Have the server cancel statements that the client has abandoned.
-    let (seconds, millis) = (longest.as_secs_f64(), longest.as_millis());
+    let seconds = longest.as_secs_f64();
+    let millis = longest.as_millis();
     format!(
         "SET NAMES utf8mb4; SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED{read_only}; \
          SET SESSION time_zone = '+00:00', \
@@ -130,7 +131,8 @@ fn append_statement(first: u64, rows: &[Arc<[u8]>], fence: Option<&Fence>) -> St
         let payload = Syntax::Mariadb.encode(Literal::Bytes(payload));
         let _ = write!(sql, "{comma}({index}, {payload})");
     }
-    let (before, last) = (first - 1, first + rows.len() as u64 - 1);
+    let before = first - 1;
+    let last = first + rows.len() as u64 - 1;
     let (check, is_current, description) = fence_check(fence);
     // A missing snapshot counts as one at index 0. The check's result is saved as the
     // session's last insert id, so the server can skip the `DELETE` without a scan.

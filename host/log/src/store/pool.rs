@@ -177,7 +177,9 @@ impl<D: Database> Pool<D> {
             return;
         };
         let known = self.shared.swap(true, Ordering::AcqRel);
-        if let Some(notice) = pooler_mode.notice.filter(|_| !known) {
+        if let Some(notice) = pooler_mode.notice
+            && !known
+        {
             tracing::info!(url = self.url, "{notice}");
         }
     }

@@ -108,7 +108,9 @@ impl Bounds {
     /// An expression for the verdict on `rows`, given an expression for the claimed index.
     /// Only a statement that starts after the claim can allow the append.
     pub(super) fn verdict_sql<S: Dialect>(&self, claimed: &str, rows: &[Arc<[u8]>]) -> String {
-        let (after, limit, expires) = (self.after, self.limit, self.expires.0);
+        let after = self.after;
+        let limit = self.limit;
+        let expires = self.expires.0;
         let Anchor {
             index,
             row,

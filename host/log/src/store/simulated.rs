@@ -318,7 +318,8 @@ impl Simulated {
             limit: u32::MAX,
         };
         let then: FollowUp = {
-            let (bounds, rows) = (bounds.clone(), rows.to_vec());
+            let bounds = bounds.clone();
+            let rows = rows.to_vec();
             Box::new(move |log| {
                 let first = bounds.judge(&fetched(log.clone()).ok()?, &rows).ok()?;
                 Some(Statement::Append { first, rows, fence })

@@ -182,7 +182,8 @@ mod tests {
         let log = Log::open(&url(path), LogOptions::default(), clock()).await;
         let log = log.expect("a log");
         for row in 0..rows {
-            let (key, value) = ("k".to_owned(), vec![row]);
+            let key = "k".to_owned();
+            let value = vec![row];
             let put = log.propose(vec![Command::PutKv { key, value }]);
             put.await.expect("an append");
         }

@@ -137,7 +137,9 @@ async fn divergences(reader: &Reader, findings: &mut Findings) {
         Err(error) => return findings.error(TOPIC, &error),
     };
     for record in records {
-        let (node, reason, index) = (record.node, record.reason, format::grouped(record.index));
+        let node = record.node;
+        let reason = record.reason;
+        let index = format::grouped(record.index);
         let text = format!("node {node} has diverged and is halted: {reason} (index {index})");
         let fix = format!(
             "determine which history is correct, then run: aedile log clear-divergence --node {node}"
@@ -183,7 +185,8 @@ async fn leases(
 /// Reports the settings in force, and how those of the nodes and of this command differ.
 async fn settings(node: &NodeSettings, reader: &Reader, view: &View, findings: &mut Findings) {
     const TOPIC: &str = "settings";
-    let (state, own) = (&view.state, node.services.node_config(&node.runtime));
+    let state = &view.state;
+    let own = node.services.node_config(&node.runtime);
     match Nodes::read(reader).await {
         Ok(nodes) => {
             findings.ok(TOPIC, nodes.describe(&own));

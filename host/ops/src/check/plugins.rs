@@ -28,7 +28,8 @@ pub(super) async fn check(
     for aedile_builtins::Plugin { name, bytes, .. } in aedile_builtins::PLUGINS {
         match engine.inspect(bytes) {
             Ok(found) => {
-                let (version, digest) = (found.manifest.version, format::short(&found.digest));
+                let version = found.manifest.version;
+                let digest = format::short(&found.digest);
                 findings.ok(TOPIC, format!("{name} {version}, built in ({digest})"));
             }
             Err(error) => {
@@ -109,7 +110,8 @@ async fn check_file(engine: &Engine, file: &Path) -> Result<String, Cause> {
     }
     let plugin = engine.load(bytes, &grants).await?;
     check_settings(&plugin, &settings).await?;
-    let (name, version) = (&plugin.manifest().name, &plugin.manifest().version);
+    let name = &plugin.manifest().name;
+    let version = &plugin.manifest().version;
     let digest = format::short(plugin.digest());
     let state = if settings.enabled { "" } else { ", disabled" };
     Ok(format!(

@@ -74,9 +74,9 @@ pub(super) async fn check(
             .view()
             .await
             .is_ok_and(|view| view.state.counts().nodes == 0);
-        findings
-            .0
-            .extend(empty.0.into_iter().filter(|_| still_empty));
+        if still_empty {
+            findings.0.extend(empty.0);
+        }
         return Ok(());
     }
     let builtins = in_force::builtins(&node.runtime.builtins, &node.services.standby, state);

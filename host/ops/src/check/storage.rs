@@ -166,7 +166,8 @@ fn bucket(probe: StoreProbe, findings: &mut Findings) {
 /// # Errors
 /// The store is unusable.
 pub async fn log_store_properties(store: &Store) -> Result<(), StorageError> {
-    let (report, mut findings) = (store.check().await?, Findings::default());
+    let report = store.check().await?;
+    let mut findings = Findings::default();
     properties(store.probe().await, &report, &mut findings);
     for Finding { text, fix, .. } in findings.0 {
         if fix.is_empty() {

@@ -17,7 +17,8 @@ impl Controls<'_> {
             Access::Node(_) => return Err(Error::NoStorage),
         };
         let mut request = ConfirmStore::default();
-        (request.who, request.why) = (self.author.who.clone(), self.author.why.clone());
+        request.who = self.author.who.clone();
+        request.why = self.author.why.clone();
         request.alias = alias;
         let log = self.open().await?;
         let result = confirm_store(&log, &store, request).await;

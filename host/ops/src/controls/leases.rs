@@ -109,11 +109,10 @@ impl Controls<'_> {
             let leases = lease_statuses(&log).await.map_err(log_error)?;
             let lease = find_lease(&leases, &request.lease)?;
             let holder = holder(lease, request.if_epoch).map_err(Error::Precondition)?;
-            let (name, epoch) = (
-                Some(&*lease.name).filter(|it| *it != SHARED_LEASE),
-                lease.epoch,
-            );
-            let (clock, cool_down) = (self.clock(), request.cool_down);
+            let name = Some(&*lease.name).filter(|it| *it != SHARED_LEASE);
+            let epoch = lease.epoch;
+            let clock = self.clock();
+            let cool_down = request.cool_down;
             let at = control::ask_to_step_down(&log, clock, (name, epoch), self.by(), cool_down);
             let at = at.await?;
             Ok(SteppedDown { holder, epoch, at })
@@ -186,7 +185,8 @@ impl Controls<'_> {
             Access::Database(cluster) => cluster.reader().await?,
             Access::Node(node) => return lease_statuses(node.log()).await,
         };
-        let (now, rows) = (reader.database_now().await, reader.lease_rows().await);
+        let now = reader.database_now().await;
+        let rows = reader.lease_rows().await;
         reader.close().await;
         let now = now?.0;
         Ok(rows?

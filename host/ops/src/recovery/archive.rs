@@ -81,8 +81,9 @@ impl Backups {
                         lineage.get_or_insert_with(|| Lineage::of(&replay.history.state));
                     }
                     Err(reason) => {
-                        (listed.rows, listed.times, listed.problem) =
-                            (None, None, Some(reason.to_string()));
+                        listed.rows = None;
+                        listed.times = None;
+                        listed.problem = Some(reason.to_string());
                     }
                 }
             }

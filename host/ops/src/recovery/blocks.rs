@@ -58,7 +58,8 @@ pub(super) async fn copy<'a>(
     };
     let runs: Vec<&[Block]> = blocks.chunk_by(is_near).collect();
     let reads = stream::iter(0..runs.len()).map(|at| {
-        let (first, last) = (&runs[at][0], &runs[at][runs[at].len() - 1]);
+        let first = &runs[at][0];
+        let last = &runs[at][runs[at].len() - 1];
         read(
             store_of(&first.source),
             &first.source,

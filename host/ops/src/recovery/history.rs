@@ -113,7 +113,8 @@ pub(super) async fn read(
     dialect: Dialect,
     progress: &Progress,
 ) -> Result<Deletions, Error> {
-    let (mut history, mut warnings) = (History::default(), Vec::new());
+    let mut history = History::default();
+    let mut warnings = Vec::new();
     for chain in chains {
         progress.set(format!("replaying {}", chain.name));
         let problem = match replay(store, chain, Some(dialect), &mut |step| {
@@ -189,7 +190,8 @@ impl History {
             }
         }
         self.collect_shared_objects();
-        (self.state, self.index) = (state.clone(), index);
+        self.state = state.clone();
+        self.index = index;
     }
 
     fn apply(&mut self, entry: &Entry, archived_at: Option<i64>) {

@@ -48,7 +48,8 @@ pub(super) fn cover(ranges: &[(Range<u64>, u64)], floor: u64) -> Vec<usize> {
         );
         best.push(with.max(best[n]));
     }
-    let (mut chosen, mut n) = (Vec::new(), order.len());
+    let mut chosen = Vec::new();
+    let mut n = order.len();
     while n > 0 {
         if best[n] == best[n - 1] {
             n -= 1;
@@ -65,7 +66,8 @@ pub(super) fn cover(ranges: &[(Range<u64>, u64)], floor: u64) -> Vec<usize> {
 pub(super) fn gaps(whole: Range<u64>, ranges: impl Iterator<Item = Range<u64>>) -> Vec<Offsets> {
     let mut ranges: Vec<_> = ranges.filter(|range| !range.is_empty()).collect();
     ranges.sort_by_key(|range| range.start);
-    let (mut gaps, mut next) = (Vec::new(), whole.start);
+    let mut gaps = Vec::new();
+    let mut next = whole.start;
     for range in ranges
         .into_iter()
         .chain(std::iter::once(whole.end..whole.end))

@@ -78,7 +78,8 @@ impl Cluster {
         name: &str,
         mode: Mode,
     ) -> Result<Purge, Error> {
-        let (store, view) = (self.store()?, log.view());
+        let store = self.store()?;
+        let view = log.view();
         let prune = Prune::plan(&view.state, name, None, None)?;
         require_removed(log, name).await?;
         let mut selection = Selection::default();
@@ -96,10 +97,8 @@ impl Cluster {
             .map(|file| file.as_str().to_owned())
             .collect();
 
-        let (now, own) = (
-            log.database_now().await?.0,
-            format!("{}{name}/", control::PREFIX),
-        );
+        let now = log.database_now().await?.0;
+        let own = format!("{}{name}/", control::PREFIX);
         let mentions = |state: &State, digest: &str, is_own: bool| {
             // A text search also covers the revisions that this version cannot read.
             state.kv_scan(control::PREFIX, None).any(|(key, value)| {
@@ -107,7 +106,8 @@ impl Cluster {
             })
         };
         let is_unused = |module: &Stored| {
-            let (state, digest) = (&log.view().state, &module.key[MODULE_PREFIX.len()..]);
+            let state = &log.view().state;
+            let digest = &module.key[MODULE_PREFIX.len()..];
             let is_old = module.modified.0.saturating_add(MODULE_GRACE_MS) < now;
             !mentions(state, digest, false) && (is_old || mentions(state, digest, true))
         };

@@ -120,7 +120,8 @@ impl Cluster {
 /// Fails if a node runs or a hold is in force. Returns the leases.
 async fn require_unused(reader: &Reader, view: &View) -> Result<Vec<LeaseStatus>, Error> {
     let refuse = |reason| Err(Error::Precondition(format!("cannot uninstall: {reason}")));
-    let (now, nodes) = (reader.database_now().await?.0, reader.nodes().await?);
+    let now = reader.database_now().await?.0;
+    let nodes = reader.nodes().await?;
     let rows = reader.lease_rows().await?.into_iter();
     let leases = Vec::from_iter(rows.map(|row| LeaseStatus::new(row, now)));
     let running = Vec::from_iter(rollout::live(&nodes, now).map(|node| node.node.as_str()));

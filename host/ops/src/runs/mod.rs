@@ -50,7 +50,9 @@ impl RunFeed {
     /// # Errors
     /// The database cannot be read. The cursor does not move, so a retry misses nothing.
     pub async fn poll(&mut self, limit: usize) -> Result<Vec<RunRecord>, Error> {
-        let (mut runs, mut before, mut seen) = (Vec::new(), i64::MAX, self.seen);
+        let mut runs = Vec::new();
+        let mut before = i64::MAX;
+        let mut seen = self.seen;
         while before > self.seen && runs.len() < limit {
             let page = self.reader.runs_before(before, PAGE).await?;
             before = page.get(PAGE as usize - 1).map_or(0, |last| last.id);
@@ -73,7 +75,8 @@ impl RunFeed {
     /// # Errors
     /// The database cannot be read.
     pub async fn plugin_exists(&self) -> Result<bool, Error> {
-        let (name, nodes) = (&self.plugin, self.reader.nodes().await?);
+        let name = &self.plugin;
+        let nodes = self.reader.nodes().await?;
         let mut heartbeats = nodes.iter().map(Heartbeat::of);
         Ok(aedile_builtins::find(name).is_some()
             || heartbeats.any(|node| node.plugin(name).is_some())

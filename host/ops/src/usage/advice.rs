@@ -73,7 +73,8 @@ impl<'a> Advisor<'a> {
             if found.reclaimable_bytes > 0 {
                 (found.command, found.note) = self.remedy(category).unzip();
                 if category == Category::NoncurrentVersions && usage.wal_version_bytes > 0 {
-                    if let Some(command) = found.command.as_mut().filter(|_| self.nodes.is_empty())
+                    if let Some(command) = found.command.as_mut()
+                        && self.nodes.is_empty()
                     {
                         let grace = self.cluster.wal_version_grace.unwrap_or(WAL_VERSION_GRACE);
                         *command += &format!(" --wal-version-grace {}", duration_argument(grace));

@@ -190,7 +190,9 @@ fn parse(stored: &Stored) -> Option<(Chain, File)> {
         generation: generation.parse().ok()?,
         files: Vec::new(),
     };
-    let (first, last, time) = (first.parse().ok()?, last.parse().ok()?, time.parse().ok()?);
+    let first = first.parse().ok()?;
+    let last = last.parse().ok()?;
+    let time = time.parse().ok()?;
     Some((
         chain,
         File {

@@ -169,7 +169,8 @@ pub fn decode(file: &[u8]) -> Result<(Header, Vec<Vec<u8>>), String> {
         let mut body = zstd::Decoder::with_buffer(body)?;
         let mut payloads = Vec::new();
         for _ in 0..count {
-            let (mut length, mut payload) = ([0; 8], Vec::new());
+            let mut length = [0; 8];
+            let mut payload = Vec::new();
             body.read_exact(&mut length)?;
             // No database stores a longer payload.
             let length = u32::try_from(u64::from_be_bytes(length)).map_err(io::Error::other)?;

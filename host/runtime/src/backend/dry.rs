@@ -210,7 +210,8 @@ impl Backend for Dry {
             let later = catalog.current().await;
             let later = later.map_err(|error| BackendError::Unavailable(chain(&error)))?;
             let mut scratch = self.scratch();
-            (scratch.later, scratch.explained) = (Some(later), absent);
+            scratch.later = Some(later);
+            scratch.explained = absent;
         }
         Ok(self.latest())
     }

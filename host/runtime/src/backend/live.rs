@@ -120,7 +120,8 @@ impl Backend for Live {
 
     async fn time(&self) -> Result<DatabaseTime, BackendError> {
         let limit = self.bound()?;
-        let (view, query) = (self.latest(), self.log.database_now());
+        let view = self.latest();
+        let query = self.log.database_now();
         let checked = self.clock_guard.check(&self.clock, &view.state, query);
         match self.clock.timeout(limit, checked).await {
             Ok(now) => now.map_err(|error| BackendError::Unavailable(chain(&error))),

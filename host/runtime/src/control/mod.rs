@@ -112,7 +112,8 @@ pub fn revision_key(name: &str, number: u64) -> String {
 /// Whether two states share the memory of every value below `prefix`, so that parsing them would
 /// give the same result.
 fn shares_values(prefix: &str, one: &aedile_state::State, other: &aedile_state::State) -> bool {
-    let (mut one, mut other) = (one.kv_scan(prefix, None), other.kv_scan(prefix, None));
+    let mut one = one.kv_scan(prefix, None);
+    let mut other = other.kv_scan(prefix, None);
     loop {
         match (one.next(), other.next()) {
             (None, None) => return true,

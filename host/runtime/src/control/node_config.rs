@@ -38,7 +38,9 @@ impl NodeConfig {
     /// a trash.
     pub fn settings(&self) -> BTreeMap<String, Option<String>> {
         let mut values = self.values.clone();
-        if let Some(min_age) = values.get_mut("min-age").filter(|_| self.has_trash) {
+        if let Some(min_age) = values.get_mut("min-age")
+            && self.has_trash
+        {
             *min_age = None;
         }
         values

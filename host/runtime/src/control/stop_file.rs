@@ -117,7 +117,8 @@ fn open(path: &Path) -> io::Result<std::fs::File> {
 #[cfg(unix)]
 fn trusted(metadata: &std::fs::Metadata) -> io::Result<()> {
     use std::os::unix::fs::MetadataExt as _;
-    let (owner, own) = (metadata.uid(), rustix::process::geteuid().as_raw());
+    let owner = metadata.uid();
+    let own = rustix::process::geteuid().as_raw();
     if owner != own && owner != 0 {
         return Err(io::Error::other(format!(
             "it is owned by user {owner}; it must be owned by root or by user {own}, who runs \

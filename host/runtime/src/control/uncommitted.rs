@@ -198,7 +198,8 @@ impl Uncommitted {
                 .map(|(id, finding)| (id.0, finding.clone()))
                 .collect(),
         };
-        let (key, stored) = (KEY.to_owned(), Self::stored(state));
+        let key = KEY.to_owned();
+        let stored = Self::stored(state);
         if (found.count, &found.objects) == (stored.count, &stored.objects) {
             return None;
         }

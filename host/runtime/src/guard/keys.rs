@@ -127,7 +127,8 @@ mod tests {
                 proptest::collection::vec(proptest::sample::select(PARTS), 0..4), 0..4),
         ) {
             let granted = prefixes.iter().map(|parts| parts.concat()).collect();
-            let (key, rule) = (parts.concat(), KeyRule::new("ttl", granted));
+            let key = parts.concat();
+            let rule = KeyRule::new("ttl", granted);
             if rule.check(&key).is_ok() && key.starts_with("aedile/") {
                 proptest::prop_assert!(key.starts_with("aedile/kv/"), "{key:?}");
             }

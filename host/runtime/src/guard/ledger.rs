@@ -48,7 +48,8 @@ impl Uncounted {
         let mut taken = Self::default();
         taken.marked.reserve(ids.len());
         for id in ids {
-            let (own, parts) = (self.marked.take(id), self.parts.remove_entry(id));
+            let own = self.marked.take(id);
+            let parts = self.parts.remove_entry(id);
             if state.mark(*id).is_some() {
                 taken.marked.extend(own);
                 taken.parts.extend(parts);
@@ -138,7 +139,9 @@ impl<B: Backend> Guards<B> {
             if *outcome != DeleteOutcome::Deleted || absent.contains(&id) {
                 continue;
             }
-            if let Some(&composite) = composite_of.get(&id).filter(|_| !has_own_delete(id)) {
+            if let Some(&composite) = composite_of.get(&id)
+                && !has_own_delete(id)
+            {
                 let parts = uncounted.parts.entry(composite).or_default();
                 parts
                     .entry(id)

@@ -151,7 +151,8 @@ impl Rules<'_> {
 
     fn protection(&self, entry: &Leftover, age: Duration) -> Option<Protection> {
         let streams = || Streams::Unknown("old versions are not read".to_owned());
-        let (now, delays) = (self.database_time.0, self.delays);
+        let now = self.database_time.0;
+        let delays = self.delays;
         match (data_object(&entry.key), entry.kind) {
             (Some(id), LeftoverKind::Upload) => self.upload_in_use(id).map(Protection::Referenced),
             (Some(id), LeftoverKind::Version) => {

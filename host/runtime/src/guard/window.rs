@@ -70,8 +70,8 @@ impl Checkpoints {
     fn cutoff(&self, now: i64, window: i64) -> u64 {
         let clock = self.clock(now, window);
         let old = |since: i64| clock.saturating_sub(since) >= window;
-        let window_cutoff = self.marks.iter().filter(|(_, since)| old(*since));
-        window_cutoff.map(|(place, _)| *place).max().unwrap_or(0)
+        let elapsed = self.marks.iter().filter(|(_, since)| old(*since));
+        elapsed.map(|(place, _)| *place).max().unwrap_or(0)
     }
 
     fn time_left(&self, mark: u64, now: i64, window: Duration) -> Duration {
@@ -93,9 +93,9 @@ impl Checkpoints {
         if !(unseen && apart) && (0..part).contains(&now.saturating_sub(self.at)) {
             return None;
         }
-        let window_cutoff = self.cutoff(now, window);
+        let cutoff = self.cutoff(now, window);
         let mut marks = self.marks.clone();
-        marks.retain(|(place, _)| *place >= window_cutoff);
+        marks.retain(|(place, _)| *place >= cutoff);
         if unseen && apart {
             marks.push((next, clock));
         }
@@ -131,7 +131,7 @@ pub fn undelete_time_left(state: &State, mark: u64, now: i64, window: Duration) 
 #[derive(Debug)]
 pub(crate) struct Window {
     length: Duration,
-    window_cutoff: AtomicU64,
+    cutoff: AtomicU64,
     /// The time of the next refresh.
     next_refresh: Mutex<BootInstant>,
 }
@@ -144,10 +144,10 @@ impl Default for Window {
 
 impl Window {
     pub(crate) fn new(length: Duration) -> Self {
-        let window_cutoff = if length.is_zero() { u64::MAX } else { 0 };
+        let cutoff = if length.is_zero() { u64::MAX } else { 0 };
         Self {
             length,
-            window_cutoff: AtomicU64::new(window_cutoff),
+            cutoff: AtomicU64::new(cutoff),
             next_refresh: Mutex::default(),
         }
     }
@@ -155,7 +155,7 @@ impl Window {
     /// A snapshot for a concurrent dry run.
     pub(crate) fn snapshot(&self) -> Self {
         let window = Self::new(self.length);
-        window.window_cutoff.store(self.cutoff(), Ordering::Relaxed);
+        window.cutoff.store(self.cutoff(), Ordering::Relaxed);
         window
     }
 
@@ -165,12 +165,12 @@ impl Window {
 
     /// The sequence number below which marks have left the window.
     pub(crate) fn cutoff(&self) -> u64 {
-        self.window_cutoff.load(Ordering::Relaxed)
+        self.cutoff.load(Ordering::Relaxed)
     }
 
     /// Recomputes the cutoff at database time `now`.
     pub(crate) fn update(&self, state: &State, now: i64) {
-        self.window_cutoff
+        self.cutoff
             .store(window_cutoff(state, now, self.length), Ordering::Relaxed);
     }
 
@@ -191,16 +191,11 @@ impl Window {
     /// Records a checkpoint and advances the cutoff. Does no I/O if the window is disabled
     /// or no mark is waiting.
     pub(super) async fn refresh(&self, backend: &impl Backend) -> Result<(), BackendError> {
-        let window_cutoff = self.cutoff();
-        if window_cutoff == u64::MAX {
+        let cutoff = self.cutoff();
+        if cutoff == u64::MAX {
             return Ok(());
         }
-        let waits = |state: &State| {
-            state
-                .marks_after(window_cutoff.checked_sub(1))
-                .next()
-                .is_some()
-        };
+        let waits = |state: &State| state.marks_after(cutoff.checked_sub(1)).next().is_some();
         if !waits(&backend.latest().state) || !self.due(backend.clock().boot()) {
             return Ok(());
         }
@@ -254,9 +249,12 @@ mod tests {
         /// No mark is released early, except by a quarter of the window per clock jump.
         #[test]
         fn no_mark_is_taken_for_older_than_it_is(steps in steps()) {
-            let (mut real, mut offset, mut leaps) = (0_i64, 1_800_000_000_000_i64, Vec::new());
+            let mut real = 0_i64;
+            let mut offset = 1_800_000_000_000_i64;
+            let mut leaps = Vec::new();
             let mut came: Vec<i64> = Vec::new();
-            let (mut kept, mut before) = (Checkpoints::default(), Checkpoints::default());
+            let mut kept = Checkpoints::default();
+            let mut before = Checkpoints::default();
             for step in steps {
                 match step {
                     Step::Marks(count) => came.extend((0..count).map(|_| real)),
@@ -267,8 +265,8 @@ mod tests {
                     }
                     Step::LinkState { stale } => {
                         let now = real + offset;
-                        let window_cutoff = kept.cutoff(now, WINDOW);
-                        for &at in came.iter().take(window_cutoff as usize) {
+                        let cutoff = kept.cutoff(now, WINDOW);
+                        for &at in came.iter().take(cutoff as usize) {
                             let leapt = leaps.iter().filter(|leap| **leap >= at).count() as i64;
                             prop_assert!(real - at >= WINDOW - leapt * (WINDOW / 4));
                         }
@@ -285,7 +283,8 @@ mod tests {
 
     #[test]
     fn time_left_counts_from_the_first_checkpoint_after_the_mark() {
-        let (start, window) = (1_800_000_000_000, Duration::from_millis(WINDOW as u64));
+        let start = 1_800_000_000_000;
+        let window = Duration::from_millis(WINDOW as u64);
         let first = Checkpoints::default().after(2, start, WINDOW).expect("due");
         let second = first.after(3, start + 1000, WINDOW).expect("due");
         let left = |mark| second.time_left(mark, start + 1500, window).as_millis();
@@ -300,8 +299,8 @@ mod tests {
         // Add one mark per step and refresh every half interval.
         for step in 0..1000 {
             let now = start + step * part / 2;
-            let window_cutoff = seen.cutoff(now, WINDOW) as i64;
-            let oldest = step - window_cutoff;
+            let cutoff = seen.cutoff(now, WINDOW) as i64;
+            let oldest = step - cutoff;
             assert!(oldest * part / 2 <= WINDOW + 3 * part, "{step}: {oldest}");
             if let Some(new) = seen.after(step as u64 + 1, now, WINDOW) {
                 seen = new;

@@ -14,7 +14,8 @@ use crate::guard::{Item, item};
 
 impl<B: Backend> PluginHost<B> {
     pub(super) async fn expire(&self) -> Call<Answer> {
-        let (guards, plugin) = (self.guards.clone(), self.plugin.clone());
+        let guards = self.guards.clone();
+        let plugin = self.plugin.clone();
         let item = self
             .tracked(async move { guards.expire(&plugin).await })
             .await?;
@@ -23,28 +24,34 @@ impl<B: Backend> PluginHost<B> {
 
     pub(super) async fn clean(&self, ids: Vec<u64>) -> Call<Vec<Answer>> {
         let ids: Vec<ObjectId> = ids.into_iter().map(ObjectId).collect();
-        let (guards, plugin) = (self.guards.clone(), self.plugin.clone());
+        let guards = self.guards.clone();
+        let plugin = self.plugin.clone();
         let items = self
             .tracked(async move { guards.clean(&plugin, &ids).await })
             .await?;
         Ok(items.map(|items| self.answers("CleanDestroyedObjects", items)))
     }
 
-    pub(super) async fn put(&mut self, entries: Vec<Put>, if_absent: bool) -> Call<Vec<Answer>> {
+    pub(super) async fn put(&mut self, entries: Vec<Put>) -> Call<Vec<Answer>> {
         let judged = entries
             .into_iter()
             .map(|Put { key, value }| {
-                if if_absent {
-                    self.admit(&key, Write::PutIfAbsent(&value))?;
-                    Ok(Command::PutKvIfAbsent { key, value })
-                } else {
-                    self.admit(&key, Write::Put(&value))?;
-                    Ok(Command::PutKv { key, value })
-                }
+                self.admit(&key, Write::Put(&value))?;
+                Ok(Command::PutKv { key, value })
             })
             .collect();
-        let command = if if_absent { "PutKvIfAbsent" } else { "PutKv" };
-        self.propose_writes(command, judged).await
+        self.propose_writes("PutKv", judged).await
+    }
+
+    pub(super) async fn put_if_absent(&mut self, entries: Vec<Put>) -> Call<Vec<Answer>> {
+        let judged = entries
+            .into_iter()
+            .map(|Put { key, value }| {
+                self.admit(&key, Write::PutIfAbsent(&value))?;
+                Ok(Command::PutKvIfAbsent { key, value })
+            })
+            .collect();
+        self.propose_writes("PutKvIfAbsent", judged).await
     }
 
     pub(super) async fn remove(&mut self, keys: Vec<String>) -> Call<Vec<Answer>> {
@@ -141,7 +148,8 @@ impl<B: Backend> PluginHost<B> {
                 .append_budgets
                 .charge(&self.plugin, &commands)
                 .map_err(|detail| Fatal::Limit(LimitName::AppendBytes, detail))?;
-            let (guards, plugin) = (self.guards.clone(), self.plugin.clone());
+            let guards = self.guards.clone();
+            let plugin = self.plugin.clone();
             let answers = self
                 .tracked(async move { guards.propose_other(&plugin, commands).await })
                 .await?;

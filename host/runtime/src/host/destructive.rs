@@ -255,7 +255,8 @@ pub(super) fn transfer(view: &View, transfer: Transfer) -> Checked {
         .state
         .stream(StreamId(id))
         .ok_or_else(|| format!("stream {id} does not exist"))?;
-    let (from, to) = (NodeId(transfer.source), NodeId(transfer.target));
+    let from = NodeId(transfer.source);
+    let to = NodeId(transfer.target);
     if stream.state != StreamState::Opened || stream.node != from {
         return Err(format!("stream {id} is not open on node {from}"));
     }

@@ -26,7 +26,8 @@ impl<B: Backend> PluginHost<B> {
                 return Ok(Err(error));
             }
         };
-        let (guards, plugin) = (self.guards.clone(), self.plugin.clone());
+        let guards = self.guards.clone();
+        let plugin = self.plugin.clone();
         let send = async move {
             let backend = &guards.backend;
             if backend.begin(&plugin, request.effect())? == Mode::Simulated {

@@ -299,11 +299,11 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
     }
 
     async fn put_kv(&mut self, entries: Vec<Put>) -> Call<Vec<Answer>> {
-        self.put(entries, false).await
+        self.put(entries).await
     }
 
     async fn put_kv_if_absent(&mut self, entries: Vec<Put>) -> Call<Vec<Answer>> {
-        self.put(entries, true).await
+        self.put_if_absent(entries).await
     }
 
     async fn delete_kv(&mut self, keys: Vec<String>) -> Call<Vec<Answer>> {
@@ -318,7 +318,8 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
         let wanted = streams.iter().map(|at| StreamId(at.id)).collect();
         // Build these once per call from the fresh view. The tick's cached names could miss
         // a stream that was named since.
-        let (shared, registry) = (OnceLock::new(), OnceLock::new());
+        let shared = OnceLock::new();
+        let registry = OnceLock::new();
         self.checked("DeleteStream", streams, move |view, at| {
             let shared = shared.get_or_init(|| view.state.in_stream_sets(&wanted));
             destructive::unnamed(

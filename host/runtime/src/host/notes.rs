@@ -172,7 +172,8 @@ impl TickRecorder {
     pub(crate) fn answers(&self, command: &'static str, answers: &[&'static str]) {
         let mut noted = self.noted();
         for run in answers.chunk_by(PartialEq::eq) {
-            let (answer, count) = (run[0], run.len() as u64);
+            let answer = run[0];
+            let count = run.len() as u64;
             *noted.answers.entry(answer).or_default() += count;
             let of_command = noted.commands.entry(command).or_default();
             *of_command.entry(answer).or_default() += count;

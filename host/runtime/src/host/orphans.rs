@@ -41,7 +41,8 @@ impl<B: Backend> PluginHost<B> {
             })
             .await?;
         if let Ok(SweepStep { found, .. }) = &portion
-            && let Some(reason) = found.held.as_ref().filter(|_| approved > 0)
+            && let Some(reason) = found.held.as_ref()
+            && approved > 0
         {
             let text = format!("the approval of {approved} is too small: {reason}");
             return Ok(Err(HostError::InvalidArgument(text)));

@@ -14,7 +14,8 @@ use crate::guard;
 impl<B: Backend> PluginHost<B> {
     pub(super) async fn delete_bytes(&self, ids: Vec<u64>) -> Call<Vec<DeleteOutcome>> {
         let asked: Vec<ObjectId> = ids.iter().copied().map(ObjectId).collect();
-        let (guards, plugin) = (self.guards.clone(), self.plugin.clone());
+        let guards = self.guards.clone();
+        let plugin = self.plugin.clone();
         let limit = guard::CallLimit::new(ids.len(), &self.stop);
         // The task outlives an interrupted tick, but only to join its requests.
         let _interrupted = limit.end_on_drop();

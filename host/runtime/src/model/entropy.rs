@@ -77,7 +77,8 @@ mod tests {
 
     #[test]
     fn a_seed_repeats_and_bounds_hold() {
-        let (a, b) = (Entropy::new(Some(7)), Entropy::new(Some(7)));
+        let a = Entropy::new(Some(7));
+        let b = Entropy::new(Some(7));
         let base = Duration::from_secs(8);
         for _ in 0..1000 {
             assert_eq!(a.next(), b.next());

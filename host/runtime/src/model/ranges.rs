@@ -16,7 +16,8 @@ pub(crate) fn range_sizes(
         return (sizes.to_vec(), false);
     }
     let weight = |range: &Range| u128::from(range.end_offset.saturating_sub(range.start_offset));
-    let (mut bytes_left, mut weight_left) = (size, ranges.iter().map(weight).sum::<u128>());
+    let mut bytes_left = size;
+    let mut weight_left = ranges.iter().map(weight).sum::<u128>();
     let sizes = ranges.iter().map(|range| {
         let share = (u128::from(bytes_left) * weight(range)).checked_div(weight_left);
         let share = share.map_or(bytes_left, |share| share as u64);

@@ -70,7 +70,8 @@ impl Watchdog {
         let now = self.clock.boot();
         lock(&self.tasks).values().find_map(|task| {
             let (polled, limit) = *lock(&task.progress);
-            let (name, seconds) = (&task.name, limit.as_secs());
+            let name = &task.name;
+            let seconds = limit.as_secs();
             (now.since(polled) >= limit)
                 .then(|| format!("{name} has made no progress for {seconds} s"))
         })

@@ -57,14 +57,16 @@ impl Head {
 /// Watches the backlogs while this node holds the shared lease. Sends no requests.
 pub(crate) async fn follow(context: &NodeContext) -> Infallible {
     let clock = &context.deps.clock;
-    let (mut marks, mut reservations) = (Head::default(), Head::default());
+    let mut marks = Head::default();
+    let mut reservations = Head::default();
     loop {
         clock.sleep(POLL).await;
         if context.leases.shared_lease().role != Role::Holder {
             (marks, reservations) = Default::default();
             continue;
         }
-        let (builder, view) = (StatusBuilder::new(context), context.deps.log.view());
+        let builder = StatusBuilder::new(context);
+        let view = context.deps.log.view();
         let status = builder.build();
         let lapsed = view.state.lapsed(clock.unix().0).next().map(|(_, id)| id.0);
         for (head, entry, backlog, grant) in [

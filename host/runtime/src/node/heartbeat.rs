@@ -122,7 +122,8 @@ impl HeartbeatWriter {
     }
 
     async fn beat_if_due(&mut self) {
-        let (since, now) = (self.since_last(), self.context.deps.clock.boot());
+        let since = self.since_last();
+        let now = self.context.deps.clock.boot();
         let is_early = since < MIN_INTERVAL;
         if is_early && self.paced_until.since(now) >= MIN_INTERVAL * BURST {
             return;
@@ -154,9 +155,11 @@ impl HeartbeatWriter {
     /// Followers read the database clock too, so that one that takes over after a
     /// jump knows the time from before it.
     async fn check_clock(&self) {
-        let (clock, log) = (&self.context.deps.clock, &self.context.deps.log);
+        let clock = &self.context.deps.clock;
+        let log = &self.context.deps.log;
         if self.failures == 0 {
-            let (view, guard) = (log.view(), &self.context.clock_guard);
+            let view = log.view();
+            let guard = &self.context.clock_guard;
             let check = guard.check(clock, &view.state, log.database_now());
             // The next heartbeat tries again.
             let _ = clock.timeout(WRITE_TIMEOUT, check).await;

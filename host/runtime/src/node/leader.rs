@@ -353,10 +353,8 @@ impl Leader {
     }
 
     fn record(&self, term: &Term) -> RunRecord {
-        let (node, now) = (
-            &self.context.deps.options.node,
-            self.context.deps.clock.unix(),
-        );
+        let node = &self.context.deps.options.node;
+        let now = self.context.deps.clock.unix();
         record(self.lease.as_deref(), node, &term.holder, term.epoch, now)
     }
 

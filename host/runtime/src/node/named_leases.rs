@@ -67,9 +67,8 @@ impl NamedLeases {
             }
             let begun = self.begin(lease);
             let last_error = begun.err().map(|error| chain(&error));
-            if let Some(error) = last_error
-                .as_ref()
-                .filter(|_| last_error != self.last_error)
+            if let Some(error) = last_error.as_ref()
+                && last_error != self.last_error
             {
                 tracing::error!(lease, %error, "this node cannot contend for a lease");
             }

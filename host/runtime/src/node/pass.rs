@@ -59,7 +59,8 @@ pub(crate) async fn run(
     election.occupy(context, true).await;
     let keeper = &election.keeper;
     let held = AcquiredTerm::begin(context, keeper, wait, stop).await?;
-    let (node, clock) = (&context.deps.options.node, &context.deps.clock);
+    let node = &context.deps.options.node;
+    let clock = &context.deps.clock;
     let term = held.term.clone();
     let new_record = || record(None, node, &term.holder, term.epoch, clock.unix());
     context.leases.history.enqueue(new_record());
@@ -185,11 +186,8 @@ async fn lead(
     let set = context.plugins.for_single_pass();
     let all = context.plugins.set.borrow().clone();
     for (name, loaded) in &all.plugins {
-        if let Some(lease) = loaded
-            .settings
-            .lease
-            .as_ref()
-            .filter(|_| loaded.settings.enabled)
+        if let Some(lease) = loaded.settings.lease.as_ref()
+            && loaded.settings.enabled
         {
             tracing::info!(
                 plugin = name,
@@ -230,7 +228,8 @@ async fn lead(
         }
     }
     let recorder = || {
-        let (log, clock) = (context.deps.log.clone(), context.deps.clock.clone());
+        let log = context.deps.log.clone();
+        let clock = context.deps.clock.clone();
         RunRecorder::new(log, clock, identity.clone(), context.plugins.health.clone())
     };
     let interrupted = |_| {

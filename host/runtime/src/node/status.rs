@@ -137,12 +137,12 @@ impl<'a> StatusBuilder<'a> {
         };
         let held = self.held().into_iter().map(|(id, ..)| id);
         let held: BTreeSet<ObjectId> = held.collect();
-        let ripe = self.window().map_or(u64::MAX, |window| window.ripe);
+        let cutoff = self.window().map_or(u64::MAX, |window| window.ripe);
         let mut marks = self.view.state.marks_after(None);
         marks
             .find(|(_, id, _)| !held.contains(id) && !left(*id))
             .map(|(place, ..)| place)
-            .filter(|place| *place < ripe)
+            .filter(|place| *place < cutoff)
     }
 
     fn stop_file(&self, stops: &StopList, set: &PluginSet) -> Option<StopFile> {

@@ -30,7 +30,8 @@ const PROBE: Duration = Duration::from_secs(10);
 /// sends no requests.
 pub(crate) async fn follow(context: &NodeContext, takes_over: bool) -> Infallible {
     let access = &context.store_health.access;
-    let (mut next_probe, mut failed_before) = (context.deps.clock.boot(), false);
+    let mut next_probe = context.deps.clock.boot();
+    let mut failed_before = false;
     let mut archive = None;
     loop {
         let current = access.borrow().clone();

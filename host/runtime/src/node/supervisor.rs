@@ -60,7 +60,8 @@ impl Supervisor {
         let shutdown = CancellationToken::new();
         let heartbeat =
             tokio::spawn(HeartbeatWriter::new(self.context.clone()).run(shutdown.clone()));
-        let (context, takes_over) = (self.context.clone(), self.takes_over);
+        let context = self.context.clone();
+        let takes_over = self.takes_over;
         if takes_over {
             context
                 .store_health

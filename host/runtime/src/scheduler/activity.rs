@@ -87,7 +87,9 @@ impl Entry {
     fn report(&self, clock: &SharedClock) -> Activity {
         let log = self.log.recent(clock.unix().0);
         let running = lock(&self.run).as_mut().and_then(|run| {
-            if let Some(line) = log.lines.last().filter(|_| log.end.lines > run.lines_seen) {
+            if let Some(line) = log.lines.last()
+                && log.end.lines > run.lines_seen
+            {
                 run.progress.latest.clone_from(&line.text);
                 run.lines_seen = log.end.lines;
             }

@@ -134,7 +134,8 @@ impl Progress {
 
     /// Records one comparison.
     fn compared(&mut self, difference: Option<String>) -> Step {
-        (self.retries, self.obstacle) = (0, None);
+        self.retries = 0;
+        self.obstacle = None;
         self.done = self.done.saturating_add(1);
         if difference.is_some() {
             self.differing = self.differing.saturating_add(1);

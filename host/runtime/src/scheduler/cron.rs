@@ -70,7 +70,8 @@ pub(crate) fn has_changed(state: &State, loaded: &LoadedPlugin) -> bool {
 /// The time up to which no run is owed: the last completed run, or when the schedule was set.
 /// `None` if neither is known.
 pub(crate) fn done(state: &State, loaded: &LoadedPlugin, now: UnixMillis) -> Option<UnixMillis> {
-    let (name, changed) = (loaded.name(), has_changed(state, loaded));
+    let name = loaded.name();
+    let changed = has_changed(state, loaded);
     let noted = state
         .kv_get(&format!("{DONE_PREFIX}{name}"))
         .filter(|_| !changed)
@@ -102,7 +103,8 @@ pub(crate) fn done(state: &State, loaded: &LoadedPlugin, now: UnixMillis) -> Opt
 /// Records that the runs of the current schedule up to `done` are complete, unless that
 /// schedule is recorded already.
 pub(crate) async fn begin<B: Backend>(guards: &Guards<B>, loaded: &LoadedPlugin, done: UnixMillis) {
-    let (name, text) = (loaded.name(), loaded.timetable.text());
+    let name = loaded.name();
+    let text = loaded.timetable.text();
     if recorded_schedule(&guards.backend.latest().state, name) != Some(text.as_bytes()) {
         note(guards, name, done).await;
         last_run::write(guards, SCHEDULE_PREFIX, name, text).await;
@@ -140,7 +142,8 @@ pub(super) async fn suspend_inactive<B: Backend>(
         .filter(is_removed)
         .map(|(name, _)| (&**name, None));
     let present = local(now).map(|it| (it.name(), it.settings.enabled.then_some(&it.timetable)));
-    let (view, mut commands) = (guards.backend.latest(), Vec::new());
+    let view = guards.backend.latest();
+    let mut commands = Vec::new();
     for (name, timetable) in present.chain(removed) {
         let follows_cron = matches!(timetable, Some(Timetable::Cron(_)));
         if !follows_cron && recorded_schedule(&view.state, name).is_some_and(|it| !it.is_empty()) {

@@ -106,7 +106,8 @@ mod tests {
 
     #[test]
     fn a_labeled_gauge_lasts_until_a_complete_run_omits_it() {
-        let (a, b) = (r#"g{s="a"}"#, r#"g{s="b"}"#);
+        let a = r#"g{s="a"}"#;
+        let b = r#"g{s="b"}"#;
         let mut metrics = CustomMetrics::default();
         metrics.record(&tick([a, "plain"], true));
         metrics.record(&tick([b], false));

@@ -414,7 +414,8 @@ impl Entry {
 
 /// Logs health transitions only. Repeated failures and occasional retries are not logged.
 fn log_transition(loaded: &LoadedPlugin, before: &CircuitBreaker, after: &CircuitBreaker) {
-    let (plugin, version) = (loaded.name(), &loaded.plugin.manifest().version);
+    let plugin = loaded.name();
+    let version = &loaded.plugin.manifest().version;
     let reason = after.error.as_deref().unwrap_or_default();
     if after.quarantined && !before.quarantined {
         tracing::warn!(plugin, version, reason, "plugin quarantined");

@@ -36,7 +36,8 @@ pub(super) fn is_worth_recording(interval: Duration, ticked: &TickResult) -> boo
 
 /// Identifies the revision, module and configuration. A change of any ticks at once.
 fn version(loaded: &LoadedPlugin) -> String {
-    let (revision, digest) = (loaded.revision.unwrap_or(0), loaded.plugin.digest());
+    let revision = loaded.revision.unwrap_or(0);
+    let digest = loaded.plugin.digest();
     aedile_supply::sha256_hex(format!("{revision} {digest} {}", loaded.config).as_bytes())
 }
 

@@ -6,7 +6,8 @@ use crate::source::LoadedPlugin;
 
 /// Records the metrics of a finished tick.
 pub(crate) fn tick(loaded: &LoadedPlugin, ticked: &TickResult) {
-    let (name, version) = (loaded.name(), loaded.manifest().version.to_string());
+    let name = loaded.name();
+    let version = loaded.manifest().version.to_string();
     let of = |more: &[(&'static str, &'static str)]| labels(name, &version, more);
     metrics::counter!(
         "aedile_plugin_ticks_total",

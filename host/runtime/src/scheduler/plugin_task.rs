@@ -349,7 +349,8 @@ impl PluginTask {
     }
 
     async fn resume_interval(&self, loaded: &LoadedPlugin, period: &Interval) -> Option<Due> {
-        let (term, mut wait) = (&self.term, Duration::ZERO);
+        let term = &self.term;
+        let mut wait = Duration::ZERO;
         let last = last_run::read(&term.guards.backend.latest().state, loaded);
         if let Some(last) = last {
             // The previous leader may have stopped between its two writes.
@@ -364,7 +365,8 @@ impl PluginTask {
     }
 
     async fn resume_cron(&mut self, loaded: &LoadedPlugin, cron: &Cron) -> Option<Due> {
-        let (now, guards) = (self.now().await?, &self.term.guards);
+        let now = self.now().await?;
+        let guards = &self.term.guards;
         let boot = self.term.clock.boot();
         let view = guards.backend.latest();
         self.done
@@ -440,7 +442,9 @@ impl PluginTask {
         ticked: &TickResult,
         wait: Option<Duration>,
     ) -> Option<Duration> {
-        let (term, revision, wait) = (&self.term, loaded.revision?, wait?.min(PROBATION_BACKOFF));
+        let term = &self.term;
+        let revision = loaded.revision?;
+        let wait = wait?.min(PROBATION_BACKOFF);
         let shortened = matches!(ticked.end.failure, Some(Failure::Reject | Failure::Fault))
             && !has_passed_probation(&term.guards.backend.latest().state, &self.name, revision)
             && term
@@ -585,7 +589,8 @@ impl TermContext {
     /// The stop signal and authority check for a tick.
     fn control(&self, stop: &CancellationToken, halt: &CancellationToken) -> Control {
         let authority = self.guards.backend.authority.clone();
-        let (hard, halt) = (self.hard.clone(), halt.clone());
+        let hard = self.hard.clone();
+        let halt = halt.clone();
         Control {
             authority: Arc::new(move || {
                 !hard.is_cancelled() && !halt.is_cancelled() && authority.holds()

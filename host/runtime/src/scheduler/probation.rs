@@ -149,7 +149,8 @@ impl RevisionWriter<'_> {
     async fn write(&self, number: u64, record: Record, action: Action, why: &str) {
         let who = format!("{AUTOMATIC_AUTHOR}{}", self.node);
         let record = record.by(action, &who, why);
-        let (plugin, of) = (self.name, record.of);
+        let plugin = self.name;
+        let of = record.of;
         match control::write(self.log, self.name, number, record).await {
             Ok(WriteOutcome::Written { number: next }) => {
                 tracing::warn!(plugin, revision = number, %action, of, next, why, "wrote an automatic revision");

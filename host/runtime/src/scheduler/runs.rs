@@ -250,7 +250,8 @@ mod tests {
     fn streak_totals_saturate() {
         let mut streak = Streak::default();
         let mut ticked = TickResult::for_test("", None, false);
-        (ticked.done, ticked.failed) = (u64::MAX, u64::MAX);
+        ticked.done = u64::MAX;
+        ticked.failed = u64::MAX;
         ticked.effects = 1;
         for _ in 0..2 {
             streak.add(&ticked);

@@ -119,7 +119,8 @@ async fn housekeeping(term: &TermContext, set: watch::Receiver<Arc<PluginSet>>) 
         if term.clock.boot() >= next_report && log_reclaimed(&term.guards) {
             next_report = term.clock.boot() + REPORT_INTERVAL;
         }
-        let (lease, epoch) = (term.lease.as_deref(), term.identity.epoch);
+        let lease = term.lease.as_deref();
+        let epoch = term.identity.epoch;
         if let Some(request) = step_down(&term.guards, lease, epoch).await {
             let _ = term.step_down.set(request);
             term.soft.cancel();
@@ -181,7 +182,8 @@ async fn run(term: &Arc<TermContext>, set: &mut watch::Receiver<Arc<PluginSet>>)
     let mut names: HashMap<tokio::task::Id, String> = HashMap::new();
     let mut running: BTreeMap<String, CancellationToken> = BTreeMap::new();
     let housekeeper = tokio::spawn({
-        let (term, set) = (term.clone(), set.clone());
+        let term = term.clone();
+        let set = set.clone();
         async move {
             let watched = term.watchdog.register("housekeeping");
             let owner = QueueOwner::of(&term);

@@ -214,7 +214,8 @@ async fn untraced<B: Backend + std::fmt::Debug>(
 ) -> TickResult {
     let guards = &capabilities.guards;
     let clock = guards.backend.clock().clone();
-    let (began, started) = (clock.boot(), clock.unix());
+    let began = clock.boot();
+    let started = clock.unix();
     let view = async {
         let view = guards.backend.fresh().await?;
         guards.load_held_streams(&view.state).await?;
@@ -259,7 +260,8 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
 ) -> TickResult {
     let guards = &capabilities.guards;
     let clock = guards.backend.clock().clone();
-    let (began, started) = (clock.boot(), clock.unix());
+    let began = clock.boot();
+    let started = clock.unix();
     if let Err(reason) =
         state_version::check(&view.state, loaded.name(), loaded.plugin.state_version())
     {

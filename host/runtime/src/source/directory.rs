@@ -272,7 +272,9 @@ impl Directory {
                     keeps_running: false,
                 });
             }
-            if let Some(owner) = owner.filter(|_| !reserved) {
+            if let Some(owner) = owner
+                && !reserved
+            {
                 owners.insert(name, owner);
             }
         }
@@ -302,12 +304,15 @@ impl File {
             .as_ref()
             .ok()
             .and_then(|content| content.settings_file.clone());
-        let (path, engine, trust) = (path.to_owned(), engine.clone(), trust.clone());
+        let path = path.to_owned();
+        let engine = engine.clone();
+        let trust = trust.clone();
         let task = tokio::spawn(async move {
             let content = content.map_err(|error| Refused::unnamed(error.to_string()))?;
             ready(&path, content, &engine, &trust).await
         });
-        (self.attempted, self.pending) = (Some(stamp), None);
+        self.attempted = Some(stamp);
+        self.pending = None;
         self.loading = Some((AbortOnDropHandle::new(task), settings_file));
         true
     }
@@ -391,7 +396,8 @@ async fn ready(
         .check(&bytes, signature.as_deref())
         .map_err(|error| refused(None, chain(&error)))?;
     let origin = path.display().to_string();
-    let (set, grant_source) = (settings.clone(), GrantSource::Settings);
+    let set = settings.clone();
+    let grant_source = GrantSource::Settings;
     load(engine, bytes.into(), set, grant_source, origin)
         .await
         .map_err(|failure| refused(failure.plugin, failure.text))

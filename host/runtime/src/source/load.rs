@@ -52,7 +52,8 @@ impl LoadedPlugin {
 
     /// Whether `settings` would disable the plugin or remove one of its grants or prefixes.
     pub(crate) fn exceeds(&self, settings: &PluginSettings) -> bool {
-        let (has, may) = (&self.settings, settings);
+        let has = &self.settings;
+        let may = settings;
         let beyond = |has: &[String], may: &[String]| has.iter().any(|text| !may.contains(text));
         !may.enabled
             || beyond(&has.grants, &may.grants)

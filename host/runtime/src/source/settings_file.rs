@@ -60,7 +60,8 @@ impl SettingsFile {
     /// The file is unreadable, too large or invalid. The error does not include the path.
     pub fn read(&self) -> io::Result<PluginSettings> {
         for other in &self.shadowed {
-            let (other, used) = (other.display(), self.path.display());
+            let other = other.display();
+            let used = self.path.display();
             tracing::warn!("{other} is not used, because {used} takes precedence");
         }
         let invalid = |reason: String| io::Error::new(io::ErrorKind::InvalidData, reason);

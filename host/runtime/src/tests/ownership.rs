@@ -106,7 +106,8 @@ impl TestEnvironment {
     /// The guards of a dry run that starts now, and their clock.
     async fn guards(&self) -> (Guards<Dry>, ManualClock) {
         let clock = ManualClock::new(UnixMillis(NOW));
-        let (view, store) = (self.cluster.view().await, self.cluster.store());
+        let view = self.cluster.view().await;
+        let store = self.cluster.store();
         let dry = Dry::new(view, UnixMillis(NOW), store, Arc::new(clock.clone()));
         let guards = Guards::new(
             dry.with_catalog(Some(Arc::new(self.reader().await))),
@@ -288,7 +289,8 @@ async fn what_picomq_uploads_or_deletes_after_the_view_is_not_evidence() {
     for uploads in [true, false] {
         let mut env = TestEnvironment::new(20, 5).await;
         let sampled = env.cluster.view().await;
-        let (live, marked) = (env.live.clone(), env.marked.clone());
+        let live = env.live.clone();
+        let marked = env.marked.clone();
         env.change(|world| world.compact(&live, &[Operation::Delete; 20]))
             .await;
         env.cluster.remove(&live);
@@ -300,7 +302,8 @@ async fn what_picomq_uploads_or_deletes_after_the_view_is_not_evidence() {
             env.change(|world| world.clean(&[live, marked].concat()))
                 .await;
         }
-        let (reader, store) = (env.reader().await, env.cluster.store());
+        let reader = env.reader().await;
+        let store = env.cluster.store();
         let options = RuntimeOptions::default();
         let verdict = verify_store_with_reader(&reader, &sampled, &store, &options).await;
         assert!(

@@ -279,7 +279,8 @@ async fn a_run_is_not_made_up_for_if_the_plugin_was_disabled_or_had_another_sche
     let cluster = Cluster::with(&World::new().commands).await;
     write(&cluster, "ttl.wasm", KV_TTL);
     write(&cluster, "ttl.toml", &cron);
-    let (handle, log) = (start(&cluster).await, cluster.log().await);
+    let handle = start(&cluster).await;
+    let log = cluster.log().await;
     let until_suspended = async |expected: bool| {
         let mut views = log.views();
         let recorded =

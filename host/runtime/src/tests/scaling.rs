@@ -22,9 +22,11 @@ use crate::source::{GrantSource, PluginSet, load};
 
 /// The instructions of one tick of `retention` with a rule for each stream.
 async fn retention_fuel(engine: &Engine, streams: usize) -> u64 {
-    let (mut world, mut rules) = (World::new(), Vec::new());
+    let mut world = World::new();
+    let mut rules = Vec::new();
     for number in 0..streams {
-        let (node, node_epoch) = (NODE, EPOCH);
+        let node = NODE;
+        let node_epoch = EPOCH;
         let Value::Id(id) = world.apply(Command::CreateStream { node, node_epoch }) else {
             panic!("no stream id");
         };
@@ -48,7 +50,8 @@ async fn retention_fuel(engine: &Engine, streams: usize) -> u64 {
     let loaded = loaded.await.expect("it loads");
 
     let cluster = Cluster::with(&world.commands).await;
-    let (log, stop) = (cluster.log().await, CancellationToken::new());
+    let log = cluster.log().await;
+    let stop = CancellationToken::new();
     let live = Live {
         log: log.clone(),
         store: cluster.store(),
@@ -64,7 +67,8 @@ async fn retention_fuel(engine: &Engine, streams: usize) -> u64 {
     let entropy = Arc::new(Entropy::new(Some(1)));
     let guards = Guards::new(live, deferred, StoreTrust::new(false), entropy);
     let capabilities = Arc::new(Capabilities::new(guards, Default::default()));
-    let (node, authority) = ("a".to_owned(), Arc::new(|| true));
+    let node = "a".to_owned();
+    let authority = Arc::new(|| true);
     let identity = LeaderIdentity { node, epoch: 1 };
     let ticked = tick(
         &capabilities,
@@ -89,9 +93,7 @@ async fn retention_is_linear_in_streams_and_rules() {
         ..EngineOptions::default()
     };
     let engine = Engine::new(options, Arc::new(aedile_clock::SystemClock)).expect("an engine");
-    let (small, large) = (
-        retention_fuel(&engine, 100).await,
-        retention_fuel(&engine, 1000).await,
-    );
+    let small = retention_fuel(&engine, 100).await;
+    let large = retention_fuel(&engine, 1000).await;
     assert!(large > 5 * small && large <= 15 * small, "{small}, {large}");
 }

@@ -94,7 +94,8 @@ async fn overlapping_leaders_clean_each_mark_once() {
     let cluster = Cluster::with(&world.commands).await;
     cluster.put(&live, b"data");
     cluster.put(&delete, b"data");
-    let (one, two) = (cluster.log().await, cluster.log().await);
+    let one = cluster.log().await;
+    let two = cluster.log().await;
     let guards = |log| {
         let until = cluster.clock.boot() + LONG;
         let live = Live {

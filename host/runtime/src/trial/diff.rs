@@ -15,7 +15,8 @@ const SHOWN: usize = 64;
 
 /// Returns the first difference, if any. Ignores the order of marks in the destroyed queue.
 pub(super) fn difference(one: &World, other: &World) -> Option<String> {
-    let (a, b) = (&one.view.state, &other.view.state);
+    let a = &one.view.state;
+    let b = &other.view.state;
     appended(one, other)
         .or_else(|| first("key", keys(a), keys(b)))
         .or_else(|| first("the mark of object", marks(a), marks(b)))
@@ -146,7 +147,8 @@ fn shown(value: &[u8]) -> String {
 }
 
 fn first<K: Ord + Debug>(what: &str, one: Listed<K>, other: Listed<K>) -> Option<String> {
-    let (mut one, mut other) = (one.into_iter().peekable(), other.into_iter().peekable());
+    let mut one = one.into_iter().peekable();
+    let mut other = other.into_iter().peekable();
     loop {
         let order = match (one.peek(), other.peek()) {
             (None, None) => return None,
@@ -206,7 +208,8 @@ mod tests {
                 .expect("a key can be put");
             world(state)
         };
-        let (one, two) = (put("a", b"1"), put("a", b"2"));
+        let one = put("a", b"1");
+        let two = put("a", b"2");
         for (a, b, expected) in [
             (&one, &two, "key \"a\" is \"2\" instead of \"1\""),
             (&before, &two, "key \"a\" is \"2\" instead of missing"),

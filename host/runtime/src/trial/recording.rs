@@ -220,7 +220,8 @@ async fn send_one<T: Wire, E: LostResponse>(
 /// Forwards and records a call that takes a list, injecting any scheduled fault.
 macro_rules! send {
     ($self:ident, $function:literal, $method:ident, $items:ident) => {{
-        let (to_host, most) = ($items.wire(), $items.len());
+        let to_host = $items.wire();
+        let most = $items.len();
         let how = lock(&$self.journal).sends($function, most);
         let mut items = $items;
         match how {

@@ -197,7 +197,8 @@ impl<'a> Runner<'a> {
             failure: None,
         };
         let mut seen = vec![self.start()];
-        let (mut retries, mut disturbed) = (0, false);
+        let mut retries = 0;
+        let mut disturbed = false;
         while ended.ticks.len() < TICKS {
             let number = ended.ticks.len();
             let view = ended.capabilities.guards.backend.latest();
@@ -384,7 +385,8 @@ fn compare_runs(baseline: &RunResult, other: &RunResult) -> Option<String> {
     if other.rest.iter().any(same) {
         return None;
     }
-    let (expected, found) = (baseline.rest.first()?, other.rest.first()?);
+    let expected = baseline.rest.first()?;
+    let found = other.rest.first()?;
     difference(expected, found)
 }
 

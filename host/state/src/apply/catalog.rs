@@ -26,7 +26,8 @@ impl State {
 
     /// Inserts a stream-set object, replacing any with the same id.
     pub(super) fn insert_stream_set(&mut self, id: ObjectId, object: StreamSetObject) {
-        let (size, attributes) = (object.size, object.attributes);
+        let size = object.size;
+        let attributes = object.attributes;
         if let Some(before) = self.stream_sets.insert(id, object) {
             self.account_out(id, before.size, before.attributes);
         }

@@ -62,7 +62,8 @@ impl State {
         if object != NOOP && self.is_live(object) {
             return unexpected("the new object is already in the catalog");
         }
-        let (sources, operations) = (request.sources.len(), request.operations.len());
+        let sources = request.sources.len();
+        let operations = request.operations.len();
         if sources != 0 && operations != 0 && operations != sources {
             return unexpected("the numbers of sources and operations differ");
         }

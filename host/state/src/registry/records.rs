@@ -35,7 +35,7 @@ pub(super) fn text_at(record: &[u8], at: usize) -> Option<(&str, usize)> {
 /// The optional number at `at`: a flag and eight bytes.
 pub(super) fn optional_at(record: &[u8], at: usize) -> Option<Option<i64>> {
     let (flag, value) = record.get(at..)?.split_first()?;
-    Some(Some(i64::from_be_bytes(*value.first_chunk()?)).filter(|_| *flag == 1))
+    Some((*flag == 1).then_some(i64::from_be_bytes(*value.first_chunk()?)))
 }
 
 /// The stream in a name or partition record of any version.
@@ -206,7 +206,8 @@ fn revive(
     (deadline_at, sealed_at): (usize, usize),
     now: i64,
 ) -> Option<(Vec<u8>, bool)> {
-    let (ttl, expiry) = (optional_at(&record, at)?, optional_at(&record, at + 9)?);
+    let ttl = optional_at(&record, at)?;
+    let expiry = optional_at(&record, at + 9)?;
     let expired = expiry.is_some_and(|expiry| expiry <= now);
     let restarted = ttl.map(|seconds| now.saturating_add(seconds.saturating_mul(1000)));
     let deadline = expiry.filter(|_| !expired).or(restarted).unwrap_or(0);
@@ -353,8 +354,10 @@ mod tests {
     #[test]
     fn ttl_restarts_and_a_seal_and_a_past_expiry_are_removed() {
         let optional = |value: i64| [&[u8::from(value > 0)][..], &value.to_be_bytes()].concat();
-        let (name, topic) = (record(Dialect::Kafka), record(Dialect::Retention));
-        let (name_at, topic_at) = (text_at(&name, 9).unwrap().1, 33 + CONTENT_TYPE.len());
+        let name = record(Dialect::Kafka);
+        let topic = record(Dialect::Retention);
+        let name_at = text_at(&name, 9).unwrap().1;
+        let topic_at = 33 + CONTENT_TYPE.len();
         for (record, at, sealed_flag) in [(name, name_at, 1), (topic, topic_at, 0)] {
             let with = |ttl, expiry, deadline: i64| {
                 let fields = [
@@ -371,8 +374,8 @@ mod tests {
                 _ => revived_topic(&record, "/a/b", 1000),
             };
             let restored = |value: Vec<u8>| {
-                let (mut state, key) =
-                    (State::new(), ["topic/a.b", "/a/b"][sealed_flag].to_owned());
+                let mut state = State::new();
+                let key = ["topic/a.b", "/a/b"][sealed_flag].to_owned();
                 state.apply(&Command::PutKv { key, value }).unwrap();
                 restarted_ttls(&state, 1000).pop().map(|(_, record)| record)
             };
@@ -393,7 +396,8 @@ mod tests {
 
     #[test]
     fn unknown_and_truncated_records_are_refused() {
-        let (mut name, mut topic) = (record(Dialect::Kafka), record(Dialect::Retention));
+        let mut name = record(Dialect::Kafka);
+        let mut topic = record(Dialect::Retention);
         for length in 0..40 {
             assert!(
                 revived_name(&name[..length], 0).is_err()

@@ -32,7 +32,8 @@ fn ranges_of_one_request_chain() {
 #[test]
 fn a_failure_in_the_middle_leaves_no_trace() {
     let mut world = World::new();
-    let (stream, gone) = (world.opened(), StreamId(99));
+    let stream = world.opened();
+    let gone = StreamId(99);
     world.object(50, stream, 5);
     let set = CommitRequest {
         object: ObjectId(60),

@@ -89,7 +89,8 @@ proptest! {
         dialect in dialect(),
         commands in sequence(60),
     ) {
-        let (mut truth, mut detected) = (State::in_dialect(dialect), State::new());
+        let mut truth = State::in_dialect(dialect);
+        let mut detected = State::new();
         for payload in history(dialect, commands) {
             truth.apply_row(&payload)?;
             detected.apply_row(&payload)?;
@@ -122,7 +123,8 @@ fn a_registration_narrows_the_candidates() {
 #[test]
 fn a_conditional_delete_turns_base_into_auth() {
     let mut state = started(Dialect::Base);
-    let (key, value) = ("auth/token/a".to_owned(), vec![1]);
+    let key = "auth/token/a".to_owned();
+    let value = vec![1];
     let put = Entry::new(
         Command::PutKv {
             key: key.clone(),

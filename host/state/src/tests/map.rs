@@ -101,7 +101,8 @@ proptest! {
         earlier.iter().for_each(Pair::check);
         for (a, b) in probes {
             prop_assert_eq!(pair.ours.get(&a), pair.theirs.get(&a));
-            let (from, to) = (a.min(b), a.max(b));
+            let from = a.min(b);
+            let to = a.max(b);
             prop_assert!(pair.ours.range(from..=to).eq(pair.theirs.range(from..=to)));
             prop_assert!(pair.ours.range(..from).eq(pair.theirs.range(..from)));
             let after = (Bound::Excluded(from), Bound::Unbounded);
@@ -165,7 +166,8 @@ fn small_nodes_join_where_there_is_room() {
         (first..width).for_each(|key| _ = map.remove(&key));
         map.leaves()
     };
-    let (quarter, half) = (width / 4, width / 2);
+    let quarter = width / 4;
+    let half = width / 2;
     assert_eq!(left(quarter, half), 2);
     assert_eq!(left(quarter - 1, half + 2), 2);
     assert_eq!(left(quarter - 1, half + 1), 1);

@@ -303,7 +303,8 @@ fn a_node_registers_forward_only() {
 #[test]
 fn keys_answer_as_picomq_does() {
     let mut world = World::new();
-    let (key, value) = ("k".to_owned(), vec![1, 2]);
+    let key = "k".to_owned();
+    let value = vec![1, 2];
     let bytes = |bytes: Option<&[u8]>, changes| Applied {
         value: Value::Bytes(bytes.map(<[u8]>::to_vec)),
         changes,

@@ -183,7 +183,9 @@ fn lists_out_of_order_are_put_in_order() {
         bytes.extend([0; 8 * 4]);
         bytes
     };
-    let (first, second, again) = (object(1, 5, 1), object(2, 7, 1), object(2, 9, 0));
+    let first = object(1, 5, 1);
+    let second = object(2, 7, 1);
+    let again = object(2, 9, 0);
     let decoded = State::decode_snapshot(&with(&[second, first.clone(), again.clone()])).unwrap();
     assert_eq!(decoded.encode_snapshot(), with(&[first, again]));
     assert_eq!(decoded.composites().collect::<Vec<_>>(), [ObjectId(1)]);

@@ -210,7 +210,8 @@ impl Steps {
         for &source in &request.sources {
             self.remove_of(source, stream);
         }
-        let (sources, operations) = (&request.sources, &request.operations);
+        let sources = &request.sources;
+        let operations = &request.operations;
         if !sources.is_empty() && !operations.is_empty() && sources.len() != operations.len() {
             return Err(99);
         }

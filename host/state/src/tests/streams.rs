@@ -64,7 +64,8 @@ fn a_trim_moves_the_start_and_marks_nothing() {
 #[test]
 fn deleting_marks_the_streams_own_objects_in_order() {
     let mut world = World::new();
-    let (stream, other) = (world.opened(), world.opened());
+    let stream = world.opened();
+    let other = world.opened();
     world.object(7, stream, 10);
     world.object(3, stream, 10);
     world.object(5, other, 10);

@@ -12,7 +12,8 @@ fn base() -> World {
 }
 
 fn contradiction(lost: fn(&mut World), instead: fn(&mut World)) -> Option<&'static str> {
-    let (mut before, mut after) = (base(), base());
+    let mut before = base();
+    let mut after = base();
     lost(&mut before);
     instead(&mut after);
     before.state.first_contradiction(&after.state)
@@ -94,7 +95,8 @@ fn reused_ids_are_detected() {
             },
         });
     };
-    let (mut before, mut after) = (base(), base());
+    let mut before = base();
+    let mut after = base();
     mark(&mut before, &[70]);
     assert_eq!(
         before.state.first_contradiction(&after.state),

@@ -71,7 +71,8 @@ impl FileStore {
             let Some(dir) = optional(descend(root, folder, open_dir))? else {
                 return Ok(Vec::new());
             };
-            let (mut walk, mut found) = (Walk::new(prefix, after), Vec::new());
+            let mut walk = Walk::new(prefix, after);
+            let mut found = Vec::new();
             while found.len() < limit
                 && let Some(key) = walk.next(&dir).map_err(|(_, error)| error)?
             {
@@ -241,7 +242,8 @@ fn inherit_owner(parent: &Dir, created: &impl AsFd) -> io::Result<()> {
         return Ok(());
     }
     let created = File::from(created.as_fd().try_clone_to_owned()?);
-    let (own, wanted) = (created.metadata()?, parent.dir_metadata()?);
+    let own = created.metadata()?;
+    let wanted = parent.dir_metadata()?;
     if own.uid() == 0 && (wanted.uid() != 0 || wanted.mode() & 0o020 != 0) {
         let mode = wanted.mode() & if own.is_dir() { 0o2777 } else { 0o644 };
         // Some mounts have no owners or modes to change.

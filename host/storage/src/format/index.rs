@@ -28,11 +28,9 @@ pub struct IndexEntry {
 
 /// Parses an entry whose block must end within `limit` bytes.
 pub(crate) fn index_entry(entry: &[u8], limit: u64) -> Option<IndexEntry> {
-    let (stream, start, position) = (
-        number(entry, 0..8)?,
-        number(entry, 8..16)?,
-        number(entry, 24..32)?,
-    );
+    let stream = number(entry, 0..8)?;
+    let start = number(entry, 8..16)?;
+    let position = number(entry, 24..32)?;
     // PicoMQ's ids and offsets are signed.
     i64::try_from(stream.max(start)).ok()?;
     let end = position

@@ -85,7 +85,7 @@ impl Parts<'_> {
             part.extend_from_slice(
                 &bytes.ok_or_else(|| FileError::NotFound(key.as_str().to_owned()))?,
             );
-            self.current = Some((key, offset + length, size)).filter(|_| offset + length < size);
+            self.current = (offset + length < size).then_some((key, offset + length, size));
         }
         Ok((!part.is_empty()).then(|| part.freeze()))
     }

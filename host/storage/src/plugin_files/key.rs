@@ -49,7 +49,8 @@ impl FileKey {
             Some(rest) => escape(&rest.replace(STAGING, "staging")),
             None => Some("it is not one of Aedile's keys"),
         };
-        let (full, prefix_len) = (key.to_owned(), OWN_PREFIX.len());
+        let full = key.to_owned();
+        let prefix_len = OWN_PREFIX.len();
         match reason {
             Some(reason) => Err(FileError::OutsidePrefix { key: full, reason }),
             None => Ok(Self { full, prefix_len }),

@@ -130,7 +130,8 @@ impl Store {
             .or_else(|error| FileKey::new(plugin, &format!("{prefix}x")).map_err(|_| error))?;
         match self.backend() {
             Backend::File(store) => {
-                let (prefix, after) = (prefix.to_owned(), after.map(str::to_owned));
+                let prefix = prefix.to_owned();
+                let after = after.map(str::to_owned);
                 on_key(store, &key, move |store, key| {
                     store.list_files(key.prefix(), &prefix, after.as_deref(), limit)
                 })

@@ -187,7 +187,8 @@ impl S3Store {
     }
 
     pub(crate) async fn upload_size(&self, upload: &Leftover) -> Result<u64, StorageError> {
-        let (mut bytes, mut after) = (0_u64, "0".to_owned());
+        let mut bytes = 0_u64;
+        let mut after = "0".to_owned();
         for _ in 0..PART_PAGES {
             let query = [("uploadId", &*upload.id), ("part-number-marker", &*after)];
             let (body, _) = self.fetch(&PARTS, &upload.key, &query).await?;
@@ -271,8 +272,11 @@ fn parse_page(
     kind: LeftoverKind,
     body: &[u8],
 ) -> Result<(Vec<Leftover>, Option<ListMarker>), String> {
-    let (mut entries, mut fields) = (Vec::new(), Fields::default());
-    let (mut truncated, mut next_key, mut next_id) = (false, None, None);
+    let mut entries = Vec::new();
+    let mut fields = Fields::default();
+    let mut truncated = false;
+    let mut next_key = None;
+    let mut next_id = None;
     elements(body, |name, text| {
         let nonempty = || (!text.is_empty()).then(|| text.to_owned());
         match name {

@@ -57,7 +57,8 @@ impl S3Store {
         // key would return the first page for ever.
         let mut position = (after.map(str::to_owned), None);
         let mut visited = HashSet::new();
-        let (mut empty_pages, mut date_ms) = (0, None);
+        let mut empty_pages = 0;
+        let mut date_ms = None;
         while limit > 0 {
             let options = PaginatedListOptions {
                 offset: position.0.clone(),

@@ -58,7 +58,8 @@ impl S3Store {
         parts: &mut Parts<'_>,
         gate: Gate<'_>,
     ) -> Result<(), FileError> {
-        let (client, path) = (&self.clients().await?.single, exact_path(key.as_str()));
+        let client = &self.clients().await?.single;
+        let path = exact_path(key.as_str());
         gate().ok_or(FileError::NotSent)?;
         let started = self.request(client.put_multipart(&path)).await;
         let (mut upload, _) = started.map_err(|(error, _)| error)?;

@@ -46,7 +46,9 @@ impl S3Store {
         };
         let smallest = std::iter::from_fn(|| sorted.keys.pop_first());
         let page: Vec<Stored> = smallest.take(limit).map(|(_, stored)| stored).collect();
-        if let Some(last) = page.last().filter(|_| page.len() == limit) {
+        if let Some(last) = page.last()
+            && page.len() == limit
+        {
             sorted.after = Some(last.key.clone());
             *self.sorted() = Some(sorted);
         }
@@ -60,7 +62,8 @@ impl S3Store {
         room: usize,
     ) -> Result<Sorted, StorageError> {
         let directory = prefix.trim_end_matches(|c| c != '/');
-        let (mut keys, mut complete) = (BTreeMap::new(), true);
+        let mut keys = BTreeMap::new();
+        let mut complete = true;
         self.scan(directory, None, usize::MAX, |page| {
             for stored in page {
                 if stored.key.starts_with(prefix) && Some(stored.key.as_str()) > after {

@@ -65,7 +65,8 @@ impl Service {
     }
 
     async fn serve(self: Arc<Self>, request: Request) -> Response {
-        let (now, others) = (self.clock.boot(), Arc::strong_count(&self.in_flight) - 1);
+        let now = self.clock.boot();
+        let others = Arc::strong_count(&self.in_flight) - 1;
         let _in_flight = self.in_flight.clone();
         let at = u64::try_from(now.since_boot().as_millis()).unwrap();
         let received = Received {

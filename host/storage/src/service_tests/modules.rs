@@ -17,7 +17,8 @@ async fn a_module_is_written_once_and_comes_back() {
     let store = &fixture.store;
     for module in [&b"\0asm"[..], b""] {
         let module = Bytes::from_static(module);
-        let (digest, size) = (ModuleDigest::of(&module), module.len() as u64);
+        let digest = ModuleDigest::of(&module);
+        let size = module.len() as u64;
         let missing = fixture.run(store.module(&digest, size)).await;
         assert!(matches!(missing, Err(ModuleError::Missing { .. })));
         for written in [true, false] {

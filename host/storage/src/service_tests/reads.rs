@@ -18,7 +18,8 @@ async fn an_object_is_read_in_part_and_found_or_not() {
         &[(object_key(7), b"0123456789"), (object_key(8), b"")],
         1000,
     );
-    let (store, when) = (&fixture.store, UnixMillis(1_800_000_000_000));
+    let store = &fixture.store;
+    let when = UnixMillis(1_800_000_000_000);
     let found = fixture.run(store.head(7)).await.unwrap().unwrap();
     assert_eq!((found.id, found.size, found.modified), (Some(7), 10, when));
     assert_eq!(fixture.run(store.head(9)).await.unwrap(), None);

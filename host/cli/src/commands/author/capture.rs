@@ -88,7 +88,8 @@ impl Capture {
             .position(|byte| *byte == b'\n')
             .filter(|_| file.starts_with(MAGIC))
             .ok_or(CaptureError::Foreign)?;
-        let (line, payload) = (&file[..end], &file[end + 1..]);
+        let line = &file[..end];
+        let payload = &file[end + 1..];
         // Check the version first, because it determines the other fields.
         let any: serde_json::Value =
             serde_json::from_slice(line).map_err(|_| CaptureError::Foreign)?;

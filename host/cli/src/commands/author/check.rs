@@ -31,7 +31,8 @@ pub(crate) async fn check(config: &Config, leaf: &ArgMatches, file: &Path) -> an
     let clock = commands::clock();
     let engine = environment::engine(config, &clock)?;
     let plugin = environment::plugin(config, leaf, &engine, file)?;
-    let (inspection, subject) = (&plugin.inspection, &plugin.subject);
+    let inspection = &plugin.inspection;
+    let subject = &plugin.subject;
     let manifest = &inspection.manifest;
     let mut all = vec![CheckResult {
         what: "module",

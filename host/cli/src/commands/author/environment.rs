@@ -207,7 +207,8 @@ async fn read(config: &Config, clock: &SharedClock, text: &str) -> anyhow::Resul
 /// Reads a state export, or only the first bytes of any other file.
 fn read_state_file(path: &Path) -> std::io::Result<Vec<u8>> {
     use std::io::Read as _;
-    let (mut file, mut bytes) = (std::fs::File::open(path)?, Vec::new());
+    let mut file = std::fs::File::open(path)?;
+    let mut bytes = Vec::new();
     let header = capture::MAX_HEADER as u64;
     file.by_ref().take(header).read_to_end(&mut bytes)?;
     if let Some(length) = capture::declared_length(&bytes) {

@@ -39,7 +39,8 @@ async fn measure(
             options.name = LeaseName::Named(format!("bench-{run}"));
             Keeper::start(options, clock.clone())
         };
-        let (first, second) = (node("first")?, node("second")?);
+        let first = node("first")?;
+        let second = node("second")?;
         let handed = handover(clock, &first, &second).await;
         first.stop().await;
         second.stop().await;

@@ -28,7 +28,8 @@ pub(crate) async fn logs(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
 }
 
 async fn print_logs(config: &Config, name: &str, feed: &mut RunFeed) -> anyhow::Result<()> {
-    let (json, clock) = (config.switch(settings::JSON)?, commands::clock());
+    let json = config.switch(settings::JSON)?;
+    let clock = commands::clock();
     let since = config.since(settings::SINCE, clock.unix().0)?;
     let all = config.switch(settings::EVERY)? || since.is_some();
     let mut runs = feed.poll(if all { usize::MAX } else { LISTED }).await?;

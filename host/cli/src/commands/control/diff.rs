@@ -113,7 +113,8 @@ fn cell(value: &Value) -> String {
 
 /// Every setting that differs, by its path, with both values.
 pub(super) fn changes(before: Option<&Record>, after: &Record) -> Vec<(String, Value, Value)> {
-    let (before, after) = (before.map(flat).unwrap_or_default(), flat(after));
+    let before = before.map(flat).unwrap_or_default();
+    let after = flat(after);
     let mut keys: Vec<&String> = before.keys().chain(after.keys()).collect();
     keys.sort();
     keys.dedup();

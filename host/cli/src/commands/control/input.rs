@@ -52,7 +52,8 @@ pub(super) async fn module(config: &Config, path: &Path) -> anyhow::Result<Deplo
 }
 
 fn read_module(path: &Path) -> anyhow::Result<Vec<u8>> {
-    let (name, limit) = (path.display(), EngineOptions::default().module_bytes);
+    let name = path.display();
+    let limit = EngineOptions::default().module_bytes;
     let mut bytes = Vec::new();
     let read = open(path).and_then(|file| file.take(limit as u64 + 1).read_to_end(&mut bytes));
     read.map_err(|error| {

@@ -17,7 +17,8 @@ use crate::{output, settings};
 
 /// Deletes a plugin's oldest revisions.
 pub(crate) async fn prune(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
-    let (name, json) = (name(leaf)?, config.switch(settings::JSON)?);
+    let name = name(leaf)?;
+    let json = config.switch(settings::JSON)?;
     let dry_run = config.switch(settings::DRY_RUN)?;
     let zero = || config.invalid(settings::KEEP_LAST, "must be at least 1".to_owned());
     let keep = flags::number(config, settings::KEEP_LAST)?;

@@ -23,8 +23,11 @@ pub(super) fn title(name: &str, record: &Record) -> String {
 
 /// Prints a change or its dry run. `cron` is the schedule that the command sets, if any.
 pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
-    let (name, record, style) = (&report.plugin, &report.record, Style::stdout());
-    let (title, verb) = (title(name, record), style.good(past_tense(record.action)));
+    let name = &report.plugin;
+    let record = &report.record;
+    let style = Style::stdout();
+    let title = title(name, record);
+    let verb = style.good(past_tense(record.action));
     line(
         &match (report.outcome, report.revision.or(report.follows)) {
             (Outcome::Written, Some(number)) => format!("{verb} {title}: revision {number}"),
@@ -91,7 +94,9 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
 
 /// Prints a new module's grants, and anything that keeps it from running.
 fn deployment(report: &Report) {
-    let (name, record, requested) = (&report.plugin, &report.record, &report.requested);
+    let name = &report.plugin;
+    let record = &report.record;
+    let requested = &report.requested;
     let missing = missing_grants(requested, record);
     let granted = list(requested.iter().flat_map(|grant| {
         record
@@ -169,7 +174,9 @@ pub(super) fn waited(result: &Rollout, elapsed: Duration) {
 
 /// Prints which nodes applied the change, and why the others did not.
 fn rollout(nodes: &[NodeProgress], elapsed: Duration) {
-    let (style, elapsed, mut done) = (Style::stdout(), format::span(elapsed), Vec::new());
+    let style = Style::stdout();
+    let elapsed = format::span(elapsed);
+    let mut done = Vec::new();
     for NodeProgress { node, progress } in nodes {
         match progress {
             Progress::Done(_) => done.push(node),

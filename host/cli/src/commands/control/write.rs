@@ -22,7 +22,8 @@ pub(crate) async fn change(
     leaf: &ArgMatches,
     action: &str,
 ) -> anyhow::Result<Exit> {
-    let (author, timeout) = (flags::author(config)?, flags::wait(config)?);
+    let author = flags::author(config)?;
+    let timeout = flags::wait(config)?;
     let json = config.switch(settings::JSON)?;
     let change = parse(config, leaf, action).await?;
     let cluster = cluster(config, Some(&change))?;
@@ -38,7 +39,9 @@ pub(crate) async fn change(
         }
         result => result.map_err(locate(config))?,
     };
-    let (clock, mut document, mut exit) = (&cluster.clock, json!(report), Exit::Ok);
+    let clock = &cluster.clock;
+    let mut document = json!(report);
+    let mut exit = Exit::Ok;
     if action == "deploy" {
         settings_file::warn_if_overlooked(config, path(leaf, "file"), &report.plugin);
     }
@@ -52,7 +55,8 @@ pub(crate) async fn change(
         render::report(&report, config.text(settings::CRON), clock.unix());
     }
     if report.revision > Some(0) && !timeout.is_zero() {
-        let (started, wait) = (clock.boot(), rollout::wait(&cluster, &report, timeout));
+        let started = clock.boot();
+        let wait = rollout::wait(&cluster, &report, timeout);
         let rollout = progress::during(clock, "waiting for the nodes", wait, || None).await?;
         if !rollout.succeeded() {
             exit = Exit::Plugin;
@@ -111,7 +115,8 @@ fn path<'a>(leaf: &'a ArgMatches, id: &str) -> &'a Path {
 
 /// `aedile plugin export`.
 pub(crate) async fn export(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
-    let (name, path) = (name(leaf)?, path(leaf, "bundle"));
+    let name = name(leaf)?;
+    let path = path(leaf, "bundle");
     let json = config.switch(settings::JSON)?;
     if json && input::is_stdio(path) {
         let text = "--json and the bundle cannot both go to standard output: name a file";
@@ -125,7 +130,8 @@ pub(crate) async fn export(config: &Config, leaf: &ArgMatches) -> anyhow::Result
         return Ok(Exit::Ok);
     }
     bundle.write(path)?;
-    let (digest, file) = (record.module.digest().unwrap_or_default(), path.display());
+    let digest = record.module.digest().unwrap_or_default();
+    let file = path.display();
     if json {
         output::json(&json!({
             "plugin": name,

@@ -34,7 +34,8 @@ enum Done {
 
 /// Blocks all leases.
 pub(crate) async fn freeze(config: &Config) -> anyhow::Result<Exit> {
-    let (author, cluster) = (author(config, settings::WHY)?, commands::database(config)?);
+    let author = author(config, settings::WHY)?;
+    let cluster = commands::database(config)?;
     let controls = cluster.controls(&author);
     let now = controls.now().await?;
     let until = config.until(settings::UNTIL, now)?;
@@ -77,7 +78,8 @@ pub(crate) async fn freeze(config: &Config) -> anyhow::Result<Exit> {
 
 /// Let the nodes contend again.
 pub(crate) async fn unfreeze(config: &Config) -> anyhow::Result<Exit> {
-    let (author, cluster) = (author(config, settings::WHY)?, commands::database(config)?);
+    let author = author(config, settings::WHY)?;
+    let cluster = commands::database(config)?;
     let Unfrozen { was_frozen_by, .. } = cluster.controls(&author).unfreeze().await?;
     match (config.switch(settings::JSON)?, was_frozen_by) {
         (true, Some(was_frozen_by)) => output::json(&Done::Unfrozen { was_frozen_by })?,

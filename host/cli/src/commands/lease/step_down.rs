@@ -26,7 +26,8 @@ struct Asked {
 
 /// Asks the holder to release a lease.
 pub(crate) async fn step_down(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
-    let (author, cluster) = (author(config, settings::WHY)?, commands::database(config)?);
+    let author = author(config, settings::WHY)?;
+    let cluster = commands::database(config)?;
     let cool_down = config.duration(settings::COOL_DOWN, Duration::ZERO, LONGEST_COOL_DOWN)?;
     let mut request = StepDown::default();
     name(leaf).clone_into(&mut request.lease);

@@ -18,7 +18,8 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
         return Err(config.invalid(settings::AS, reason.to_owned()).into());
     }
     let json = config.switch(settings::JSON)?;
-    let (cluster, limit) = (cluster(config)?, limit(config)?.unwrap_or(usize::MAX));
+    let cluster = cluster(config)?;
+    let limit = limit(config)?.unwrap_or(usize::MAX);
     let deleted =
         reporting(async |progress| cluster.deleted_streams(limit, progress).await).await?;
     if json {
@@ -77,7 +78,8 @@ pub(crate) async fn run(config: &Config, name: &str) -> anyhow::Result<Exit> {
     request.accept_loss = config.switch(settings::ACCEPT_LOSS)?;
     request.trim_gaps = config.switch(settings::TRIM_GAPS)?;
     request.write = config.switch(settings::YES)?;
-    let (json, cluster) = (config.switch(settings::JSON)?, cluster(config)?);
+    let json = config.switch(settings::JSON)?;
+    let cluster = cluster(config)?;
     let report = reporting(async |progress| cluster.undelete(&request, progress).await).await?;
     if json {
         output::json(&report)?;
@@ -88,7 +90,8 @@ pub(crate) async fn run(config: &Config, name: &str) -> anyhow::Result<Exit> {
 }
 
 fn print(report: &UndeleteReport) {
-    let (deleted, name) = (&report.deleted, report.name.escape_debug());
+    let deleted = &report.deleted;
+    let name = report.name.escape_debug();
     let mut table = Table::new(&[
         ("partition", Right),
         ("was stream", Right),

@@ -21,10 +21,12 @@ pub(super) async fn follow(
     access: HttpAccess,
     mut hangup: Option<&mut Signal>,
 ) -> Infallible {
-    let (clock, file) = (commands::clock(), config.file());
+    let clock = commands::clock();
+    let file = config.file();
     let mut entries = config.text(settings::HTTP_ALLOW).map(str::to_owned);
     // The file may have changed since the node read it.
-    let (mut loaded, mut seen) = (None, None);
+    let mut loaded = None;
+    let mut seen = None;
     loop {
         let signalled = tokio::select! {
             biased;

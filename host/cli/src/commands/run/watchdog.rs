@@ -26,7 +26,8 @@ impl Watchdog {
     pub(super) fn start(stop: CancellationToken) -> std::io::Result<Self> {
         let (sender, nodes) = mpsc::channel::<Observer>();
         let watch = move || {
-            let (mut node, mut polls) = (None, Polls::default());
+            let mut node = None;
+            let mut polls = Polls::default();
             loop {
                 match nodes.recv_timeout(POLL) {
                     Ok(new) => node = Some(new),

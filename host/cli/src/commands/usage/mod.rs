@@ -14,10 +14,8 @@ use crate::{secrets, settings};
 
 /// Measures the store and prints the breakdown, even an incomplete one.
 pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
-    let (json, save) = (
-        config.switch(settings::JSON)?,
-        config.switch(settings::SAVE)?,
-    );
+    let json = config.switch(settings::JSON)?;
+    let save = config.switch(settings::SAVE)?;
     let price = config
         .text(settings::PRICE)
         .map(str::parse::<Price>)

@@ -266,7 +266,8 @@ impl Cluster {
 
     /// Three stream-set objects over two streams, then one that replaces them.
     async fn stream_sets(&mut self, a: &mut OpenStream, b: &mut OpenStream) -> anyhow::Result<()> {
-        let (start_a, start_b) = (a.end, b.end);
+        let start_a = a.end;
+        let start_b = b.end;
         let ids = self.upload(4, HOUR_MS, 4096).await?;
         let Some((&merged, parts)) = ids.split_last() else {
             bail!("expected four reserved ids");
@@ -360,7 +361,9 @@ impl Cluster {
     }
 
     async fn delete(&mut self, stream: OpenStream) -> anyhow::Result<()> {
-        let (node, node_epoch, epoch) = (NODE, NODE_EPOCH, STREAM_EPOCH);
+        let node = NODE;
+        let node_epoch = NODE_EPOCH;
+        let epoch = STREAM_EPOCH;
         let id = stream.id;
         self.propose(Command::CloseStream {
             node,

@@ -50,7 +50,8 @@ impl Host for Context {
     }
 
     async fn clean_destroyed(&mut self, ids: Vec<u64>) -> Answers {
-        let (length, commands) = (ids.len(), ids.len().div_ceil(IDS_PER_COMMAND));
+        let length = ids.len();
+        let commands = ids.len().div_ceil(IDS_PER_COMMAND);
         self.propose("commands.clean-destroyed", length, commands, |host| {
             host.clean_destroyed(ids)
         })

@@ -117,7 +117,8 @@ impl Host for Context {
         after: Option<String>,
         limit: u32,
     ) -> wasmtime::Result<Vec<KvEntry>> {
-        let (limit, bytes) = (page_len(limit), self.limits.host_call_bytes);
+        let limit = page_len(limit);
+        let bytes = self.limits.host_call_bytes;
         let items = self.read("state.kv-scan", |host| {
             host.kv_scan(&prefix, after.as_deref(), limit, bytes)
         })?;
@@ -135,7 +136,8 @@ impl Host for Context {
         after: Option<String>,
         limit: u32,
     ) -> wasmtime::Result<Vec<String>> {
-        let (limit, bytes) = (page_len(limit), self.limits.host_call_bytes);
+        let limit = page_len(limit);
+        let bytes = self.limits.host_call_bytes;
         let items = self.read("state.kv-keys", |host| {
             host.kv_keys(&prefix, after.as_deref(), limit, bytes)
         })?;

@@ -104,7 +104,8 @@ impl WasiHttpHooks for Collector {
         options: Option<RequestOptions>,
         _: Task<()>,
     ) -> Task<(http::Response<WasiBody>, Task<()>)> {
-        let (max_bytes, permit) = (self.max_bytes, self.open.clone().try_acquire_owned());
+        let max_bytes = self.max_bytes;
+        let permit = self.open.clone().try_acquire_owned();
         let unsent = async move {
             let permit = permit.map_err(|_| {
                 let message = format!("{MAX_OPEN} requests are open; read or drop their responses");

@@ -35,7 +35,8 @@ impl Context {
     pub(crate) fn log_output(&mut self) {
         let Some(wasi) = &mut self.wasi else { return };
         let output = &mut wasi.output;
-        let (stdout, stderr) = (output.stdout.take(), output.stderr.take());
+        let stdout = output.stdout.take();
+        let stderr = output.stderr.take();
         output.tail.extend(stderr.iter().cloned());
         let excess = output.tail.len().saturating_sub(TAIL_LINES);
         output.tail.drain(..excess);

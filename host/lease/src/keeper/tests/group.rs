@@ -84,7 +84,8 @@ async fn shedlock_1587_a_hundred_leases_of_one_node_are_renewed_by_one_statement
         let renewals = texts.iter().filter(|text| taken(text));
         renewals.map(|text| text.matches("'n-").count()).collect()
     };
-    let (before, began) = (renewals().len(), clock.boot());
+    let before = renewals().len();
+    let began = clock.boot();
     while renewals().len() < before + 4 {
         assert!(clock.boot().since(began) < LIMIT, "they are renewed");
         clock.sleep(Duration::from_millis(50)).await;

@@ -101,7 +101,8 @@ impl Single {
     fn fail(&mut self, times: usize) {
         for nth in 0..times {
             self.answer(Reply::Failed("no answer".to_owned()));
-            let (wait, most) = (self.wake(), Duration::from_millis(20 << nth).min(TTL / 10));
+            let wait = self.wake();
+            let most = Duration::from_millis(20 << nth).min(TTL / 10);
             assert!((most / 2..=most).contains(&wait), "{nth}: {wait:?}");
         }
     }
@@ -238,7 +239,8 @@ fn the_polling_phase_is_randomized_at_startup() {
         single.wake()
     });
     let looks: Vec<Duration> = looks.collect();
-    let (first, last) = (looks.iter().min().unwrap(), looks.iter().max().unwrap());
+    let first = looks.iter().min().unwrap();
+    let last = looks.iter().max().unwrap();
     assert!(*first < INTERVAL / 10, "{looks:?}");
     assert!((INTERVAL * 9 / 10..=INTERVAL).contains(last), "{looks:?}");
 }

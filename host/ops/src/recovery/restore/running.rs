@@ -56,9 +56,11 @@ pub(super) async fn stopped_view(
 
 /// Waits until the leases of stopped nodes have expired.
 async fn await_leases(reader: &Reader, clock: &SharedClock) -> Result<(), Error> {
-    let (first, began) = (reader.lease_rows().await?, clock.boot());
+    let first = reader.lease_rows().await?;
+    let began = clock.boot();
     loop {
-        let (now, rows) = (reader.database_now().await?.0, reader.lease_rows().await?);
+        let now = reader.database_now().await?.0;
+        let rows = reader.lease_rows().await?;
         let mut held = rows
             .into_iter()
             .filter_map(|row| Some((LeaseStatus::new(row.clone(), now).holder?, row)))

@@ -114,10 +114,8 @@ fn collect(base: &State, differences: &Differences) -> BTreeMap<StreamId, Pieces
     {
         let sizes = base.range_sizes(object.id).unwrap_or_default();
         for (at, range) in object.ranges.iter().enumerate() {
-            let (offsets, bytes) = (
-                range.start_offset..range.end_offset,
-                sizes.get(at).copied().unwrap_or(0),
-            );
+            let offsets = range.start_offset..range.end_offset;
+            let bytes = sizes.get(at).copied().unwrap_or(0);
             add(
                 range.stream,
                 Piece {
@@ -136,7 +134,8 @@ fn collect(base: &State, differences: &Differences) -> BTreeMap<StreamId, Pieces
             continue;
         };
         for block in blocks {
-            let (offsets, bytes) = (block.offsets.clone(), block.bytes.end - block.bytes.start);
+            let offsets = block.offsets.clone();
+            let bytes = block.bytes.end - block.bytes.start;
             add(
                 StreamId(block.stream),
                 Piece {

@@ -151,7 +151,8 @@ impl Survey {
     async fn list(store: &Store, progress: &Progress) -> Result<Self, StorageError> {
         let count = AtomicU64::new(0);
         let list = async |mut listing: Listing| {
-            let (mut objects, mut others) = (Vec::new(), Vec::new());
+            let mut objects = Vec::new();
+            let mut others = Vec::new();
             while !listing.is_complete() {
                 let page = listing.next(store, PAGE).await?.objects;
                 let listed =
@@ -177,7 +178,8 @@ impl Survey {
             }
             Ok::<_, StorageError>((objects, others))
         };
-        let (mut survey, mut others) = (Self::default(), Vec::new());
+        let mut survey = Self::default();
+        let mut others = Vec::new();
         for part in try_join_all(Listing::default().split(store).into_iter().map(&list)).await? {
             survey.objects.extend(part.0);
             others.extend(part.1);

@@ -144,7 +144,8 @@ impl Copy<'_> {
     }
 
     async fn complete(&self, attempt: Attempt, progress: &Progress) -> Result<(), Error> {
-        let (stream, deleted) = (StreamId(attempt.stream), self.partition.stream);
+        let stream = StreamId(attempt.stream);
+        let deleted = self.partition.stream;
         let mut objects: Vec<CommitStreamObject> = Vec::new();
         let stores = Stores {
             data: self.store,

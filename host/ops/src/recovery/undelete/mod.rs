@@ -39,7 +39,8 @@ impl Cluster {
         limit: usize,
         progress: &Progress,
     ) -> Result<DeletedStreams, Error> {
-        let (store, reader) = (self.store()?, self.reader().await?);
+        let store = self.store()?;
+        let reader = self.reader().await?;
         let read = async {
             Ok::<_, Error>((
                 reader.view().await?.state,
@@ -53,7 +54,8 @@ impl Cluster {
         let (deletions, mut warnings) =
             history::all(&store, &log, state.dialect(), progress).await?;
         let mut sources = Sources::new(&store, &state, progress, &mut warnings).await;
-        let (registry, mut streams) = (Registry::of(&state), Vec::new());
+        let registry = Registry::of(&state);
+        let mut streams = Vec::new();
         for deletion in deletions.iter().take(limit) {
             progress.set(format!(
                 "looking for the records of {}",
@@ -84,7 +86,8 @@ impl Cluster {
         request: &Undelete,
         progress: &Progress,
     ) -> Result<UndeleteReport, Error> {
-        let (store, log) = (self.store()?, self.open_log().await?);
+        let store = self.store()?;
+        let log = self.open_log().await?;
         let result = Box::pin(undelete(&log, &store, &self.clock, request, progress)).await;
         log.close().await;
         result
@@ -407,7 +410,9 @@ async fn publish(
     is_named: bool,
 ) -> Result<(), Error> {
     let (mut records, _) = records(deletion, name, streams, log.database_now().await?.0)?;
-    if let Some((key, value)) = records.pop().filter(|_| !is_named) {
+    if let Some((key, value)) = records.pop()
+        && !is_named
+    {
         if deletion.topic.is_none() && log.view().state.dialect().has_protocols() {
             // An earlier attempt may have had another name.
             records.push((names::index_key(streams[0]), name.into()));

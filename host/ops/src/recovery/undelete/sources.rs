@@ -116,13 +116,16 @@ impl<'a> Sources<'a> {
     }
 
     async fn list_unreferenced(&self) -> Result<Vec<(ObjectId, Block)>, StorageError> {
-        let (store, state) = (self.store, self.state);
+        let store = self.store;
+        let state = self.state;
         // The parts of a composite whose stream is unknown may belong to any stream.
         let attributed = self.recorded.values().filter(|(of, _)| of.is_some());
         let attributed = attributed.flat_map(|(_, parts)| parts.iter());
         let attributed: HashSet<ObjectId> = attributed.copied().collect();
         let excluded = Lineage::of(state).excluded;
-        let (mut listing, mut listed, mut found) = (Listing::default(), 0, Vec::new());
+        let mut listing = Listing::default();
+        let mut listed = 0;
+        let mut found = Vec::new();
         while !listing.is_complete() {
             let page = listing.next(store, PAGE).await?.objects;
             listed += page.len();
@@ -159,7 +162,8 @@ async fn read_blocks(
     mut wanted: BTreeMap<u64, Option<u64>>,
     stream: StreamId,
 ) -> Result<(Vec<Block>, HashSet<u64>), StorageError> {
-    let (mut blocks, mut composites) = (Vec::new(), HashSet::new());
+    let mut blocks = Vec::new();
+    let mut composites = HashSet::new();
     // PicoMQ never links one composite from another.
     for _ in 0..2 {
         let objects = Vec::from_iter(std::mem::take(&mut wanted));

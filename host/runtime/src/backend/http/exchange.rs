@@ -136,10 +136,9 @@ impl Outbound {
         has_lease: impl Fn() -> bool,
     ) -> Result<(reqwest::Response, Origin), CallError> {
         let first = request.origin.clone();
-        if let Some(url) = secrets
-            .url
-            .as_ref()
-            .filter(|_| request.url.path() == "/" && request.url.query().is_none())
+        if let Some(url) = secrets.url.as_ref()
+            && request.url.path() == "/"
+            && request.url.query().is_none()
         {
             request.url = url.clone();
         }

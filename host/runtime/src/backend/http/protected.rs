@@ -91,7 +91,8 @@ fn literal(host: &str) -> Option<IpAddr> {
 
 /// All addresses of this machine count as one, because a listener may be bound to all of them.
 fn same_machine(a: IpAddr, b: IpAddr) -> bool {
-    let (a, b) = (a.to_canonical(), b.to_canonical());
+    let a = a.to_canonical();
+    let b = b.to_canonical();
     a == b || (is_local(a) && is_local(b))
 }
 

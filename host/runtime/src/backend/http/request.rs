@@ -109,11 +109,13 @@ impl CheckedRequest {
             _ => false,
         };
         if becomes_get {
-            (self.method, self.body) = (Method::GET, Bytes::new());
+            self.method = Method::GET;
+            self.body = Bytes::new();
             self.headers.remove(header::CONTENT_TYPE);
             self.headers.remove(header::CONTENT_ENCODING);
         }
-        (self.url, self.origin) = (url, origin);
+        self.url = url;
+        self.origin = origin;
         Ok(())
     }
 }

@@ -149,10 +149,8 @@ fn short_value_is_reported_and_left_in_the_response() {
 #[test]
 fn secret_url_is_masked_and_outlasts_an_invalid_value() {
     const URL: &str = "https://hooks.example/services/T0/Zx81kQ02ab";
-    let (file, mut access) = (
-        tempfile::NamedTempFile::new().unwrap(),
-        HttpAccess::default(),
-    );
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let mut access = HttpAccess::default();
     access
         .allow(&format!(
             "a=https://hooks.example @url=file:{}",

@@ -201,7 +201,8 @@ mod tests {
             name: name.to_owned(),
             value: value.map(<[u8]>::to_vec),
         };
-        let (text, binary) = (header("a", Some(b"b")), header("c", Some(&[255])));
+        let text = header("a", Some(b"b"));
+        let binary = header("c", Some(&[255]));
         for (fields, key, headers, body) in [
             (
                 r#""headers":{"a":"b"},"body":"é""#,

@@ -166,7 +166,8 @@ impl<'a, B: Backend> Leftovers<'a, B> {
     }
 
     fn scope(&self) -> Scope {
-        let (kind, grace) = (self.kind, self.guards.services.wal_version_grace);
+        let kind = self.kind;
+        let grace = self.guards.services.wal_version_grace;
         let wal = kind == LeftoverKind::Version && grace.is_some();
         Scope { kind, wal }
     }
@@ -210,7 +211,8 @@ impl<'a, B: Backend> Leftovers<'a, B> {
         if candidates.is_empty() {
             return Ok(Vec::new());
         }
-        let (guards, backend) = (self.guards, &self.guards.backend);
+        let guards = self.guards;
+        let backend = &self.guards.backend;
         let view = backend.fresh().await?;
         guards.trust.verify_for_sweep(backend, &view.state).await?;
         self.read_marked_composites().await?;
@@ -279,7 +281,8 @@ impl<'a, B: Backend> Leftovers<'a, B> {
             Ok(observed)
         });
         let gate = || backend.authority();
-        let (mut answers, mut requests) = (Vec::new(), Vec::new());
+        let mut answers = Vec::new();
+        let mut requests = Vec::new();
         for verdict in verdicts.await? {
             answers.push(match verdict {
                 Err(answer) => answer,
@@ -290,7 +293,8 @@ impl<'a, B: Backend> Leftovers<'a, B> {
                     let name = if is_alias { describe_all } else { describe }(&entry);
                     let effect = Effect::new(command_name(self.kind), describe(&entry));
                     if backend.begin(plugin, effect.removes(name))? == Mode::Live {
-                        let (index, gate) = (answers.len(), &gate);
+                        let index = answers.len();
+                        let gate = &gate;
                         requests.push(async move {
                             let outcome = backend.store().remove_leftover(&entry, gate).await;
                             (index, freed(&entry), outcome)

@@ -81,7 +81,8 @@ fn old(kind: LeftoverKind, id: ObjectId) -> Observed {
 #[test]
 fn eligibility_follows_the_catalog() {
     let mut catalog = Catalog::new();
-    let (deleted, held) = (catalog.deleted(), catalog.deleted());
+    let deleted = catalog.deleted();
+    let held = catalog.deleted();
     catalog.hold(&format!("object/{held}"));
     catalog.read(held, Composite::Plain);
     let live = catalog.world.objects(1)[0];

@@ -73,7 +73,8 @@ pub(crate) fn age(
     let exempt = |id| inspection.uncommitted.contains_key(&id);
     let expendable = |ids: &[u64]| sized(ids, &inspection.expendable).map_or(0, fingerprint);
 
-    let (mut noted, mut is_recorded) = (0, vec![false; orphans.len()]);
+    let mut noted = 0;
+    let mut is_recorded = vec![false; orphans.len()];
     for (key, value) in state.kv_scan(SEEN, None) {
         let updated = clock.date(value).and_then(|(mut cohort, age)| {
             cohort.ids.retain(|&id| {
@@ -318,7 +319,8 @@ mod tests {
 
     #[test]
     fn an_unread_orphan_ages_without_a_verdict() {
-        let (mut notes, mut orphans) = (Notes::default(), [Orphan::new(ObjectId(1), 1)]);
+        let mut notes = Notes::default();
+        let mut orphans = [Orphan::new(ObjectId(1), 1)];
         notes.apply(&age(&notes.0, &mut orphans, &Inspection::default(), START, DAY).commands);
         assert_eq!(expendable(&notes.0, &listed(&[1])), []);
         assert_eq!(hours(&notes.sweep(&[1], START + HOUR, DAY), 1), 1);
@@ -452,7 +454,9 @@ mod tests {
     fn a_million_scattered_orphans_age_together_in_a_mebibyte() {
         // One object in ten, and then one in a billion, is an orphan.
         for (spread, count, all_fit) in [(20, 1_000_000, true), (2_000_000_000, 300_000, false)] {
-            let (mut notes, mut id, mut random) = (Notes::default(), 0, 1_u64);
+            let mut notes = Notes::default();
+            let mut id = 0;
+            let mut random = 1_u64;
             let next = |_| {
                 random = random
                     .wrapping_mul(6_364_136_223_846_793_005)

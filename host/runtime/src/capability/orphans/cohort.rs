@@ -38,7 +38,8 @@ pub(super) fn fingerprint(objects: impl IntoIterator<Item = Candidate>) -> u64 {
 
 impl Cohort {
     pub(super) fn encode(&self) -> Vec<u8> {
-        let (mut gaps, mut previous) = (Vec::new(), 0);
+        let mut gaps = Vec::new();
+        let mut previous = 0;
         for &id in &self.ids {
             let mut gap = id - std::mem::replace(&mut previous, id);
             while gap >= 0x80 {
@@ -69,7 +70,9 @@ impl Cohort {
         let (since, rest) = rest.split_first_chunk()?;
         let (expendable, packed) = rest.split_first_chunk()?;
         let gaps = zstd::bulk::decompress(packed, MAX_IDS * MAX_ID_BYTES).ok()?;
-        let (mut ids, mut id, mut shift) = (Vec::new(), 0_u64, 0);
+        let mut ids = Vec::new();
+        let mut id = 0_u64;
+        let mut shift = 0;
         for byte in gaps {
             id = id.checked_add(u64::from(byte & 0x7f).checked_shl(shift)?)?;
             shift += 7;

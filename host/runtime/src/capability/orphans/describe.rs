@@ -84,7 +84,8 @@ fn waits_for(state: &State, id: ObjectId, now: i64, grace: Duration) -> String {
     }
     let age = ages::age_of(state, id, now, grace);
     let left = grace.saturating_sub(Duration::from_secs(age.unwrap_or_default().as_secs()));
-    let (grace, plugin) = (format_duration(grace), "the plugin `orphans`");
+    let grace = format_duration(grace);
+    let plugin = "the plugin `orphans`";
     if left.is_zero() {
         format!("{plugin} can delete it in its next sweep")
     } else if age.is_none() {

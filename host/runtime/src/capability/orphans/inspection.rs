@@ -63,8 +63,12 @@ impl Inspection {
         expendable: &[Candidate],
         limit: usize,
     ) -> Result<(), BackendError> {
-        let (mut batch, mut found, mut next) = (Vec::new(), Vec::new(), self.done);
-        while let Some(&candidate) = candidates.get(next).filter(|_| batch.len() < limit) {
+        let mut batch = Vec::new();
+        let mut found = Vec::new();
+        let mut next = self.done;
+        while let Some(&candidate) = candidates.get(next)
+            && batch.len() < limit
+        {
             if expendable.binary_search(&candidate).is_ok() {
                 found.push(candidate);
             } else {

@@ -549,7 +549,8 @@ impl OrphanSweeper {
         let held = guards.holds(&holds.state);
         let read = read_streams(guards.backend.store(), &held, chunk);
         let streams = guards.until_term_ends(read).await?;
-        let (now, delays) = (guards.backend.now().await?.0, guards.delays());
+        let now = guards.backend.now().await?.0;
+        let delays = guards.delays();
         guards
             .trust
             .verify_for_sweep(&guards.backend, &holds.state)

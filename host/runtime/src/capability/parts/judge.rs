@@ -71,7 +71,8 @@ impl<'a> Judge<'a> {
     /// stream, and with it whether the trash applies.
     fn assumed(&self, composite: ObjectId) -> (Delays, Vec<StreamId>) {
         let entry = self.links.composites.get(composite);
-        let (mut delays, stream) = (self.delays, entry.and_then(|entry| entry.stream));
+        let mut delays = self.delays;
+        let stream = entry.and_then(|entry| entry.stream);
         if stream.is_none() {
             delays.trash = delays.window;
         }
@@ -96,7 +97,8 @@ impl<'a> Judge<'a> {
         if is_live || !is_leaked(self.links, part) {
             return Verdict::Forget;
         }
-        let (age, now) = (Duration::ZERO, self.now);
+        let age = Duration::ZERO;
+        let now = self.now;
         let basis = Basis::Unreferenced { age, now, delays };
         let protection = self
             .protections

@@ -87,7 +87,8 @@ impl LeakedParts {
         guards: &Guards<impl Backend>,
         plugin: &str,
     ) -> Result<Step, BackendError> {
-        let (mut step, backend) = (Step::default(), &guards.backend);
+        let mut step = Step::default();
+        let backend = &guards.backend;
         guards.links.load_record(backend).await?;
         let view = backend.latest();
         let mut missing = guards.links.lock().missing(&view.state, guards.boot());
@@ -163,7 +164,8 @@ impl LeakedParts {
         step: &mut Step,
     ) -> Vec<Part> {
         let holds = guards.holds(state);
-        let (mut queue, links) = (lock(&self.queue), guards.links.lock());
+        let mut queue = lock(&self.queue);
+        let links = guards.links.lock();
         let judge = Judge::new(state, &links, &holds, (now, guards.delays()));
         let (mut due, more) = queue.due(guards.boot(), |id| judge.may_be_due(id), CHUNK);
         step.more = more;
@@ -226,10 +228,12 @@ impl LeakedParts {
 
         let view = guards.backend.latest();
         let holds = guards.holds(&view.state);
-        let (mut queue, mut links) = (lock(&self.queue), guards.links.lock());
+        let mut queue = lock(&self.queue);
+        let mut links = guards.links.lock();
         let mut parts = BTreeMap::new();
         for ((id, index), (_, size)) in indexes.into_iter().zip(sized) {
-            let (part, size) = (due[&id], size.unwrap_or(0));
+            let part = due[&id];
+            let size = size.unwrap_or(0);
             let blocks = match index {
                 Ok(ObjectIndex::LastBlocks(blocks)) => blocks,
                 Ok(_) => Blocks::new(),
@@ -272,7 +276,8 @@ impl LeakedParts {
         let candidates: Vec<_> = parts.values().map(candidate).collect();
         let mut check = Recheck::new(guards, None, |state: &State, ids: &[ObjectId]| {
             require_confirmed(state).map_err(BackendError::Unavailable)?;
-            let (holds, links) = (guards.holds(state), guards.links.lock());
+            let holds = guards.holds(state);
+            let links = guards.links.lock();
             let judge = Judge::new(state, &links, &holds, (now, guards.delays()));
             let is_deletable = |id: &ObjectId| {
                 let verdict = parts

@@ -72,7 +72,8 @@ impl Writer {
     /// they held.
     async fn verify(&self, guards: &Guards<impl Backend>) -> Result<(), BackendError> {
         let turn = {
-            let (mut progress, now) = (lock(&self.0), guards.boot());
+            let mut progress = lock(&self.0);
+            let now = guards.boot();
             if now.since(*progress.verified_at.get_or_insert(now)) < VERIFY_INTERVAL {
                 return Ok(());
             }
@@ -111,10 +112,8 @@ async fn write(guards: &Guards<impl Backend>, needs_base: bool) -> Result<(), Ba
     };
     let (before, changes, is_base, bytes) = {
         let links = guards.links.lock();
-        let (before, changes) = (
-            links.composites.manifest().clone(),
-            links.composites.unsaved(),
-        );
+        let before = links.composites.manifest().clone();
+        let changes = links.composites.unsaved();
         let is_base = needs_base || is_damaged || before.needs_base();
         let entries = match is_base {
             true => Vec::from_iter(links.composites.iter().map(|(id, it)| (id, Some(it)))),
@@ -130,14 +129,14 @@ async fn write(guards: &Guards<impl Backend>, needs_base: bool) -> Result<(), Ba
             file::encode(&Vec::from_iter(linked)),
         )
     };
-    let (nonce, delays) = (nonce(backend.clock()), guards.delays());
+    let nonce = nonce(backend.clock());
+    let delays = guards.delays();
     let file = match is_base {
         true => before.next_base(&bytes, nonce, delays, rebuilt_at),
         false => before.next_file(&bytes, nonce, delays),
     };
-    let (key, gate) = (archive_key(&file.name()).map_err(unavailable)?, || {
-        backend.authority()
-    });
+    let key = archive_key(&file.name()).map_err(unavailable)?;
+    let gate = || backend.authority();
     let put = backend.store().put_file(&key, bytes.into(), &gate);
     guards.until_term_ends(put).await?.map_err(unavailable)?;
 
@@ -165,7 +164,8 @@ async fn write(guards: &Guards<impl Backend>, needs_base: bool) -> Result<(), Ba
 
 /// Deletes the files with numbers below `first`, including those of interrupted writes.
 async fn prune(guards: &Guards<impl Backend>, first: u64) -> Result<(), BackendError> {
-    let (store, gate) = (guards.backend.store(), || guards.backend.authority());
+    let store = guards.backend.store();
+    let gate = || guards.backend.authority();
     let prefix = format!("{ARCHIVE_PREFIX}{FOLDER}");
     let listed = guards.until_term_ends(store.list(&prefix, None, PRUNE_FILES));
     for stored in listed.await?.map_err(unavailable)? {

@@ -37,9 +37,11 @@ mod tests {
 
     #[test]
     fn holds_are_parsed_again_only_when_they_change() {
-        let (index, mut state) = (HoldIndex::default(), State::new());
+        let index = HoldIndex::default();
+        let mut state = State::new();
         let mut put = |key: &str| {
-            let (key, value) = (format!("aedile/{key}"), b"{}".to_vec());
+            let key = format!("aedile/{key}");
+            let value = b"{}".to_vec();
             state.apply(&Command::PutKv { key, value }).unwrap();
             index.of(&state)
         };

@@ -101,7 +101,8 @@ impl LostHolds {
                 let Some(object) = entry.at_risk(&state, target) else {
                     continue;
                 };
-                let (now, marked) = (clock.boot(), state.mark(object).is_some());
+                let now = clock.boot();
+                let marked = state.mark(object).is_some();
                 let due = entry
                     .checked
                     .is_none_or(|(at, was)| was != marked || now.since(at) >= RECHECK);

@@ -295,7 +295,8 @@ pub(crate) struct Holds {
 
 impl Holds {
     pub(crate) fn of(state: &State) -> Self {
-        let (mut objects, mut streams) = (BTreeMap::new(), BTreeMap::new());
+        let mut objects = BTreeMap::new();
+        let mut streams = BTreeMap::new();
         for hold in holds(state) {
             let reason = hold.reason();
             match hold.target {
@@ -451,7 +452,8 @@ mod tests {
     #[test]
     fn a_value_that_cannot_be_read_holds_all_the_same() {
         let mut state = State::new();
-        let (one, other) = (Target::Object(ObjectId(4)), Target::Object(ObjectId(46)));
+        let one = Target::Object(ObjectId(4));
+        let other = Target::Object(ObjectId(46));
         assert_eq!(held(&state, one), None);
         put(&mut state, "object/46/1", "?");
         put(

@@ -47,7 +47,9 @@ pub(super) fn apply(bytes: &[u8], contents: &mut Contents) -> Option<()> {
     };
     let mut words = words.iter().map(|word| u64::from_be_bytes(*word));
     while let Some(id) = words.next().map(ObjectId) {
-        let (stream, destroyed, count) = (words.next()?, words.next()?, words.next()?);
+        let stream = words.next()?;
+        let destroyed = words.next()?;
+        let count = words.next()?;
         if count == NONE {
             contents.remove(&id);
             continue;
@@ -74,7 +76,8 @@ mod tests {
         let linked = |stream, destroyed| -> Linked {
             (Entry { stream, destroyed }, [1, 2].map(ObjectId).into())
         };
-        let (live, destroyed) = (linked(Some(StreamId(0)), None), linked(None, Some(17)));
+        let live = linked(Some(StreamId(0)), None);
+        let destroyed = linked(None, Some(17));
         let bytes = encode(&[
             (ObjectId(5), None),
             (ObjectId(3), Some(live.clone())),

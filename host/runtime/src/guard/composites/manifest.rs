@@ -208,7 +208,8 @@ mod tests {
 
     #[test]
     fn a_writer_with_an_outdated_manifest_changes_nothing() {
-        let (mut world, delays) = (World::new(), Delays::default());
+        let mut world = World::new();
+        let delays = Delays::default();
         let base = Manifest::default().next_base(b"", 0, delays, None);
         assert!(commit(&mut world, &base));
         let outdated = Manifest::of(&world.state);
@@ -233,7 +234,8 @@ mod tests {
 
     #[test]
     fn a_full_manifest_is_small() {
-        let (mut world, delays) = (World::new(), Delays::default());
+        let mut world = World::new();
+        let delays = Delays::default();
         commit(
             &mut world,
             &Manifest::default().next_base(b"", 0, delays, Some(1)),

@@ -103,7 +103,8 @@ impl Record {
                 self.unsaved.remove(&id);
             }
         }
-        (self.manifest, self.is_damaged) = (manifest, false);
+        self.manifest = manifest;
+        self.is_damaged = false;
     }
 
     pub(crate) fn manifest(&self) -> &Manifest {
@@ -132,7 +133,8 @@ impl LinkIndex {
     /// rest, and the record is rebuilt from it.
     pub(super) fn load_record(&mut self, manifest: Manifest, read: Result<Contents, String>) {
         let record = &mut self.composites;
-        (record.manifest, record.is_damaged) = (manifest, read.is_err());
+        record.manifest = manifest;
+        record.is_damaged = read.is_err();
         let stored = match read {
             Ok(stored) => stored,
             Err(reason) => {
@@ -154,7 +156,8 @@ impl LinkIndex {
 
     /// An index with the recorded links. If the record cannot be read, it is empty.
     pub(crate) async fn of_record(store: &Store, state: &State) -> Self {
-        let (mut links, manifest) = (Self::default(), Manifest::of(state));
+        let mut links = Self::default();
+        let manifest = Manifest::of(state);
         let read = Box::pin(manifest.read(store)).await;
         links.load_record(manifest, read.map_err(|error| error.to_string()).flatten());
         links

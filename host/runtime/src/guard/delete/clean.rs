@@ -55,7 +55,8 @@ impl<B: Backend> Guards<B> {
                 self.propose_clean(plugin, &allowed, commands).await?
             }
         };
-        let (mut unmarked, mut cleaned) = (Vec::with_capacity(allowed.len()), 0);
+        let mut unmarked = Vec::with_capacity(allowed.len());
+        let mut cleaned = 0;
         for (number, chunk) in allowed.chunks(CHUNK).enumerate() {
             for (at, &id) in chunk.iter().enumerate() {
                 let item = match answers_of.get(number) {

@@ -208,7 +208,8 @@ impl<B: Backend> Guards<B> {
         absent: &HashSet<ObjectId>,
         answers: &mut IdMap<Deletion>,
     ) {
-        let (mut gone, mut deleted) = (Vec::with_capacity(outcomes.len()), 0);
+        let mut gone = Vec::with_capacity(outcomes.len());
+        let mut deleted = 0;
         for (id, mut outcome) in outcomes {
             // Bulk deletes report absent objects as deleted; an earlier HEAD can tell.
             if outcome == DeleteOutcome::Deleted && absent.contains(&id) {

@@ -93,7 +93,8 @@ impl Inspector<'_> {
             self.first_page(state),
             self.probe(state, &confirmation),
         );
-        let (live, mut stored) = (live.mostly_answered()?, probed?);
+        let live = live.mostly_answered()?;
+        let mut stored = probed?;
         let mut evidence = Evidence {
             location,
             recorded,

@@ -109,7 +109,8 @@ impl Classifier {
         store: &Store,
         clock: &SharedClock,
     ) -> Self {
-        let (boot, holds) = (clock.boot(), Holds::of(&state));
+        let boot = clock.boot();
+        let holds = Holds::of(&state);
         let mut unread = links.missing(&state, boot);
         unread.extend(unread_held_objects(&holds, &state, &links, boot));
         unread.extend(deep_marks(&state).filter(|&id| links.needs_read(id, boot)));

@@ -96,7 +96,9 @@ async fn list(
     kind: LeftoverKind,
     mut count: impl FnMut(&Leftover, u64),
 ) -> Result<(), StorageError> {
-    let (mut after, mut visited, mut sized) = (None, HashSet::new(), Ok(()));
+    let mut after = None;
+    let mut visited = HashSet::new();
+    let mut sized = Ok(());
     let mut asks_sizes = kind == LeftoverKind::Upload;
     loop {
         let mut page = store.leftovers(kind, after.as_ref(), PAGE).await?;

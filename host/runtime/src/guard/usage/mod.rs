@@ -135,7 +135,8 @@ impl Scan {
         let (sender, mut pages) = mpsc::channel(QUEUED_PAGES);
         let mut tasks = JoinSet::new();
         for mut range in listing.split(&rules.store) {
-            let (store, sender) = (rules.store.clone(), sender.clone());
+            let store = rules.store.clone();
+            let sender = sender.clone();
             tasks.spawn(async move {
                 while !range.is_complete() {
                     let page = range.next(&store, PAGE).await;

@@ -95,7 +95,8 @@ async fn only_wholly_trimmed_objects_are_exact_and_removable() {
     let ids = world.objects(3);
     for (start, bytes, estimated) in [(10, 100, false), (13, 130, true)] {
         trim(&mut world, start);
-        let (rules, mut streams) = (classifier(&world, &[]).await, Streams::default());
+        let rules = classifier(&world, &[]).await;
+        let mut streams = Streams::default();
         let removable: Vec<_> = ids.iter().map(|&id| streams.add(&rules, id, 100)).collect();
         assert_eq!(removable, [true, false, false]);
         let live = streams.report(&world.state, 1);
@@ -110,7 +111,9 @@ async fn only_wholly_trimmed_objects_are_exact_and_removable() {
 #[tokio::test]
 async fn a_shared_object_keeps_its_trimmed_and_dead_ranges() {
     let mut world = World::new();
-    let (node, node_epoch, stream) = (NODE, EPOCH, StreamId(1));
+    let node = NODE;
+    let node_epoch = EPOCH;
+    let stream = StreamId(1);
     world.apply(Command::CreateStream { node, node_epoch });
     let object = world.reserve(1, 1)[0];
     let range = |stream, end_offset| CommitRange {

@@ -27,7 +27,8 @@ impl Trash {
 
     pub(super) fn note(&self) -> Option<String> {
         let (first, last) = self.expiries?;
-        let (first, last) = (time(first).to_string(), time(last).to_string());
+        let first = time(first).to_string();
+        let last = time(last).to_string();
         let when = match first == last {
             true => format!("at {last}"),
             false => format!("between {first} and {last}"),

@@ -18,7 +18,8 @@ impl<B: Backend> Bucket<B> {
         target: String,
         within: Duration,
     ) -> Result<u64> {
-        let (backend, target) = (&self.guards.backend, self.key(&target)?);
+        let backend = &self.guards.backend;
+        let target = self.key(&target)?;
         let deadline = backend.clock().boot() + within;
         let mut sized = Vec::with_capacity(sources.len());
         for chunk in sources.chunks(LOOKUPS) {

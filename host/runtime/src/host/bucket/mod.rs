@@ -131,7 +131,8 @@ impl<B: Backend> Bucket<B> {
         after: Option<String>,
         limit: usize,
     ) -> Result<Vec<BucketEntry>> {
-        let (root, backend) = (FileKey::prefix_of(&self.plugin)?, &self.guards.backend);
+        let root = FileKey::prefix_of(&self.plugin)?;
+        let backend = &self.guards.backend;
         let simulated = backend.simulated_under(&format!("{root}{prefix}"));
         // Fetch enough to fill the page even if every simulated delete falls within it.
         let removed = simulated
@@ -172,7 +173,8 @@ impl<B: Backend> Bucket<B> {
     }
 
     pub(crate) async fn copy(self, source: String, target: String) -> Result<()> {
-        let (source, target) = (self.key(&source)?, self.key(&target)?);
+        let source = self.key(&source)?;
+        let target = self.key(&target)?;
         let size = self.size(&source).await?;
         let size = size.ok_or_else(|| FileError::NotFound(source.as_str().to_owned()))?;
         // S3 rejects copying a key onto itself.
@@ -294,7 +296,8 @@ impl<B: Backend> Bucket<B> {
 
     /// Brings a file into `state`, or reports that in a dry run.
     async fn write(&self, command: &'static str, key: &FileKey, state: Simulated) -> Result<()> {
-        let (backend, name) = (&self.guards.backend, key.as_str());
+        let backend = &self.guards.backend;
+        let name = key.as_str();
         self.check_store(key)?;
         // A dry run ticks repeatedly, but should list each change once.
         if backend.simulated(name).as_ref() == Some(&state) {
@@ -344,9 +347,8 @@ impl<B: Backend> Bucket<B> {
     }
 
     async fn perform(&self, key: &FileKey, state: Simulated) -> Result<()> {
-        let (store, gate) = (self.guards.backend.store(), || {
-            self.guards.backend.authority()
-        });
+        let store = self.guards.backend.store();
+        let gate = || self.guards.backend.authority();
         match state {
             Simulated::Removed => self.request(store.delete_file(key, &gate)).await,
             Simulated::Written(bytes) => {

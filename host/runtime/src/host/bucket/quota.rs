@@ -21,7 +21,8 @@ impl<B: Backend> Bucket<B> {
         let total = match bound.map(|bound| bound.saturating_add(size)) {
             Some(total) if total <= quota => total,
             _ => {
-                let (stored, replaced) = (self.total().await?, self.size(key).await?.unwrap_or(0));
+                let stored = self.total().await?;
+                let replaced = self.size(key).await?.unwrap_or(0);
                 let total = stored.saturating_sub(replaced).saturating_add(size);
                 if total > quota && size > replaced {
                     return fail(
@@ -41,7 +42,8 @@ impl<B: Backend> Bucket<B> {
     }
 
     async fn total(&self) -> Result<u64> {
-        let (mut total, mut after) = (0, None);
+        let mut total = 0;
+        let mut after = None;
         loop {
             let mut page = self.list("", after, PAGE).await?;
             total = page

@@ -64,7 +64,8 @@ impl<B: Backend> PluginHost<B> {
         command: &'static str,
         attempt: impl Future<Output = Result<(), Stop>> + Send + 'static,
     ) -> Call<Item> {
-        let (guards, plugin) = (self.guards.clone(), self.plugin.clone());
+        let guards = self.guards.clone();
+        let plugin = self.plugin.clone();
         self.tracked(async move {
             let item = match attempt.await {
                 Ok(()) => {

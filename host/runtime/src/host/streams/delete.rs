@@ -52,7 +52,9 @@ impl<B: Backend> PluginHost<B> {
             return Ok(Err(error));
         }
         let registry = &self.stream_names().registry;
-        if let Some(problem) = registry.problem().filter(|_| registry.has_topics()) {
+        if let Some(problem) = registry.problem()
+            && registry.has_topics()
+        {
             return Ok(Err(CallError::new(
                 ErrorKind::Unsupported,
                 format!("cannot list a topic's partitions to check their holds: {problem}"),
@@ -77,7 +79,8 @@ impl<B: Backend> PluginHost<B> {
                 ends: ends.clone(),
                 name,
             };
-            let (session, plugin) = (self.api_session(), self.plugin.clone());
+            let session = self.api_session();
+            let plugin = self.plugin.clone();
             async move {
                 match session {
                     Some(session) => attempt.send(&session).await,
@@ -172,7 +175,8 @@ impl<B: Backend> Attempt<B> {
     }
 
     fn check_end(&self, stream: &Stream, end: u64) -> Result<(), Stop> {
-        let (name, id) = (&self.name, stream.id);
+        let name = &self.name;
+        let id = stream.id;
         let problem = match self.stated_end(id) {
             Some(stated) if end != stated => {
                 format!("stream {id} of {name:?} ends at offset {end}, not at {stated}")
@@ -239,7 +243,8 @@ impl<B: Backend> Attempt<B> {
             let route = Route::of(state, name, id)?;
             let stream = destructive::delete_by_owner(state, id)?;
             // Epochs cannot be compared: asking for a closed stream's offsets reopens it.
-            let (end, seen) = (stream.end_offset, self.seen.state.stream(id));
+            let end = stream.end_offset;
+            let seen = self.seen.state.stream(id);
             match self.stated_end(id) {
                 Some(stated) if end > stated => {
                     return Err(format!(

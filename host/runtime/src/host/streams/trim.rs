@@ -28,7 +28,8 @@ impl<B: Backend> PluginHost<B> {
                 names: self.stream_names().registry.clone(),
                 trim,
             };
-            let (session, plugin) = (self.api_session(), self.plugin.clone());
+            let session = self.api_session();
+            let plugin = self.plugin.clone();
             async move {
                 match session {
                     Some(session) => attempt.send(&session).await,
@@ -40,7 +41,8 @@ impl<B: Backend> PluginHost<B> {
     }
 
     async fn trim_through_log(&self, trims: Vec<Trim>) -> Call<Vec<Answer>> {
-        let (seen, current) = (&*self.stream_names().registry, OnceLock::new());
+        let seen = &*self.stream_names().registry;
+        let current = OnceLock::new();
         let check = |view: &View, trim: Trim| {
             let id = StreamId(trim.id);
             // A stream is created before its name, which the tick's view may therefore lack.
@@ -156,7 +158,8 @@ impl<B: Backend> Attempt<B> {
     }
 
     fn check(&self, view: Arc<View>) -> Result<Approved, String> {
-        let (state, id) = (&view.state, StreamId(self.trim.id));
+        let state = &view.state;
+        let id = StreamId(self.trim.id);
         require_confirmed(state)?;
         destructive::not_internal(state, &self.names, id)?;
         let command = destructive::trim_by_owner(&view, self.trim)?;

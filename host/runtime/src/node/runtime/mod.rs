@@ -108,12 +108,15 @@ impl Runtime {
             let follow = sources.follow(context.plugins.set.clone(), views, stop.clone(), path);
             let follow = tokio::spawn(follow);
             let stops = context.deps.options.stop_file.clone().map(|path| {
-                let (stops, clock) = (context.plugins.stops.clone(), context.deps.clock.clone());
+                let stops = context.plugins.stops.clone();
+                let clock = context.deps.clock.clone();
                 tokio::spawn(stop_file::follow(path, stops, clock, stop.clone()))
             });
             let supervisor = Supervisor::new(context.clone(), keeper, status);
-            let (stopping, ended) = (stop.clone(), stop.clone().drop_guard());
-            let (store, clock) = (context.deps.store.clone(), context.deps.clock.clone());
+            let stopping = stop.clone();
+            let ended = stop.clone().drop_guard();
+            let store = context.deps.store.clone();
+            let clock = context.deps.clock.clone();
             let watchdog = context.watchdog.clone();
             let work = tokio::spawn(async move {
                 let supervised = supervisor.run(stopping);
@@ -227,7 +230,8 @@ async fn open(
     if parts.keeper.options().take_over {
         LeasePolicy::of(state.dialect()).check_take_over()?;
     }
-    let (engine, clock) = (parts.engine.clone(), parts.clock.clone());
+    let engine = parts.engine.clone();
+    let clock = parts.clock.clone();
     let origin = DeploySource {
         state: &state,
         store: parts.store.clone(),

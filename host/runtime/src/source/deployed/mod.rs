@@ -118,7 +118,8 @@ impl Deployments {
                 if let ModuleRef::Stored(stored) = &job.record.module {
                     job.compiled = compiled.get(&key(stored)).cloned();
                 }
-                let (loader, compiling) = (self.loader.clone(), self.compiling.clone());
+                let loader = self.loader.clone();
+                let compiling = self.compiling.clone();
                 let index = (job.name.clone(), job.number);
                 let task = self.tasks.spawn(async move {
                     let outcome = loader.load(&job, &compiling).await;

@@ -172,7 +172,8 @@ pub(super) fn choose(
             return choice;
         }
     }
-    if let Some(wants) = builtin.filter(|_| complete)
+    if let Some(wants) = builtin
+        && complete
         && beyond(wants, ceiling.as_ref()).is_empty()
     {
         choice.base = Base::Embedded;

@@ -70,7 +70,8 @@ impl TestEnvironment {
 #[tokio::test]
 async fn only_orphans_whose_records_the_catalog_has_are_eligible() {
     let mut env = TestEnvironment::new();
-    let (stream, unissued) = (env.world.stream, env.world.state.next_stream_id());
+    let stream = env.world.stream;
+    let unissued = env.world.state.next_stream_id();
     let duplicate = env.orphan(&upload(stream, 0, 30));
     let truncated = env.orphan(&upload(stream, 0, 31)[..70]);
     let kept = [

@@ -45,17 +45,16 @@ async fn garbage_is_deleted_and_parts_are_kept_while_composites_outpace_their_re
     }
     bench.put(deep, &composite_bytes(&deep_parts));
     bench.put(composite, &composite_bytes(&parts));
-    let (guards, linked) = (bench.guards(), parts[0]);
+    let guards = bench.guards();
+    let linked = parts[0];
     *lock(&bench.compactor.0) = Some(Chain {
         world,
         composite,
         parts,
     });
 
-    let (ids, limit) = (
-        [&garbage[..], &[deep, linked]].concat(),
-        CallLimit::default(),
-    );
+    let ids = [&garbage[..], &[deep, linked]].concat();
+    let limit = CallLimit::default();
     let results = guards.delete("cleaner", &ids, &limit).await.unwrap();
     let gone: Vec<bool> = results.iter().map(Deletion::is_gone).collect();
     assert_eq!(gone, [true, true, true, true, false], "{results:?}");
