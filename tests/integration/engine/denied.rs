@@ -70,7 +70,7 @@ struct Fixture {
     _directory: TempDir,
 }
 
-fn place(state: State) -> Fixture {
+fn fixture(state: State) -> Fixture {
     let directory = tempfile::tempdir().expect("a directory");
     let clock: SharedClock = Arc::new(SystemClock);
     let uri = format!("file://{}", directory.path().display());

@@ -41,7 +41,7 @@ struct Fixture {
     _directory: TempDir,
 }
 
-fn place() -> Fixture {
+fn fixture() -> Fixture {
     let directory = tempfile::tempdir().expect("a directory");
     let clock: SharedClock = Arc::new(SystemClock);
     let uri = format!("file://{}", directory.path().display());

@@ -181,7 +181,10 @@ fn a_hold_on_a_missing_object_is_reported_when_it_blocks_parts() {
         "{output}"
     );
     assert_eq!(cluster.stored(&parts), parts);
+    let blocked = "parts: leaked parts cannot be deleted";
+    assert!(cluster.aedile(0, "status --json").contains(blocked));
     cluster.aedile(0, &format!("hold rm {missing}"));
     cluster.aedile(0, "run --until-idle");
+    assert!(!cluster.aedile(0, "status --json").contains(blocked));
     assert_eq!(cluster.stored(&parts), []);
 }

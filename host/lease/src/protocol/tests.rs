@@ -523,7 +523,7 @@ fn cockroach_85541_an_acquisition_that_misses_a_table_is_not_tried_in_circles() 
                 } = action
                 {
                     attempt = number;
-                    sent = sent + 1;
+                    sent += 1;
                     answers.push(match request {
                         Request::Acquire { .. } => Reply::Missing,
                         _ => Reply::Row(free.clone()),
@@ -541,7 +541,7 @@ fn cockroach_85541_an_acquisition_that_misses_a_table_is_not_tried_in_circles() 
             } = action
             {
                 attempt = number;
-                sent = sent + 1;
+                sent += 1;
             }
         }
     }

@@ -149,6 +149,12 @@ impl Findings {
     }
 }
 
+/// Whether an enabled built-in plugin requests a grant.
+fn any_requests(builtins: &[Builtin], grant: &str) -> bool {
+    let mut enabled = builtins.iter().filter(|it| it.settings.enabled);
+    enabled.any(|it| Manifest::of_module(&it.bytes).is_ok_and(|manifest| manifest.requests(grant)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -163,10 +169,4 @@ mod tests {
         findings.fail("d", ErrorKind::Plugin, "refused", "");
         assert_eq!(findings.failure(), Some(ErrorKind::Storage));
     }
-}
-
-/// Whether an enabled built-in plugin requests a grant.
-fn any_requests(builtins: &[Builtin], grant: &str) -> bool {
-    let mut enabled = builtins.iter().filter(|it| it.settings.enabled);
-    enabled.any(|it| Manifest::of_module(&it.bytes).is_ok_and(|manifest| manifest.requests(grant)))
 }

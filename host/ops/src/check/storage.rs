@@ -2,7 +2,6 @@
 
 use aedile_clock::SharedClock;
 
-use aedile_runtime::Builtin;
 use aedile_runtime::guard::{StoreVerdict, check_clock};
 use aedile_runtime::internal::verify_objects_with_reader;
 use aedile_storage::{

@@ -2,7 +2,7 @@
 
 use aedile_state::State;
 
-use super::{Action, ModuleRef, PREFIX, Record, VERSION, is_name, revision_key};
+use super::{Action, PREFIX, Record, VERSION, is_name, revision_key};
 
 /// Key prefix of the markers `<name>/NNNNNNNNNN`, below which revisions have been pruned.
 pub(super) const PRUNED_PREFIX: &str = "aedile/plugin-pruned/";

@@ -10,6 +10,7 @@ use aedile_storage::DeleteOutcome;
 
 use super::cluster::Cluster;
 use crate::backend::{Backend as _, BackendError, Dry};
+use crate::capability::Capabilities;
 use crate::capability::orphans::OrphanSweeper;
 use crate::guard::testing::{NOW, World};
 use crate::guard::{
@@ -320,7 +321,10 @@ async fn what_picomq_uploads_or_deletes_after_the_view_is_not_evidence() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scrub_in_a_plan_reports_only_objects_that_are_still_live() {
     let mut env = TestEnvironment::new(30, 1).await;
-    let guards = Arc::new(env.guards().await.0);
+    let capabilities = Arc::new(Capabilities::new(
+        env.guards().await.0,
+        OrphanOptions::default(),
+    ));
     let destroyed = env.live[1..].to_vec();
     env.change(|world| world.compact(&destroyed, &[])).await;
     env.cluster.remove(&env.live);
@@ -334,7 +338,7 @@ async fn scrub_in_a_plan_reports_only_objects_that_are_still_live() {
             authority: Arc::new(|| true),
             stop: Default::default(),
         };
-        crate::scheduler::tick(&guards, &scrub, &identity, control).await
+        crate::scheduler::tick(&capabilities, &scrub, &identity, control).await
     };
     assert!(tick().await.more);
     assert_eq!(

@@ -1,5 +1,5 @@
 use super::*;
-use crate::{Composite, Contents, Found, Location, StorageError, Versioning, composite};
+use crate::{Composite, Contents, Found, Location, StorageError, Versioning, format::composite};
 
 fn bucket(objects: &[(String, &[u8])], page: usize) -> Objects {
     let entry = |(key, bytes): &(String, &[u8])| (key.clone(), bytes.to_vec().into());

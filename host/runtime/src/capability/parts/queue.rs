@@ -2,7 +2,7 @@
 //!
 //! The queue follows from the record, so a new leader rebuilds it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::sync::Arc;
 
 use aedile_clock::BootInstant;
@@ -97,7 +97,7 @@ impl Queue {
         };
         let destroyed: Vec<_> = links.composites.iter().filter(is_destroyed).collect();
         for (composite, mut entry) in destroyed {
-            if !self.leaks.contains_key(&composite) {
+            if let btree_map::Entry::Vacant(leak) = self.leaks.entry(composite) {
                 let parts = links.parts(composite).unwrap_or_default();
                 // An unreadable successor may still use the parts, so their wait has not begun.
                 if parts
@@ -106,8 +106,7 @@ impl Queue {
                 {
                     continue;
                 }
-                self.leaks
-                    .insert(composite, Leak::new(links, composite, parts));
+                leak.insert(Leak::new(links, composite, parts));
             }
             entry.destroyed.get_or_insert(now);
             let is_needed = self.leaks[&composite].is_queued.contains(&true)
