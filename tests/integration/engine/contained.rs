@@ -363,7 +363,7 @@ async fn last_words() {
     let tick = run("last_words").await;
     let message = trapped(
         &tick.end,
-        "its last error: panicked at lib.rs:7: boom\\nFORGED",
+        "panicked at lib.rs:7: boom\\nFORGED; then wasm trap",
     );
     assert!(!message.contains('\n'), "{message}");
 }

@@ -287,7 +287,10 @@ async fn fluvio_2326_a_panics_text_reaches_the_author() {
     let fixture = fixture();
     let trial = trial(&fixture.environment, &subject(guest("last_words")), 0).await;
     let failure = trial.expect("it loads").failure.expect("it traps");
-    assert!(failure.contains("its last error: "), "{failure}");
+    assert!(
+        failure.starts_with("trap: panicked at lib.rs:7: boom"),
+        "{failure}"
+    );
 }
 
 /// golem#2351: killed between plan and commit, work was lost or done twice. Two

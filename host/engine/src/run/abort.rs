@@ -47,8 +47,8 @@ impl From<AbortReason> for TickEnd {
 /// line, where the SDKs report a panic. `stderr` is the end of its standard error.
 pub(crate) fn classify(
     error: &wasmtime::Error,
-    last_error: Option<&str>,
-    stderr: Option<&str>,
+    mut last_error: Option<&str>,
+    mut stderr: Option<&str>,
 ) -> TickEnd {
     if let Some(reason) = error.downcast_ref::<AbortReason>() {
         return reason.clone().into();
@@ -85,6 +85,12 @@ pub(crate) fn classify(
     let stack = (last_error.or(stderr).is_none())
         .then(|| call_stack(error))
         .flatten();
+    // Every toolchain aborts with this trap, which says nothing about the cause.
+    if let Some(Trap::UnreachableCodeReached) = error.downcast_ref::<Trap>()
+        && let Some(cause) = last_error.take().or_else(|| stderr.take())
+    {
+        message = format!("{cause}; then {message}");
+    }
     for (label, text) in [
         ("; its last error: ", last_error),
         ("; stderr: ", stderr),
