@@ -13,7 +13,7 @@ mod pieces;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use aedile_plugin::{Answer, Failure, Host, Plugin, Report, StreamEnd, StreamId};
+use aedile_plugin::{Answer, Error, Failure, Host, Plugin, Report, StreamEnd, StreamId};
 use serde::Deserialize;
 
 use crate::pieces::Pieces;
@@ -41,24 +41,21 @@ impl Plugin for Export {
     type Config = Config;
     const MANIFEST: &'static str = include_str!("../manifest.json");
 
-    fn tick(host: &mut impl Host, _: &Config) -> Result<Report, Failure> {
+    fn run(host: &mut impl Host, _: &Config) -> Result<Report, Error> {
         let input = host
             .input()
             .map(|text| serde_json::from_str::<Input>(&text))
             .transpose();
-        let input = input.map_err(|error| {
-            Failure::Reject(format!(
-                r#"expected the input {{"stream": "/NAME"}}: {error}"#
-            ))
-        })?;
+        let input = input
+            .map_err(|error| format!(r#"expected the input {{"stream": "/NAME"}}: {error}"#))?;
         let name = input.map(|input| input.stream);
         let (mut partitions, existing) = find(host, name.as_deref())?;
         pieces::remove(host, |stream| !existing.contains(&stream))?;
         match name {
-            Some(name) if !partitions.is_empty() => export(host, &name, &mut partitions),
+            Some(name) if !partitions.is_empty() => Ok(export(host, &name, &mut partitions)?),
             // An earlier leader has deleted it.
             Some(name) if is_exported(host, &name)? => Ok(finished(&name, 0)),
-            Some(name) => Err(Failure::Reject(format!("there is no stream {name:?}"))),
+            Some(name) => Err(format!("there is no stream {name:?}").into()),
             None => Ok(Report::idle()),
         }
     }

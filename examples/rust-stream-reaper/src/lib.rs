@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::slice;
 use std::time::Duration;
 
-use aedile_plugin::{Answer, Failure, Host, Plugin, Report, TimestampMs};
+use aedile_plugin::{Answer, Error, Host, Plugin, Report, TimestampMs};
 use serde::Deserialize;
 
 /// Keeps a tick well below the default limit of 10,000 commands.
@@ -36,7 +36,7 @@ impl Plugin for Reaper {
         Ok(())
     }
 
-    fn tick(host: &mut impl Host, config: &Config) -> Result<Report, Failure> {
+    fn run(host: &mut impl Host, config: &Config) -> Result<Report, Error> {
         let idle = i64::try_from(config.idle.as_millis()).unwrap_or(i64::MAX);
         let cutoff = host.now().saturating_sub(idle);
         let mut report = Report::idle();
@@ -76,7 +76,7 @@ impl Plugin for Reaper {
 fn last_commits(
     host: &mut impl Host,
     pattern: &str,
-) -> Result<BTreeMap<String, Option<TimestampMs>>, Failure> {
+) -> Result<BTreeMap<String, Option<TimestampMs>>, Error> {
     let mut commits = BTreeMap::new();
     let mut page = host.stream_usage(None, 2000)?;
     while let Some(after) = page.last().map(|stream| stream.id) {

@@ -1,9 +1,13 @@
 //! Adapts the component's two exports to a [`Plugin`]. Used only by
 //! [`export!`](crate::export).
 
+use crate::error::located;
 use crate::host::Logging;
 use crate::imports::Imports;
-use crate::{Failure, Plugin, Report};
+use crate::{Failure, Plugin, Report, checkpoint};
+
+/// The longest panic message that is reported.
+const PANIC_BYTES: usize = 3000;
 
 /// Decodes a configuration and runs the plugin's validation.
 ///
@@ -23,7 +27,7 @@ pub fn tick<P: Plugin>() -> Result<Report, Failure> {
     report_panics();
     let text = crate::bindings::aedile::maintenance::job::config();
     let config = parse::<P>(&text).map_err(Failure::Reject)?;
-    let result = P::tick(&mut Imports::new(), &config);
+    let result = P::tick(&mut Imports::new(), &config).and_then(checkpoint::save_if_used);
     // The instance never exits, so nothing else would flush an unfinished line.
     #[cfg(target_os = "wasi")]
     let _ = std::io::Write::flush(&mut std::io::stdout());
@@ -38,8 +42,13 @@ pub(crate) fn parse<P: Plugin>(text: &str) -> Result<P::Config, String> {
 /// Logs panic messages, because the resulting Wasm trap does not carry them.
 fn report_panics() {
     std::panic::set_hook(Box::new(|panic| {
-        // Join the location and the message into one log line.
-        Imports::new().error(&panic.to_string().replace('\n', " "));
+        let message = panic.payload_as_str().unwrap_or("the plugin panicked");
+        // The host truncates long lines, which would cut off the location.
+        let mut line = message[..message.floor_char_boundary(PANIC_BYTES)].replace('\n', " ");
+        if let Some(location) = panic.location() {
+            line = located(&line, location);
+        }
+        Imports::new().error(&line);
     }));
 }
 

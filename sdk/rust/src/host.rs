@@ -9,12 +9,16 @@
 
 use std::time::Duration;
 
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
 use crate::{
-    Answer, Archive, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, ErrorKind,
-    Extent, HostError, KvEntry, Level, LogIndex, Mark, Node, NodeId, NodeStatus, Object, ObjectId,
-    Put, ReadableStream, ReclaimedParts, RecordPage, Request, Reservation, Response, Stored,
-    Stream, StreamAt, StreamCursor, StreamEnd, StreamId, StreamObject, StreamUsage, Sweep,
-    TimestampMs, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
+    Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
+    DeleteOutcome, ErrorKind, Extent, Failure, HostError, KvEntry, Level, LogIndex, Mark,
+    NewRecord, NewRecords, Node, NodeId, NodeStatus, Object, ObjectId, Put, ReadableStream,
+    ReclaimedParts, RecordPage, Request, Reservation, Response, Stored, Stream, StreamAt,
+    StreamCursor, StreamDescription, StreamEnd, StreamId, StreamObject, StreamUsage, Sweep,
+    TimestampMs, Transfer, Trim, Upload, UploadPage, Version, VersionPage, json,
 };
 
 /// Information about the current tick. Needs no grant.
@@ -126,6 +130,13 @@ pub trait State {
     ) -> Result<Vec<ReadableStream>, CallError> {
         let _ = (after, limit);
         unsupported("streams.readable")
+    }
+
+    /// The partitions, content type, TTL and retention of a name, if it exists.
+    /// Needs the grant `streams.describe`.
+    fn describe_stream(&self, name: &str) -> Result<Option<StreamDescription>, CallError> {
+        let _ = name;
+        unsupported("streams.describe")
     }
 
     /// Whether each registered node is live, by id.
@@ -279,6 +290,26 @@ pub trait Storage {
         unsupported("records.read")
     }
 
+    /// Creates a stream unless the name exists. Returns its id, or that of its first partition.
+    /// Needs the grant `records.append`, with a prefix of the name.
+    fn create_stream(&mut self, name: &str, content_type: &str) -> Result<StreamId, CallError> {
+        let _ = (name, content_type);
+        unsupported("records.create")
+    }
+
+    /// Appends up to 10,000 records and 4 MiB, all or none, if the stream ends at `offset`.
+    /// Returns the new end offset.
+    /// Needs the grant `records.append`, with a prefix of the stream's name.
+    fn append_records(
+        &mut self,
+        id: StreamId,
+        offset: u64,
+        items: &[NewRecord],
+    ) -> Result<u64, AppendError> {
+        let _ = (id, offset, items);
+        unsupported("records.append").map_err(AppendError::Failed)
+    }
+
     /// Copies a live object, with its parts if it is a composite, to `<folder>/<its key>`.
     /// Existing copies are skipped.
     /// Needs the grant `bucket.copy-object`.
@@ -351,8 +382,37 @@ pub trait Metrics {
     }
 }
 
-/// The complete host API, passed to [`Plugin::tick`](crate::Plugin::tick).
-pub trait Host: Job + Logging + State + Commands + Storage + Metrics {}
+/// The complete host API, passed to [`Plugin::run`](crate::Plugin::run).
+pub trait Host: Job + Logging + State + Commands + Storage + Metrics {
+    /// Decodes the key `aedile/kv/<plugin>/<name>` as it was when the tick began.
+    /// Needs the grant `state`.
+    fn get_json<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, Failure>
+    where
+        Self: Sized,
+    {
+        json::get(self, name)
+    }
+
+    /// Stores a value in the key `aedile/kv/<plugin>/<name>`, for later ticks to read. Every call
+    /// appends to the metadata log, so skip values that have not changed.
+    /// Needs the grant `commands.put-kv`.
+    fn set_json(&mut self, name: &str, value: &(impl Serialize + ?Sized)) -> Result<(), Failure>
+    where
+        Self: Sized,
+    {
+        json::set(self, name, value)
+    }
+
+    /// The records of a name that earlier ticks have not handled. A missing stream has none, and
+    /// one that was created again is read from its start.
+    /// Needs the grants `state`, `commands.put-kv`, `streams.describe` and `records.read`.
+    fn new_records(&self, name: &str) -> Result<NewRecords, Failure>
+    where
+        Self: Sized,
+    {
+        NewRecords::open(self, name)
+    }
+}
 
 impl<T: Job + Logging + State + Commands + Storage + Metrics> Host for T {}
 

@@ -8,11 +8,12 @@ use crate::bindings::aedile::maintenance::{
 };
 use crate::host::{Commands, Job, Logging, Metrics, State, Storage};
 use crate::{
-    Answer, Archive, BucketEntry, CallError, Compaction, Copied, Counts, DeleteOutcome, Extent,
-    HostError, KvEntry, Level, LogIndex, Mark, Node, NodeId, NodeStatus, Object, ObjectId, Put,
-    ReadableStream, ReclaimedParts, RecordPage, Request, Reservation, Response, Stored, Stream,
-    StreamAt, StreamCursor, StreamEnd, StreamId, StreamObject, StreamUsage, Sweep, TimestampMs,
-    Transfer, Trim, Upload, UploadPage, Version, VersionPage,
+    Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
+    DeleteOutcome, Extent, HostError, KvEntry, Level, LogIndex, Mark, NewRecord, Node, NodeId,
+    NodeStatus, Object, ObjectId, Put, ReadableStream, ReclaimedParts, RecordPage, Request,
+    Reservation, Response, Stored, Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd,
+    StreamId, StreamObject, StreamUsage, Sweep, TimestampMs, Transfer, Trim, Upload, UploadPage,
+    Version, VersionPage,
 };
 
 /// Calls the real host through the component's imports. Works only in Wasm.
@@ -126,6 +127,9 @@ impl State for Imports {
     ) -> Result<Vec<ReadableStream>, CallError> {
         streams::readable(after, limit)
     }
+    fn describe_stream(&self, name: &str) -> Result<Option<StreamDescription>, CallError> {
+        streams::describe(name)
+    }
     fn node_status(&self, after: Option<NodeId>, limit: u32) -> Result<Vec<NodeStatus>, CallError> {
         nodes::status(after, limit)
     }
@@ -235,6 +239,17 @@ impl Storage for Imports {
     }
     fn read_records(&self, id: StreamId, offset: u64, limit: u32) -> Result<RecordPage, CallError> {
         records::read(id, offset, limit)
+    }
+    fn create_stream(&mut self, name: &str, content_type: &str) -> Result<StreamId, CallError> {
+        records::create(name, content_type)
+    }
+    fn append_records(
+        &mut self,
+        id: StreamId,
+        offset: u64,
+        items: &[NewRecord],
+    ) -> Result<u64, AppendError> {
+        records::append(id, offset, items)
     }
     fn bucket_copy_object(&mut self, id: ObjectId, folder: &str) -> Result<Copied, CallError> {
         bucket::copy_object(id, folder)

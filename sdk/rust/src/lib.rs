@@ -1,12 +1,12 @@
 //! Write maintenance plugins for Aedile in Rust.
 //!
 //! A plugin is a type that implements [`Plugin`]: a manifest, a configuration
-//! and a [`tick`](Plugin::tick). The host calls it on the node that holds the
+//! and a [`run`](Plugin::run) function. The host calls it on the node that holds the
 //! lease, each time in a fresh instance, so state persists between ticks only in
 //! the replicated key-value map.
 //!
 //! ```
-//! use aedile_plugin::{Failure, Host, Plugin, Report};
+//! use aedile_plugin::{Error, Host, Plugin, Report};
 //! use serde::Deserialize;
 //!
 //! struct Census;
@@ -25,7 +25,7 @@
 //!         "schedule": { "interval": "1m" }
 //!     }"#;
 //!
-//!     fn tick(host: &mut impl Host, _config: &Config) -> Result<Report, Failure> {
+//!     fn run(host: &mut impl Host, _config: &Config) -> Result<Report, Error> {
 //!         host.gauge("objects", host.sizes().objects as f64);
 //!         Ok(Report::idle())
 //!     }
@@ -43,21 +43,28 @@
 //! module. The module imports only the host functions that it calls.
 //!
 //! Start with [`Plugin`], then see [`host`] for the host API, [`testing`] for native
-//! tests, [`duration`] for durations in a configuration, and [`Streams`] for visiting
-//! more streams than fit in one tick.
+//! tests, [`duration`] for durations in a configuration, [`NewRecords`] for consuming a
+//! stream, and [`Streams`] for visiting more streams than fit in one tick.
 
 pub mod bindings;
+mod checkpoint;
 pub mod duration;
+mod error;
 #[doc(hidden)]
 pub mod guest;
 pub mod host;
 pub mod imports;
+mod json;
+mod new_records;
 mod plugin;
+mod record;
 mod streams;
 pub mod testing;
 pub mod value;
 
+pub use crate::error::Error;
 pub use crate::host::{Commands, Host, Job, Logging, Metrics, State, Storage};
+pub use crate::new_records::NewRecords;
 pub use crate::plugin::Plugin;
 pub use crate::streams::Streams;
 
@@ -67,7 +74,9 @@ pub use bindings::aedile::maintenance::commands::{Compaction, Put, StreamAt, Tra
 pub use bindings::aedile::maintenance::http::{Header, Request, Response};
 pub use bindings::aedile::maintenance::logging::Level;
 pub use bindings::aedile::maintenance::nodes::NodeStatus;
-pub use bindings::aedile::maintenance::records::{RecordHeader, RecordPage, StreamRecord};
+pub use bindings::aedile::maintenance::records::{
+    AppendError, NewRecord, RecordHeader, RecordPage, StreamRecord,
+};
 pub use bindings::aedile::maintenance::state::{
     Counts, KvEntry, Mark, Node, Object, ObjectKind, Reservation, Stream, StreamCursor,
     StreamObject,
@@ -75,7 +84,9 @@ pub use bindings::aedile::maintenance::state::{
 pub use bindings::aedile::maintenance::storage::{
     DeleteOutcome, ReclaimedParts, Refusal, Stored, Sweep,
 };
-pub use bindings::aedile::maintenance::streams::{Extent, ReadableStream, StreamEnd, StreamUsage};
+pub use bindings::aedile::maintenance::streams::{
+    Extent, ReadableStream, StreamDescription, StreamEnd, StreamUsage,
+};
 pub use bindings::aedile::maintenance::types::{
     Answer, CallError, ErrorKind, HostError, LogIndex, NodeId, ObjectId, Operation, StreamId,
     TimestampMs,

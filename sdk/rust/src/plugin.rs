@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 
-use crate::{CallError, ErrorKind, Failure, Host, HostError, Report, Retry};
+use crate::{AppendError, CallError, Error, ErrorKind, Failure, Host, HostError, Report, Retry};
 
-/// A maintenance job.
+/// A maintenance job. Implement [`run`](Plugin::run).
 pub trait Plugin {
     /// The configuration, decoded from a JSON object: `{}` if the operator gave
     /// none. Give it `#[serde(deny_unknown_fields)]`, so that a misspelt key is
@@ -29,9 +29,21 @@ pub trait Plugin {
     /// after a crash), so every step must be idempotent.
     ///
     /// # Errors
+    /// `?` accepts any error, and adds its line. [`Error`] says which ones are retried.
+    fn run(host: &mut impl Host, config: &Self::Config) -> Result<Report, Error> {
+        let _ = (host, config);
+        Err("the plugin does not implement `Plugin::run`".into())
+    }
+
+    /// The function that the host calls. Implement it instead of [`run`](Plugin::run) to
+    /// report failures without a source line.
+    ///
+    /// # Errors
     /// Return [`Failure::Retry`] for a transient failure, or [`Failure::Reject`] for one
     /// that an operator must fix.
-    fn tick(host: &mut impl Host, config: &Self::Config) -> Result<Report, Failure>;
+    fn tick(host: &mut impl Host, config: &Self::Config) -> Result<Report, Failure> {
+        Self::run(host, config).map_err(Failure::from)
+    }
 }
 
 impl Report {
@@ -90,6 +102,21 @@ impl From<CallError> for Failure {
             }
             _ => Self::Reject(error.message),
         }
+    }
+}
+
+/// A wrong offset and an unknown outcome are retried. The next tick must find out what the stream
+/// holds before it appends at another offset.
+impl From<AppendError> for Failure {
+    fn from(error: AppendError) -> Self {
+        let reason = match error {
+            AppendError::WrongOffset(end) => {
+                format!("nothing was appended: the stream ends at offset {end}")
+            }
+            AppendError::Unknown(cause) => format!("the outcome of an append is unknown: {cause}"),
+            AppendError::Failed(error) => return error.into(),
+        };
+        Self::retry(Duration::ZERO, reason)
     }
 }
 

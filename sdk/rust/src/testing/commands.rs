@@ -1,18 +1,37 @@
 //! The test host's `Commands` and `Storage` implementations.
 
-use super::{Call, Host, external};
+use super::{CALL_BYTES, Call, Host, external};
 use crate::host::{Commands, Job, Storage};
 use crate::{
-    Answer, BucketEntry, CallError, Compaction, Copied, DeleteOutcome, HostError, ObjectId,
-    Operation, Put, ReclaimedParts, RecordPage, Refusal, Request, Response, Stored, StreamAt,
-    StreamEnd, StreamId, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
+    Answer, AppendError, BucketEntry, CallError, Compaction, Copied, DeleteOutcome, ErrorKind,
+    HostError, NewRecord, ObjectId, Operation, Put, ReclaimedParts, RecordPage, Refusal, Request,
+    Response, Stored, StreamAt, StreamEnd, StreamId, Sweep, Transfer, Trim, Upload, UploadPage,
+    Version, VersionPage, json,
 };
+
+const KEY_BYTES: usize = 1024;
+const LIST_ITEMS: usize = 16_384;
 
 impl Host {
     /// Records a call and returns its scripted error, if any.
     fn send(&mut self, call: Call) -> Result<(), HostError> {
         let failure = self.errors.remove(&self.calls.len());
+        let length = match &call {
+            Call::PutKv(keys) | Call::DeleteKv(keys) => keys.len(),
+            Call::CleanDestroyed(ids)
+            | Call::DeleteStream(ids)
+            | Call::Delete(ids)
+            | Call::DeleteOrphan(ids) => ids.len(),
+            Call::CompactAway(compactions) => compactions.len(),
+            Call::TrimStream(trims) => trims.len(),
+            Call::ExpireReservations | Call::Destructive(_) | Call::FindOrphans => 0,
+        };
         self.calls.push(call);
+        if length > LIST_ITEMS {
+            return Err(HostError::InvalidArgument(format!(
+                "the list has {length} items; at most {LIST_ITEMS} are allowed in one call"
+            )));
+        }
         failure.map_or(Ok(()), Err)
     }
 
@@ -39,13 +58,17 @@ impl Host {
 
     /// Returns a rejection if the plugin may not write this key.
     fn refuse_key(&self, key: &str) -> Option<Answer> {
-        let own = format!("aedile/kv/{}/", self.plugin());
-        let granted = || {
-            let prefixes = self.kv_prefixes.iter();
-            let mut granted = prefixes.filter(|prefix| key.starts_with(prefix.as_str()));
-            !key.starts_with("aedile/") && granted.next().is_some()
+        if key.len() > KEY_BYTES {
+            return Some(Answer::Rejected(format!(
+                "a key can be at most {KEY_BYTES} bytes"
+            )));
+        }
+        let own = json::own_key(self, "");
+        let covers = |prefix: &String| {
+            let below = !prefix.is_empty() && key.len() > prefix.len() && key.starts_with(prefix);
+            below && (!key.starts_with("aedile/") || prefix.starts_with("aedile/kv/"))
         };
-        if key.starts_with(&own) || granted() {
+        if covers(&own) || self.kv_prefixes.iter().any(covers) {
             return None;
         }
         Some(Answer::Rejected(format!(
@@ -158,9 +181,7 @@ impl Host {
 
     /// Deletes every stream with this name, unless one of them is held.
     fn delete_named(&mut self, name: &str) -> Answer {
-        let named = self.external().names.iter().filter(|(_, own)| *own == name);
-        let mut ids: Vec<u64> = named.map(|(&id, _)| id).collect();
-        ids.retain(|id| self.state.streams.contains_key(id));
+        let ids = self.external.borrow().partitions(&self.state, name);
         if ids.is_empty() {
             return Answer::Redundant;
         }
@@ -413,6 +434,10 @@ impl Storage for Host {
         length: u32,
     ) -> Result<Option<Vec<u8>>, CallError> {
         self.check_keys(&[key])?;
+        if length as usize > CALL_BYTES {
+            let message = format!("at most {CALL_BYTES} bytes can be read in one call");
+            return Err(CallError::new(ErrorKind::LimitExceeded, message));
+        }
         let external = self.external.borrow();
         Ok(external
             .files
@@ -449,7 +474,21 @@ impl Storage for Host {
 
     fn read_records(&self, id: StreamId, offset: u64, limit: u32) -> Result<RecordPage, CallError> {
         self.check()?;
-        self.records(id, offset, limit)
+        self.read_page(id, offset, limit)
+    }
+
+    fn create_stream(&mut self, name: &str, content_type: &str) -> Result<StreamId, CallError> {
+        self.check()?;
+        self.create(name, content_type)
+    }
+
+    fn append_records(
+        &mut self,
+        id: StreamId,
+        offset: u64,
+        items: &[NewRecord],
+    ) -> Result<u64, AppendError> {
+        self.append(id, offset, items)
     }
 
     fn bucket_copy_object(&mut self, id: ObjectId, folder: &str) -> Result<Copied, CallError> {

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::Host;
+use super::state::page;
+use super::{Host, Model};
 use crate::{
     Answer, BucketEntry, CallError, Copied, ErrorKind, Extent, Job, NodeId, ObjectId,
-    ReclaimedParts, RecordPage, Request, Response, State, StreamEnd, StreamId, StreamRecord,
+    ReclaimedParts, Request, Response, State, StreamDescription, StreamEnd, StreamId, StreamRecord,
     StreamUsage, Upload, Version,
 };
 
@@ -18,6 +19,11 @@ pub struct External {
     /// Each stream's records, by ascending offset. Those past its end offset in the state stand for
     /// the write-ahead log.
     pub records: BTreeMap<StreamId, Vec<StreamRecord>>,
+    /// The prefixes of the `records.append` grants. The default allows every name.
+    pub append_prefixes: Option<Vec<String>>,
+    /// How many of the next appends take effect, but report an unknown outcome.
+    pub unconfirmed_appends: usize,
+    pub(super) settings: BTreeMap<String, StreamDescription>,
     /// The nodes that are not live.
     pub fenced: BTreeSet<NodeId>,
     /// Each stream's extents in multi-stream objects.
@@ -41,6 +47,13 @@ pub struct External {
 }
 
 impl External {
+    /// The streams of `state` that have this name.
+    pub(super) fn partitions(&self, state: &Model, name: &str) -> Vec<StreamId> {
+        let ids = state.streams.keys().copied();
+        ids.filter(|id| self.names.get(id).is_some_and(|own| own == name))
+            .collect()
+    }
+
     pub(super) fn respond(&mut self, request: &Request) -> Response {
         self.requests.push(request.clone());
         self.responses.pop_front().unwrap_or(Response {
@@ -67,7 +80,29 @@ impl External {
     }
 }
 
-fn not_found(what: &str) -> CallError {
+/// Applies the real host's rules for the key of a file.
+fn check_key(key: &str) -> Result<(), CallError> {
+    if key.len() > 512 || key.split('/').any(|segment| segment.len() > 255) {
+        let message = "a key may have 512 bytes, and each segment 255";
+        return Err(CallError::new(ErrorKind::InvalidArgument, message));
+    }
+    let decoded = key
+        .to_ascii_lowercase()
+        .replace("%2e", ".")
+        .replace("%2f", "/")
+        .replace("%5c", "/");
+    let is_reserved = |segment: &str| matches!(segment.trim(), "." | ".." | ".aedile-staging");
+    if key.contains(|c: char| c.is_control() || matches!(c, '\\' | '\u{fffe}' | '\u{ffff}'))
+        || key.split('/').any(str::is_empty)
+        || decoded.split('/').any(is_reserved)
+    {
+        let message = format!("key {key:?} is outside the plugin's prefix");
+        return Err(CallError::new(ErrorKind::KeyOutsidePrefix, message));
+    }
+    Ok(())
+}
+
+pub(super) fn not_found(what: &str) -> CallError {
     CallError::new(ErrorKind::NotFound, format!("{what} does not exist"))
 }
 
@@ -89,15 +124,7 @@ impl Host {
     /// Like [`Host::check`], and also rejects keys that could leave the plugin's prefix.
     pub(super) fn check_keys(&self, keys: &[&str]) -> Result<(), CallError> {
         self.check()?;
-        let escapes = |key: &str| {
-            key.split('/')
-                .any(|segment| matches!(segment, "" | "." | ".."))
-                || key.contains(|c: char| c == '\\' || c.is_control())
-        };
-        keys.iter().find(|key| escapes(key)).map_or(Ok(()), |key| {
-            let message = format!("key {key:?} is outside the plugin's prefix");
-            Err(CallError::new(ErrorKind::KeyOutsidePrefix, message))
-        })
+        keys.iter().copied().try_for_each(check_key)
     }
 
     pub(super) fn extents(&self, id: StreamId) -> Vec<Extent> {
@@ -138,39 +165,12 @@ impl Host {
         self.extents(id).iter().map(readable).sum()
     }
 
-    pub(super) fn records(
-        &self,
-        id: StreamId,
-        offset: u64,
-        limit: u32,
-    ) -> Result<RecordPage, CallError> {
-        let stream = self
-            .state
-            .streams
-            .get(&id)
-            .ok_or_else(|| not_found(&format!("stream {id}")))?;
-        let external = self.external.borrow();
-        let all = external.records.get(&id).map_or(&[][..], Vec::as_slice);
-        let end_offset = all
-            .last()
-            .map_or(0, |last| last.offset + 1)
-            .max(stream.end_offset);
-        let offset = offset.max(stream.start_offset);
-        let mut rest = all.iter().filter(|record| record.offset >= offset);
-        Ok(RecordPage {
-            items: rest.by_ref().take(limit as usize).cloned().collect(),
-            next_offset: rest.next().map_or(end_offset, |record| record.offset),
-            start_offset: stream.start_offset,
-            end_offset,
-        })
-    }
-
     /// Whether `name` exists, and has other streams or end offsets than these.
     pub(super) fn has_other_ends(&self, name: &str, ends: &[StreamEnd]) -> bool {
         let external = self.external.borrow();
         let streams = external.names.iter().filter(|(_, own)| *own == name);
         let actual: BTreeSet<_> = streams
-            .filter_map(|(&id, _)| Some((id, self.records(id, 0, 0).ok()?.end_offset)))
+            .filter_map(|(&id, _)| Some((id, self.read_page(id, 0, 0).ok()?.end_offset)))
             .collect();
         !actual.is_empty() && actual != ends.iter().map(|end| (end.id, end.end_offset)).collect()
     }
@@ -216,6 +216,8 @@ impl Host {
         limit: u32,
     ) -> Result<Vec<BucketEntry>, CallError> {
         self.check()?;
+        // A prefix may be empty or end in a slash, which a key may not.
+        check_key(prefix).or_else(|_| check_key(&format!("{prefix}x")))?;
         let external = self.external.borrow();
         let entries = external
             .files
@@ -226,7 +228,7 @@ impl Host {
                 size: bytes.len() as u64,
                 modified: self.now(),
             });
-        Ok(entries.take(limit as usize).collect())
+        Ok(entries.take(page(limit)).collect())
     }
 
     pub(super) fn copy_object(&mut self, id: ObjectId, folder: &str) -> Result<Copied, CallError> {

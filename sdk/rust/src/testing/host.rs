@@ -9,7 +9,7 @@ use crate::guest::parse;
 use crate::host::{Job, Logging, Metrics};
 use crate::{
     Answer, DeleteOutcome, Failure, HostError, Level, ObjectId, Plugin, Report, Stored, StreamId,
-    Sweep, TimestampMs,
+    Sweep, TimestampMs, checkpoint,
 };
 
 /// A recorded call to a host function that has side effects.
@@ -137,7 +137,9 @@ impl Host {
             .and_then(|config| P::validate(&config).map(|()| config))
             .map_err(Failure::Reject)?;
         self.pin();
-        P::tick(self, &config)
+        checkpoint::discard();
+        let report = P::tick(self, &config)?;
+        checkpoint::save(self, report)
     }
 
     /// Decodes and validates a configuration, as the `validate-config` export does.

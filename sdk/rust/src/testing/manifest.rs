@@ -20,6 +20,12 @@ struct Manifest {
     #[serde(default)]
     #[allow(dead_code)]
     state_version: u32,
+    #[serde(default)]
+    #[allow(dead_code)]
+    audit_gauges: Vec<String>,
+    #[serde(default)]
+    #[allow(dead_code)]
+    shared_lease: bool,
 }
 
 #[derive(Deserialize)]
@@ -73,7 +79,7 @@ pub fn check_manifest<P: Plugin>(version: &str) -> Result<(), String> {
 }
 
 /// Functions that each need their own grant.
-pub(super) const FUNCTIONS: [&str; 40] = [
+pub(super) const FUNCTIONS: [&str; 42] = [
     "commands.expire-reservations",
     "commands.clean-destroyed",
     "commands.put-kv",
@@ -94,6 +100,7 @@ pub(super) const FUNCTIONS: [&str; 40] = [
     "labeled-metrics.gauge",
     "streams.usage",
     "streams.readable",
+    "streams.describe",
     "streams.extents",
     "streams.delete",
     "streams.delete-at",
@@ -113,5 +120,6 @@ pub(super) const FUNCTIONS: [&str; 40] = [
     "backup.prune",
     "run.input",
     "records.read",
+    "records.append",
     "nodes.status",
 ];

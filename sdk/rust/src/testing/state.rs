@@ -7,13 +7,14 @@ use super::Host;
 use crate::host::{Job, State};
 use crate::{
     CallError, Counts, Extent, KvEntry, LogIndex, Mark, Node, NodeId, NodeStatus, Object, ObjectId,
-    ReadableStream, Reservation, Stream, StreamCursor, StreamId, StreamObject, StreamUsage,
+    ReadableStream, Reservation, Stream, StreamCursor, StreamDescription, StreamId, StreamObject,
+    StreamUsage,
 };
 
 /// Maximum page size, matching the real host.
 const PAGE: u32 = 2000;
 
-fn page(limit: u32) -> usize {
+pub(super) fn page(limit: u32) -> usize {
     limit.min(PAGE) as usize
 }
 
@@ -187,6 +188,11 @@ impl State for Host {
             .into_iter()
             .map(readable)
             .collect())
+    }
+
+    fn describe_stream(&self, name: &str) -> Result<Option<StreamDescription>, CallError> {
+        self.check()?;
+        Ok(self.describe(name))
     }
 
     fn node_status(&self, after: Option<NodeId>, limit: u32) -> Result<Vec<NodeStatus>, CallError> {

@@ -76,6 +76,8 @@ fn the_grants_are_the_functions_of_the_contract() {
             format!("{interface}.{name}")
         }));
     }
+    // The grant `records.append` covers it.
+    functions.retain(|function| function != "records.create");
     assert_eq!(functions, FUNCTIONS);
 }
 

@@ -3,7 +3,7 @@
 //! This starter shows configuration, a metric, state that survives failover, and
 //! idempotent writes. The default prefix `/` matches PicoMQ's stream names.
 
-use aedile_plugin::{Answer, Failure, Host, Plugin, Put, Report};
+use aedile_plugin::{Error, Host, Plugin, Report};
 use serde::Deserialize;
 
 #[cfg(test)]
@@ -44,20 +44,15 @@ impl Plugin for KeyCount {
         Ok(())
     }
 
-    fn tick(host: &mut impl Host, config: &Config) -> Result<Report, Failure> {
+    fn run(host: &mut impl Host, config: &Config) -> Result<Report, Error> {
         let keys = count(host, &config.prefix);
         host.gauge("keys", keys as f64);
         // Persist the count under the plugin's own prefix. Skip unchanged values, because
         // every write appends to the metadata log.
-        let (key, value) = (count_key(&host.plugin()), keys.to_string().into_bytes());
-        if host.kv_get(&key).as_ref() == Some(&value) {
+        if host.get_json("keys")? == Some(keys) {
             return Ok(Report::idle());
         }
-        for answer in host.put_kv(&[Put { key, value }])? {
-            if let Answer::Rejected(reason) = answer {
-                return Err(Failure::Reject(reason));
-            }
-        }
+        host.set_json("keys", &keys)?;
         Ok(Report {
             summary: format!("{keys} keys begin with {}", config.prefix),
             done: 1,
@@ -65,11 +60,6 @@ impl Plugin for KeyCount {
             more: false,
         })
     }
-}
-
-/// The key that stores the last count.
-fn count_key(plugin: &str) -> String {
-    format!("aedile/kv/{plugin}/keys")
 }
 
 /// Counts page by page: an empty page is the last one.

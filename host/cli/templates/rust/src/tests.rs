@@ -1,9 +1,10 @@
 use aedile_plugin::testing::{Call, Host, check_manifest};
 use aedile_plugin::{Answer, Failure, Report};
 
-use super::{KeyCount, count_key};
+use super::KeyCount;
 
 const NAME: &str = "{{name}}";
+const KEY: &str = "aedile/kv/{{name}}/keys";
 
 fn host() -> Host {
     let mut host = Host::new(NAME);
@@ -24,7 +25,7 @@ fn a_change_is_recorded_once() {
     let report = host.tick::<KeyCount>("{}").expect("a report");
     assert_eq!(report.summary, "2 keys begin with /");
     assert_eq!(host.gauges["keys"], 2.0);
-    assert_eq!(host.take_calls(), [Call::PutKv(vec![count_key(NAME)])]);
+    assert_eq!(host.take_calls(), [Call::PutKv(vec![KEY.to_owned()])]);
 
     let report = host.tick::<KeyCount>("{}").expect("a report");
     assert_eq!(report, Report::idle());
@@ -32,7 +33,7 @@ fn a_change_is_recorded_once() {
 
     host.state.put("/returns", b"");
     host.tick::<KeyCount>("{}").expect("a report");
-    assert_eq!(host.state.kv[&count_key(NAME)], b"3");
+    assert_eq!(host.state.kv[KEY], b"3");
 }
 
 #[test]
@@ -40,7 +41,7 @@ fn a_rejected_write_fails_the_tick() {
     let mut host = host();
     host.answers.push_back(Answer::Rejected("no".to_owned()));
     let failure = host.tick::<KeyCount>("{}").expect_err("rejected");
-    assert_eq!(failure, Failure::Reject("no".to_owned()));
+    assert!(matches!(failure, Failure::Reject(reason) if reason.starts_with("no (")));
 }
 
 #[test]
