@@ -44,6 +44,17 @@ static bool find(const char *key, bool *found) {
     }
 }
 
+/* A missing or damaged object must not hold up the others. The next tick tries it again. */
+static bool skip_unreadable(aedile_report_t *report) {
+    if (error.kind != AEDILE_MAINTENANCE_TYPES_ERROR_KIND_NOT_FOUND &&
+        error.kind != AEDILE_MAINTENANCE_TYPES_ERROR_KIND_DENIED)
+        return false;
+    aedile_maintenance_logging_log(AEDILE_MAINTENANCE_LOGGING_LEVEL_WARN, &error.message);
+    plugin_string_free(&error.message);
+    report->failed++;
+    return true;
+}
+
 static bool archive_object(const aedile_maintenance_streams_stream_usage_t *stream,
                            const aedile_maintenance_streams_extent_t *extent,
                            aedile_report_t *report) {
@@ -57,7 +68,8 @@ static bool archive_object(const aedile_maintenance_streams_stream_usage_t *stre
 
     plugin_string_t folder = aedile_static("objects"), key = aedile_static(path);
     aedile_maintenance_bucket_copied_t copied;
-    if (!aedile_maintenance_bucket_copy_object(extent->id, &folder, &copied, &error)) return false;
+    if (!aedile_maintenance_bucket_copy_object(extent->id, &folder, &copied, &error))
+        return skip_unreadable(report);
     plugin_string_t line = aedile_format("%llu %llu %.*s\n", extent->start_offset, extent->end_offset,
                                          (int)stream->name.val.len, stream->name.val.ptr);
     plugin_list_u8_t contents = {line.ptr, line.len};
@@ -103,6 +115,8 @@ bool exports_aedile_maintenance_maintenance_tick(aedile_report_t *report,
         last = page.ptr[page.len - 1].id;
         aedile_maintenance_streams_list_stream_usage_free(&page);
     }
-    if (report->done) report->summary = aedile_format("objects archived: %llu", report->done);
+    if (report->done || report->failed)
+        report->summary =
+            aedile_format("objects archived: %llu, failed: %llu", report->done, report->failed);
     return true;
 }

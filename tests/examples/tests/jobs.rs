@@ -369,3 +369,12 @@ async fn archive() {
     assert_archived(4, 20, "/audit/b", &[0, 1, 2, 3, 17, 18, 19, 20]).await;
     pair.wait_for_run("objects archived: 1").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn archive_continues_past_a_missing_object() {
+    let pico = cluster(&["/audit/a", "/audit/b", "/audit/c", "/other/a", "/other/b"]).await;
+    let _compiled = install(pico.dir(), Language::C, "c-archive", &[], "{}").await;
+    fs::remove_file(pico.path(0)).unwrap();
+    let pair = Pair::start(&pico.url(), pico.dir(), Services::default).await;
+    pair.wait_for_run("objects archived: 2, failed: 1").await;
+}
