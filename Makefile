@@ -92,6 +92,9 @@ compute-tests:
 
 guest-tests:
 	cargo test $(GUESTS) --features kv-ttl/next
+	for project in examples/rust-dead-letter-redrive tests/examples/guests/behaviours; do \
+		cargo test --locked --manifest-path $$project/Cargo.toml --target-dir plugins/target || exit; \
+	done
 	CARGO_TARGET_DIR=$(CURDIR)/target/guests plugins/build.sh --check
 
 test-install:

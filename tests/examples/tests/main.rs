@@ -1,9 +1,11 @@
 //! Every example, built and run, as one binary: their waits overlap.
 
 mod author;
+mod behaviours;
 mod capabilities;
 mod contract;
 mod generated;
 mod jobs;
 mod migration;
+mod redrive;
 mod templates;
