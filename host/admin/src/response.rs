@@ -15,7 +15,7 @@ use utoipa::openapi::{ObjectBuilder, Type};
 /// Maximum request body size in bytes.
 pub(crate) const MAX_BODY: usize = 16 << 10;
 /// Maximum size in bytes of a body that contains a module. Base64 adds a third.
-pub(crate) const MAX_MODULE_BODY: usize = 48 << 20;
+pub(crate) const MAX_MODULE_BODY: usize = 176 << 20;
 
 /// A JSON body. Invalid requests are rejected with a [`Problem`].
 #[derive(Clone, Copy, Debug)]

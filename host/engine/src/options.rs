@@ -47,7 +47,8 @@ pub struct EngineOptions {
     pub items: u64,
     /// Nested modules and components.
     pub nested: u64,
-    /// Maximum initial memory in bytes, summed over the module's memories.
+    /// Maximum initial memory in bytes, summed over the module's memories. Most of a Python
+    /// module is its initial memory, so this is close to `module_bytes`.
     pub initial_memory: u64,
     /// Maximum initial table elements, summed over the module's tables.
     pub initial_table_elements: u64,
@@ -59,7 +60,7 @@ impl Default for EngineOptions {
             count_fuel: false,
             compile_timeout: Duration::from_secs(60),
             compilations: 2,
-            module_bytes: 32 << 20,
+            module_bytes: 128 << 20,
             functions: 50_000,
             function_bytes: 512 << 10,
             locals: 2_000_000,
@@ -70,7 +71,7 @@ impl Default for EngineOptions {
             types: 50_000,
             items: 200_000,
             nested: 200,
-            initial_memory: 64 << 20,
+            initial_memory: 120 << 20,
             initial_table_elements: 100_000,
         }
     }

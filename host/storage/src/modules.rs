@@ -19,7 +19,7 @@ use crate::{StorageError, Store};
 pub const MODULE_PREFIX: &str = "aedile/modules/";
 
 /// Maximum module size, in bytes.
-pub const MODULE_BYTES: u64 = 32 << 20;
+pub const MODULE_BYTES: u64 = 128 << 20;
 
 /// SHA-256 of a module's bytes, as they were uploaded.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

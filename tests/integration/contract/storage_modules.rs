@@ -123,7 +123,7 @@ async fn a_module_that_is_too_large_is_not_stored() {
             .put_module(large)
             .await
             .expect_err("too large");
-        assert!(error.to_string().contains("limit is 33554432"), "{error}");
+        assert!(error.to_string().contains("limit is 134217728"), "{error}");
         assert!(!fixture.folder.join("aedile").exists(), "{}", fixture.name);
     }
 }

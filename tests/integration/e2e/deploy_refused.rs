@@ -46,9 +46,9 @@ async fn an_incompatible_module_is_refused_without_writing() {
         .await;
     let path = place.env.dir().join("large.wasm");
     let large = std::fs::File::create(&path).unwrap();
-    large.set_len((32 << 20) + 1).unwrap();
+    large.set_len((128 << 20) + 1).unwrap();
     let path = path.display().to_string();
-    let parts = ["has 33554433 bytes", "at most 33554432"];
+    let parts = ["has 134217729 bytes", "at most 134217728"];
     place.refuses(6, &["deploy", &path], &parts).await;
     place
         .refuses(2, &["deploy", "/nowhere/at/all.wasm"], &["cannot be read"])

@@ -396,7 +396,7 @@ async fn initial_memory() {
     let (error, text) = refusal("initial_memory").await;
     let expected = LoadError::InitialMemory {
         found: 2000 << 16,
-        limit: 64 << 20,
+        limit: 120 << 20,
     };
     assert_eq!(error, expected);
     says(&text, &["131072000 bytes", "stack-size"]);

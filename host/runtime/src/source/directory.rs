@@ -23,8 +23,6 @@ use super::load::{GrantSource, LoadedPlugin, load};
 use super::{PluginSettings, Problem, SettingsFile};
 use crate::model::error::chain;
 
-const MAX_MODULE_BYTES: u64 = 32 << 20;
-
 /// File metadata used to detect changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct FileFingerprint {
@@ -463,7 +461,7 @@ fn signature_of(module: &Path) -> PathBuf {
 /// afterwards.
 fn read(module: &Path, signed: bool) -> io::Result<(Content, PluginFingerprint)> {
     let before = stamp(module)?;
-    let bytes = aedile_supply::file::read(module, MAX_MODULE_BYTES)?;
+    let bytes = aedile_supply::file::read(module, aedile_storage::MODULE_BYTES)?;
     let file = SettingsFile::find(module);
     let settings = match &file {
         Some(file) => file

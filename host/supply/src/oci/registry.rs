@@ -42,7 +42,7 @@ impl Default for RegistryOptions {
             plain_http: false,
             credentials: None,
             docker_config: None,
-            max_module: 32 * 1024 * 1024,
+            max_module: 128 << 20,
             connect_timeout: Duration::from_secs(10),
             timeout: Duration::from_secs(120),
         }
