@@ -11,6 +11,10 @@ const SOURCES: &[&str] = &[
     "rs", "c", "h", "inc", "js", "mjs", "ts", "mts", "py", "wit", "json", "toml", "Makefile",
 ];
 
+fn is_source(name: &str) -> bool {
+    name == "requirements.txt" || SOURCES.contains(&name.rsplit('.').next().unwrap_or_default())
+}
+
 /// The inode, size and change time of some files. Unlike the modification time, the change
 /// time cannot be preserved by a copy.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -44,7 +48,7 @@ impl Snapshot {
                 }
                 if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
                     directories.push(entry.path());
-                } else if SOURCES.contains(&name.rsplit('.').next().unwrap_or_default()) {
+                } else if is_source(&name) {
                     files.push(entry.path());
                 }
             }

@@ -2,6 +2,9 @@
 
 mod cargo;
 pub(crate) mod files;
+mod npm;
+mod python;
+pub(crate) mod sdk;
 pub(crate) mod workspace;
 
 use std::ffi::OsStr;
@@ -16,9 +19,6 @@ use self::files::Snapshot;
 
 const INSTALL_C: &str = "install make, clang, lld and a C library for wasm32-wasi (Debian: \
     apt-get install make clang lld wasi-libc libclang-rt-14-dev-wasm32), or set CLANG";
-const INSTALL_NODE: &str = "install Node.js 20 or newer with npm";
-const INSTALL_PYTHON: &str =
-    "install Python 3.9 or newer with venv (Debian: apt-get install python3 python3-venv)";
 
 /// Why a project was not built.
 #[derive(Debug, thiserror::Error)]
@@ -98,10 +98,11 @@ impl Project {
     /// goes to standard error.
     pub(crate) async fn build(&self) -> Result<PathBuf, BuildError> {
         let (module, before) = (self.default_module()?, Snapshot::modules(&self.root));
+        sdk::restore(self)?;
         match self.language {
             Language::Rust => return cargo::build(self, &module).await.map(|()| module),
-            Language::Python => return self.build_python(&module).await.map(|()| module),
-            Language::Js | Language::Ts => self.build_javascript().await?,
+            Language::Python => return python::build(self, &module).await.map(|()| module),
+            Language::Js | Language::Ts => npm::build(self).await?,
             Language::C => self.build_c().await?,
         }
         // These projects name their own output. A module left by an earlier build is stale.
@@ -142,42 +143,6 @@ impl Project {
             }
         }
         built
-    }
-
-    async fn build_javascript(&self) -> Result<(), BuildError> {
-        let installed = |name: &str| self.find_upward(&format!("node_modules/{name}")).is_some();
-        if !installed("@bytecodealliance/componentize-js")
-            || (self.language == Language::Ts && !installed("typescript"))
-        {
-            let locked = self.root.join("package-lock.json").is_file();
-            let install = [if locked { "ci" } else { "install" }, "--no-audit"];
-            run(self.command("npm").args(install), INSTALL_NODE).await?;
-        }
-        let build = ["run", "build"];
-        run(self.command("npm").args(build), INSTALL_NODE).await?;
-        Ok(())
-    }
-
-    async fn build_python(&self, module: &Path) -> Result<(), BuildError> {
-        let scripts = ["vendor", "sdk/python"].map(|sdk| format!("{sdk}/aedile_plugin/build.py"));
-        let Some(script) = scripts.iter().find_map(|path| self.find_upward(path)) else {
-            let reason = "vendor/aedile_plugin is missing; copy it from a new project";
-            return Err(BuildError::project(&self.root, reason));
-        };
-        let mut python = self.root.join(".venv/bin/python");
-        if !python.with_file_name("componentize-py").is_file() {
-            if on_path("componentize-py").is_some() {
-                python = "python3".into();
-            } else {
-                let venv = ["-m", "venv", ".venv"];
-                let created = run(self.command("python3").args(venv), INSTALL_PYTHON).await;
-                created.map_err(|_| BuildError::missing("python3 with venv", INSTALL_PYTHON))?;
-                let pip = ["-m", "pip", "install", "-r", "requirements.txt"];
-                run(self.command(&python).args(pip), INSTALL_PYTHON).await?;
-            }
-        }
-        let arguments = [&script, Path::new("plugin.py"), module];
-        run(self.command(python).args(arguments), INSTALL_PYTHON).await
     }
 
     fn find_upward(&self, relative: &str) -> Option<PathBuf> {

@@ -45,8 +45,15 @@ fn matches(glob: &[char], path: &[char]) -> bool {
     }
 }
 
+/// The name that [`make_member`] was given, if it adapted this `Cargo.toml`.
+pub(super) fn member_name(manifest: &str) -> Option<&str> {
+    let mut strings = manifest.split("package = \"").skip(1);
+    strings.find_map(|rest| rest.split('"').next()?.strip_suffix("-aedile-plugin"))
+}
+
 /// Removes what only a workspace root may have. The vendored SDK becomes a member too, so it
-/// gets a package name that differs from the copies in other plugins.
+/// gets a package name that differs from the copies in other plugins. It must be committed,
+/// because Cargo cannot load a workspace that lacks a member.
 pub(crate) fn make_member(project: &mut Project, name: &str) {
     let sdk = format!("\"{name}-aedile-plugin\"");
     project.files.retain(|(path, _)| path != "Cargo.lock");
@@ -59,6 +66,8 @@ pub(crate) fn make_member(project: &mut Project, name: &str) {
             tables.join("\n\n").replace("{ path", &renamed) + "\n"
         } else if path.ends_with("Cargo.toml") {
             text.replace("\"aedile-plugin\"", &sdk)
+        } else if path == ".gitignore" {
+            text.split("\n#").next().unwrap_or_default().to_owned()
         } else {
             continue;
         };

@@ -18,7 +18,7 @@ use crate::exit::Exit;
 use crate::output;
 use crate::output::style::Style;
 use crate::project::files::Snapshot;
-use crate::project::{BuildError, Project};
+use crate::project::{BuildError, Project, sdk};
 use crate::{secrets, settings, signals};
 
 /// How often `dev` looks for changes, and how long they must have stopped before it builds.
@@ -82,6 +82,7 @@ impl Session<'_> {
         ];
         let paths = flags.iter().filter_map(|flag| self.config.text(*flag));
         let inputs = Vec::from_iter(paths.filter_map(|path| std::path::absolute(path).ok()));
+        sdk::restore(&self.project)?;
         // Each snapshot precedes its build, so that a save during the build is not missed.
         let mut tested = Snapshot::sources(&root, &inputs);
         let mut result = self.build_and_test().await;

@@ -62,11 +62,13 @@ pub(crate) fn new(config: &Config, name: &str) -> anyhow::Result<Exit> {
         }))?;
         return Ok(Exit::Ok);
     }
+    let paths = project.files.iter().map(|(path, _)| path);
+    let own = paths.filter(|path| !path.starts_with("vendor"));
     let style = Style::stdout();
     output::line(&style.good(&format!(
-        "created a plugin project in {} ({} files)",
+        "created a plugin project in {} ({} files, and the SDK in vendor/)",
         folder.display(),
-        project.files.len()
+        own.count()
     )));
     if let Some(root) = workspace {
         let root = root.display();
