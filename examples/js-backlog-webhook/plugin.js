@@ -1,9 +1,6 @@
 // Calls a webhook when the deletion backlog crosses a threshold.
 
-import { sizes } from 'aedile:maintenance/state@0.1.0';
-
-import { Reject, Retry, fields, idle, ownKey, plugin, report } from '../../sdk/js/index.js';
-import * as kv from '../../sdk/js/kv.js';
+import { Reject, Retry, fields, getJson, idle, plugin, report, setJson, state } from '../../sdk/js/aedile.js';
 
 /** @typedef {{ url: string, threshold: number }} Config */
 
@@ -19,10 +16,9 @@ function configure(json) {
 
 /** @param {Config} config */
 async function tick({ url, threshold }) {
-  const backlog = Number(sizes().destroyed);
+  const backlog = Number(state.sizes().destroyed);
   const status = backlog > threshold ? 'firing' : 'resolved';
-  const key = ownKey('delivered');
-  const last = JSON.parse(kv.get(key) ?? '{"sequence":0,"status":"resolved"}');
+  const last = getJson('delivered') ?? { sequence: 0, status: 'resolved' };
   if (status === last.status) return idle();
 
   const event = { sequence: last.sequence + 1, status };
@@ -37,7 +33,7 @@ async function tick({ url, threshold }) {
   if (response.status >= 300) throw new Reject(`${failure}; check its URL and credentials`);
 
   // Recorded after sending: a crash in between repeats the event instead of losing it.
-  kv.put(key, JSON.stringify(event));
+  setJson('delivered', event);
   return report(text, 1n);
 }
 

@@ -6,8 +6,17 @@ from collections import defaultdict
 from dataclasses import astuple, dataclass
 from datetime import UTC, datetime
 
-from aedile_plugin import IDLE, Number, Plugin, Report, each, fields
-from wit_world.imports import bucket, labeled_metrics, streams
+from aedile_plugin import (
+    IDLE,
+    Number,
+    Plugin,
+    Report,
+    bucket,
+    each,
+    fields,
+    labeled_metrics,
+    streams,
+)
 
 
 @dataclass

@@ -20,6 +20,8 @@
 import { config, plugin as pluginName } from 'aedile:maintenance/job@0.1.0';
 import { log } from 'aedile:maintenance/logging@0.1.0';
 
+import { inTick, saveCheckpoints } from './tick.js';
+
 /** Only an operator can help; the text says how. */
 export class Reject extends Error {}
 
@@ -73,8 +75,10 @@ export function plugin({ configure, tick }) {
         throw failure(error);
       };
       try {
-        const result = tick(configured(configure, config()));
-        return result instanceof Promise ? result.then(reported).catch(fail) : reported(result);
+        return inTick(() => {
+          const result = tick(configured(configure, config()));
+          return result instanceof Promise ? result.then(reported).catch(fail) : reported(result);
+        });
       } catch (error) {
         return fail(error);
       }
@@ -83,7 +87,7 @@ export function plugin({ configure, tick }) {
 }
 
 function reported(result) {
-  if (typeof result?.summary === 'string') return result;
+  if (typeof result?.summary === 'string') return saveCheckpoints(result);
   throw new TypeError('tick() must return report(...) or idle()');
 }
 
@@ -107,9 +111,11 @@ function located(error) {
     .split('\n')
     .filter((frame) => frame && !frame.includes('/sources/initializer.js:'))
     .map((frame) => frame.replace(/[^@]*bundle\.js:(\d+):\d+/, (all, line) => globalThis.aedileSourceLines?.[line - 1] || all))
-    .slice(0, 12);
+    .filter((frame) => !/aedile-plugin[/:]|sdk\/js\//.test(frame));
   const message = String(error).slice(0, 1024);
-  return frames.length > 0 ? `${message} at ${frames.join(' < ')}` : message;
+  const own = frames.find((frame) => frame.includes('@') && !frame.includes('node_modules/'));
+  const located = own ? `${message} (${own.slice(own.indexOf('@') + 1)})` : message;
+  return frames.length > (own ? 1 : 0) ? `${located}, at ${frames.slice(0, 12).join(' < ')}` : located;
 }
 
 // Converts an exception to the value that `tick` throws. A host function's error is
@@ -121,6 +127,9 @@ function failure(error) {
   const { tag, val, kind, message } = error?.payload ?? {};
   if (tag === 'invalid-argument') return { tag: 'reject', val: `invalid argument: ${val}` };
   if (tag === 'unavailable') return retry(val);
+  if (tag === 'failed' && val?.kind) return failure({ payload: val });
+  if (tag === 'wrong-offset') return retry(`nothing was appended: the stream ends at offset ${val}`);
+  if (tag === 'unknown') return retry(`the outcome of an append is unknown: ${val}`);
   if (['unavailable', 'timeout', 'not-found'].includes(kind)) return retry(message);
   if (kind && message) return { tag: 'reject', val: message };
   // The host adds the last error line to a trap's message. JavaScript cannot trap directly,

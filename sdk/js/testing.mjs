@@ -2,20 +2,42 @@
 
 import { register } from 'node:module';
 
+import { bytes, callError } from './fake/calls.mjs';
+import { fileFunctions } from './fake/files.mjs';
+import { keyFunctions } from './fake/keys.mjs';
+import { addTo, partitionOf, recordFunctions, streamFunctions } from './fake/streams.mjs';
 import { install } from './fetch.js';
 
 register('./testing-loader.mjs', import.meta.url);
 
-/** @typedef {{key: string, value: Uint8Array}} Entry */
+/** @typedef {Pick<FakeHost, 'kv' | 'streams' | 'partitions'>} View */
 /** @typedef {Record<string, Record<string, (...args: any[]) => unknown>>} Interfaces */
 
 /** @type {FakeHost | undefined} */
 let current;
 
+/** @param {unknown} value */
+function encode(value) {
+  if (value === undefined) return undefined;
+  return bytes(typeof value === 'string' || value instanceof Uint8Array ? value : JSON.stringify(value));
+}
+
 /** Serves the host functions until the next one is created. */
 export class FakeHost {
-  /** @type {Map<string, string>} The key-value map. */
+  /** @type {Map<string, any>} The key-value map. A value is text, or bytes if it is not UTF-8. */
   kv = new Map();
+  /** @type {Map<string, Uint8Array>} The plugin's files. */
+  files = new Map();
+  /** @type {Map<string, import('aedile:maintenance/streams@0.1.0').StreamDescription>} The streams by name. */
+  streams = new Map();
+  /** @type {Map<bigint, import('./fake/streams.mjs').Partition>} Records by stream id. Raise `startOffset` to trim. */
+  partitions = new Map();
+  /** The prefixes of other writable keys. Narrow them to what the operator grants. */
+  kvPrefixes = [''];
+  /** The prefixes of the grant `records.append`. */
+  appendPrefixes = ['/'];
+  /** The tick's time, in milliseconds. */
+  now = 1_800_000_000_000n;
   /** @type {Record<string, number>} The counters and gauges. */
   metrics = {};
   /** @type {string[]} The lines that were logged. */
@@ -24,18 +46,13 @@ export class FakeHost {
   commands = 0;
   /** @type {string | undefined} The run's input, as JSON text. */
   input;
+  #nextId = 0n;
+  /** @type {View | undefined} */
+  #view;
 
   /** @param {string} name The plugin's name. @param {object} [config] */
   constructor(name, config = {}) {
-    /** @type {(prefix: string, after: string | undefined, limit: number) => string[]} */
-    const kvKeys = (prefix, after, limit) =>
-      [...this.kv.keys()].sort().filter((key) => key.startsWith(prefix) && key > (after ?? '')).slice(0, limit);
-    const kvGet = (/** @type {string} */ key) => (this.kv.has(key) ? new TextEncoder().encode(this.kv.get(key)) : undefined);
-    const applied = (/** @type {unknown} */ changed) => {
-      this.commands += 1;
-      return { tag: changed ? 'applied' : 'redundant' };
-    };
-    const put = (/** @type {Entry} */ { key, value }) => this.kv.set(key, new TextDecoder().decode(value));
+    this.name = name;
     /** @type {Interfaces} The host functions by interface. Add those that your plugin needs. */
     this.functions = {
       job: {
@@ -43,7 +60,7 @@ export class FakeHost {
         config: () => JSON.stringify(config),
         node: () => 'test',
         epoch: () => 1n,
-        now: () => 1_800_000_000_000n,
+        now: () => this.now,
         seed: () => 1n,
         shouldStop: () => false,
         cpuLeftMs: () => 5000n,
@@ -55,18 +72,75 @@ export class FakeHost {
         gauge: (metric, value) => (this.metrics[metric] = value),
         count: (metric, by) => (this.metrics[metric] = (this.metrics[metric] ?? 0) + Number(by)),
       },
-      state: {
-        kvGet,
-        kvKeys,
-        kvScan: (prefix, after, limit) => kvKeys(prefix, after, limit).map((key) => ({ key, value: kvGet(key) })),
-      },
-      commands: {
-        putKv: (entries) => entries.map(put).map(applied),
-        putKvIfAbsent: (entries) => entries.map((/** @type {Entry} */ entry) => applied(!this.kv.has(entry.key) && put(entry))),
-        deleteKv: (keys) => keys.map((/** @type {string} */ key) => applied(this.kv.delete(key))),
-      },
     };
+    for (const part of [keyFunctions, fileFunctions, streamFunctions, recordFunctions]) {
+      for (const [module, functions] of Object.entries(part(this))) {
+        this.functions[module] = { ...this.functions[module], ...functions };
+      }
+    }
     current = this;
+    Reflect.set(globalThis, Symbol.for('aedile.fakeHost'), this);
+  }
+
+  /** @returns {View} The state when the tick began. Outside a tick, the latest state. */
+  get view() {
+    return this.#view ?? this;
+  }
+
+  /**
+   * Calls a function, which may be async, as one tick. `maintenance.tick` does this itself.
+   * @param {() => any} body
+   */
+  tick(body) {
+    const partitions = new Map([...this.partitions].map(([id, it]) => [id, { ...it, items: [...it.items] }]));
+    this.#view = { kv: new Map(this.kv), streams: structuredClone(this.streams), partitions };
+    const end = () => {
+      this.#view = undefined;
+    };
+    let result;
+    try {
+      result = body();
+      return result instanceof Promise ? result.finally(end) : result;
+    } finally {
+      if (!(result instanceof Promise)) end();
+    }
+  }
+
+  /**
+   * Creates a stream unless it exists. Change the result to set its TTL or retention.
+   * @param {string} name
+   * @param {{contentType?: string, partitions?: number}} [options]
+   */
+  addStream(name, { contentType = 'application/octet-stream', partitions = 1 } = {}) {
+    let stream = this.streams.get(name);
+    if (!stream) {
+      const ids = BigUint64Array.from({ length: partitions }, () => this.#nextId++);
+      for (const id of ids) this.partitions.set(id, { id, name, items: [], startOffset: 0n });
+      stream = { name, partitions: ids, contentType, sealed: false };
+      this.streams.set(name, stream);
+    }
+    return stream;
+  }
+
+  /**
+   * Appends bytes, text or a JSON value, creating the stream if needed.
+   * @param {string} stream
+   * @param {unknown} body
+   * @param {{key?: string | Uint8Array, headers?: object, timestamp?: number | bigint, partition?: number}} [options]
+   */
+  addRecord(stream, body, { key, headers = {}, timestamp = this.now, partition = 0 } = {}) {
+    const listed = Object.entries(headers).map(([name, value]) => ({ name, value: encode(value) }));
+    const target = partitionOf(this, this.addStream(stream).partitions[partition]);
+    addTo(target, { key: encode(key), headers: listed, body: encode(body) }, BigInt(timestamp));
+  }
+
+  /**
+   * The records of a stream, one partition after another.
+   * @param {string} stream
+   */
+  records(stream) {
+    const named = [...this.partitions.values()].filter(({ name }) => name === stream);
+    return named.flatMap(({ items, startOffset }) => items.slice(Number(startOffset)));
   }
 }
 
@@ -82,7 +156,7 @@ export function call(module, name, args) {
   if (found) return found(...args);
   // A plugin reports this as the reason for its failure.
   const message = `the fake host has no ${module}.${name}; add it to host.functions`;
-  throw Object.assign(new Error(message), { payload: { kind: 'denied', message } });
+  throw callError('denied', message);
 }
 
 install((request) => call('http', 'send', [request]));

@@ -24,6 +24,32 @@ const BY_FUNCTION = [
 ];
 /** Interfaces that are one grant. */
 const WHOLE = ['state', 'metrics'];
+/** Functions that come with the grant of another. */
+const COVERED = { 'records.create': 'records.append' };
+
+/**
+ * The grant that a function needs, if any.
+ * @param {string} part
+ * @param {string} name
+ * @returns {string | undefined}
+ */
+export function grantOf(part, name) {
+  if (WHOLE.includes(part)) return part;
+  return BY_FUNCTION.includes(part) ? (COVERED[`${part}.${name}`] ?? `${part}.${name}`) : undefined;
+}
+
+/**
+ * The functions of an interface, by their names in WIT and in JavaScript.
+ * @param {string} part
+ * @returns {Promise<{ kebab: string, name: string }[]>}
+ */
+export async function functionsOf(part) {
+  const text = await readFile(new URL(`wit/${part}.wit`, import.meta.url), 'utf8');
+  return [...text.matchAll(/^\s*%?([a-z0-9-]+): func\(/gm)].map(([, kebab]) => ({
+    kebab,
+    name: kebab.replace(/-(.)/g, (_, letter) => letter.toUpperCase()),
+  }));
+}
 
 /** Write the WIT files of `from` to `into`, with what is granted. */
 export async function cut(from, into, grants) {
@@ -56,7 +82,7 @@ function functions(text, part, granted) {
   if (!BY_FUNCTION.includes(part)) return text;
   return lines(text, (line) => {
     const [, name] = /^\s*%?([a-z0-9-]+): func\(/.exec(line) ?? [];
-    return name === undefined || granted(`${part}.${name}`);
+    return name === undefined || granted(grantOf(part, name));
   });
 }
 

@@ -1,15 +1,27 @@
 """A fake host for a plugin's tests. Import it before the plugin. Needs Python 3.11."""
 
+import copy
+import functools
 import importlib
 import inspect
+import itertools
 import json
 import pkgutil
 import sys
 from collections.abc import Callable
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import Any, NoReturn, TypeVar
 
 sys.path[:0] = [str(Path(__file__).parent / folder) for folder in (".", "bindings")]
+
+from aedile_fake import files, keys, streams
+from aedile_fake.streams import Partition
+from wit_world.imports.records import NewRecord, RecordHeader, StreamRecord
+from wit_world.imports.streams import StreamDescription
+
+_Result = TypeVar("_Result")
+_current: "FakeHost | None" = None
 _imports: Any = importlib.import_module("wit_world.imports")
 _functions: dict[str, Callable[..., Any]] = {}
 
@@ -39,14 +51,62 @@ vars(importlib.import_module("aedile_plugin._runtime")).update(
 )
 
 
+def _as_tick(function: Callable[..., Any]) -> Callable[..., Any]:
+    @functools.wraps(function)
+    def call(*args: Any, **named: Any) -> Any:
+        body = functools.partial(function, *args, **named)
+        return _current.tick(body) if _current else body()
+
+    return call
+
+
+def _wrap_entry_points(plugin: Any) -> None:
+    for name in ("tick", "run"):
+        if inspect.isfunction(vars(plugin).get(name)):
+            setattr(plugin, name, _as_tick(vars(plugin)[name]))
+
+
+_sdk: Any = importlib.import_module("aedile_plugin")
+_wrap_entry_points(_sdk.Plugin)
+_sdk.Plugin.__init_subclass__ = classmethod(_wrap_entry_points)
+
+
+def _encode(value: Any) -> bytes | None:
+    if value is None or isinstance(value, bytes):
+        return value
+    if isinstance(value, str):
+        return value.encode()
+    return json.dumps(value, separators=(",", ":"), ensure_ascii=False).encode()
+
+
+@dataclass
+class _View:
+    kv: dict[str, bytes]
+    streams: dict[str, StreamDescription]
+    partitions: dict[int, Partition]
+
+
 class FakeHost:
     """Serves the host functions until the next one is created.
 
     ``functions`` has them by name, such as ``http.send``. Add those that your plugin needs.
+    ``kv``, ``files``, ``streams`` and ``partitions`` hold the latest state. Narrow ``kv_prefixes``
+    and ``append_prefixes`` to what the operator grants.
     """
 
     def __init__(self, name: str, config: dict[str, Any] | None = None) -> None:
+        global _current
+        _current = self
+        self.name = name
+        self.now = 1_800_000_000_000
         self.kv: dict[str, bytes] = {}
+        self.files: dict[str, bytes] = {}
+        self.streams: dict[str, StreamDescription] = {}
+        self.partitions: dict[int, Partition] = {}
+        self.kv_prefixes = [""]
+        self.append_prefixes = ["/"]
+        self._ids = itertools.count()
+        self._view: _View | None = None
         self.metrics: dict[str, float] = {}
         self.log: list[str] = []
         self.commands = 0
@@ -59,7 +119,7 @@ class FakeHost:
                 "job.config": lambda: json.dumps(config or {}),
                 "job.node": lambda: "test",
                 "job.epoch": lambda: 1,
-                "job.now": lambda: 1_800_000_000_000,
+                "job.now": lambda: self.now,
                 "job.seed": lambda: 1,
                 "job.should_stop": lambda: False,
                 "job.cpu_left_ms": lambda: 5000,
@@ -68,35 +128,62 @@ class FakeHost:
                 "logging.log": lambda level, message: self.log.append(f"{level.name}: {message}"),
                 "metrics.gauge": self.metrics.__setitem__,
                 "metrics.count": self._count,
-                "state.kv_get": self.kv.get,
-                "state.kv_keys": self._keys,
-                "state.kv_scan": self._scan,
-                "commands.put_kv": lambda entries: [self._put(it, True) for it in entries],
-                "commands.put_kv_if_absent": lambda entries: [self._put(it) for it in entries],
-                "commands.delete_kv": lambda keys: [self._delete(key) for key in keys],
+                **keys.functions(self),
+                **files.functions(self),
+                **streams.stream_functions(self),
+                **streams.record_functions(self),
             }
         )
 
+    @property
+    def view(self) -> _View:
+        """The state when the tick began. Outside a tick, the latest state."""
+        return self._view or _View(self.kv, self.streams, self.partitions)
+
+    def tick(self, body: Callable[[], _Result]) -> _Result:
+        """Call ``body`` as one tick. A plugin's ``tick`` and ``run`` do this themselves."""
+        if self._view:
+            return body()
+        partitions = {id: replace(it, items=list(it.items)) for id, it in self.partitions.items()}
+        self._view = _View(dict(self.kv), copy.deepcopy(self.streams), partitions)
+        _sdk._checkpoints.opened.clear()
+        try:
+            return body()
+        finally:
+            self._view = None
+
+    def add_stream(
+        self, name: str, content_type: str = "application/octet-stream", partitions: int = 1
+    ) -> StreamDescription:
+        """Create a stream unless it exists. Change the result to set its TTL or retention."""
+        if name not in self.streams:
+            ids = [next(self._ids) for _ in range(partitions)]
+            self.partitions.update({id: Partition(name) for id in ids})
+            self.streams[name] = StreamDescription(
+                name, ids, content_type, None, None, None, None, sealed=False
+            )
+        return self.streams[name]
+
+    def add_record(
+        self,
+        stream: str,
+        body: Any,
+        *,
+        key: str | bytes | None = None,
+        headers: dict[str, str | bytes] | None = None,
+        timestamp: int | None = None,
+        partition: int = 0,
+    ) -> None:
+        """Append bytes, text or a JSON value, creating the stream if needed."""
+        listed = [RecordHeader(name, _encode(value)) for name, value in (headers or {}).items()]
+        record = NewRecord(_encode(key), listed, _encode(body))
+        id = self.add_stream(stream).partitions[partition]
+        self.partitions[id].add(record, self.now if timestamp is None else timestamp)
+
+    def records(self, stream: str) -> list[StreamRecord]:
+        """The records of a stream, one partition after another."""
+        named = (it for it in self.partitions.values() if it.name == stream)
+        return [record for it in named for record in it.items[it.start_offset :]]
+
     def _count(self, name: str, by: int) -> None:
         self.metrics[name] = self.metrics.get(name, 0) + by
-
-    def _keys(self, prefix: str, after: str | None, limit: int) -> list[str]:
-        keys = (key for key in self.kv if key.startswith(prefix) and key > (after or ""))
-        return sorted(keys)[:limit]
-
-    def _scan(self, prefix: str, after: str | None, limit: int) -> list[Any]:
-        keys = self._keys(prefix, after, limit)
-        return [_imports.state.KvEntry(key, self.kv[key]) for key in keys]
-
-    def _put(self, entry: Any, replace: bool = False) -> Any:
-        changes = replace or entry.key not in self.kv
-        if changes:
-            self.kv[entry.key] = entry.value
-        return self._answer(changes)
-
-    def _delete(self, key: str) -> Any:
-        return self._answer(self.kv.pop(key, None) is not None)
-
-    def _answer(self, changed: bool) -> Any:
-        self.commands += 1
-        return _imports.types.Answer_Applied() if changed else _imports.types.Answer_Redundant()

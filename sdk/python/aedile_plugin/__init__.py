@@ -1,7 +1,7 @@
 """Write maintenance plugins for Aedile in Python.
 
-The host functions are the modules of ``wit_world.imports``, generated from the
-contract; ``bindings/`` shows them to people and editors. This package adds what
+Each host interface that the manifest asks for can be imported from here, such as
+``state``; ``bindings/`` shows them to people and editors. This package adds what
 nearly every plugin needs: a configuration that is checked, failures, pages.
 
     from aedile_plugin import Number, Plugin, Report, fields
@@ -21,19 +21,42 @@ outlives a tick. What a plugin imports has to be there when it is built.
 
 import json as _json
 from dataclasses import dataclass
-from typing import Any, Callable, Dict, Iterator, List, Optional, TypeVar
+from typing import TYPE_CHECKING, Any, Callable, Dict, Iterator, List, Optional, TypeVar
 
 from componentize_py_types import Err
 from wit_world import exports
 from wit_world.exports.maintenance import Failure_Reject, Failure_Retry, Report
 from wit_world.exports.maintenance import Retry as _Retry
-from wit_world.imports import job, logging, types
+from wit_world.imports import job as job, logging as logging, types as types
 
-from . import _http, _runtime
+from . import _runtime  # First, because it provides `ssl`.
+from . import _checkpoints, _host, _http
+from ._checkpoints import new_records
+from ._keys import get_json, set_json
+
+if TYPE_CHECKING:
+    from wit_world.imports import (
+        backup as backup,
+        bucket as bucket,
+        commands as commands,
+        http as http,
+        labeled_metrics as labeled_metrics,
+        metrics as metrics,
+        nodes as nodes,
+        records as records,
+        run as run,
+        state as state,
+        storage as storage,
+        streams as streams,
+        uploads as uploads,
+        versions as versions,
+    )
+globals().update(_host.INTERFACES)
 
 __all__ = [
     "IDLE",
     "Bool",
+    "Err",
     "Number",
     "PAGE",
     "Plugin",
@@ -44,7 +67,10 @@ __all__ = [
     "accepted",
     "each",
     "fields",
+    "get_json",
+    "new_records",
     "own_key",
+    "set_json",
 ]
 
 PAGE = 2000
@@ -98,7 +124,7 @@ class Plugin(exports.Maintenance):
             report = self.run(self._configured())
             if not hasattr(report, "summary"):
                 raise TypeError(f"run() must return a Report or IDLE, not {report!r}")
-            return report
+            return _checkpoints.save(report)
         except BaseException as error:
             raise Err(_failure(error)) from error
         finally:
@@ -115,14 +141,22 @@ def _failure(error: BaseException):
     """Convert an exception to the tick's failure. An unexpected one traps."""
     if isinstance(error, Reject):
         return Failure_Reject(str(error))
-    if isinstance(error, OSError) and isinstance(error.__cause__, (OSError, Err)):
-        cause = error.__cause__ if isinstance(error.__cause__, Err) else error.__cause__.__cause__
-        if isinstance(cause, Err):
-            return _failure(cause)
+    cause = _http.host_error(error)
+    if cause is not None:
+        return _failure(cause)
     if isinstance(error, Retry):
         return Failure_Retry(_Retry(error.after_ms, str(error)))
     if isinstance(error, Err):
         # The bindings may omit error types that no granted function returns.
+        appends = _host.INTERFACES.get("records")
+        if isinstance(error.value, getattr(appends, "AppendError_Failed", ())):
+            return _failure(Err(error.value.value))
+        if isinstance(error.value, getattr(appends, "AppendError_WrongOffset", ())):
+            reason = f"nothing was appended: the stream ends at offset {error.value.value}"
+            return Failure_Retry(_Retry(0, reason))
+        if isinstance(error.value, getattr(appends, "AppendError_Unknown", ())):
+            reason = f"the outcome of an append is unknown: {error.value.value}"
+            return Failure_Retry(_Retry(0, reason))
         if isinstance(error.value, getattr(types, "HostError_InvalidArgument", ())):
             return Failure_Reject(f"invalid argument: {error.value.value}")
         if isinstance(error.value, getattr(types, "HostError_Unavailable", ())):

@@ -1,7 +1,7 @@
-"""Sends the requests of ``urllib`` and ``requests`` through ``http.send``."""
+"""Sends the requests of ``urllib``, ``requests`` and ``httpx`` through ``http.send``."""
 
-import importlib
 import io
+import os
 import sys
 import urllib.error
 import urllib.request
@@ -12,10 +12,10 @@ from typing import Any
 
 from componentize_py_types import Err
 
-try:
-    _host: Any = importlib.import_module("wit_world.imports.http")
-except ImportError:
-    _host = None
+from . import _tls
+from ._host import INTERFACES
+
+_host: Any = INTERFACES.get("http")
 
 # The host sets these itself. Without `accept-encoding`, no response needs decompressing.
 _DROPPED = ("accept-encoding", "connection", "content-length", "host", "transfer-encoding")
@@ -48,8 +48,18 @@ def _send(
     return response.status, message, response.body
 
 
-def _open(_handler: Any, request: urllib.request.Request) -> urllib.response.addinfourl:
+def _refuse_tls_settings(url: str, settings: list[str]) -> None:
+    """Raises ``ValueError``, because libraries retry an ``OSError``."""
+    if settings and url.lower().startswith("https:"):
+        raise ValueError(
+            f"a plugin cannot change TLS settings ({', '.join(settings)}): "
+            "the host makes the connection, and always verifies the server"
+        )
+
+
+def _open(handler: Any, request: urllib.request.Request) -> urllib.response.addinfourl:
     method, url = request.get_method(), request.full_url
+    _refuse_tls_settings(url, _tls.unsupported_settings(getattr(handler, "_context", None)))
     try:
         status, headers, body = _send(
             method, url, request.header_items(), request.data, request.timeout
@@ -62,7 +72,30 @@ def _open(_handler: Any, request: urllib.request.Request) -> urllib.response.add
     return response
 
 
-def _send_prepared(_adapter: Any, request: Any, timeout: Any = None, **_options: Any) -> Any:
+def _adapter_tls_settings(adapter: Any, verify: Any, cert: Any) -> list[str]:
+    pool = adapter.poolmanager.connection_pool_kw
+    settings = _tls.unsupported_settings(pool.get("ssl_context"))
+    prefixes = ("assert_", "ca_", "cert_", "key_", "server_hostname", "ssl_")
+    settings += [name for name in pool if name.startswith(prefixes) and name != "ssl_context"]
+    # In a unit test, `requests` takes its default from the environment.
+    defaults = (True, os.getenv("REQUESTS_CA_BUNDLE"), os.getenv("CURL_CA_BUNDLE"))
+    if verify not in defaults and _tls.custom_authorities(verify) is not None:
+        settings.append("verify")
+    if cert:
+        settings.append("cert")
+    return settings
+
+
+def _send_prepared(
+    adapter: Any,
+    request: Any,
+    stream: Any = None,
+    timeout: Any = None,
+    verify: Any = True,
+    cert: Any = None,
+    proxies: Any = None,
+) -> Any:
+    _refuse_tls_settings(request.url, _adapter_tls_settings(adapter, verify, cert))
     requests = sys.modules["requests"]
     if isinstance(timeout, tuple):
         timeout = sum(part or 0 for part in timeout) or None
@@ -81,13 +114,36 @@ def _send_prepared(_adapter: Any, request: Any, timeout: Any = None, **_options:
     return response
 
 
+def _handle_request(transport: Any, request: Any) -> Any:
+    httpx, url = sys.modules["httpx"], str(request.url)
+    _refuse_tls_settings(url, _tls.unsupported_settings(transport._pool._ssl_context))
+    timeout = request.extensions.get("timeout", {}).get("read")
+    try:
+        status, headers, body = _send(
+            request.method, url, request.headers.multi_items(), request.read(), timeout
+        )
+    except OSError as error:
+        kind = httpx.ReadTimeout if isinstance(error, TimeoutError) else httpx.ConnectError
+        raise kind(str(error), request=request) from error
+    encoded = [(name.encode(), value.encode()) for name, value in headers.items()]
+    return httpx.Response(status, headers=encoded, stream=httpx.ByteStream(body))
+
+
+def host_error(error: BaseException) -> Err[Any] | None:
+    """The host's error, if ``error`` is how a library reports one."""
+    wrappers = (OSError, getattr(sys.modules.get("httpx"), "TransportError", OSError))
+    while isinstance(error, wrappers) and error.__cause__ is not None:
+        error = error.__cause__
+        if isinstance(error, Err):
+            return error
+    return None
+
+
 def install() -> None:
-    """Redirect both libraries. There is no ``ssl`` module, so one handler serves both schemes."""
-    handler: Any = urllib.request.HTTPHandler
-    handler.http_open = handler.https_open = _open
-    handler.https_request = handler.http_request
-    if hasattr(urllib.request, "HTTPSHandler"):
-        secure: Any = urllib.request.HTTPSHandler
-        secure.https_open = _open
+    """Redirect the libraries that are loaded."""
+    handlers: Any = urllib.request
+    handlers.HTTPHandler.http_open = handlers.HTTPSHandler.https_open = _open
     if "requests" in sys.modules:
         sys.modules["requests"].adapters.HTTPAdapter.send = _send_prepared
+    if "httpx" in sys.modules:
+        sys.modules["httpx"].HTTPTransport.handle_request = _handle_request

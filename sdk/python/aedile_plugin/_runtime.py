@@ -10,8 +10,14 @@ from typing import NoReturn
 
 from wit_world.imports.logging import Level, log
 
-# A module can only be imported while the plugin is built. The standard library imports these
-# on first use, as `datetime.strptime` does `_strptime`.
+from . import _tls
+
+if sys.platform == "wasi":
+    sys.modules["ssl"] = _tls
+    sys.dont_write_bytecode = True
+
+# The standard library imports these on first use, as `datetime.strptime` does `_strptime`.
+# `_embed` does not follow such imports.
 _LAZY_IMPORTS = """
     _strptime ast base64 copy difflib hashlib heapq linecache locale random string struct
     tokenize unicodedata warnings encodings.ascii encodings.cp1252 encodings.idna
@@ -65,15 +71,28 @@ def flush() -> None:
     sys.stderr.flush()
 
 
+def _location(error: BaseException) -> str:
+    """The innermost line of the author's code, followed by the call stack."""
+    frames = [(frame.f_code, line) for frame, line in traceback.walk_tb(error.__traceback__)]
+    sdk = os.path.dirname(__file__)
+    frames = [(code, line) for code, line in frames if not code.co_filename.startswith(sdk)]
+    if not frames:
+        return ""
+    # The SDK calls the author's code first. Each import path is a directory in the root.
+    project = "/".join(frames[0][0].co_filename.split("/")[:2]) + "/"
+    own, stack = "", []
+    for code, line in frames:
+        if code.co_filename.startswith(project):
+            own = f" ({code.co_filename.removeprefix(project)}:{line})"
+        stack.append(f"{os.path.basename(code.co_filename)}:{line} in {code.co_name}")
+    return own if len(stack) == 1 else f"{own}, at {' < '.join(reversed(stack[-12:]))}"
+
+
 def crash(error: BaseException) -> NoReturn:
-    """Trap. The host adds the last error line to the tick's failure."""
+    """Trap. The host starts the tick's failure with the last error line."""
     flush()
-    frames = [
-        f"{os.path.basename(frame.f_code.co_filename)}:{line} in {frame.f_code.co_name}"
-        for frame, line in traceback.walk_tb(error.__traceback__)
-    ]
     message = f"{type(error).__name__}: {error}"[: _LINE_LENGTH // 4]
-    _log(Level.ERROR, f"{message} at {' < '.join(reversed(frames[-12:]))}")
+    _log(Level.ERROR, message + _location(error))
     os.abort()
 
 

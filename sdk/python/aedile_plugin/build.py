@@ -18,10 +18,17 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 
 # Beside this program; not by way of the package, which needs the host.
-from contract import cut  # noqa: E402
+from contract import BY_FUNCTION, WHOLE, cut  # noqa: E402
 
 HERE = Path(__file__).resolve().parent
 COMPILER = "componentize-py"
+# What the compiler imports. The SDK comes first, because it completes the standard library.
+ENTRY = """\
+import importlib
+from aedile_plugin._embed import embed
+Maintenance = importlib.import_module({name!r}).Maintenance
+embed({name!r})
+"""
 
 
 def build(source: Path, module: Path) -> None:
@@ -33,6 +40,7 @@ def build(source: Path, module: Path) -> None:
         cut(HERE / "wit", wit, grants)
         # The compiler writes beside the sources, so it gets a copy of these.
         shutil.copytree(HERE, layer / HERE.name, ignore=shutil.ignore_patterns("wit"))
+        (layer / "_aedile_entry.py").write_text(ENTRY.format(name=source.stem), encoding="utf-8")
         command = [
             _compiler(),
             *("--quiet", "--wit-path", str(wit), "--world", "plugin"),
@@ -40,13 +48,22 @@ def build(source: Path, module: Path) -> None:
             *("--python-path", str(source.resolve().parent)),
             *("--python-path", str(layer)),
             *(part for path in site.getsitepackages() if Path(path).is_dir() for part in ("--python-path", path)),
-            *(source.stem, "--output", str(module)),
+            *("_aedile_entry", "--output", str(module)),
         ]
-        if subprocess.run(command, check=False).returncode != 0:
-            raise ValueError(f"{COMPILER} failed")
+        ended = subprocess.run(command, check=False, stderr=subprocess.PIPE, encoding="utf-8", errors="replace")
+        sys.stderr.write(ended.stderr)
+        if ended.returncode != 0:
+            raise ValueError(_explain(ended.stderr))
     with module.open("ab") as out:
         out.write(_section(b"aedile:manifest", manifest))
     print(f"{module}: {module.stat().st_size} bytes")
+
+
+def _explain(errors: str) -> str:
+    for interface in (*WHOLE, *BY_FUNCTION):
+        if f"cannot import name '{interface.replace('-', '_')}' from 'aedile_plugin'" in errors:
+            return f"the plugin imports {interface}, but manifest.json has no grant for it"
+    return f"{COMPILER} failed"
 
 
 def _compiler() -> str:

@@ -26,6 +26,8 @@ BY_FUNCTION = (
 )
 # Interfaces that are one grant.
 WHOLE = ("state", "metrics")
+# Functions that come with the grant of another.
+COVERED = {"records.create": "records.append"}
 
 
 def cut(source: Path, target: Path, grants: List[str]) -> None:
@@ -38,7 +40,7 @@ def cut(source: Path, target: Path, grants: List[str]) -> None:
             text = _lines(text, lambda line: _in_world(line, grants))
         elif part in BY_FUNCTION:
             names = re.findall(r"^\s*%?([a-z0-9-]+): func\(", text, re.MULTILINE)
-            known.update(f"{part}.{name}" for name in names)
+            known.update(_grant(part, name) for name in names)
             text = _lines(text, lambda line: _granted(line, part, grants))
         (target / path.name).write_text(text, encoding="utf-8")
     for grant in grants:
@@ -58,7 +60,12 @@ def _in_world(line: str, grants: List[str]) -> bool:
 
 def _granted(line: str, part: str, grants: List[str]) -> bool:
     found = re.match(r"\s*%?([a-z0-9-]+): func\(", line)
-    return found is None or f"{part}.{found[1]}" in grants
+    return found is None or _grant(part, found[1]) in grants
+
+
+def _grant(part: str, function: str) -> str:
+    name = f"{part}.{function}"
+    return COVERED.get(name, name)
 
 
 def _lines(text: str, keep: Callable[[str], bool]) -> str:

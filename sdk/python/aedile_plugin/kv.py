@@ -5,7 +5,7 @@ from typing import Optional
 
 from wit_world.imports import commands, state
 
-from . import Reject, accepted
+from . import _host, accepted
 
 
 def get(key: str) -> Optional[str]:
@@ -16,17 +16,10 @@ def get(key: str) -> Optional[str]:
 
 def put(key: str, text: str) -> None:
     """Store a text."""
-    put_kv = _command("put_kv", "commands.put-kv")
+    put_kv = _host.function("commands", "put_kv")
     accepted(put_kv([commands.Put(key, text.encode())]))
 
 
 def remove(key: str) -> None:
     """Remove a key."""
-    accepted(_command("delete_kv", "commands.delete-kv")([key]))
-
-
-def _command(name: str, grant: str):
-    function = getattr(commands, name, None)
-    if function is None:
-        raise Reject(f"the manifest does not ask for the grant {grant}")
-    return function
+    accepted(_host.function("commands", "delete_kv")([key]))

@@ -260,6 +260,30 @@ impl Guest {
     async fn check_bindings(&self) {
         let end = format!("done:{}", " unsupported".repeat(6));
         self.expect("capabilities", &end).await;
+        let end = "rejected: the manifest does not ask for the grant state";
+        self.expect("ungranted", end).await;
+    }
+
+    /// The packages in `packages.py` work, and no TLS setting is ignored.
+    async fn check_python_packages(&self) {
+        self.expect("package-data", "done: +0200 978-0-471-11709-4 True")
+            .await;
+        // A request reaches the double, which has no HTTP.
+        for case in ["package-httpx", "package-slack"] {
+            let end = self.tick(case).await.end;
+            assert!(matches!(end, TickEnd::Reject { .. }), "{end}");
+        }
+        for (case, settings) in [
+            ("package-httpx-unverified", "check_hostname, verify_mode"),
+            ("package-slack-certificate", "certfile"),
+        ] {
+            let message = trap(self.tick(case).await.end);
+            assert_says(
+                &message,
+                &format!("cannot change TLS settings ({settings})"),
+            );
+            assert_says(&message, "verifies the server (packages.py:");
+        }
     }
 }
 
@@ -301,6 +325,7 @@ async fn javascript() {
 #[tokio::test(flavor = "multi_thread")]
 async fn python() {
     let guest = Guest::build(Language::Python, "python", "plugin.py").await;
+    guest.check_python_packages().await;
     guest.check_standard_library().await;
     guest.check_sleep().await;
     guest.check_process().await;

@@ -25,6 +25,32 @@ fn create(parent: &Path, name: &str, language: &str) -> PathBuf {
     project
 }
 
+/// Leaves only what a fresh clone has, and returns the number of files.
+fn keep_committed_files(project: &Path) -> usize {
+    let git = |arguments: &[&str]| {
+        let mut git = Command::new("git");
+        git.arg("--git-dir=.git")
+            .args(arguments)
+            .current_dir(project);
+        let output = git.output().expect("git starts");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&output.stdout).lines().count()
+    };
+    git(&["init"]);
+    git(&["clean", "-fdX"]);
+    git(&["ls-files", "--others"])
+}
+
+/// Copies tests from this directory into a project, with the table of behaviours.
+fn add_tests(project: &Path, files: &[&str]) {
+    let table = root().join("sdk/behaviours.json");
+    fs::copy(table, project.join("behaviours.json")).expect("a file");
+    for file in files {
+        let source = root().join("tests/examples/tests").join(file);
+        fs::copy(source, project.join(file)).expect("a file");
+    }
+}
+
 fn build_command(project: &Path) -> Command {
     let mut command = binary::unconfigured(binary::path());
     command
@@ -97,16 +123,21 @@ async fn projects_in_c_javascript_and_python_build_and_run() {
     build_and_run("c", |_| {}).await;
     build_and_run("js", |project| {
         symlink(Toolchain::node_modules(), project.join("node_modules")).expect("a link");
-        run(&mut npm_test(project));
+        let tests = ["behaviours.test.js", "helpers.test.js"];
+        add_tests(project, &tests);
+        run(npm_test(project).args(tests));
     })
     .await;
     build_and_run("python", |project| {
         let python = Toolchain::python();
         let venv = python.ancestors().nth(2).expect("a virtual environment");
         symlink(venv, project.join(".venv")).expect("a link");
-        fs::write(project.join("test_http.py"), include_str!("test_http.py")).expect("a file");
+        add_tests(
+            project,
+            &["test_behaviours.py", "test_helpers.py", "test_http.py"],
+        );
         run(Command::new(&python)
-            .args(["-m", "unittest", "test_plugin", "test_http"])
+            .args(["-m", "unittest"])
             .current_dir(project));
     })
     .await;
@@ -117,13 +148,18 @@ async fn projects_in_c_javascript_and_python_build_and_run() {
 fn a_typescript_project_is_checked_against_the_sdk_and_builds() {
     let folder = tempfile::tempdir().expect("a folder can be made");
     let project = create(folder.path(), NAME, "ts");
+    keep_committed_files(&project);
     let typescript = root().join("target/toolchains/lint-js/node_modules");
     symlink(typescript, folder.path().join("node_modules")).expect("a link");
     symlink(Toolchain::node_modules(), project.join("node_modules")).expect("a link");
     run(&mut build_command(&project));
     assert!(project.join(MODULE).is_file());
     run(&mut npm_test(&project));
-    replace(&project.join("plugin.ts"), "Number(keys)", "keys");
+    replace(
+        &project.join("plugin.ts"),
+        "gauge('keys', keys)",
+        "gauge('keys', 1n)",
+    );
     assert_fails(
         &mut build_command(&project),
         6,
@@ -154,6 +190,84 @@ fn build_names_the_missing_toolchain() {
     assert_fails(build.env("CLANG", "no-such-clang"), 2, "wasi-libc");
 }
 
+/// Does the steps of a build that precede the toolchain.
+fn build_without_tools(project: &Path) {
+    let mut build = build_command(project);
+    assert_fails(build.env("PATH", project), 2, "is not installed");
+}
+
+#[test]
+fn build_restores_a_missing_sdk_and_keeps_an_edited_one() {
+    for (language, file) in [
+        ("rust", "aedile-plugin/src/lib.rs"),
+        ("c", "aedile-plugin/aedile.h"),
+        ("js", "aedile-plugin/index.js"),
+        ("ts", "aedile-plugin/index.js"),
+        ("python", "aedile_plugin/kv.py"),
+    ] {
+        let folder = tempfile::tempdir().expect("a folder can be made");
+        let original = create(&folder.path().join("original"), NAME, language);
+        let clone = create(&folder.path().join("clone"), NAME, language);
+        assert!(keep_committed_files(&clone) <= 10, "{language}");
+        build_without_tools(&clone);
+        run(Command::new("diff")
+            .args(["-r", "-x", ".git"])
+            .args([&original, &clone]));
+
+        let file = clone.join("vendor").join(file);
+        fs::write(&file, "edited").expect("a file");
+        build_without_tools(&clone);
+        assert_eq!(fs::read(file).expect("a file"), b"edited");
+    }
+}
+
+/// Builds with `echo` in place of `tools`, and returns the arguments that they got.
+fn tool_calls(project: &Path, tools: &[&str]) -> String {
+    for tool in tools.iter().map(|tool| project.join(tool)) {
+        fs::create_dir_all(tool.parent().expect("a folder")).expect("a folder");
+        if !tool.exists() {
+            symlink("/bin/echo", tool).expect("a link");
+        }
+    }
+    let output = build_command(project).env("PATH", project).output();
+    String::from_utf8_lossy(&output.expect("the binary starts").stderr).into_owned()
+}
+
+#[test]
+fn build_runs_pip_once_for_each_change() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let project = create(folder.path(), NAME, "python");
+    let installs = |tools: &[&str]| tool_calls(&project, tools).contains("pip install -r");
+    assert!(installs(&["python3", ".venv/bin/python"]));
+    assert!(!installs(&[".venv/bin/componentize-py"]));
+    for (file, text) in [
+        ("requirements.txt", "idna\n-r more.txt"),
+        ("more.txt", "tzdata==1"),
+        ("more.txt", "tzdata==2"),
+    ] {
+        fs::write(project.join(file), text).expect("a file");
+        assert!(installs(&[]), "{text}");
+        assert!(!installs(&[]), "{text}");
+    }
+}
+
+#[test]
+fn build_runs_npm_when_the_packages_are_out_of_date() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let project = create(folder.path(), NAME, "js");
+    let assert_first = |command: &str| {
+        let calls = tool_calls(&project, &["npm"]);
+        assert!(calls.starts_with(command), "{calls}");
+    };
+    assert_first("ci");
+    symlink(Toolchain::node_modules(), project.join("node_modules")).expect("a link");
+    assert_first("run build");
+    replace(&project.join("package.json"), "0.25.10", "0.25.11");
+    assert_first("install");
+    replace(&project.join("package-lock.json"), "0.25.10", "0.25.11");
+    assert_first("ci");
+}
+
 #[test]
 fn rust_projects_keep_an_enclosing_workspace_valid() {
     let folder = tempfile::tempdir().expect("a folder can be made");
@@ -167,6 +281,12 @@ fn rust_projects_keep_an_enclosing_workspace_valid() {
         ("tools", "unlisted", false),
     ] {
         let project = create(&top.join(parent), name, "rust");
+        keep_committed_files(&project);
+        assert_eq!(project.join("vendor/aedile-plugin").exists(), member);
+        if member {
+            fs::remove_dir_all(project.join("vendor")).expect("a folder");
+        }
+        build_without_tools(&project);
         let output = Command::new("cargo")
             .args(["metadata", "--no-deps", "--format-version=1"])
             .current_dir(&project)
@@ -239,6 +359,8 @@ fn the_typescript_project_locks_the_packages_that_are_tested() {
 fn projects_install_what_the_examples_do() {
     let root = root();
     let read = |path: &str| fs::read_to_string(root.join(path)).expect("a file");
+    let compiler = read("host/cli/templates/python/requirements.txt");
+    assert!(read("tests/examples/guests/python/requirements.txt").contains(&compiler));
     for file in [
         "js/package.json",
         "js/package-lock.json",

@@ -3,11 +3,7 @@
 // This starter shows configuration, a metric, state that survives failover, and
 // idempotent writes. The default prefix `/` matches PicoMQ's stream names.
 
-import { gauge } from 'aedile:maintenance/metrics@0.1.0';
-import { kvKeys } from 'aedile:maintenance/state@0.1.0';
-
-import { each, fields, idle, ownKey, plugin, report } from './vendor/aedile-plugin/index.js';
-import * as kv from './vendor/aedile-plugin/kv.js';
+import { each, fields, getJson, idle, metrics, plugin, report, setJson, state } from './vendor/aedile-plugin/aedile.js';
 
 // The plugin's configuration. Unknown keys are rejected.
 function configure(json) {
@@ -17,14 +13,13 @@ function configure(json) {
 }
 
 function tick({ prefix }) {
-  let keys = 0n;
-  for (const _ of each((after, limit) => kvKeys(prefix, after, limit), (key) => key)) keys += 1n;
-  gauge('keys', Number(keys));
+  let keys = 0;
+  for (const _ of each((after, limit) => state.kvKeys(prefix, after, limit), (key) => key)) keys += 1;
+  metrics.gauge('keys', keys);
   // Persist the count under the plugin's own prefix. Skip unchanged values, because every
   // write appends to the metadata log.
-  const note = ownKey('keys');
-  if (kv.get(note) === `${keys}`) return idle();
-  kv.put(note, `${keys}`);
+  if (getJson('keys') === keys) return idle();
+  setJson('keys', keys);
   return report(`${keys} keys begin with ${prefix}`, 1n);
 }
 

@@ -4,8 +4,7 @@ This starter shows configuration, a metric, state that survives failover, and
 idempotent writes. The default prefix ``/`` matches PicoMQ's stream names.
 """
 
-from aedile_plugin import IDLE, Plugin, Report, Text, each, fields, kv, own_key
-from wit_world.imports import metrics, state
+from aedile_plugin import IDLE, Plugin, Report, Text, each, fields, get_json, metrics, set_json, state
 
 
 class Maintenance(Plugin):
@@ -23,8 +22,7 @@ class Maintenance(Plugin):
         metrics.gauge("keys", float(keys))
         # Persist the count under the plugin's own prefix. Skip unchanged values,
         # because every write appends to the metadata log.
-        note = own_key("keys")
-        if kv.get(note) == str(keys):
+        if get_json("keys") == keys:
             return IDLE
-        kv.put(note, str(keys))
-        return Report(f"{keys} keys begin with {prefix}", 1, 0, False)
+        set_json("keys", keys)
+        return Report(f"{keys} keys begin with {prefix}", done=1, failed=0, more=False)

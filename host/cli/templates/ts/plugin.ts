@@ -3,12 +3,8 @@
 // This starter shows configuration, a metric, state that survives failover, and
 // idempotent writes. The default prefix `/` matches PicoMQ's stream names.
 
-import type { Report } from 'aedile:maintenance/maintenance@0.1.0';
-import { gauge } from 'aedile:maintenance/metrics@0.1.0';
-import { kvKeys } from 'aedile:maintenance/state@0.1.0';
-
-import { each, fields, idle, ownKey, plugin, report } from './vendor/aedile-plugin/index.js';
-import * as kv from './vendor/aedile-plugin/kv.js';
+import type { Report } from './vendor/aedile-plugin/aedile.js';
+import { each, fields, getJson, idle, metrics, plugin, report, setJson, state } from './vendor/aedile-plugin/aedile.js';
 
 interface Config {
   prefix: string;
@@ -22,15 +18,14 @@ function configure(json: string): Config {
 }
 
 function tick({ prefix }: Config): Report {
-  const page = (after: string | undefined, limit: number) => kvKeys(prefix, after, limit);
-  let keys = 0n;
-  for (const _ of each(page, (key) => key)) keys += 1n;
-  gauge('keys', Number(keys));
+  const page = (after: string | undefined, limit: number) => state.kvKeys(prefix, after, limit);
+  let keys = 0;
+  for (const _ of each(page, (key) => key)) keys += 1;
+  metrics.gauge('keys', keys);
   // Persist the count under the plugin's own prefix. Skip unchanged values, because every
   // write appends to the metadata log.
-  const note = ownKey('keys');
-  if (kv.get(note) === `${keys}`) return idle();
-  kv.put(note, `${keys}`);
+  if (getJson('keys') === keys) return idle();
+  setJson('keys', keys);
   return report(`${keys} keys begin with ${prefix}`, 1n);
 }
 

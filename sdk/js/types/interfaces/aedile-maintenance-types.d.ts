@@ -127,7 +127,7 @@ declare module 'aedile:maintenance/types@0.1.0' {
    */
   export type ErrorKind = 'invalid-argument' | 'unavailable' | 'timeout' | 'denied' | 'limit-exceeded' | 'not-found' | 'not-configured' | 'unsupported' | 'unlisted-origin' | 'response-too-large' | 'key-outside-prefix' | 'versioning-off';
   /**
-   * An error of any interface but `commands` and `storage`.
+   * An error with a cause that a plugin can act on.
    */
   export interface CallError {
     /**

@@ -9,7 +9,7 @@ import * as streams from 'aedile:maintenance/streams@0.1.0';
 import * as uploads from 'aedile:maintenance/uploads@0.1.0';
 import * as versions from 'aedile:maintenance/versions@0.1.0';
 
-import { Reject, Retry, fields, plugin, report } from '../../../../sdk/js/index.js';
+import { Reject, Retry, fields, getJson, plugin, report } from '../../../../sdk/js/aedile.js';
 
 const crash = () => [][0].boom;
 const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
@@ -64,6 +64,7 @@ const cases = {
       kind(versions.scan, undefined, 1),
     ].join(' ');
   },
+  ungranted: () => getJson('key'),
   outside: () => bucket.put('../file', new Uint8Array()),
 };
 

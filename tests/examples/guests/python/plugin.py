@@ -10,7 +10,8 @@ import uuid
 from collections import Counter
 from datetime import datetime
 
-from aedile_plugin import Number, Plugin, Reject, Report, Retry, Text, fields
+import packages
+from aedile_plugin import Number, Plugin, Reject, Report, Retry, Text, fields, get_json
 from componentize_py_types import Err
 from wit_world.imports import bucket, commands, http, labeled_metrics, streams, uploads, versions
 
@@ -87,8 +88,12 @@ def run(case: str) -> str:
                 bucket.put("file", b"\0\xff")
         case "capabilities":
             return capabilities()
+        case "ungranted":
+            get_json("key")
         case "outside":
             bucket.put("../file", b"")
+        case _ if case.startswith("package-"):
+            return packages.use(case.removeprefix("package-"))
     return "ok"
 
 

@@ -19,5 +19,7 @@ def input() -> Optional[str]:
     """
     The JSON text of `aedile plugin run --input`, or none if the run has no input. Every tick
     of the run gets the same value, also after a failover.
+    
+    Since Aedile 0.1.1.
     """
     raise NotImplementedError

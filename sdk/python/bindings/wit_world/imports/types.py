@@ -87,7 +87,7 @@ class ErrorKind(Enum):
 @dataclass
 class CallError:
     """
-    An error of any interface but `commands` and `storage`.
+    An error with a cause that a plugin can act on.
     """
     kind: ErrorKind
     message: str
