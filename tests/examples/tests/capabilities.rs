@@ -13,7 +13,7 @@ use aedile_state::{Command, Dialect, NodeId, StreamId};
 use aedile_tests_examples::{Language, Pair, build, engine};
 use aedile_tests_support::databases::Kind;
 use aedile_tests_support::environment::BOUND;
-use aedile_tests_support::mock_api::{Api, name};
+use aedile_tests_support::mock_api::{Api, name, topic};
 use aedile_tests_support::picomq::{NODE, Picomq, assert_says, register};
 use aedile_tests_support::wait::until;
 use serde_json::{Value, json};
@@ -21,19 +21,24 @@ use serde_json::{Value, json};
 const NAME: &str = "capabilities";
 
 /// A component, because core modules cannot import WASI.
-static MODULE: LazyLock<Arc<[u8]>> = LazyLock::new(|| {
+pub(crate) static MODULE: LazyLock<Arc<[u8]>> = LazyLock::new(|| {
     let core = build(Language::Rust, "tests/examples/guests/capabilities", NAME);
     let encoder = wit_component::ComponentEncoder::default().module(&core);
     encoder.unwrap().encode().unwrap().into()
 });
+
+/// The grants that a module requests, with appends limited to `/out`.
+pub(crate) fn grants(module: &[u8]) -> Vec<String> {
+    let grants = engine().inspect(module).unwrap().manifest.grants;
+    grants.iter().map(|grant| grant.to_string().replace("append", "append:/out")).collect()
+}
 
 /// A cluster in which `/a` is stream 0, with offsets 0 to 3 committed.
 async fn cluster(dialect: Dialect) -> Picomq {
     let mut pico = Picomq::new(Kind::Sqlite, dialect, 4).await;
     pico.send(vec![name("/a", 0)]).await;
     fs::write(pico.dir().join("capabilities.wasm"), &*MODULE).unwrap();
-    let grants = engine().inspect(&MODULE).unwrap().manifest.grants;
-    let grants = Vec::from_iter(grants.iter().map(ToString::to_string));
+    let grants = grants(&MODULE);
     fs::write(
         pico.dir().join("capabilities.toml"),
         format!("grants = {grants:?}"),
@@ -187,6 +192,29 @@ async fn a_conditional_delete_seals_first_and_stops_if_the_stream_has_moved() {
     });
     assert_eq!(deleted.await, "Ok(Answer::Applied)");
     api.assert_idle();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_conditional_delete_of_several_partitions_sends_no_seal() {
+    let mut pico = cluster(Dialect::Base).await;
+    let api = Api::start();
+    pico.send(vec![topic("/t")]).await;
+    for index in 0..2 {
+        let stream = pico.stream(1).await;
+        pico.send(vec![name(&format!("log/partition/{:032}/{index}", 0), stream.0)]).await;
+    }
+    let pair = with_api(&pico, &api).await;
+    let deleted = served(&pair, json!({"delete-at": ["/t", [[1, 9], [2, 9]]]}), async {
+        api.identify(&mut pico, "/").await;
+        for _ in 0..2 {
+            let request = api.expect(&["HEAD /t?partition="]).await;
+            request.reply("200 OK\r\nPico-Start-Seq: 0\r\nPico-Next-Seq: 9").await;
+        }
+        let request = api.expect(&["DELETE /t "]).await;
+        pico.send(vec![Command::DeleteKv { key: "topic/t".into() }]).await;
+        request.reply("204 No Content").await;
+    });
+    assert_eq!(deleted.await, "Ok(Answer::Applied)");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -32,6 +32,7 @@ pub mod plugin_cli;
 pub mod port;
 pub mod privilege;
 pub mod proxy;
+pub mod record_server;
 pub mod records;
 pub mod registry;
 pub mod runs;

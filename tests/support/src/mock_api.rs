@@ -35,9 +35,8 @@ impl Api {
         format!("http://{}", self.0.local_addr().expect("an address"))
     }
 
-    /// The next request, which must contain these texts.
-    pub async fn receive(&self, texts: &[&str]) -> Request {
-        let receive = async {
+    /// The next request, whenever it comes.
+    pub(crate) async fn accept(&self) -> std::io::Result<Request> {
             let mut stream = BufReader::new(self.0.accept().await?.0);
             let mut text = String::new();
             while stream.read_line(&mut text).await? > 2 {}
@@ -48,9 +47,12 @@ impl Api {
                 .take(length.unwrap_or(0))
                 .read_to_string(&mut text)
                 .await?;
-            std::io::Result::Ok(Request { stream, text })
-        };
-        let received = clock().timeout(BOUND, receive).await;
+            Ok(Request { stream, text })
+        }
+
+    /// The next request, which must contain these texts.
+    pub async fn receive(&self, texts: &[&str]) -> Request {
+        let received = clock().timeout(BOUND, self.accept()).await;
         let received = received.unwrap_or_else(|_| panic!("no request with {texts:?}"));
         let request = received.expect("a complete request");
         for text in texts {

@@ -271,7 +271,7 @@ impl Picomq {
         self.database.url()
     }
 
-    fn storage(&self) -> String {
+    pub(crate) fn storage(&self) -> String {
         format!("-2@file://{}/objects", self.dir().display())
     }
 

@@ -16,6 +16,7 @@ mod parts;
 mod pass;
 mod quota;
 mod recovery;
+mod redrive;
 mod renewal;
 mod replay;
 mod requests;
@@ -144,6 +145,7 @@ pub const ALL: &[Bench] = &[
         about: requests::ABOUT,
         run: |context| Box::pin(requests::run(context)),
     },
+Bench { name: "redrive", about: redrive::ABOUT, run: |context| Box::pin(redrive::run(context)) },
     Bench {
         name: "languages",
         about: languages::ABOUT,

@@ -133,6 +133,7 @@ async fn requests_and_memory(context: &Context) -> anyhow::Result<Vec<Figure>> {
     ticks.end().await;
     service.requests();
     let live = cluster.lead().await?;
+    let replay = service.inner.chain_requests.load(Ordering::Relaxed);
     let failover = service.requests();
 
     let operator = node::operator(&cluster.place)?;
@@ -173,6 +174,7 @@ async fn requests_and_memory(context: &Context) -> anyhow::Result<Vec<Figure>> {
     };
     Ok(vec![
         requests("after a failover", failover),
+        requests("the same without replaying the backups", failover - replay),
         requests("explain a part", explain),
         requests("preview an undelete", undelete),
         memory("of live composites", live),
@@ -292,6 +294,8 @@ struct Service {
 struct Inner {
     objects: Mutex<Objects>,
     requests: AtomicU64,
+    /// Those for the files of a backup chain.
+    chain_requests: AtomicU64,
     has_deleted: CancellationToken,
 }
 
@@ -309,6 +313,7 @@ impl Service {
         let service = inner.clone();
         tasks.spawn(aedile_tests_s3::listen(listener, move |request| {
             service.requests.fetch_add(1, Ordering::Relaxed);
+if request.key.starts_with("aedile/backup/0") { service.chain_requests.fetch_add(1, Ordering::Relaxed); }
             if request.is_delete() {
                 service.has_deleted.cancel();
             }
@@ -327,6 +332,7 @@ impl Service {
 
     /// The number of requests since the last call.
     fn requests(&self) -> u64 {
+self.inner.chain_requests.store(0, Ordering::Relaxed);
         self.inner.requests.swap(0, Ordering::Relaxed)
     }
 

@@ -2,7 +2,7 @@
 
 use std::io::{Read as _, Write as _};
 
-use aedile_plugin::{Failure, Host, Plugin, Report, StreamEnd};
+use aedile_plugin::{Failure, Host, NewRecord, Plugin, Report, StreamEnd};
 use serde::Deserialize;
 use wasip2::http::outgoing_handler;
 use wasip2::http::types::{
@@ -13,7 +13,10 @@ use wasip2::http::types::{
 struct Capabilities;
 
 #[derive(Deserialize)]
-struct Config {}
+struct Config {
+    /// The call of a tick without input.
+    call: Option<serde_json::Value>,
+}
 
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -27,6 +30,11 @@ enum Call {
     Compose(Vec<String>, String),
     Read(u64, u64, u32),
     DeleteAt(String, Vec<(u64, u64)>),
+    Create(String),
+    /// Appends this many records of this size to a stream at an offset.
+    Append(usize, usize, u64, u64),
+    /// Panics unless the first page of a stream has this many records.
+    Expect(u64, usize),
     Readable,
     Nodes,
 }
@@ -37,12 +45,13 @@ impl Plugin for Capabilities {
         "name": "capabilities",
         "version": "0.1.0",
         "grants": ["run.input", "http.send", "bucket.put", "bucket.delete", "bucket.compose",
-                   "records.read", "streams.delete-at", "streams.readable", "nodes.status"],
+                   "records.read", "streams.delete-at", "streams.readable", "nodes.status",
+                   "records.append"],
         "schedule": { "interval": "1h" }
     }"#;
 
-    fn tick(host: &mut impl Host, _: &Config) -> Result<Report, Failure> {
-        let Some(input) = host.input() else {
+    fn tick(host: &mut impl Host, config: &Config) -> Result<Report, Failure> {
+        let Some(input) = host.input().or(config.call.as_ref().map(ToString::to_string)) else {
             return Ok(Report::idle());
         };
         let summary = match serde_json::from_str(&input).expect("a call") {
@@ -79,6 +88,15 @@ impl Plugin for Capabilities {
                     .map(|(id, end_offset)| StreamEnd { id, end_offset });
                 format!("{:?}", host.delete_named_at(&name, &Vec::from_iter(ends)))
             }
+Call::Create(name) => format!("{:?}", host.create_stream(&name, "text/plain")),
+Call::Append(count, size, id, offset) => {
+let record = NewRecord { key: None, headers: Vec::new(), body: Some(vec![b'x'; size]) };
+format!("{:?}", host.append_records(id, offset, &vec![record; count]))
+}
+Call::Expect(id, count) => {
+assert_eq!(host.read_records(id, 0, 100)?.items.len(), count, "unexpected records");
+String::new()
+}
             Call::Readable => {
                 let streams = host.readable_streams(None, 10)?;
                 let sizes = streams.iter().map(|it| (it.usage.bytes, it.readable_bytes));
