@@ -30,7 +30,10 @@ pub(crate) static MODULE: LazyLock<Arc<[u8]>> = LazyLock::new(|| {
 /// The grants that a module requests, with appends limited to `/out`.
 pub(crate) fn grants(module: &[u8]) -> Vec<String> {
     let grants = engine().inspect(module).unwrap().manifest.grants;
-    grants.iter().map(|grant| grant.to_string().replace("append", "append:/out")).collect()
+    grants
+        .iter()
+        .map(|grant| grant.to_string().replace("append", "append:/out"))
+        .collect()
 }
 
 /// A cluster in which `/a` is stream 0, with offsets 0 to 3 committed.
@@ -201,19 +204,32 @@ async fn a_conditional_delete_of_several_partitions_sends_no_seal() {
     pico.send(vec![topic("/t")]).await;
     for index in 0..2 {
         let stream = pico.stream(1).await;
-        pico.send(vec![name(&format!("log/partition/{:032}/{index}", 0), stream.0)]).await;
+        pico.send(vec![name(
+            &format!("log/partition/{:032}/{index}", 0),
+            stream.0,
+        )])
+        .await;
     }
     let pair = with_api(&pico, &api).await;
-    let deleted = served(&pair, json!({"delete-at": ["/t", [[1, 9], [2, 9]]]}), async {
-        api.identify(&mut pico, "/").await;
-        for _ in 0..2 {
-            let request = api.expect(&["HEAD /t?partition="]).await;
-            request.reply("200 OK\r\nPico-Start-Seq: 0\r\nPico-Next-Seq: 9").await;
-        }
-        let request = api.expect(&["DELETE /t "]).await;
-        pico.send(vec![Command::DeleteKv { key: "topic/t".into() }]).await;
-        request.reply("204 No Content").await;
-    });
+    let deleted = served(
+        &pair,
+        json!({"delete-at": ["/t", [[1, 9], [2, 9]]]}),
+        async {
+            api.identify(&mut pico, "/").await;
+            for _ in 0..2 {
+                let request = api.expect(&["HEAD /t?partition="]).await;
+                request
+                    .reply("200 OK\r\nPico-Start-Seq: 0\r\nPico-Next-Seq: 9")
+                    .await;
+            }
+            let request = api.expect(&["DELETE /t "]).await;
+            pico.send(vec![Command::DeleteKv {
+                key: "topic/t".into(),
+            }])
+            .await;
+            request.reply("204 No Content").await;
+        },
+    );
     assert_eq!(deleted.await, "Ok(Answer::Applied)");
 }
 

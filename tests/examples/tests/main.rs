@@ -7,5 +7,6 @@ mod contract;
 mod generated;
 mod jobs;
 mod migration;
+mod records;
 mod redrive;
 mod templates;

@@ -28,7 +28,10 @@ impl Cluster {
         server.create("/ttl", 3, Some(3600)).await;
         server.create("/_sys/groups/a", 0, None).await;
         server.contents().requests.clear();
-        Self { server, dir: tempfile::tempdir().unwrap() }
+        Self {
+            server,
+            dir: tempfile::tempdir().unwrap(),
+        }
     }
 
     fn variables(&self) -> [(&str, &str); 3] {
@@ -55,11 +58,16 @@ impl Cluster {
         let path = self.dir.path().join("job.wasm");
         fs::write(&path, module).unwrap();
         let grants = grants(module).join(" --grant ");
-        self.aedile(&format!("plugin deploy {} --grant {grants} --plugin-config {config} {flags}", path.display()))
+        self.aedile(&format!(
+            "plugin deploy {} --grant {grants} --plugin-config {config} {flags}",
+            path.display()
+        ))
     }
 
     fn call(&self, input: &Value) -> String {
-        self.aedile(&format!("plugin run capabilities --json --wait 2m --input {input}"))
+        self.aedile(&format!(
+            "plugin run capabilities --json --wait 2m --input {input}"
+        ))
     }
 }
 
@@ -79,7 +87,10 @@ async fn an_append_is_limited_by_its_offset_size_and_prefix() {
         (json!({"append": [10_001, 1, 4, 2]}), "LimitExceeded"),
         (json!({"append": [5, 900_000, 4, 2]}), "LimitExceeded"),
         (json!({"append": [1, 2_000_000, 4, 2]}), "LimitExceeded"),
-        (json!({"append": [1, 1, 1, 3]}), "needs the grant `records.append:/in`"),
+        (
+            json!({"append": [1, 1, 1, 3]}),
+            "needs the grant `records.append:/in`",
+        ),
         (json!({"append": [1, 1, 3, 0]}), "internal"),
     ] {
         assert_says(&cluster.call(&input), expected);
@@ -90,13 +101,25 @@ async fn an_append_is_limited_by_its_offset_size_and_prefix() {
         (Fault::LostResponse, 3, "Unknown"),
     ] {
         cluster.server.contents().faults.push_back(fault);
-        assert_says(&cluster.call(&json!({"append": [1, 1, 4, offset]})), expected);
+        assert_says(
+            &cluster.call(&json!({"append": [1, 1, 4, offset]})),
+            expected,
+        );
     }
     for grant in ["", ":", ":out", ":/out*", ":/_sys"] {
-        assert_says(&cluster.aedile(&format!("plugin grant capabilities records.append{grant}")), "exit 2");
+        assert_says(
+            &cluster.aedile(&format!("plugin grant capabilities records.append{grant}")),
+            "exit 2",
+        );
     }
-    assert_says(&cluster.aedile("plugin grant capabilities records.append:/other"), "exit 0");
-    assert_says(&cluster.aedile("plugin revoke capabilities records.append:/out"), "exit 0");
+    assert_says(
+        &cluster.aedile("plugin grant capabilities records.append:/other"),
+        "exit 0",
+    );
+    assert_says(
+        &cluster.aedile("plugin revoke capabilities records.append:/out"),
+        "exit 0",
+    );
     assert_says(&cluster.call(&json!({"append": [1, 1, 4, 4]})), "Denied");
     let lengths = Vec::from_iter(cluster.server.contents().streams.values().map(Vec::len));
     assert_eq!(lengths, [0, 3, 4, 3]);
@@ -106,23 +129,50 @@ async fn an_append_is_limited_by_its_offset_size_and_prefix() {
 async fn dry_runs_read_records_unless_that_extends_a_ttl() {
     const SKIPPED: &str = "not exercised: reading /ttl would extend its TTL";
     let cluster = Cluster::start(3).await;
-    let deploy = |stream, count, flags| cluster.deploy(&MODULE, &json!({"call": {"expect": [stream, count]}}), flags);
+    let deploy = |stream, count, flags| {
+        cluster.deploy(
+            &MODULE,
+            &json!({"call": {"expect": [stream, count]}}),
+            flags,
+        )
+    };
     assert_says(&deploy(1, 0, ""), "first tick failed");
     assert_says(&deploy(1, 3, ""), "exit 0");
     for output in [deploy(2, 3, "--every 1s"), cluster.aedile("plan")] {
         assert_says(&output, "exit 0");
         assert_says(&output, SKIPPED);
     }
-    assert_eq!(cluster.server.contents().requests, ["HEAD /in", "GET /in"].repeat(2));
+    assert_eq!(
+        cluster.server.contents().requests,
+        ["HEAD /in", "GET /in"].repeat(2)
+    );
 
     let recorded = async |text| {
-        until(text, BOUND, async || cluster.aedile("runs --all --json").contains(text).then_some(())).await;
+        until(text, BOUND, async || {
+            cluster
+                .aedile("runs --all --json")
+                .contains(text)
+                .then_some(())
+        })
+        .await;
     };
     assert_says(&deploy(1, 3, "--canary 1"), "exit 0");
-    cluster.server.contents().streams.get_mut("/in").unwrap().pop();
+    cluster
+        .server
+        .contents()
+        .streams
+        .get_mut("/in")
+        .unwrap()
+        .pop();
     let _node = cluster.node();
     recorded("canary-failed").await;
-    until("the rollback", BOUND, async || cluster.aedile("plugin history capabilities").contains("rollback").then_some(())).await;
+    until("the rollback", BOUND, async || {
+        cluster
+            .aedile("plugin history capabilities")
+            .contains("rollback")
+            .then_some(())
+    })
+    .await;
     deploy(1, 2, "--canary 1");
     recorded("records read: 2").await;
     deploy(2, 3, "--canary 1");
@@ -133,12 +183,29 @@ async fn dry_runs_read_records_unless_that_extends_a_ttl() {
 async fn the_redrive_copies_each_record_once_whatever_happens_to_its_appends() {
     const COUNT: usize = 9000;
     let cluster = Cluster::start(COUNT).await;
-    let module = build(Language::Rust, "examples/rust-dead-letter-redrive", "dead-letter-redrive");
-    assert_says(&cluster.deploy(&module, &json!({"source": "/in", "target": "/out"}), ""), "exit 0");
-    assert_says(&cluster.aedile("plan --json"), "/out (stream 4) from offset 8000 to 9000");
+    let module = build(
+        Language::Rust,
+        "examples/rust-dead-letter-redrive",
+        "dead-letter-redrive",
+    );
+    assert_says(
+        &cluster.deploy(&module, &json!({"source": "/in", "target": "/out"}), ""),
+        "exit 0",
+    );
+    assert_says(
+        &cluster.aedile("plan --json"),
+        "/out (stream 4) from offset 8000 to 9000",
+    );
     assert!(!cluster.server.contents().streams.contains_key("/out"));
 
-    let faults = [Fault::LostResponse, Fault::Delayed, Fault::None, Fault::Overtaken, Fault::Refused(503), Fault::GatewayTimeout];
+    let faults = [
+        Fault::LostResponse,
+        Fault::Delayed,
+        Fault::None,
+        Fault::Overtaken,
+        Fault::Refused(503),
+        Fault::GatewayTimeout,
+    ];
     cluster.server.contents().faults.extend(faults);
     // Each fault ends at most one pass, and each pass is a new leader.
     for _ in faults {
@@ -147,6 +214,8 @@ async fn the_redrive_copies_each_record_once_whatever_happens_to_its_appends() {
     assert_says(&cluster.aedile("run --until-idle"), "exit 0");
     let contents = cluster.server.contents();
     assert!(contents.faults.is_empty());
-    let copies = contents.streams["/out"].iter().filter_map(|record| record["headers"]["redrive-1-4"].as_str());
+    let copies = contents.streams["/out"]
+        .iter()
+        .filter_map(|record| record["headers"]["redrive-1-4"].as_str());
     assert!(copies.eq((0..COUNT).map(|offset| offset.to_string())));
 }

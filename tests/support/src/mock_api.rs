@@ -37,18 +37,18 @@ impl Api {
 
     /// The next request, whenever it comes.
     pub(crate) async fn accept(&self) -> std::io::Result<Request> {
-            let mut stream = BufReader::new(self.0.accept().await?.0);
-            let mut text = String::new();
-            while stream.read_line(&mut text).await? > 2 {}
-            let length = text
-                .lines()
-                .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
-            (&mut stream)
-                .take(length.unwrap_or(0))
-                .read_to_string(&mut text)
-                .await?;
-            Ok(Request { stream, text })
-        }
+        let mut stream = BufReader::new(self.0.accept().await?.0);
+        let mut text = String::new();
+        while stream.read_line(&mut text).await? > 2 {}
+        let length = text
+            .lines()
+            .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+        (&mut stream)
+            .take(length.unwrap_or(0))
+            .read_to_string(&mut text)
+            .await?;
+        Ok(Request { stream, text })
+    }
 
     /// The next request, which must contain these texts.
     pub async fn receive(&self, texts: &[&str]) -> Request {

@@ -95,14 +95,19 @@ impl RecordServer {
         }
         request.send().await.expect("a response");
         let records = (0..count).map(|number| serde_json::json!({ "body": number.to_string() }));
-        self.contents().streams.insert(name.to_owned(), records.collect());
+        self.contents()
+            .streams
+            .insert(name.to_owned(), records.collect());
     }
 }
 
 /// An HTTP client for loopback.
 pub fn client() -> reqwest::Client {
     let _ = rustls::crypto::ring::default_provider().install_default();
-    reqwest::Client::builder().no_proxy().build().expect("a client")
+    reqwest::Client::builder()
+        .no_proxy()
+        .build()
+        .expect("a client")
 }
 
 fn method_and_name(request: &str) -> Option<(&str, &str)> {
@@ -113,7 +118,12 @@ fn method_and_name(request: &str) -> Option<(&str, &str)> {
 /// The number after `prefix` in the request line or the headers.
 fn number(request: &str, prefix: &str) -> Option<usize> {
     let (head, _) = request.split_once("\r\n\r\n")?;
-    head.split_once(prefix)?.1.split([' ', '&', '\r']).next()?.parse().ok()
+    head.split_once(prefix)?
+        .1
+        .split([' ', '&', '\r'])
+        .next()?
+        .parse()
+        .ok()
 }
 
 async fn update_catalog(pico: &mut Picomq, request: &str) {
@@ -131,10 +141,18 @@ async fn update_catalog(pico: &mut Picomq, request: &str) {
                 value[at] = 1;
                 value[at + 1..][..8].copy_from_slice(&(ttl as u64).to_be_bytes());
             }
-            let create = Command::CreateStream { node: NODE.node, node_epoch: NODE.epoch };
+            let create = Command::CreateStream {
+                node: NODE.node,
+                node_epoch: NODE.epoch,
+            };
             pico.send(vec![create, Command::PutKv { key, value }]).await;
         }
-        Some(("DELETE", name)) => pico.send(vec![Command::DeleteKv { key: name.to_owned() }]).await,
+        Some(("DELETE", name)) => {
+            pico.send(vec![Command::DeleteKv {
+                key: name.to_owned(),
+            }])
+            .await
+        }
         _ => {}
     }
 }
@@ -177,14 +195,18 @@ impl Contents {
         match self.faults.pop_front().unwrap_or(Fault::None) {
             Fault::None => self.append(request),
             Fault::Refused(status) => Some(format!("{status} Refused")),
-            Fault::GatewayTimeout => self.append(request).map(|_| "504 Gateway Timeout".to_owned()),
+            Fault::GatewayTimeout => self
+                .append(request)
+                .map(|_| "504 Gateway Timeout".to_owned()),
             Fault::LostResponse => self.append(request).and(None),
             Fault::Delayed => {
                 self.delayed = Some(request.to_owned());
                 None
             }
             Fault::Overtaken => {
-                self.streams.get_mut(name)?.push(serde_json::json!({ "body": "other" }));
+                self.streams
+                    .get_mut(name)?
+                    .push(serde_json::json!({ "body": "other" }));
                 self.append(request)
             }
         }

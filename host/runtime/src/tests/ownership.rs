@@ -345,5 +345,12 @@ async fn scrub_in_a_plan_reports_only_objects_that_are_still_live() {
         tick().await.end.text,
         "live objects are damaged: 0 (4 bytes) is missing"
     );
-    assert!(capabilities.guards.backend.latest().state.is_live(destroyed[0]));
+    assert!(
+        capabilities
+            .guards
+            .backend
+            .latest()
+            .state
+            .is_live(destroyed[0])
+    );
 }

@@ -145,7 +145,11 @@ pub const ALL: &[Bench] = &[
         about: requests::ABOUT,
         run: |context| Box::pin(requests::run(context)),
     },
-Bench { name: "redrive", about: redrive::ABOUT, run: |context| Box::pin(redrive::run(context)) },
+    Bench {
+        name: "redrive",
+        about: redrive::ABOUT,
+        run: |context| Box::pin(redrive::run(context)),
+    },
     Bench {
         name: "languages",
         about: languages::ABOUT,

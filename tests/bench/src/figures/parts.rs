@@ -313,7 +313,9 @@ impl Service {
         let service = inner.clone();
         tasks.spawn(aedile_tests_s3::listen(listener, move |request| {
             service.requests.fetch_add(1, Ordering::Relaxed);
-if request.key.starts_with("aedile/backup/0") { service.chain_requests.fetch_add(1, Ordering::Relaxed); }
+            if request.key.starts_with("aedile/backup/0") {
+                service.chain_requests.fetch_add(1, Ordering::Relaxed);
+            }
             if request.is_delete() {
                 service.has_deleted.cancel();
             }
@@ -332,7 +334,7 @@ if request.key.starts_with("aedile/backup/0") { service.chain_requests.fetch_add
 
     /// The number of requests since the last call.
     fn requests(&self) -> u64 {
-self.inner.chain_requests.store(0, Ordering::Relaxed);
+        self.inner.chain_requests.store(0, Ordering::Relaxed);
         self.inner.requests.swap(0, Ordering::Relaxed)
     }
 

@@ -25,7 +25,12 @@ and stores no progress. The stand-in answers from memory, which shows Aedile's o
 settings, SQLite and a local directory.";
 
 const NAME: &str = "dead-letter-redrive";
-const GRANTS: [&str; 4] = ["commands.put-kv", "streams.describe", "records.read", "records.append:/copy"];
+const GRANTS: [&str; 4] = [
+    "commands.put-kv",
+    "streams.describe",
+    "records.read",
+    "records.append:/copy",
+];
 const RUN: &[&str] = &["run", NAME, "--wait=5m"];
 const BATCH: usize = 2000;
 
@@ -45,9 +50,14 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
         let storage = format!("-2@file://{}/objects", dir.display());
         let cluster = Cluster::new(&format!("http://{listen}"), &meta_url, &storage, dir);
         let mut command = binary::unconfigured(pico);
-        command.args(["serve", "--listen", &listen, "--admin-listen", &admin]).args(&cluster.flags);
+        command
+            .args(["serve", "--listen", &listen, "--admin-listen", &admin])
+            .args(&cluster.flags);
         let _pico = Node::of(command, "pico", dir);
-        aedile_tests_support::wait::until("PicoMQ", BOUND, async || cluster.create("ready").await.ok()).await;
+        aedile_tests_support::wait::until("PicoMQ", BOUND, async || {
+            cluster.create("ready").await.ok()
+        })
+        .await;
         figures.push(cluster.measure(context, "PicoMQ").await?);
     }
     Ok(figures)
@@ -70,14 +80,28 @@ struct Record {
 
 impl<'a> Cluster<'a> {
     fn new(url: &str, meta_url: &str, storage: &str, dir: &'a Path) -> Self {
-        let flags = [format!("--meta-url={meta_url}"), format!("--storage={storage}")];
-        Self { url: url.to_owned(), flags, dir, client: client() }
+        let flags = [
+            format!("--meta-url={meta_url}"),
+            format!("--storage={storage}"),
+        ];
+        Self {
+            url: url.to_owned(),
+            flags,
+            dir,
+            client: client(),
+        }
     }
 
     async fn measure(&self, context: &Context, server: &str) -> anyhow::Result<Figure> {
         let count = context.size(100_000, 10_000, 20);
         self.create("source").await?;
-        let flags = ["--take-over", "--picomq-url", &self.url, &self.flags[0], &self.flags[1]];
+        let flags = [
+            "--take-over",
+            "--picomq-url",
+            &self.url,
+            &self.flags[0],
+            &self.flags[1],
+        ];
         let _node = Node::start("aedile", self.dir, &flags);
         let module = self.dir.join("redrive.wasm").display().to_string();
         let config = config("copy");
@@ -88,7 +112,8 @@ impl<'a> Cluster<'a> {
         self.plugin(&deploy);
         self.plugin(RUN);
         for start in (0..count).step_by(BATCH) {
-            let records = (start..count.min(start + BATCH)).map(|at| json!({ "body": format!("{at:0100}") }));
+            let records =
+                (start..count.min(start + BATCH)).map(|at| json!({ "body": format!("{at:0100}") }));
             self.append("source", start, records.collect()).await?;
         }
         let new_name = || format!("copy-{}", context.clock.unix().0);
@@ -99,8 +124,8 @@ impl<'a> Cluster<'a> {
         let product = async || {
             let target = new_name();
             self.plugin(&["set", NAME, &self::config(&target), &self.flags[1]]);
-let began = context.now();
-self.plugin(RUN);
+            let began = context.now();
+            self.plugin(RUN);
             checked(&target, context.since(began)).await
         };
         let baseline = async || {
@@ -110,8 +135,14 @@ self.plugin(RUN);
             checked(&target, context.since(began)).await
         };
         let (product, baseline) = alternate(context.rounds.div_ceil(2), product, baseline).await?;
-        let figure = Figure::new(format!("{count} records on {server}"), Unit::PerSecond("records"), product);
-        Ok(figure.beside("native loop", baseline).must(Bar::RatioAtLeast(0.7)))
+        let figure = Figure::new(
+            format!("{count} records on {server}"),
+            Unit::PerSecond("records"),
+            product,
+        );
+        Ok(figure
+            .beside("native loop", baseline)
+            .must(Bar::RatioAtLeast(0.7)))
     }
 
     /// Runs a subcommand of `aedile plugin`.
@@ -124,8 +155,12 @@ self.plugin(RUN);
         self.create(target).await?;
         let mut next = 0;
         while next < self.end("source").await? {
-            let url = format!("{}/source?format=json&seq={next}&count={BATCH}&bytes=524288", self.url);
-            let page: Vec<Record> = serde_json::from_slice(&self.client.get(url).send().await?.bytes().await?)?;
+            let url = format!(
+                "{}/source?format=json&seq={next}&count={BATCH}&bytes=524288",
+                self.url
+            );
+            let page: Vec<Record> =
+                serde_json::from_slice(&self.client.get(url).send().await?.bytes().await?)?;
             let copies = page.iter().map(|record| {
                 json!({ "body_b64": STANDARD.encode(&record.body), "headers": { "redrive-0-1": record.seq.to_string() } })
             });
@@ -136,17 +171,32 @@ self.plugin(RUN);
     }
 
     async fn create(&self, name: &str) -> anyhow::Result<()> {
-        self.client.put(format!("{}/{name}", self.url)).send().await?.error_for_status()?;
+        self.client
+            .put(format!("{}/{name}", self.url))
+            .send()
+            .await?
+            .error_for_status()?;
         Ok(())
     }
 
     async fn end(&self, name: &str) -> anyhow::Result<usize> {
-        let response = self.client.head(format!("{}/{name}", self.url)).send().await?;
-        Ok(response.headers().get("Pico-Next-Seq").context("no end offset")?.to_str()?.parse()?)
+        let response = self
+            .client
+            .head(format!("{}/{name}", self.url))
+            .send()
+            .await?;
+        Ok(response
+            .headers()
+            .get("Pico-Next-Seq")
+            .context("no end offset")?
+            .to_str()?
+            .parse()?)
     }
 
     async fn append(&self, name: &str, offset: usize, records: Value) -> anyhow::Result<()> {
-        let request = self.client.post(format!("{}/{name}", self.url))
+        let request = self
+            .client
+            .post(format!("{}/{name}", self.url))
             .header("Content-Type", "application/vnd.picomq.batch+json")
             .header("Pico-Match-Seq", offset)
             .body(format!(r#"{{"records":{records}}}"#));

@@ -51,7 +51,10 @@ impl Plugin for Capabilities {
     }"#;
 
     fn tick(host: &mut impl Host, config: &Config) -> Result<Report, Failure> {
-        let Some(input) = host.input().or(config.call.as_ref().map(ToString::to_string)) else {
+        let Some(input) = host
+            .input()
+            .or(config.call.as_ref().map(ToString::to_string))
+        else {
             return Ok(Report::idle());
         };
         let summary = match serde_json::from_str(&input).expect("a call") {
@@ -88,15 +91,26 @@ impl Plugin for Capabilities {
                     .map(|(id, end_offset)| StreamEnd { id, end_offset });
                 format!("{:?}", host.delete_named_at(&name, &Vec::from_iter(ends)))
             }
-Call::Create(name) => format!("{:?}", host.create_stream(&name, "text/plain")),
-Call::Append(count, size, id, offset) => {
-let record = NewRecord { key: None, headers: Vec::new(), body: Some(vec![b'x'; size]) };
-format!("{:?}", host.append_records(id, offset, &vec![record; count]))
-}
-Call::Expect(id, count) => {
-assert_eq!(host.read_records(id, 0, 100)?.items.len(), count, "unexpected records");
-String::new()
-}
+            Call::Create(name) => format!("{:?}", host.create_stream(&name, "text/plain")),
+            Call::Append(count, size, id, offset) => {
+                let record = NewRecord {
+                    key: None,
+                    headers: Vec::new(),
+                    body: Some(vec![b'x'; size]),
+                };
+                format!(
+                    "{:?}",
+                    host.append_records(id, offset, &vec![record; count])
+                )
+            }
+            Call::Expect(id, count) => {
+                assert_eq!(
+                    host.read_records(id, 0, 100)?.items.len(),
+                    count,
+                    "unexpected records"
+                );
+                String::new()
+            }
             Call::Readable => {
                 let streams = host.readable_streams(None, 10)?;
                 let sizes = streams.iter().map(|it| (it.usage.bytes, it.readable_bytes));
