@@ -160,6 +160,9 @@ extern void __wasm_import_aedile_maintenance_streams_usage(int32_t, int64_t, int
 __attribute__((__import_module__("aedile:maintenance/streams@0.1.0"), __import_name__("readable")))
 extern void __wasm_import_aedile_maintenance_streams_readable(int32_t, int64_t, int32_t, uint8_t *);
 
+__attribute__((__import_module__("aedile:maintenance/streams@0.1.0"), __import_name__("describe")))
+extern void __wasm_import_aedile_maintenance_streams_describe(uint8_t *, size_t, uint8_t *);
+
 __attribute__((__import_module__("aedile:maintenance/streams@0.1.0"), __import_name__("extents")))
 extern void __wasm_import_aedile_maintenance_streams_extents(int64_t, int32_t, int64_t, int32_t, uint8_t *);
 
@@ -230,6 +233,12 @@ extern void __wasm_import_aedile_maintenance_run_input(uint8_t *);
 
 __attribute__((__import_module__("aedile:maintenance/records@0.1.0"), __import_name__("read")))
 extern void __wasm_import_aedile_maintenance_records_read(int64_t, int64_t, int32_t, uint8_t *);
+
+__attribute__((__import_module__("aedile:maintenance/records@0.1.0"), __import_name__("create")))
+extern void __wasm_import_aedile_maintenance_records_create(uint8_t *, size_t, uint8_t *, size_t, uint8_t *);
+
+__attribute__((__import_module__("aedile:maintenance/records@0.1.0"), __import_name__("append")))
+extern void __wasm_import_aedile_maintenance_records_append(int64_t, int64_t, uint8_t *, size_t, uint8_t *);
 
 // Imported Functions from `aedile:maintenance/nodes@0.1.0`
 
@@ -774,6 +783,26 @@ void aedile_maintenance_streams_readable_stream_free(aedile_maintenance_streams_
   aedile_maintenance_streams_stream_usage_free(&ptr->usage);
 }
 
+void aedile_maintenance_streams_list_stream_id_free(aedile_maintenance_streams_list_stream_id_t *ptr) {
+  size_t list_len = ptr->len;
+  if (list_len > 0) {
+    aedile_maintenance_streams_stream_id_t *list_ptr = ptr->ptr;
+    for (size_t i = 0; i < list_len; i++) {
+    }
+    free(list_ptr);
+  }
+}
+
+void aedile_maintenance_streams_stream_description_free(aedile_maintenance_streams_stream_description_t *ptr) {
+  plugin_string_free(&ptr->name);
+  aedile_maintenance_streams_list_stream_id_free(&ptr->partitions);
+  plugin_string_free(&ptr->content_type);
+  plugin_option_u64_free(&ptr->ttl_ms);
+  aedile_maintenance_streams_option_timestamp_ms_free(&ptr->expires_at);
+  plugin_option_u64_free(&ptr->retention_ms);
+  plugin_option_u64_free(&ptr->retention_bytes);
+}
+
 void aedile_maintenance_streams_option_stream_id_free(aedile_maintenance_streams_option_stream_id_t *ptr) {
   if (ptr->is_some) {
   }
@@ -812,6 +841,20 @@ void aedile_maintenance_streams_list_readable_stream_free(aedile_maintenance_str
 void aedile_maintenance_streams_result_list_readable_stream_call_error_free(aedile_maintenance_streams_result_list_readable_stream_call_error_t *ptr) {
   if (!ptr->is_err) {
     aedile_maintenance_streams_list_readable_stream_free(&ptr->val.ok);
+  } else {
+    aedile_maintenance_streams_call_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_streams_option_stream_description_free(aedile_maintenance_streams_option_stream_description_t *ptr) {
+  if (ptr->is_some) {
+    aedile_maintenance_streams_stream_description_free(&ptr->val);
+  }
+}
+
+void aedile_maintenance_streams_result_option_stream_description_call_error_free(aedile_maintenance_streams_result_option_stream_description_call_error_t *ptr) {
+  if (!ptr->is_err) {
+    aedile_maintenance_streams_option_stream_description_free(&ptr->val.ok);
   } else {
     aedile_maintenance_streams_call_error_free(&ptr->val.err);
   }
@@ -1158,11 +1201,58 @@ void aedile_maintenance_records_record_page_free(aedile_maintenance_records_reco
   aedile_maintenance_records_list_stream_record_free(&ptr->items);
 }
 
+void aedile_maintenance_records_new_record_free(aedile_maintenance_records_new_record_t *ptr) {
+  plugin_option_list_u8_free(&ptr->key);
+  aedile_maintenance_records_list_record_header_free(&ptr->headers);
+  plugin_option_list_u8_free(&ptr->body);
+}
+
+void aedile_maintenance_records_append_error_free(aedile_maintenance_records_append_error_t *ptr) {
+  switch ((int32_t) ptr->tag) {
+    case 0: {
+      break;
+    }
+    case 1: {
+      plugin_string_free(&ptr->val.unknown);
+      break;
+    }
+    case 2: {
+      aedile_maintenance_records_call_error_free(&ptr->val.failed);
+      break;
+    }
+  }
+}
+
 void aedile_maintenance_records_result_record_page_call_error_free(aedile_maintenance_records_result_record_page_call_error_t *ptr) {
   if (!ptr->is_err) {
     aedile_maintenance_records_record_page_free(&ptr->val.ok);
   } else {
     aedile_maintenance_records_call_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_records_result_stream_id_call_error_free(aedile_maintenance_records_result_stream_id_call_error_t *ptr) {
+  if (!ptr->is_err) {
+  } else {
+    aedile_maintenance_records_call_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_records_list_new_record_free(aedile_maintenance_records_list_new_record_t *ptr) {
+  size_t list_len = ptr->len;
+  if (list_len > 0) {
+    aedile_maintenance_records_new_record_t *list_ptr = ptr->ptr;
+    for (size_t i = 0; i < list_len; i++) {
+      aedile_maintenance_records_new_record_free(&list_ptr[i]);
+    }
+    free(list_ptr);
+  }
+}
+
+void aedile_maintenance_records_result_u64_append_error_free(aedile_maintenance_records_result_u64_append_error_t *ptr) {
+  if (!ptr->is_err) {
+  } else {
+    aedile_maintenance_records_append_error_free(&ptr->val.err);
   }
 }
 
@@ -2472,6 +2562,107 @@ bool aedile_maintenance_streams_readable(aedile_maintenance_streams_stream_id_t 
   }
 }
 
+bool aedile_maintenance_streams_describe(plugin_string_t *name, aedile_maintenance_streams_option_stream_description_t *ret, aedile_maintenance_streams_call_error_t *err) {
+  __attribute__((__aligned__(8)))
+  uint8_t ret_area[(88+6*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_streams_describe((uint8_t *) (*name).ptr, (*name).len, ptr);
+  aedile_maintenance_streams_result_option_stream_description_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      aedile_maintenance_streams_option_stream_description_t option3;
+      switch ((int32_t) *((uint8_t*) (ptr + 8))) {
+        case 0: {
+          option3.is_some = false;
+          break;
+        }
+        case 1: {
+          option3.is_some = true;
+          plugin_option_u64_t option;
+          switch ((int32_t) *((uint8_t*) (ptr + (16+6*sizeof(void*))))) {
+            case 0: {
+              option.is_some = false;
+              break;
+            }
+            case 1: {
+              option.is_some = true;
+              option.val = (uint64_t) (*((int64_t*) (ptr + (24+6*sizeof(void*)))));
+              break;
+            }
+          }
+          aedile_maintenance_streams_option_timestamp_ms_t option0;
+          switch ((int32_t) *((uint8_t*) (ptr + (32+6*sizeof(void*))))) {
+            case 0: {
+              option0.is_some = false;
+              break;
+            }
+            case 1: {
+              option0.is_some = true;
+              option0.val = *((int64_t*) (ptr + (40+6*sizeof(void*))));
+              break;
+            }
+          }
+          plugin_option_u64_t option1;
+          switch ((int32_t) *((uint8_t*) (ptr + (48+6*sizeof(void*))))) {
+            case 0: {
+              option1.is_some = false;
+              break;
+            }
+            case 1: {
+              option1.is_some = true;
+              option1.val = (uint64_t) (*((int64_t*) (ptr + (56+6*sizeof(void*)))));
+              break;
+            }
+          }
+          plugin_option_u64_t option2;
+          switch ((int32_t) *((uint8_t*) (ptr + (64+6*sizeof(void*))))) {
+            case 0: {
+              option2.is_some = false;
+              break;
+            }
+            case 1: {
+              option2.is_some = true;
+              option2.val = (uint64_t) (*((int64_t*) (ptr + (72+6*sizeof(void*)))));
+              break;
+            }
+          }
+
+          option3.val = (aedile_maintenance_streams_stream_description_t) {
+            (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + 16))), (*((size_t*) (ptr + (16+1*sizeof(void*))))) },
+            (aedile_maintenance_streams_list_stream_id_t) (aedile_maintenance_streams_list_stream_id_t) { (aedile_maintenance_streams_stream_id_t*)(*((uint8_t **) (ptr + (16+2*sizeof(void*))))), (*((size_t*) (ptr + (16+3*sizeof(void*))))) },
+            (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (16+4*sizeof(void*))))), (*((size_t*) (ptr + (16+5*sizeof(void*))))) },
+            (plugin_option_u64_t) option,
+            (aedile_maintenance_streams_option_timestamp_ms_t) option0,
+            (plugin_option_u64_t) option1,
+            (plugin_option_u64_t) option2,
+            (bool) (int32_t) *((uint8_t*) (ptr + (80+6*sizeof(void*)))),
+          };
+          break;
+        }
+      }
+
+      result.val.ok = option3;
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + 8)),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (8+1*sizeof(void*))))), (*((size_t*) (ptr + (8+2*sizeof(void*))))) },
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
 bool aedile_maintenance_streams_extents(aedile_maintenance_streams_stream_id_t id, aedile_maintenance_streams_object_id_t *maybe_after, uint32_t limit, aedile_maintenance_streams_list_extent_t *ret, aedile_maintenance_streams_call_error_t *err) {
   __attribute__((__aligned__(sizeof(void*))))
   uint8_t ret_area[(4*sizeof(void*))];
@@ -3200,6 +3391,83 @@ bool aedile_maintenance_records_read(aedile_maintenance_records_stream_id_t id, 
         (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + 8)),
         (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (8+1*sizeof(void*))))), (*((size_t*) (ptr + (8+2*sizeof(void*))))) },
       };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_records_create(plugin_string_t *name, plugin_string_t *content_type, aedile_maintenance_records_stream_id_t *ret, aedile_maintenance_records_call_error_t *err) {
+  __attribute__((__aligned__(8)))
+  uint8_t ret_area[(16+2*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_records_create((uint8_t *) (*name).ptr, (*name).len, (uint8_t *) (*content_type).ptr, (*content_type).len, ptr);
+  aedile_maintenance_records_result_stream_id_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (uint64_t) (*((int64_t*) (ptr + 8)));
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + 8)),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (8+1*sizeof(void*))))), (*((size_t*) (ptr + (8+2*sizeof(void*))))) },
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_records_append(aedile_maintenance_records_stream_id_t id, uint64_t offset, aedile_maintenance_records_list_new_record_t *items, uint64_t *ret, aedile_maintenance_records_append_error_t *err) {
+  __attribute__((__aligned__(8)))
+  uint8_t ret_area[(24+2*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_records_append((int64_t) (id), (int64_t) (offset), (uint8_t *) (*items).ptr, (*items).len, ptr);
+  aedile_maintenance_records_result_u64_append_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (uint64_t) (*((int64_t*) (ptr + 8)));
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      aedile_maintenance_records_append_error_t variant;
+      variant.tag = (int32_t) *((uint8_t*) (ptr + 8));
+      switch ((int32_t) variant.tag) {
+        case 0: {
+          variant.val.wrong_offset = (uint64_t) (*((int64_t*) (ptr + 16)));
+          break;
+        }
+        case 1: {
+          variant.val.unknown = (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + 16))), (*((size_t*) (ptr + (16+1*sizeof(void*))))) };
+          break;
+        }
+        case 2: {
+          variant.val.failed = (aedile_maintenance_types_call_error_t) {
+            (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + 16)),
+            (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (16+1*sizeof(void*))))), (*((size_t*) (ptr + (16+2*sizeof(void*))))) },
+          };
+          break;
+        }
+      }
+
+      result.val.err = variant;
       break;
     }
   }
