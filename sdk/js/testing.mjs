@@ -5,7 +5,7 @@ import { register } from 'node:module';
 import { bytes, callError } from './fake/calls.mjs';
 import { fileFunctions } from './fake/files.mjs';
 import { keyFunctions } from './fake/keys.mjs';
-import { addTo, partitionOf, recordFunctions, streamFunctions } from './fake/streams.mjs';
+import { addTo, canonical, partitionOf, recordFunctions, streamFunctions } from './fake/streams.mjs';
 import { install } from './fetch.js';
 
 register('./testing-loader.mjs', import.meta.url);
@@ -112,6 +112,7 @@ export class FakeHost {
    * @param {{contentType?: string, partitions?: number}} [options]
    */
   addStream(name, { contentType = 'application/octet-stream', partitions = 1 } = {}) {
+    name = canonical(name);
     let stream = this.streams.get(name);
     if (!stream) {
       const ids = BigUint64Array.from({ length: partitions }, () => this.#nextId++);
@@ -139,7 +140,7 @@ export class FakeHost {
    * @param {string} stream
    */
   records(stream) {
-    const named = [...this.partitions.values()].filter(({ name }) => name === stream);
+    const named = [...this.partitions.values()].filter(({ name }) => name === canonical(stream));
     return named.flatMap(({ items, startOffset }) => items.slice(Number(startOffset)));
   }
 }

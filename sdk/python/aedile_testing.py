@@ -16,7 +16,7 @@ from typing import Any, NoReturn, TypeVar
 sys.path[:0] = [str(Path(__file__).parent / folder) for folder in (".", "bindings")]
 
 from aedile_fake import files, keys, streams
-from aedile_fake.streams import Partition
+from aedile_fake.streams import Partition, canonical
 from wit_world.imports.records import NewRecord, RecordHeader, StreamRecord
 from wit_world.imports.streams import StreamDescription
 
@@ -156,6 +156,7 @@ class FakeHost:
         self, name: str, content_type: str = "application/octet-stream", partitions: int = 1
     ) -> StreamDescription:
         """Create a stream unless it exists. Change the result to set its TTL or retention."""
+        name = canonical(name)
         if name not in self.streams:
             ids = [next(self._ids) for _ in range(partitions)]
             self.partitions.update({id: Partition(name) for id in ids})
@@ -182,7 +183,7 @@ class FakeHost:
 
     def records(self, stream: str) -> list[StreamRecord]:
         """The records of a stream, one partition after another."""
-        named = (it for it in self.partitions.values() if it.name == stream)
+        named = (it for it in self.partitions.values() if it.name == canonical(stream))
         return [record for it in named for record in it.items[it.start_offset :]]
 
     def _count(self, name: str, by: int) -> None:

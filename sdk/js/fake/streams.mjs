@@ -11,7 +11,11 @@ import { CALL_BYTES, HostError, PAGE, bytes, callError, fitting } from './calls.
 
 const BATCH_RECORDS = 10_000;
 const BATCH_BYTES = 4 << 20;
-const NAME = /^(\/(?!\.\.?(\/|$))[^/ \p{Cc}]+)+$/u;
+const NAME = /^(\/(?!\.\.?(\/|$))[-\w.~:@=+,]+)+$/;
+const NAME_BYTES = 250;
+
+/** A name with its leading slash, which a plugin may omit. @param {string} name */
+export const canonical = (name) => (name.startsWith('/') ? name : `/${name}`);
 
 /** @param {NewRecord} record */
 function size({ key, headers, body }) {
@@ -50,7 +54,8 @@ function checkBatch(items) {
 export function recordFunctions(host) {
   /** @param {string} name */
   function checkGranted(name) {
-    if (host.appendPrefixes.some((prefix) => name.startsWith(prefix))) return;
+    if (name.startsWith('/_')) throw callError('denied', `${name} is reserved for PicoMQ's internal streams`);
+    if (host.appendPrefixes.some((prefix) => name.startsWith(canonical(prefix)))) return;
     throw callError('denied', `${name} is outside the prefixes of records.append`);
   }
 
@@ -64,9 +69,14 @@ export function recordFunctions(host) {
         const items = structuredClone(fitting(found.items.slice(start, start + Math.min(limit, PAGE)), size));
         return { items, nextOffset: BigInt(start + items.length), startOffset, endOffset };
       },
-      create(name, contentType) {
-        if (!NAME.test(name)) throw callError('invalid-argument', `${JSON.stringify(name)} is not a stream name`);
+      create(given, contentType) {
+        const name = canonical(given);
         checkGranted(name);
+        if (!contentType.includes('/') || !/^[ -~]{1,255}$/.test(contentType)) {
+          throw callError('invalid-argument', `${JSON.stringify(contentType)} is not a content type`);
+        }
+        const valid = name.length <= NAME_BYTES && NAME.test(name);
+        if (!valid && !host.streams.has(name)) throw callError('invalid-argument', `${JSON.stringify(name)} is not a stream name`);
         return host.addStream(name, { contentType }).partitions[0];
       },
       append(id, offset, items) {
@@ -108,7 +118,7 @@ function catalogEntry(partition) {
 
 /** @param {Map<bigint, Partition>} partitions @param {string} name */
 function endsOf(partitions, name) {
-  const named = [...partitions.values()].filter((partition) => partition.name === name);
+  const named = [...partitions.values()].filter((partition) => partition.name === canonical(name));
   return new Map(named.map((partition) => [partition.id, endOf(partition)]));
 }
 
@@ -121,12 +131,12 @@ export function streamFunctions(host) {
 
   /** @param {string} name @param {Map<bigint, bigint>} ends */
   function remove(name, ends) {
-    if (!host.streams.has(name)) return { tag: 'redundant' };
+    if (!host.streams.has(canonical(name))) return { tag: 'redundant' };
     if (!isDeepStrictEqual(ends, endsOf(host.partitions, name))) {
       return { tag: 'rejected', val: `${name} has records that the plugin has not seen` };
     }
     for (const id of ends.keys()) host.partitions.delete(id);
-    host.streams.delete(name);
+    host.streams.delete(canonical(name));
     return { tag: 'applied' };
   }
 
@@ -141,7 +151,7 @@ export function streamFunctions(host) {
     streams: {
       usage: (after, limit) => page(after, limit).map(usage),
       readable: (after, limit) => page(after, limit).map(readable),
-      describe: (name) => structuredClone(host.view.streams.get(name)),
+      describe: (name) => structuredClone(host.view.streams.get(canonical(name))),
       delete: (/** @type {string[]} */ names) => names.map((name) => remove(name, endsOf(host.view.partitions, name))),
       deleteAt: (name, /** @type {StreamEnd[]} */ ends) => remove(name, new Map(ends.map((end) => [end.id, end.endOffset]))),
     },

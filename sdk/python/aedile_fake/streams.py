@@ -17,7 +17,8 @@ if TYPE_CHECKING:
 
 _BATCH_RECORDS = 10_000
 _BATCH_BYTES = 4 << 20
-_NAME = re.compile(r"(/(?!\.\.?(/|$))[^/\x00-\x20\x7f]+)+")
+_NAME = re.compile(r"(/(?!\.\.?(/|$))[-\w.~:@=+,]+)+", re.ASCII)
+_NAME_BYTES = 250
 
 
 @dataclass
@@ -32,6 +33,11 @@ class Partition:
         """Append a record."""
         offset, headers = len(self.items), copy.deepcopy(record.headers)
         self.items.append(records.StreamRecord(offset, timestamp, record.key, headers, record.body))
+
+
+def canonical(name: str) -> str:
+    """A name with its leading slash, which a plugin may omit."""
+    return "/" + name.removeprefix("/")
 
 
 def _size(record: records.NewRecord | records.StreamRecord) -> int:
@@ -60,7 +66,9 @@ def record_functions(host: "FakeHost") -> dict[str, Callable[..., Any]]:
         return host.partitions[id]
 
     def check_granted(name: str) -> None:
-        if not name.startswith(tuple(host.append_prefixes)):
+        if name.startswith("/_"):
+            raise error(ErrorKind.DENIED, f"{name} is reserved for PicoMQ's internal streams")
+        if not name.startswith(tuple(map(canonical, host.append_prefixes))):
             raise error(ErrorKind.DENIED, f"{name} is outside the prefixes of records.append")
 
     def read(id: int, offset: int, limit: int) -> records.RecordPage:
@@ -73,9 +81,13 @@ def record_functions(host: "FakeHost") -> dict[str, Callable[..., Any]]:
         return records.RecordPage(items, start + len(items), found.start_offset, end)
 
     def create(name: str, content_type: str) -> int:
-        if not _NAME.fullmatch(name):
-            raise error(ErrorKind.INVALID_ARGUMENT, f"{name!r} is not a stream name")
+        name = canonical(name)
         check_granted(name)
+        if "/" not in content_type or not re.fullmatch("[ -~]{1,255}", content_type):
+            raise error(ErrorKind.INVALID_ARGUMENT, f"{content_type!r} is not a content type")
+        valid = len(name) <= _NAME_BYTES and _NAME.fullmatch(name)
+        if not valid and name not in host.streams:
+            raise error(ErrorKind.INVALID_ARGUMENT, f"{name!r} is not a stream name")
         return host.add_stream(name, content_type).partitions[0]
 
     def append(id: int, offset: int, items: list[records.NewRecord]) -> int:
@@ -121,10 +133,11 @@ def stream_functions(host: "FakeHost") -> dict[str, Callable[..., Any]]:
         return state.Stream(id, 0, found.start_offset, len(found.items), True, 1) if found else None
 
     def ends_of(partitions: dict[int, Partition], name: str) -> list[streams.StreamEnd]:
-        named = (id for id in partitions if partitions[id].name == name)
+        named = (id for id in partitions if partitions[id].name == canonical(name))
         return [streams.StreamEnd(id, len(partitions[id].items)) for id in named]
 
     def delete_at(name: str, ends: list[streams.StreamEnd]) -> types.Answer:
+        name = canonical(name)
         if name not in host.streams:
             return types.Answer_Redundant()
         if sorted(ends, key=lambda end: end.id) != ends_of(host.partitions, name):
@@ -141,7 +154,7 @@ def stream_functions(host: "FakeHost") -> dict[str, Callable[..., Any]]:
         "state.get_stream": get_stream,
         "streams.usage": paged(usage),
         "streams.readable": paged(readable),
-        "streams.describe": lambda name: copy.deepcopy(host.view.streams.get(name)),
+        "streams.describe": lambda name: copy.deepcopy(host.view.streams.get(canonical(name))),
         "streams.delete": delete,
         "streams.delete_at": delete_at,
     }
