@@ -142,6 +142,24 @@ bool aedile_fail_call(aedile_failure_t *failure, const aedile_call_error_t *erro
     }
 }
 
+bool aedile_fail_append(aedile_failure_t *failure,
+                        const aedile_maintenance_records_append_error_t *error) {
+    aedile_buffer_t text = {0};
+    switch (error->tag) {
+    case AEDILE_MAINTENANCE_RECORDS_APPEND_ERROR_WRONG_OFFSET:
+        aedile_add(&text, "nothing was appended: the stream ends at offset ");
+        aedile_add_u64(&text, error->val.wrong_offset);
+        break;
+    case AEDILE_MAINTENANCE_RECORDS_APPEND_ERROR_UNKNOWN:
+        aedile_add(&text, "the outcome of an append is unknown: ");
+        aedile_add_bytes(&text, error->val.unknown.ptr, error->val.unknown.len);
+        break;
+    default:
+        return aedile_fail_call(failure, &error->val.failed);
+    }
+    return aedile_retry(failure, 0, aedile_text(&text));
+}
+
 bool aedile_answers(const aedile_maintenance_commands_list_answer_t *answers,
                     aedile_failure_t *failure) {
     for (size_t at = 0; at < answers->len; at++) {
@@ -190,4 +208,41 @@ bool aedile_delete(const aedile_buffer_t *key, aedile_failure_t *failure) {
     if (!aedile_maintenance_commands_delete_kv(&keys, &answers, &error))
         return aedile_fail(failure, &error);
     return aedile_answers(&answers, failure);
+}
+
+static bool parse_u64(const plugin_list_u8_t *text, uint64_t *value) {
+    if (text->len == 0) return false;
+    uint64_t number = 0;
+    for (size_t at = 0; at < text->len; at++) {
+        uint8_t digit = (uint8_t)(text->ptr[at] - '0');
+        if (digit > 9 || number > (UINT64_MAX - digit) / 10) return false;
+        number = number * 10 + digit;
+    }
+    *value = number;
+    return true;
+}
+
+bool aedile_get_u64(const char *name, uint64_t *value, aedile_failure_t *failure) {
+    aedile_buffer_t key = aedile_own_key(name);
+    plugin_list_u8_t stored;
+    bool valid = true;
+    if (aedile_get(&key, &stored)) {
+        valid = parse_u64(&stored, value);
+        plugin_list_u8_free(&stored);
+    }
+    if (!valid) {
+        aedile_add(&key, " does not hold an unsigned 64-bit number");
+        aedile_reject(failure, aedile_text(&key));
+    }
+    free(key.ptr);
+    return valid;
+}
+
+bool aedile_set_u64(const char *name, uint64_t value, aedile_failure_t *failure) {
+    aedile_buffer_t key = aedile_own_key(name), text = {0};
+    aedile_add_u64(&text, value);
+    bool stored = aedile_put(&key, &text, failure);
+    free(key.ptr);
+    free(text.ptr);
+    return stored;
 }

@@ -70,17 +70,24 @@ typedef exports_aedile_maintenance_maintenance_report_t aedile_report_t;
 /* Set a failure that an operator must fix. Returns false, so a tick can write
  * `return aedile_reject(…)`. */
 bool aedile_reject(aedile_failure_t *failure, plugin_string_t reason);
+/* Like aedile_reject, with a `printf` message that is followed by the caller's file and line. */
+#define AEDILE_REJECT(failure, ...)                                                             \
+    aedile_reject(failure, aedile_format("%s (%s:%d)", (char *)aedile_format(__VA_ARGS__).ptr, \
+                                         __FILE__, __LINE__))
 /* Request a retry after a delay; 0 lets the host choose. Returns false. */
 bool aedile_retry(aedile_failure_t *failure, uint64_t after_ms, plugin_string_t reason);
 /* Convert a host error to a failure: `invalid-argument` is rejected and
  * `unavailable` is retried. Returns false. */
 bool aedile_fail(aedile_failure_t *failure, const aedile_maintenance_types_host_error_t *error);
 
-/* An error of the `streams`, `bucket`, `http`, `uploads` and `versions` interfaces. */
+/* An error of the `streams`, `records`, `bucket`, `http`, `uploads` and `versions` interfaces. */
 typedef aedile_maintenance_types_call_error_t aedile_call_error_t;
 /* Convert a call error to a failure: `unavailable`, `timeout` and `not-found` are
  * retried, and the other kinds are rejected. Returns false. */
 bool aedile_fail_call(aedile_failure_t *failure, const aedile_call_error_t *error);
+/* Convert an append error to a failure: `wrong-offset` and `unknown` are retried. Returns false. */
+bool aedile_fail_append(aedile_failure_t *failure,
+                        const aedile_maintenance_records_append_error_t *error);
 
 /* Check command answers. If one was rejected, sets `failure` and returns false.
  * Redundant and unknown answers need no action and count as success. */
@@ -98,6 +105,12 @@ bool aedile_put(const aedile_buffer_t *key, const aedile_buffer_t *value,
                 aedile_failure_t *failure);
 /* Remove a key. Needs the grant `commands.delete-kv`. */
 bool aedile_delete(const aedile_buffer_t *key, aedile_failure_t *failure);
+
+/* Read the JSON number in the plugin's key `name`, as it was when the tick began. A missing key
+ * leaves `value` unchanged; any other content is a failure. Needs the grant `state`. */
+bool aedile_get_u64(const char *name, uint64_t *value, aedile_failure_t *failure);
+/* Store a JSON number in the plugin's key `name`. Needs the grant `commands.put-kv`. */
+bool aedile_set_u64(const char *name, uint64_t value, aedile_failure_t *failure);
 
 /* ---- configuration ---- */
 

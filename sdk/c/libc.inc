@@ -110,7 +110,7 @@ int32_t SYSCALL(random_get)(int32_t buffer, int32_t len) {
     return 0;
 }
 
-/* The host adds the last error line to the message of a trap. */
+/* The host starts the message of a trap with the last error line. */
 static _Noreturn void crash(plugin_string_t message) {
     flush_output();
     aedile_maintenance_logging_log(AEDILE_MAINTENANCE_LOGGING_LEVEL_ERROR, &message);
@@ -123,7 +123,7 @@ _Noreturn void SYSCALL(proc_exit)(int32_t status) {
 
 __attribute__((weak)) _Noreturn void __assert_fail(const char *condition, const char *file,
                                                    int line, const char *function) {
-    crash(aedile_format("assertion failed: %s at %s:%d in %s", condition, file, line, function));
+    crash(aedile_format("assertion failed in %s: %s (%s:%d)", function, condition, file, line));
 }
 
 #pragma clang diagnostic pop

@@ -4,8 +4,6 @@
  * idempotent writes. The default prefix `/` matches PicoMQ's stream names. */
 #include "aedile.h"
 
-#include <string.h>
-
 AEDILE_MANIFEST("manifest.json");
 
 /* The plugin's configuration. Unknown keys are rejected. */
@@ -51,13 +49,12 @@ bool exports_aedile_maintenance_maintenance_tick(aedile_report_t *report,
 
     /* Persist the count under the plugin's own prefix. Skip unchanged values,
      * because every write appends to the metadata log. */
-    aedile_buffer_t note = aedile_own_key("keys"), value = {0}, summary = {0};
-    aedile_add_u64(&value, keys);
-    plugin_list_u8_t stored;
-    bool same = aedile_get(&note, &stored) && stored.len == value.len &&
-                !memcmp(stored.ptr, value.ptr, value.len);
+    uint64_t stored = UINT64_MAX;
+    if (!aedile_get_u64("keys", &stored, failure)) return false;
+    bool same = stored == keys;
+    aedile_buffer_t summary = {0};
     if (!same) {
-        if (!aedile_put(&note, &value, failure)) return false;
+        if (!aedile_set_u64("keys", keys, failure)) return false;
         aedile_add_u64(&summary, keys);
         aedile_add(&summary, " keys begin with ");
         aedile_add_bytes(&summary, prefix.ptr, prefix.len);
