@@ -65,10 +65,15 @@ fn copy(host: &mut impl Host, from: StreamId, to: StreamId, skip: u64) -> Result
     }
     end = target.next_offset;
     let mut report = Report::idle();
+    report.more = true;
     for _ in 0..BATCHES_PER_TICK {
+        if end < target.end_offset || host.should_stop() {
+            break;
+        }
         let page = host.read_records(from, next, BATCH)?;
-        report.more = !page.items.is_empty() || end < target.end_offset;
-        if page.items.is_empty() || end < target.end_offset || host.should_stop() {
+        if page.items.is_empty() {
+            next = page.next_offset;
+            report.more = next < page.end_offset;
             break;
         }
         let batch = Vec::from_iter(page.items.into_iter().map(|record| tagged(record, &tag)));
