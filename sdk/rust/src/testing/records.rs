@@ -8,6 +8,7 @@ use crate::{
     StreamDescription, StreamId, StreamRecord,
 };
 
+const NAME_BYTES: usize = 250;
 const BATCH_RECORDS: usize = 10_000;
 const BATCH_BYTES: usize = 4 << 20;
 
@@ -68,6 +69,7 @@ impl Host {
     }
 
     pub(super) fn describe(&self, name: &str) -> Option<StreamDescription> {
+        let name = &canonical(name);
         let external = self.external.borrow();
         let partitions = external.partitions(&self.view, name);
         if partitions.is_empty() || is_internal(name) {
@@ -125,16 +127,17 @@ impl Host {
     }
 
     pub(super) fn create(&mut self, name: &str, content_type: &str) -> Result<StreamId, CallError> {
+        let name = &canonical(name);
         self.check_granted(name)?;
-        let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._~:@=+,".contains(c);
-        for segment in name.split('/').skip(1) {
-            if matches!(segment, "" | "." | "..") || !segment.chars().all(is_plain) {
-                let message = format!("the name {name:?} cannot be sent safely in a URL");
-                return Err(CallError::new(ErrorKind::InvalidArgument, message));
-            }
+        let invalid = |message| Err(CallError::new(ErrorKind::InvalidArgument, message));
+        if !content_type.is_ascii() || !content_type.contains('/') {
+            return invalid(format!("{content_type:?} is not a content type"));
         }
         if let Some(&id) = self.external.borrow().partitions(&self.state, name).first() {
             return Ok(id);
+        }
+        if !is_valid_new_name(name) {
+            return invalid(format!("{name:?} is not a valid name for a new stream"));
         }
         *self.stream_settings(name) = StreamDescription {
             content_type: content_type.to_owned(),
@@ -201,8 +204,21 @@ impl Host {
     }
 }
 
+/// A name with its leading slash, which a plugin may omit.
+fn canonical(name: &str) -> String {
+    format!("/{}", name.strip_prefix('/').unwrap_or(name))
+}
+
 fn is_internal(name: &str) -> bool {
-    !name.starts_with('/') || name.starts_with("/_sys/")
+    !name.starts_with('/') || name.starts_with("/_")
+}
+
+fn is_valid_new_name(name: &str) -> bool {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/-._~:@=+,".contains(c);
+    let mut segments = name.split('/').skip(1);
+    name.len() <= NAME_BYTES
+        && name.chars().all(is_plain)
+        && !segments.any(|segment| matches!(segment, "" | "." | ".."))
 }
 
 fn default_settings(name: &str) -> StreamDescription {
