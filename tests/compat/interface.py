@@ -19,7 +19,7 @@ def commands(binary: Path, words: list[str]) -> Iterator[str]:
             members.append(variable[1])
     if words:
         yield f"command {' '.join(words)}: {' '.join(members)}"
-    listed = result.stdout.partition("\nCommands:\n")[2].partition("\n\n")[0]
+    listed = result.stdout.partition("\nUsage:")[2].partition("\nOptions:\n")[0]
     for name in re.findall(r"^  ([\w-]+)", listed, re.MULTILINE):
         yield from commands(binary, [*words, name])
 

@@ -4,6 +4,7 @@ mod author;
 mod bench;
 mod confirm;
 mod control;
+mod help;
 mod inspect;
 mod install;
 mod keys;
@@ -25,7 +26,7 @@ const DIALECT: [Setting; 3] = [s::DIALECT, s::TRUST_DIALECT, s::SENDER_ID];
 
 /// The documented commands.
 pub(crate) fn public() -> Command {
-    Command::new("aedile")
+    let root = Command::new("aedile")
         .version(version::TEXT)
         .about("Run a PicoMQ cluster's maintenance as WebAssembly plugins")
         .long_about(
@@ -41,7 +42,7 @@ pub(crate) fn public() -> Command {
         .subcommand_required(true)
         .arg_required_else_help(true)
         .disable_help_subcommand(true)
-        .max_term_width(100)
+        .max_term_width(help::WIDTH)
         .subcommand(run())
         .subcommand(inspect::usage())
         .subcommand(plan())
@@ -53,13 +54,14 @@ pub(crate) fn public() -> Command {
         .subcommand(log())
         .subcommand(parked())
         .subcommand(inspect::hold())
-.subcommands(recovery::commands())
+        .subcommands(recovery::commands())
         .subcommands(confirm::commands())
         .subcommand(plugin())
         .subcommand(state())
         .subcommand(bench::command())
         .subcommand(demo())
-        .subcommands(install::commands())
+        .subcommands(install::commands());
+    help::arrange(root)
 }
 
 /// All commands, including the hidden subprocesses.

@@ -88,19 +88,16 @@ settings! {
          and its leading dash needs no escaping. Falls back to PICO_STORAGE. S3 credentials \
          come from the AWS_* variables, an AWS profile or the machine's role.";
     DIALECT = "dialect", "AEDILE_DIALECT", Some("NAME"), file: true, secret: false,
-        heading: "PicoMQ",
         "PicoMQ's metadata format: base, auth, kafka, proposer or retention [default: detected]",
         "PicoMQ 0.1.0 and 0.1.1 use kafka; 0.1.2 and 0.1.3 use retention. Set it to write to a log \
          before PicoMQ's first start. A value that the data contradicts is refused.";
     TRUST_DIALECT = "trust-dialect", "AEDILE_TRUST_DIALECT", None, file: true, secret: false,
-        heading: "PicoMQ",
         "Do not wait for the dialect to be verified against a PicoMQ snapshot",
         "Allows orphan deletion, destructive commands and snapshot writing at once. With --dialect \
          it also decides between proposer and retention; a wrong choice can delete live data.";
     SENDER_ID = "sender-id", "AEDILE_SENDER_ID", Some("NODE-ID"), file: true, secret: false,
-        heading: "PicoMQ",
         "Node id under which to write while no PicoMQ node is live [default: wait for one]",
-        "For the dialects proposer and retention. Choose an id that no PicoMQ node will ever use: \
+        "For PicoMQ versions after 0.1.1. Choose an id that no PicoMQ node will ever use: \
          it stays in PicoMQ's node list, fenced and with 0 slots.";
     NODE = "node", "AEDILE_NODE", Some("NAME"), file: true, secret: false,
         scope: Node,
@@ -137,8 +134,8 @@ settings! {
         "Take the lease from a PicoMQ node that holds it",
         "A PicoMQ leader renews its lease indefinitely. With this flag, a healthy Aedile node \
          that has caught up takes it. PicoMQ keeps serving, and leads again after Aedile stops. \
-         The lease is never taken from another Aedile node. In dialect kafka this also stops \
-         PicoMQ's token and TTL sweeps. In later dialects it is refused, because it would stop \
+         The lease is never taken from another Aedile node. On 0.1.0 and 0.1.1 this also stops \
+         PicoMQ's token and TTL sweeps. After PicoMQ 0.1.1 it is refused, because it would stop \
          node failover.";
     NO_LEASE = "no-lease", "AEDILE_NO_LEASE", None, file: true, secret: false,
         scope: Node, heading: "Leader election",
@@ -313,11 +310,9 @@ settings! {
          overrides the file. Without this flag or ./aedile.toml, the variables in \
          /etc/aedile/credentials also apply, as they do for the service.";
     LOG_FORMAT = "log-format", "AEDILE_LOG_FORMAT", Some("text|json"), file: true, secret: false,
-        heading: "Logging",
         "Format of log lines [default: text]",
         "Logs go to standard error; json writes one object per line.";
     LOG_LEVEL = "log-level", "AEDILE_LOG_LEVEL", Some("LEVEL"), file: true, secret: false,
-        heading: "Logging",
         "Log level: error, warn, info, debug or trace [default: info for run, else warn]",
         "Accepts per-module levels, such as info,aedile_lease=debug.";
     JSON = "json", "AEDILE_JSON", None, file: false, secret: false,

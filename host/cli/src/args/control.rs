@@ -32,7 +32,7 @@ pub(super) fn commands() -> [Command; 17] {
 const CHANGE: [Setting; 5] = [s::META_URL, s::WHO, s::WHY, s::IF_REVISION, s::JSON];
 
 fn change(name: &'static str, more: &[Setting]) -> Command {
-    named(name, &CHANGE).args(s::args(more))
+    named(name, &[&CHANGE, more].concat())
 }
 
 pub(super) fn plugin() -> Arg {
