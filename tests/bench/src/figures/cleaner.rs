@@ -14,13 +14,9 @@ separate run for each baseline. The native baseline compiles the same source for
 the same guards. The sequential baseline imitates PicoMQ's cleaner: one delete at a time, and one \
 clean per 2000. The `object_store` baselines use that crate's bulk delete and clean after each \
 call. At 2000 keys per call it has only 2 requests in flight; given the whole queue, it has up to \
-20. The cleaner deletes 10 000 objects per call, so it has up to 10, and none while it cleans. \
-That limits it on a queue longer than one call, most at high latency. A call's checks and \
-accounting also run on one thread, before and after its requests, which shows on a fast store. So \
-does copying the ids and results through the Wasm boundary.\n\n\
+20. The cleaner deletes 10 000 objects per call, so it has up to 10, and none while it cleans.\n\n\
 Each run starts a new term, so the cleaner must verify the store before its first delete. That \
-takes one round trip, which a leader pays every 30 s and no baseline pays. At quick scale the \
-whole queue also takes one round trip, so the ratio stays near 0.5 when latency dominates. The \
+takes one round trip, which a leader pays every 30 s and no baseline pays. The \
 `verified` rows start the clock after the verification.\n\n\
 The S3 server shares the process and cores and adds the stated latency. The unguarded rows show \
 its capacity, and take the client past its slow start. Objects and databases are in `/dev/shm`, \

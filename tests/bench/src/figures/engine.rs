@@ -13,8 +13,7 @@ use crate::{Bar, Context, Figure, Samples, Unit};
 
 pub(super) const ABOUT: &str = "An empty tick creates a store and instance, calls the plugin and \
 drops both. The baseline does the same in Wasmtime without limits or metering, and host overhead \
-is the difference within each pair. The target ratio is 10% above that of the first release. Most \
-of the time goes to memory mapping and page faults. The cleaner tick reads, deletes and cleans \
+is the difference within each pair. The cleaner tick reads, deletes and cleans \
 marks on a host that responds instantly. A swap loads, checks and ticks a module; recently used \
 modules are not recompiled. Idle plugins are copies of `kv-ttl` (Rust, 90 KB), each loaded and \
 ticked once in one separate process. They share compiled code, so distinct modules need more \

@@ -19,7 +19,7 @@ for the result. Another process cleans 1 000 000 objects at 3500 keys per second
 store latency. It is started or stopped every 1000 appends, so machine noise affects both cases. \
 A sample is one run's 99th percentile. Cleaning another database shows the cost of sharing only \
 the CPU and server. On the same log, a clean can also take the writer's position; that append is \
-resent and waits for the clean to be applied. Such collisions affect about 0.3% of the appends.";
+resent and waits for the clean to be applied.";
 
 /// The interval between appends.
 const PACE: Duration = Duration::from_millis(5);
