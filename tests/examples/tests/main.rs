@@ -6,6 +6,7 @@ mod capabilities;
 mod contract;
 mod generated;
 mod jobs;
+mod manual;
 mod migration;
 mod records;
 mod redrive;

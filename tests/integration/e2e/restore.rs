@@ -1,5 +1,5 @@
 //! An older backup of the database is restored with the commands that
-//! docs/operate/recovery.md gives; what is lost then, and what Aedile does with it.
+//! docs/reference/restore.md gives; what is lost then, and what Aedile does with it.
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
@@ -13,7 +13,7 @@ use aedile_tests_support::{binary, catalog, inspect};
 
 /// Run the command of the page that begins so, on this environment.
 fn as_written(env: &Environment, begins: &str) {
-    let page = text("docs/operate/recovery.md");
+    let page = text("docs/reference/restore.md");
     let line = page.lines().find(|line| line.starts_with(begins)).unwrap();
     let line = line.replace("postgres://pico@db/pico", env.url());
     passes(program("sh").args(["-ec", &line]).current_dir(env.dir()));

@@ -23,6 +23,7 @@ pub mod guests;
 pub mod inspect;
 pub mod leases;
 pub mod logs;
+pub mod manual;
 pub mod mock_api;
 pub mod moto;
 pub mod nodes;

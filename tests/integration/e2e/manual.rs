@@ -1,0 +1,91 @@
+//! The manual's examples show the real output. `tests/examples` has the pages that compile a plugin.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use aedile_tests_support::manual::follow;
+use aedile_tests_support::{binary, tools};
+
+#[test]
+fn tutorial() {
+    follow("docs/start/tutorial.md");
+}
+
+#[test]
+fn concepts() {
+    follow("docs/start/concepts.md");
+}
+
+#[test]
+fn install() {
+    follow("docs/start/install.md");
+}
+
+#[test]
+fn reclaiming() {
+    follow("docs/operate/reclaiming.md");
+}
+
+#[test]
+fn operations() {
+    follow("docs/operate/operations.md");
+}
+
+#[test]
+fn recovery() {
+    follow("docs/operate/recovery.md");
+}
+
+#[test]
+fn risks() {
+    follow("docs/operate/risks.md");
+}
+
+#[test]
+fn runbook() {
+    follow("docs/operate/runbook.md");
+}
+
+#[test]
+fn deploying() {
+    follow("docs/plugins/deploying.md");
+}
+
+/// The arguments of the `aedile` commands in a page's code spans and `sh` blocks.
+fn mentioned_commands(page: &str) -> Vec<String> {
+    let mut code = Vec::new();
+    for (index, part) in page.split("```").enumerate() {
+        if index % 2 == 0 {
+            code.extend(part.split('`').skip(1).step_by(2));
+        } else if let Some(script) = part.strip_prefix("sh\n") {
+            code.extend(script.split(['\n', '#', '&']));
+        }
+    }
+    let lines = code.iter().map(|line| line.trim().replace('\n', " "));
+    lines
+        .filter_map(|line| line.strip_prefix("aedile ").map(str::to_owned))
+        .collect()
+}
+
+#[test]
+fn mentioned_commands_and_flags_exist() {
+    let mut lines = BTreeSet::from_iter(mentioned_commands(&tools::text("README.md")));
+    for folder in ["start", "operate", "plugins", "reference"] {
+        for entry in fs::read_dir(tools::root().join("docs").join(folder)).expect("a folder") {
+            let page = fs::read_to_string(entry.expect("an entry").path()).expect("a page");
+            lines.extend(mentioned_commands(&page));
+        }
+    }
+    assert!(lines.len() > 50, "{lines:?}");
+    for line in &lines {
+        let is_name = |word: &&str| word.starts_with(|first: char| first.is_ascii_lowercase());
+        let names = line.split_whitespace().take_while(is_name);
+        let help = binary::run_for(0, &Vec::from_iter(names.chain(["-h"])));
+        for flag in line.split([' ', '=']).filter(|word| word.starts_with("--")) {
+            assert!(
+                help.contains(&format!(" {flag} ")) || help.contains(&format!(" {flag}\n")),
+                "aedile {line}: no {flag}"
+            );
+        }
+    }
+}
