@@ -83,7 +83,7 @@ fn mentioned_commands_and_flags_exist() {
         let help = binary::run_for(0, &Vec::from_iter(names.chain(["-h"])));
         for flag in line.split([' ', '=']).filter(|word| word.starts_with("--")) {
             assert!(
-                help.contains(&format!(" {flag} ")) || help.contains(&format!(" {flag}\n")),
+                help.split([' ', '[', '\n']).any(|word| word == flag),
                 "aedile {line}: no {flag}"
             );
         }
