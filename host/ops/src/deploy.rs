@@ -122,7 +122,7 @@ impl Upload {
         let missing = control::missing_grants(requested, &report.record);
         report.needs_approval = Some(missing.iter().map(ToString::to_string).collect());
         report.settings_file = file.map(|file| file.path.display().to_string());
-        report.first_tick = Some(plan);
+        report.set_first_tick(plan);
         report.waiting_runs = Some(waiting_runs(&editor.log.view().state, name) as u64);
         report.requested.clone_from(requested);
         report.destructive = added_destructive(before, &report.record);

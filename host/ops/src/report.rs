@@ -73,6 +73,14 @@ pub struct Report {
 }
 
 impl Report {
+    /// Adds the result of a preflight. Its warning is also a note, which a written change keeps.
+    pub(crate) fn set_first_tick(&mut self, plan: Plan) {
+        let warning = plan.commands.iter().find_map(|command| command.warning());
+        self.notes
+            .extend(warning.map(|text| format!("in the preflight, {text}")));
+        self.first_tick = Some(plan);
+    }
+
     /// A change that has not been written yet.
     pub(crate) fn draft(
         plugin: &str,

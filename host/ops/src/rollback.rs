@@ -71,8 +71,9 @@ async fn preflight(
              with --to, or stop the plugin with `aedile plugin disable {name}`"
         )));
     }
-    report.first_tick = Some(module.first_tick(cluster, record).await?);
+    let plan = module.first_tick(cluster, record).await?;
     let missing = missing_grants(module.requested(), record);
+    report.set_first_tick(plan);
     if !missing.is_empty() {
         let command = grant_command(name, &missing);
         report.notes.push(format!(

@@ -132,6 +132,24 @@ async fn records_are_read_from_the_owner_including_its_write_ahead_log() {
         "has no name",
     );
 
+    let inside_batch = served(&pair, json!({"read": [0, 7, 2]}), async {
+        head(&api, 9).await;
+        let request = api.expect(&["seq=7&count=2&"]).await;
+        request
+            .reply_with("400 Bad Request", "[BUG] expect load blocks")
+            .await;
+        // The search begins where the last batch seemed to start.
+        let request = api.expect(&["seq=5&count=4&"]).await;
+        request
+            .reply_with("400 Bad Request", "[BUG] expect load blocks")
+            .await;
+        let request = api.expect(&["seq=4&count=5&"]).await;
+        request
+            .reply_with("200 OK\r\nPico-Next-Seq: 8", records)
+            .await;
+    });
+    assert_eq!(inside_batch.await, "Ok(([7], 8, 0..9))");
+
     let replaced = served(&pair, json!({"read": [0, 5, 2]}), async {
         head(&api, 9).await;
         let request = api.expect(&["GET /a?"]).await;

@@ -22,6 +22,7 @@ struct Cluster {
 
 impl Cluster {
     /// Stream 1 is `/in`, with this many records. Stream 2 is `/ttl`, and 3 is internal.
+    /// A node's probe takes id 4.
     async fn start(records: usize) -> Self {
         let server = RecordServer::start().await;
         server.create("/in", records, None).await;
@@ -77,16 +78,16 @@ async fn an_append_is_limited_by_its_offset_size_and_prefix() {
     assert_says(&cluster.deploy(&MODULE, &json!({}), ""), "exit 0");
     let _node = cluster.node();
     for (input, expected) in [
-        (json!({"create": "/out"}), "Ok(4)"),
-        (json!({"create": "/out"}), "Ok(4)"),
+        (json!({"create": "/out"}), "Ok(5)"),
+        (json!({"create": "/out"}), "Ok(5)"),
         (json!({"create": "/out/../in"}), "InvalidArgument"),
         (json!({"create": "/other"}), "Denied"),
-        (json!({"append": [2, 900_000, 4, 0]}), "Ok(2)"),
-        (json!({"append": [2, 1, 4, 0]}), "WrongOffset(2)"),
-        (json!({"append": [0, 1, 4, 2]}), "InvalidArgument"),
-        (json!({"append": [10_001, 1, 4, 2]}), "LimitExceeded"),
-        (json!({"append": [5, 900_000, 4, 2]}), "LimitExceeded"),
-        (json!({"append": [1, 2_000_000, 4, 2]}), "LimitExceeded"),
+        (json!({"append": [2, 900_000, 5, 0]}), "Ok(2)"),
+        (json!({"append": [2, 1, 5, 0]}), "WrongOffset(2)"),
+        (json!({"append": [0, 1, 5, 2]}), "InvalidArgument"),
+        (json!({"append": [10_001, 1, 5, 2]}), "LimitExceeded"),
+        (json!({"append": [5, 900_000, 5, 2]}), "LimitExceeded"),
+        (json!({"append": [1, 2_000_000, 5, 2]}), "LimitExceeded"),
         (
             json!({"append": [1, 1, 1, 3]}),
             "needs the grant `records.append:/in`",
@@ -102,7 +103,7 @@ async fn an_append_is_limited_by_its_offset_size_and_prefix() {
     ] {
         cluster.server.contents().faults.push_back(fault);
         assert_says(
-            &cluster.call(&json!({"append": [1, 1, 4, offset]})),
+            &cluster.call(&json!({"append": [1, 1, 5, offset]})),
             expected,
         );
     }
@@ -120,7 +121,7 @@ async fn an_append_is_limited_by_its_offset_size_and_prefix() {
         &cluster.aedile("plugin revoke capabilities records.append:/out"),
         "exit 0",
     );
-    assert_says(&cluster.call(&json!({"append": [1, 1, 4, 4]})), "Denied");
+    assert_says(&cluster.call(&json!({"append": [1, 1, 5, 4]})), "Denied");
     let lengths = Vec::from_iter(cluster.server.contents().streams.values().map(Vec::len));
     assert_eq!(lengths, [0, 3, 4, 3]);
 }
@@ -216,6 +217,6 @@ async fn the_redrive_copies_each_record_once_whatever_happens_to_its_appends() {
     assert!(contents.faults.is_empty());
     let copies = contents.streams["/out"]
         .iter()
-        .filter_map(|record| record["headers"]["redrive-1-4"].as_str());
+        .filter_map(|record| record["headers"]["redrive-1-5"].as_str());
     assert!(copies.eq((0..COUNT).map(|offset| offset.to_string())));
 }

@@ -238,7 +238,7 @@ fn print(found: &Inspection, state_version: u32) {
     output::line(&format!("  grants = [{}]", grants.join(", ")));
     for grant in destructive(found) {
         output::line(&style.warn(&format!(
-            "  {grant} is destructive: it can remove live data or the means to restore it"
+            "  {grant} is destructive: it can change or remove live data or the means to restore it"
         )));
     }
 }

@@ -51,8 +51,9 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
         deployment(report);
     }
     for grant in &report.destructive {
-        let text =
-            format!("  {grant} is destructive: it can remove live data or the means to restore it");
+        let text = format!(
+            "  {grant} is destructive: it can change or remove live data or the means to restore it"
+        );
         line(&style.warn(&text));
     }
     if let Some(waiting @ 1..) = report.waiting_runs {
@@ -78,7 +79,6 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
             format::count(plan.totals.expires, "reservation"),
             format::count(plan.totals.commands, "other command"),
         ));
-        crate::commands::print_warnings(&plan.commands);
         if let Some(reason) = &plan.store_suspect {
             let what = match plan.totals.deletes {
                 0 => "nothing would be deleted",

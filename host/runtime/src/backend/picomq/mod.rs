@@ -3,6 +3,7 @@
 //! It never retries and never follows a redirect by itself. The caller limits its time.
 
 pub(crate) mod append;
+mod batch_start;
 pub(crate) mod records;
 mod route;
 
@@ -29,6 +30,7 @@ pub struct PicomqApi(Arc<Inner>);
 struct Inner {
     base: Url,
     client: Client,
+    batch_starts: batch_start::BatchStarts,
     /// A stream created here has appeared in this database's log.
     verified: AtomicBool,
     /// A change that this API confirmed is missing from this database's log.
@@ -109,6 +111,7 @@ impl PicomqApi {
         Ok(Self(Arc::new(Inner {
             base,
             client,
+            batch_starts: Default::default(),
             verified: AtomicBool::new(false),
             foreign: AtomicBool::new(false),
         })))

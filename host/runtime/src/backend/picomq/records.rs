@@ -11,6 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use reqwest::{StatusCode, Url};
 use serde::Deserialize;
 
+use super::batch_start::INSIDE_BATCH;
 use super::{PicomqApi, header, refusal};
 use crate::model::error::chain;
 
@@ -24,11 +25,29 @@ impl PicomqApi {
     /// Reads up to `limit` records that fit in `max_bytes`, from an offset before the stream's end.
     pub(crate) async fn read(
         &self,
-        mut url: Url,
+        url: Url,
         offset: u64,
         limit: usize,
         max_bytes: usize,
     ) -> Result<Batch, CallError> {
+        let (mut records, next) = match self.get(&url, offset, limit, max_bytes).await? {
+            Some(batch) => batch,
+            None => self.get_from_batch_start(&url, offset, limit).await?,
+        };
+        self.0.batch_starts.note_last(&url, &records);
+        records.retain(|record| record.offset >= offset);
+        fit((records, next), limit, max_bytes)
+    }
+
+    /// `None` if the node cannot start a read at this offset.
+    pub(super) async fn get(
+        &self,
+        url: &Url,
+        offset: u64,
+        limit: usize,
+        max_bytes: usize,
+    ) -> Result<Option<Batch>, CallError> {
+        let mut url = url.clone();
         url.query_pairs_mut()
             .append_pair("format", "json")
             .append_pair("seq", &offset.to_string())
@@ -39,7 +58,12 @@ impl PicomqApi {
         let request = self.0.client.get(url).header("Cache-Control", "no-cache");
         let mut response = request.send().await.map_err(transport)?;
         if response.status() != StatusCode::OK {
-            return Err(refusal(&response).into());
+            let refused = refusal(&response);
+            let text = response.chunk().await.ok().flatten().unwrap_or_default();
+            if String::from_utf8_lossy(&text).contains(INSIDE_BATCH) {
+                return Ok(None);
+            }
+            return Err(refused.into());
         }
         let next = header(&response, "Pico-Next-Seq");
         let mut body = Vec::new();
@@ -57,7 +81,7 @@ impl PicomqApi {
                 offset
             ))
         })?;
-        fit(batch, limit, max_bytes)
+        Ok(Some(batch))
     }
 }
 
