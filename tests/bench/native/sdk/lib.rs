@@ -2,20 +2,25 @@
 //! host. A plugin built against it calls the host's functions directly: the
 //! same source as in Wasm, without the boundary.
 
+#[path = "../../../../sdk/rust/src/error.rs"]
+mod error;
 #[path = "../../../../sdk/rust/src/host.rs"]
 pub mod host;
+#[path = "../../../../sdk/rust/src/json.rs"]
+mod json;
 #[path = "../../../../sdk/rust/src/plugin.rs"]
 mod plugin;
 
+pub use crate::error::Error;
 pub use crate::host::{Commands, Host, Job, Logging, Metrics, State, Storage};
 pub use crate::plugin::Plugin;
 
 pub use aedile_engine::wit::{
     Answer, Archive, BucketEntry, Compaction, Copied, Counts, DeleteOutcome, ErrorKind, Extent,
-    HostError, KvEntry, Level, Mark, Node, NodeStatus, Object, ObjectKind, Operation, Put,
-    ReadableStream, ReclaimedParts, RecordPage, Refusal, Request, Reservation, Response, Stored,
-    Stream, StreamAt, StreamCursor, StreamEnd, StreamObject, StreamUsage, Sweep, Transfer, Trim,
-    Upload, UploadPage, Version, VersionPage,
+    HostError, KvEntry, Level, Mark, NewRecord, Node, NodeStatus, Object, ObjectKind, Operation,
+    Put, ReadableStream, ReclaimedParts, RecordPage, Refusal, Request, Reservation, Response,
+    Stored, Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamObject,
+    StreamRecord, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 
 /// An index of the log.
@@ -52,7 +57,8 @@ pub struct Retry {
 }
 
 /// How a tick failed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{self:?}")]
 pub enum Failure {
     /// A transient failure.
     Retry(Retry),
@@ -60,11 +66,36 @@ pub enum Failure {
     Reject(String),
 }
 
+/// Why an append was not confirmed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{self:?}")]
+pub enum AppendError {
+    /// The stream ends at this offset.
+    WrongOffset(u64),
+    /// The records may have been appended.
+    Unknown(String),
+    /// Nothing was appended.
+    Failed(CallError),
+}
+
 /// A failed host call.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{self:?}")]
 pub struct CallError {
     /// The cause.
     pub kind: ErrorKind,
     /// The message for the operator.
     pub message: String,
+}
+
+/// The SDK's iterator saves its checkpoint through Wasm imports, so native plugins have none.
+#[derive(Debug)]
+pub enum NewRecords {}
+
+impl NewRecords {
+    fn open(_: &impl Host, _: &str) -> Result<Self, Failure> {
+        Err(Failure::Reject(
+            "`new_records` needs a Wasm host".to_owned(),
+        ))
+    }
 }
