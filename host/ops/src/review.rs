@@ -3,7 +3,7 @@
 use aedile_engine::Manifest;
 use aedile_log::View;
 use aedile_runtime::compat::{DialectStatus, unenforced_holds};
-use aedile_runtime::control::{NodeConfig, Uncommitted};
+use aedile_runtime::control::{self, NodeConfig, Uncommitted};
 use aedile_runtime::{Builtin, LOG_TRIM_WARNING, LeaseStatus, Services, hold};
 use aedile_state::{PICOMQ_PREFIXES, Registry, State};
 use serde_json::Value;
@@ -50,6 +50,15 @@ pub(crate) fn node(node: &NodeSettings, view: &View, leases: Option<&[LeaseStatu
     for warning in node.services.http_warnings(state) {
         findings.warn("plugins", warning, "");
     }
+    if node.services.picomq.is_none() {
+        for plugin in control::names(state)
+            .iter()
+            .filter(|name| needs_api(state, name))
+        {
+            let text = format!("the plugin `{plugin}` has grants that fail without PicoMQ's API");
+            findings.warn("plugins", text, "set --picomq-url on every node");
+        }
+    }
     let own = node.services.node_config(&node.runtime);
     findings.0.extend(contents(state, &own).0);
     match builtins(&node.runtime.builtins, &node.services, state) {
@@ -72,6 +81,16 @@ pub fn cluster(state: &State, nodes: &Nodes, own: &NodeConfig) -> Vec<String> {
 /// Warns about each plugin setting in `own` that a revision replaces with another value.
 pub fn overrides(state: &State, own: &NodeConfig) -> Vec<String> {
     in_force::overrides(state, own, "this configuration")
+}
+
+/// Whether a deployed plugin is enabled, and may call a function that needs PicoMQ's API.
+fn needs_api(state: &State, plugin: &str) -> bool {
+    let Some(Ok(control::Revision { record, .. })) = control::latest(state, plugin) else {
+        return false;
+    };
+    let uses_api =
+        |grant: &String| grant.starts_with("records.") || grant.starts_with("streams.delete");
+    record.enabled && !record.removed && record.grants.iter().any(uses_api)
 }
 
 /// The warnings about the replicated state.

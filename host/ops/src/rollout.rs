@@ -269,9 +269,19 @@ pub async fn wait(cluster: &Cluster, report: &Report, timeout: Duration) -> Resu
             // Heartbeats are read first, so the view has every revision that they mention.
             let nodes = crate::local::live_nodes(&log).await?;
             let fate = follow(&log.catch_up(CATCH_UP_TIMEOUT).await?.state, report, number);
+            let carrier = fate.1;
             let (rollout, pending) = assess(fate, report, &nodes, deadline);
             let waited = cluster.clock.boot().since(started);
             if !pending || waited >= timeout {
+                if let Some(Ok(promotion)) =
+                    control::revision(&log.view().state, &report.plugin, carrier)
+                    && promotion
+                        .record
+                        .why
+                        .contains(aedile_runtime::internal::NOT_EXERCISED)
+                {
+                    tracing::warn!("promoted after {}", promotion.record.why);
+                }
                 return Ok(rollout);
             }
             cluster

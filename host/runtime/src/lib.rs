@@ -130,6 +130,7 @@ pub mod internal {
     pub use crate::model::lineage::{
         Abandoned, Excluded, Lineage, PENDING, Position, STALE_RESTORE, is_pending, node_epochs,
     };
+    pub use crate::model::plan::NOT_EXERCISED;
     pub use crate::model::store_record::KEY as STORE_KEY;
     pub use crate::node::observer::{archive_health, own_heartbeat};
     pub use crate::plan::preflight::preflight_with;

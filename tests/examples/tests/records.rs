@@ -76,6 +76,11 @@ impl Cluster {
 async fn an_append_is_limited_by_its_offset_size_and_prefix() {
     let cluster = Cluster::start(3).await;
     assert_says(&cluster.deploy(&MODULE, &json!({}), ""), "exit 0");
+    let check = binary::run_with(&["check"], &cluster.variables()[..2]);
+    assert_says(
+        &binary::unwrapped(&String::from_utf8_lossy(&check.stdout)),
+        "fail without PicoMQ's API",
+    );
     let _node = cluster.node();
     for (input, expected) in [
         (json!({"create": "/out"}), "Ok(5)"),
@@ -176,7 +181,10 @@ async fn dry_runs_read_records_unless_that_extends_a_ttl() {
     .await;
     deploy(1, 2, "--canary 1");
     recorded("records read: 2").await;
-    deploy(2, 3, "--canary 1");
+    assert_says(
+        &deploy(2, 3, "--canary 1 --wait 2m"),
+        "promoted after 1 canary tick",
+    );
     recorded(SKIPPED).await;
 }
 

@@ -188,3 +188,13 @@ fn a_hold_on_a_missing_object_is_reported_when_it_blocks_parts() {
     assert!(!cluster.aedile(0, "status --json").contains(blocked));
     assert_eq!(cluster.stored(&parts), []);
 }
+
+#[test]
+fn explain_finds_a_stream_hold_on_a_marked_object_without_a_node() {
+    let mut cluster = Cluster::new(aedile_state::Dialect::Base, 3);
+    let (stream, objects) = cluster.commit(1);
+    cluster.aedile(0, &format!("hold add stream:{stream}"));
+    cluster.delete(stream);
+    let output = cluster.aedile(0, &format!("explain {}", objects[0]));
+    assert!(output.contains("protected by a hold"), "{output}");
+}

@@ -2,7 +2,7 @@
 
 use aedile_log::View;
 use aedile_state::{ObjectId, ObjectKind, State, StreamId, is_composite};
-use aedile_storage::Store;
+use aedile_storage::{ObjectIndex, Store};
 use serde::Serialize;
 
 use crate::control::hold::{self, Target};
@@ -152,8 +152,20 @@ pub fn explain(view: &View, object: ObjectId, history: ObjectHistory) -> Explain
 impl Explained {
     /// Reads the index of an object that the catalog does not refer to, and reports it if the
     /// orphan sweep would keep the object. Without this, only a past sweep's findings are known.
+    /// Also finds a hold on the streams of a marked object.
     pub async fn inspect(&mut self, state: &State, store: &Store) {
         let id = ObjectId(self.object);
+        if self.mark.is_some() && self.held.is_none() && hold::any(state) {
+            // Only its index says which streams a marked object belongs to.
+            if let Some((_, Ok(ObjectIndex::LastBlocks(blocks)))) =
+                store.indexes(&[(id.0, None)], 1).await.pop()
+            {
+                self.held = blocks
+                    .keys()
+                    .find_map(|&stream| hold::held(state, Target::Stream(StreamId(stream))));
+                self.answer = answer(self, id >= state.next_object_id());
+            }
+        }
         let catalogued = state.is_live(id) || state.is_reserved(id) || self.mark.is_some();
         if catalogued || id >= state.next_object_id() {
             return;

@@ -108,6 +108,7 @@ fn find_target(
             && record.canary == 0
             && knows_state(&record.module)
             && !rights.exceeded_by(record)
+            && !lacks_scoped_grant(record, &bad.record)
             && !failed.iter().any(|failed| record.same_setting(failed));
         if eligible {
             if manual || is_healthy(state, name, number) {
@@ -132,6 +133,13 @@ fn find_target(
     // A removal makes each node use its local settings again.
     record.removed = true;
     Some(record)
+}
+
+/// Whether `older` has the same module without any name prefix, so that it would only wait for
+/// approval. Revoking one prefix must not take the others with it.
+fn lacks_scoped_grant(older: &Record, bad: &Record) -> bool {
+    let is_scoped = |record: &Record| record.grants.iter().any(|it| Grant::scope(it).is_some());
+    older.module == bad.module && is_scoped(bad) && !is_scoped(older)
 }
 
 /// Tracks revoked grants and prefixes while walking from the latest revision to older ones.
@@ -398,5 +406,18 @@ mod tests {
         assert_eq!(history.rollback_target(false), None);
         let back = history.rollback_target(true).expect("what is built in");
         assert!(back.removed && back.module == ModuleRef::Embedded);
+    }
+
+    #[test]
+    fn revoking_one_prefix_does_not_roll_back_to_having_none() {
+        let mut history = History::default();
+        let grants = ["records.append:/a", "records.append:/b"].map(str::to_owned);
+        history.add('a', false, |_| {});
+        history.add('a', true, |record| record.grants.extend_from_slice(&grants));
+        history.add('a', false, |record| {
+            record.action = Action::Revoke;
+            record.grants.extend_from_slice(&grants[1..]);
+        });
+        assert_eq!(history.rollback_target(false), None);
     }
 }

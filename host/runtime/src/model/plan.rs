@@ -62,7 +62,7 @@ pub struct PlannedCommand {
 }
 
 /// Precedes the reason in the detail of a read whose records a dry run has skipped.
-pub(crate) const NOT_EXERCISED: &str = "the code that handles records was not exercised: ";
+pub const NOT_EXERCISED: &str = "the code that handles records was not exercised: ";
 
 impl PlannedCommand {
     /// A warning, if this is a read whose records the dry run has skipped.

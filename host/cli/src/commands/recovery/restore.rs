@@ -151,7 +151,7 @@ fn conclusion(report: &RestoreReport) {
     output::line(&match report.outcome {
         RestoreOutcome::Restored => style.good(
             "restored; unless this is a rehearsal, start PicoMQ with the same node ids, then run \
-             `aedile backup now` and start Aedile",
+             `aedile backup now`, rename any /recovered streams and start Aedile",
         ),
         RestoreOutcome::Unchanged => {
             style.good("the database already matches the store; nothing was written")
