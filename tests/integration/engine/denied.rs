@@ -30,6 +30,7 @@ fn needed(import: &Import) -> Option<Grant> {
     let name = match import.interface.as_str() {
         "job" | "logging" => return None,
         whole @ ("state" | "metrics") => whole.to_owned(),
+        "records" if import.function == "create" => "records.append".to_owned(),
         interface => format!("{interface}.{}", import.function),
     };
     Some(name.parse().expect("each function has its grant"))
@@ -108,7 +109,8 @@ async fn without_settings_only_what_is_harmless_is_granted() {
             Ok(_) => assert!(["state", "metrics"].contains(&&*name), "{name} is granted"),
             Err(error) => {
                 let text = error.to_string();
-                assert!(text.contains(&format!("(\"{name}\")")), "{text}");
+                let scope = if grant.needs_scope() { ":PREFIX" } else { "" };
+                assert!(text.contains(&format!("(\"{name}{scope}\")")), "{text}");
                 assert!(text.contains("grants = ["), "{text}");
                 assert_eq!(text.contains("destructive"), grant.destructive(), "{text}");
             }
