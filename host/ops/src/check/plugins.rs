@@ -105,10 +105,14 @@ async fn check_file(engine: &Engine, file: &Path) -> Result<String, Cause> {
     let settings = settings.map_err(|error| with_path(&toml, error))?;
     let grants: Result<Grants, _> = settings.grants.iter().map(|name| name.parse()).collect();
     let grants = grants.map_err(|error| with_path(&toml, error))?;
-    for text in &settings.grants {
+    let plugin = engine.load(bytes, &grants).await?;
+    for text in settings
+        .grants
+        .iter()
+        .filter(|text| plugin.manifest().requests(text))
+    {
         check_scope(text)?;
     }
-    let plugin = engine.load(bytes, &grants).await?;
     check_settings(&plugin, &settings).await?;
     let name = &plugin.manifest().name;
     let version = &plugin.manifest().version;

@@ -132,6 +132,13 @@ pub(crate) async fn load(
         GrantSource::Settings if !settings.enabled => manifest.grants.clone(),
         GrantSource::Settings => {
             let granted = parse(&settings.grants).map_err(&failure)?;
+            for text in settings
+                .grants
+                .iter()
+                .filter(|text| manifest.requests(text))
+            {
+                check_scope(text).map_err(|reason| failure(format!("`grants`: {reason}")))?;
+            }
             let lacking: Vec<&Grant> = manifest
                 .grants
                 .iter()
@@ -219,7 +226,6 @@ fn parse(texts: &[String]) -> Result<Vec<Grant>, String> {
     texts
         .iter()
         .map(|text| {
-            check_scope(text).map_err(|reason| format!("`grants`: {reason}"))?;
             text.parse::<Grant>()
                 .map_err(|error| format!("`grants`: {}", chain(&error)))
         })
