@@ -170,8 +170,9 @@ impl Grants {
             }
         }
         // A program that grants `Grant::all()` must keep working. That covers no stream name.
-        if !Grant::all().all(|grant| self.names.contains(&grant.to_string())) {
-            for name in &self.names {
+        let lists_all = Grant::all().all(|grant| self.names.contains(&grant.to_string()));
+        for name in &self.names {
+            if !lists_all || Grant::scope(name).is_some() {
                 aedile_runtime::internal::check_scope(name).map_err(Error::Invalid)?;
             }
         }
@@ -206,6 +207,19 @@ pub(crate) fn add_missing(list: &mut Vec<String>, items: &[impl ToString]) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_list_of_all_grants_is_accepted_but_its_prefixes_are_checked() {
+        let mut record = Record::new(
+            control::Action::Deploy,
+            control::ModuleRef::Embedded,
+            String::new(),
+        );
+        let mut grants = Grants::new(Grant::all().map(|it| it.to_string()).collect(), Vec::new());
+        assert!(grants.add_to(&mut record).is_ok());
+        grants.names.push("records.append:".to_owned());
+        assert!(grants.add_to(&mut record).is_err());
+    }
 
     #[test]
     fn limits_are_parsed_with_units_and_reset_by_default() {
