@@ -25,7 +25,8 @@ plugin `parts` until no work is left. Composites have 100 parts each. One leader
 they are trimmed and PicoMQ's cleaner deletes them, while no node runs. In the crash, the next \
 leader gets SIGKILL at its first delete request.\n\n\
 Requests are counted by a simulated S3 service, with the record at its largest number of files. \
-A failover also replays the archive's newest chain, which has 99 files here. \
+A failover also checks for a fork by replaying the archive's newest chain, with one request for \
+each file. It has 99 here, and can have a day's backups, whatever the number of composites. \
 Memory is the peak above that of a process that only loads the catalog. The undeleted stream has \
 10 parts, and its deletion is still among the database's rows. After PicoMQ's next snapshot, a \
 preview also reads every file of the archive's newest chain.";

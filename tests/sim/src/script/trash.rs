@@ -333,6 +333,8 @@ impl Sim {
                 ["number", "nonce", "size"].map(|field| file[field].as_u64().expect(field));
             if file["is_base"] == true {
                 files.clear();
+            } else if file["is_cumulative"] == true {
+                files.truncate(1);
             }
             let key = format!("aedile/backup/composites/{number:020}-{nonce:016x}");
             files.push((key, size));
@@ -340,7 +342,7 @@ impl Sim {
         files
     }
 
-    /// The keys of the record's current files.
+    /// The keys of the record's files that a reader needs.
     pub fn record_files(&self) -> Vec<String> {
         let files = self.record_manifest().into_iter();
         files.map(|(key, _)| key).collect()

@@ -312,3 +312,24 @@ fn a_denied_read_is_not_taken_for_damage() {
     sim.allow();
     reclaim(&mut sim, &parts);
 }
+
+#[test]
+fn ten_files_hold_every_change_to_the_record_across_restarts() {
+    let (mut sim, stream, composite, parts) = with_composite(Plan::quiet(Dialect::Retention));
+    let mut live = vec![(stream, composite, parts)];
+    for round in 1..=24 {
+        let (stream, parts) = sim.commit(2);
+        live.push((stream, sim.link(stream, &parts), parts));
+        if round % 4 == 0 {
+            let (stream, composite, parts) = live.remove(0);
+            sim.trim(stream, parts.len() as u64);
+            sim.clean(&[composite]);
+            restart(&mut sim);
+            reclaim(&mut sim, &parts);
+        }
+        sim.advance(secs(15));
+        let expected = live.iter().map(|(_, composite, _)| *composite).collect();
+        assert_eq!(sim.recorded_composites(), expected, "round {round}");
+        assert!(sim.record_files().len() <= 10, "round {round}");
+    }
+}

@@ -9,7 +9,7 @@ use aedile_storage::internal::{ARCHIVE_PREFIX, archive_key};
 use crate::backend::{Backend, BackendError};
 use crate::guard::Guards;
 use crate::guard::composites::file;
-use crate::guard::composites::manifest::{self, FOLDER, Manifest};
+use crate::guard::composites::manifest::{self, FOLDER, Kind, Manifest};
 use crate::model::entropy::nonce;
 use crate::model::lock;
 
@@ -110,31 +110,21 @@ async fn write(guards: &Guards<impl Backend>, needs_base: bool) -> Result<(), Ba
         true => Some(backend.now().await?.0),
         false => None,
     };
-    let (before, changes, is_base, bytes) = {
+    let (before, changes, kind, bytes) = {
         let links = guards.links.lock();
-        let before = links.composites.manifest().clone();
-        let changes = links.composites.unsaved();
-        let is_base = needs_base || is_damaged || before.needs_base();
-        let entries = match is_base {
-            true => Vec::from_iter(links.composites.iter().map(|(id, it)| (id, Some(it)))),
-            false => changes.clone(),
+        let record = &links.composites;
+        let before = record.manifest().clone();
+        let kind = if needs_base || is_damaged {
+            Kind::Base
+        } else {
+            before.next_kind()
         };
-        let linked = entries
-            .into_iter()
-            .map(|(id, it)| (id, it.zip(links.parts(id))));
-        (
-            before,
-            changes,
-            is_base,
-            file::encode(&Vec::from_iter(linked)),
-        )
+        let linked = |id| (id, record.get(id).zip(links.parts(id)));
+        let entries: Vec<_> = record.covered_by(kind).into_iter().map(linked).collect();
+        (before, record.unsaved(), kind, file::encode(&entries))
     };
     let nonce = nonce(backend.clock());
-    let delays = guards.delays();
-    let file = match is_base {
-        true => before.next_base(&bytes, nonce, delays, rebuilt_at),
-        false => before.next_file(&bytes, nonce, delays),
-    };
+    let file = before.next_file(kind, &bytes, nonce, guards.delays(), rebuilt_at);
     let key = archive_key(&file.name()).map_err(unavailable)?;
     let gate = || backend.authority();
     let put = backend.store().put_file(&key, bytes.into(), &gate);
@@ -153,7 +143,7 @@ async fn write(guards: &Guards<impl Backend>, needs_base: bool) -> Result<(), Ba
     let mut after = before.clone();
     after.push(file);
     let replaced = after.delete_replaced(&view.state);
-    guards.links.lock().composites.saved(&changes, after);
+    guards.links.lock().composites.saved(kind, &changes, after);
     if !replaced.is_empty() {
         guards.propose(PROPOSER, replaced).await?;
         // The files of the previous manifest stay, for commands and backups that still have it.

@@ -4,7 +4,7 @@
 //! the time of its destruction, the number of its parts, and the parts. All bits set means none, and
 //! as the number of parts it removes the entry.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aedile_state::{ObjectId, StreamId};
@@ -16,8 +16,14 @@ const NONE: u64 = u64::MAX;
 
 /// A composite's entry with its parts.
 pub(crate) type Linked = (Entry, Arc<[ObjectId]>);
+
 /// What the files of a record add up to.
-pub(crate) type Contents = BTreeMap<ObjectId, Linked>;
+#[derive(Debug, Default)]
+pub(crate) struct Contents {
+    pub(super) composites: BTreeMap<ObjectId, Linked>,
+    /// The composites that a file after the base adds, changes or removes.
+    pub(super) changed: BTreeSet<ObjectId>,
+}
 
 /// Encodes changes. `None` removes a composite from the record.
 pub(crate) fn encode(changes: &[(ObjectId, Option<Linked>)]) -> Vec<u8> {
@@ -50,8 +56,9 @@ pub(super) fn apply(bytes: &[u8], contents: &mut Contents) -> Option<()> {
         let stream = words.next()?;
         let destroyed = words.next()?;
         let count = words.next()?;
+        contents.changed.insert(id);
         if count == NONE {
-            contents.remove(&id);
+            contents.composites.remove(&id);
             continue;
         }
         let count = usize::try_from(count)
@@ -62,7 +69,7 @@ pub(super) fn apply(bytes: &[u8], contents: &mut Contents) -> Option<()> {
             destroyed: (destroyed != NONE).then_some(destroyed.cast_signed()),
         };
         let parts = words.by_ref().take(count).map(ObjectId).collect();
-        contents.insert(id, (entry, parts));
+        contents.composites.insert(id, (entry, parts));
     }
     Some(())
 }
@@ -83,10 +90,12 @@ mod tests {
             (ObjectId(3), Some(live.clone())),
             (ObjectId(4), Some(destroyed.clone())),
         ]);
-        let mut contents = Contents::from([(ObjectId(5), linked(None, None))]);
+        let mut contents = Contents::default();
+        contents.composites.insert(ObjectId(5), linked(None, None));
         assert_eq!(apply(&bytes, &mut contents), Some(()));
-        let expected = Contents::from([(ObjectId(3), live), (ObjectId(4), destroyed)]);
-        assert_eq!(contents, expected);
+        let expected = BTreeMap::from([(ObjectId(3), live), (ObjectId(4), destroyed)]);
+        assert_eq!(contents.composites, expected);
+        assert_eq!(contents.changed, [3, 4, 5].map(ObjectId).into());
         for missing in 1..48 {
             assert_eq!(apply(&bytes[..bytes.len() - missing], &mut contents), None);
         }

@@ -1,7 +1,8 @@
 //! The list of the record's files, in the replicated state.
 //!
 //! Each file has a key with its number. A writer creates the next key only if it is absent, so two
-//! leaders never overwrite each other's changes. A *base* file replaces all those before it.
+//! leaders never overwrite each other's changes. A *base* file replaces all those before it. A
+//! *cumulative* file has every change since the base, so readers skip the files between the two.
 
 use aedile_state::{Command, State};
 use aedile_storage::internal::{self as storage, ARCHIVE_PREFIX, Source};
@@ -19,10 +20,23 @@ use crate::guard::READ_CONCURRENCY;
 const PREFIX: &str = "aedile/composites/";
 /// The files' folder in the archive.
 pub(crate) const FOLDER: &str = "composites/";
-/// The most files that a reader needs.
+/// The most files from one base to the next.
 const MAX_FILES: usize = 100;
+/// The most files that a reader needs.
+const MAX_READS: usize = 10;
 /// How much larger than their base the later files may grow.
 const SLACK_BYTES: u64 = 1 << 20;
+
+/// Which entries a file has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// All of them.
+    Base,
+    /// Those that have changed since the base.
+    Cumulative,
+    /// Those that have changed since the previous file.
+    Incremental,
+}
 
 /// A file of the record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +47,8 @@ pub(crate) struct File {
     size: u64,
     sha256: String,
     is_base: bool,
+    #[serde(default)]
+    is_cumulative: bool,
     /// The settings of the leader that wrote it, for reports.
     delays: Delays,
     /// The database time at which entries were last lost to damage.
@@ -121,39 +137,54 @@ impl Manifest {
         self.0.last()?.rebuilt_at
     }
 
-    /// Whether the next file should be a base.
-    pub(crate) fn needs_base(&self) -> bool {
-        self.0.split_first().is_none_or(|(base, later)| {
-            let later_bytes: u64 = later.iter().map(|file| file.size).sum();
-            self.0.len() >= MAX_FILES || later_bytes > base.size + SLACK_BYTES
-        })
+    /// The files that a reader needs, oldest first.
+    fn needed(&self) -> Vec<&File> {
+        let mut needed = Vec::new();
+        for file in &self.0 {
+            if file.is_cumulative {
+                needed.truncate(1);
+            }
+            needed.push(file);
+        }
+        needed
     }
 
-    /// Describes a file of changes that follows these.
-    pub(crate) fn next_file(&self, bytes: &[u8], nonce: u64, delays: Delays) -> File {
-        File {
-            number: (self.0.last()).map_or(0, |file| file.number.saturating_add(1)),
-            nonce,
-            size: bytes.len() as u64,
-            sha256: hex::encode(Sha256::digest(bytes)),
-            is_base: false,
-            delays,
-            rebuilt_at: self.rebuilt_at(),
+    /// What the next file should be, if these are intact.
+    pub(crate) fn next_kind(&self) -> Kind {
+        let Some((base, later)) = self.0.split_first() else {
+            return Kind::Base;
+        };
+        let later_bytes: u64 = later.iter().map(|file| file.size).sum();
+        if self.0.len() >= MAX_FILES || later_bytes > base.size + SLACK_BYTES {
+            Kind::Base
+        } else if self.needed().len() >= MAX_READS {
+            Kind::Cumulative
+        } else {
+            Kind::Incremental
         }
     }
 
-    /// Describes a file that replaces these. `rebuilt_at` is the time, if they are damaged.
-    pub(crate) fn next_base(
+    /// Describes a file that follows these. `rebuilt_at` is the time, if they are damaged.
+    pub(crate) fn next_file(
         &self,
+        kind: Kind,
         bytes: &[u8],
         nonce: u64,
         delays: Delays,
         rebuilt_at: Option<i64>,
     ) -> File {
         File {
-            is_base: true,
+            number: self
+                .0
+                .last()
+                .map_or(0, |file| file.number.saturating_add(1)),
+            nonce,
+            size: bytes.len() as u64,
+            sha256: hex::encode(Sha256::digest(bytes)),
+            is_base: kind == Kind::Base,
+            is_cumulative: kind == Kind::Cumulative,
+            delays,
             rebuilt_at: rebuilt_at.or(self.rebuilt_at()),
-            ..self.next_file(bytes, nonce, delays)
         }
     }
 
@@ -175,15 +206,20 @@ impl Manifest {
         if !starts_with_base || !self.0.windows(2).all(is_next) {
             return Ok(Err(format!("a key below `{PREFIX}` is missing or invalid")));
         }
-        let mut reads = stream::iter(0..self.0.len())
-            .map(|at| self.0[at].read(store))
-            .buffered(READ_CONCURRENCY);
-        let mut contents = Contents::new();
-        while let Some(read) = reads.next().await {
+        let needed = self.needed();
+        let mut reads = stream::iter(0..needed.len())
+            .map(|at| needed[at].read(store))
+            .buffered(READ_CONCURRENCY)
+            .enumerate();
+        let mut contents = Contents::default();
+        while let Some((at, read)) = reads.next().await {
             let invalid = || "a file has an unknown format".to_owned();
             let apply = |bytes: Bytes| file::apply(&bytes, &mut contents).ok_or_else(invalid);
             if let Err(reason) = read?.and_then(apply) {
                 return Ok(Err(reason));
+            }
+            if needed[at].is_base {
+                contents.changed.clear();
             }
         }
         Ok(Ok(contents))
@@ -191,7 +227,8 @@ impl Manifest {
 
     /// Reads the file whose `turn` it is. Returns why it cannot be used, if it cannot.
     pub(crate) async fn damage(&self, store: &Store, turn: usize) -> Option<String> {
-        let file = &self.0[turn.checked_rem(self.0.len())?];
+        let needed = self.needed();
+        let file = needed[turn.checked_rem(needed.len())?];
         file.read(store).await.ok()?.err()
     }
 }
@@ -210,16 +247,19 @@ mod tests {
     fn a_writer_with_an_outdated_manifest_changes_nothing() {
         let mut world = World::new();
         let delays = Delays::default();
-        let base = Manifest::default().next_base(b"", 0, delays, None);
+        let base = Manifest::default().next_file(Kind::Base, b"", 0, delays, None);
         assert!(commit(&mut world, &base));
         let outdated = Manifest::of(&world.state);
-        assert!(commit(&mut world, &outdated.next_file(b"", 1, delays)));
+        assert!(commit(
+            &mut world,
+            &outdated.next_file(Kind::Incremental, b"", 1, delays, None)
+        ));
         assert!(!commit(
             &mut world,
-            &outdated.next_base(b"", 2, delays, None)
+            &outdated.next_file(Kind::Base, b"", 2, delays, None)
         ));
 
-        let base = Manifest::of(&world.state).next_base(b"", 3, delays, None);
+        let base = Manifest::of(&world.state).next_file(Kind::Base, b"", 3, delays, None);
         assert!(commit(&mut world, &base));
         let current = Manifest::of(&world.state);
         for command in current.delete_replaced(&world.state) {
@@ -227,21 +267,27 @@ mod tests {
         }
         assert!(!commit(
             &mut world,
-            &outdated.next_base(b"", 4, delays, None)
+            &outdated.next_file(Kind::Base, b"", 4, delays, None)
         ));
         assert_eq!(Manifest::of(&world.state), current);
     }
 
     #[test]
-    fn a_full_manifest_is_small() {
+    fn a_full_manifest_is_small_and_needs_few_reads() {
         let mut world = World::new();
         let delays = Delays::default();
         commit(
             &mut world,
-            &Manifest::default().next_base(b"", 0, delays, Some(1)),
+            &Manifest::default().next_file(Kind::Base, b"", 0, delays, Some(1)),
         );
-        while !Manifest::of(&world.state).needs_base() {
-            let file = Manifest::of(&world.state).next_file(b"", u64::MAX, delays);
+        loop {
+            let manifest = Manifest::of(&world.state);
+            assert!(manifest.needed().len() <= MAX_READS);
+            let kind = manifest.next_kind();
+            if kind == Kind::Base {
+                break;
+            }
+            let file = manifest.next_file(kind, b"", u64::MAX, delays, None);
             assert!(commit(&mut world, &file));
         }
         let sizes = keys(&world.state).map(|(_, key, value)| key.len() + value.len());

@@ -17,7 +17,7 @@ use aedile_storage::{StorageError, Store};
 use serde::{Deserialize, Serialize};
 
 use self::file::Contents;
-use self::manifest::Manifest;
+use self::manifest::{Kind, Manifest};
 use super::LinkIndex;
 use crate::model::elapsed;
 
@@ -61,6 +61,8 @@ pub(crate) struct Record {
     entries: BTreeMap<ObjectId, Entry>,
     /// The composites whose entries differ from the stored ones.
     unsaved: BTreeSet<ObjectId>,
+    /// The composites in the stored files after the base.
+    since_base: BTreeSet<ObjectId>,
     /// The manifest that was last read or written.
     manifest: Manifest,
     /// Whether its files cannot be used.
@@ -96,12 +98,30 @@ impl Record {
         self.unsaved.iter().map(|&id| (id, self.get(id))).collect()
     }
 
-    /// Notes that `changes` have been stored under this manifest.
-    pub(crate) fn saved(&mut self, changes: &[(ObjectId, Option<Entry>)], manifest: Manifest) {
+    /// The composites that the next file must cover.
+    pub(crate) fn covered_by(&self, kind: Kind) -> Vec<ObjectId> {
+        match kind {
+            Kind::Base => self.entries.keys().copied().collect(),
+            Kind::Cumulative => self.since_base.union(&self.unsaved).copied().collect(),
+            Kind::Incremental => self.unsaved.iter().copied().collect(),
+        }
+    }
+
+    /// Notes that `changes` have been stored in the last file of this manifest.
+    pub(crate) fn saved(
+        &mut self,
+        kind: Kind,
+        changes: &[(ObjectId, Option<Entry>)],
+        manifest: Manifest,
+    ) {
         for &(id, entry) in changes {
             if self.get(id) == entry {
                 self.unsaved.remove(&id);
             }
+            self.since_base.insert(id);
+        }
+        if kind == Kind::Base {
+            self.since_base.clear();
         }
         self.manifest = manifest;
         self.is_damaged = false;
@@ -146,7 +166,8 @@ impl LinkIndex {
             }
         };
         record.entries.retain(|id, _| record.unsaved.contains(id));
-        for (id, (entry, parts)) in stored {
+        record.since_base = stored.changed;
+        for (id, (entry, parts)) in stored.composites {
             if !self.composites.unsaved.contains(&id) {
                 self.add(id, parts);
                 self.composites.entries.insert(id, entry);
@@ -184,5 +205,5 @@ pub async fn recorded_parts(
 ) -> Result<Result<RecordedParts, String>, StorageError> {
     let read = Manifest::of(state).read(store).await?;
     let parts = |(id, (entry, parts)): (ObjectId, file::Linked)| (id, (entry.stream, parts));
-    Ok(read.map(|all| all.into_iter().map(parts).collect()))
+    Ok(read.map(|all| all.composites.into_iter().map(parts).collect()))
 }
