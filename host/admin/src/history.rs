@@ -87,7 +87,10 @@ impl History {
     /// Who froze the leases; `None` if they are not frozen.
     pub(crate) fn frozen(&self, now: BootInstant) -> Option<&str> {
         let ObservedLease { seen, at, .. } = self.holder.as_ref()?;
-        seen.frozen().filter(|_| seen.expires_in > now.since(*at))
+        if seen.expires_in <= now.since(*at) {
+            return None;
+        }
+        seen.frozen()
     }
 
     /// Records a lease row from the database poll. `own` is this node's holder name, and

@@ -143,8 +143,10 @@ pub(crate) fn is_unlimited(path: &str) -> bool {
 
 /// Whether the request runs in a child process, with higher time and size limits.
 fn is_task(request: &Request) -> bool {
-    let path = request.uri().path().strip_prefix("/api/v1/");
-    let Some(path) = path.filter(|_| *request.method() == Method::POST) else {
+    if *request.method() != Method::POST {
+        return false;
+    }
+    let Some(path) = request.uri().path().strip_prefix("/api/v1/") else {
         return false;
     };
     let last = path.rsplit('/').next().unwrap_or_default();

@@ -87,7 +87,7 @@ pub(crate) fn command() -> Command {
 
 fn named(name: &'static str, settings: &[Setting]) -> Command {
     let opens_log = settings.contains(&s::META_URL) || settings.contains(&s::STATE);
-    let dialect = DIALECT.iter().filter(|_| opens_log);
+    let dialect: &[Setting] = if opens_log { &DIALECT } else { &[] };
     let flags = settings.iter().chain(dialect).chain(&LOGGING);
     let flags = flags.map(|setting| s::arg(setting).help_heading(s::heading(setting)));
     Command::new(name).args(flags)

@@ -286,8 +286,7 @@ fn duration(field: &'static str, text: &str) -> Result<Duration, ManifestError> 
     let max = Duration::from_secs(366 * 86_400);
     crate::value::duration(text)
         .ok()
-        .filter(|_| crate::value::duration_warning(text).is_none())
-        .filter(|duration| *duration <= max)
+        .filter(|duration| *duration <= max && crate::value::duration_warning(text).is_none())
         .ok_or_else(|| {
             invalid_field(
                 field,

@@ -57,7 +57,10 @@ impl Frozen {
     }
 
     fn of(row: &Row) -> Option<Self> {
-        let by = frozen_by(&row.holder).filter(|_| row.expires_at_ms >= row.now_ms)?;
+        if row.expires_at_ms < row.now_ms {
+            return None;
+        }
+        let by = frozen_by(&row.holder)?;
         Some(Self {
             by: by.to_owned(),
             epoch: row.epoch,

@@ -34,7 +34,10 @@ pub struct Seen {
 impl Seen {
     /// Who froze the lease, if it is frozen.
     pub fn frozen(&self) -> Option<&str> {
-        frozen_by(&self.holder).filter(|_| !self.expires_in.is_zero())
+        if self.expires_in.is_zero() {
+            return None;
+        }
+        frozen_by(&self.holder)
     }
 }
 

@@ -103,9 +103,11 @@ impl Applier {
                 index: self.view.index,
                 row: self.last.as_deref().map(Fingerprint::of),
                 snapshot: self.seen,
-                server: self
-                    .server
-                    .filter(|_| !self.history_unconfirmed || self.view.index == 0),
+                server: if self.history_unconfirmed && self.view.index > 0 {
+                    None
+                } else {
+                    self.server
+                },
             },
         }
     }

@@ -72,7 +72,8 @@ impl Forecast {
         let waits = self.anchors.iter().filter_map(|&(anchor, seen)| {
             let rows = index.saturating_sub(anchor);
             let by_rows = ROW_TIME * (ROWS - 1).saturating_sub(rows) as u32;
-            match seen.filter(|_| timed).map(|seen| now.since(seen)) {
+            let seen = if timed { seen } else { None };
+            match seen.map(|seen| now.since(seen)) {
                 Some(age) if age < INTERVAL + SLACK => {
                     Some(by_rows.max((INTERVAL - SLACK).saturating_sub(age)))
                 }

@@ -131,7 +131,9 @@ impl Cluster {
                 crate::rollout::check_name_is_free(self, &name).await?;
             }
             if mode == Mode::DryRun {
-                report.follows = report.follows.filter(|_| matches!(step, Step::Install(_)));
+                if !matches!(step, Step::Install(_)) {
+                    report.follows = None;
+                }
                 return Ok(report);
             }
             // The module comes first, so that no revision refers to a missing one.
@@ -247,12 +249,12 @@ impl Cluster {
             let builtin = builtins.iter().find(|builtin| builtin.name == name);
             builtin.map(|builtin| builtin.settings.clone())
         };
-        let plugin = aedile_builtins::find(name);
-        let Some(plugin) =
-            plugin.filter(|_| own(&self.builtins) == own(&aedile_builtins::defaults()))
-        else {
+        let Some(plugin) = aedile_builtins::find(name) else {
             return Ok(None);
         };
+        if own(&self.builtins) != own(&aedile_builtins::defaults()) {
+            return Ok(None);
+        }
         let now = log.database_now().await?.0;
         // Changes need no privilege on the heartbeats.
         let nodes = Nodes::new(&log.records().nodes().await.unwrap_or_default(), now);

@@ -117,7 +117,11 @@ impl Upload {
         let file = file.filter(|file| file.applies(editor, before));
         let record = self.record(editor, before, file)?;
         let plan = self.first_tick(cluster, &record).await?;
-        let previous = before.filter(|_| current.previous > 0).cloned();
+        let previous = if current.previous > 0 {
+            before.cloned()
+        } else {
+            None
+        };
         let mut report = Report::draft(name, current.previous, previous, record);
         let missing = control::missing_grants(requested, &report.record);
         report.needs_approval = Some(missing.iter().map(ToString::to_string).collect());

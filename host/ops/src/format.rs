@@ -134,9 +134,9 @@ pub fn grouped(number: u64) -> String {
 pub fn time(unix_ms: i64) -> String {
     u64::try_from(unix_ms)
         .ok()
-        .and_then(|millis| std::time::UNIX_EPOCH.checked_add(Duration::from_millis(millis)))
         // Past the year 9999 the formatter refuses.
-        .filter(|_| unix_ms < 253_402_300_800_000)
+        .filter(|&millis| millis < 253_402_300_800_000)
+        .and_then(|millis| std::time::UNIX_EPOCH.checked_add(Duration::from_millis(millis)))
         .map_or_else(
             || format!("{unix_ms} ms"),
             |time| humantime::format_rfc3339_seconds(time).to_string(),

@@ -95,19 +95,18 @@ impl Nodes {
                 None => exceptions.push(format!("--{name} (not reported)")),
             }
         }
-        for plugin in aedile_builtins::PLUGINS
-            .iter()
-            .filter(|_| !own.plugins.is_empty())
-        {
-            let name = plugin.name;
-            let ours = own.plugins.get(name);
-            let other = theirs.plugins.get(name);
-            match other.and_then(|record| record.as_ref()?.settings().ok()) {
-                _ if ours == other => {}
-                Some(settings) if !is_own(name) => {
-                    adopted.plugins.insert(name.to_owned(), settings);
+        if !own.plugins.is_empty() {
+            for plugin in aedile_builtins::PLUGINS.iter() {
+                let name = plugin.name;
+                let ours = own.plugins.get(name);
+                let other = theirs.plugins.get(name);
+                match other.and_then(|record| record.as_ref()?.settings().ok()) {
+                    _ if ours == other => {}
+                    Some(settings) if !is_own(name) => {
+                        adopted.plugins.insert(name.to_owned(), settings);
+                    }
+                    _ => exceptions.push(format!("[plugins.{name}]")),
                 }
-                _ => exceptions.push(format!("[plugins.{name}]")),
             }
         }
         let mut note = format!("as on node {node}");

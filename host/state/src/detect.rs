@@ -69,10 +69,12 @@ impl Detection {
 
     /// The candidate whose rules must be followed in addition to those of `chosen`.
     fn alternative_to(&self, chosen: Dialect) -> Option<Dialect> {
-        let vouched = self.trusted && self.configured.is_some();
+        if self.trusted && self.configured.is_some() {
+            return None;
+        }
         let same_rows =
             |other: &Dialect| *other != chosen && Layout::of(*other) == Layout::of(chosen);
-        self.candidates.iter().find(same_rows).filter(|_| !vouched)
+        self.candidates.iter().find(same_rows)
     }
 }
 

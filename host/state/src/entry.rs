@@ -109,7 +109,7 @@ impl Entry {
     /// The entry for a command. `sender` is used only if the command names none itself.
     pub fn new(command: Command, sender: Option<Sender>) -> Self {
         Self {
-            sender: sender.filter(|_| !command.names_sender()),
+            sender: if command.names_sender() { None } else { sender },
             action: Action::Common(command),
         }
     }

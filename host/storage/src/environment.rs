@@ -82,7 +82,10 @@ impl Variables {
             .or(process.collect())
             .or(uri.variables().clone());
         // A caller with its own transport does not expect the user's files to be read.
-        let home = std::env::var_os("HOME").filter(|_| options.http.is_none());
+        let home = match options.http {
+            None => std::env::var_os("HOME"),
+            Some(_) => None,
+        };
         let profile = Profile::select(&variables, home.as_ref().map(AsRef::as_ref));
         let had_keys = variables.get(KEY_ID).is_some();
         let settings = profile.load(&variables);

@@ -172,7 +172,7 @@ impl Store {
             // The prefix also matches longer keys, which sort after this one.
             let passed = page.entries.iter().any(|entry| entry.key > key);
             entries.extend(page.entries.into_iter().filter(|entry| entry.key == key));
-            after = page.next.filter(|_| !passed);
+            after = if passed { None } else { page.next };
             if after.is_none() {
                 return Ok(LeftoverPage {
                     entries,

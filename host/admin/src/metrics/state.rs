@@ -54,7 +54,7 @@ fn lease(app: &AppState, status: &aedile_runtime::Status, page: &mut Page) {
         let history = app.history();
         let now = app.clock.boot();
         let native = history.holder(now).is_some_and(|(seen, _)| seen.native);
-        let leaderless = history.leaderless(now).filter(|_| !held);
+        let leaderless = if held { None } else { history.leaderless(now) };
         (leaderless, history.frozen(now).is_some(), native && !held)
     };
     let leaderless = leaderless.unwrap_or(Duration::ZERO);

@@ -222,8 +222,9 @@ pub(crate) fn document(routes: impl Iterator<Item = (&'static str, Operation)>) 
 /// Indents large objects and keeps small ones on one line, for readable diffs.
 fn format_json(value: &Value, newline: &str) -> String {
     let compact = value.to_string();
-    let Some(object) = value.as_object().filter(|_| compact.len() > 200) else {
-        return compact;
+    let object = match value {
+        Value::Object(object) if compact.len() > 200 => object,
+        _ => return compact,
     };
     let inner = format!("{newline}  ");
     let entry = |(key, value): (&String, &Value)| {

@@ -45,8 +45,10 @@ pub(crate) async fn run(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Ex
 /// Fetches the detailed reason, which requires the token. `None` if the token is rejected.
 async fn detailed_reason(address: SocketAddr, what: &str, token: &Token) -> Option<String> {
     let response = fetch(address, what, Some(token)).await.ok()?;
-    let refused = response.starts_with("HTTP/1.1 401");
-    check_response(&response).err().filter(|_| !refused)
+    if response.starts_with("HTTP/1.1 401") {
+        return None;
+    }
+    check_response(&response).err()
 }
 
 /// Maps a wildcard listen address to loopback.

@@ -147,9 +147,9 @@ async fn serve(
         return Err(config.invalid(settings::NO_LEASE, reason).into());
     }
     // A single pass is too short to need a listener.
-    let listener = match config.admin()?.filter(|_| !until_idle) {
-        Some(admin) => listen(admin).await?,
-        None => None,
+    let listener = match config.admin()? {
+        Some(admin) if !until_idle => listen(admin).await?,
+        _ => None,
     };
     if let Some(listener) = &listener {
         // With port 0, the address is known only after binding.

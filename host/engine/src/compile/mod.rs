@@ -85,17 +85,18 @@ impl Compiler {
         {
             return Ok(cached);
         }
-        let program = self
-            .program
-            .as_ref()
-            .filter(|_| component.len() >= LARGE_BYTES);
-        let code =
-            match program.and_then(|program| child::compile(program, self.count_fuel, component)) {
-                Some(result) => result?,
-                None => wasm
-                    .precompile_component(component)
-                    .map_err(|error| failed(&error))?,
-            };
+        let in_child = match &self.program {
+            Some(program) if component.len() >= LARGE_BYTES => {
+                child::compile(program, self.count_fuel, component)
+            }
+            _ => None,
+        };
+        let code = match in_child {
+            Some(result) => result?,
+            None => wasm
+                .precompile_component(component)
+                .map_err(|error| failed(&error))?,
+        };
         let loaded = load(wasm, &code).map_err(|error| failed(&error))?;
         entry.inspect(|entry| entry.write(&code));
         Ok(loaded)

@@ -284,7 +284,7 @@ impl State {
                     row: Some(row),
                     owner_done: true,
                 });
-                let row = row.filter(|_| !self.contends());
+                let row = if self.contends() { None } else { row };
                 if let Some(row) = row {
                     self.begin_release(row, now, actions);
                 }

@@ -167,8 +167,10 @@ impl<D: Database> Pool<D> {
     }
 
     fn shared(&self) -> Option<&PoolerMode> {
-        let pooler_mode = self.pooler_mode.as_ref();
-        pooler_mode.filter(|_| self.shared.load(Ordering::Acquire))
+        if !self.shared.load(Ordering::Acquire) {
+            return None;
+        }
+        self.pooler_mode.as_ref()
     }
 
     /// Switches to pooler mode.

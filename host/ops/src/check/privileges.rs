@@ -95,7 +95,8 @@ pub(super) async fn check(
         return check_sqlite_files(path, findings);
     }
     let usage = Usage {
-        lease_tables: match policy.filter(|_| node.runtime.contends) {
+        lease_tables: match policy {
+            _ if !node.runtime.contends => &[],
             None => &[],
             Some(LeasePolicy::Shared) => &["meta_lease"],
             Some(LeasePolicy::OnRequest) if node.take_over => &["aedile_lease", "meta_lease"],
@@ -172,7 +173,10 @@ fn check_sqlite_files(database: &Path, findings: &mut Findings) {
         let mut file = database.clone().into_os_string();
         file.push(suffix);
         let file = Path::new(&file);
-        let needed = file.parent().filter(|_| !file.exists()).unwrap_or(file);
+        let needed = match file.parent() {
+            Some(directory) if !file.exists() => directory,
+            _ => file,
+        };
         if let Err(error) = access(needed, AccessFlags::W_OK) {
             let text = format!(
                 "SQLite cannot write to {}: {}",

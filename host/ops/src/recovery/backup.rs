@@ -69,7 +69,8 @@ async fn back_up(
         let mut rows = Vec::from_iter(rows.into_iter().map(|(_, row)| Arc::from(row)));
         let addition = match archived {
             Some(archived) if archived + rows.len() as u64 == view.index => Addition::Segment(rows),
-            _ => Addition::Snapshot(rows.pop().filter(|_| has_last)),
+            _ if has_last => Addition::Snapshot(rows.pop()),
+            _ => Addition::Snapshot(None),
         };
         head.append(store, addition, view, time, &|| Some(Duration::MAX))
             .await?;

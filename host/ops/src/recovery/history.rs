@@ -146,7 +146,9 @@ impl History {
     fn follow(&mut self, step: Step<'_>) {
         match step {
             Step::Snapshot(state, index, time) => {
-                self.time = time.or(self.time.filter(|_| index >= self.index));
+                if time.is_some() || index < self.index {
+                    self.time = time;
+                }
                 self.jump(state, index);
             }
             Step::Rows(rows, time) => {

@@ -95,9 +95,11 @@ pub(crate) trait Backend: Send + Sync + 'static {
     /// The database's time, for decisions by age. Unavailable after a clock jump.
     async fn now(&self) -> Result<UnixMillis, BackendError> {
         let time = self.time().await?;
-        match time.jump.filter(|_| !mutant(Mutant::IgnoresClockJumps)) {
-            Some(jump) => Err(BackendError::Unavailable(jump.to_string())),
-            None => Ok(time.now),
+        match time.jump {
+            Some(jump) if !mutant(Mutant::IgnoresClockJumps) => {
+                Err(BackendError::Unavailable(jump.to_string()))
+            }
+            _ => Ok(time.now),
         }
     }
 

@@ -138,7 +138,7 @@ pub fn explain(view: &View, object: ObjectId, history: ObjectHistory) -> Explain
         answer: String::new(),
         live,
         reserved_until: state.reservation(object),
-        aside: history.aside.filter(|_| mark.is_some()),
+        aside: if mark.is_some() { history.aside } else { None },
         mark,
         deletions: history.deletions,
     };

@@ -63,12 +63,9 @@ impl Prune {
         let keep = keep.map_or(if removed { 1 } else { DEFAULT_KEEP }, u64::from);
         let floor = first_number(state, name).min(newest.number);
         let requested = newest.number.saturating_sub(keep - 1).max(floor);
+        let running = if newest.record.removed { None } else { running };
         let first = oldest_needed(state, name, &newest)
-            .min(
-                running
-                    .filter(|_| !newest.record.removed)
-                    .unwrap_or(u64::MAX),
-            )
+            .min(running.unwrap_or(u64::MAX))
             .clamp(floor, requested);
         let below = |prefix: String| -> Vec<(String, usize)> {
             let is_old = |key: &str| key[prefix.len()..].parse().is_ok_and(|n: u64| n < first);

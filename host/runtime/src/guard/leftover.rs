@@ -146,7 +146,10 @@ impl Rules<'_> {
         if data_object(&entry.key).is_some() || is_own_version(entry) {
             return Some(self.grace);
         }
-        self.wal_grace.filter(|_| is_wal_version(entry))
+        if is_wal_version(entry) {
+            return self.wal_grace;
+        }
+        None
     }
 
     fn protection(&self, entry: &Leftover, age: Duration) -> Option<Protection> {

@@ -17,7 +17,11 @@ impl<B: Backend> PluginHost<B> {
         let state = &self.view.state;
         // A plan lists the orphans that wait for the verification, as `usage` counts them.
         let previews = self.guards.backend.is_dry_run() && !state.is_ambiguous();
-        let refusal = require_confirmed(state).err().filter(|_| !previews);
+        let refusal = if previews {
+            None
+        } else {
+            require_confirmed(state).err()
+        };
         lock(&self.capabilities.orphans.refusal).clone_from(&refusal);
         if let Some(reason) = refusal {
             return Ok(Ok(Sweep {

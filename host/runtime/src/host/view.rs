@@ -146,9 +146,11 @@ pub(super) fn nodes(state: &State, after: Option<i32>, limit: usize) -> Vec<wit:
 
 pub(super) fn node_status(state: &State, after: Option<i32>, limit: usize) -> Vec<wit::NodeStatus> {
     let status = |(id, _): (NodeId, _)| {
-        let details = state
-            .node_details(id)
-            .filter(|_| state.dialect().has_senders());
+        let details = if state.dialect().has_senders() {
+            state.node_details(id)
+        } else {
+            None
+        };
         wit::NodeStatus {
             id: id.0,
             live: details.map(|details| !details.fenced),

@@ -511,7 +511,11 @@ impl LeaseStatus {
     pub fn new(row: LeaseRecord, now: i64) -> Self {
         let left_ms = u64::try_from(row.expires.0.saturating_sub(now)).unwrap_or(0);
         let held = left_ms > 0 && !row.holder.is_empty();
-        let frozen = frozen_by(&row.holder).filter(|_| held).map(str::to_owned);
+        let frozen = if held {
+            frozen_by(&row.holder).map(str::to_owned)
+        } else {
+            None
+        };
         Self {
             name: row.name,
             holder: (held && frozen.is_none() && row.holder != aedile_lease::RESERVED)

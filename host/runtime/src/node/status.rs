@@ -146,13 +146,10 @@ impl<'a> StatusBuilder<'a> {
     }
 
     fn stop_file(&self, stops: &StopList, set: &PluginSet) -> Option<StopFile> {
-        let path = self
-            .context
-            .deps
-            .options
-            .stop_file
-            .as_ref()
-            .filter(|_| stops.exists)?;
+        let path = self.context.deps.options.stop_file.as_ref()?;
+        if !stops.exists {
+            return None;
+        }
         let unknown = stops
             .names
             .iter()

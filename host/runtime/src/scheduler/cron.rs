@@ -72,10 +72,12 @@ pub(crate) fn has_changed(state: &State, loaded: &LoadedPlugin) -> bool {
 pub(crate) fn done(state: &State, loaded: &LoadedPlugin, now: UnixMillis) -> Option<UnixMillis> {
     let name = loaded.name();
     let changed = has_changed(state, loaded);
-    let noted = state
-        .kv_get(&format!("{DONE_PREFIX}{name}"))
-        .filter(|_| !changed)
-        .and_then(|value| std::str::from_utf8(value).ok()?.parse().ok());
+    let stored = if changed {
+        None
+    } else {
+        state.kv_get(&format!("{DONE_PREFIX}{name}"))
+    };
+    let noted = stored.and_then(|value| std::str::from_utf8(value).ok()?.parse().ok());
     let numbers = (1..=loaded.revision.unwrap_or(0)).rev();
     let mut records =
         numbers.map_while(|number| Some(control::revision(state, name, number)?.ok()?.record));

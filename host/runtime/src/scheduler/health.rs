@@ -351,7 +351,7 @@ impl PluginHealthRegistry {
                     limits: (&loaded.settings.limits).into(),
                     state: entry.state(loaded, leads, stops),
                     last: entry.last.clone(),
-                    next: entry.next.filter(|_| leads),
+                    next: if leads { entry.next } else { None },
                     ticks: entry.ticks,
                     failed: entry.failed,
                     cpu_ms: u64::try_from(entry.cpu.as_millis()).unwrap_or(u64::MAX),

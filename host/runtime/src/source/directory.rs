@@ -469,12 +469,12 @@ fn read(module: &Path, signed: bool) -> io::Result<(Content, PluginFingerprint)>
             .map_err(|error| io::Error::other(format!("{}: {error}", file.path.display())))?,
         None => PluginSettings::default(),
     };
-    let signature = match before.signature.filter(|_| signed) {
-        Some(_) => {
+    let signature = match before.signature {
+        Some(_) if signed => {
             let text = aedile_supply::read_signature(&signature_of(module));
             Some(text.map_err(|error| io::Error::other(chain(&error)))?)
         }
-        None => None,
+        _ => None,
     };
     let content = Content {
         bytes,

@@ -270,10 +270,12 @@ impl Sources {
     ) {
         let event = Arc::new(Notify::new());
         // Without file events, polling still finds every change. They need a thread.
-        let _watcher = path
-            .as_deref()
-            .filter(|_| self.clock.workers() == Workers::Threads)
-            .and_then(|path| watch_directory(path, event.clone()));
+        let _watcher = match path.as_deref() {
+            Some(path) if self.clock.workers() == Workers::Threads => {
+                watch_directory(path, event.clone())
+            }
+            _ => None,
+        };
         let mut next_scan = self.clock.boot() + self.rescan;
         // Pick up rows applied since `open`.
         views.mark_changed();

@@ -170,11 +170,25 @@ pub fn with_stream(record: &[u8], stream: StreamId) -> Result<Vec<u8>, String> {
     }
 }
 
+/// Where the content type ends in a name record, if its version is known.
+fn after_content_type(record: &[u8]) -> Option<usize> {
+    let (_, end) = text_at(record, 9)?;
+    (record[0] == STREAM_VERSION).then_some(end)
+}
+
+/// Where the name ends in a topic record, if its version is known.
+fn after_topic_name(record: &[u8]) -> Option<usize> {
+    let (_, end) = text_at(record, 17)?;
+    (1..=NEWEST_TOPIC_VERSION)
+        .contains(&record[0])
+        .then_some(end)
+}
+
 /// An unsealed name record whose deadline is after `now`. Also says whether an expiry was removed.
 pub fn revived_name(record: &[u8], now: i64) -> Result<(Vec<u8>, bool), String> {
-    let known = text_at(record, 9).filter(|_| record[0] == STREAM_VERSION);
+    let known = after_content_type(record);
     // The flag for sealed streams precedes the deadline here, and follows it in a topic.
-    let revived = known.and_then(|(_, at)| {
+    let revived = known.and_then(|at| {
         revive(
             record.to_vec(),
             at,
@@ -188,8 +202,7 @@ pub fn revived_name(record: &[u8], now: i64) -> Result<(Vec<u8>, bool), String> 
 /// The same for a topic record, which also gets this name.
 pub fn revived_topic(record: &[u8], name: &str, now: i64) -> Result<(Vec<u8>, bool), String> {
     let revived = || {
-        let (_, rest) =
-            text_at(record, 17).filter(|_| (1..=NEWEST_TOPIC_VERSION).contains(&record[0]))?;
+        let rest = after_topic_name(record)?;
         let renamed = [&record[..17], &text(name), &record[rest..]].concat();
         // The number of partitions precedes the content type.
         let (_, at) = text_at(&renamed, 17 + 4 + name.len() + 4)?;
@@ -210,7 +223,7 @@ fn revive(
     let expiry = optional_at(&record, at + 9)?;
     let expired = expiry.is_some_and(|expiry| expiry <= now);
     let restarted = ttl.map(|seconds| now.saturating_add(seconds.saturating_mul(1000)));
-    let deadline = expiry.filter(|_| !expired).or(restarted).unwrap_or(0);
+    let deadline = expiry.filter(|&at| at > now).or(restarted).unwrap_or(0);
     record
         .get_mut(deadline_at..deadline_at + 8)?
         .copy_from_slice(&deadline.to_be_bytes());
@@ -226,11 +239,10 @@ fn revive(
 pub fn restarted_ttls(state: &State, now: i64) -> Records {
     let restart = |(key, record): (&str, &[u8])| {
         let (at, deadline_at) = if key.starts_with('/') {
-            let (_, at) = text_at(record, 9).filter(|_| record[0] == STREAM_VERSION)?;
+            let at = after_content_type(record)?;
             (at, at + EXPIRY_BYTES + 1)
         } else {
-            let is_known = |_: &_| (1..=NEWEST_TOPIC_VERSION).contains(&record[0]);
-            let (_, at) = text_at(record, text_at(record, 17).filter(is_known)?.1 + 4)?;
+            let (_, at) = text_at(record, after_topic_name(record)? + 4)?;
             (at, at + EXPIRY_BYTES)
         };
         let (None, Some(ttl)) = (optional_at(record, at + 9)?, optional_at(record, at)?) else {

@@ -44,7 +44,7 @@ pub(crate) fn footer(tail: &[u8], size: u64, max_bytes: u64) -> Footer {
         let (length, _) = rest.split_first_chunk::<4>()?;
         Some((u64::from_be_bytes(*position), u32::from_be_bytes(*length)))
     });
-    let Some((position, length)) = fields.filter(|_| tail.len() as u64 == FOOTER) else {
+    let (Some((position, length)), FOOTER) = (fields, tail.len() as u64) else {
         return Footer::Bad(format!(
             "a composite of {size} bytes is shorter than its footer"
         ));

@@ -79,7 +79,8 @@ impl S3Store {
             visit(page.objects);
             position = match page.token {
                 Some(token) => (None, Some(token)),
-                None if page.truncated => (last.filter(|_| !self.routes.express), None),
+                None if page.truncated && self.routes.express => (None, None),
+                None if page.truncated => (last, None),
                 None => break,
             };
             if visited.contains(&position) || position == (None, None) || empty_pages > EMPTY_PAGES

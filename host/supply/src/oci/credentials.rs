@@ -78,10 +78,15 @@ impl Credentials {
                 ))
             });
         }
+        let default_helper = if entry.is_some() {
+            file.creds_store.as_ref()
+        } else {
+            None
+        };
         let helper = named
             .iter()
             .find_map(|name| file.cred_helpers.get(name))
-            .or(file.creds_store.as_ref().filter(|_| entry.is_some()));
+            .or(default_helper);
         match helper {
             Some(helper) => Err(bad(format!(
                 "{} uses the credential helper `{}`, which is not supported; set registry-user and registry-password",

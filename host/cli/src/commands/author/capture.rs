@@ -83,10 +83,12 @@ impl Capture {
     /// Decodes and verifies a state file.
     pub(super) fn decode(file: &[u8]) -> Result<Self, CaptureError> {
         let head = &file[..file.len().min(MAX_HEADER)];
+        if !file.starts_with(MAGIC) {
+            return Err(CaptureError::Foreign);
+        }
         let end = head
             .iter()
             .position(|byte| *byte == b'\n')
-            .filter(|_| file.starts_with(MAGIC))
             .ok_or(CaptureError::Foreign)?;
         let line = &file[..end];
         let payload = &file[end + 1..];

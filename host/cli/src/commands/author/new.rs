@@ -46,7 +46,11 @@ pub(crate) fn new(config: &Config, name: &str) -> anyhow::Result<Exit> {
     let folder = config
         .text(settings::DIR)
         .map_or_else(|| PathBuf::from(name), PathBuf::from);
-    let workspace = workspace::containing(&folder).filter(|_| language == "rust");
+    let workspace = if language == "rust" {
+        workspace::containing(&folder)
+    } else {
+        None
+    };
     if workspace.is_some() {
         workspace::make_member(&mut project, name);
     }

@@ -27,9 +27,9 @@ pub(super) fn open(path: &Path) -> io::Result<Box<dyn Read>> {
 
 /// The origin to record in the history.
 fn source(path: &Path) -> String {
-    match path.file_name().filter(|_| !is_stdio(path)) {
-        Some(name) => format!("file:{}", name.to_string_lossy().escape_debug()),
-        None => "stdin".to_owned(),
+    match path.file_name() {
+        Some(name) if !is_stdio(path) => format!("file:{}", name.to_string_lossy().escape_debug()),
+        _ => "stdin".to_owned(),
     }
 }
 

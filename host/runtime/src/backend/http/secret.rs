@@ -83,8 +83,9 @@ impl Secret {
     fn validate(&self, bytes: &[u8], origin: &Origin) -> Result<HeaderValue, String> {
         let mut value = HeaderValue::from_bytes(bytes.trim_ascii())
             .ok()
-            .filter(|value| !value.is_empty() && bytes.is_ascii())
-            .filter(|_| bytes.len() <= MAX_SECRET_BYTES)
+            .filter(|value| {
+                !value.is_empty() && bytes.is_ascii() && bytes.len() <= MAX_SECRET_BYTES
+            })
             .ok_or_else(|| {
                 format!("its value must be one line of 1 to {MAX_SECRET_BYTES} ASCII characters")
             })?;

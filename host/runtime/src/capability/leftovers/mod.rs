@@ -251,7 +251,8 @@ impl<'a, B: Backend> Leftovers<'a, B> {
     /// candidates or the time have run out.
     async fn admit(&self, remaining: usize, time: Duration) -> Result<Option<usize>, BackendError> {
         let backend = &self.guards.backend;
-        match NonZeroUsize::new(remaining.min(READ_CONCURRENCY)).filter(|_| !time.is_zero()) {
+        let wanted = if time.is_zero() { 0 } else { remaining };
+        match NonZeroUsize::new(wanted.min(READ_CONCURRENCY)) {
             Some(wanted) if !backend.is_dry_run() => {
                 let admitted = backend
                     .clock()

@@ -79,8 +79,9 @@ pub(crate) fn age(
         let updated = clock.date(value).and_then(|(mut cohort, age)| {
             cohort.ids.retain(|&id| {
                 let found = orphans.binary_search_by_key(&id, |orphan| orphan.id.0);
-                let Some(at) = found.ok().filter(|_| !exempt(ObjectId(id))) else {
-                    return false;
+                let at = match found {
+                    Ok(at) if !exempt(ObjectId(id)) => at,
+                    _ => return false,
                 };
                 // If two leaders recorded the object, use the shorter age.
                 if !std::mem::replace(&mut is_recorded[at], true)
@@ -154,7 +155,10 @@ pub(super) fn expendable(state: &State, candidates: &[Candidate]) -> Vec<Candida
     let cohorts = state.kv_scan(SEEN, None);
     let cohorts = cohorts.filter_map(|(_, value)| Cohort::decode(value));
     let unchanged = cohorts.filter_map(|cohort| {
-        let objects = sized(&cohort.ids, candidates).filter(|_| cohort.expendable != 0)?;
+        if cohort.expendable == 0 {
+            return None;
+        }
+        let objects = sized(&cohort.ids, candidates)?;
         (fingerprint(objects.iter().copied()) == cohort.expendable).then_some(objects)
     });
     let mut all = Vec::from_iter(unchanged.flatten());

@@ -139,7 +139,8 @@ impl Queue {
             })
             .take(limit)
             .collect();
-        self.cursor = due.last().copied().filter(|_| due.len() == limit);
+        let is_full = due.len() == limit;
+        self.cursor = if is_full { due.last().copied() } else { None };
         (due, self.cursor.is_some())
     }
 

@@ -165,10 +165,10 @@ async fn supersede_archive(
         )
         .await?;
     }
-    Ok(lineage
-        .supersedes
-        .filter(|_| has_diverged)
-        .map(|it| it.chain))
+    if !has_diverged {
+        return Ok(None);
+    }
+    Ok(lineage.supersedes.map(|it| it.chain))
 }
 
 /// A full listing, compared with the catalog.

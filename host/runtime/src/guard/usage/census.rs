@@ -272,9 +272,11 @@ impl Census {
             .saturating_sub(self.trash.objects);
         let candidates = orphaned + self.tally(Reserved).reclaimable_objects;
         let breaker = orphans.breaker(candidates, self.data_objects);
-        let undecided = require_confirmed(state)
-            .err()
-            .filter(|_| state.is_ambiguous());
+        let undecided = if state.is_ambiguous() {
+            require_confirmed(state).err()
+        } else {
+            None
+        };
         let partial = (listed.is_err() || unreadable.is_some())
             .then(|| "orphans are deleted only after a complete scan".to_owned());
         for (category, found) in &mut usage.categories {

@@ -40,7 +40,7 @@ impl<B: Backend> Bucket<B> {
         let _live = backend.begin(&self.plugin, effect)?;
         // Closing the gate, unlike cancelling the call, lets the store abort its upload.
         let in_time = || backend.clock().boot() < deadline;
-        let gate = || backend.authority().filter(|_| in_time());
+        let gate = || if in_time() { backend.authority() } else { None };
         let composed = async {
             match backend.store().compose_file(&sized, &target, &gate).await {
                 Err(FileError::NotSent) if !in_time() => fail(

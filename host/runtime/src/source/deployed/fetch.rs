@@ -72,13 +72,13 @@ impl RevisionLoader {
             record,
             ..
         } = job;
-        let settings = match self.builtins.get(name).filter(|_| job.local) {
-            Some(builtin) => PluginSettings {
+        let settings = match self.builtins.get(name) {
+            Some(builtin) if job.local => PluginSettings {
                 enabled: record.enabled,
                 grants: record.grants.clone(),
                 ..builtin.settings.clone()
             },
-            None => record.settings().map_err(refused)?,
+            _ => record.settings().map_err(refused)?,
         };
         let (plugin, origin) = match (&record.module, &job.compiled) {
             (ModuleRef::Embedded, _) => {
