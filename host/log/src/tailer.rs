@@ -119,7 +119,9 @@ impl Tailer {
         let mut running = true;
         if let Some(recorded) = recorded {
             tracing::error!(health = %diverged(&recorded), "not following the log because of a recorded divergence");
-            running = self.wait_until_cleared(&mut applier, recorded, true).await;
+            running = self
+                .wait_until_cleared(&mut applier, recorded, Divergence::Recorded)
+                .await;
         }
         // A poll is never cancelled midway; its statements have timeouts.
         while running && !self.cancel.is_cancelled() {
@@ -133,7 +135,9 @@ impl Tailer {
                 PollOutcome::Idle | PollOutcome::Unreachable => {}
                 PollOutcome::Final => break,
                 PollOutcome::Diverged(recorded) => {
-                    running = self.wait_until_cleared(&mut applier, recorded, false).await;
+                    running = self
+                        .wait_until_cleared(&mut applier, recorded, Divergence::New)
+                        .await;
                     continue;
                 }
             }
@@ -182,12 +186,12 @@ impl Tailer {
         &mut self,
         applier: &mut Applier,
         record: DivergenceRecord,
-        mut recorded: bool,
+        mut divergence: Divergence,
     ) -> bool {
         self.health.send_replace(diverged(&record));
         self.pending.abandon();
         while !self.cancel.is_cancelled() {
-            let is_current = if recorded {
+            let is_current = if divergence == Divergence::Recorded {
                 let all = self.store.divergences().await;
                 all.map(|all| all.iter().any(|recorded| recorded.node == record.node))
             } else {
@@ -196,7 +200,7 @@ impl Tailer {
                 self.store.record_divergence(&record).await.map(|()| true)
             };
             match is_current {
-                Ok(true) => recorded = true,
+                Ok(true) => divergence = Divergence::Recorded,
                 Ok(false) => match self.reload(applier).await {
                     Ok(()) => return true,
                     Err(error) => match self.failed(applier, error) {
@@ -428,6 +432,13 @@ enum PollOutcome {
     Final,
     /// A snapshot contradicts this node.
     Diverged(DivergenceRecord),
+}
+
+/// Whether the database already has a divergence's record.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Divergence {
+    New,
+    Recorded,
 }
 
 /// The health status for a recorded divergence.

@@ -233,7 +233,9 @@ fn differing(one: &Record, other: &Record) -> Vec<&'static str> {
 
 /// The built-in plugins as a node with these would run them, after the revisions in `state`.
 pub(crate) fn builtins(configured: &[Builtin], standby: &[Builtin], state: &State) -> Vec<Builtin> {
-    let in_force = |builtin: &Builtin, loaded: bool| {
+    let is_loaded = |name: &str| configured.iter().any(|builtin| builtin.name == name);
+    let in_force = |builtin: &Builtin| {
+        let loaded = is_loaded(&builtin.name);
         let mut builtin = builtin.clone();
         match revision(state, &builtin.name) {
             None => return loaded.then_some(builtin),
@@ -246,11 +248,11 @@ pub(crate) fn builtins(configured: &[Builtin], standby: &[Builtin], state: &Stat
         }
         Some(builtin)
     };
-    let is_loaded = |name: &str| configured.iter().any(|builtin| builtin.name == name);
     let unloaded = standby.iter().filter(|builtin| !is_loaded(&builtin.name));
-    let loaded = configured.iter().filter_map(|it| in_force(it, true));
-    loaded
-        .chain(unloaded.filter_map(|it| in_force(it, false)))
+    configured
+        .iter()
+        .chain(unloaded)
+        .filter_map(in_force)
         .collect()
 }
 

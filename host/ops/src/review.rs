@@ -152,13 +152,24 @@ pub fn builtins(
     state: &State,
 ) -> Result<Vec<String>, Error> {
     let builtins = in_force::builtins(builtins, &services.standby, state);
-    rules(&builtins, services.picomq.is_none(), state)
+    let route = match services.picomq {
+        Some(_) => TrimRoute::Api,
+        None => TrimRoute::Log,
+    };
+    rules(&builtins, route, state)
 }
 
-/// [`builtins`] for nodes that do or do not trim through the log.
+/// How a node trims streams.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TrimRoute {
+    Api,
+    Log,
+}
+
+/// [`builtins`] for nodes that trim by this route.
 pub(crate) fn rules(
     builtins: &[Builtin],
-    through_log: bool,
+    route: TrimRoute,
     state: &State,
 ) -> Result<Vec<String>, Error> {
     let dialect = state.dialect();
@@ -180,6 +191,7 @@ pub(crate) fn rules(
             warnings.push(format!("the {plugin} rule for {prefix:?} matches no key"));
         }
     }
+    let through_log = route == TrimRoute::Log;
     let trimmed = prefixes(builtins, "trimmed-streams");
     let registry = std::cell::LazyCell::new(|| Registry::of(state));
     if through_log && !dialect.has_senders() && !trimmed.is_empty() {
@@ -206,7 +218,7 @@ pub(crate) fn rules(
 
 /// The configured values that the enabled plugins' schemas declare as prefixes of this kind, each
 /// after the name of its plugin.
-fn prefixes<'a>(builtins: &'a [Builtin], kind: &str) -> Vec<(&'a str, &'a str)> {
+pub(crate) fn prefixes<'a>(builtins: &'a [Builtin], kind: &str) -> Vec<(&'a str, &'a str)> {
     let mut found = Vec::new();
     for builtin in builtins.iter().filter(|it| it.settings.enabled) {
         let manifest = Manifest::of_module(&builtin.bytes).ok();

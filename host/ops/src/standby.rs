@@ -47,11 +47,10 @@ pub(crate) async fn configure(
         settings: record.settings().map_err(Error::refused(name))?,
     };
     builtin.settings.enabled = true;
+    let builtins = [builtin];
     // Only the nodes know whether they trim through the log.
-    report.notes = review::rules(&[builtin], false, &editor.log.view().state)?;
-    let rules = record.config.get("rules").and_then(|list| list.as_array());
-    let rules = rules.map_or(&[][..], Vec::as_slice);
-    for prefix in rules.iter().filter_map(|rule| rule["prefix"].as_str()) {
+    report.notes = review::rules(&builtins, review::TrimRoute::Api, &editor.log.view().state)?;
+    for (_, prefix) in review::prefixes(&builtins, "deleted-keys") {
         if !record.kv_prefixes.iter().any(|own| prefix.starts_with(own)) {
             report.notes.push(format!(
                 "the rule for {prefix:?} needs write access: aedile plugin grant {name} \
@@ -59,7 +58,7 @@ pub(crate) async fn configure(
             ));
         }
     }
-    if rules.iter().any(|rule| rule["streams"].is_string()) {
+    if !review::prefixes(&builtins, "trimmed-streams").is_empty() {
         let note = "each node needs --picomq-url to trim through PicoMQ";
         report.notes.push(note.to_owned());
     }

@@ -89,8 +89,8 @@ fn record(change: impl FnOnce(&mut Record)) {
     });
 }
 
-fn record_failure(text: String, permanent: bool) {
-    record(|record| record.response = Some(Response::Failed { text, permanent }));
+fn record_response(response: Response) {
+    record(|record| record.response = Some(response));
 }
 
 /// An HTTP client that records the responses.
@@ -142,7 +142,10 @@ impl RecordingClient {
                 }
             };
             let text = format!("no credentials: failed to get {what} from {host}: {why}");
-            record_failure(text, !temporary);
+            record_response(Response::Failed {
+                text,
+                permanent: !temporary,
+            });
             if !temporary || retries == CREDENTIAL_RETRIES {
                 return answer;
             }
@@ -169,7 +172,10 @@ impl HttpService for RecordingClient {
         let list = query.split('&').any(|field| field == "list-type=2");
         let writes = !request.method().is_safe();
         let copies = request.headers().contains_key("x-amz-copy-source");
-        record_failure("no response".into(), false);
+        record_response(Response::Failed {
+            text: "no response".into(),
+            permanent: false,
+        });
         let response = match self.inner.execute(request).await {
             Ok(response) => response,
             Err(error) => return Err(broken(error)),
@@ -257,7 +263,10 @@ fn write_refusal(status: u16, body: &[u8], copies: bool) -> Option<ErrorResponse
 
 fn broken(error: HttpError) -> HttpError {
     let text = line(&chain(&error));
-    record_failure(text, false);
+    record_response(Response::Failed {
+        text,
+        permanent: false,
+    });
     error
 }
 

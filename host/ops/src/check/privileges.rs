@@ -31,9 +31,14 @@ struct Need {
 
 impl Usage {
     fn needs(&self, table: &TableState, backend: Backend) -> Vec<Need> {
-        let need = |privileges, essential, consequence| Need {
+        let essential = |privileges, consequence| Need {
             privileges,
-            essential,
+            essential: true,
+            consequence,
+        };
+        let optional = |privileges, consequence| Need {
+            privileges,
+            essential: false,
             consequence,
         };
         let elects = self.lease_tables.contains(&table.name);
@@ -48,34 +53,26 @@ impl Usage {
             ("aedile_run" | "aedile_node", true) => &[],
             (_, true) => &[Select],
         };
-        let mut needs = vec![need(at_start, true, "a node cannot start")];
+        let mut needs = vec![essential(at_start, "a node cannot start")];
         needs.push(match table.name {
-            "meta_lease" if elects => need(&[Update], true, "a node cannot lead"),
-            "aedile_lease" if elects => need(&[Insert, Update], true, "a node cannot lead"),
-            "aedile_lease" if !self.lease_tables.is_empty() => need(
-                &[Insert, Update],
-                false,
-                "plugins on named leases cannot run",
-            ),
+            "meta_lease" if elects => essential(&[Update], "a node cannot lead"),
+            "aedile_lease" if elects => essential(&[Insert, Update], "a node cannot lead"),
+            "aedile_lease" if !self.lease_tables.is_empty() => {
+                optional(&[Insert, Update], "plugins on named leases cannot run")
+            }
             // An append withdraws its own uncommitted rows if a check fails.
             "meta_log" if backend == Backend::Mariadb => {
-                need(&[Delete], true, "a node cannot append")
+                essential(&[Delete], "a node cannot append")
             }
             "meta_log" if self.writes_snapshots => {
-                need(&[Delete], true, "the log cannot be truncated")
+                essential(&[Delete], "the log cannot be truncated")
             }
             "meta_snapshot" if self.writes_snapshots => {
-                need(&[Insert, Update], true, "snapshots cannot be written")
+                essential(&[Insert, Update], "snapshots cannot be written")
             }
-            "aedile_run" => need(
-                &[Select, Insert, Delete],
-                false,
-                "the run history cannot be kept",
-            ),
-            "aedile_node" => need(upsert, false, "the node list cannot be kept"),
-            "aedile_divergence" => {
-                need(upsert, false, "a divergence cannot be recorded or cleared")
-            }
+            "aedile_run" => optional(&[Select, Insert, Delete], "the run history cannot be kept"),
+            "aedile_node" => optional(upsert, "the node list cannot be kept"),
+            "aedile_divergence" => optional(upsert, "a divergence cannot be recorded or cleared"),
             _ => return needs,
         });
         needs

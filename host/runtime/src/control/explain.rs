@@ -144,7 +144,10 @@ pub fn explain(view: &View, object: ObjectId, history: ObjectHistory) -> Explain
     };
     explained.answer = answer(&explained, object >= state.next_object_id());
     if let Some(finding) = Uncommitted::read(state).get(object) {
-        explained.set_kept(finding.to_string(), true);
+        explained.set_kept(Aside {
+            reason: finding.to_string(),
+            waits: true,
+        });
     }
     explained
 }
@@ -171,15 +174,22 @@ impl Explained {
             return;
         }
         match uncommitted::inspect(store, state, [(id, None)]).await.pop() {
-            Some((_, Verdict::Uncommitted(finding))) => self.set_kept(finding.to_string(), true),
-            Some((_, Verdict::Unread(reason))) => self.set_kept(reason, false),
+            Some((_, Verdict::Uncommitted(finding))) => self.set_kept(Aside {
+                reason: finding.to_string(),
+                waits: true,
+            }),
+            Some((_, Verdict::Unread(reason))) => self.set_kept(Aside {
+                reason,
+                waits: false,
+            }),
             _ => {}
         }
     }
 
-    fn set_kept(&mut self, reason: String, waits: bool) {
+    fn set_kept(&mut self, kept: Aside) {
+        let reason = &kept.reason;
         self.answer = format!("it is not in the catalog, and the orphan sweep keeps it: {reason}");
-        self.aside = Some(Aside { reason, waits });
+        self.aside = Some(kept);
     }
 }
 

@@ -85,14 +85,16 @@ impl Election {
         }
     }
 
-    /// Contends for PicoMQ's row while this node is fit, where that is requested and allowed.
-    pub(crate) async fn occupy(&mut self, context: &NodeContext, eligible: bool) {
+    /// Contends for PicoMQ's row, where that is requested and allowed.
+    pub(crate) async fn occupy(&mut self, context: &NodeContext) {
         let options = self.keeper.options();
-        let wanted = eligible
-            && options.take_over
+        let wanted = options.take_over
             && options.name == LeaseName::own_row()
             && policy(context) == LeasePolicy::OnRequest;
-        if wanted && self.occupier.is_none() {
+        if !wanted {
+            return self.vacate(context).await;
+        }
+        if self.occupier.is_none() {
             let options = LeaseOptions {
                 name: LeaseName::Shared,
                 ..options.clone()
@@ -103,14 +105,19 @@ impl Election {
             }
         }
         self.update_reservation(context);
-        if let Some(occupier) = self.occupier.take_if(|_| !wanted) {
+    }
+
+    /// Stops contending for PicoMQ's row.
+    pub(crate) async fn vacate(&mut self, context: &NodeContext) {
+        self.update_reservation(context);
+        if let Some(occupier) = self.occupier.take() {
             occupier.stop().await;
         }
     }
 
     /// Gives up every row. The ticks must have ended.
     pub(crate) async fn stop(mut self, context: &NodeContext) {
-        self.occupy(context, false).await;
+        self.vacate(context).await;
         self.keeper.stop().await;
     }
 }

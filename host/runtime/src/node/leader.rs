@@ -166,7 +166,11 @@ impl Leader {
             .relocate()
             .await
             .and_then(|()| self.check_eligibility());
-        self.election.occupy(&self.context, eligible.is_ok()).await;
+        if eligible.is_ok() {
+            self.election.occupy(&self.context).await;
+        } else {
+            self.election.vacate(&self.context).await;
+        }
         let ineligible = eligible.as_ref().err().cloned();
         self.set_eligible(eligible);
         if let Some(reason) = ineligible {

@@ -56,7 +56,7 @@ pub(crate) async fn run(
         .relocate(context)
         .await
         .map_err(|reason| RuntimeError::Unavailable { reason })?;
-    election.occupy(context, true).await;
+    election.occupy(context).await;
     let keeper = &election.keeper;
     let held = AcquiredTerm::begin(context, keeper, wait, stop).await?;
     let node = &context.deps.options.node;

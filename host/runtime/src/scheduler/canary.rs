@@ -102,18 +102,24 @@ impl Progress {
         Step::Failed(error)
     }
 
-    /// Records a retry. `alone` means that the current version did not need one.
-    fn retried(&mut self, reason: &str, after: Duration, alone: bool) -> Step {
-        self.retries = if alone {
-            self.retries.saturating_add(1)
-        } else {
-            0
-        };
+    /// Records a retry that the current version did not need.
+    fn retried(&mut self, reason: &str, after: Duration) -> Step {
+        self.retries = self.retries.saturating_add(1);
         if self.retries >= MAX_RETRIES {
             return self.failed(format!(
                 "it asked for {MAX_RETRIES} retries in a row: {reason}"
             ));
         }
+        self.inconclusive(reason, after)
+    }
+
+    /// Records a retry that does not count against the canary.
+    fn postponed(&mut self, reason: &str, after: Duration) -> Step {
+        self.retries = 0;
+        self.inconclusive(reason, after)
+    }
+
+    fn inconclusive(&mut self, reason: &str, after: Duration) -> Step {
         let text = format!("canary tick will be retried: {reason}");
         let news = self
             .obstacle
@@ -269,7 +275,7 @@ pub(crate) async fn step(
         Ok(pinned) => pinned,
         Err(BackendError::LeaseLost) => return Step::Interrupted,
         Err(BackendError::Unavailable(reason)) => {
-            return update(&|progress| progress.retried(&reason, Duration::ZERO, false));
+            return update(&|progress| progress.postponed(&reason, Duration::ZERO));
         }
     };
     let seed = crate::model::entropy::tick_seed(loaded.plugin.digest(), view.index);
@@ -289,7 +295,7 @@ pub(crate) async fn step(
     if let Some(reason) = &records.outage
         && records.count == 0
     {
-        return update(&|progress| progress.retried(reason, Duration::ZERO, false));
+        return update(&|progress| progress.postponed(reason, Duration::ZERO));
     }
     let mut failure = ticked.end.failure;
     // A correct version may fail without the records that it asked for.
@@ -304,7 +310,10 @@ pub(crate) async fn step(
         }
         Some(Failure::Retry(after)) => {
             let alone = !loaded.canary_only && plan(loaded).await.0.end.failure.is_none();
-            return update(&|progress| progress.retried(text, after, alone));
+            if alone {
+                return update(&|progress| progress.retried(text, after));
+            }
+            return update(&|progress| progress.postponed(text, after));
         }
         None if ticked.end.lost => return Step::Interrupted,
         None => {}

@@ -88,8 +88,7 @@ impl Runtime {
         services: Services,
     ) -> BoxFuture<'static, Result<RuntimeHandle, RuntimeError>> {
         Box::pin(async move {
-            // Plugins that take longer continue loading in the background.
-            let opened = open(&options, &parts, &services, (options.catch_up, true)).await;
+            let opened = open(&options, &parts, &services, Lifetime::Node).await;
             let (sources, set) = match opened {
                 Ok(opened) => opened,
                 Err(error) => {
@@ -190,14 +189,7 @@ impl Runtime {
         stop: CancellationToken,
     ) -> LocalBoxFuture<'static, Result<WithReclaimed<Outcome>, RuntimeError>> {
         Box::pin(async move {
-            let set = match open(
-                &options,
-                &parts,
-                &services,
-                (load_timeout(&parts.engine), false),
-            )
-            .await
-            {
+            let set = match open(&options, &parts, &services, Lifetime::Pass).await {
                 Ok((_, set)) => set,
                 Err(error) => {
                     close(parts.keeper, parts.log).await;
@@ -219,11 +211,18 @@ impl Runtime {
     }
 }
 
+/// How long a runtime lives.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Lifetime {
+    Node,
+    Pass,
+}
+
 async fn open(
     options: &RuntimeOptions,
     parts: &Parts,
     services: &Services,
-    (bound, follows): (Duration, bool),
+    lifetime: Lifetime,
 ) -> Result<(Sources, PluginSet), RuntimeError> {
     options.validate()?;
     let state = parts.log.view().state.clone();
@@ -236,8 +235,12 @@ async fn open(
         state: &state,
         store: parts.store.clone(),
         standby: &services.standby,
-        bound,
-        follows,
+        bound: match lifetime {
+            // Plugins that take longer continue loading in the background.
+            Lifetime::Node => options.catch_up,
+            Lifetime::Pass => load_timeout(&parts.engine),
+        },
+        follows: lifetime == Lifetime::Node,
     };
     Sources::open(options, engine, clock, origin).await
 }
