@@ -66,8 +66,8 @@ impl RecentViews {
 
     /// The view of an index, if it is still there.
     pub(crate) fn at(&self, index: u64) -> Option<&View> {
-        let place = self.views.partition_point(|(view, _)| view.index < index);
-        let (view, _) = self.views.get(place)?;
+        let position = self.views.partition_point(|(view, _)| view.index < index);
+        let (view, _) = self.views.get(position)?;
         (view.index == index).then_some(view)
     }
 }

@@ -86,8 +86,8 @@ fn violations(error: &ValidationError<'_, '_>, found: &mut Vec<String>) {
         }
         return;
     }
-    let place = error.instance_location.to_string();
-    let place = if place.is_empty() { "/" } else { &place };
+    let location = error.instance_location.to_string();
+    let location = if location.is_empty() { "/" } else { &location };
     let reason = match &error.kind {
         ErrorKind::AdditionalProperties { got } => format!(
             "unknown {}",
@@ -99,7 +99,7 @@ fn violations(error: &ValidationError<'_, '_>, found: &mut Vec<String>) {
         ErrorKind::FalseSchema => "no value is allowed here".to_owned(),
         kind => kind.to_string(),
     };
-    found.push(format!("  {}: {reason}", place.escape_debug()));
+    found.push(format!("  {}: {reason}", location.escape_debug()));
 }
 
 #[cfg(test)]

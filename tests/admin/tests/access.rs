@@ -203,9 +203,9 @@ async fn a_client_that_stops_reading_is_disconnected() {
 async fn listen_addresses_are_validated_and_public_ones_require_the_token() {
     let env = Environment::new(Kind::Sqlite, 1, 0).await;
     let storage = env.storage();
-    let place = ["run", "--meta-url", env.url(), "--storage", &storage];
+    let cluster_flags = ["run", "--meta-url", env.url(), "--storage", &storage];
     let ended = |code: i32, more: &[&str], parts: &[&str]| {
-        let output = binary::run(&[&place[..], more].concat());
+        let output = binary::run(&[&cluster_flags[..], more].concat());
         let text = String::from_utf8_lossy(&output.stderr).into_owned();
         assert_eq!(output.status.code(), Some(code), "{text}");
         for part in parts {

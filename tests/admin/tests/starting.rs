@@ -100,9 +100,9 @@ async fn a_waiting_node_enforces_access_checks() {
     let url = format!("postgres://pico@127.0.0.1:{}/pico", closed_port());
     let storage = env.storage();
     let wait = |name: &str, listen: &str| {
-        let place = ["--meta-url", &url, "--storage", &storage];
+        let cluster_flags = ["--meta-url", &url, "--storage", &storage];
         let admin = ["--admin", listen, "--admin-token", TOKEN];
-        Node::start(name, env.dir(), &[place, admin].concat())
+        Node::start(name, env.dir(), &[cluster_flags, admin].concat())
     };
     // Host and origin checks apply.
     let anna = wait("anna", "127.0.0.1:0");
@@ -143,9 +143,9 @@ async fn a_nonexistent_database_fails_startup() {
     for kind in [Kind::Postgres, Kind::Mariadb] {
         let database = Database::create(kind).await.unwrap();
         let url = database.url();
-        let (place, _) = url.rsplit_once('/').unwrap();
+        let (base_url, _) = url.rsplit_once('/').unwrap();
         let env = Environment::new(Kind::Sqlite, 1, 0).await;
-        let (url, storage) = (format!("{place}/there_is_none"), env.storage());
+        let (url, storage) = (format!("{base_url}/there_is_none"), env.storage());
         let args = [
             "run",
             "--admin",

@@ -13,7 +13,7 @@ use aedile_tests_support::guests::Double;
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 
-use crate::figures::engine;
+use crate::benchmarks::engine;
 use crate::{hostile, node};
 
 /// A shipped Rust plugin.

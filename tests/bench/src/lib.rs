@@ -1,7 +1,7 @@
 //! Benchmarks that compare Aedile with a baseline from the same run, and with a target.
 //!
 //! Aedile and the baseline run alternately, so that machine noise affects both. Each result is
-//! the median of its runs. Each file in `figures` holds one benchmark, and [`ALL`] lists them.
+//! the median of its runs. Each file in `measurements` holds one benchmark, and [`ALL`] lists them.
 //! `native/` builds the cleaner's source against the host's types, so that it runs without the
 //! Wasm boundary.
 //!
@@ -9,15 +9,15 @@
 //! and produces its measurements.
 
 mod bare;
+mod benchmarks;
 pub mod child;
 mod cleaning;
 mod context;
 mod database;
 mod durations;
-mod figure;
-mod figures;
 mod hostile;
 mod measure;
+mod measurement;
 mod native;
 mod node;
 mod numbers;
@@ -29,7 +29,7 @@ mod stores;
 mod waiting;
 mod world;
 
+pub use benchmarks::{ALL, Bench};
 pub use context::{Context, Scale};
-pub use figure::{Bar, Figure, Samples, Unit};
-pub use figures::{ALL, Bench};
+pub use measurement::{Bar, Measurement, Samples, Unit};
 pub use report::{Page, table};

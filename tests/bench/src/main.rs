@@ -61,13 +61,16 @@ async fn main() -> anyhow::Result<()> {
     let mut missed = 0;
     for bench in chosen {
         let began = context.now();
-        let figures = (bench.run)(&context)
+        let measurements = (bench.run)(&context)
             .await
             .with_context(|| format!("benchmark {}", bench.name))?;
         let ran = format!("{}, {:.0} s", now()?, context.since(began).as_secs_f64());
-        println!("{} ({ran})\n{}", bench.name, table(&figures));
-        missed += figures.iter().filter(|f| f.holds() == Some(false)).count();
-        page.set(bench.name, bench.about, &ran, &figures);
+        println!("{} ({ran})\n{}", bench.name, table(&measurements));
+        missed += measurements
+            .iter()
+            .filter(|f| f.holds() == Some(false))
+            .count();
+        page.set(bench.name, bench.about, &ran, &measurements);
         // Write after each benchmark, so that an interrupted run keeps its results.
         if let Some(path) = &arguments.write {
             let names: Vec<_> = ALL.iter().map(|bench| bench.name).collect();

@@ -56,7 +56,7 @@ impl Endpoints {
 /// of keys listed. With `deletes` it has no grace period, and every orphan must go.
 pub(crate) async fn sweep(
     clock: &SharedClock,
-    place: Endpoints,
+    endpoints: Endpoints,
     deletes: bool,
 ) -> anyhow::Result<usize> {
     let mut options = RuntimeOptions::default();
@@ -65,7 +65,7 @@ pub(crate) async fn sweep(
     }
     let module = Module::load(clock).await?;
     let ticks = module
-        .begin_with(options, &place.url()?, place.store(clock)?, clock)
+        .begin_with(options, &endpoints.url()?, endpoints.store(clock)?, clock)
         .await?;
     let (mut host, _) = ticks.host("orphans").await?;
     let mut deleted = 0;
@@ -89,10 +89,10 @@ pub(crate) async fn sweep(
 }
 
 /// Starts a term that has loaded no plugin.
-pub(crate) async fn term(clock: &SharedClock, place: &Endpoints) -> anyhow::Result<Ticks> {
+pub(crate) async fn term(clock: &SharedClock, endpoints: &Endpoints) -> anyhow::Result<Ticks> {
     let engine = Engine::new(EngineOptions::default(), clock.clone())?;
-    let (options, store) = (RuntimeOptions::default(), place.store(clock)?);
-    cleaning::begin(engine.into(), options, &place.url()?, store, clock).await
+    let (options, store) = (RuntimeOptions::default(), endpoints.store(clock)?);
+    cleaning::begin(engine.into(), options, &endpoints.url()?, store, clock).await
 }
 
 /// Does the work of the plugin `parts`. Returns the number of parts that still wait.
@@ -108,8 +108,8 @@ pub(crate) async fn reclaim_in(ticks: &Ticks) -> anyhow::Result<usize> {
 }
 
 /// [`reclaim_in`] a term of its own, which verifies the store first.
-pub(crate) async fn reclaim(clock: &SharedClock, place: Endpoints) -> anyhow::Result<usize> {
-    let ticks = term(clock, &place).await?;
+pub(crate) async fn reclaim(clock: &SharedClock, endpoints: Endpoints) -> anyhow::Result<usize> {
+    let ticks = term(clock, &endpoints).await?;
     anyhow::ensure!(!ticks.is_store_refused().await?, "the store is refused");
     let waiting = reclaim_in(&ticks).await;
     ticks.end().await;
@@ -124,10 +124,10 @@ fn answer<T>(call: Result<Result<T, impl Debug>, aedile_engine::Fatal>) -> anyho
 }
 
 /// Measures the store and returns the number of objects.
-pub(crate) async fn usage(clock: &SharedClock, place: Endpoints) -> anyhow::Result<usize> {
+pub(crate) async fn usage(clock: &SharedClock, endpoints: Endpoints) -> anyhow::Result<usize> {
     let (reader, store) = (
-        Reader::open(&place.url()?, clock).await?,
-        place.store(clock)?,
+        Reader::open(&endpoints.url()?, clock).await?,
+        endpoints.store(clock)?,
     );
     let (usage, _) = Scan::default()
         .run(&reader, &store, OrphanOptions::default(), clock)
@@ -140,13 +140,16 @@ pub(crate) async fn usage(clock: &SharedClock, place: Endpoints) -> anyhow::Resu
 
 /// Archives a snapshot as the leader. Returns the seconds that it took, and the longest time for
 /// which the lease went without a renewal meanwhile.
-pub(crate) async fn archive(clock: &SharedClock, place: Endpoints) -> anyhow::Result<(f64, f64)> {
+pub(crate) async fn archive(
+    clock: &SharedClock,
+    endpoints: Endpoints,
+) -> anyhow::Result<(f64, f64)> {
     let module = Module::load(clock).await?;
     let ticks = module
-        .begin(&place.url()?, place.store(clock)?, clock)
+        .begin(&endpoints.url()?, endpoints.store(clock)?, clock)
         .await?;
     let (reader, done) = (
-        Reader::open(&place.url()?, clock).await?,
+        Reader::open(&endpoints.url()?, clock).await?,
         CancellationToken::new(),
     );
     let write = async {
@@ -175,27 +178,32 @@ pub(crate) async fn archive(clock: &SharedClock, place: Endpoints) -> anyhow::Re
             }
         }
     };
-    let figures = tokio::try_join!(write, watch)?;
+    let measurements = tokio::try_join!(write, watch)?;
     reader.close().await;
     ticks.end().await;
-    Ok(figures)
+    Ok(measurements)
 }
 
 /// The cluster as an operator's commands reach it.
-pub(crate) fn operator(place: &Endpoints) -> anyhow::Result<aedile_ops::Cluster> {
+pub(crate) fn operator(endpoints: &Endpoints) -> anyhow::Result<aedile_ops::Cluster> {
     let keys = [
         ("AWS_ACCESS_KEY_ID", ACCESS_KEY_ID),
         ("AWS_SECRET_ACCESS_KEY", SECRET_ACCESS_KEY),
     ];
     let keys = keys.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    let mut cluster = aedile_ops::Cluster::new(place.url()?);
-    cluster.storage = Some(place.storage.parse::<StorageUri>()?.with_variables(keys));
+    let mut cluster = aedile_ops::Cluster::new(endpoints.url()?);
+    cluster.storage = Some(
+        endpoints
+            .storage
+            .parse::<StorageUri>()?
+            .with_variables(keys),
+    );
     Ok(cluster)
 }
 
 /// Restores into a new database, and returns the number of streams.
-pub(crate) async fn restore(place: Endpoints) -> anyhow::Result<usize> {
-    let cluster = operator(&place)?;
+pub(crate) async fn restore(endpoints: Endpoints) -> anyhow::Result<usize> {
+    let cluster = operator(&endpoints)?;
     let report = cluster.restore(true, &Default::default()).await?;
     let is_whole = report.streams.iter().all(|stream| stream.gaps.is_empty());
     anyhow::ensure!(is_whole, "the restore has gaps");
@@ -203,8 +211,8 @@ pub(crate) async fn restore(place: Endpoints) -> anyhow::Result<usize> {
 }
 
 /// Lists every key, page by page, and returns the count.
-pub(crate) async fn list(clock: &SharedClock, place: Endpoints) -> anyhow::Result<usize> {
-    let store = place.store(clock)?;
+pub(crate) async fn list(clock: &SharedClock, endpoints: Endpoints) -> anyhow::Result<usize> {
+    let store = endpoints.store(clock)?;
     let mut listed = 0;
     let mut last: Option<String> = None;
     loop {
@@ -227,10 +235,10 @@ pub(crate) struct Drained {
 }
 
 /// Drains the queue, measuring from the first tick to the end of the last.
-pub(crate) async fn drain(clock: &SharedClock, place: Endpoints) -> anyhow::Result<Drained> {
+pub(crate) async fn drain(clock: &SharedClock, endpoints: Endpoints) -> anyhow::Result<Drained> {
     let module = Module::load(clock).await?;
     let ticks = module
-        .begin(&place.url()?, place.store(clock)?, clock)
+        .begin(&endpoints.url()?, endpoints.store(clock)?, clock)
         .await?;
     let marks = || ticks.log().view().state.counts().marks;
     let before = marks();
@@ -262,10 +270,10 @@ fn cpu() -> anyhow::Result<f64> {
 }
 
 /// Holds the lease and cleans until standard input ends.
-pub(crate) async fn clean(clock: &SharedClock, place: Endpoints) -> anyhow::Result<()> {
+pub(crate) async fn clean(clock: &SharedClock, endpoints: Endpoints) -> anyhow::Result<()> {
     let module = Module::load(clock).await?;
     let ticks = module
-        .begin(&place.url()?, place.store(clock)?, clock)
+        .begin(&endpoints.url()?, endpoints.store(clock)?, clock)
         .await?;
     let stop = other::ready();
     while !stop.is_cancelled() {

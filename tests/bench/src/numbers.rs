@@ -177,7 +177,7 @@ fn ids(objects: u64, after: Option<u32>) -> impl Iterator<Item = u64> {
     let from = after.map_or(0, |after| (u64::from(after) / step + 1) * step);
     (from..1 << 32)
         .step_by(usize::try_from(step).unwrap_or(usize::MAX))
-        .map(|place| u64::from(backwards(place as u32)))
+        .map(|position| u64::from(backwards(position as u32)))
         .filter(move |&id| id < objects)
 }
 

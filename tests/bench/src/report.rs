@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use crate::{Bar, Figure, Samples, Unit};
+use crate::{Bar, Measurement, Samples, Unit};
 
 /// The minimum number of runs for a meaningful 99th percentile.
 const MANY: usize = 100;
@@ -19,35 +19,37 @@ const HEAD: [&str; 7] = [
 ];
 
 /// Formats measurements as a Markdown table.
-pub fn table(figures: &[Figure]) -> String {
+pub fn table(measurements: &[Measurement]) -> String {
     let mut text = String::new();
     let _ = writeln!(text, "| {} |", HEAD.join(" | "));
     let _ = writeln!(text, "|{}", "---|".repeat(HEAD.len()));
-    for figure in figures {
-        let _ = writeln!(text, "| {} |", cells(figure).join(" | "));
+    for measurement in measurements {
+        let _ = writeln!(text, "| {} |", cells(measurement).join(" | "));
     }
     text
 }
 
-fn cells(figure: &Figure) -> [String; 7] {
-    let unit = figure.unit;
-    let product = &figure.product;
+fn cells(measurement: &Measurement) -> [String; 7] {
+    let unit = measurement.unit;
+    let product = &measurement.product;
     [
-        figure.what.clone(),
+        measurement.what.clone(),
         format!("{} {unit}", number(product.median())),
         range(product),
-        figure
+        measurement
             .baseline
             .as_ref()
             .map_or_else(String::new, |(name, samples)| {
                 format!("{} {unit} ({name})", number(samples.median()))
             }),
-        figure
+        measurement
             .ratio()
             .filter(|ratio| ratio.is_finite())
             .map_or_else(String::new, |ratio| format!("{ratio:.2}")),
-        figure.bar.map_or_else(String::new, |bar| must(bar, unit)),
-        match figure.holds() {
+        measurement
+            .bar
+            .map_or_else(String::new, |bar| must(bar, unit)),
+        match measurement.holds() {
             None => String::new(),
             Some(true) => "yes".to_owned(),
             Some(false) => "**no**".to_owned(),
@@ -123,10 +125,10 @@ impl Page {
     }
 
     /// Sets a benchmark's section: its description, when it ran, and its measurements.
-    pub fn set(&mut self, name: &str, about: &str, ran: &str, figures: &[Figure]) {
+    pub fn set(&mut self, name: &str, about: &str, ran: &str, measurements: &[Measurement]) {
         let text = format!(
             "{about}\n\n`cargo run --release -p aedile-tests-bench -- {name}`, {ran}\n\n{}",
-            table(figures).trim_end()
+            table(measurements).trim_end()
         );
         self.sections.insert(name.to_owned(), text);
     }
@@ -174,8 +176,8 @@ mod tests {
 
     #[test]
     fn a_page_keeps_the_sections_that_did_not_run() {
-        let figure = |runs: f64| {
-            [Figure::new(
+        let measurement = |runs: f64| {
+            [Measurement::new(
                 "x",
                 Unit::Seconds,
                 [runs].into_iter().collect(),
@@ -184,13 +186,13 @@ mod tests {
         let machine = [("machine", "one".to_owned())];
         let names = ["append", "deploy"];
         let mut page = Page::default();
-        page.set("deploy", "About it.", "monday", &figure(1.0));
-        page.set("append", "About it.", "monday", &figure(2.0));
+        page.set("deploy", "About it.", "monday", &measurement(1.0));
+        page.set("append", "About it.", "monday", &measurement(2.0));
         let before = page.text(&machine, &names);
 
         let mut page = Page::parse(&before);
         assert_eq!(page.text(&machine, &names), before);
-        page.set("append", "About it.", "tuesday", &figure(3.0));
+        page.set("append", "About it.", "tuesday", &measurement(3.0));
         let after = page.text(&machine, &names);
         let (append, deploy) = after.split_once("## deploy").unwrap();
         assert!(
@@ -212,7 +214,7 @@ mod tests {
 
     #[test]
     fn a_bar_that_does_not_hold_stands_out() {
-        let figure = Figure::new(
+        let measurement = Measurement::new(
             "reads",
             Unit::PerSecond("rows"),
             [10.0].into_iter().collect(),
@@ -220,6 +222,6 @@ mod tests {
         .beside("slow", [20.0].into_iter().collect())
         .must(Bar::RatioAtLeast(1.0));
         let line = "| reads | 10 rows/s | 10 to 10 (1 runs) | 20 rows/s (slow) | 0.50 | ratio ≥ 1 | **no** |";
-        assert!(table(&[figure]).contains(line));
+        assert!(table(&[measurement]).contains(line));
     }
 }

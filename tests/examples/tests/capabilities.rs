@@ -14,7 +14,7 @@ use aedile_tests_examples::{Language, Pair, build, engine};
 use aedile_tests_support::databases::Kind;
 use aedile_tests_support::environment::BOUND;
 use aedile_tests_support::mock_api::{Api, name, topic};
-use aedile_tests_support::picomq::{NODE, Picomq, assert_says, register};
+use aedile_tests_support::picomq::{NODE, Picomq, assert_contains, register};
 use aedile_tests_support::wait::until;
 use serde_json::{Value, json};
 
@@ -121,13 +121,13 @@ async fn records_are_read_from_the_owner_including_its_write_ahead_log() {
                 ))
                 .await;
         });
-        assert_says(&read.await, expected);
+        assert_contains(&read.await, expected);
     }
-    assert_says(
+    assert_contains(
         &served(&pair, json!({"read": [0, 10, 1]}), head(&api, 9)).await,
         "past the end",
     );
-    assert_says(
+    assert_contains(
         &call(&pair, json!({"read": [7, 0, 1]})).await,
         "has no name",
     );
@@ -159,7 +159,7 @@ async fn records_are_read_from_the_owner_including_its_write_ahead_log() {
             .reply_with("200 OK\r\nPico-Next-Seq: 8", records)
             .await;
     });
-    assert_says(&replaced.await, "has been deleted");
+    assert_contains(&replaced.await, "has been deleted");
     api.assert_idle();
 }
 
@@ -173,7 +173,7 @@ async fn a_conditional_delete_seals_first_and_stops_if_the_stream_has_moved() {
         (json!([[0, 9], [1, 0]]), "must list exactly"),
         (json!([[0, 9], [0, 8]]), "twice"),
     ] {
-        assert_says(
+        assert_contains(
             &call(&pair, json!({"delete-at": ["/a", ends]})).await,
             reason,
         );
@@ -188,12 +188,12 @@ async fn a_conditional_delete_seals_first_and_stops_if_the_stream_has_moved() {
         api.identify(&mut pico, "/").await;
         head(&api, 10).await;
     });
-    assert_says(&moved.await, "ends at offset 10, not at 9");
-    assert_says(
+    assert_contains(&moved.await, "ends at offset 10, not at 9");
+    assert_contains(
         &served(&pair, delete(), seal("412 Precondition Failed")).await,
         "has received data",
     );
-    assert_says(
+    assert_contains(
         &served(&pair, delete(), seal("403 Forbidden")).await,
         "answered 403",
     );
@@ -201,7 +201,7 @@ async fn a_conditional_delete_seals_first_and_stops_if_the_stream_has_moved() {
         seal("200 OK").await;
         head(&api, 10).await;
     });
-    assert_says(&moved.await, "ends at offset 10, not at 9");
+    assert_contains(&moved.await, "ends at offset 10, not at 9");
 
     let deleted = served(&pair, delete(), async {
         seal("200 OK").await;
@@ -267,13 +267,13 @@ async fn files_are_composed_within_a_quota_that_survives_a_failover() {
         (json!({"compose": [["a", "b", "a"], "a"]}), "Ok(8)"),
         (json!({"put": ["c", "678"]}), over),
     ] {
-        assert_says(&call(&pair, input).await, expected);
+        assert_contains(&call(&pair, input).await, expected);
     }
     let file = pico.dir().join("objects/aedile/data/capabilities/a");
     assert_eq!(fs::read_to_string(file).unwrap(), "12345123");
 
     pair.kill_leader().await;
-    assert_says(&call(&pair, json!({"put": ["c", "678"]})).await, over);
+    assert_contains(&call(&pair, json!({"put": ["c", "678"]})).await, over);
     call(&pair, json!({"delete": "b"})).await;
     assert_eq!(call(&pair, json!({"put": ["c", "678"]})).await, "Ok(())");
 }
@@ -347,9 +347,9 @@ async fn wasi_http_has_the_grant_origins_secrets_and_limits_of_http_send() {
             &json!({"post": [0, 0, unlisted.url().replace("http://", "")]}),
         )
         .await;
-    assert_says(&run.summary, "HttpRequestDenied");
-    assert_says(&run.detail["log"].to_string(), "--http-allow capabilities=");
-    assert_says(
+    assert_contains(&run.summary, "HttpRequestDenied");
+    assert_contains(&run.detail["log"].to_string(), "--http-allow capabilities=");
+    assert_contains(
         &call(&pair, json!({"post": [0, 2 << 20, authority]})).await,
         "host-call-bytes limit",
     );
@@ -362,7 +362,7 @@ async fn wasi_http_has_the_grant_origins_secrets_and_limits_of_http_send() {
                 .await;
         }
     });
-    assert_says(&hoarded.await, "16 requests are open");
+    assert_contains(&hoarded.await, "16 requests are open");
     server.assert_idle();
     unlisted.assert_idle();
 }

@@ -17,7 +17,7 @@ use aedile_tests_support::databases::Kind;
 use aedile_tests_support::environment::BOUND;
 use aedile_tests_support::guests::{Behaviour, Double, Trial, first};
 use aedile_tests_support::operator::Module;
-use aedile_tests_support::picomq::{Picomq, assert_says};
+use aedile_tests_support::picomq::{Picomq, assert_contains};
 use aedile_tests_support::wait::{clock, until};
 use serde_json::json;
 
@@ -64,7 +64,7 @@ impl Guest {
     /// Asserts that `message` has the error's text and a line of the source that raises it.
     fn assert_located(&self, message: &str) {
         println!("{message}");
-        assert_says(message, "boom");
+        assert_contains(message, "boom");
         let (file, text) = &self.source;
         let located = (1..).zip(text.lines()).any(|(number, line)| {
             line.contains("boom") && message.contains(&format!("{file}:{number}"))
@@ -92,7 +92,7 @@ impl Guest {
             (r#"{"top":1"#, "configuration"),
             (r#"{"top":1}x"#, "configuration"),
         ] {
-            assert_says(&validate(config).await.unwrap().unwrap_err(), word);
+            assert_contains(&validate(config).await.unwrap().unwrap_err(), word);
         }
         for config in ["{}", r#" { "top" : 100 } "#, "{\"\\u0074op\":\t7}"] {
             assert_eq!(validate(config).await, Ok(Ok(())), "{config}");
@@ -170,7 +170,7 @@ impl Guest {
             })
             .await;
             assert_eq!(restored.record.config["case"], "bucket");
-            assert_says(&restored.record.why, cause);
+            assert_contains(&restored.record.why, cause);
         }
     }
 
@@ -253,7 +253,7 @@ impl Guest {
     /// No files or environment, and `exit` fails the tick.
     async fn check_process(&self) {
         self.expect("sandbox", "done: ok").await;
-        assert_says(&trap(self.tick("exit").await.end).to_lowercase(), "exit");
+        assert_contains(&trap(self.tick("exit").await.end).to_lowercase(), "exit");
     }
 
     /// In a dynamic language, only a call shows that an interface is bound.
@@ -278,11 +278,11 @@ impl Guest {
             ("package-slack-certificate", "certfile"),
         ] {
             let message = trap(self.tick(case).await.end);
-            assert_says(
+            assert_contains(
                 &message,
                 &format!("cannot change TLS settings ({settings})"),
             );
-            assert_says(&message, "verifies the server (packages.py:");
+            assert_contains(&message, "verifies the server (packages.py:");
         }
     }
 }
@@ -306,7 +306,7 @@ async fn c() {
     let guest = Guest::build(Language::C, "c", "plugin.c").await;
     guest.check_standard_library().await;
     guest.check_process().await;
-    assert_says(&trap(guest.tick("abort").await.end), "aedile_tick");
+    assert_contains(&trap(guest.tick("abort").await.end), "aedile_tick");
     let log = Double::from(guest.tick("binary").await.host).log;
     assert_eq!(log[0].1, "? ??? ✓ ??");
     guest.check_core().await;

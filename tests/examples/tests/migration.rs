@@ -5,7 +5,7 @@
 use aedile_state::Dialect;
 use aedile_tests_examples::{Language, build};
 use aedile_tests_support::databases::Kind;
-use aedile_tests_support::picomq::{Picomq, assert_says};
+use aedile_tests_support::picomq::{Picomq, assert_contains};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn state_is_converted_once_and_can_be_converted_back() {
@@ -24,20 +24,20 @@ async fn state_is_converted_once_and_can_be_converted_back() {
         plugin("logs checkpoint")
     };
     plugin("deploy DIR/v1.wasm --grant commands.put-kv");
-    assert_says(&pass(), "first run");
+    assert_contains(&pass(), "first run");
     let seconds = plugin("keys get checkpoint last-run");
 
     plugin("deploy DIR/v2.wasm --grant commands.delete-kv");
-    assert_says(&pass(), &format!("last ran at {seconds}000 ms"));
-    assert_says(&plugin("keys list checkpoint"), "1 key, state version 2");
+    assert_contains(&pass(), &format!("last ran at {seconds}000 ms"));
+    assert_contains(&plugin("keys list checkpoint"), "1 key, state version 2");
 
     // A crash between the two steps leaves both keys.
     plugin("keys set checkpoint last-run 7");
     plugin("keys set checkpoint last-run-ms 7000");
-    assert_says(&pass(), "last ran at 7000 ms");
-    assert_says(&plugin("keys list checkpoint"), "1 key,");
+    assert_contains(&pass(), "last ran at 7000 ms");
+    assert_contains(&plugin("keys list checkpoint"), "1 key,");
 
-    assert_says(
+    assert_contains(
         &pico.aedile(6, "plugin rollback checkpoint"),
         "has version 2",
     );
@@ -47,5 +47,5 @@ async fn state_is_converted_once_and_can_be_converted_back() {
     plugin("keys set-version checkpoint 1");
     plugin("rollback checkpoint");
     plugin("enable checkpoint");
-    assert_says(&pass(), "last ran at 9 s");
+    assert_contains(&pass(), "last ran at 9 s");
 }

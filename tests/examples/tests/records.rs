@@ -7,7 +7,7 @@ use std::fs;
 use aedile_tests_examples::{Language, build};
 use aedile_tests_support::binary::{self, Node};
 use aedile_tests_support::environment::BOUND;
-use aedile_tests_support::picomq::assert_says;
+use aedile_tests_support::picomq::assert_contains;
 use aedile_tests_support::record_server::{Fault, RecordServer};
 use aedile_tests_support::wait::until;
 use serde_json::{Value, json};
@@ -75,9 +75,9 @@ impl Cluster {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_append_is_limited_by_its_offset_size_and_prefix() {
     let cluster = Cluster::start(3).await;
-    assert_says(&cluster.deploy(&MODULE, &json!({}), ""), "exit 0");
+    assert_contains(&cluster.deploy(&MODULE, &json!({}), ""), "exit 0");
     let check = binary::run_with(&["check"], &cluster.variables()[..2]);
-    assert_says(
+    assert_contains(
         &binary::unwrapped(&String::from_utf8_lossy(&check.stdout)),
         "fail without PicoMQ's API",
     );
@@ -99,7 +99,7 @@ async fn an_append_is_limited_by_its_offset_size_and_prefix() {
         ),
         (json!({"append": [1, 1, 3, 0]}), "internal"),
     ] {
-        assert_says(&cluster.call(&input), expected);
+        assert_contains(&cluster.call(&input), expected);
     }
     for (fault, offset, expected) in [
         (Fault::Refused(403), 2, "must allow the operation Append"),
@@ -107,26 +107,26 @@ async fn an_append_is_limited_by_its_offset_size_and_prefix() {
         (Fault::LostResponse, 3, "Unknown"),
     ] {
         cluster.server.contents().faults.push_back(fault);
-        assert_says(
+        assert_contains(
             &cluster.call(&json!({"append": [1, 1, 5, offset]})),
             expected,
         );
     }
     for grant in ["", ":", ":out", ":/out*", ":/_sys"] {
-        assert_says(
+        assert_contains(
             &cluster.aedile(&format!("plugin grant capabilities records.append{grant}")),
             "exit 2",
         );
     }
-    assert_says(
+    assert_contains(
         &cluster.aedile("plugin grant capabilities records.append:/other"),
         "exit 0",
     );
-    assert_says(
+    assert_contains(
         &cluster.aedile("plugin revoke capabilities records.append:/out"),
         "exit 0",
     );
-    assert_says(&cluster.call(&json!({"append": [1, 1, 5, 4]})), "Denied");
+    assert_contains(&cluster.call(&json!({"append": [1, 1, 5, 4]})), "Denied");
     let lengths = Vec::from_iter(cluster.server.contents().streams.values().map(Vec::len));
     assert_eq!(lengths, [0, 3, 4, 3]);
 }
@@ -142,11 +142,11 @@ async fn dry_runs_read_records_unless_that_extends_a_ttl() {
             flags,
         )
     };
-    assert_says(&deploy(1, 0, ""), "first tick failed");
-    assert_says(&deploy(1, 3, ""), "exit 0");
+    assert_contains(&deploy(1, 0, ""), "first tick failed");
+    assert_contains(&deploy(1, 3, ""), "exit 0");
     for output in [deploy(2, 3, "--every 1s"), cluster.aedile("plan")] {
-        assert_says(&output, "exit 0");
-        assert_says(&output, SKIPPED);
+        assert_contains(&output, "exit 0");
+        assert_contains(&output, SKIPPED);
     }
     assert_eq!(
         cluster.server.contents().requests,
@@ -162,7 +162,7 @@ async fn dry_runs_read_records_unless_that_extends_a_ttl() {
         })
         .await;
     };
-    assert_says(&deploy(1, 3, "--canary 1"), "exit 0");
+    assert_contains(&deploy(1, 3, "--canary 1"), "exit 0");
     cluster
         .server
         .contents()
@@ -181,7 +181,7 @@ async fn dry_runs_read_records_unless_that_extends_a_ttl() {
     .await;
     deploy(1, 2, "--canary 1");
     recorded("records read: 2").await;
-    assert_says(
+    assert_contains(
         &deploy(2, 3, "--canary 1 --wait 2m"),
         "promoted after 1 canary tick",
     );
@@ -197,11 +197,11 @@ async fn the_redrive_copies_each_record_once_whatever_happens_to_its_appends() {
         "examples/rust-dead-letter-redrive",
         "dead-letter-redrive",
     );
-    assert_says(
+    assert_contains(
         &cluster.deploy(&module, &json!({"source": "/in", "target": "/out"}), ""),
         "exit 0",
     );
-    assert_says(
+    assert_contains(
         &cluster.aedile("plan --json"),
         "/out (stream 4) from offset 8000 to 9000",
     );
@@ -220,7 +220,7 @@ async fn the_redrive_copies_each_record_once_whatever_happens_to_its_appends() {
     for _ in faults {
         cluster.aedile("run --until-idle");
     }
-    assert_says(&cluster.aedile("run --until-idle"), "exit 0");
+    assert_contains(&cluster.aedile("run --until-idle"), "exit 0");
     let contents = cluster.server.contents();
     assert!(contents.faults.is_empty());
     let copies = contents.streams["/out"]

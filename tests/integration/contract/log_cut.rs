@@ -151,7 +151,7 @@ impl Outside {
             .collect();
         let landed = times.iter().filter(|&&times| times > 0).count();
         assert!(landed >= acknowledged, "an acknowledged one is lost");
-        let expected = (0..asked.len()).map(|place| usize::from(place < landed));
+        let expected = (0..asked.len()).map(|position| usize::from(position < landed));
         assert!(times.iter().copied().eq(expected), "{times:?}");
     }
 }

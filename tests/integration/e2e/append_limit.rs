@@ -4,7 +4,7 @@
 
 use aedile_state::Dialect;
 use aedile_tests_support::databases::Kind;
-use aedile_tests_support::picomq::{Picomq, assert_says};
+use aedile_tests_support::picomq::{Picomq, assert_contains};
 
 /// Rewrites one key with 100,000 bytes, 30 times.
 const REWRITE: &str = r#";; grants: commands.put-kv
@@ -29,8 +29,8 @@ async fn a_tick_that_exceeds_the_append_limit_fails() {
     std::fs::write(pico.dir().join("rewrite.toml"), settings).unwrap();
     let (pass, before) = ("run --until-idle --plugin-dir DIR", pico.last().await);
     let output = pico.aedile(6, &format!("{pass} --append-bytes 1MiB"));
-    assert_says(&output, "limit `append-bytes`");
+    assert_contains(&output, "limit `append-bytes`");
     assert_eq!(pico.last().await - before, 10);
     pico.aedile(0, pass);
-    assert_says(&pico.aedile(2, "plan --append-bytes 1kB"), "at least 1MiB");
+    assert_contains(&pico.aedile(2, "plan --append-bytes 1kB"), "at least 1MiB");
 }

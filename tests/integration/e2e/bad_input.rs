@@ -1,4 +1,4 @@
-//! Input that is wrong: what is said, the exit code, and that nothing changes.
+//! Invalid input: the message, the exit code, and that nothing changes.
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
@@ -11,7 +11,7 @@ use aedile_tests_support::inspect;
 use aedile_tests_support::port::closed_port;
 use aedile_tests_support::s3::{self, S3Server};
 
-/// Run it; demand the exit code and that each part is said.
+/// Runs a command, and checks its exit code and that its output has each part.
 fn refused(code: i32, args: &[&str], parts: &[&str]) {
     refused_with(code, args, &[], parts);
 }
@@ -203,7 +203,7 @@ async fn a_foreign_table_is_named_with_its_columns() {
     }
 }
 
-/// With a mistyped URL a change would be said to be done, and no node would see it.
+/// With a mistyped URL a change would be reported as done, and no node would see it.
 #[tokio::test]
 async fn change_to_an_uninitialized_database_is_refused() {
     let fixture = Fixture::new();

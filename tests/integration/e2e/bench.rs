@@ -24,13 +24,13 @@ fn files(root: &Path) -> BTreeMap<String, Vec<u8>> {
 }
 
 /// One run of each figure; all of them are there and above zero.
-fn measure(what: &str, place: &str, figures: usize, variables: &[(&str, &str)]) {
-    let args = ["bench", what, place, "--yes", "--runs=1", "--json"];
+fn measure(what: &str, target: &str, measurements: usize, variables: &[(&str, &str)]) {
+    let args = ["bench", what, target, "--yes", "--runs=1", "--json"];
     let output = binary::run_with(&args, variables);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     let measured: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
     let measured = measured.as_array().expect("a list");
-    assert_eq!(measured.len(), figures);
+    assert_eq!(measured.len(), measurements);
     for figure in measured {
         for field in ["median", "baseline_median", "ratio"] {
             assert!(
@@ -46,8 +46,8 @@ fn bench_previews_its_writes() {
     let dir = tempfile::tempdir().expect("a directory");
     let url = format!("--meta-url=sqlite:{}/pico.db", dir.path().display());
     let store = format!("--storage=-2@file://{}", dir.path().display());
-    for (what, place) in [("log", &url), ("lease", &url), ("storage", &store)] {
-        let printed = binary::run_for(2, &["bench", what, place]);
+    for (what, target) in [("log", &url), ("lease", &url), ("storage", &store)] {
+        let printed = binary::run_for(2, &["bench", what, target]);
         assert!(printed.contains("run it again with --yes"), "{printed}");
         assert!(
             printed.contains(&dir.path().display().to_string()),

@@ -34,7 +34,7 @@ impl Environment {
     fn command(&self, code: i32, command: &[&str]) -> Value {
         let (url, storage) = (self.captured.meta_url(), self.captured.storage());
         let config = self.config.to_str().expect("UTF-8");
-        let place = [
+        let cluster_flags = [
             "--meta-url",
             &url,
             "--storage",
@@ -43,7 +43,7 @@ impl Environment {
             config,
             "--json",
         ];
-        binary::json_for(code, &[command, &place[..]].concat())
+        binary::json_for(code, &[command, &cluster_flags[..]].concat())
     }
 
     /// What a pass would do; the plan writes nothing.

@@ -25,7 +25,7 @@ struct Passed {
 async fn pass(captured: &Captured, code: i32) -> Passed {
     let url = captured.meta_url();
     let storage = captured.storage();
-    let place = ["--meta-url", url.as_str(), "--storage", storage.as_str()];
+    let cluster_flags = ["--meta-url", url.as_str(), "--storage", storage.as_str()];
     let (index, before) = {
         let mut raw = inspect::connect(&url).await;
         let state = inspect::state(&mut raw).await;
@@ -35,14 +35,17 @@ async fn pass(captured: &Captured, code: i32) -> Passed {
     };
 
     let untouched = inspect::files(captured.dir());
-    let plan = binary::json_for(0, &[&["plan", "--json", "--all"], &place[..]].concat());
+    let plan = binary::json_for(
+        0,
+        &[&["plan", "--json", "--all"], &cluster_flags[..]].concat(),
+    );
     assert_eq!(
         inspect::files(captured.dir()),
         untouched,
         "plan changed something"
     );
 
-    let run = [&["run", "--until-idle", "--json"], &place[..]].concat();
+    let run = [&["run", "--until-idle", "--json"], &cluster_flags[..]].concat();
     let outcome = binary::json_for(code, &run);
 
     let mut raw = inspect::connect(&url).await;

@@ -64,13 +64,13 @@ async fn four_nodes_on_postgres_survive_all_faults() {
         format!("postgres://postgres@127.0.0.1:{port}/postgres?sslmode=disable")
     });
     let urls = urls.collect();
-    let ground = ChaosEnvironment {
+    let chaos_env = ChaosEnvironment {
         url,
         server: Some(server),
         ways,
     };
     chaos(
-        ground,
+        chaos_env,
         urls,
         &[Fault::Kill, Fault::Pause, Fault::Starve, Fault::Offset],
         &[
@@ -88,7 +88,7 @@ async fn four_nodes_on_postgres_survive_all_faults() {
 async fn three_nodes_on_sqlite_survive_all_faults() {
     let database = Database::create(Kind::Sqlite).await.expect("a database");
     let url = database.url();
-    let ground = ChaosEnvironment {
+    let chaos_env = ChaosEnvironment {
         url: url.clone(),
         server: None,
         ways: Vec::new(),
@@ -96,7 +96,7 @@ async fn three_nodes_on_sqlite_survive_all_faults() {
     // The clock of a SQLite database is that of whoever asks: where nodes share a
     // file, they share a clock.
     chaos(
-        ground,
+        chaos_env,
         vec![url; 3],
         &[Fault::Kill, Fault::Pause, Fault::Starve, Fault::Full],
         &[Fault::Lock],
@@ -126,7 +126,7 @@ fn note(on: &str, seconds: u64, nodes: usize, verdict: &Verdict) {
 }
 
 async fn chaos(
-    mut ground: ChaosEnvironment,
+    mut chaos_env: ChaosEnvironment,
     urls: Vec<String>,
     nodes: &[Fault],
     database: &[Fault],
@@ -138,7 +138,7 @@ async fn chaos(
     println!("AEDILE_CHAOS_SEED={seed} AEDILE_CHAOS_SECONDS={seconds}");
 
     let server = S3Server::start("records").await.expect("a server");
-    let env = Environment::at(ground.url.clone(), 40, 40).await;
+    let env = Environment::at(chaos_env.url.clone(), 40, 40).await;
     for key in env.catalog.keys() {
         server
             .put(&key, &catalog::content(&key))
@@ -170,11 +170,11 @@ async fn chaos(
     let logs = std::env::var_os("AEDILE_CHAOS_LOGS").map(PathBuf::from);
     let logs = logs.unwrap_or_else(|| env.dir().to_owned());
     let mut fleet = Nodes::start(&logs, starts.collect());
-    let mut shell = Shell::new(&ground.url, &server, env.dir());
+    let mut shell = Shell::new(&chaos_env.url, &server, env.dir());
     for name in [FENCED, UNFENCED] {
         assert!(shell.deploy(name).await, "{name} can be deployed");
     }
-    let mut load = Load::new(&ground.url, &env.catalog.live).await;
+    let mut load = Load::new(&chaos_env.url, &env.catalog.live).await;
     let mut witness = Witness::default();
 
     let end = clock.boot() + Duration::from_secs(seconds);
@@ -183,12 +183,12 @@ async fn chaos(
         Hand::new(seed ^ 1, database, end),
         Hand::new(seed ^ 2, &[Fault::Refuse, Fault::Deploy], end),
     ];
-    let (stop, url) = (CancellationToken::new(), ground.url.clone());
+    let (stop, url) = (CancellationToken::new(), chaos_env.url.clone());
     let [on_nodes, on_database, on_storage] = &mut hands;
     let faults = async {
         tokio::join!(
             fleet.suffer(on_nodes, &url),
-            ground.suffer(on_database),
+            chaos_env.suffer(on_database),
             shell.suffer(on_storage, &server),
         );
         stop.cancel();
@@ -218,7 +218,7 @@ async fn chaos(
     }
     println!("{verdict:#?}");
     if seconds >= LONG {
-        let on = match ground.server {
+        let on = match chaos_env.server {
             Some(_) => "PostgreSQL",
             None => "SQLite",
         };

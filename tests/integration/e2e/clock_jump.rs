@@ -32,16 +32,21 @@ async fn a_hold_outlasts_a_clock_jump_and_a_restart_until_the_time_is_accepted()
         ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
     ];
     let storage = env.storage();
-    let place = ["--meta-url", env.url(), "--storage", &storage];
-    let run = |code, command: &[&str], place: &[&str]| {
-        binary::json_with(code, &[command, place, &["--json"]].concat(), &variables).to_string()
+    let cluster_flags = ["--meta-url", env.url(), "--storage", &storage];
+    let run = |code, command: &[&str], cluster_flags: &[&str]| {
+        binary::json_with(
+            code,
+            &[command, cluster_flags, &["--json"]].concat(),
+            &variables,
+        )
+        .to_string()
     };
     run(
         0,
         &["hold", "add", &held.to_string(), "--until", "90d"],
-        &place[..2],
+        &cluster_flags[..2],
     );
-    let mut node = Node::start_with("a", env.dir(), &place, &variables);
+    let mut node = Node::start_with("a", env.dir(), &cluster_flags, &variables);
     deleted(env.catalog.marked[1]).await;
 
     set_offset("+365d");
@@ -59,11 +64,11 @@ async fn a_hold_outlasts_a_clock_jump_and_a_restart_until_the_time_is_accepted()
 
     let pass = ["run", "--until-idle"];
     for (code, command) in [(3, &["check"][..]), (6, &["plan"]), (6, &pass)] {
-        let output = run(code, command, &place);
+        let output = run(code, command, &cluster_flags);
         assert!(output.contains("aedile clock accept"), "{output}");
     }
     assert!(exists(held));
-    run(0, &["clock", "accept"], &place[..2]);
-    run(0, &pass, &place);
+    run(0, &["clock", "accept"], &cluster_flags[..2]);
+    run(0, &pass, &cluster_flags);
     assert!(!exists(held));
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use aedile_state::Dialect::{Base, Retention};
 use aedile_tests_support::inspect;
 use aedile_tests_support::leases::Native;
-use aedile_tests_support::picomq::{Picomq, assert_says};
+use aedile_tests_support::picomq::{Picomq, assert_contains};
 
 for_each_database!(
     freeze_leaves_picomqs_row_alone,
@@ -26,7 +26,7 @@ async fn a_freeze_left_on_meta_lease_still_stops_aedile_and_is_reported() {
     let mut pico = Picomq::empty(Kind::Sqlite, Retention).await;
     pico.aedile(0, "lease freeze");
     pico.start().await;
-    assert_says(&pico.aedile(0, "check"), "stops PicoMQ's node failover");
+    assert_contains(&pico.aedile(0, "check"), "stops PicoMQ's node failover");
     pico.aedile(9, "run --until-idle --wait 1s");
     pico.aedile(0, "lease unfreeze");
     assert!(native(&pico).await.acquire(HOUR).await);
@@ -37,7 +37,7 @@ async fn freeze_leaves_picomqs_row_alone(kind: Kind) {
     let mut pico = Picomq::new(kind, Retention, 2).await;
     let lease = inspect::lease(&mut pico.raw).await;
     pico.destroy(&[1]).await;
-    assert_says(&pico.aedile(0, "lease freeze"), "only Aedile is stopped");
+    assert_contains(&pico.aedile(0, "lease freeze"), "only Aedile is stopped");
     pico.aedile(9, "run --until-idle --wait 1s");
     assert_eq!(pico.stored(2), [0, 1]);
     pico.aedile(0, "lease unfreeze");
@@ -45,7 +45,7 @@ async fn freeze_leaves_picomqs_row_alone(kind: Kind) {
     assert_eq!(pico.stored(2), [0]);
     assert_eq!(inspect::lease(&mut pico.raw).await, lease);
     pico.aedile(0, "lease freeze --who ann");
-    assert_says(&pico.aedile(0, "lease history"), "frozen by ann");
+    assert_contains(&pico.aedile(0, "lease history"), "frozen by ann");
 }
 
 async fn pass_under_a_hold_reserves_the_lease(kind: Kind) {

@@ -8,7 +8,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use aedile_state::Dialect;
 use aedile_tests_support::databases::Kind;
 use aedile_tests_support::guests::modules::Module;
-use aedile_tests_support::picomq::{Picomq, assert_says};
+use aedile_tests_support::picomq::{Picomq, assert_contains};
 
 #[tokio::test]
 async fn code_is_reused_until_it_is_damaged_or_others_can_write_it() {
@@ -23,7 +23,7 @@ async fn code_is_reused_until_it_is_damaged_or_others_can_write_it() {
     let cache = pico.dir().join("cache");
     let plan = |cache: &str| {
         let text = pico.aedile(0, &format!("plan --plugin-dir DIR --cache-dir {cache}"));
-        assert_says(&text, "aedile/kv/large/k");
+        assert_contains(&text, "aedile/kv/large/k");
         text
     };
     plan("DIR/cache");
@@ -46,7 +46,7 @@ async fn code_is_reused_until_it_is_damaged_or_others_can_write_it() {
 
     fs::remove_file(&entry).unwrap();
     fs::set_permissions(&cache, fs::Permissions::from_mode(0o777)).unwrap();
-    assert_says(&plan("DIR/cache"), "another user can write");
+    assert_contains(&plan("DIR/cache"), "another user can write");
     let warned = plan("DIR/large.toml/cache");
     assert_eq!(warned.matches("cannot be used").count(), 1, "{warned}");
     assert!(!entry.exists());

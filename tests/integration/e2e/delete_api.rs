@@ -7,7 +7,7 @@ use aedile_tests_support::binary::Node;
 use aedile_tests_support::catalog::commit_at;
 use aedile_tests_support::databases::Kind;
 use aedile_tests_support::mock_api::{Api, Request, assert_counted, name, topic};
-use aedile_tests_support::picomq::{NODE, Picomq, assert_says};
+use aedile_tests_support::picomq::{NODE, Picomq, assert_contains};
 
 const OFFSETS: &str = "200 OK\r\nPico-Start-Seq: 0\r\nPico-Next-Seq: 1";
 
@@ -113,7 +113,7 @@ async fn a_delete_reaches_the_owner_once_and_is_confirmed_by_the_log() {
         reply_to_all(heads(&entry, partitions).await, &redirect).await;
         let requests = heads(&owner, partitions).await;
         let first = ["HEAD /tmp/a ", "HEAD /tmp/a?partition=0 "][partitions - 1];
-        assert_says(&requests[0].text, first);
+        assert_contains(&requests[0].text, first);
         // PicoMQ opens a closed stream to report its offsets.
         pico.send(vec![Command::OpenStream {
             node: NODE.node,
@@ -164,7 +164,7 @@ async fn a_change_to_any_partition_just_before_the_request_stops_the_delete() {
         pico.send(change).await;
         reply_to_all(requests, OFFSETS).await;
         api.finish(pass).await;
-        assert_says(&log(&pico), reason);
+        assert_contains(&log(&pico), reason);
     }
 }
 
@@ -175,7 +175,7 @@ async fn another_cluster_is_detected_by_the_probe_or_by_a_delete_missing_from_th
     let pass = node(&pico, Dialect::Base, &api, "--until-idle");
     api.identify(&mut twin, "/").await;
     api.finish(pass).await;
-    assert_says(&log(&pico), "another cluster");
+    assert_contains(&log(&pico), "another cluster");
 
     let api = Api::start();
     let pass = node(&twin, Dialect::Base, &api, "--until-idle");
@@ -186,14 +186,14 @@ async fn another_cluster_is_detected_by_the_probe_or_by_a_delete_missing_from_th
         .reply("204 No Content")
         .await;
     api.finish(pass).await;
-    assert_says(&log(&twin), "another cluster");
+    assert_contains(&log(&twin), "another cluster");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_plan_makes_the_catalog_checks_and_sends_nothing() {
     let (mut pico, api) = (cluster(Dialect::Retention).await, Api::start());
     let plan = "plan --plugin-dir DIR --dialect retention";
-    assert_says(&pico.aedile(0, plan), "set --picomq-url");
+    assert_contains(&pico.aedile(0, plan), "set --picomq-url");
     let plan = format!("{plan} --picomq-url {}", api.url());
     assert!(
         !pico.aedile(0, &plan).contains("/tmp/a"),
@@ -209,7 +209,7 @@ async fn a_plan_makes_the_catalog_checks_and_sends_nothing() {
 
     for spelling in ["/tmp.a", "tmp.a"] {
         install(&pico, spelling);
-        assert_says(&pico.aedile(0, &plan), "/tmp/a (stream 0, stream 1)");
+        assert_contains(&pico.aedile(0, &plan), "/tmp/a (stream 0, stream 1)");
     }
 
     let (group, other) = (pico.stream(1).await.0, pico.stream(1).await.0);
@@ -223,7 +223,7 @@ async fn a_plan_makes_the_catalog_checks_and_sends_nothing() {
         ("/x/%2e%2e/tmp/a", "cannot be sent safely"),
     ] {
         install(&pico, name);
-        assert_says(&pico.aedile(0, &plan), reason);
+        assert_contains(&pico.aedile(0, &plan), reason);
     }
     api.assert_idle();
 }
@@ -244,6 +244,6 @@ async fn uncommitted_records_or_a_silent_owner_in_any_partition_stop_the_delete(
         reply_to_all(requests, OFFSETS).await;
         refusing.reply(response).await;
         api.finish(pass).await;
-        assert_says(&log(&pico), reason);
+        assert_contains(&log(&pico), reason);
     }
 }

@@ -8,17 +8,17 @@ use aedile_tests_support::{binary, inspect};
 use serde_json::{Value, json};
 
 async fn a_deploy_is_recorded_and_idempotent(kind: Kind) {
-    let place = PluginCli::new(kind).await;
+    let cli = PluginCli::new(kind).await;
     let bytes = plugin("watch", "1.0.0", &["state"], None, IDLE);
-    let file = place.file("watch.wasm", &bytes);
-    let dry = place.json(0, &["deploy", &file, "--dry-run"]);
+    let file = cli.file("watch.wasm", &bytes);
+    let dry = cli.json(0, &["deploy", &file, "--dry-run"]);
     assert_eq!(
         (dry["outcome"].as_str(), dry["follows"].as_u64()),
         (Some("fits"), Some(0))
     );
     assert_eq!(dry["first_tick"]["totals"]["deletes"], 0);
-    assert_eq!(place.record("watch", 1).await, None);
-    assert_eq!(place.modules().len(), 0, "a dry run stored the module");
+    assert_eq!(cli.record("watch", 1).await, None);
+    assert_eq!(cli.modules().len(), 0, "a dry run stored the module");
 
     let args = [
         "deploy",
@@ -30,13 +30,13 @@ async fn a_deploy_is_recorded_and_idempotent(kind: Kind) {
         "--every",
         "5s",
     ];
-    let done = place.json(0, &args);
+    let done = cli.json(0, &args);
     assert_eq!(
         (done["outcome"].as_str(), done["revision"].as_u64()),
         (Some("written"), Some(1))
     );
     assert_eq!(done["needs_approval"], json!([]));
-    let record = place.record("watch", 1).await.unwrap();
+    let record = cli.record("watch", 1).await.unwrap();
     assert_eq!(record["v"], 1);
     assert_eq!(
         (record["who"].as_str(), record["why"].as_str()),
@@ -45,34 +45,34 @@ async fn a_deploy_is_recorded_and_idempotent(kind: Kind) {
     assert_eq!(record["module"]["size"].as_u64(), Some(bytes.len() as u64));
     assert_eq!(record["module"]["source"], "file:watch.wasm");
     let digest = record["module"]["digest"].as_str().unwrap().to_owned();
-    assert_eq!(place.modules(), std::slice::from_ref(&digest));
+    assert_eq!(cli.modules(), std::slice::from_ref(&digest));
 
     // Repeating the deploy as another author writes nothing.
-    let before = place.everything().await;
-    let again = place.json(0, &["deploy", &file, "--who", "bob", "--every", "5s"]);
+    let before = cli.everything().await;
+    let again = cli.json(0, &["deploy", &file, "--who", "bob", "--every", "5s"]);
     assert_eq!(
         (again["outcome"].as_str(), again["revision"].as_u64()),
         (Some("unchanged"), Some(1))
     );
-    assert_eq!(place.everything().await, before);
+    assert_eq!(cli.everything().await, before);
     let text = String::from_utf8(
-        binary::run(&place.args(&["deploy", &file], Some(&place.env.storage()))).stdout,
+        binary::run(&cli.args(&["deploy", &file], Some(&cli.env.storage()))).stdout,
     )
     .unwrap();
     assert!(text.contains("unchanged: revision 1 of watch"), "{text}");
 
     // A newer version keeps what was set.
-    let newer = place.file(
+    let newer = cli.file(
         "watch2.wasm",
         &plugin("watch", "1.1.0", &["state"], None, IDLE),
     );
-    let done = place.json(0, &["deploy", &newer, "--why", "faster"]);
+    let done = cli.json(0, &["deploy", &newer, "--why", "faster"]);
     assert_eq!(done["record"]["schedule"], json!({"interval_ms": 5000}));
     assert_eq!(done["record"]["version"], "1.1.0");
-    assert_eq!(place.modules().len(), 2);
+    assert_eq!(cli.modules().len(), 2);
 
     // The latest revision and the history, newest first.
-    let shown = place.json(0, &["show", "watch"]);
+    let shown = cli.json(0, &["show", "watch"]);
     assert_eq!(
         (
             shown["newest"]["revision"].as_u64(),
@@ -80,7 +80,7 @@ async fn a_deploy_is_recorded_and_idempotent(kind: Kind) {
         ),
         (Some(2), Some("faster"))
     );
-    let history = place.json(0, &["history", "watch"]);
+    let history = cli.json(0, &["history", "watch"]);
     let listed: Vec<_> = history["revisions"]
         .as_array()
         .unwrap()
@@ -94,7 +94,7 @@ async fn a_deploy_is_recorded_and_idempotent(kind: Kind) {
         .collect();
     assert_eq!(listed[1], (1, "ann"));
     assert!(listed[0].0 == 2 && listed[0].1.contains('@'), "{listed:?}");
-    let diff = place.json(0, &["diff", "watch"]);
+    let diff = cli.json(0, &["diff", "watch"]);
     let keys: Vec<_> = diff["changes"]
         .as_array()
         .unwrap()
@@ -102,7 +102,7 @@ async fn a_deploy_is_recorded_and_idempotent(kind: Kind) {
         .map(|change| change["key"].as_str().unwrap())
         .collect();
     assert_eq!(keys, ["module.digest", "module.source", "version"]);
-    let list = place.json(0, &["list"]);
+    let list = cli.json(0, &["list"]);
     assert_eq!(list["deployed"][0]["plugin"], "watch");
 }
 
@@ -118,13 +118,13 @@ async fn a_deploy_is_kept_and_a_second_one_changes_nothing_on_postgres() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_action_is_a_revision_and_changes_only_what_it_names() {
-    let place = PluginCli::new(Kind::Sqlite).await;
-    let file = place.file(
+    let cli = PluginCli::new(Kind::Sqlite).await;
+    let file = cli.file(
         "watch.wasm",
         &plugin("watch", "1.0.0", &["state"], None, IDLE),
     );
-    place.json(0, &["deploy", &file]);
-    let mut expected = place.record("watch", 1).await.unwrap();
+    cli.json(0, &["deploy", &file]);
+    let mut expected = cli.record("watch", 1).await.unwrap();
     type Step<'a> = (&'a [&'a str], &'a str, fn(&mut Value));
     let steps: [Step<'_>; 9] = [
         (&["disable", "watch"], "disable", |record| {
@@ -193,7 +193,7 @@ async fn every_action_is_a_revision_and_changes_only_what_it_names() {
     for (number, (args, action, change)) in steps.into_iter().enumerate() {
         let number = number as u64 + 2;
         let args = [args, &["--who", "bob", "--why", "because"]].concat();
-        let done = place.json(0, &args);
+        let done = cli.json(0, &args);
         assert_eq!(
             (done["outcome"].as_str(), done["revision"].as_u64()),
             (Some("written"), Some(number)),
@@ -203,25 +203,24 @@ async fn every_action_is_a_revision_and_changes_only_what_it_names() {
         expected["action"] = json!(action);
         expected["who"] = json!("bob");
         expected["why"] = json!("because");
-        let mut record = place.record("watch", number).await.unwrap();
+        let mut record = cli.record("watch", number).await.unwrap();
         record["at_ms"] = expected["at_ms"].clone();
         assert_eq!(record, expected, "{args:?}");
         // Repeating it changes nothing.
-        let again = place.json(0, &args);
+        let again = cli.json(0, &args);
         assert_eq!(
             (again["outcome"].as_str(), again["revision"].as_u64()),
             (Some("unchanged"), Some(number)),
             "{args:?}"
         );
     }
-    place
-        .refuses(
-            2,
-            &["enable", "watch"],
-            &["was removed by bob in revision 10"],
-        )
-        .await;
-    let back = place.json(0, &["rollback", "watch", "--to", "1"]);
+    cli.refuses(
+        2,
+        &["enable", "watch"],
+        &["was removed by bob in revision 10"],
+    )
+    .await;
+    let back = cli.json(0, &["rollback", "watch", "--to", "1"]);
     assert_eq!(
         (
             back["record"]["of"].as_u64(),
@@ -241,46 +240,39 @@ async fn every_action_is_a_revision_and_changes_only_what_it_names() {
         &["rollback", "nobody"],
         &["reset", "nobody"],
     ] {
-        place.refuses(2, args, &["`nobody`"]).await;
+        cli.refuses(2, args, &["`nobody`"]).await;
     }
-    place
-        .refuses(2, &["enable", "../x"], &["not a valid plugin name"])
+    cli.refuses(2, &["enable", "../x"], &["not a valid plugin name"])
         .await;
-    place
-        .refuses(2, &["set", "watch"], &["nothing to set"])
+    cli.refuses(2, &["set", "watch"], &["nothing to set"]).await;
+    cli.refuses(
+        2,
+        &["diff", "watch", "1", "99"],
+        &["no revision 99; its revisions are 1 to 11"],
+    )
+    .await;
+    cli.refuses(2, &["rollback", "watch", "--to", "99"], &["no revision 99"])
         .await;
-    place
-        .refuses(
-            2,
-            &["diff", "watch", "1", "99"],
-            &["no revision 99; its revisions are 1 to 11"],
-        )
+    cli.refuses(2, &["rollback", "watch", "--to", "x"], &["--to"])
         .await;
-    place
-        .refuses(2, &["rollback", "watch", "--to", "99"], &["no revision 99"])
-        .await;
-    place
-        .refuses(2, &["rollback", "watch", "--to", "x"], &["--to"])
-        .await;
-    place
-        .refuses(2, &["rollback", "watch", "--to", "10"], &["is its removal"])
+    cli.refuses(2, &["rollback", "watch", "--to", "10"], &["is its removal"])
         .await;
 }
 
 /// claudette 580: an update that asked for more rights ran without new consent.
 #[tokio::test(flavor = "multi_thread")]
 async fn claudette_580_a_module_that_asks_for_more_waits_and_no_rollback_gives_a_grant_back() {
-    let place = PluginCli::new(Kind::Sqlite).await;
-    let v1 = place.file("v1.wasm", &plugin("watch", "1.0.0", &["state"], None, IDLE));
+    let cli = PluginCli::new(Kind::Sqlite).await;
+    let v1 = cli.file("v1.wasm", &plugin("watch", "1.0.0", &["state"], None, IDLE));
     let wants = ["state", "commands.put-kv", "commands.trim-stream"];
-    let v2 = place.file("v2.wasm", &plugin("watch", "2.0.0", &wants, None, IDLE));
-    place.json(0, &["deploy", &v1]);
-    let done = place.json(0, &["deploy", &v2, "--grant", "commands.put-kv"]);
+    let v2 = cli.file("v2.wasm", &plugin("watch", "2.0.0", &wants, None, IDLE));
+    cli.json(0, &["deploy", &v1]);
+    let done = cli.json(0, &["deploy", &v2, "--grant", "commands.put-kv"]);
     assert_eq!(done["needs_approval"], json!(["commands.trim-stream"]));
     let grants = &done["record"]["grants"];
     assert_eq!(grants, &json!(["state", "metrics", "commands.put-kv"]));
-    let storage = place.env.storage();
-    let again = binary::run(&place.args(&["deploy", &v2, "--every", "9s"], Some(&storage)));
+    let storage = cli.env.storage();
+    let again = binary::run(&cli.args(&["deploy", &v2, "--every", "9s"], Some(&storage)));
     let text = String::from_utf8(again.stdout).unwrap();
     for part in [
         "needs approval: the module does not run until it is granted commands.trim-stream (destructive)",
@@ -288,26 +280,26 @@ async fn claudette_580_a_module_that_asks_for_more_waits_and_no_rollback_gives_a
     ] {
         assert!(text.contains(part), "{part}: {text}");
     }
-    let granted = binary::run(&place.args(&["grant", "watch", "commands.trim-stream"], None));
+    let granted = binary::run(&cli.args(&["grant", "watch", "commands.trim-stream"], None));
     let text = String::from_utf8(granted.stdout).unwrap();
     assert!(
         text.contains("commands.trim-stream is destructive"),
         "{text}"
     );
-    place.json(0, &["revoke", "watch", "commands.put-kv"]);
-    let back = place.json(0, &["rollback", "watch", "--to", "2"]);
+    cli.json(0, &["revoke", "watch", "commands.put-kv"]);
+    let back = cli.json(0, &["rollback", "watch", "--to", "2"]);
     assert_eq!(back["record"]["grants"], json!(["state", "metrics"]));
     assert_eq!(back["record"]["version"], "2.0.0");
 }
 
 async fn conflicting_deploy_names_the_winner(kind: Kind) {
-    let place = PluginCli::new(kind).await;
-    let storage = place.env.storage();
+    let cli = PluginCli::new(kind).await;
+    let storage = cli.env.storage();
     let files: Vec<String> = (0..4)
         .map(|at| {
             let version = format!("1.0.{at}");
             let bytes = plugin("watch", &version, &[], None, IDLE);
-            place.file(&format!("watch{at}.wasm"), &bytes)
+            cli.file(&format!("watch{at}.wasm"), &bytes)
         })
         .collect();
     let outputs: Vec<_> = std::thread::scope(|scope| {
@@ -316,11 +308,11 @@ async fn conflicting_deploy_names_the_winner(kind: Kind) {
             .enumerate()
             .map(|(at, file)| {
                 let who = format!("deployer-{at}");
-                let place = &place;
+                let cli = &cli;
                 let storage = &storage;
                 scope.spawn(move || {
                     let args = ["deploy", file, "--who", &who, "--json"];
-                    binary::run(&place.args(&args, Some(storage)))
+                    binary::run(&cli.args(&args, Some(storage)))
                 })
             })
             .collect();
@@ -346,12 +338,12 @@ async fn conflicting_deploy_names_the_winner(kind: Kind) {
             "written" => {
                 assert_eq!(*code, Some(0));
                 written.push(number);
-                let record = place.record("watch", number).await.unwrap();
+                let record = cli.record("watch", number).await.unwrap();
                 assert_eq!(record["who"], report["record"]["who"]);
             }
             "lost" => {
                 assert_eq!(*code, Some(11));
-                let record = place.record("watch", number).await.unwrap();
+                let record = cli.record("watch", number).await.unwrap();
                 assert_eq!(record["who"], report["winner"]["who"]);
                 assert_ne!(record["who"], report["record"]["who"]);
             }
@@ -361,7 +353,7 @@ async fn conflicting_deploy_names_the_winner(kind: Kind) {
     written.sort_unstable();
     let all: Vec<u64> = (1..=written.len() as u64).collect();
     assert_eq!(written, all);
-    assert_eq!(place.record("watch", all.len() as u64 + 1).await, None);
+    assert_eq!(cli.record("watch", all.len() as u64 + 1).await, None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -376,36 +368,35 @@ async fn concurrent_deploy_reports_the_winner_on_postgres() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_built_in_plugin_is_set_replaced_and_reset() {
-    let place = PluginCli::new(Kind::Sqlite).await;
-    let done = place.json(0, &["set", "cleaner", "--every", "9s"]);
+    let cli = PluginCli::new(Kind::Sqlite).await;
+    let done = cli.json(0, &["set", "cleaner", "--every", "9s"]);
     assert_eq!(done["record"]["module"], json!({"embedded": true}));
     let grants = done["record"]["grants"].as_array().unwrap();
     assert!(grants.contains(&json!("storage.delete")), "{grants:?}");
     let mut bytes = std::fs::read(built_in("cleaner.wasm")).unwrap();
     // An unused custom section changes the digest.
     aedile_tests_support::guests::section(&mut bytes, 0, b"\x04noteof a test");
-    let file = place.file("cleaner.wasm", &bytes);
-    let done = place.json(0, &["deploy", &file]);
+    let file = cli.file("cleaner.wasm", &bytes);
+    let done = cli.json(0, &["deploy", &file]);
     assert_eq!(done["needs_approval"], json!([]));
     assert_eq!(done["record"]["schedule"], json!({"interval_ms": 9000}));
-    let reset = place.json(0, &["reset", "cleaner"]);
+    let reset = cli.json(0, &["reset", "cleaner"]);
     assert_eq!(reset["record"]["module"], json!({"embedded": true}));
     assert_eq!(reset["record"]["schedule"], json!({"interval_ms": 9000}));
-    let again = place.json(0, &["reset", "cleaner"]);
+    let again = cli.json(0, &["reset", "cleaner"]);
     assert_eq!(again["outcome"], "unchanged");
-    let file = place.file("watch.wasm", &plugin("watch", "1.0.0", &[], None, IDLE));
-    place.json(0, &["deploy", &file]);
-    place
-        .refuses(2, &["reset", "watch"], &["not built in", "cleaner, expiry"])
+    let file = cli.file("watch.wasm", &plugin("watch", "1.0.0", &[], None, IDLE));
+    cli.json(0, &["deploy", &file]);
+    cli.refuses(2, &["reset", "watch"], &["not built in", "cleaner, expiry"])
         .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_revision_of_a_later_version_is_named_and_never_built_upon() {
-    let place = PluginCli::new(Kind::Sqlite).await;
-    let file = place.file("watch.wasm", &plugin("watch", "1.0.0", &[], None, IDLE));
-    place.json(0, &["deploy", &file]);
-    let mut raw = place.env.raw().await;
+    let cli = PluginCli::new(Kind::Sqlite).await;
+    let file = cli.file("watch.wasm", &plugin("watch", "1.0.0", &[], None, IDLE));
+    cli.json(0, &["deploy", &file]);
+    let mut raw = cli.env.raw().await;
     let put = |number: u64, value: &[u8]| aedile_state::Command::PutKv {
         key: format!("aedile/plugin/watch/rev/{number:010}"),
         value: value.to_vec(),
@@ -420,23 +411,22 @@ async fn a_revision_of_a_later_version_is_named_and_never_built_upon() {
         &["disable", "watch"],
         &["rollback", "watch"],
     ] {
-        place.refuses(4, args, &parts).await;
+        cli.refuses(4, args, &parts).await;
     }
-    let shown = place.json(4, &["show", "watch"]);
+    let shown = cli.json(4, &["show", "watch"]);
     assert!(
         shown["newest"]["damaged"]
             .as_str()
             .unwrap()
             .contains("format version 2")
     );
-    let history = place.json(4, &["history", "watch"]);
+    let history = cli.json(4, &["history", "watch"]);
     assert_eq!(history["revisions"].as_array().unwrap().len(), 2);
     // An explicit rollback target skips a corrupt revision.
     aedile_tests_support::catalog::append(&mut raw, vec![put(2, b"\xff")]).await;
-    place
-        .refuses(4, &["disable", "watch"], &["--to REVISION"])
+    cli.refuses(4, &["disable", "watch"], &["--to REVISION"])
         .await;
-    let back = place.json(0, &["rollback", "watch", "--to", "1"]);
+    let back = cli.json(0, &["rollback", "watch", "--to", "1"]);
     assert_eq!(
         (back["revision"].as_u64(), back["record"]["of"].as_u64()),
         (Some(3), Some(1))
@@ -445,30 +435,29 @@ async fn a_revision_of_a_later_version_is_named_and_never_built_upon() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tick_request_is_stored_in_the_metadata() {
-    let place = PluginCli::new(Kind::Sqlite).await;
-    let file = place.file("watch.wasm", &plugin("watch", "1.0.0", &[], None, IDLE));
-    place.json(0, &["deploy", &file]);
-    let asked = place.json(0, &["run", "watch", "--who", "ann"]);
+    let cli = PluginCli::new(Kind::Sqlite).await;
+    let file = cli.file("watch.wasm", &plugin("watch", "1.0.0", &[], None, IDLE));
+    cli.json(0, &["deploy", &file]);
+    let asked = cli.json(0, &["run", "watch", "--who", "ann"]);
     assert_eq!(asked["outcome"], "asked");
-    let state = inspect::state(&mut place.env.raw().await).await;
+    let state = inspect::state(&mut cli.env.raw().await).await;
     let requests: Vec<_> = state.kv_scan("aedile/plugin/watch/run/", None).collect();
     assert_eq!(requests.len(), 1);
-    place.json(0, &["disable", "watch"]);
-    place
-        .refuses(
-            2,
-            &["run", "watch"],
-            &["is disabled", "aedile plugin enable watch"],
-        )
-        .await;
+    cli.json(0, &["disable", "watch"]);
+    cli.refuses(
+        2,
+        &["run", "watch"],
+        &["is disabled", "aedile plugin enable watch"],
+    )
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_first_deploy_mentions_no_previous_version() {
-    let place = PluginCli::new(Kind::Sqlite).await;
+    let cli = PluginCli::new(Kind::Sqlite).await;
     let module = plugin("watch", "1.0.0", &["commands.put-kv"], None, IDLE);
-    let (file, storage) = (place.file("watch.wasm", &module), place.env.storage());
-    let text = binary::run_for(0, &place.args(&["deploy", &file], Some(&storage)));
+    let (file, storage) = (cli.file("watch.wasm", &module), cli.env.storage());
+    let text = binary::run_for(0, &cli.args(&["deploy", &file], Some(&storage)));
     assert!(text.contains("needs approval"), "{text}");
     for word in ["before", "previous"] {
         assert!(!text.contains(word), "{text}");

@@ -11,51 +11,45 @@ use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_incompatible_module_is_refused_without_writing() {
-    let place = PluginCli::new(Kind::Sqlite).await;
-    let file = |name: &str, bytes: &[u8]| place.file(name, bytes);
+    let cli = PluginCli::new(Kind::Sqlite).await;
+    let file = |name: &str, bytes: &[u8]| cli.file(name, bytes);
     let text = file("text.wasm", b"#!/bin/sh\necho hello\n");
-    place
-        .refuses(
-            6,
-            &["deploy", &text],
-            &["text.wasm is refused", "not a Wasm module"],
-        )
-        .await;
+    cli.refuses(
+        6,
+        &["deploy", &text],
+        &["text.wasm is refused", "not a Wasm module"],
+    )
+    .await;
     let empty = file("empty.wasm", b"");
-    place
-        .refuses(6, &["deploy", &empty], &["not a Wasm module"])
+    cli.refuses(6, &["deploy", &empty], &["not a Wasm module"])
         .await;
     // A WIT version mismatch names both versions and the fix.
     let newer = file("newer.wasm", &guest("wrong_version"));
     let parts = ["is built for", "this host supports", "0.1.0", "rebuild it"];
-    place.refuses(6, &["deploy", &newer], &parts).await;
+    cli.refuses(6, &["deploy", &newer], &parts).await;
     let function = file("function.wasm", &guest("newer_function"));
-    place
-        .refuses(
-            6,
-            &["deploy", &function],
-            &["this host does not have", "upgrade"],
-        )
-        .await;
+    cli.refuses(
+        6,
+        &["deploy", &function],
+        &["this host does not have", "upgrade"],
+    )
+    .await;
     let preview1 = file("preview1.wasm", &guest("preview1"));
     let parts = ["WASI preview 1", "--target wasm32-unknown-unknown"];
-    place.refuses(6, &["deploy", &preview1], &parts).await;
+    cli.refuses(6, &["deploy", &preview1], &parts).await;
     let manifest = file("manifest.wasm", &guest("no_manifest"));
-    place
-        .refuses(6, &["deploy", &manifest], &["aedile:manifest"])
+    cli.refuses(6, &["deploy", &manifest], &["aedile:manifest"])
         .await;
-    let path = place.env.dir().join("large.wasm");
+    let path = cli.env.dir().join("large.wasm");
     let large = std::fs::File::create(&path).unwrap();
     large.set_len((128 << 20) + 1).unwrap();
     let path = path.display().to_string();
     let parts = ["has 134217729 bytes", "at most 134217728"];
-    place.refuses(6, &["deploy", &path], &parts).await;
-    place
-        .refuses(2, &["deploy", "/nowhere/at/all.wasm"], &["cannot be read"])
+    cli.refuses(6, &["deploy", &path], &parts).await;
+    cli.refuses(2, &["deploy", "/nowhere/at/all.wasm"], &["cannot be read"])
         .await;
-    let folder = place.env.dir().display().to_string();
-    place
-        .refuses(2, &["deploy", &folder], &["cannot be read"])
+    let folder = cli.env.dir().display().to_string();
+    cli.refuses(2, &["deploy", &folder], &["cannot be read"])
         .await;
 }
 
@@ -63,28 +57,28 @@ async fn an_incompatible_module_is_refused_without_writing() {
 /// production.
 #[tokio::test(flavor = "multi_thread")]
 async fn surrealdb_7338_a_foreign_import_is_named_at_deploy() {
-    let place = PluginCli::new(Kind::Sqlite).await;
-    let foreign = place.file("foreign.wasm", &guest("wasi_keyvalue"));
+    let cli = PluginCli::new(Kind::Sqlite).await;
+    let foreign = cli.file("foreign.wasm", &guest("wasi_keyvalue"));
     let parts = ["wasi:keyvalue", "of WASI 0.2 can be imported"];
-    place.refuses(6, &["deploy", &foreign], &parts).await;
+    cli.refuses(6, &["deploy", &foreign], &parts).await;
 }
 
 /// zed 16284: a plugin built for a newer API was just "incompatible".
 #[tokio::test(flavor = "multi_thread")]
 async fn zed_16284_both_versions_are_in_the_message() {
-    let place = PluginCli::new(Kind::Sqlite).await;
-    let newer = place.file("newer.wasm", &guest("wrong_version"));
+    let cli = PluginCli::new(Kind::Sqlite).await;
+    let newer = cli.file("newer.wasm", &guest("wrong_version"));
     let parts = [
         "aedile:maintenance/",
         "@0.2",
         "supports aedile:maintenance@0.1.0",
     ];
-    place.refuses(6, &["deploy", &newer], &parts).await;
+    cli.refuses(6, &["deploy", &newer], &parts).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn configuration_is_validated_by_the_schema_and_the_plugin() {
-    let place = PluginCli::new(Kind::Sqlite).await;
+    let cli = PluginCli::new(Kind::Sqlite).await;
     let schema = json!({
         "type": "object",
         "required": ["rules"],
@@ -95,53 +89,50 @@ async fn configuration_is_validated_by_the_schema_and_the_plugin() {
         }}},
     });
     let bytes = plugin("kept", "1.0.0", &[], Some(schema), IDLE);
-    let file = place.file("kept.wasm", &bytes);
+    let file = cli.file("kept.wasm", &bytes);
     let with = |config: &'static str| ["deploy", &file, "--plugin-config", config];
     let parts = ["`kept` is refused", "/: missing properties 'rules'"];
-    place.refuses(6, &["deploy", &file], &parts).await;
+    cli.refuses(6, &["deploy", &file], &parts).await;
     let wrong = r#"{"rules": [{"keep": 3}, {"keep": 0}], "rule": 1}"#;
     let parts = ["/rules/1/keep: must be >=1, but got 0", "/: unknown `rule`"];
-    place.refuses(6, &with(wrong), &parts).await;
+    cli.refuses(6, &with(wrong), &parts).await;
     let parts = [
         "--plugin-config",
         "is neither a JSON object nor a readable file",
     ];
-    place.refuses(2, &with("nowhere.json"), &parts).await;
-    place
-        .refuses(2, &with("{"), &["--plugin-config", "is not JSON", "line 1"])
+    cli.refuses(2, &with("nowhere.json"), &parts).await;
+    cli.refuses(2, &with("{"), &["--plugin-config", "is not JSON", "line 1"])
         .await;
-    let list = place.file("list.json", b"[1]");
+    let list = cli.file("list.json", b"[1]");
     let parts = ["expected a JSON object"];
-    place
-        .refuses(2, &["deploy", &file, "--plugin-config", &list], &parts)
+    cli.refuses(2, &["deploy", &file, "--plugin-config", &list], &parts)
         .await;
-    let config = place.file("kept.json", br#"{"rules": [{"keep": 3}]}"#);
-    let done = place.json(0, &["deploy", &file, "--plugin-config", &config]);
+    let config = cli.file("kept.json", br#"{"rules": [{"keep": 3}]}"#);
+    let done = cli.json(0, &["deploy", &file, "--plugin-config", &config]);
     assert_eq!(done["record"]["config"], json!({"rules": [{"keep": 3}]}));
     // `set` also validates against the schema.
     let parts = ["/rules: want array, but got string"];
     let args = ["set", "kept", "--plugin-config", r#"{"rules": "all"}"#];
-    place.refuses(6, &args, &parts).await;
+    cli.refuses(6, &args, &parts).await;
     // A plugin without a schema validates its own configuration.
-    let picky = place.file("picky.wasm", &guest("refuse_config"));
-    place
-        .refuses(
-            6,
-            &["deploy", &picky],
-            &["is refused", "rejected its configuration"],
-        )
-        .await;
+    let picky = cli.file("picky.wasm", &guest("refuse_config"));
+    cli.refuses(
+        6,
+        &["deploy", &picky],
+        &["is refused", "rejected its configuration"],
+    )
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failing_first_tick_or_invalid_settings_prevent_a_deploy() {
-    let place = PluginCli::new(Kind::Sqlite).await;
-    let trap = place.file("trap.wasm", &guest("trap_in_tick"));
+    let cli = PluginCli::new(Kind::Sqlite).await;
+    let trap = cli.file("trap.wasm", &guest("trap_in_tick"));
     let parts = [
         "`trap-in-tick` is refused",
         "first tick failed in a dry run",
     ];
-    place.refuses(6, &["deploy", &trap], &parts).await;
+    cli.refuses(6, &["deploy", &trap], &parts).await;
     let wide = plugin(
         "wide",
         "1.0.0",
@@ -149,10 +140,9 @@ async fn a_failing_first_tick_or_invalid_settings_prevent_a_deploy() {
         None,
         "(memory (export \"memory\") 64)",
     );
-    let wide = place.file("wide.wasm", &wide);
+    let wide = cli.file("wide.wasm", &wide);
     let parts = ["needs 4.0 MiB of initial memory", "its limit is 1.0 MiB"];
-    place
-        .refuses(6, &["deploy", &wide, "--limit", "memory=1MiB"], &parts)
+    cli.refuses(6, &["deploy", &wide, "--limit", "memory=1MiB"], &parts)
         .await;
     for (flags, part) in [
         (&["--limit", "memory=1"][..], "memory is 1 bytes"),
@@ -169,15 +159,15 @@ async fn a_failing_first_tick_or_invalid_settings_prevent_a_deploy() {
         (&["--who", "a\nb"], "--who"),
     ] {
         let args = [&["deploy", wide.as_str()][..], flags].concat();
-        place.refuses(2, &args, &[part]).await;
+        cli.refuses(2, &args, &[part]).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_invalid_signature_is_refused_and_a_valid_one_recorded() {
-    let place = PluginCli::new(Kind::Sqlite).await;
+    let cli = PluginCli::new(Kind::Sqlite).await;
     let bytes = plugin("watch", "1.0.0", &[], None, IDLE);
-    let file = place.file("watch.wasm", &bytes);
+    let file = cli.file("watch.wasm", &bytes);
     let (signer, other) = (Signer::new(), Signer::new());
     let (key, foreign) = (signer.public_key(), other.public_key());
     let required = [
@@ -187,14 +177,12 @@ async fn an_invalid_signature_is_refused_and_a_valid_one_recorded() {
         &key,
         "--require-signature",
     ];
-    place
-        .refuses(6, &required, &["watch.wasm is refused", "is not signed"])
+    cli.refuses(6, &required, &["watch.wasm is refused", "is not signed"])
         .await;
     let parts = ["--require-signature"];
-    place
-        .refuses(2, &["deploy", &file, "--require-signature"], &parts)
+    cli.refuses(2, &["deploy", &file, "--require-signature"], &parts)
         .await;
-    let of_other = place.env.dir().join("other.minisig");
+    let of_other = cli.env.dir().join("other.minisig");
     std::fs::write(&of_other, other.sign(&bytes, "of another")).unwrap();
     let of_other = of_other.display().to_string();
     let args = [
@@ -205,11 +193,9 @@ async fn an_invalid_signature_is_refused_and_a_valid_one_recorded() {
         "--sign-file",
         &of_other,
     ];
-    place
-        .refuses(6, &args, &["is refused", "not trusted"])
-        .await;
+    cli.refuses(6, &args, &["is refused", "not trusted"]).await;
     let changed = plugin("watch", "1.0.1", &[], None, IDLE);
-    let wrong = place.env.dir().join("wrong.minisig");
+    let wrong = cli.env.dir().join("wrong.minisig");
     std::fs::write(&wrong, signer.sign(&changed, "of other bytes")).unwrap();
     let wrong = wrong.display().to_string();
     let args = [
@@ -220,24 +206,24 @@ async fn an_invalid_signature_is_refused_and_a_valid_one_recorded() {
         "--sign-file",
         &wrong,
     ];
-    place.refuses(6, &args, &["is refused"]).await;
+    cli.refuses(6, &args, &["is refused"]).await;
     let args = ["deploy", &file, "--sign-file", "/nowhere.minisig"];
-    place.refuses(2, &args, &["/nowhere.minisig"]).await;
+    cli.refuses(2, &args, &["/nowhere.minisig"]).await;
 
     let signature = signer.sign_file(std::path::Path::new(&file), "for the cluster");
-    let done = place.json(0, &required);
+    let done = cli.json(0, &required);
     assert_eq!(done["record"]["module"]["signature"], json!(signature));
     let args = ["deploy", &file, "--trusted-keys", &foreign];
-    place.refuses(6, &args, &["not trusted"]).await;
+    cli.refuses(6, &args, &["not trusted"]).await;
 }
 
 /// istio 37463: a tag that moved changed what ran, some time later. Here it is
 /// resolved once, and the history names the content.
 #[tokio::test(flavor = "multi_thread")]
 async fn istio_37463_a_deploy_from_a_registry_is_pinned_and_outlives_it() {
-    let place = PluginCli::new(Kind::Sqlite).await;
+    let cli = PluginCli::new(Kind::Sqlite).await;
     let mut registry = Registry::start();
-    let file = place.file("watch.wasm", &plugin("watch", "1.0.0", &[], None, IDLE));
+    let file = cli.file("watch.wasm", &plugin("watch", "1.0.0", &[], None, IDLE));
     let tag = registry.reference("plugins/watch:latest");
     let push = |file: &str| {
         let args = ["plugin", "push", file, &tag, "--plain-http"];
@@ -245,27 +231,27 @@ async fn istio_37463_a_deploy_from_a_registry_is_pinned_and_outlives_it() {
     };
     push(&file);
     let deploy = ["deploy", &tag, "--plain-http"];
-    let done = place.json(0, &deploy);
+    let done = cli.json(0, &deploy);
     let source = done["record"]["module"]["source"].as_str().unwrap();
     assert!(
         source.starts_with("oci://") && source.contains("@sha256:"),
         "{source}"
     );
     // Another module under the same tag: only the next deploy sees it.
-    let newer = place.file("newer.wasm", &plugin("watch", "2.0.0", &[], None, IDLE));
+    let newer = cli.file("newer.wasm", &plugin("watch", "2.0.0", &[], None, IDLE));
     push(&newer);
-    let shown = place.json(0, &["show", "watch"]);
+    let shown = cli.json(0, &["show", "watch"]);
     assert_eq!(shown["newest"]["version"], "1.0.0");
-    let done = place.json(0, &deploy);
+    let done = cli.json(0, &deploy);
     assert_eq!(
         (done["revision"].as_u64(), &done["record"]["version"]),
         (Some(2), &json!("2.0.0"))
     );
     registry.stop();
     let parts = ["the registry", "request to the registry", "try again later"];
-    place.refuses(6, &deploy, &parts).await;
+    cli.refuses(6, &deploy, &parts).await;
     assert_eq!(
-        place.json(0, &["rollback", "watch"])["record"]["version"],
+        cli.json(0, &["rollback", "watch"])["record"]["version"],
         "1.0.0"
     );
 }

@@ -8,7 +8,7 @@ use aedile_tests_support::environment::{BOUND, logged};
 use aedile_tests_support::for_each_database;
 use aedile_tests_support::inspect;
 use aedile_tests_support::operator::Module;
-use aedile_tests_support::picomq::{NODE, Picomq, assert_says, register};
+use aedile_tests_support::picomq::{NODE, Picomq, assert_contains, register};
 use aedile_tests_support::wait::until;
 use serde_json::json;
 
@@ -61,7 +61,7 @@ async fn a_wrong_guess_between_proposer_and_retention_deletes_no_live_object() {
             6,
             &format!("run --until-idle --enable orphans,trimmed --orphan-grace 0s {flags}"),
         );
-        assert_says(&output, "3 marks on which they disagree");
+        assert_contains(&output, "3 marks on which they disagree");
         let live = inspect::live(&pico.state().await);
         assert_eq!(
             live.iter().filter(|&&id| pico.path(id).exists()).count(),
@@ -83,7 +83,7 @@ async fn every_dialect_is_exported_for_a_plugin_test() {
         let module = Module::noter("noter", "0.1.0", "version", "1");
         std::fs::write(pico.dir().join("noter.wasm"), &module.bytes).unwrap();
         pico.aedile(0, "state export DIR/state");
-        assert_says(
+        assert_contains(
             &pico.aedile(0, "plugin test DIR/noter.wasm --state DIR/state"),
             "noter/version",
         );
@@ -104,7 +104,7 @@ async fn a_contradicted_dialect_or_an_unknown_format_changes_nothing() {
     let next = pico.last().await + 1;
     let commands = ["run --until-idle", "check", "hold add 0", "lease freeze"];
     for command in commands {
-        assert_says(
+        assert_contains(
             &pico.aedile(2, &format!("{command} --dialect base")),
             "is in kafka",
         );
@@ -112,11 +112,11 @@ async fn a_contradicted_dialect_or_an_unknown_format_changes_nothing() {
     assert!(pico.raw.append(next, &[0, 1, 0, 0, 0, 99]).await.unwrap());
     for command in commands {
         let output = pico.aedile(4, command);
-        assert_says(
+        assert_contains(
             &output,
             &format!("row {next} of the log is not a supported PicoMQ format"),
         );
-        assert_says(&output, "base, auth, kafka, proposer or retention");
+        assert_contains(&output, "base, auth, kafka, proposer or retention");
     }
     assert_eq!(
         (
@@ -129,14 +129,14 @@ async fn a_contradicted_dialect_or_an_unknown_format_changes_nothing() {
 
     let frozen = "UPDATE meta_lease SET holder = 'frozen by ann', expires_at_ms = 9000000000000";
     pico.raw.run(frozen).await.unwrap();
-    assert_says(&pico.aedile(4, "check"), "aedile lease unfreeze");
+    assert_contains(&pico.aedile(4, "check"), "aedile lease unfreeze");
     pico.aedile(0, "lease unfreeze");
     assert_eq!(inspect::lease(&mut pico.raw).await.unwrap().expires, 0);
 }
 
 async fn a_log_written_before_picomq_starts_can_be_converted(kind: Kind) {
     let mut pico = Picomq::empty(kind, Retention).await;
-    assert_says(
+    assert_contains(
         &pico.aedile(0, "plugin enable orphans"),
         "aedile log convert --dialect",
     );
@@ -146,7 +146,7 @@ async fn a_log_written_before_picomq_starts_can_be_converted(kind: Kind) {
     pico.start().await;
     let (_, state) = pico.accepted_after(0).await;
     assert_eq!((state.counts().keys, state.live_nodes().count()), (3, 1));
-    assert_says(&pico.aedile(2, "log convert --dialect kafka"), "row 4");
+    assert_contains(&pico.aedile(2, "log convert --dialect kafka"), "row 4");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -204,7 +204,7 @@ async fn orphans_reclaims_exactly_the_parts_of_a_trimmed_composite_once_verified
     pico.clean().await;
     pico.snapshot().await;
     let sweep = "run --until-idle --enable orphans --orphan-grace 0s";
-    assert_says(&pico.aedile(6, sweep), "is not verified");
+    assert_contains(&pico.aedile(6, sweep), "is not verified");
     assert_eq!(pico.stored(10), [0, 1, 2, 3, 4, 5, 6, 7, 9]);
 
     pico.send(vec![Command::ExpirePreparedObjects { now_ms: 0 }])
@@ -281,11 +281,11 @@ async fn only_streams_that_certainly_have_no_name_are_deleted() {
             value: vec![3],
         }])
         .await;
-        assert_says(&pass(&pico), "no stream is deleted");
+        assert_contains(&pass(&pico), "no stream is deleted");
         pico.send(vec![Command::DeleteKv { key }, register(NodeId(2))])
             .await;
         if dialect.has_senders() {
-            assert_says(&pass(&pico), "owned by live node 1");
+            assert_contains(&pass(&pico), "owned by live node 1");
             pico.stop().await;
         }
         assert_eq!(pico.state().await.counts().streams, 4);
@@ -304,27 +304,27 @@ async fn commands_take_stream_names_and_report_rules_that_cannot_act() {
             .len(),
         2
     );
-    assert_says(&new.aedile(0, "hold list"), "stream 1 (/logs/api)");
-    assert_says(&new.aedile(0, "explain 0"), "/logs/api");
+    assert_contains(&new.aedile(0, "hold list"), "stream 1 (/logs/api)");
+    assert_contains(&new.aedile(0, "explain 0"), "/logs/api");
     new.aedile(2, "hold add stream:/logs");
     new.aedile(0, "hold rm stream:/logs/api");
     assert_eq!(new.json("hold list")["holds"], json!([]));
 
     let ttl = "kv-prefixes = ['top']\nconfig.rules = [{ prefix = 'top', ttl = '1h' }]";
-    assert_says(
+    assert_contains(
         &configured(&new, 2, "run --until-idle", "kv-ttl", ttl),
         "PicoMQ's own keys",
     );
-    assert_says(
+    assert_contains(
         &configured(&old, 0, "check", "kv-ttl", ttl),
         "PicoMQ's own keys",
     );
     let rule = "config.rules = [{ streams = '/other/', max-age = '1d' }]";
-    assert_says(
+    assert_contains(
         &configured(&new, 0, "check", "retention", rule),
         "cannot act",
     );
-    assert_says(
+    assert_contains(
         &configured(&old, 0, "check", "retention", rule),
         "matches no stream",
     );

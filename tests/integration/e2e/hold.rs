@@ -23,7 +23,7 @@ async fn marks(env: &Environment) -> BTreeSet<u64> {
 #[tokio::test]
 async fn plan_counts_marks_within_the_undelete_window() {
     let env = Environment::new(Kind::Sqlite, 4, 10).await;
-    let place = [
+    let cluster_flags = [
         "--meta-url",
         env.url(),
         "--storage",
@@ -32,9 +32,9 @@ async fn plan_counts_marks_within_the_undelete_window() {
         "1h",
         "--json",
     ];
-    binary::json_for(0, &[&["run", "--until-idle"], &place[..]].concat());
+    binary::json_for(0, &[&["run", "--until-idle"], &cluster_flags[..]].concat());
     assert_eq!(marks(&env).await.len(), 10);
-    let totals = &binary::json_for(0, &[&["plan"], &place[..]].concat())["totals"];
+    let totals = &binary::json_for(0, &[&["plan"], &cluster_flags[..]].concat())["totals"];
     assert_eq!(
         (&totals["deletes"], &totals["waiting"]),
         (&json!(0), &json!(10))

@@ -19,10 +19,10 @@ aedile_tests_support::for_each_database!(runs_and_objects_are_explained);
 async fn runs_and_objects_are_explained(kind: Kind) {
     let env = Environment::new(kind, 4, 30).await;
     let (url, storage) = (env.url(), env.storage());
-    let place = ["--meta-url", url, "--storage", &storage];
+    let cluster_flags = ["--meta-url", url, "--storage", &storage];
     binary::run_for(
         0,
-        &[["run", "--until-idle", "--node", "anna"], place].concat(),
+        &[["run", "--until-idle", "--node", "anna"], cluster_flags].concat(),
     );
 
     let runs = binary::json_for(

@@ -6,7 +6,7 @@ use aedile_state::{Command, Dialect, StreamId};
 use aedile_tests_support::binary::unwrapped;
 use aedile_tests_support::databases::Kind;
 use aedile_tests_support::mock_api::{name, topic};
-use aedile_tests_support::picomq::{Picomq, assert_says};
+use aedile_tests_support::picomq::{Picomq, assert_contains};
 
 /// Plans the trims of these retention rules. A plan sends nothing to the URL.
 fn plan(pico: &Picomq, dialect: Dialect, rules: &str) -> String {
@@ -27,7 +27,7 @@ async fn a_topic_falls_under_its_rule_however_either_is_spelled() {
         let mut pico = Picomq::new(Kind::Sqlite, dialect, 5).await;
         pico.send(vec![topic("/logs.audit.eu"), first_partition()])
             .await;
-        assert_says(&plan(&pico, dialect, WEEK), "stream 0 from offset 5");
+        assert_contains(&plan(&pico, dialect, WEEK), "stream 0 from offset 5");
         for prefix in ["/logs/audit/", "/logs.audit."] {
             let rules = format!("{WEEK}, {{ streams = '{prefix}', max-age = '100y' }}");
             let output = plan(&pico, dialect, &rules);
@@ -49,7 +49,7 @@ async fn no_rule_matches_an_internal_stream() {
         let mut pico = Picomq::new(Kind::Sqlite, dialect, 5).await;
         pico.send(vec![name(key, 0)]).await;
         let output = plan(&pico, dialect, "{ streams = '/', max-age = '7d' }");
-        assert_says(&output, "matches no stream");
+        assert_contains(&output, "matches no stream");
         assert!(!output.contains("TrimStream"), "{output}");
     }
 }
@@ -94,6 +94,6 @@ async fn an_unknown_record_version_is_reported_and_nothing_is_trimmed() {
     );
     assert!(!plan.contains("TrimStream"), "{plan}");
     for output in [plan, pico.aedile(0, "check"), pico.aedile(0, "status")] {
-        assert_says(&unwrapped(&output), "record version 4");
+        assert_contains(&unwrapped(&output), "record version 4");
     }
 }

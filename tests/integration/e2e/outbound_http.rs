@@ -7,7 +7,7 @@ use aedile_tests_support::binary::Node;
 use aedile_tests_support::databases::Kind;
 use aedile_tests_support::environment::logged;
 use aedile_tests_support::mock_api::{Api, admin_url, assert_counted};
-use aedile_tests_support::picomq::{Picomq, assert_says};
+use aedile_tests_support::picomq::{Picomq, assert_contains};
 
 // Discriminants of `error-kind`.
 const INVALID: u16 = 0;
@@ -64,7 +64,7 @@ fn post(server: &Api, expected: u16) -> Call {
 async fn cluster(calls: &[Call]) -> Picomq {
     const DATA: usize = 4096;
     let (mut data, mut code) = (Vec::new(), String::new());
-    let mut place = |bytes: &[u8]| {
+    let mut allocate = |bytes: &[u8]| {
         data.resize(data.len().next_multiple_of(4), 0);
         let slice = [DATA + data.len(), bytes.len()].map(|word| u32::try_from(word).unwrap());
         data.extend_from_slice(bytes);
@@ -72,13 +72,13 @@ async fn cluster(calls: &[Call]) -> Picomq {
     };
     for call in calls {
         let texts = [call.method, &call.url, call.header.0, call.header.1, "ping"];
-        let [method, url, name, value, body] = texts.map(|text| place(text.as_bytes()));
+        let [method, url, name, value, body] = texts.map(|text| allocate(text.as_bytes()));
         let header: Vec<u8> = name
             .into_iter()
             .chain(value)
             .flat_map(u32::to_le_bytes)
             .collect();
-        let headers = [place(&header)[0], 1];
+        let headers = [allocate(&header)[0], 1];
         let timeout = if call.expected == TIMEOUT {
             2000
         } else {
@@ -120,7 +120,7 @@ fn allow(server: &Api) -> String {
 fn pass(pico: &Picomq, flags: &[&str]) -> Node {
     let dir = pico.dir().to_str().unwrap();
     let (url, storage) = (pico.url(), format!("file://{dir}/objects"));
-    let place = [
+    let cluster_flags = [
         "--meta-url",
         &url,
         "--storage",
@@ -128,7 +128,12 @@ fn pass(pico: &Picomq, flags: &[&str]) -> Node {
         "--plugin-dir",
         dir,
     ];
-    let flags = [&place[..], &["--until-idle", "--log-level=trace"], flags].concat();
+    let flags = [
+        &cluster_flags[..],
+        &["--until-idle", "--log-level=trace"],
+        flags,
+    ]
+    .concat();
     Node::start_with("a", pico.dir(), &flags, &[("HOOK_KEY", "s3cret-env")])
 }
 
@@ -145,7 +150,7 @@ async fn finish(pico: &Picomq, server: Api, pass: Node) -> String {
         .iter()
         .map(show)
         .collect();
-    assert_says(&runs, "HttpRequest");
+    assert_contains(&runs, "HttpRequest");
     assert!(
         !log.contains(SECRET) && !runs.contains(SECRET),
         "{log}{runs}"
@@ -172,7 +177,7 @@ async fn secret_headers_are_added_reread_and_hidden_from_the_plugin() {
         format!("http-allow = ['other={url}', '{entry}']"),
     );
     let check = pico.aedile(0, "check --config DIR/config");
-    assert_says(&check, "secret header `authorization`");
+    assert_contains(&check, "secret header `authorization`");
     assert!(!check.contains("HOOK_KEY"), "{check}");
 
     write(&pico, "token", "Bearer s3cret-one\n");
@@ -198,8 +203,8 @@ async fn secret_headers_are_added_reread_and_hidden_from_the_plugin() {
     std::fs::remove_file(pico.dir().join("token")).unwrap();
     request.reply("204 No Content").await;
     let log = finish(&pico, server, pass).await;
-    assert_says(&log, "key **********");
-    assert_says(&log, "bad token **********!");
+    assert_contains(&log, "key **********");
+    assert_contains(&log, "bad token **********!");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -317,11 +322,11 @@ async fn dry_runs_report_the_request_and_send_nothing() {
     let (plan, test) = ("plan --plugin-dir DIR", "plugin test DIR/hook.wasm");
     for command in [&format!("{plan} {}", allow(&server)), test] {
         let output = pico.aedile(0, command);
-        assert_says(&output, &format!("POST {} (4 bytes)", server.url()));
+        assert_contains(&output, &format!("POST {} (4 bytes)", server.url()));
         assert!(!output.contains(SECRET), "{output}");
     }
     for command in [plan, &format!("{test} {}", allow(&other))] {
-        assert_says(
+        assert_contains(
             &pico.aedile(6, &format!("{command} --log-level=info")),
             "is not listed",
         );

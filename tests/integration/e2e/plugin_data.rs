@@ -15,7 +15,7 @@ use aedile_tests_support::databases::Kind;
 use aedile_tests_support::environment::{BOUND, logged};
 use aedile_tests_support::mock_api::admin_url;
 use aedile_tests_support::moto::Moto;
-use aedile_tests_support::picomq::{NODE, Picomq, assert_says};
+use aedile_tests_support::picomq::{NODE, Picomq, assert_contains};
 use aedile_tests_support::s3::S3Server;
 use aedile_tests_support::stores::{open, options};
 use aedile_tests_support::wait::until;
@@ -168,8 +168,8 @@ async fn dry_runs_report_the_writes_that_a_pass_performs() {
     assert_eq!(commands(&pico.json("plan --plugin-dir DIR")), expected);
     let test = format!("plugin test DIR/job.wasm --state {}", pico.url());
     assert_eq!(commands(&pico.json(&test))[..4], expected);
-    assert_says(&pico.aedile(0, &test), "aedile/data/job/c (5 bytes)");
-    assert_says(
+    assert_contains(&pico.aedile(0, &test), "aedile/data/job/c (5 bytes)");
+    assert_contains(
         &pico.aedile(0, "plugin deploy DIR/job.wasm --dry-run"),
         "4 other commands",
     );
@@ -267,7 +267,7 @@ async fn a_composite_is_copied_after_its_parts_and_only_once() {
         // A database is bound to the first store that it is used with.
         let database = Captured::unpack("store-c");
         let run = |command: &[&str]| {
-            let place = [
+            let cluster_flags = [
                 "--json",
                 "--meta-url",
                 &database.meta_url(),
@@ -276,7 +276,11 @@ async fn a_composite_is_copied_after_its_parts_and_only_once() {
                 "--plugin-dir",
                 cluster.dir().to_str().unwrap(),
             ];
-            binary::json_with(0, &[command, &place].concat(), &server.environment())
+            binary::json_with(
+                0,
+                &[command, &cluster_flags].concat(),
+                &server.environment(),
+            )
         };
         let copy = |id| format!("aedile/data/job/cold/{}", object_key(id));
         let planned = [0, 1, 2, 3].map(|id| {

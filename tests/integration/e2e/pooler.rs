@@ -16,10 +16,10 @@ async fn backlog_is_drained_through_a_pooler() {
     }
     let pooler = Pooler::start(&server, 2).await.unwrap();
     let (url, storage) = (pooler.url("postgres"), env.storage());
-    let place = ["--meta-url", url.as_str(), "--storage", storage.as_str()];
+    let cluster_flags = ["--meta-url", url.as_str(), "--storage", storage.as_str()];
 
     let pass = ["run", "--until-idle", "--json"];
-    let passed = binary::run(&[&pass[..], &place[..]].concat());
+    let passed = binary::run(&[&pass[..], &cluster_flags[..]].concat());
     let log = String::from_utf8_lossy(&passed.stderr);
     assert_eq!(passed.status.code(), Some(0), "{log}");
     let outcome: Value = serde_json::from_slice(&passed.stdout).unwrap();
@@ -32,5 +32,5 @@ async fn backlog_is_drained_through_a_pooler() {
     let status = binary::json_for(0, &["status", "--json", "--meta-url", &url]);
     assert_eq!(status["state"]["destroyed"], 0, "{status}");
     assert!(!status["runs"].as_array().unwrap().is_empty(), "{status}");
-    binary::run_for(0, &[&["check"], &place[..]].concat());
+    binary::run_for(0, &[&["check"], &cluster_flags[..]].concat());
 }

@@ -37,8 +37,8 @@ fn status(url: &str) -> Value {
 }
 
 fn aedile(command: &str, url: &str, storage: &str, variables: &[(&str, &str)]) -> Value {
-    let place = ["--json", "--meta-url", url, "--storage", storage];
-    let args: Vec<_> = command.split(' ').chain(place).collect();
+    let cluster_flags = ["--json", "--meta-url", url, "--storage", storage];
+    let args: Vec<_> = command.split(' ').chain(cluster_flags).collect();
     binary::json_with(0, &args, variables)
 }
 

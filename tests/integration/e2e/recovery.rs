@@ -13,7 +13,7 @@ use aedile_storage::object_key;
 use aedile_tests_support::captured::{Captured, fixture};
 use aedile_tests_support::databases::{Database, Kind};
 use aedile_tests_support::moto::Moto;
-use aedile_tests_support::picomq::{NODE, Picomq, assert_says};
+use aedile_tests_support::picomq::{NODE, Picomq, assert_contains};
 use aedile_tests_support::{binary, catalog, inspect, records};
 use serde_json::{Value, json};
 
@@ -112,9 +112,9 @@ async fn archive_is_restored_into_any_database() {
     for kind in [Kind::Sqlite, Kind::Postgres] {
         let mut cluster = lost(kind).await;
         let before = inspect::files(&cluster.dir().join("objects"));
-        assert_says(&cluster.aedile(5, "check"), "do not start PicoMQ");
-        assert_says(&cluster.aedile(0, "backup verify"), "every chain replays");
-        assert_says(&cluster.aedile(0, "restore"), "pass --yes");
+        assert_contains(&cluster.aedile(5, "check"), "do not start PicoMQ");
+        assert_contains(&cluster.aedile(0, "backup verify"), "every chain replays");
+        assert_contains(&cluster.aedile(0, "restore"), "pass --yes");
         assert_eq!(cluster.last().await, 0);
 
         let report = cluster.json("restore --yes");
@@ -135,7 +135,7 @@ async fn archive_is_restored_into_any_database() {
         assert!(record.contains("application/x-picomq"), "{record}");
 
         assert_eq!(cluster.json("restore --yes")["outcome"], "unchanged");
-        assert_says(&cluster.aedile(0, "check"), "may be a rehearsal");
+        assert_contains(&cluster.aedile(0, "check"), "may be a rehearsal");
         cluster.aedile(0, "run --until-idle --enable scrub");
         assert_eq!(inspect::files(&cluster.dir().join("objects")), before);
         restart(&mut cluster).await;
@@ -149,7 +149,7 @@ async fn bucket_alone_is_restored_once_the_dialect_is_named() {
     let mut cluster = lost(Kind::Sqlite).await;
     fs::remove_dir_all(archive(&cluster)).unwrap();
     cluster.aedile(5, "backup verify");
-    assert_says(&cluster.aedile(2, "restore --yes"), "pass --dialect");
+    assert_contains(&cluster.aedile(2, "restore --yes"), "pass --dialect");
     cluster.aedile(2, "restore --yes --dialect newest");
     cluster.upload(u64::MAX - 5, b"left by a benchmark");
     let report = cluster.json("restore --yes --dialect base");
@@ -168,7 +168,7 @@ async fn write_ahead_log_is_read_from_its_own_store() {
     let folder = key.split('/').next().unwrap();
     fs::create_dir(&wal).unwrap();
     fs::rename(objects.join(folder), wal.join(folder)).unwrap();
-    assert_says(
+    assert_contains(
         &cluster.aedile(0, "restore"),
         "no write-ahead log was found",
     );
@@ -187,9 +187,9 @@ async fn damaged_or_missing_segment_ends_the_replay_with_a_report() {
         if remove {
             fs::remove_file(segment).unwrap();
         }
-        assert_says(&cluster.aedile(5, "backup verify"), expected);
+        assert_contains(&cluster.aedile(5, "backup verify"), expected);
         let report = cluster.json("restore --yes");
-        assert_says(&report["warnings"].to_string(), expected);
+        assert_contains(&report["warnings"].to_string(), expected);
         assert_nothing_is_lost(&mut cluster, &report).await;
     }
 }
@@ -205,7 +205,7 @@ async fn missing_object_is_reported_as_a_gap() {
         .unwrap();
     let cluster = lost(Kind::Sqlite).await;
     fs::remove_file(cluster.path(object.id.0)).unwrap();
-    assert_says(&cluster.aedile(0, "restore"), "the store lacks records");
+    assert_contains(&cluster.aedile(0, "restore"), "the store lacks records");
     let range = &object.ranges[0];
     let gap = json!([{"start": range.start_offset, "end": range.end_offset}]);
     assert_eq!(cluster.json("restore")["streams"][0]["gaps"], gap);
@@ -229,7 +229,7 @@ async fn gap_is_filled_until_its_object_turns_up() {
     let (path, away) = (cluster.path(last.unwrap().id.0), cluster.dir().join("away"));
     fs::rename(&path, &away).unwrap();
 
-    assert_says(&cluster.aedile(2, "restore --yes"), "--accept-loss");
+    assert_contains(&cluster.aedile(2, "restore --yes"), "--accept-loss");
     let report = cluster.json("restore --yes --accept-loss");
     let reported = report["streams"]
         .as_array()
@@ -239,7 +239,7 @@ async fn gap_is_filled_until_its_object_turns_up() {
     assert_eq!(reported.unwrap()["gaps"][0]["end"], end);
     let state = cluster.state().await;
     let filler = read(&cluster, &state, stream).pop().unwrap();
-    assert_says(&String::from_utf8_lossy(&filler.payload), "aedile-lost");
+    assert_contains(&String::from_utf8_lossy(&filler.payload), "aedile-lost");
     assert_eq!(cluster.json("restore --yes")["outcome"], "unchanged");
 
     fs::rename(&away, &path).unwrap();
@@ -263,12 +263,12 @@ async fn recovered_stream_gets_its_name_without_causing_a_fork() {
         (2, "5 /_sys/z --yes", "not a valid name"),
         (2, "5 /z --content-type json --yes", "media type"),
     ] {
-        assert_says(&cluster.aedile(code, &format!("rename {line}")), expected);
+        assert_contains(&cluster.aedile(code, &format!("rename {line}")), expected);
     }
     assert_eq!(cluster.last().await, rows);
     cluster.aedile(0, "rename /recovered/5 new --content-type text/csv --yes");
     let state = cluster.state().await;
-    assert_says(
+    assert_contains(
         &String::from_utf8_lossy(state.kv_get("/new").unwrap()),
         "ct=text/csv",
     );
@@ -289,7 +289,7 @@ async fn invalid_time_or_chain_changes_nothing() {
         ("--at 1h --until 2h", "not be earlier"),
         ("--chain 77", "names no chain"),
     ] {
-        assert_says(
+        assert_contains(
             &cluster.aedile(2, &format!("restore --yes {flags}")),
             expected,
         );
@@ -306,7 +306,7 @@ async fn rehearsal_that_production_has_overtaken_cannot_be_confirmed() {
     cluster.stream(2).await;
     cluster.aedile(0, "backup now");
     for command in ["restore --yes", "store confirm", "backup now", "check"] {
-        assert_says(
+        assert_contains(
             &cluster.aedile(5, &format!("{command} {scratch}")),
             "never put to use",
         );
@@ -376,12 +376,12 @@ async fn archived_fork_needs_a_choice() {
     };
     let chain = |cluster| archived(cluster)[0].parent().unwrap().to_owned();
     fs::rename(chain(second), archive(first).join("0000000002-0-0")).unwrap();
-    assert_says(&first.aedile(5, "backup verify"), "does not continue");
+    assert_contains(&first.aedile(5, "backup verify"), "does not continue");
 
     for (number, key) in [(1, "first"), (2, "second")] {
         let mut new = Picomq::empty(Kind::Sqlite, Dialect::Base).await;
         let restore = format!("restore --yes --meta-url {}", new.url());
-        assert_says(&first.aedile(5, &restore), "two histories");
+        assert_contains(&first.aedile(5, &restore), "two histories");
         first.aedile(0, &format!("{restore} --chain {number}"));
         assert!(new.state().await.kv_get(key).is_some());
     }
@@ -418,7 +418,7 @@ async fn stream_is_undeleted_from_a_compacted_object() {
             },
         ])
         .await;
-    assert_says(
+    assert_contains(
         &cluster.aedile(0, "undelete /c --yes"),
         "500 of 500 records",
     );
@@ -488,8 +488,8 @@ async fn outdated_database_fails_the_check_and_is_saved_before_it_is_replaced() 
     cluster.aedile(0, PASS);
     let use_old = format!("--meta-url {}", old.url());
     let text = cluster.aedile(5, &format!("check {use_old}"));
-    assert_says(&text, "the database is outdated");
-    assert_says(&text, "do not start PicoMQ");
+    assert_contains(&text, "the database is outdated");
+    assert_contains(&text, "do not start PicoMQ");
 
     let report = cluster.json(&format!("restore --yes {use_old}"));
     assert!(
@@ -518,7 +518,7 @@ async fn restore_refuses_a_foreign_archive() {
             .set_modified(std::time::UNIX_EPOCH)
             .unwrap();
     }
-    assert_says(&other.aedile(5, "restore --yes"), "another cluster");
+    assert_contains(&other.aedile(5, "restore --yes"), "another cluster");
     assert_eq!(other.last().await, 0);
 }
 
@@ -611,7 +611,7 @@ async fn topic_is_undeleted_from_noncurrent_versions() {
         )
     };
     let unverified = binary::run_with(&["undelete", "orders", "--yes"], &variables);
-    assert_says(&String::from_utf8_lossy(&unverified.stderr), "not verified");
+    assert_contains(&String::from_utf8_lossy(&unverified.stderr), "not verified");
     let trusted = "--dialect retention --trust-dialect";
     aedile(&format!("{PASS} {trusted}"));
     assert_eq!(cluster.state().await.counts().marks, 0);

@@ -27,8 +27,8 @@ async fn an_older_backup_brings_back_marks_and_loses_what_was_deleted_since() {
     let mut raw = env.raw().await;
     catalog::destroyed(&mut raw, &env.catalog.live[..3]).await;
     let storage = env.storage();
-    let place = ["--meta-url", env.url(), "--storage", &storage];
-    binary::run_for(0, &[&["run", "--until-idle"], &place[..]].concat());
+    let cluster_flags = ["--meta-url", env.url(), "--storage", &storage];
+    binary::run_for(0, &[&["run", "--until-idle"], &cluster_flags[..]].concat());
     raw.close().await.unwrap();
     let there = |id: &u64| env.objects().join(object_key(*id)).exists();
     assert!(!lost.iter().any(there));
@@ -39,14 +39,14 @@ async fn an_older_backup_brings_back_marks_and_loses_what_was_deleted_since() {
     assert_eq!(inspect::marks(&restored).len(), 4);
     assert!(lost.is_subset(&inspect::live(&restored)));
     // The archive shows that the database is outdated, so an operator has to accept it.
-    binary::run_for(5, &[&["run", "--until-idle"], &place[..]].concat());
+    binary::run_for(5, &[&["run", "--until-idle"], &cluster_flags[..]].concat());
     assert_eq!(inspect::marks(&inspect::state(&mut raw).await).len(), 4);
-    binary::run_for(0, &[&["store", "confirm"], &place[..]].concat());
+    binary::run_for(0, &[&["store", "confirm"], &cluster_flags[..]].concat());
     // The marks that came back find no bytes and go; nothing else does.
     let pass = ["run", "--until-idle", "--enable", "scrub"];
-    let output = binary::run(&[&pass[..], &place].concat());
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(output.status.code(), Some(6), "{said}");
+    let output = binary::run(&[&pass[..], &cluster_flags].concat());
+    let errors = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert_eq!(output.status.code(), Some(6), "{errors}");
     let after = inspect::state(&mut raw).await;
     assert_eq!(inspect::marks(&after), BTreeSet::new());
     assert_eq!(inspect::live(&after), inspect::live(&restored));
@@ -58,5 +58,5 @@ async fn an_older_backup_brings_back_marks_and_loses_what_was_deleted_since() {
         .map(|(key, _)| key.rsplit('/').next().unwrap().parse().unwrap())
         .collect();
     assert_eq!(missing, lost);
-    assert!(said.contains("missing"), "{said}");
+    assert!(errors.contains("missing"), "{errors}");
 }

@@ -10,7 +10,7 @@ use aedile_tests_support::binary::{self};
 use aedile_tests_support::captured::Captured;
 use aedile_tests_support::databases::Kind;
 use aedile_tests_support::environment::Environment;
-use aedile_tests_support::picomq::{Picomq, assert_says};
+use aedile_tests_support::picomq::{Picomq, assert_contains};
 use aedile_tests_support::s3::{self, ACCESS_KEY_ID, S3Server, SECRET_ACCESS_KEY};
 use aedile_tests_support::wait::clock;
 use aedile_tests_support::{catalog, checksums, inspect};
@@ -32,8 +32,8 @@ async fn undeletable_object_does_not_delay_others() {
     for &id in env.catalog.live.iter().chain(&env.catalog.marked) {
         if id == stuck {
             // A folder in its place, with something in it: no unlink takes it.
-            let place = env.objects().join(object_key(id));
-            std::fs::create_dir_all(place.join("kept")).unwrap();
+            let path = env.objects().join(object_key(id));
+            std::fs::create_dir_all(path.join("kept")).unwrap();
         } else {
             env.put(&object_key(id));
         }
@@ -42,8 +42,8 @@ async fn undeletable_object_does_not_delay_others() {
     let start = clock.boot();
     let args = ["run", "--until-idle", "--json"];
     let storage = env.storage();
-    let place = ["--meta-url", env.url(), "--storage", &storage];
-    let outcome = binary::json_for(5, &[&args[..], &place[..]].concat());
+    let cluster_flags = ["--meta-url", env.url(), "--storage", &storage];
+    let outcome = binary::json_for(5, &[&args[..], &cluster_flags[..]].concat());
     println!(
         "9999 of 10000 objects gone in {:?}",
         clock.boot().since(start)
@@ -152,8 +152,8 @@ async fn refused_bulk_deletes_fall_back_to_single_ones() {
         .faults()
         .refuse(s3::Kind::Bulk, 501, "NotImplemented", usize::MAX);
     let uri = server.uri();
-    let place = ["--meta-url", env.url(), "--storage", &uri];
-    let check = [&["check"], &place[..]].concat();
+    let cluster_flags = ["--meta-url", env.url(), "--storage", &uri];
+    let check = [&["check"], &cluster_flags[..]].concat();
     let output = binary::run_with(&check, &server.environment());
     let text = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(0), "{text}");
@@ -161,7 +161,7 @@ async fn refused_bulk_deletes_fall_back_to_single_ones() {
     // `check` tests its permission on the key of "no object".
     assert_eq!(server.faults().asked(), [(object_key(u64::MAX), 1)].into());
 
-    let run = [&["run", "--until-idle", "--json"], &place[..]].concat();
+    let run = [&["run", "--until-idle", "--json"], &cluster_flags[..]].concat();
     let outcome = binary::json_with(0, &run, &server.environment());
     assert_eq!(outcome["totals"]["cleaned"], 30, "{outcome}");
     let requests = server.faults().requests();
@@ -174,9 +174,9 @@ async fn refused_bulk_deletes_fall_back_to_single_ones() {
 async fn a_delete_rate_makes_requests_small() {
     let (env, server) = on_server(16, 200).await;
     let uri = server.uri();
-    let place = ["--meta-url", env.url(), "--storage", &uri];
+    let cluster_flags = ["--meta-url", env.url(), "--storage", &uri];
     let run = ["run", "--until-idle", "--json", "--delete-rate", "500"];
-    let run = [&run[..], &place[..]].concat();
+    let run = [&run[..], &cluster_flags[..]].concat();
     let outcome = binary::json_with(0, &run, &server.environment());
     assert_eq!(outcome["totals"]["cleaned"], 200, "{outcome}");
     // The first asks for one key of nobody's; a tenth of a second's keys each.
@@ -190,12 +190,12 @@ async fn in_the_wrong_bucket_nothing_is_deleted_nor_cleaned() {
     std::fs::create_dir(&empty).unwrap();
     let url = captured.meta_url();
     let storage = format!("-2@file://{}", empty.display());
-    let place = ["--meta-url", url.as_str(), "--storage", storage.as_str()];
+    let cluster_flags = ["--meta-url", url.as_str(), "--storage", storage.as_str()];
     let mut raw = inspect::connect(&url).await;
     let before = inspect::state(&mut raw).await;
     let bytes = checksums::read(&captured.objects());
     for command in [&["plan"][..], &["run", "--until-idle"], &["check"]] {
-        let output = binary::run(&[command, &place[..]].concat());
+        let output = binary::run(&[command, &cluster_flags[..]].concat());
         let printed = String::from_utf8_lossy(&output.stdout);
         assert_eq!(output.status.code(), Some(5), "{command:?}: {printed}");
         assert!(printed.contains("wrong bucket"), "{command:?}: {printed}");
@@ -269,9 +269,13 @@ async fn a_stale_database_is_refused_by_every_command_until_it_is_confirmed() {
     let newer = object_key(4096);
     server.put(&newer, &catalog::content(&newer)).unwrap();
     let uri = server.uri();
-    let place = ["--json", "--meta-url", env.url(), "--storage", &uri];
+    let cluster_flags = ["--json", "--meta-url", env.url(), "--storage", &uri];
     let run = |code, command: &[&str]| {
-        binary::json_with(code, &[command, &place].concat(), &server.environment())
+        binary::json_with(
+            code,
+            &[command, &cluster_flags].concat(),
+            &server.environment(),
+        )
     };
     let pass = ["run", "--until-idle", "--enable", "orphans"];
     for command in [&["check"][..], &["plan"], &pass] {
@@ -304,8 +308,8 @@ async fn objects_that_picomq_deleted_first_do_not_count_against_the_store() {
         }
         pico.aedile(0, "check");
         // The plan also says what waits for the dialect to be verified.
-        assert_says(&pico.aedile(0, "plan --enable scrub"), "--trust-dialect");
-        assert_says(
+        assert_contains(&pico.aedile(0, "plan --enable scrub"), "--trust-dialect");
+        assert_contains(
             &pico.aedile(0, "run --until-idle --enable scrub"),
             "cleaned 40 marks",
         );

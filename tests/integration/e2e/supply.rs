@@ -210,9 +210,9 @@ fn a_required_signature_needs_a_trusted_key() {
 #[test]
 fn export_and_import_transfer_everything_but_destructive_grants() {
     let (here, there) = (Captured::unpack("store-b"), Captured::unpack("store-b"));
-    let place = |env: &Captured| [env.meta_url(), env.storage()];
+    let cluster_flags = |env: &Captured| [env.meta_url(), env.storage()];
     let with = |env: &Captured, args: &[&str]| -> Vec<String> {
-        let [url, storage] = place(env);
+        let [url, storage] = cluster_flags(env);
         let mut all: Vec<String> = args.iter().map(|&arg| arg.to_owned()).collect();
         all.extend([
             "--meta-url".to_owned(),
@@ -323,7 +323,7 @@ fn export_and_import_transfer_everything_but_destructive_grants() {
 fn istio_32002_a_node_checks_signatures_again_by_its_own_keys() {
     let env = Captured::unpack("store-b");
     let (url, storage) = (env.meta_url(), env.storage());
-    let place = ["--meta-url", url.as_str(), "--storage", storage.as_str()];
+    let cluster_flags = ["--meta-url", url.as_str(), "--storage", storage.as_str()];
     let dir = directory();
     let (signer, other) = (Signer::new(), Signer::new());
     let (key, other_key) = (signer.public_key(), other.public_key());
@@ -350,10 +350,10 @@ fn istio_32002_a_node_checks_signatures_again_by_its_own_keys() {
         "--grant",
         "commands.delete-stream",
     ];
-    binary::run_for(0, &[&deploy[..], &place[..]].concat());
+    binary::run_for(0, &[&deploy[..], &cluster_flags[..]].concat());
     let run = |more: &[&str]| {
         let pass = ["run", "--until-idle"];
-        let output = binary::run(&[&pass[..], &place[..], more].concat());
+        let output = binary::run(&[&pass[..], &cluster_flags[..], more].concat());
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
     let strict = ["--require-signature", "--trusted-keys"];

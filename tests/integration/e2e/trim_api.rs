@@ -6,7 +6,7 @@ use aedile_state::{Command, Dialect, NodeId, StreamId};
 use aedile_tests_support::binary::Node;
 use aedile_tests_support::databases::Kind;
 use aedile_tests_support::mock_api::{Api, assert_counted, name, topic};
-use aedile_tests_support::picomq::{NODE, Picomq, assert_says};
+use aedile_tests_support::picomq::{NODE, Picomq, assert_contains};
 
 /// The response to `HEAD` for the test's stream.
 const OFFSETS: &str = "200 OK\r\nPico-Start-Seq: 0\r\nPico-Next-Seq: 5";
@@ -84,7 +84,7 @@ async fn a_trim_reaches_the_owner_and_a_lost_reply_is_not_retried() {
                 entry.url()
             ),
         );
-        assert_says(&plan, "stream 0 from offset 5");
+        assert_contains(&plan, "stream 0 from offset 5");
 
         let pass = pass(&pico, &entry);
         entry.identify(&mut pico, prefix).await;
@@ -115,7 +115,7 @@ async fn a_new_hold_or_a_reused_name_stops_the_trim() {
         pico.send(vec![change]).await;
         head.reply(OFFSETS).await;
         api.finish(pass).await;
-        assert_says(
+        assert_contains(
             &std::fs::read_to_string(pico.dir().join("a.log")).unwrap(),
             reason,
         );
@@ -171,7 +171,7 @@ async fn a_trim_through_the_api_is_counted() {
 async fn trimming_through_the_log_warns() {
     let mut pico = cluster(Dialect::Base).await;
     for command in ["check", "plan", "run --until-idle"] {
-        assert_says(
+        assert_contains(
             &pico.aedile(0, &format!("{command} --config DIR/aedile.toml")),
             "set --picomq-url",
         );
@@ -192,9 +192,9 @@ async fn a_closed_stream_is_trimmed_after_its_owner_reopens_it() {
         }])
         .await;
         let plan = "plan --config DIR/aedile.toml --trust-dialect";
-        assert_says(&pico.aedile(0, plan), "skipped 1 closed streams");
+        assert_contains(&pico.aedile(0, plan), "skipped 1 closed streams");
         let plan = pico.aedile(0, &format!("{plan} --picomq-url {}", api.url()));
-        assert_says(&plan, "stream 0 from offset 5");
+        assert_contains(&plan, "stream 0 from offset 5");
 
         let pass = pass(&pico, &api);
         api.identify(&mut pico, prefix).await;

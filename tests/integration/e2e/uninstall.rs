@@ -10,7 +10,7 @@ use aedile_state::{Command, Dialect};
 use aedile_tests_support::binary;
 use aedile_tests_support::databases::Kind;
 use aedile_tests_support::guests::modules::Module;
-use aedile_tests_support::picomq::{Picomq, assert_says};
+use aedile_tests_support::picomq::{Picomq, assert_contains};
 use serde_json::json;
 
 fn put(key: &str) -> Command {
@@ -42,7 +42,7 @@ async fn uninstall_leaves_only_what_picomq_wrote(kind: Kind) {
     let files = deploy(&mut pico, "notes").await;
     pico.aedile(0, "run --until-idle");
     pico.aedile(0, "hold add 1");
-    assert_says(&pico.aedile(2, "uninstall --yes"), "would ignore 1 hold");
+    assert_contains(&pico.aedile(2, "uninstall --yes"), "would ignore 1 hold");
     pico.aedile(0, "hold rm 1");
     pico.aedile(0, "lease freeze");
 
@@ -83,7 +83,7 @@ async fn uninstall_refuses_the_files_of_another_database() {
     let mut lost = Picomq::empty(Kind::Sqlite, Dialect::Base).await;
     lost.start().await;
     let store = format!("--storage=-2@file://{}/objects", pico.dir().display());
-    assert_says(
+    assert_contains(
         &lost.aedile(5, &format!("uninstall --purge --yes {store}")),
         "nothing was removed",
     );
@@ -98,8 +98,8 @@ async fn purging_a_removed_plugin_spares_the_others() {
     // Another deploy has stored this module, and is about to write its revision.
     let uploading = gone[0].with_file_name("0".repeat(64));
     fs::write(&uploading, "module").unwrap();
-    assert_says(&pico.aedile(2, "plugin prune notes --purge"), "not removed");
-    assert_says(&pico.aedile(2, "plugin prune cleaner --purge"), "built-in");
+    assert_contains(&pico.aedile(2, "plugin prune notes --purge"), "not removed");
+    assert_contains(&pico.aedile(2, "plugin prune cleaner --purge"), "built-in");
     pico.aedile(0, "plugin remove notes");
 
     let preview = pico.json("plugin prune notes --purge --dry-run");
@@ -154,7 +154,7 @@ async fn purge_asks_first_on_a_terminal() {
     for (answer, code) in [("", 2), ("no", 2), ("y", 0)] {
         let (status, shown) = purge("", answer);
         assert_eq!(status, Some(code), "{shown}");
-        assert_says(&shown, "aedile/data/notes/out/report");
+        assert_contains(&shown, "aedile/data/notes/out/report");
         assert_eq!(file.exists(), code != 0);
     }
     assert_eq!(purge("--yes", "no").0, Some(0));

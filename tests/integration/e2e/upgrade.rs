@@ -9,7 +9,7 @@ use aedile_state::{Command, Dialect};
 use aedile_tests_support::binary::{json_for, json_with, run_for};
 use aedile_tests_support::captured::fixture;
 use aedile_tests_support::databases::Kind;
-use aedile_tests_support::picomq::{Picomq, assert_says};
+use aedile_tests_support::picomq::{Picomq, assert_contains};
 use aedile_tests_support::{inspect, wait};
 use serde_json::{Value, json};
 
@@ -94,7 +94,7 @@ async fn exports_and_a_plugin_of_format_1_work_on_the_newest_dialect() {
     }])
     .await;
     let config = r#"--kv-prefix tmp/ --plugin-config {"rules":[{"prefix":"tmp/","ttl":"1s"}]}"#;
-    assert_says(
+    assert_contains(
         &pico.aedile(
             0,
             &format!("plugin test DIR/old/kv_ttl.wasm --state DIR/old/state --at +1h --attacks 0 {config}"),
@@ -132,10 +132,10 @@ async fn a_database_of_format_2_keeps_its_records_files_and_plugins() {
     assert!(aedile_runtime::usage::latest(&state).unwrap().complete);
 
     let storage = format!("-2@file://{}/objects", dir.display());
-    let place = [("AEDILE_META_URL", &*url), ("AEDILE_STORAGE", &*storage)];
+    let cluster_env = [("AEDILE_META_URL", &*url), ("AEDILE_STORAGE", &*storage)];
     let aedile = |code, line: &str| {
         let args: Vec<_> = line.split(' ').chain(["--json"]).collect();
-        json_with(code, &args, &place)
+        json_with(code, &args, &cluster_env)
     };
     // The database has recorded the directory in which it was written.
     aedile(5, "plan");
@@ -179,7 +179,7 @@ async fn exports_and_plugins_of_format_2_work_on_the_newest_dialect() {
         &format!("plugin test DIR/old/archive.wasm --state DIR/old/state --attacks 0 {flags}"),
     );
     pico.aedile(0, "plugin import DIR/old/bundle");
-    assert_says(&pico.json("plan")["plugins"].to_string(), "archive");
+    assert_contains(&pico.json("plan")["plugins"].to_string(), "archive");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -199,8 +199,8 @@ async fn a_database_of_format_3_keeps_its_archive_orphan_ages_and_run_input() {
     let storage = format!("-2@file://{}/objects", dir.display());
     let aedile = |url: &str, line: &str| {
         let args: Vec<_> = line.split(' ').chain(["--json"]).collect();
-        let place = [("AEDILE_META_URL", url), ("AEDILE_STORAGE", &*storage)];
-        json_with(0, &args, &place)
+        let cluster_env = [("AEDILE_META_URL", url), ("AEDILE_STORAGE", &*storage)];
+        json_with(0, &args, &cluster_env)
     };
     let recorded =
         |name| serde_json::from_slice::<Value>(&std::fs::read(dir.join(name)).unwrap()).unwrap();

@@ -13,7 +13,7 @@ use aedile_tests_support::binary::{self};
 use aedile_tests_support::captured::{Captured, fixture};
 use aedile_tests_support::databases::Kind;
 use aedile_tests_support::environment::Environment;
-use aedile_tests_support::picomq::{Picomq, assert_says};
+use aedile_tests_support::picomq::{Picomq, assert_contains};
 use aedile_tests_support::{inspect, mock_api};
 use serde_json::Value;
 
@@ -144,20 +144,20 @@ impl Fixture {
 
 fn unpack(name: &'static str) -> (Captured, Fixture) {
     let captured = Captured::unpack(name);
-    let place = Fixture(captured.meta_url(), captured.storage());
-    (captured, place)
+    let cluster = Fixture(captured.meta_url(), captured.storage());
+    (captured, cluster)
 }
 
 #[test]
 fn captured_stores_are_counted_exactly_and_left_unchanged() {
     for name in ["node-a", "store-b"] {
-        let (captured, place) = unpack(name);
+        let (captured, cluster) = unpack(name);
         let before = inspect::files(captured.dir());
-        Count::of_fixture(&captured.objects(), name).assert_equals(&place.usage(0));
+        Count::of_fixture(&captured.objects(), name).assert_equals(&cluster.usage(0));
         assert!(inspect::files(captured.dir()) == before);
 
         let usage: Value =
-            serde_json::from_str(&place.run(0, "usage --json --all --price $1000000000/GB"))
+            serde_json::from_str(&cluster.run(0, "usage --json --all --price $1000000000/GB"))
                 .unwrap();
         let streams = usage["live"]["streams"].as_array().unwrap();
         let ranges = streams.iter().chain([&usage["live"]["dead"]]);
@@ -188,9 +188,9 @@ async fn every_dialect_is_counted_exactly() {
 
 #[test]
 fn parts_follow_their_composites() {
-    let (captured, place) = unpack("store-c");
+    let (captured, cluster) = unpack("store-c");
     let check = |code, deep, leaked, replaced| {
-        let usage = place.usage(code);
+        let usage = cluster.usage(code);
         let category = |id| match id {
             3 | 16 | 20 => "live",
             4..=7 => deep,
@@ -205,14 +205,14 @@ fn parts_follow_their_composites() {
     check(0, waiting, "orphaned", waiting);
     // The leaked parts have no readable index, so they could belong to any held stream.
     for (target, leaked) in [("7", "orphaned"), ("stream:1", "held")] {
-        place.run(0, &format!("hold add {target}"));
+        cluster.run(0, &format!("hold add {target}"));
         check(0, "held", leaked, waiting);
-        place.run(0, &format!("hold rm {target}"));
+        cluster.run(0, &format!("hold rm {target}"));
     }
     let newest = captured.objects().join(object_key(20));
     std::fs::write(&newest, &std::fs::read(&newest).unwrap()[..30]).unwrap();
     let usage = check(5, parts, parts, parts);
-    assert_says(&usage["problems"].to_string(), "live composite 20");
+    assert_contains(&usage["problems"].to_string(), "live composite 20");
     assert_eq!(usage["categories"]["orphaned"]["bytes"], Value::Null);
     assert_eq!(usage["reclaimable_bytes"], 0);
 }
@@ -226,8 +226,8 @@ async fn nothing_is_reclaimable_in_a_store_that_may_be_anothers() {
         (large.meta_url(), &small),
         (empty.url(), &small),
     ] {
-        let place = Fixture(url, store.storage());
-        let usage = place.usage(5);
+        let cluster = Fixture(url, store.storage());
+        let usage = cluster.usage(5);
         let all = Count::of(&store.objects(), |_| "any").0;
         assert_eq!(
             usage["total_bytes"],
@@ -235,14 +235,14 @@ async fn nothing_is_reclaimable_in_a_store_that_may_be_anothers() {
         );
         assert_eq!(usage["categories"]["orphaned"]["bytes"], Value::Null);
         assert_eq!(usage["reclaimable_bytes"], 0);
-        let text = place.run(5, "usage");
+        let text = cluster.run(5, "usage");
         assert!(
             text.contains("INCOMPLETE") && !text.contains("aedile run"),
             "{text}"
         );
     }
     assert_eq!(empty.json("usage")["total_bytes"], 0);
-    assert_says(&empty.aedile(2, "usage --save"), "the log is empty");
+    assert_contains(&empty.aedile(2, "usage --save"), "the log is empty");
     let tripped = right.run(
         0,
         "usage --orphan-breaker-count 1 --orphan-breaker-percent 1",
@@ -277,20 +277,20 @@ async fn odd_files_are_counted_and_odd_names_escaped() {
     count.assert_equals(&usage);
     assert_eq!(usage["live"]["streams"][0]["name"], name);
     let text = Fixture::of(&pico).run(0, "usage --price 0,023€ --save");
-    assert_says(&text, r"/注文\u{1b}[2J\n\u{202e}x");
-    assert_says(&text, "symbolic links were not followed (1)");
+    assert_contains(&text, r"/注文\u{1b}[2J\n\u{202e}x");
+    assert_contains(&text, "symbolic links were not followed (1)");
     assert!(
         text.lines().all(|line| line.chars().count() <= 100),
         "{text}"
     );
     assert!(pico.state().await.kv_get("aedile/usage").unwrap().len() < 4096);
 
-    assert_says(
+    assert_contains(
         &pico.aedile(2, "usage --price cheap"),
         "not a monthly price",
     );
     std::fs::create_dir(root.join(OsStr::from_bytes(b"\xff"))).unwrap();
-    assert_says(&pico.aedile(5, "usage"), "not UTF-8");
+    assert_contains(&pico.aedile(5, "usage"), "not UTF-8");
 }
 
 #[tokio::test(flavor = "multi_thread")]

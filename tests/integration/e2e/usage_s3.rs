@@ -8,7 +8,7 @@ use aedile_tests_support::catalog;
 use aedile_tests_support::databases::Kind;
 use aedile_tests_support::environment::{BOUND, Environment};
 use aedile_tests_support::moto::Moto;
-use aedile_tests_support::picomq::{NODE, assert_says};
+use aedile_tests_support::picomq::{NODE, assert_contains};
 use aedile_tests_support::wait::{clock, until};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
@@ -146,7 +146,7 @@ async fn versions_and_uploads_are_counted_or_reported_as_denied() {
             (&Value::Null, objects)
         );
         assert_eq!(usage["categories"]["live"]["complete"], true);
-        assert_says(&usage["problems"].to_string(), permission);
+        assert_contains(&usage["problems"].to_string(), permission);
     }
     assert_eq!(bucket.denying(5, "/DEFAULT/").await["reclaimable_bytes"], 0);
     assert_eq!(bucket.denying(5, "list-type=").await, Value::Null);
@@ -194,7 +194,7 @@ async fn a_long_listing_is_exact_or_reported_as_incomplete() {
     bucket.count.assert_equals(&whole);
 
     let partial = bucket.denying(5, "start-after=9").await;
-    assert_says(
+    assert_contains(
         &partial["problems"][0].to_string(),
         "the listing stopped early",
     );

@@ -35,7 +35,7 @@ fn too_complex(error: &LoadError, what: &str) {
 }
 
 #[track_caller]
-fn says(text: &str, parts: &[&str]) {
+fn assert_contains(text: &str, parts: &[&str]) {
     for part in parts {
         assert!(text.contains(part), "`{part}` is not in: {text}");
     }
@@ -55,7 +55,7 @@ async fn what_is_not_wasm() {
         let error = engine().load(bytes.to_vec(), &Grants::all()).await;
         let error = error.expect_err("it is refused");
         assert!(matches!(error, LoadError::NotWasm { .. }), "{error}");
-        says(&error.to_string(), &[expected]);
+        assert_contains(&error.to_string(), &[expected]);
         assert_eq!(engine().inspect(bytes), Err(error));
     }
 }
@@ -82,14 +82,14 @@ async fn broken_bytes_are_refused() {
 #[tokio::test]
 async fn metadata_of_two_versions() {
     let whole = guest("page_of_everything");
-    let places: Vec<usize> = (0..whole.len())
+    let positions: Vec<usize> = (0..whole.len())
         .filter(|at| whole[*at..].starts_with(b"@0.1.0"))
         .collect();
-    assert!(places.len() > 8, "{places:?}");
+    assert!(positions.len() > 8, "{positions:?}");
     let mut refused = 0;
-    for place in &places {
+    for position in &positions {
         let mut bytes = whole.clone();
-        bytes[place + 5] = b'9';
+        bytes[position + 5] = b'9';
         refused += usize::from(engine().inspect(&bytes).is_err());
     }
     assert!(refused > 8, "{refused}");
@@ -137,7 +137,7 @@ async fn delete_kv() {
     let some = grants(&["state", "commands.put-kv"]);
     let error = Trial::refusal(engine(), "delete_kv", &some).await;
     assert!(matches!(error, LoadError::NotGranted { .. }), "{error}");
-    says(
+    assert_contains(
         &error.to_string(),
         &[
             "imports `commands.delete-kv`",
@@ -153,21 +153,21 @@ async fn delete_kv() {
 #[tokio::test]
 async fn trim_stream() {
     let error = Trial::refusal(engine(), "trim_stream", &Grants::default()).await;
-    says(&error.to_string(), &["commands.trim-stream", "destructive"]);
+    assert_contains(&error.to_string(), &["commands.trim-stream", "destructive"]);
 }
 
 #[tokio::test]
 async fn more_than_its_manifest() {
     let (error, text) = refusal("more_than_its_manifest").await;
     assert!(matches!(error, LoadError::NotRequested { .. }), "{error}");
-    says(&text, &["commands.delete-kv", "manifest"]);
+    assert_contains(&text, &["commands.delete-kv", "manifest"]);
 }
 
 #[tokio::test]
 async fn wasi_keyvalue() {
     let (error, text) = refusal("wasi_keyvalue").await;
     assert!(matches!(error, LoadError::ForeignImport { .. }), "{error}");
-    says(
+    assert_contains(
         &text,
         &["`wasi:keyvalue/store@0.2.0`", "of WASI 0.2 can be imported"],
     );
@@ -177,7 +177,7 @@ async fn wasi_keyvalue() {
 async fn foreign_export() {
     let (error, text) = refusal("foreign_export").await;
     assert!(matches!(error, LoadError::MissingExport { .. }), "{error}");
-    says(
+    assert_contains(
         &text,
         &[
             "`aedile:maintenance/maintenance@0.1.0`",
@@ -191,28 +191,28 @@ async fn foreign_export() {
 async fn empty_component() {
     let (error, text) = refusal("empty_component").await;
     assert!(matches!(error, LoadError::MissingExport { .. }), "{error}");
-    says(&text, &["exports nothing"]);
+    assert_contains(&text, &["exports nothing"]);
 }
 
 #[tokio::test]
 async fn empty_module() {
     let (error, text) = refusal("empty_module").await;
     assert_eq!(error, LoadError::NoWorld);
-    says(&text, &["no WIT metadata", "aedile-plugin"]);
+    assert_contains(&text, &["no WIT metadata", "aedile-plugin"]);
 }
 
 #[tokio::test]
 async fn metadata_without_exports() {
     let (error, text) = refusal("metadata_without_exports").await;
     assert!(matches!(error, LoadError::Wrap { .. }), "{error}");
-    says(&text, &["aedile:maintenance/maintenance@0.1.0"]);
+    assert_contains(&text, &["aedile:maintenance/maintenance@0.1.0"]);
 }
 
 #[tokio::test]
 async fn preview1() {
     let (error, text) = refusal("preview1").await;
     assert!(matches!(error, LoadError::Preview1 { .. }), "{error}");
-    says(
+    assert_contains(
         &text,
         &[
             "WASI preview 1",
@@ -226,7 +226,7 @@ async fn preview1() {
 async fn wrong_version() {
     let (error, text) = refusal("wrong_version").await;
     assert!(matches!(error, LoadError::WrongVersion { .. }), "{error}");
-    says(&text, &["@0.2.0`", "supports aedile:maintenance@0.1.0"]);
+    assert_contains(&text, &["@0.2.0`", "supports aedile:maintenance@0.1.0"]);
 }
 
 #[tokio::test]
@@ -236,21 +236,21 @@ async fn newer_function() {
         matches!(error, LoadError::UnknownFunction { .. }),
         "{error}"
     );
-    says(&text, &["`frobnicate` of `job`", "newer host"]);
+    assert_contains(&text, &["`frobnicate` of `job`", "newer host"]);
 }
 
 #[tokio::test]
 async fn wrong_type() {
     let (error, text) = refusal("wrong_type").await;
     assert!(matches!(error, LoadError::Mismatch { .. }), "{error}");
-    says(&text, &["lapsed-count", "aedile:maintenance@0.1.0"]);
+    assert_contains(&text, &["lapsed-count", "aedile:maintenance@0.1.0"]);
 }
 
 #[tokio::test]
 async fn no_manifest() {
     let (error, text) = refusal("no_manifest").await;
     assert_eq!(error, LoadError::Manifest(ManifestError::Missing));
-    says(
+    assert_contains(
         &text,
         &["no manifest", "`aedile:manifest`", "plugins/README.md"],
     );
@@ -263,7 +263,7 @@ async fn bad_manifest() {
         matches!(error, LoadError::Manifest(ManifestError::Json(_))),
         "{error}"
     );
-    says(&text, &["unknown field `color`", "`config-schema`"]);
+    assert_contains(&text, &["unknown field `color`", "`config-schema`"]);
 }
 
 /// The schema's content is not validated here, but its depth is limited.
@@ -274,7 +274,7 @@ async fn deep_manifest() {
         matches!(error, LoadError::Manifest(ManifestError::Json(_))),
         "{error}"
     );
-    says(&text, &["recursion limit"]);
+    assert_contains(&text, &["recursion limit"]);
 }
 
 /// It would be ambiguous which manifest applies.
@@ -399,7 +399,7 @@ async fn initial_memory() {
         limit: 120 << 20,
     };
     assert_eq!(error, expected);
-    says(&text, &["131072000 bytes", "stack-size"]);
+    assert_contains(&text, &["131072000 bytes", "stack-size"]);
 }
 
 #[tokio::test]
@@ -414,7 +414,7 @@ async fn initial_table() {
 async fn threads() {
     let (error, text) = refusal("threads").await;
     assert!(matches!(error, LoadError::Invalid { .. }), "{error}");
-    says(&text, &["threads must be enabled"]);
+    assert_contains(&text, &["threads must be enabled"]);
 }
 
 #[tokio::test]
@@ -427,7 +427,7 @@ async fn garbage_collection() {
 async fn exceptions() {
     let (error, text) = refusal("exceptions").await;
     assert!(matches!(error, LoadError::Invalid { .. }), "{error}");
-    says(&text, &["exceptions"]);
+    assert_contains(&text, &["exceptions"]);
 }
 
 #[tokio::test]
@@ -482,6 +482,6 @@ fn options_out_of_range_are_named() {
         let mut options = EngineOptions::default();
         change(&mut options);
         let error = Engine::new(options, Arc::new(SystemClock)).expect_err(name);
-        says(&error.to_string(), &[name]);
+        assert_contains(&error.to_string(), &[name]);
     }
 }

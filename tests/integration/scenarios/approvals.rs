@@ -2,7 +2,7 @@
 
 use aedile_state::Dialect::Base;
 use aedile_tests_support::guests::modules::Module;
-use aedile_tests_support::picomq::assert_says;
+use aedile_tests_support::picomq::assert_contains;
 use serde_json::json;
 
 use crate::cluster::{Cluster, STREAM, secs};
@@ -32,10 +32,10 @@ fn sweep_is_approved_however_the_plugin_was_enabled() {
             (r#"{"approve":0}"#, "above 0"),
             ("[5]", "not a JSON object"),
         ] {
-            assert_says(&cluster.aedile(2, &run(input)), reason);
+            assert_contains(&cluster.aedile(2, &run(input)), reason);
         }
         assert_eq!(cluster.rows().len(), rows);
-        assert_says(
+        assert_contains(
             &cluster.aedile(6, &run(r#"{"approve":4} --wait"#)),
             "too small",
         );
@@ -53,7 +53,7 @@ fn input_for_a_plugin_file_that_cannot_read_it_is_refused() {
         "on-demand = true",
     );
     cluster.leading("a", "--plugin-dir DIR/plugins");
-    assert_says(&cluster.aedile(2, "plugin run job --input 1"), "run.input");
+    assert_contains(&cluster.aedile(2, "plugin run job --input 1"), "run.input");
 }
 
 #[test]

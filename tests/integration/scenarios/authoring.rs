@@ -3,7 +3,7 @@
 use aedile_runtime::control::Action;
 use aedile_state::Dialect::Base;
 use aedile_tests_support::guests::modules::Module;
-use aedile_tests_support::picomq::assert_says;
+use aedile_tests_support::picomq::assert_contains;
 use serde_json::json;
 
 use crate::cluster::{Cluster, secs};
@@ -22,7 +22,7 @@ fn run_waits_for_its_tick_and_logs_follows_it() {
         cluster.json(6, "plugin run expiry --wait 100ms")["outcome"],
         "timed-out"
     );
-    assert_says(
+    assert_contains(
         &cluster.aedile(2, "plugin logs nothing"),
         "no plugin `nothing`",
     );
@@ -59,7 +59,7 @@ fn kv_ttl_and_retention_are_configured_and_enabled_by_command() {
         ("kv-ttl", json!({"prefix": "sessions/", "ttl": "10s"})),
         ("retention", json!({"streams": "/logs/", "max-age": "7d"})),
     ] {
-        assert_says(
+        assert_contains(
             &cluster.aedile(2, &format!("plugin enable {name}")),
             "--plugin-config",
         );

@@ -3,7 +3,7 @@
 use aedile_state::Dialect::Base;
 use aedile_tests_sim::plan::Fault;
 use aedile_tests_support::guests::modules::Module;
-use aedile_tests_support::picomq::assert_says;
+use aedile_tests_support::picomq::assert_contains;
 
 use crate::cluster::{Cluster, secs};
 
@@ -20,7 +20,7 @@ fn leader_replaces_a_chain_that_is_damaged_in_place() {
         }
         let file = cluster.keys(CHAINS).remove(damaged);
         cluster.alter(&file, |bytes| *bytes.last_mut().unwrap() ^= 1);
-        assert_says(&cluster.aedile(0, "check"), "the newest backup is damaged");
+        assert_contains(&cluster.aedile(0, "check"), "the newest backup is damaged");
         cluster.logged(&node, "started a new chain");
         let chains = cluster.backups().chains;
         assert_eq!((chains.len(), &chains[0].problem), (2, &None));
@@ -73,7 +73,7 @@ fn fork_stops_deletes_and_backups_until_it_is_confirmed() {
     let node = cluster.leading("anna", "");
     cluster.logged(&node, "has forked from the archive");
     cluster.advance(secs(100));
-    assert_says(&cluster.aedile(5, "check"), "has forked from the archive");
+    assert_contains(&cluster.aedile(5, "check"), "has forked from the archive");
     cluster.aedile(5, "backup now");
     assert_eq!(
         (cluster.keys(CHAINS), cluster.stored_below(3)),
@@ -136,8 +136,8 @@ fn old_chains_are_pruned_unless_they_are_another_history() {
 
     cluster.write("aedile.toml", "plugins.backup.config.keep = '1h'");
     let pass = "run --until-idle --config DIR/aedile.toml";
-    assert_says(&cluster.aedile(0, pass), "old backups were not deleted");
-    assert_says(&cluster.aedile(0, "check"), "two histories");
+    assert_contains(&cluster.aedile(0, pass), "old backups were not deleted");
+    assert_contains(&cluster.aedile(0, "check"), "two histories");
     assert!(cluster.object(&snapshot).is_some());
     cluster.aedile(0, "store confirm");
     cluster.aedile(0, pass);

@@ -2,7 +2,7 @@
 
 use aedile_state::Dialect::{Base, Kafka, Retention};
 use aedile_tests_sim::plan::Plan;
-use aedile_tests_support::picomq::assert_says;
+use aedile_tests_support::picomq::assert_contains;
 
 use crate::cluster::{Cluster, STREAM, ids, plan, secs};
 
@@ -42,7 +42,7 @@ fn both_cleaners_run_and_aedile_drains_what_picomq_is_stuck_on() {
         !log.contains("ERROR") && !log.contains("nothing is deleted"),
         "{log}"
     );
-    assert_says(&cluster.aedile(0, "run --until-idle"), "no work remains");
+    assert_contains(&cluster.aedile(0, "run --until-idle"), "no work remains");
 }
 
 #[test]
@@ -57,7 +57,7 @@ fn meta_lease_is_released_when_a_later_dialect_appears() {
     cluster.drain();
     assert!(picomq_leads(&cluster));
     for command in ["check", "run", "run --until-idle"] {
-        assert_says(
+        assert_contains(
             &cluster.aedile(2, &format!("{command} --take-over")),
             "failover",
         );
@@ -69,7 +69,7 @@ fn freeze_stops_only_aedile_including_its_named_leases() {
     let mut cluster = Cluster::new(Retention, 2);
     let holder = cluster.meta_lease();
     cluster.mark([1]);
-    assert_says(&cluster.aedile(0, "lease freeze"), "only Aedile is stopped");
+    assert_contains(&cluster.aedile(0, "lease freeze"), "only Aedile is stopped");
     cluster.expect_lease("scrub", "checks");
     cluster.aedile(0, "plugin enable scrub");
     cluster.aedile(0, "plugin set scrub --lease checks");
@@ -77,7 +77,7 @@ fn freeze_stops_only_aedile_including_its_named_leases() {
     cluster.advance(secs(30));
     let status = &cluster.json(0, "status")["nodes"][0]["status"];
     for lease in [status, &status["named_leases"][0]] {
-        assert_says(&lease["detail"].to_string(), "frozen");
+        assert_contains(&lease["detail"].to_string(), "frozen");
     }
     assert_eq!(cluster.stored_below(2), [0, 1]);
     cluster.aedile(0, "lease unfreeze");
@@ -95,7 +95,7 @@ fn a_restart_under_a_hold_keeps_the_lease_from_picomq() {
             },
             2,
         );
-        assert_says(&cluster.aedile(0, "hold add 1"), "--take-over");
+        assert_contains(&cluster.aedile(0, "hold add 1"), "--take-over");
         let node = cluster.leading("anna", "--take-over");
         assert!(cluster.json(0, "hold add 1")["warning"].is_null());
         cluster.terminate(&node);
@@ -123,7 +123,7 @@ fn holds_that_picomq_ignores_are_reported() {
     let mut cluster = Cluster::new(Retention, 4);
     cluster.verify_dialect();
     for command in ["hold add 3", "hold add stream:0", "check"] {
-        assert_says(&cluster.aedile(0, command), "cannot be stopped");
+        assert_contains(&cluster.aedile(0, command), "cannot be stopped");
     }
     cluster.mark([3]);
     cluster.clean(&ids([3]));

@@ -3,7 +3,7 @@
 use aedile_state::Dialect::Base;
 use aedile_storage::MODULE_PREFIX;
 use aedile_tests_support::guests::modules::Module;
-use aedile_tests_support::picomq::assert_says;
+use aedile_tests_support::picomq::assert_contains;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, key, secs};
@@ -119,7 +119,7 @@ fn name_used_in_a_plugin_directory_is_refused() {
         "watch.wasm",
         "nothing was written",
     ] {
-        assert_says(&refusal, part);
+        assert_contains(&refusal, part);
     }
     assert_eq!(cluster.state().kv_scan("aedile/plugin/", None).count(), 0);
     assert_eq!(
@@ -146,7 +146,7 @@ fn canary_is_promoted_automatically() {
         promoted["who"].as_str().unwrap().starts_with("aedile@"),
         "{promoted}"
     );
-    assert_says(promoted["why"].as_str().unwrap(), "3 canary ticks");
+    assert_contains(promoted["why"].as_str().unwrap(), "3 canary ticks");
 }
 
 #[test]
@@ -156,7 +156,7 @@ fn promote_makes_the_canary_live() {
         &mut cluster,
         &format!("deploy {one} --grant commands.put-kv"),
     );
-    assert_says(
+    assert_contains(
         &cluster.aedile(2, "plugin promote night-watch"),
         "no canary",
     );

@@ -3,7 +3,7 @@
 use aedile_state::Dialect::Base;
 use aedile_storage::object_key;
 use aedile_tests_sim::plan::Plan;
-use aedile_tests_support::picomq::assert_says;
+use aedile_tests_support::picomq::assert_contains;
 use serde_json::json;
 
 use crate::cluster::{Cluster, ids, plan, secs};
@@ -37,7 +37,7 @@ fn commands_report_a_held_object_until_it_is_released() {
     for run in cluster.json(0, "runs --all")["runs"].as_array().unwrap() {
         assert!(!run["summary"].as_str().unwrap().contains("left"), "{run}");
     }
-    assert_says(
+    assert_contains(
         &cluster.json(0, "explain 11")["held"].to_string(),
         "held by ann: OPS-7",
     );
@@ -51,12 +51,12 @@ fn commands_report_a_held_object_until_it_is_released() {
     ] {
         cluster.aedile(2, &format!("hold {mistake}"));
     }
-    assert_says(&cluster.aedile(0, "hold list"), "OPS-7");
-    assert_says(
+    assert_contains(&cluster.aedile(0, "hold list"), "OPS-7");
+    assert_contains(
         &cluster.aedile(0, "hold rm 11"),
         "ann no longer holds object 11 (\"OPS-7\")",
     );
-    assert_says(&cluster.aedile(0, "hold list"), "nothing is held");
+    assert_contains(&cluster.aedile(0, "hold list"), "nothing is held");
     cluster.aedile(0, "run --until-idle");
     assert_eq!(
         (cluster.marks(), cluster.stored_below(24)),

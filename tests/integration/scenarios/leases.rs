@@ -5,7 +5,7 @@ use aedile_state::Dialect::Base;
 use aedile_state::{Command, codec};
 use aedile_tests_sim::plan::Fault;
 use aedile_tests_sim::world::Server;
-use aedile_tests_support::picomq::assert_says;
+use aedile_tests_support::picomq::assert_contains;
 use serde_json::json;
 
 use crate::cluster::{Cluster, ids, secs};
@@ -25,12 +25,12 @@ fn freeze_stops_all_nodes_until_it_is_lifted() {
     );
     cluster.logged(&anna, "ALL MAINTENANCE IS FROZEN");
     for command in ["status", "lease ls", "lease show"] {
-        assert_says(&cluster.aedile(0, command), "FROZEN by ann (OPS-7)");
+        assert_contains(&cluster.aedile(0, command), "FROZEN by ann (OPS-7)");
     }
     cluster.terminate(&anna);
     let bert = cluster.node("bert", "");
     cluster.logged(&bert, "ALL MAINTENANCE IS FROZEN");
-    assert_says(&cluster.aedile(2, "lease step-down"), "frozen");
+    assert_contains(&cluster.aedile(2, "lease step-down"), "frozen");
 
     assert_eq!(
         cluster.json(0, "lease unfreeze")["was_frozen_by"],
@@ -43,7 +43,7 @@ fn freeze_stops_all_nodes_until_it_is_lifted() {
     let states = terms.as_array().unwrap().iter().map(|term| &term["state"]);
     assert_eq!(Vec::from_iter(states), ["leads", "unfrozen", "lost"]);
     assert_eq!(terms[2]["node"], "anna");
-    assert_says(&cluster.aedile(0, "lease history"), "frozen by ann (OPS-7)");
+    assert_contains(&cluster.aedile(0, "lease history"), "frozen by ann (OPS-7)");
 
     cluster.aedile(0, "lease freeze --until 30s");
     cluster.advance(secs(29));
@@ -106,7 +106,7 @@ fn two_forced_holders_apply_each_command_once() {
     for node in [&a, &b] {
         let status = cluster.status(node.machine).unwrap();
         assert_eq!(status.role, Role::Holder);
-        assert_says(&json!(status).to_string(), r#""cleaned":100.0"#);
+        assert_contains(&json!(status).to_string(), r#""cleaned":100.0"#);
         let applied = cluster.within(node.machine, async |node| node.log().view().index);
         assert_eq!(applied, rows.len() as u64);
     }
@@ -128,8 +128,8 @@ fn a_diverged_node_leads_again_once_it_is_cleared() {
     cluster.logged(&node, "\"keys\"");
     assert_eq!(cluster.json(0, "status")["divergences"][0]["node"], "a");
     let check = cluster.aedile(0, "check");
-    assert_says(&check, "node a has diverged");
-    assert_says(&check, "aedile log clear-divergence --node a");
+    assert_contains(&check, "node a has diverged");
+    assert_contains(&check, "aedile log clear-divergence --node a");
 
     cluster.terminate(&node);
     let node = cluster.node("a", "");

@@ -4,7 +4,7 @@ use aedile_log::Log;
 use aedile_runtime::control::{self, Action, WriteOutcome};
 use aedile_state::Dialect::Base;
 use aedile_tests_support::guests::modules::Module;
-use aedile_tests_support::picomq::assert_says;
+use aedile_tests_support::picomq::assert_contains;
 use serde_json::Value;
 
 use crate::cluster::{Cluster, key, secs};
@@ -45,7 +45,7 @@ fn deploy(cluster: &mut Cluster, code: u8, module: &Module, flags: &str) -> Valu
 fn assert_rolled_back(cluster: &mut Cluster, (code, reason): (&str, &str), flags: &str) {
     let verdict = deploy(cluster, 6, &job("2.0.0", code), flags);
     assert_eq!(verdict["state"], "rolled-back", "{verdict}");
-    assert_says(verdict["detail"].as_str().unwrap(), reason);
+    assert_contains(verdict["detail"].as_str().unwrap(), reason);
 }
 
 #[test]

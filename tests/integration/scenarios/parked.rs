@@ -3,7 +3,7 @@
 use aedile_state::Dialect::Base;
 use aedile_state::ObjectId;
 use aedile_storage::object_key;
-use aedile_tests_support::picomq::assert_says;
+use aedile_tests_support::picomq::assert_contains;
 use serde_json::json;
 
 use crate::cluster::{Cluster, STREAM, ids};
@@ -50,8 +50,8 @@ fn forget_requires_leave_bytes() {
     cluster.aedile(2, "parked retry");
 
     let refusal = cluster.aedile(2, "parked forget 10");
-    assert_says(&refusal, &object_key(10));
-    assert_says(&refusal, "--leave-bytes");
+    assert_contains(&refusal, &object_key(10));
+    assert_contains(&refusal, "--leave-bytes");
     assert_eq!(cluster.marks(), [10]);
 
     cluster.expect_forgotten(ObjectId(10));
@@ -65,8 +65,8 @@ fn forgetting_a_conflict_keeps_the_live_object() {
     let mut cluster = Cluster::new(Base, 4);
     mark_live_object(&mut cluster, 1);
     let refusal = cluster.aedile(2, "parked forget 1");
-    assert_says(&refusal, "would remain in use");
-    assert_says(&refusal, "--leave-bytes");
+    assert_contains(&refusal, "would remain in use");
+    assert_contains(&refusal, "--leave-bytes");
     // Object 2 is not marked.
     cluster.aedile(2, "parked forget 2 --leave-bytes");
 

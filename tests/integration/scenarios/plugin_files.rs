@@ -8,7 +8,7 @@ use aedile_runtime::{PluginState, Role, Status};
 use aedile_state::Dialect::Base;
 use aedile_storage::ModuleDigest;
 use aedile_tests_support::guests::modules::Module;
-use aedile_tests_support::picomq::assert_says;
+use aedile_tests_support::picomq::assert_contains;
 use aedile_tests_support::tools::root;
 
 use crate::cluster::{Cluster, Process, key, secs};
@@ -67,7 +67,7 @@ fn plugin_is_dropped_in_replaced_broken_and_removed() {
         problem.keeps_running && problem.origin.ends_with("kv_ttl.wasm"),
         "{problem:?}"
     );
-    assert_says(&problem.text.to_lowercase(), "wasm");
+    assert_contains(&problem.text.to_lowercase(), "wasm");
     assert_eq!(cluster.plugin("kv-ttl")[0].digest, digest);
     assert_expires(&mut cluster, "sessions/3");
 
@@ -85,7 +85,7 @@ fn missing_grant_is_reported_with_the_line_to_add() {
     cluster.write("plugins/kv_ttl.toml", format!("{fewer}{SETTINGS}"));
     let digest = install(&cluster, "kv_ttl.wasm");
     let problem = &status(&mut cluster, &node, |it| !it.problems.is_empty()).problems[0];
-    assert_says(&problem.text, GRANTS);
+    assert_contains(&problem.text, GRANTS);
     assert!(!problem.keeps_running && cluster.plugin("kv-ttl").is_empty());
     cluster.write("plugins/kv_ttl.toml", format!("{GRANTS}{SETTINGS}"));
     cluster.plugin_on(&node, "kv-ttl", |it| it.digest == digest);
@@ -143,8 +143,8 @@ fn deployed_plugin_displaces_a_file_of_the_same_name() {
     cluster.deploy(&Module::noter("noter", "0.2.0", "deployed", "1"), |_| {});
     cluster.wait_for_key(&key("noter", "deployed"));
     let problem = &status(&mut cluster, &node, |it| !it.problems.is_empty()).problems[0];
-    assert_says(&problem.text, "is deployed (revision 1)");
-    assert_says(&problem.text, "remove the file");
+    assert_contains(&problem.text, "is deployed (revision 1)");
+    assert_contains(&problem.text, "remove the file");
     cluster.revise("noter", Action::Remove, |record| record.removed = true);
     cluster.plugin_on(&node, "noter", |it| it.origin.ends_with("noter.wasm"));
 }
@@ -184,7 +184,7 @@ fn a_stop_file_stops_on_this_node_without_the_log() {
         .stop_file
         .unwrap()
         .problem;
-    assert_says(&problem.unwrap(), "chmod go-w");
+    assert_contains(&problem.unwrap(), "chmod go-w");
     cluster.logged(&node, "is ignored");
 
     // With all plugins stopped, the node gives up the lease.

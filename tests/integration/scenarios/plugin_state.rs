@@ -4,7 +4,7 @@ use aedile_runtime::PluginStatus;
 use aedile_state::Dialect::Base;
 use aedile_tests_support::guests::module;
 use aedile_tests_support::guests::modules::{Module, noter};
-use aedile_tests_support::picomq::assert_says;
+use aedile_tests_support::picomq::assert_contains;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, key, secs};
@@ -53,7 +53,7 @@ fn operator_lists_reads_sets_and_deletes_keys() {
         json!({"key": "cursor/a", "text": "-7", "base64": "LTc="})
     );
     cluster.aedile(0, "plugin keys delete job cursor/a");
-    assert_says(&cluster.aedile(0, "plugin keys list job"), "2 keys");
+    assert_contains(&cluster.aedile(0, "plugin keys list job"), "2 keys");
 
     let rows = cluster.rows().len();
     assert_eq!(
@@ -72,7 +72,7 @@ fn operator_lists_reads_sets_and_deletes_keys() {
         (&format!("set job {long} 1"), "1 to 1010 bytes"),
         (&format!("set job z {long}"), "kv-bytes"),
     ] {
-        assert_says(
+        assert_contains(
             &cluster.aedile(2, &format!("plugin keys {command}")),
             reason,
         );
@@ -88,21 +88,21 @@ fn older_module_runs_only_after_the_operator_has_converted_the_state() {
     deploy(&mut cluster, &old);
     let new = cluster.module(&job("2.0.0", 2, ""));
     let output = cluster.aedile(0, &format!("plugin deploy {new} --canary 10000"));
-    assert_says(&output, "from 1 to 2");
+    assert_contains(&output, "from 1 to 2");
     cluster.advance(secs(5));
     assert_eq!(state_version(&mut cluster), 1);
     cluster.aedile(0, "plugin promote job --wait");
     assert_eq!(state_version(&mut cluster), 2);
 
     for change in ["rollback job", &format!("deploy {}", cluster.module(&old))] {
-        assert_says(
+        assert_contains(
             &cluster.aedile(6, &format!("plugin {change}")),
             "has version 2",
         );
     }
     let storage = cluster.variables.remove("AEDILE_STORAGE").unwrap();
-    assert_says(&cluster.aedile(2, "plugin rollback job"), "has version 2");
-    assert_says(
+    assert_contains(&cluster.aedile(2, "plugin rollback job"), "has version 2");
+    assert_contains(
         &cluster.aedile(0, "plugin rollback job --force"),
         "has version 2",
     );

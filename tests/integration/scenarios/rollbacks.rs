@@ -5,7 +5,7 @@ use aedile_state::Dialect::Base;
 use aedile_storage::MODULE_PREFIX;
 use aedile_tests_sim::world::Server;
 use aedile_tests_support::guests::modules::{Module, noter};
-use aedile_tests_support::picomq::assert_says;
+use aedile_tests_support::picomq::assert_contains;
 
 use crate::cluster::{Cluster, key, secs};
 
@@ -57,8 +57,8 @@ fn failing_rollback_is_refused_and_a_forced_one_is_final() {
     assert_eq!(preview["first_tick"]["totals"]["commands"], 1);
     cluster.put(&key("job", "flag"), "");
     let refusal = cluster.aedile(6, "plugin rollback job");
-    assert_says(&refusal, "--force");
-    assert_says(&refusal, "unreachable");
+    assert_contains(&refusal, "--force");
+    assert_contains(&refusal, "unreachable");
     assert_eq!(cluster.newest("job").unwrap().number, 2);
 
     let forced = cluster.json(6, "plugin rollback job --force --wait 20s");
@@ -82,7 +82,7 @@ fn withdrawn_version_does_not_stand_in_for_a_module_that_cannot_load() {
     cluster.alter(&format!("{MODULE_PREFIX}{}", first.digest()), |bytes| {
         bytes[100] ^= 1
     });
-    assert_says(&cluster.aedile(5, "plugin rollback job"), "--force");
+    assert_contains(&cluster.aedile(5, "plugin rollback job"), "--force");
     cluster.set_latency(a.machine, Server::Bucket, secs(4));
     cluster.aedile(0, "plugin rollback job --force");
     assert_silent(&mut cluster);
@@ -100,14 +100,14 @@ fn default_target_is_the_previous_change_and_never_a_withdrawn_one() {
         cluster.deploy(&job(version, WRITE, WRITE), |_| {});
     }
     cluster.variables.remove("AEDILE_STORAGE");
-    assert_says(
+    assert_contains(
         &cluster.aedile(0, "plugin rollback job"),
         "no preflight was run",
     );
     cluster.aedile(0, "plugin set job --every 2s");
     assert_eq!(cluster.json(0, "plugin rollback job")["record"]["of"], 3);
     cluster.aedile(0, "plugin disable job");
-    assert_says(
+    assert_contains(
         &cluster.aedile(2, "plugin rollback job"),
         "no different revision",
     );
@@ -180,6 +180,6 @@ fn default_target_is_never_a_revision_that_awaited_approval() {
     let file = cluster.module(&job("1.0.0", WRITE, WRITE));
     cluster.aedile(0, &format!("plugin deploy {file}"));
     cluster.aedile(0, "plugin grant job commands.put-kv");
-    assert_says(&cluster.aedile(2, "plugin rollback job"), "never ran");
+    assert_contains(&cluster.aedile(2, "plugin rollback job"), "never ran");
     assert_eq!(cluster.newest("job").unwrap().number, 2);
 }

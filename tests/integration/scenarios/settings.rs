@@ -2,7 +2,7 @@
 
 use aedile_log::{Log, NodeRecord};
 use aedile_state::Dialect::Base;
-use aedile_tests_support::picomq::assert_says;
+use aedile_tests_support::picomq::assert_contains;
 use serde_json::json;
 
 use crate::cluster::{Cluster, STREAM};
@@ -40,11 +40,11 @@ fn revision_that_overrides_the_file_is_reported() {
     with_file(&mut cluster, "plugin disable retention");
     with_file(&mut cluster, "plugin enable retention");
     for command in ["check", "status", "plan", "run --until-idle"] {
-        assert_says(&with_file(&mut cluster, command), OVERRIDES);
+        assert_contains(&with_file(&mut cluster, command), OVERRIDES);
     }
-    assert_says(&with_file(&mut cluster, "check"), r#""max-age":"99y""#);
+    assert_contains(&with_file(&mut cluster, "check"), r#""max-age":"99y""#);
     cluster.node("a", FILE);
-    assert_says(
+    assert_contains(
         &cluster.aedile(0, "status"),
         &format!("{OVERRIDES} in the configuration of node a"),
     );
@@ -56,7 +56,7 @@ fn change_never_copies_settings_that_may_be_stale() {
     with_file(&mut cluster, "plugin enable retention");
     configure(&cluster, "100y");
     let set = "plugin set retention --every 1h";
-    assert_says(&cluster.aedile(2, set), "pass that file with --config");
+    assert_contains(&cluster.aedile(2, set), "pass that file with --config");
     cluster.node("a", FILE);
     assert_eq!(
         cluster.json(0, set)["record"]["config"]["rules"][0]["max-age"],
@@ -69,22 +69,22 @@ fn plan_and_usage_take_the_leaders_settings_unless_they_are_given() {
     let mut cluster = cluster("100y");
     cluster.mark([0]);
     for command in ["plan", "usage", "check"] {
-        assert_says(&cluster.aedile(0, command), "no node is running");
+        assert_contains(&cluster.aedile(0, command), "no node is running");
     }
     cluster.node("a", &format!("{FILE} --min-age=1d --orphan-grace=3d"));
     let plan = cluster.json(0, "plan");
     assert_eq!(plan["settings"], json!(["as on node a"]));
     assert_eq!(plan["totals"]["deletes"], 0);
-    assert_says(&plan["plugins"].to_string(), "retention");
+    assert_contains(&plan["plugins"].to_string(), "retention");
     let plan = cluster.json(0, "plan --min-age 0s");
     assert_eq!(plan["totals"]["deletes"], 1);
     let own = "uses its own --min-age (0s here, 1d there)";
-    assert_says(&plan["settings"].to_string(), own);
+    assert_contains(&plan["settings"].to_string(), own);
     let unset = "uses its own --min-age (unset here, 1d there)";
-    assert_says(&cluster.aedile(0, "check"), unset);
+    assert_contains(&cluster.aedile(0, "check"), unset);
     cluster.abandon(STREAM, 0..1);
     let usage = cluster.json(0, "usage");
-    assert_says(
+    assert_contains(
         &usage["categories"]["orphaned"]["note"].to_string(),
         "waits 3d",
     );
@@ -121,7 +121,7 @@ fn nodes_that_differ_are_reported() {
             "--version-grace: 35d on a, unset on b",
             "--wal-version-grace: 2d on a, unset on b",
         ] {
-            assert_says(&output, &format!("nodes differ in {difference}"));
+            assert_contains(&output, &format!("nodes differ in {difference}"));
         }
     }
 }

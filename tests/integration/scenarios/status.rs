@@ -3,7 +3,7 @@
 use aedile_state::Dialect::Base;
 use aedile_tests_sim::plan::Fault;
 use aedile_tests_support::guests::guest;
-use aedile_tests_support::picomq::assert_says;
+use aedile_tests_support::picomq::assert_contains;
 
 use crate::cluster::{Cluster, secs};
 
@@ -42,6 +42,6 @@ fn restore_and_uninstall_refuse_a_running_cluster() {
     cluster.until("a backup", |it| {
         it.json(0, "backup list")["chains"].get(0).is_some()
     });
-    assert_says(&cluster.aedile(2, "restore --yes"), "still running");
-    assert_says(&cluster.aedile(2, "uninstall --yes"), "anna");
+    assert_contains(&cluster.aedile(2, "restore --yes"), "still running");
+    assert_contains(&cluster.aedile(2, "uninstall --yes"), "anna");
 }

@@ -6,7 +6,7 @@ use aedile_storage::object_key;
 use aedile_tests_sim::bucket::{self, FOREIGN};
 use aedile_tests_sim::plan::Plan;
 use aedile_tests_sim::world::Server;
-use aedile_tests_support::picomq::assert_says;
+use aedile_tests_support::picomq::assert_contains;
 
 use crate::cluster::{Cluster, ids, plan, secs};
 use crate::coexistence::picomq_leads;
@@ -172,7 +172,7 @@ fn uploads_and_versions_are_removed_after_the_leader_is_killed() {
 fn unwritable_archive_is_a_warning() {
     let mut cluster = Cluster::new(Base, 3);
     cluster.deny("aedile/backup/", "AccessDenied");
-    assert_says(
+    assert_contains(
         &cluster.aedile(0, "run --until-idle"),
         "not being backed up",
     );
@@ -202,7 +202,7 @@ fn under_a_hold_the_lease_passes_only_between_aedile_nodes() {
     assert_eq!(cluster.count("a PicoMQ node took the lease"), taken);
     assert_eq!(cluster.stored_below(8), [0, 1, 2, 3, 4, 7]);
     for node in nodes {
-        assert_says(&cluster.log(node.machine), "no longer leading");
+        assert_contains(&cluster.log(node.machine), "no longer leading");
     }
 }
 

@@ -2,7 +2,7 @@
 
 use aedile_state::Dialect::Base;
 use aedile_tests_sim::plan::Plan;
-use aedile_tests_support::picomq::assert_says;
+use aedile_tests_support::picomq::assert_contains;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, STREAM, plan, secs};
@@ -107,7 +107,7 @@ fn every_command_says_that_the_breaker_blocks_an_orphan() {
     cluster.advance(secs(70));
     let approve = r#"plugin run orphans --input '{"approve": 3}'"#;
     for command in ["usage", "plan", "explain 2", "plugin run orphans --wait"] {
-        assert_says(&cluster.aedile(0, command), approve);
+        assert_contains(&cluster.aedile(0, command), approve);
     }
     let kept = &cluster.json(0, "plan")["orphans"]["orphans"][0];
     assert_eq!(kept["reason"], "blocked by the circuit breaker");

@@ -168,12 +168,12 @@ fn plan(suite: Suite, seed: u64) -> Plan {
     let Ok(kept) = std::env::var(KEEP) else {
         return plan;
     };
-    let places = kept.split(',').filter(|place| !place.is_empty());
-    let places = places.map(|place| {
-        let place = place.trim().parse::<usize>();
-        place.unwrap_or_else(|_| panic!("{KEEP} is {kept:?}, and must be numbers with commas"))
+    let positions = kept.split(',').filter(|position| !position.is_empty());
+    let positions = positions.map(|position| {
+        let position = position.trim().parse::<usize>();
+        position.unwrap_or_else(|_| panic!("{KEEP} is {kept:?}, and must be numbers with commas"))
     });
-    plan.keep(&places.collect::<Vec<_>>())
+    plan.keep(&positions.collect::<Vec<_>>())
 }
 
 /// Returns the shell command that reproduces a plan.
@@ -297,7 +297,7 @@ impl Campaign {
 
 /// Runs every `step`th seed in `first..end`.
 pub fn share(suite: Suite, first: u64, end: u64, step: usize) -> Ended {
-    let verbose = std::env::var_os("AEDILE_SIM_TOLD").is_some();
+    let verbose = std::env::var_os("AEDILE_SIM_VERBOSE").is_some();
     let mut ended = Ended {
         suite,
         ..Ended::default()
@@ -359,9 +359,9 @@ impl Ended {
     /// to the faults that it needs.
     pub fn advice(&self) -> String {
         let mut lines = Vec::new();
-        for (place, (seed, violation)) in self.failures.iter().enumerate() {
+        for (position, (seed, violation)) in self.failures.iter().enumerate() {
             let mut found = (plan(self.suite, *seed), violation.clone());
-            if place == 0 {
+            if position == 0 {
                 found = shrink(self.suite, found.0, found.1);
             }
             let (plan, (at, what)) = found;

@@ -132,7 +132,7 @@ impl Clock for MachineClock {
             shared: self.shared.clone(),
             machine: self.machine,
             at: u64::try_from(at.since_boot().as_nanos()).unwrap_or(u64::MAX),
-            place: None,
+            queue_key: None,
         })
     }
 
@@ -155,7 +155,7 @@ struct Timer {
     machine: usize,
     at: Nanos,
     /// The timer's key in the event queue.
-    place: Option<(Nanos, u64)>,
+    queue_key: Option<(Nanos, u64)>,
 }
 
 impl Future for Timer {
@@ -168,20 +168,20 @@ impl Future for Timer {
         let event = Event::Wake(self.machine, context.waker().clone());
         let when = self.reading.when(self.at.min(u64::MAX / 8));
         let mut world = self.shared.lock();
-        if let Some(place) = self.place {
-            world.cancel(place);
+        if let Some(queue_key) = self.queue_key {
+            world.cancel(queue_key);
         }
-        let place = world.schedule(when, event);
+        let queue_key = world.schedule(when, event);
         drop(world);
-        self.place = Some(place);
+        self.queue_key = Some(queue_key);
         Poll::Pending
     }
 }
 
 impl Drop for Timer {
     fn drop(&mut self) {
-        if let Some(place) = self.place.take() {
-            let event = self.shared.lock().cancel(place);
+        if let Some(queue_key) = self.queue_key.take() {
+            let event = self.shared.lock().cancel(queue_key);
             // Drop outside the lock: the event may hold the last reference to a task that
             // owns other timers.
             drop(event);

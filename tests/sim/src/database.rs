@@ -121,8 +121,8 @@ impl Database {
     /// Fails over to a standby that lacks the latest commits. Returns whether any were
     /// lost.
     pub(crate) fn fail_over(&mut self, commits: usize) -> bool {
-        let place = self.past.len().saturating_sub(commits.max(1));
-        let Some(tables) = self.past.get(place).cloned() else {
+        let position = self.past.len().saturating_sub(commits.max(1));
+        let Some(tables) = self.past.get(position).cloned() else {
             return false;
         };
         self.past.clear();

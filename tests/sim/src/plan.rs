@@ -238,10 +238,12 @@ impl Plan {
 
     /// Keeps only the faults at the given indices.
     #[must_use]
-    pub fn keep(mut self, places: &[usize]) -> Self {
-        let faults = places.iter().filter_map(|place| self.faults.get(*place));
+    pub fn keep(mut self, positions: &[usize]) -> Self {
+        let faults = positions
+            .iter()
+            .filter_map(|position| self.faults.get(*position));
         self.faults = faults.copied().collect();
-        self.kept = Some(places.to_vec());
+        self.kept = Some(positions.to_vec());
         self
     }
 

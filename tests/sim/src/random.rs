@@ -44,7 +44,7 @@ impl Random {
 
     /// Returns a random element, or `None` if the slice is empty.
     pub fn pick<'a, T>(&mut self, of: &'a [T]) -> Option<&'a T> {
-        let place = self.below(of.len().max(1) as u64);
-        of.get(usize::try_from(place).unwrap_or(0))
+        let position = self.below(of.len().max(1) as u64);
+        of.get(usize::try_from(position).unwrap_or(0))
     }
 }

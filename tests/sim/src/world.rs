@@ -199,13 +199,13 @@ impl World {
 
     pub(crate) fn schedule(&mut self, when: Nanos, event: Event) -> (Nanos, u64) {
         self.sequence += 1;
-        let place = (when.max(self.now), self.sequence);
-        self.queue.insert(place, event);
-        place
+        let queue_key = (when.max(self.now), self.sequence);
+        self.queue.insert(queue_key, event);
+        queue_key
     }
 
-    pub(crate) fn cancel(&mut self, place: (Nanos, u64)) -> Option<Event> {
-        self.queue.remove(&place)
+    pub(crate) fn cancel(&mut self, queue_key: (Nanos, u64)) -> Option<Event> {
+        self.queue.remove(&queue_key)
     }
 
     /// Schedules `act` to run after `wait`.

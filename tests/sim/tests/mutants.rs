@@ -127,9 +127,9 @@ fn a_composite_leaves_its_parts() {
 fn a_lease_is_released_while_a_tick_runs() {
     let words = ["released its lease while"];
     let stopped = |plan: Plan| {
-        let stops = (0..plan.nodes * 8).map(|place| {
-            let at = Duration::from_millis(3000 + 1100 * place as u64);
-            (at, Fault::Stop(place % plan.nodes, Duration::ZERO))
+        let stops = (0..plan.nodes * 8).map(|position| {
+            let at = Duration::from_millis(3000 + 1100 * position as u64);
+            (at, Fault::Stop(position % plan.nodes, Duration::ZERO))
         });
         stops.fold(plan.clone(), |plan, (at, fault)| plan.with(at, fault))
     };

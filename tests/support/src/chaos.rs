@@ -128,9 +128,9 @@ impl Hand {
         if self.left.is_empty() {
             self.left.clone_from(&self.kinds);
         }
-        let place = self.dice.below(self.left.len());
+        let position = self.dice.below(self.left.len());
         clock.sleep(self.dice.time(300, 2000)).await;
-        Some(self.left.swap_remove(place))
+        Some(self.left.swap_remove(position))
     }
 
     /// Records whether a fault took effect.

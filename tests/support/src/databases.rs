@@ -99,7 +99,7 @@ impl Kind {
 /// A database that belongs to one test and is removed on drop.
 #[derive(Debug)]
 pub struct Database {
-    place: Location,
+    location: Location,
 }
 
 #[derive(Debug)]
@@ -120,7 +120,7 @@ impl Database {
     /// # Errors
     /// No server is available, or the server rejects the request.
     pub async fn create(kind: Kind) -> Result<Self, DatabaseError> {
-        let place = match kind {
+        let location = match kind {
             Kind::Sqlite => Location::Sqlite {
                 directory: TempDir::new()?,
             },
@@ -135,12 +135,12 @@ impl Database {
                 }
             }
         };
-        Ok(Self { place })
+        Ok(Self { location })
     }
 
     /// The database's backend.
     pub fn kind(&self) -> Kind {
-        match &self.place {
+        match &self.location {
             Location::Sqlite { .. } => Kind::Sqlite,
             Location::Server { server, .. } => server.kind(),
         }
@@ -148,7 +148,7 @@ impl Database {
 
     /// The database's URL, in `--meta-url` format.
     pub fn url(&self) -> String {
-        match &self.place {
+        match &self.location {
             Location::Sqlite { directory } => {
                 format!("sqlite:{}", directory.path().join("meta.db").display())
             }
@@ -158,7 +158,7 @@ impl Database {
 
     /// The file of a SQLite database, which may not exist yet.
     pub fn path(&self) -> Option<PathBuf> {
-        match &self.place {
+        match &self.location {
             Location::Sqlite { directory } => Some(directory.path().join("meta.db")),
             Location::Server { .. } => None,
         }
@@ -166,7 +166,7 @@ impl Database {
 
     /// The directory of a SQLite database.
     pub fn directory(&self) -> Option<&Path> {
-        match &self.place {
+        match &self.location {
             Location::Sqlite { directory } => Some(directory.path()),
             Location::Server { .. } => None,
         }
@@ -174,7 +174,7 @@ impl Database {
 
     /// The server's host and port, or `None` for SQLite.
     pub fn address(&self) -> Option<(String, u16)> {
-        match &self.place {
+        match &self.location {
             Location::Sqlite { .. } => None,
             Location::Server { server, .. } => Some(server.address()),
         }
@@ -182,7 +182,7 @@ impl Database {
 
     /// The database's URL through a proxy at `host` and `port`, or `None` for SQLite.
     pub fn url_by(&self, host: &str, port: u16) -> Option<String> {
-        match &self.place {
+        match &self.location {
             Location::Sqlite { .. } => None,
             Location::Server { server, name, .. } => Some(server.url_by(name, host, port)),
         }
@@ -201,7 +201,7 @@ impl Database {
             server,
             name,
             roles,
-        } = &self.place
+        } = &self.location
         else {
             panic!("SQLite has no roles");
         };
@@ -237,7 +237,7 @@ impl Drop for Database {
             server,
             name,
             roles,
-        } = &mut self.place
+        } = &mut self.location
         else {
             return;
         };

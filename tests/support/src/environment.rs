@@ -109,8 +109,8 @@ impl Environment {
     /// Starts a node on this environment with additional arguments.
     pub fn node(&self, name: &str, more: &[&str]) -> Node {
         let storage = self.storage();
-        let place = ["--meta-url", &self.url, "--storage", &storage];
-        Node::start(name, self.dir(), &[&place[..], more].concat())
+        let cluster_flags = ["--meta-url", &self.url, "--storage", &storage];
+        Node::start(name, self.dir(), &[&cluster_flags[..], more].concat())
     }
 }
 

@@ -6,7 +6,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::binary::Node;
 use crate::environment::BOUND;
-use crate::picomq::{Picomq, assert_says};
+use crate::picomq::{Picomq, assert_contains};
 use crate::port::Port;
 use crate::wait::{clock, until};
 
@@ -56,7 +56,7 @@ impl Api {
         let received = received.unwrap_or_else(|_| panic!("no request with {texts:?}"));
         let request = received.expect("a complete request");
         for text in texts {
-            assert_says(&request.text, text);
+            assert_contains(&request.text, text);
         }
         request
     }

@@ -307,8 +307,8 @@ impl Picomq {
 
     /// Starts an Aedile node with further arguments.
     pub fn node(&self, name: &str, more: &[&str]) -> Node {
-        let place = ["--meta-url", &self.url(), "--storage", &self.storage()];
-        Node::start(name, self.dir(), &[&place[..], more].concat())
+        let cluster_flags = ["--meta-url", &self.url(), "--storage", &self.storage()];
+        Node::start(name, self.dir(), &[&cluster_flags[..], more].concat())
     }
 }
 
@@ -324,7 +324,7 @@ pub fn register(node: NodeId) -> Command {
 
 /// Asserts that a command's output contains a text.
 #[track_caller]
-pub fn assert_says(output: &str, expected: &str) {
+pub fn assert_contains(output: &str, expected: &str) {
     assert!(
         output.contains(expected),
         "{expected:?} is not in:\n{output}"

@@ -55,7 +55,7 @@ impl PluginCli {
     /// Like [`PluginCli::says`], and also asserts that the command wrote nothing.
     pub async fn refuses(&self, code: i32, args: &[&str], parts: &[&str]) {
         let before = self.everything().await;
-        self.says(code, args, parts);
+        self.assert_prints(code, args, parts);
         assert!(
             self.everything().await == before,
             "{args:?} wrote something"
@@ -64,7 +64,7 @@ impl PluginCli {
 
     /// Runs a plugin command. Asserts its exit code and that standard error contains all
     /// `parts`.
-    pub fn says(&self, code: i32, args: &[&str], parts: &[&str]) {
+    pub fn assert_prints(&self, code: i32, args: &[&str], parts: &[&str]) {
         let storage = self.env.storage();
         let needs = matches!(args[0], "deploy" | "set").then_some(storage.as_str());
         let output = binary::run(&self.args(args, needs));

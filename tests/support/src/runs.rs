@@ -33,7 +33,7 @@ pub async fn after(raw: &mut Raw, id: i64) -> Vec<Run> {
         .expect("the run history");
     let run = |row: &String| {
         let parts: Vec<&str> = row.splitn(6, '|').collect();
-        let number = |place: usize| parts[place].parse::<i64>().expect("a number");
+        let number = |position: usize| parts[position].parse::<i64>().expect("a number");
         Run {
             id: number(0),
             epoch: number(1),
@@ -55,8 +55,8 @@ pub fn overlaps(runs: &[Run]) -> Vec<(Run, Run)> {
     let mut found = Vec::new();
     for runs in of_plugins.values_mut() {
         runs.sort_by_key(|run| run.began);
-        for (place, one) in runs.iter().enumerate() {
-            let later = runs[place + 1..].iter();
+        for (position, one) in runs.iter().enumerate() {
+            let later = runs[position + 1..].iter();
             let during = later.take_while(|other| other.began < one.ended);
             let others = during.filter(|other| other.epoch != one.epoch);
             found.extend(others.map(|&other| ((*one).clone(), other.clone())));

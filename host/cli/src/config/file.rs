@@ -146,7 +146,7 @@ fn plugins(
                 "a built-in plugin has the grants that it needs; remove `grants`".to_owned(),
             ));
         }
-        let says = |name: &str| table.iter().any(|(key, _)| key.get_ref().as_ref() == name);
+        let has_key = |name: &str| table.iter().any(|(key, _)| key.get_ref().as_ref() == name);
         let mut settings = toml::to_string(&plain(table))
             .map_err(|error| error.to_string())
             .and_then(|text| {
@@ -162,7 +162,7 @@ fn plugins(
                 line: line(),
                 reason: format!("[plugins.{known}]: {reason}"),
             })?;
-        if !says("enabled") {
+        if !has_key("enabled") {
             settings.enabled = builtins::on_by_default(known);
         }
         file.plugins.insert(known, settings);

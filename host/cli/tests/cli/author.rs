@@ -19,7 +19,7 @@ fn plugin_new_creates_a_project_and_prints_next_steps() {
     let root = directory.path();
     cluster::run(root, &["plugin", "new", "night-watch"])
         .exits(0)
-        .says(&[
+        .assert_prints(&[
             "cd night-watch",
             "cargo test",
             "aedile plugin build",
@@ -53,12 +53,12 @@ fn nothing_is_overwritten() {
     std::fs::write(root.join("mine/README.md"), "mine").unwrap();
     cluster::run(root, &["plugin", "new", "watch", "--dir", "mine"])
         .exits(2)
-        .says(&["mine: the directory is not empty", "--dir"]);
+        .assert_prints(&["mine: the directory is not empty", "--dir"]);
     assert_eq!(files(&root.join("mine")), ["README.md"]);
     std::fs::write(root.join("file"), "").unwrap();
     cluster::run(root, &["plugin", "new", "watch", "--dir", "file"])
         .exits(2)
-        .says(&["file: cannot create the project"]);
+        .assert_prints(&["file: cannot create the project"]);
     std::fs::create_dir(root.join("empty")).unwrap();
     let ran = cluster::run(root, &["plugin", "new", "watch", "--dir=empty", "--json"]);
     let report = ran.exits(0).json();
@@ -87,7 +87,7 @@ fn a_wrong_name_and_an_unknown_language_write_nothing() {
     ] {
         cluster::run(directory.path(), arguments)
             .exits(2)
-            .says(&[expect]);
+            .assert_prints(&[expect]);
     }
     assert_eq!(files(directory.path()), [""; 0]);
 }
@@ -106,10 +106,10 @@ fn an_exported_state_tests_the_same_as_its_database() {
     let export = ["state", "export", &file, &cluster.meta()];
     cluster::run(folder.path(), &export)
         .exits(0)
-        .says(&["the state at log index"]);
+        .assert_prints(&["the state at log index"]);
     cluster::run(folder.path(), &export)
         .exits(2)
-        .says(&["the file already exists"]);
+        .assert_prints(&["the file already exists"]);
     // The built-in cleaner passes every idempotency check on data written by PicoMQ.
     let objects = cluster.objects().display().to_string();
     let database = cluster.database().display().to_string();
@@ -150,14 +150,14 @@ fn expectations_match_a_subset_of_the_report() {
     };
     expect(r#"{"ticks": [{"outcome": "done"}], "deletes": []}"#)
         .exits(0)
-        .says(&["all reached the same final state", "nothing was written"]);
+        .assert_prints(&["all reached the same final state", "nothing was written"]);
     expect(r#"{"deletes": [{"id": 7}]}"#)
         .exits(6)
-        .says(&["expectation failed: deletes: 1 expected, 0 found"]);
+        .assert_prints(&["expectation failed: deletes: 1 expected, 0 found"]);
     expect("[]")
         .exits(2)
-        .says(&["--expect", "expected a JSON object"]);
-    expect("{").exits(2).says(&["invalid JSON"]);
+        .assert_prints(&["--expect", "expected a JSON object"]);
+    expect("{").exits(2).assert_prints(&["invalid JSON"]);
 }
 
 #[test]
@@ -180,14 +180,14 @@ fn an_invalid_state_file_is_reported() {
     ] {
         cluster::run(root, &["plugin", "test", "expiry", "--state", state])
             .exits(2)
-            .says(&["--state", expect]);
+            .assert_prints(&["--state", expect]);
     }
     cluster::run(root, &["plugin", "test", "expiry", "--at", "soon"])
         .exits(2)
-        .says(&["--at", "write 2026-12-31T23:59:59Z"]);
+        .assert_prints(&["--at", "write 2026-12-31T23:59:59Z"]);
     cluster::run(root, &["plugin", "test", "cleaner"])
         .exits(2)
-        .says(&["`storage` is not set"]);
+        .assert_prints(&["`storage` is not set"]);
 }
 
 #[test]
@@ -197,7 +197,7 @@ fn a_module_is_checked_without_a_cluster() {
     let module = module_path("kv_ttl.wasm");
     cluster::run(root, &["plugin", "check", &module])
         .exits(6)
-        .says(&["FAIL", "rejected its configuration", "rules"]);
+        .assert_prints(&["FAIL", "rejected its configuration", "rules"]);
     let rules = "grants = [\"state\", \"metrics\", \"commands.put-kv\", \"commands.delete-kv\"]\n\
                  [config]\nrules = [{ prefix = \"tmp/\", ttl = \"1h\" }]\n";
     std::fs::write(root.join("kv.toml"), rules).unwrap();
@@ -217,23 +217,20 @@ fn a_module_is_checked_without_a_cluster() {
     .unwrap();
     cluster::run(root, &["plugin", "check", &module, "--settings=kv.toml"])
         .exits(6)
-        .says(&["FAIL memory"]);
+        .assert_prints(&["FAIL memory"]);
     std::fs::write(root.join("bad.wasm"), "(module)").unwrap();
     cluster::run(root, &["plugin", "check", "bad.wasm"])
         .exits(6)
-        .says(&["bad.wasm is refused"]);
+        .assert_prints(&["bad.wasm is refused"]);
 }
 
 #[test]
 fn plugin_bench_reports_usage_and_limits() {
     let folder = tempfile::tempdir().unwrap();
     let arguments = ["plugin", "bench", "expiry", "--runs=5"];
-    cluster::run(folder.path(), &arguments).exits(0).says(&[
-        "fuel",
-        "memory",
-        "host-call-bytes",
-        "64.0 MiB",
-    ]);
+    cluster::run(folder.path(), &arguments)
+        .exits(0)
+        .assert_prints(&["fuel", "memory", "host-call-bytes", "64.0 MiB"]);
     let json = [&arguments[..], &["--json"]].concat();
     let fuel = || cluster::run(folder.path(), &json).exits(0).json()["fuel"].clone();
     assert_eq!(fuel(), fuel());

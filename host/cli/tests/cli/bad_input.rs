@@ -18,7 +18,7 @@ fn a_wrong_url() {
     ] {
         bare(&["state", "--meta-url", url])
             .exits(2)
-            .says(&["--meta-url", expect]);
+            .assert_prints(&["--meta-url", expect]);
     }
 }
 
@@ -31,14 +31,16 @@ fn a_wrong_storage() {
     ] {
         bare(&["plan", "--meta-url=sqlite:x.db", "--storage", uri])
             .exits(2)
-            .says(&["--storage", expect]);
+            .assert_prints(&["--storage", expect]);
     }
 }
 
 #[test]
 fn a_misspelt_flag_or_command() {
-    bare(&["run", "--take-ovr"]).exits(2).says(&["--take-over"]);
-    bare(&["pln"]).exits(2).says(&["plan"]);
+    bare(&["run", "--take-ovr"])
+        .exits(2)
+        .assert_prints(&["--take-over"]);
+    bare(&["pln"]).exits(2).assert_prints(&["plan"]);
 }
 
 #[test]
@@ -51,21 +53,21 @@ fn a_misspelt_key() {
     .unwrap();
     cluster::run(directory.path(), &["status"])
         .exits(2)
-        .says(&["aedile.toml:2: unknown key `meta_url`; did you mean `meta-url`?"]);
+        .assert_prints(&["aedile.toml:2: unknown key `meta_url`; did you mean `meta-url`?"]);
 }
 
 #[test]
 fn a_configuration_file_that_is_not_there() {
     bare(&["status", "--config", "nowhere.toml"])
         .exits(2)
-        .says(&["nowhere.toml", "cannot be read"]);
+        .assert_prints(&["nowhere.toml", "cannot be read"]);
 }
 
 #[test]
 fn a_database_that_is_not_there() {
     bare(&["state", "--meta-url=sqlite:/nowhere/at/all.db"])
         .exits(3)
-        .says(&["/nowhere", "cannot be reached"]);
+        .assert_prints(&["/nowhere", "cannot be reached"]);
 }
 
 /// Lets an operator check a new system before its first start.
@@ -78,11 +80,11 @@ fn check_reports_a_missing_database_without_creating_it() {
     };
     check("--meta-url=sqlite:new.db")
         .exits(0)
-        .says(&["warn  database", "`aedile run` initializes"]);
+        .assert_prints(&["warn  database", "`aedile run` initializes"]);
     assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
     check("--meta-url=sqlite:folder/new.db")
         .exits(3)
-        .says(&["FAIL  database", "cannot be reached"]);
+        .assert_prints(&["FAIL  database", "cannot be reached"]);
 }
 
 #[test]
@@ -92,7 +94,7 @@ fn a_database_that_refuses_connections_keeps_its_password_secret() {
         "--meta-url=postgres://pico:hunter2zz@127.0.0.1:1/pico",
     ])
     .exits(3);
-    let ran = ran.says(&["cannot be reached", "pico:***@127.0.0.1:1"]);
+    let ran = ran.assert_prints(&["cannot be reached", "pico:***@127.0.0.1:1"]);
     assert!(!ran.stderr.contains("hunter2zz"), "{ran:#?}");
 }
 
@@ -108,13 +110,13 @@ fn a_read_only_database() {
         cluster
             .run(&["check"])
             .exits(0)
-            .says(&["this user may write"]);
+            .assert_prints(&["this user may write"]);
         return;
     }
     cluster
         .run(&["check"])
         .exits(3)
-        .says(&["FAIL  database", "read-only"]);
+        .assert_prints(&["FAIL  database", "read-only"]);
 }
 
 #[test]
@@ -132,11 +134,9 @@ fn a_foreign_table_of_the_same_name() {
         &["run", "--until-idle"],
     ] {
         let arguments: Vec<&str> = command.iter().chain(&flags).copied().collect();
-        cluster::run(directory.path(), &arguments).exits(4).says(&[
-            "meta_log",
-            "line TEXT",
-            "is this the right database?",
-        ]);
+        cluster::run(directory.path(), &arguments)
+            .exits(4)
+            .assert_prints(&["meta_log", "line TEXT", "is this the right database?"]);
         assert!(
             std::fs::read(&file).unwrap() == before,
             "{command:?} changed a foreign database"
@@ -160,7 +160,10 @@ fn a_row_that_cannot_be_read_is_named() {
             &["run", "--until-idle", "--wait", "1s"],
         ] {
             let before = std::fs::read(cluster.database()).unwrap();
-            cluster.run(command).exits(4).says(&["184", expect]);
+            cluster
+                .run(command)
+                .exits(4)
+                .assert_prints(&["184", expect]);
             if command[0] != "run" {
                 assert!(std::fs::read(cluster.database()).unwrap() == before);
             }
@@ -175,7 +178,7 @@ fn a_snapshot_of_an_unknown_version() {
     cluster
         .run(&["plan"])
         .exits(4)
-        .says(&["snapshot at index 1803", "version"]);
+        .assert_prints(&["snapshot at index 1803", "version"]);
 }
 
 #[test]
@@ -190,7 +193,7 @@ fn a_store_path_that_is_missing_or_not_a_directory() {
         for command in ["plan", "check", "run"] {
             cluster::run(cluster.path(), &[command, &meta, storage])
                 .exits(5)
-                .says(&[expect]);
+                .assert_prints(&[expect]);
         }
     }
     assert!(
@@ -215,7 +218,7 @@ fn the_wrong_bucket() {
     let storage = "--storage=file://wrong";
     cluster::run(cluster.path(), &["check", &meta, storage])
         .exits(5)
-        .says(&["wrong bucket", "correct --storage"]);
+        .assert_prints(&["wrong bucket", "correct --storage"]);
     cluster::run(cluster.path(), &["plan", &meta, storage]).exits(5);
     cluster::run(cluster.path(), &["run", "--until-idle", &meta, storage]).exits(5);
     let after = state();
@@ -254,11 +257,11 @@ fn a_file_that_is_no_plugin() {
     ] {
         cluster::run(directory.path(), &["plugin", "inspect", file])
             .exits(6)
-            .says(&[file, "is refused", expect]);
+            .assert_prints(&[file, "is refused", expect]);
     }
     cluster::run(directory.path(), &["plugin", "inspect", "gone.wasm"])
         .exits(2)
-        .says(&["gone.wasm"]);
+        .assert_prints(&["gone.wasm"]);
 }
 
 #[test]
@@ -271,12 +274,12 @@ fn an_import_that_is_not_granted() {
     cluster
         .run(&["check", "--plugin-dir", "plugins"])
         .exits(6)
-        .says(&["kv_ttl.wasm", "which is not granted; add \"commands."]);
+        .assert_prints(&["kv_ttl.wasm", "which is not granted; add \"commands."]);
     std::fs::write(plugins.join("kv_ttl.toml"), "grant = []").unwrap();
     cluster
         .run(&["check", "--plugin-dir", "plugins"])
         .exits(6)
-        .says(&["kv_ttl.toml", "did you mean `grants`?"]);
+        .assert_prints(&["kv_ttl.toml", "did you mean `grants`?"]);
 }
 
 #[test]
@@ -289,7 +292,10 @@ fn a_built_in_plugin_that_refuses_its_settings() {
         let text = format!("[plugins.{plugin}]\n{setting}\n");
         std::fs::write(cluster.path().join("aedile.toml"), text).unwrap();
         for command in [&["check"][..], &["run", "--admin=off"], &["plan"]] {
-            cluster.run(command).exits(2).says(&[plugin, reason]);
+            cluster
+                .run(command)
+                .exits(2)
+                .assert_prints(&[plugin, reason]);
         }
     }
 }
@@ -303,7 +309,7 @@ fn a_built_in_plugin_without_its_required_configuration() {
             &["plugin", action, "retention", &cluster.meta()],
         )
         .exits(2)
-        .says(&["is built in", "[plugins.retention]"]);
+        .assert_prints(&["is built in", "[plugins.retention]"]);
     }
 }
 
@@ -315,7 +321,7 @@ fn an_invalid_log_level() {
         let level = "--log-level=info,warning";
         cluster::run(cluster.path(), &[command, &cluster.meta(), level])
             .exits(2)
-            .says(&[
+            .assert_prints(&[
                 "--log-level",
                 "`warning` is not a log level; use error, warn",
             ]);
@@ -324,7 +330,7 @@ fn an_invalid_log_level() {
     cluster
         .run(&["check"])
         .exits(2)
-        .says(&["aedile.toml:1", "`loud` is not a log level"]);
+        .assert_prints(&["aedile.toml:1", "`loud` is not a log level"]);
 }
 
 #[test]
@@ -343,7 +349,7 @@ fn a_full_disk_is_an_error_but_a_closed_pipe_is_not() {
             .unwrap();
         cluster::run_into(cluster.path(), arguments, full.into())
             .exits(1)
-            .says(&["standard output cannot be written"]);
+            .assert_prints(&["standard output cannot be written"]);
         let (reader, writer) = std::io::pipe().unwrap();
         drop(reader);
         let ran = cluster::run_into(cluster.path(), arguments, writer.into()).exits(0);
@@ -376,7 +382,7 @@ fn a_file_of_any_size_is_refused_without_being_read_whole() {
             let arguments: Vec<&str> = command.split(' ').collect();
             cluster::run(directory.path(), &arguments)
                 .exits(code)
-                .says(&[reason]);
+                .assert_prints(&[reason]);
         }
     }
 }
@@ -416,9 +422,9 @@ fn an_unreadable_composite_is_reported_as_blocking_only_some_deletes() {
     std::fs::write(cluster.objects().join("30000000/DEFAULT/3"), b"damaged").unwrap();
     cluster
         .run(&["plan"])
-        .says(&["Some deletes would be blocked"]);
+        .assert_prints(&["Some deletes would be blocked"]);
     cluster
         .run(&["run", "--until-idle"])
         .exits(5)
-        .says(&["some deletes are blocked: the links of live composite 3"]);
+        .assert_prints(&["some deletes are blocked: the links of live composite 3"]);
 }

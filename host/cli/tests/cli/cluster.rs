@@ -49,7 +49,7 @@ impl Ran {
 
     /// Asserts that the output contains each text.
     #[track_caller]
-    pub(crate) fn says(self, texts: &[&str]) -> Self {
+    pub(crate) fn assert_prints(self, texts: &[&str]) -> Self {
         for text in texts {
             assert!(
                 self.stdout.contains(text) || self.stderr.contains(text),

@@ -23,13 +23,15 @@ fn a_flag_wins_over_the_environment_and_that_over_the_file() {
             .unwrap()
             .into()
     };
-    run(&[], None).exits(3).says(&["of-the-file.db"]);
+    run(&[], None).exits(3).assert_prints(&["of-the-file.db"]);
     run(&[], Some("sqlite:of-the-environment.db"))
         .exits(3)
-        .says(&["of-the-environment.db"]);
+        .assert_prints(&["of-the-environment.db"]);
     run(&["--meta-url", &meta], Some("sqlite:of-the-environment.db")).exits(0);
     // An empty variable counts as unset.
-    run(&[], Some("")).exits(3).says(&["of-the-file.db"]);
+    run(&[], Some(""))
+        .exits(3)
+        .assert_prints(&["of-the-file.db"]);
 }
 
 #[test]
@@ -51,14 +53,16 @@ fn service_files_apply_when_no_other_file_is_given() {
     let run = |arguments: &[&str]| cluster::run(cluster.path(), arguments);
     run(&["status"]).exits(0);
     let check = run(&["check"]).exits(0);
-    let check = check.says(&["etc/aedile.toml:1)", "etc/credentials:2)"]);
+    let check = check.assert_prints(&["etc/aedile.toml:1)", "etc/credentials:2)"]);
     assert!(!check.stdout.contains("hunter5zz"), "{check:#?}");
     write("other.toml", &storage);
     run(&["status", "--config", "other.toml"])
         .exits(2)
-        .says(&["`meta-url` is not set"]);
+        .assert_prints(&["`meta-url` is not set"]);
     write("aedile.toml", &storage);
-    run(&["status"]).exits(2).says(&["`meta-url` is not set"]);
+    run(&["status"])
+        .exits(2)
+        .assert_prints(&["`meta-url` is not set"]);
 }
 
 #[test]
@@ -70,9 +74,9 @@ fn a_file_of_the_service_that_cannot_be_read_is_named_if_something_fails() {
     let run = |arguments: &[&str]| cluster::run(cluster.path(), arguments);
     run(&["status"])
         .exits(2)
-        .says(&["`meta-url` is not set"])
-        .says(&unread);
-    cluster.run(&["check"]).exits(0).says(&unread);
+        .assert_prints(&["`meta-url` is not set"])
+        .assert_prints(&unread);
+    cluster.run(&["check"]).exits(0).assert_prints(&unread);
     let well = run(&["state", &cluster.meta()]).exits(0);
     assert_eq!(well.stderr, "");
 }
@@ -93,7 +97,7 @@ fn check_says_where_each_value_came_from() {
         .output()
         .unwrap()
         .into();
-    ran.exits(0).says(&[
+    ran.exits(0).assert_prints(&[
         "ttl = 20s (aedile.toml:2)",
         "node = anna (environment)",
         "(flag)",
@@ -111,7 +115,7 @@ fn a_misspelt_variable_is_a_warning() {
         .output()
         .unwrap()
         .into();
-    ran.exits(0).says(&[
+    ran.exits(0).assert_prints(&[
         "AEDILE_TAKEOVER is ignored",
         "did you mean AEDILE_TAKE_OVER?",
     ]);
@@ -204,13 +208,13 @@ fn picomq_variables_are_the_last_resort() {
             .unwrap()
             .into()
     };
-    run().exits(3).says(&["of-picomq.db"]);
+    run().exits(3).assert_prints(&["of-picomq.db"]);
     std::fs::write(
         directory.path().join("aedile.toml"),
         "meta-url = 'sqlite:of-the-file.db'",
     )
     .unwrap();
-    run().exits(3).says(&["of-the-file.db"]);
+    run().exits(3).assert_prints(&["of-the-file.db"]);
 }
 
 #[test]
@@ -244,7 +248,7 @@ fn flags_files_and_plugins_share_one_grammar() {
     cluster
         .run(&["check", "--heartbeat=1H", "--min-age=5M"])
         .exits(0)
-        .says(&[
+        .assert_prints(&[
             "--min-age: `M` in `5M` means months",
             "the first is seconds",
         ]);
@@ -257,9 +261,9 @@ fn flags_files_and_plugins_share_one_grammar() {
             "--limit=memory=32Mi",
         ])
         .exits(0)
-        .says(&["next runs", "T15:00:00Z, "]);
+        .assert_prints(&["next runs", "T15:00:00Z, "]);
     std::fs::write(&path, file.replace("7 days", "7 dyas")).unwrap();
     cluster
         .run(&["check"])
-        .says(&["max-age: `7 dyas` is not a valid duration"]);
+        .assert_prints(&["max-age: `7 dyas` is not a valid duration"]);
 }

@@ -163,7 +163,7 @@ fn a_directory_that_is_not_empty_is_refused() {
     std::fs::write(directory.path().join("mine"), b"mine").unwrap();
     cluster::run(directory.path(), &["demo", "--dir", "."])
         .exits(2)
-        .says(&["is not empty"]);
+        .assert_prints(&["is not empty"]);
     assert_eq!(
         std::fs::read(directory.path().join("mine")).unwrap(),
         b"mine"

@@ -69,7 +69,7 @@ fn plan_lists_deletes_cleans_and_expiries() {
     assert_eq!(plan["totals"]["deletes"], deleted);
     assert_eq!(plan["totals"]["cleans"], deleted + marks("keep_data"));
     assert_eq!(plan["totals"]["parked"], 0);
-    let text = run(&cluster, &["plan"]).exits(0).says(&[
+    let text = run(&cluster, &["plan"]).exits(0).assert_prints(&[
         &format!("would delete {deleted} objects"),
         "would expire 50 reservations",
         "more; --all lists them",
@@ -93,7 +93,7 @@ fn a_pass_does_what_the_plan_says_and_a_second_one_nothing() {
     cluster
         .run(&["run", "--until-idle"])
         .exits(0)
-        .says(&["deleted 0 objects"]);
+        .assert_prints(&["deleted 0 objects"]);
     assert_eq!(index(), before, "the second pass appended a row");
 }
 
@@ -105,10 +105,12 @@ fn a_released_lease_and_the_nodes_row_are_shown() {
         .exits(0);
     run(&cluster, &["lease", "show"])
         .exits(0)
-        .says(&["free; released by anna-"]);
-    run(&cluster, &["status"])
-        .exits(0)
-        .says(&["anna", "cleaner", "expired 50 reservations"]);
+        .assert_prints(&["free; released by anna-"]);
+    run(&cluster, &["status"]).exits(0).assert_prints(&[
+        "anna",
+        "cleaner",
+        "expired 50 reservations",
+    ]);
     let status = run(&cluster, &["status", "--json"]).exits(0).json();
     assert!(
         status["runs"]
@@ -125,7 +127,7 @@ fn the_lease_of_a_killed_picomq_node_is_named_as_one() {
     let cluster = Cluster::unpack("node-a");
     run(&cluster, &["lease", "show"])
         .exits(0)
-        .says(&["(a PicoMQ node) let epoch"]);
+        .assert_prints(&["(a PicoMQ node) let epoch"]);
 }
 
 #[test]
@@ -134,12 +136,12 @@ fn a_held_native_lease_is_a_warning_that_says_what_to_do() {
     cluster.sql("UPDATE meta_lease SET expires_at_ms = 4000000000000");
     run(&cluster, &["check"])
         .exits(0)
-        .says(&["warn  lease", "use --take-over"]);
+        .assert_prints(&["warn  lease", "use --take-over"]);
     run(&cluster, &["check", "--take-over"])
         .exits(0)
-        .says(&["all checks passed"]);
+        .assert_prints(&["all checks passed"]);
     cluster
         .run(&["run", "--until-idle", "--wait", "1s"])
         .exits(9)
-        .says(&["timed out waiting for the lease", "node-"]);
+        .assert_prints(&["timed out waiting for the lease", "node-"]);
 }

@@ -160,6 +160,6 @@ fn status_ignores_the_backlog_reported_by_a_dead_node() {
     );
     let meta = cluster.meta();
     let status = cluster::run(cluster.path(), &["status", &meta]).exits(0);
-    let status = status.says(&["gone", "held     3 marks", " by anna"]);
+    let status = status.assert_prints(&["gone", "held     3 marks", " by anna"]);
     assert_eq!(status.stdout.matches("\norphans").count(), 1, "{status:#?}");
 }

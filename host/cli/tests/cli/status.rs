@@ -30,7 +30,7 @@ fn status_fits_100_columns_without_dropping_text() {
     cluster.sql(statements.leak());
 
     let status = cluster::run(cluster.path(), &["status", &meta]).exits(0);
-    let text = status.says(&["FROZEN"]).stdout;
+    let text = status.assert_prints(&["FROZEN"]).stdout;
     assert!(text.lines().all(|line| line.width() <= 100), "{text}");
     // The names are in the node table, the warnings and the runs; the reason is in the last two.
     for (character, count) in [('Q', 3 * 128), ('J', 3 * 64), ('障', 2 * 100)] {
@@ -58,6 +58,6 @@ fn a_hold_without_expiry_is_listed_as_active() {
     ];
     cluster::run(cluster.path(), &add).exits(0);
     let list = cluster::run(cluster.path(), &["hold", "list", &meta]).exits(0);
-    let text = list.says(&["audit", "no expiry"]).stdout;
+    let text = list.assert_prints(&["audit", "no expiry"]).stdout;
     assert!(!text.contains("released"), "{text}");
 }

@@ -191,7 +191,7 @@ mod tests {
     }
 
     /// `current` links to the directory `data`. `backup` has a database of one row.
-    async fn site() -> tempfile::TempDir {
+    async fn database_dir() -> tempfile::TempDir {
         let dir = tempfile::tempdir().expect("a directory");
         for folder in ["data", "backup"] {
             fs::create_dir(dir.path().join(folder)).expect("a directory");
@@ -243,7 +243,7 @@ mod tests {
     #[tokio::test]
     async fn a_log_stops_after_a_restore_and_leaves_the_backup_intact() {
         for (way, restore) in RESTORES.into_iter().enumerate() {
-            let dir = site().await;
+            let dir = database_dir().await;
             let path = dir.path().join("current/meta.db");
             let log = open(&path, 3).await;
             restore(dir.path()).expect("restored");
@@ -260,7 +260,7 @@ mod tests {
     #[tokio::test]
     async fn a_log_stops_if_any_of_its_files_is_removed() {
         for file in ["meta.db", "meta.db-wal", "meta.db-shm"] {
-            let dir = site().await;
+            let dir = database_dir().await;
             let log = open(&dir.path().join("data/meta.db"), 1).await;
             let removed = dir.path().join("data").join(file);
             fs::remove_file(&removed).expect("removed");
@@ -271,7 +271,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_reader_follows_the_path() {
-        let dir = site().await;
+        let dir = database_dir().await;
         let path = dir.path().join("current/meta.db");
         let log = open(&path, 3).await;
         let reader = Reader::open(&url(&path), &clock()).await.expect("a reader");

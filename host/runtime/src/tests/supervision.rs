@@ -375,8 +375,8 @@ async fn a_leader_with_a_stalled_task_gives_up_the_lease() {
     stuck.set_limit(Duration::ZERO);
     assert!(first.observer().stall().is_some() && second.observer().stall().is_none());
     cluster.until(&second, "it takes over", leads).await;
-    let says_why = |status: &crate::Status| status.detail.contains("a stuck task");
-    cluster.until(&first, "it is ineligible", says_why).await;
+    let has_reason = |status: &crate::Status| status.detail.contains("a stuck task");
+    cluster.until(&first, "it is ineligible", has_reason).await;
     drop(stuck);
     tokio::join!(first.stop(), second.stop());
 }

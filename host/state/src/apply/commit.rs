@@ -124,11 +124,11 @@ impl State {
             if stream_set {
                 return unexpected("a stream object's id already belongs to a stream-set object");
             }
-            let place = (object.stream, object.start_offset);
+            let position = (object.stream, object.start_offset);
             let known = added
-                .insert(id, place)
+                .insert(id, position)
                 .or_else(|| self.stream_object_ids.get(&id).copied());
-            if known.is_some_and(|known| known != place) {
+            if known.is_some_and(|known| known != position) {
                 return unexpected("a stream object already exists at another position");
             }
             ends.advance(object.stream, object.start_offset, object.end_offset)?;

@@ -305,12 +305,13 @@ async fn bytes_retained_under_a_delete_marker_are_reported() {
                 "<DeleteMarker>true</DeleteMarker>"
             };
             let reply_text = format!("<Deleted><Key>{key}</Key>{marker}</Deleted>");
-            let mut says = Response::ok(format!("<DeleteResult>{reply_text}</DeleteResult>"));
+            let mut response = Response::ok(format!("<DeleteResult>{reply_text}</DeleteResult>"));
             if by_header {
-                says.headers
+                response
+                    .headers
                     .push(("x-amz-delete-marker", "true".to_owned()));
             }
-            says
+            response
         });
         assert!(!fixture.store.traits().versioned);
         assert_eq!(fixture.delete(&[1]).await, [GONE]);
@@ -338,12 +339,12 @@ async fn a_detected_limitation_is_logged_once() {
             if !begins && asked.keys.len() > 100 && status != 200 {
                 return Response::error(status, code);
             }
-            let mut says = confirm(asked, &[]);
+            let mut response = confirm(asked, &[]);
             if !begins && status == 200 {
                 let marker = ("x-amz-delete-marker", "true".to_owned());
-                says.headers.push(marker);
+                response.headers.push(marker);
             }
-            says
+            response
         });
         assert_all_deleted(&fixture, 2400).await;
         (&*file).rewind().unwrap();

@@ -146,25 +146,25 @@ impl Database {
     }
 
     /// Commits a row and returns its position relative to the history.
-    pub fn commit(&mut self, index: usize, row: Row) -> Place {
+    pub fn commit(&mut self, index: usize, row: Row) -> Position {
         self.rows.insert(index, row);
         if index <= self.history.len() {
-            Place::Below
+            Position::Below
         } else if index == self.history.len() + 1 {
             // Filling a gap also adds the rows after it to the history.
             while let Some(next) = self.rows.get(&(self.history.len() + 1)) {
                 self.history.push(*next);
             }
-            Place::Next
+            Position::Next
         } else {
-            Place::Beyond
+            Position::Beyond
         }
     }
 }
 
 /// The position of a committed row relative to the history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum Position {
     /// Directly after the last row.
     Next,
     /// At an index that already belongs to another row, according to the snapshot.

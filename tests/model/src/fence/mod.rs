@@ -12,7 +12,7 @@ mod tailer;
 mod world;
 
 pub use client::{Client, Pending, Settling};
-pub use database::{Append, Bounds, Database, Lease, NATIVE, Node, Place, Refusal, Row, Stage};
+pub use database::{Append, Bounds, Database, Lease, NATIVE, Node, Position, Refusal, Row, Stage};
 pub use model::{Action, FenceModel};
 pub use properties::name;
 pub use setup::{Setup, Variant};

@@ -2,7 +2,9 @@
 //! in flight.
 
 use super::client::{Client, Pending, Settling};
-use super::database::{Append, Bounds, Database, Lease, NATIVE, Node, Place, Refusal, Row, Stage};
+use super::database::{
+    Append, Bounds, Database, Lease, NATIVE, Node, Position, Refusal, Row, Stage,
+};
 use super::setup::{Setup, Variant};
 use super::tailer::Tailer;
 
@@ -239,7 +241,7 @@ impl World {
         let breaches = &mut self.breaches;
         breaches.after_its_term |= self.database.lease.term != append.row.term;
         breaches.alone |= !self.database.has_predecessor(append.index);
-        breaches.below |= self.database.commit(append.index, append.row) == Place::Below;
+        breaches.below |= self.database.commit(append.index, append.row) == Position::Below;
         let client = &mut self.clients[append.node];
         match (&mut client.pending, reply) {
             _ if append.abandoned => {}
@@ -313,8 +315,8 @@ impl World {
             term: 0,
         };
         self.left.native_rows -= 1;
-        let place = self.database.commit(index, row);
-        self.stray |= place == Place::Below;
+        let position = self.database.commit(index, row);
+        self.stray |= position == Position::Below;
     }
 
     /// Stores a node's view as the snapshot.

@@ -86,7 +86,7 @@ impl Sim {
     }
 
     fn new(plan: Plan) -> Self {
-        let verbose = std::env::var_os("AEDILE_SIM_TOLD").is_some();
+        let verbose = std::env::var_os("AEDILE_SIM_VERBOSE").is_some();
         let sim = Self(Cluster::new(plan, ENGINE.with(Arc::clone), verbose));
         sim.0.shared.lock().resting = true;
         sim

@@ -69,7 +69,7 @@ pub(crate) async fn check(config: &Config, leaf: &ArgMatches, file: &Path) -> an
     }
     let prepared = environment::empty(&clock, engine)?;
     let tried = trial::trial(&prepared.environment, subject, 0).await;
-    let place = match &plugin.settings_file {
+    let location = match &plugin.settings_file {
         Some(path) => format!("the configuration in {path}"),
         None => "an empty configuration".to_owned(),
     };
@@ -83,7 +83,7 @@ pub(crate) async fn check(config: &Config, leaf: &ArgMatches, file: &Path) -> an
             all.push(CheckResult {
                 what: "configuration",
                 ok: true,
-                text: format!("accepts {place}"),
+                text: format!("accepts {location}"),
             });
             let first = trial.ticks.first();
             all.push(CheckResult {

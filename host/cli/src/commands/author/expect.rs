@@ -13,23 +13,23 @@ pub(super) fn unmet(expected: &Value, found: &Value) -> Vec<String> {
     unmet
 }
 
-fn compare(place: &str, expected: &Value, found: &Value, unmet: &mut Vec<String>) {
-    let here = if place.is_empty() {
+fn compare(location: &str, expected: &Value, found: &Value, unmet: &mut Vec<String>) {
+    let here = if location.is_empty() {
         "the report"
     } else {
-        place
+        location
     };
     match (expected, found) {
         (Value::Object(expected), Value::Object(found)) => {
             for (key, value) in expected {
-                let place = match place {
+                let location = match location {
                     "" => key.clone(),
-                    _ => format!("{place}.{key}"),
+                    _ => format!("{location}.{key}"),
                 };
                 match found.get(key) {
-                    Some(found) => compare(&place, value, found, unmet),
+                    Some(found) => compare(&location, value, found, unmet),
                     None => unmet.push(format!(
-                        "{place}: no such field; available: {}",
+                        "{location}: no such field; available: {}",
                         found.keys().cloned().collect::<Vec<_>>().join(", ")
                     )),
                 }
@@ -45,7 +45,7 @@ fn compare(place: &str, expected: &Value, found: &Value, unmet: &mut Vec<String>
                 ));
             }
             for (at, (expected, found)) in expected.iter().zip(found).enumerate() {
-                compare(&format!("{place}[{at}]"), expected, found, unmet);
+                compare(&format!("{location}[{at}]"), expected, found, unmet);
             }
         }
         // 1 and 1.0 are equal.

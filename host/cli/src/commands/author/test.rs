@@ -176,7 +176,7 @@ pub(super) fn print(config: &Config, tested: &Tested) -> anyhow::Result<()> {
         output::line(&style.bad(&format!("failed: {failure}")));
     }
     for divergence in &trial.divergences {
-        let place = match (&divergence.at, &divergence.call) {
+        let location = match (&divergence.at, &divergence.call) {
             (Some(at), Some(call)) => format!(
                 "call {at} ({}, {}): ",
                 call.function,
@@ -184,7 +184,7 @@ pub(super) fn print(config: &Config, tested: &Tested) -> anyhow::Result<()> {
             ),
             _ => String::new(),
         };
-        output::line(&style.bad(&format!("{place}{}", divergence.attack)));
+        output::line(&style.bad(&format!("{location}{}", divergence.attack)));
         output::line(&format!("  {}", divergence.difference));
     }
     for text in unmet {

@@ -24,13 +24,13 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
 
 async fn measure(
     benchmark: &Benchmark,
-    place: &ScratchDatabase,
+    scratch: &ScratchDatabase,
     clock: &SharedClock,
 ) -> anyhow::Result<Vec<Measurement>> {
-    let mut raw = RawConnection::connect(&place.url).await?;
+    let mut raw = RawConnection::connect(&scratch.url).await?;
     raw.prepare().await?;
     raw.insert(&[0; 64]).await?;
-    let url = place.url.expose();
+    let url = scratch.url.expose();
     let mut runs = Vec::with_capacity(benchmark.runs);
     for run in 0..benchmark.runs {
         benchmark.check_cancelled()?;

@@ -33,11 +33,11 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
 
 async fn measure(
     benchmark: &Benchmark,
-    place: &ScratchDatabase,
+    scratch: &ScratchDatabase,
     clock: &SharedClock,
 ) -> anyhow::Result<Vec<Measurement>> {
-    let log = Log::open(&place.url, LogOptions::default(), clock.clone()).await?;
-    let mut raw = RawConnection::connect(&place.url).await?;
+    let log = Log::open(&scratch.url, LogOptions::default(), clock.clone()).await?;
+    let mut raw = RawConnection::connect(&scratch.url).await?;
     raw.prepare().await?;
     // Warm up: the first call prepares the statements.
     append(&log, 1, 1).await?;

@@ -139,15 +139,15 @@ async fn in_scratch_database(
         &SharedClock,
     ) -> anyhow::Result<Vec<Measurement>>,
 ) -> anyhow::Result<Exit> {
-    let place = ScratchDatabase::choose(&config.meta_url()?)?;
-    let Some(benchmark) = benchmark(config, &format!("{what} to {place}"))? else {
+    let scratch = ScratchDatabase::choose(&config.meta_url()?)?;
+    let Some(benchmark) = benchmark(config, &format!("{what} to {scratch}"))? else {
         return Ok(Exit::Usage);
     };
-    let measured = match place.make().await {
-        Ok(()) => measure(&benchmark, &place, &commands::clock()).await,
+    let measured = match scratch.make().await {
+        Ok(()) => measure(&benchmark, &scratch, &commands::clock()).await,
         Err(error) => Err(error.into()),
     };
-    let removed = place.remove().await;
+    let removed = scratch.remove().await;
     let measured = measured?;
     removed?;
     benchmark.report(&measured)

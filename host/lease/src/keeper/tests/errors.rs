@@ -63,15 +63,15 @@ const HARMS: [Injected; 5] = [
 /// The failure to inject, its location, and the remaining and fired counts.
 #[derive(Debug)]
 struct Plan {
-    place: FailurePoint,
+    point: FailurePoint,
     injected: Injected,
     left: Mutex<u32>,
     fired: watch::Sender<u32>,
 }
 
 impl Plan {
-    async fn pass(&self, place: FailurePoint) -> Result<(), StoreError> {
-        if place != self.place {
+    async fn pass(&self, point: FailurePoint) -> Result<(), StoreError> {
+        if point != self.point {
             return Ok(());
         }
         {
@@ -117,14 +117,14 @@ impl Connector for Harmed {
 #[async_trait]
 impl Session for HarmedSession {
     async fn perform(&mut self, request: &Request) -> Result<Option<Row>, StoreError> {
-        let place = match request {
+        let point = match request {
             Request::Read => FailurePoint::Read,
             Request::Seed { .. } => FailurePoint::Seed,
             Request::Acquire { .. } => FailurePoint::Acquire,
             Request::Renew { .. } => FailurePoint::Renew,
             Request::Release { .. } => FailurePoint::Release,
         };
-        self.plan.pass(place).await?;
+        self.plan.pass(point).await?;
         self.inner.perform(request).await
     }
 
@@ -143,7 +143,7 @@ struct Fixture {
 }
 
 impl Fixture {
-    fn start(place: FailurePoint, injected: Injected, times: u32) -> Self {
+    fn start(point: FailurePoint, injected: Injected, times: u32) -> Self {
         let directory = TempDir::new().expect("a directory");
         let url = format!("sqlite:{}", directory.path().join("meta.db").display());
         let mut options = LeaseOptions::new(url, "n").with_ttl(Duration::from_secs(1));
@@ -151,7 +151,7 @@ impl Fixture {
         let clock: SharedClock = Arc::new(SystemClock);
         let holder = holder::unique("n", &aedile_clock::SystemClock).expect("random");
         let plan = Arc::new(Plan {
-            place,
+            point,
             injected,
             left: Mutex::new(times),
             fired: watch::Sender::new(0),
@@ -174,7 +174,7 @@ impl Fixture {
     }
 
     fn name(&self) -> String {
-        format!("{:?} at {:?}", self.plan.injected, self.plan.place)
+        format!("{:?} at {:?}", self.plan.injected, self.plan.point)
     }
 
     /// Waits for a term with a higher epoch.
@@ -203,11 +203,11 @@ impl Fixture {
     }
 }
 
-/// Checks that the keeper recovers from `times` consecutive failures at `place`.
-async fn survives(place: FailurePoint, injected: Injected, times: u32) {
-    let mut fixture = Fixture::start(place, injected, times);
+/// Checks that the keeper recovers from `times` consecutive failures at `point`.
+async fn survives(point: FailurePoint, injected: Injected, times: u32) {
+    let mut fixture = Fixture::start(point, injected, times);
     let (mut term, _) = fixture.term_after(0).await;
-    if matches!(place, FailurePoint::Renew | FailurePoint::Announced) {
+    if matches!(point, FailurePoint::Renew | FailurePoint::Announced) {
         fixture.fired(times).await;
         // If the failure ended the term, a new one is acquired.
         (term, _) = fixture.term_after(0).await;
@@ -225,9 +225,9 @@ async fn survives(place: FailurePoint, injected: Injected, times: u32) {
 async fn cockroach_85541_no_error_at_any_place_ends_the_contention() {
     for injected in HARMS {
         let mut trials = tokio::task::JoinSet::new();
-        for place in PLACES {
+        for point in PLACES {
             for times in [1, 3] {
-                trials.spawn(survives(place, injected, times));
+                trials.spawn(survives(point, injected, times));
             }
         }
         while let Some(ended) = trials.join_next().await {
@@ -238,9 +238,9 @@ async fn cockroach_85541_no_error_at_any_place_ends_the_contention() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cockroach_85541_a_keeper_that_panics_at_any_place_reads_as_not_leading() {
-    for place in PLACES {
-        let mut fixture = Fixture::start(place, Injected::Panic, 1);
-        if matches!(place, FailurePoint::Release) {
+    for point in PLACES {
+        let mut fixture = Fixture::start(point, Injected::Panic, 1);
+        if matches!(point, FailurePoint::Release) {
             let (term, _) = fixture.term_after(0).await;
             // The release does not wait for the dead thread either.
             fixture.keeper.release(&term).await;
@@ -250,7 +250,7 @@ async fn cockroach_85541_a_keeper_that_panics_at_any_place_reads_as_not_leading(
         let shown = fixture.leadership.wait_for(died);
         let shown = fixture.clock.timeout(LIMIT, shown).await;
         shown
-            .unwrap_or_else(|_| panic!("{place:?}: it is not shown"))
+            .unwrap_or_else(|_| panic!("{point:?}: it is not shown"))
             .expect("the board is there");
         fixture.keeper.stop().await;
     }

@@ -16,7 +16,7 @@ use aedile_tests_support::operator::Operator;
 use aedile_tests_support::picomq::Picomq;
 use anyhow::Context as _;
 
-use crate::{Bar, Context, Figure, Samples, Scale, Unit};
+use crate::{Bar, Context, Measurement, Samples, Scale, Unit};
 
 pub(super) const ABOUT: &str = "The modules are those of `plugin new`. A cold compile loads one into \
 a new engine with an empty cache directory; a cached load does so with that directory. `plugin set` \
@@ -27,16 +27,16 @@ size above what it had before the first deploy. After the removal it is read thr
 const NAME: &str = "job";
 const AFTER_REMOVAL: Duration = Duration::from_secs(3);
 
-pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
+pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
     if context.scale == Scale::Toy {
         let padded = Module::noter(NAME, "0.1.0", "k", "v").variant(&"x".repeat(1 << 20));
         return measure(context, "padded", &padded).await;
     }
-    let mut figures = Vec::new();
+    let mut measurements = Vec::new();
     for (title, language) in [("Python", "python"), ("TypeScript", "ts")] {
-        figures.extend(measure(context, title, &template(language)?).await?);
+        measurements.extend(measure(context, title, &template(language)?).await?);
     }
-    Ok(figures)
+    Ok(measurements)
 }
 
 /// Builds a new project, with the toolchains that the tests use.
@@ -64,7 +64,11 @@ fn template(language: &str) -> anyhow::Result<Module> {
     })
 }
 
-async fn measure(context: &Context, title: &str, module: &Module) -> anyhow::Result<Vec<Figure>> {
+async fn measure(
+    context: &Context,
+    title: &str,
+    module: &Module,
+) -> anyhow::Result<Vec<Measurement>> {
     let [mut cold, mut cached, mut set]: [Samples; 3] = Default::default();
     for _ in 0..context.rounds {
         let cache = tempfile::tempdir()?;
@@ -108,12 +112,12 @@ async fn measure(context: &Context, title: &str, module: &Module) -> anyhow::Res
     let removed = resident(&node)? - idle;
 
     let timed = |what, samples, most| {
-        Figure::new(format!("{title}: {what}"), Unit::Milliseconds, samples)
+        Measurement::new(format!("{title}: {what}"), Unit::Milliseconds, samples)
             .beside("cold compile", cold.clone())
             .must(Bar::RatioAtMost(most))
     };
     let memory = |what, mebibytes: f64, most| {
-        Figure::new(
+        Measurement::new(
             format!("{title}: {what}"),
             Unit::Mebibytes,
             Samples::from_iter([mebibytes.max(0.0)]),

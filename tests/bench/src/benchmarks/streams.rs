@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use crate::measure::alternate;
 use crate::stores::Files;
 use crate::world::{EPOCH, NODE, NOW, World};
-use crate::{Bar, Context, Figure, Unit, database};
+use crate::{Bar, Context, Measurement, Unit, database};
 
 pub(super) const ABOUT: &str = "A single pass of one plugin, with its default limits, on SQLite \
 and local files. The baseline has a tenth of the streams, holds, marks and rules. The cleaner \
@@ -112,14 +112,14 @@ impl Cluster {
     }
 }
 
-pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
+pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
     let streams = context.size(100_000, 20_000, 400);
     let engine = Arc::new(Engine::new(
         EngineOptions::default(),
         context.clock.clone(),
     )?);
     let (holds, rules) = (streams / STREAMS_PER_HOLD, streams / STREAMS_PER_RULE);
-    let mut figures = Vec::new();
+    let mut measurements = Vec::new();
     for (plugin, marks, what) in [
         (
             "cleaner",
@@ -138,8 +138,8 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
             async || small.pass(context, &engine, plugin).await,
         )
         .await?;
-        figures.push(
-            Figure::new(
+        measurements.push(
+            Measurement::new(
                 format!("{plugin}: {streams} streams, {what}"),
                 Unit::Seconds,
                 product,
@@ -148,5 +148,5 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
             .must(Bar::RatioAtMost(RATIO)),
         );
     }
-    Ok(figures)
+    Ok(measurements)
 }

@@ -4,7 +4,7 @@ use aedile_state::{State, StreamId};
 
 use crate::measure::{alternate, rate};
 use crate::world::World;
-use crate::{Bar, Context, Figure, Unit};
+use crate::{Bar, Context, Measurement, Unit};
 
 pub(super) const ABOUT: &str = "Decodes rows of 256 commands and applies them to an empty state. \
 The baseline publishes a view after each command instead of at the end.";
@@ -14,18 +14,18 @@ const STREAMS: usize = 1000;
 /// Objects in a commit.
 const OBJECTS: usize = 4;
 
-pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
+pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
     let streams = context.size(100_000, 20_000, 100);
     let commits = context.size(50_000, 10_000, 50);
     Ok(vec![
-        figure(
+        measurement(
             context,
             "create + open",
             create_and_open(streams),
             Bar::AtLeast(5.0 * 390_000.0, "5 × PicoMQ's 390 000"),
         )
         .await?,
-        figure(
+        measurement(
             context,
             "prepare + commit, four objects a commit",
             prepare_and_commit(commits),
@@ -58,19 +58,19 @@ fn prepare_and_commit(commits: usize) -> Log {
     (start, world.rows())
 }
 
-async fn figure(
+async fn measurement(
     context: &Context,
     what: &str,
     (start, rows): Log,
     bar: Bar,
-) -> anyhow::Result<Figure> {
+) -> anyhow::Result<Measurement> {
     let (product, baseline) = alternate(
         context.rounds,
         async || replay(context, &start, &rows, false),
         async || replay(context, &start, &rows, true),
     )
     .await?;
-    Ok(Figure::new(what, Unit::PerSecond("commands"), product)
+    Ok(Measurement::new(what, Unit::PerSecond("commands"), product)
         .beside("a view for each command", baseline)
         .must(bar))
 }

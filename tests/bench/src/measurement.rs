@@ -101,7 +101,7 @@ pub enum Bar {
 
 /// A measurement, shown as one row of the report.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Figure {
+pub struct Measurement {
     /// A description of the measurement.
     pub what: String,
     /// The unit of the samples.
@@ -114,7 +114,7 @@ pub struct Figure {
     pub bar: Option<Bar>,
 }
 
-impl Figure {
+impl Measurement {
     /// Creates a measurement with no baseline or target.
     pub fn new(what: impl Into<String>, unit: Unit, product: Samples) -> Self {
         Self {
@@ -190,21 +190,21 @@ mod tests {
 
     #[test]
     fn a_ratio_is_that_of_a_round() {
-        let figure = |baseline: &[f64]| {
-            Figure::new("x", Unit::Seconds, samples(&[1.0, 20.0, 30.0]))
+        let measurement = |baseline: &[f64]| {
+            Measurement::new("x", Unit::Seconds, samples(&[1.0, 20.0, 30.0]))
                 .beside("y", samples(baseline))
                 .ratio()
         };
         // One round is slow: the ratio of the medians is 2, but two of three rounds have ratio
         // 1.
-        assert_eq!(figure(&[1.0, 10.0, 30.0]), Some(1.0));
-        assert_eq!(figure(&[10.0]), Some(2.0));
+        assert_eq!(measurement(&[1.0, 10.0, 30.0]), Some(1.0));
+        assert_eq!(measurement(&[10.0]), Some(2.0));
     }
 
     #[test]
     fn a_bar_holds_or_not() {
-        let figure = |bar| {
-            Figure::new("x", Unit::Seconds, samples(&[9.0, 10.0, 20.0]))
+        let measurement = |bar| {
+            Measurement::new("x", Unit::Seconds, samples(&[9.0, 10.0, 20.0]))
                 .beside("y", samples(&[10.0]))
                 .must(bar)
                 .holds()
@@ -221,9 +221,9 @@ mod tests {
             (Bar::P99AtMost(20.0, ""), true),
             (Bar::P99AtMost(19.0, ""), false),
         ] {
-            assert_eq!(figure(bar), Some(holds), "{bar:?}");
+            assert_eq!(measurement(bar), Some(holds), "{bar:?}");
         }
-        let nothing = Figure::new("x", Unit::Seconds, samples(&[])).must(Bar::AtMost(1.0, ""));
+        let nothing = Measurement::new("x", Unit::Seconds, samples(&[])).must(Bar::AtMost(1.0, ""));
         assert_eq!(nothing.holds(), Some(false), "no run proves nothing");
     }
 }

@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::measure::{alternate, rate};
-use crate::{Bar, Context, Figure, Unit};
+use crate::{Bar, Context, Measurement, Unit};
 
 pub(super) const ABOUT: &str = "The example `rust-dead-letter-redrive` copies records of 100 bytes \
 to a new stream, with the default limits. Its time is a whole `aedile plugin run`, on a node that \
@@ -34,14 +34,14 @@ const GRANTS: [&str; 4] = [
 const RUN: &[&str] = &["run", NAME, "--wait=5m"];
 const BATCH: usize = 2000;
 
-pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
+pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
     let dir = tempfile::tempdir()?;
     let dir = dir.path();
     let module = build(Language::Rust, "examples/rust-dead-letter-redrive", NAME);
     std::fs::write(dir.join("redrive.wasm"), module)?;
     let server = RecordServer::start().await;
     let cluster = Cluster::new(&server.url, &server.meta_url, &server.storage, dir);
-    let mut figures = vec![cluster.measure(context, "a stand-in").await?];
+    let mut measurements = vec![cluster.measure(context, "a stand-in").await?];
 
     if let Some(pico) = std::env::var_os("AEDILE_BENCH_PICOMQ") {
         let ports = [Port::reserve()?, Port::reserve()?];
@@ -58,9 +58,9 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
             cluster.create("ready").await.ok()
         })
         .await;
-        figures.push(cluster.measure(context, "PicoMQ").await?);
+        measurements.push(cluster.measure(context, "PicoMQ").await?);
     }
-    Ok(figures)
+    Ok(measurements)
 }
 
 struct Cluster<'a> {
@@ -92,7 +92,7 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    async fn measure(&self, context: &Context, server: &str) -> anyhow::Result<Figure> {
+    async fn measure(&self, context: &Context, server: &str) -> anyhow::Result<Measurement> {
         let count = context.size(100_000, 10_000, 20);
         self.create("source").await?;
         let flags = [
@@ -135,12 +135,12 @@ impl<'a> Cluster<'a> {
             checked(&target, context.since(began)).await
         };
         let (product, baseline) = alternate(context.rounds.div_ceil(2), product, baseline).await?;
-        let figure = Figure::new(
+        let measurement = Measurement::new(
             format!("{count} records on {server}"),
             Unit::PerSecond("records"),
             product,
         );
-        Ok(figure
+        Ok(measurement
             .beside("native loop", baseline)
             .must(Bar::RatioAtLeast(0.7)))
     }

@@ -8,7 +8,7 @@ use aedile_tests_support::guests::guests;
 use crate::child::Task;
 use crate::hostile::{Input, Latencies, Request};
 use crate::other::Other;
-use crate::{Bar, Context, Figure, Samples, Unit};
+use crate::{Bar, Context, Measurement, Samples, Unit};
 
 pub(super) const ABOUT: &str = "Two nodes run at the same time, each with its own process and \
 database. Each ticks two built-in plugins 10 times per second and renews its lease 20 times per \
@@ -22,12 +22,12 @@ threads, the address space and the log: a tick first applies their commands, and
 renewal waits for their writes. A window has only 300 ticks and 300 renewals, so expect ratios to \
 differ by about 0.3 between runs.";
 
-pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
-    let mut figures = Vec::new();
+pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
+    let mut measurements = Vec::new();
     for (kind, on) in [(Kind::Sqlite, "SQLite"), (Kind::Postgres, "PostgreSQL")] {
-        figures.extend(measure(context, kind, on).await?);
+        measurements.extend(measure(context, kind, on).await?);
     }
-    Ok(figures)
+    Ok(measurements)
 }
 
 /// One node's 99th percentiles, one per window.
@@ -37,7 +37,7 @@ struct Windows {
     renewals: Samples,
 }
 
-async fn measure(context: &Context, kind: Kind, on: &str) -> anyhow::Result<Vec<Figure>> {
+async fn measure(context: &Context, kind: Kind, on: &str) -> anyhow::Result<Vec<Measurement>> {
     let window = Duration::from_millis(context.size(15_000, 10_000, 1_000) as u64);
     let mut guests = guests();
     guests.truncate(context.size(usize::MAX, usize::MAX, 3));
@@ -58,7 +58,7 @@ async fn measure(context: &Context, kind: Kind, on: &str) -> anyhow::Result<Vec<
         node.stop().await?;
     }
 
-    let mut figures = Vec::new();
+    let mut measurements = Vec::new();
     for (what, loaded, control, idle) in [
         ("built-in tick", loaded.ticks, control.ticks, idle.ticks),
         (
@@ -68,17 +68,18 @@ async fn measure(context: &Context, kind: Kind, on: &str) -> anyhow::Result<Vec<
             idle.renewals,
         ),
     ] {
-        let figure = Figure::new(format!("{on}: {what}, p99"), Unit::Microseconds, loaded);
-        let controlled = figure.clone().beside("control", control);
-        figures.push(controlled.must(Bar::RatioAtMost(1.2)));
-        figures.push(figure.beside("idle", idle));
+        let measurement =
+            Measurement::new(format!("{on}: {what}, p99"), Unit::Microseconds, loaded);
+        let controlled = measurement.clone().beside("control", control);
+        measurements.push(controlled.must(Bar::RatioAtMost(1.2)));
+        measurements.push(measurement.beside("idle", idle));
     }
-    figures.push(Figure::new(
+    measurements.push(Measurement::new(
         format!("{on}: tick while hostile plugins load, p99"),
         Unit::Microseconds,
         Samples::from_iter([loading.tick]),
     ));
-    Ok(figures)
+    Ok(measurements)
 }
 
 /// Measures both nodes over the same `count` windows.

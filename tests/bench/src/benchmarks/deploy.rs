@@ -14,7 +14,7 @@ use aedile_tests_support::databases::{Database, Kind};
 use anyhow::Context as _;
 use tempfile::TempDir;
 
-use crate::{Bar, Context, Figure, Samples, Unit};
+use crate::{Bar, Context, Measurement, Samples, Unit};
 
 pub(super) const ABOUT: &str = "Three nodes share a database and a directory. Each run uploads \
 and deploys a different module with 500 KB of code, and ends when its first tick writes a key. \
@@ -29,13 +29,13 @@ const LIMIT: Duration = Duration::from_secs(60);
 /// Additions in each function of the module.
 const ADDITIONS: usize = 36;
 
-pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
+pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
     let deploys = context.size(100, 20, 2);
-    let mut figures = Vec::new();
+    let mut measurements = Vec::new();
     for (kind, on) in [(Kind::Sqlite, "SQLite"), (Kind::Postgres, "PostgreSQL")] {
         let (samples, bytes) = measure(context, kind, deploys).await?;
-        figures.push(
-            Figure::new(
+        measurements.push(
+            Measurement::new(
                 format!("deploy to first tick, {on}, 3 nodes, {} KB", bytes / 1000),
                 Unit::Milliseconds,
                 samples,
@@ -43,7 +43,7 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
             .must(Bar::P99AtMost(2_000.0, "")),
         );
     }
-    Ok(figures)
+    Ok(measurements)
 }
 
 async fn measure(
@@ -159,8 +159,8 @@ fn module(version: &str, functions: usize) -> Vec<u8> {
     for function in 0..functions {
         // Writing to a `String` cannot fail.
         let _ = write!(text, "(func (param i32) (result i32) local.get 0 ");
-        for place in 0..ADDITIONS {
-            let constant = 1_000_003 * (function + place);
+        for position in 0..ADDITIONS {
+            let constant = 1_000_003 * (function + position);
             let _ = write!(text, "i32.const {} i32.add ", constant % 2_000_000_000);
         }
         text.push_str(")\n");

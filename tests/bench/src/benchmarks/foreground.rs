@@ -12,7 +12,7 @@ use crate::cleaning::Queue;
 use crate::node::Endpoints;
 use crate::numbers::Numbers;
 use crate::other::Other;
-use crate::{Bar, Context, Figure, Samples, Unit, database};
+use crate::{Bar, Context, Measurement, Samples, Unit, database};
 
 pub(super) const ABOUT: &str = "A writer appends one command every 5 ms on PostgreSQL and waits \
 for the result. Another process cleans 1 000 000 objects at 3500 keys per second, with 30 ms of \
@@ -30,7 +30,7 @@ const LATENCY: Duration = Duration::from_millis(30);
 /// The timeout when waiting for the first clean.
 const LIMIT: Duration = Duration::from_secs(60);
 
-pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
+pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
     // The backlog must outlast all runs, each of which cleans tens of thousands of marks.
     let backlog = context.size(1_000_000, 200_000, 50_000);
     let queue = Queue::new(context, backlog).await?;
@@ -43,20 +43,20 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     for database in [&own, &other] {
         let url = database::on_server(&database.url(), &queue.payload, &context.clock).await?;
         let log = Log::open(&url, LogOptions::default(), context.clock.clone()).await?;
-        let place = Endpoints {
+        let endpoints = Endpoints {
             url: url.expose(),
             storage: numbers.uri(),
             rate: NonZeroU32::new(3500),
         };
-        logs.push((log, place));
+        logs.push((log, endpoints));
     }
     let writer = logs[0].0.clone();
     append(context, &writer, TURN / 5, &mut Appends::default()).await?;
     let mut measured = Vec::new();
     // One run's percentile rests on ten appends, so the comparison with a target gets more runs.
     let rounds = [context.more_rounds(), context.rounds];
-    for ((cleaned, place), rounds) in logs.iter().zip(rounds) {
-        measured.push(beside(context, &writer, cleaned, place, rounds).await?);
+    for ((cleaned, endpoints), rounds) in logs.iter().zip(rounds) {
+        measured.push(beside(context, &writer, cleaned, endpoints, rounds).await?);
     }
     for (log, _) in logs {
         log.close().await;
@@ -65,17 +65,17 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
         anyhow::bail!("two were measured");
     };
     let title = |what: &str| format!("append p99 while cleaning {what} of {backlog}");
-    let mut figures = vec![
-        Figure::new(title("a backlog"), Unit::Milliseconds, ours.beside.clone())
+    let mut measurements = vec![
+        Measurement::new(title("a backlog"), Unit::Milliseconds, ours.beside.clone())
             .beside("alone", ours.alone.clone())
             .must(Bar::RatioAtMost(1.2)),
-        Figure::new(
+        Measurement::new(
             title("another database's backlog"),
             Unit::Milliseconds,
             theirs.beside.clone(),
         )
         .beside("alone", theirs.alone.clone()),
-        Figure::new(
+        Measurement::new(
             "applying a clean of 1000 marks",
             Unit::Milliseconds,
             applied(context, &queue)?,
@@ -84,9 +84,13 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     // A small backlog may drain before any append collides with a clean command.
     if ours.twice.runs() > 0 {
         let what = "append that collides with a clean";
-        figures.push(Figure::new(what, Unit::Milliseconds, ours.twice.clone()));
+        measurements.push(Measurement::new(
+            what,
+            Unit::Milliseconds,
+            ours.twice.clone(),
+        ));
     }
-    Ok(figures)
+    Ok(measurements)
 }
 
 /// The 99th percentiles of each run, and the appends that were sent twice.
@@ -110,7 +114,7 @@ async fn beside(
     context: &Context,
     log: &Log,
     cleaned: &Log,
-    place: &Endpoints,
+    endpoints: &Endpoints,
     rounds: usize,
 ) -> anyhow::Result<Measured> {
     let appends = context.size(TURN, 400, 5);
@@ -119,7 +123,7 @@ async fn beside(
     for _ in 0..rounds {
         let (mut with, mut without) = (Appends::default(), Appends::default());
         let before = marks();
-        let node = Other::start(&context.binary, Task::Clean, place).await?;
+        let node = Other::start(&context.binary, Task::Clean, endpoints).await?;
         let begins = async {
             while marks() == before {
                 context.clock.sleep(PACE).await;

@@ -7,13 +7,13 @@ use aedile_storage::Store;
 use crate::cleaning::{Queue, Way};
 use crate::measure::alternate;
 use crate::stores::{Bucket, Files};
-use crate::{Bar, Context, Figure, Unit};
+use crate::{Bar, Context, Measurement, Unit};
 
 pub(super) const ABOUT: &str = "Time to drain a queue in which 1% of the objects cannot be \
 deleted. On local files their path is obstructed; on S3 the server denies the delete. Objects \
 and databases are in `/dev/shm`.";
 
-pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
+pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
     Ok(vec![files(context).await?, bucket(context).await?])
 }
 
@@ -32,13 +32,13 @@ async fn seconds(
     Ok(took.as_secs_f64())
 }
 
-fn figure(what: String, (product, clean): (crate::Samples, crate::Samples)) -> Figure {
-    Figure::new(what, Unit::Seconds, product)
+fn measurement(what: String, (product, clean): (crate::Samples, crate::Samples)) -> Measurement {
+    Measurement::new(what, Unit::Seconds, product)
         .beside("all deletable", clean)
         .must(Bar::RatioAtMost(1.1))
 }
 
-async fn files(context: &Context) -> anyhow::Result<Figure> {
+async fn files(context: &Context) -> anyhow::Result<Measurement> {
     let objects = context.size(20_000, 5_000, 200);
     let queue = Queue::new(context, objects).await?;
     let both = alternate(
@@ -57,10 +57,13 @@ async fn files(context: &Context) -> anyhow::Result<Figure> {
         },
     )
     .await?;
-    Ok(figure(format!("1 % of {objects} on local files"), both))
+    Ok(measurement(
+        format!("1 % of {objects} on local files"),
+        both,
+    ))
 }
 
-async fn bucket(context: &Context) -> anyhow::Result<Figure> {
+async fn bucket(context: &Context) -> anyhow::Result<Measurement> {
     let objects = context.size(10_000, 3_000, 200);
     let queue = Queue::new(context, objects).await?;
     let (stubborn, willing) = (Bucket::start().await?, Bucket::start().await?);
@@ -78,5 +81,5 @@ async fn bucket(context: &Context) -> anyhow::Result<Figure> {
         },
     )
     .await?;
-    Ok(figure(format!("1 % of {objects} on S3, 0 ms"), both))
+    Ok(measurement(format!("1 % of {objects} on S3, 0 ms"), both))
 }

@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use tokio::task::JoinSet;
 
 use crate::polling::Polling;
-use crate::{Bar, Context, Figure, Samples, Unit};
+use crate::{Bar, Context, Measurement, Samples, Unit};
 
 pub(super) const ABOUT: &str = "Two nodes contend for each of several leases on PostgreSQL. The \
 time runs from the holder's release or crash until the other node holds the lease. The baseline \
@@ -27,12 +27,12 @@ enum End {
     Crash,
 }
 
-pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
+pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
     let second = Duration::from_secs(1);
     // TTLs in seconds: a short one for many rounds, and the default.
     let short = context.size(2, 2, 1) as u32;
     let default = context.size(10, 10, 2) as u32;
-    let mut figures = Vec::new();
+    let mut measurements = Vec::new();
     for (ttl, leases, rounds) in [
         (
             short * second,
@@ -46,19 +46,19 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
         ),
     ] {
         for end in [End::Release, End::Crash] {
-            figures.push(figure(context, ttl, end, leases, rounds).await?);
+            measurements.push(measurement(context, ttl, end, leases, rounds).await?);
         }
     }
-    Ok(figures)
+    Ok(measurements)
 }
 
-async fn figure(
+async fn measurement(
     context: &Context,
     ttl: Duration,
     end: End,
     leases: usize,
     rounds: usize,
-) -> anyhow::Result<Figure> {
+) -> anyhow::Result<Measurement> {
     let database = Database::create(Kind::Postgres).await?;
     let url = database.url();
     let polling = Polling::new(url.clone(), context.clock.clone(), ttl).await?;
@@ -100,7 +100,7 @@ async fn figure(
         ),
     };
     Ok(
-        Figure::new(format!("{what}, TTL {seconds} s"), Unit::Milliseconds, ours)
+        Measurement::new(format!("{what}, TTL {seconds} s"), Unit::Milliseconds, ours)
             .beside("polling", theirs)
             .must(bar),
     )

@@ -6,7 +6,7 @@ use aedile_state::StreamId;
 
 use super::replay;
 use crate::child::{self, Task};
-use crate::{Context, Figure, Samples, Unit, world};
+use crate::{Context, Measurement, Samples, Unit, world};
 
 pub(super) const ABOUT: &str = "Shows how costs scale with the size of the `catalog` workload; \
 use that section for absolute snapshot and memory costs. Each baseline is ten times smaller, so a \
@@ -20,9 +20,9 @@ const VIEWS: usize = 10_000;
 /// Commits that are replayed on a catalog.
 const COMMITS: usize = 5_000;
 
-pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
+pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
     let largest = context.size(10_000_000, 200_000, 80_000);
-    let mut figures = Vec::new();
+    let mut measurements = Vec::new();
     let mut smaller: Option<[Samples; 5]> = None;
     let sizes = [1000, 100, 10, 1].map(|part| largest / part);
     for objects in sizes
@@ -41,15 +41,15 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
         .enumerate()
         {
             let samples = measured[at].clone();
-            let figure = Figure::new(format!("{what}, {objects} objects"), unit, samples);
-            figures.push(match &smaller {
-                Some(smaller) => figure.beside("previous size", smaller[at].clone()),
-                None => figure,
+            let measurement = Measurement::new(format!("{what}, {objects} objects"), unit, samples);
+            measurements.push(match &smaller {
+                Some(smaller) => measurement.beside("previous size", smaller[at].clone()),
+                None => measurement,
             });
         }
         smaller = Some(measured);
     }
-    Ok(figures)
+    Ok(measurements)
 }
 
 /// Returns samples of command, encoding and decoding time (µs), memory (bytes) and view

@@ -27,10 +27,10 @@ mod undeletable;
 use std::future::Future;
 use std::pin::Pin;
 
-use crate::{Context, Figure};
+use crate::{Context, Measurement};
 
 type Run =
-    for<'a> fn(&'a Context) -> Pin<Box<dyn Future<Output = anyhow::Result<Vec<Figure>>> + 'a>>;
+    for<'a> fn(&'a Context) -> Pin<Box<dyn Future<Output = anyhow::Result<Vec<Measurement>>> + 'a>>;
 
 /// A benchmark.
 #[derive(Clone, Copy, Debug)]

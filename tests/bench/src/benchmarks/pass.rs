@@ -11,7 +11,7 @@ use object_store::{ObjectStore as _, ObjectStoreExt as _};
 use crate::cleaning::Queue;
 use crate::measure::{alternate, rate};
 use crate::stores::{BYTES, Bucket, delete_all, plain};
-use crate::{Bar, Context, Figure, Unit, database};
+use crate::{Bar, Context, Measurement, Unit, database};
 
 pub(super) const ABOUT: &str = "The time of a pass runs from the start of the process to its \
 exit, with the default plugins and their compiled code cached. It includes taking the lease, \
@@ -22,7 +22,7 @@ such as MinIO, that accepts the tests' access keys.";
 /// Ten requests of 1000 keys.
 const AT_A_TIME: usize = 10_000;
 
-pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
+pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
     let own = Bucket::start().await?;
     let uri = std::env::var("AEDILE_BENCH_STORAGE").unwrap_or_else(|_| own.uri());
     // Opening a store installs the TLS provider, which the plain client needs too.
@@ -38,7 +38,7 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
 
     // Fills the cache of compiled plugins.
     pass(context, &Queue::new(context, 1).await?, &bucket, &uri).await?;
-    let mut figures = Vec::new();
+    let mut measurements = Vec::new();
     for (objects, rounds, target) in [
         (context.size(10_000, 2_000, 20), context.rounds, 0.8),
         (
@@ -59,13 +59,13 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
         };
         let (product, baseline) = alternate(rounds, product, baseline).await?;
         let what = format!("{objects} objects on {server}");
-        figures.push(
-            Figure::new(what, Unit::PerSecond("objects"), product)
+        measurements.push(
+            Measurement::new(what, Unit::PerSecond("objects"), product)
                 .beside("bulk deletes", baseline)
                 .must(Bar::RatioAtLeast(target)),
         );
     }
-    Ok(figures)
+    Ok(measurements)
 }
 
 async fn fill(bucket: &AmazonS3, ids: impl Iterator<Item = u64>) -> anyhow::Result<()> {

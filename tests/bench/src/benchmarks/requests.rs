@@ -11,7 +11,7 @@ use aedile_tests_support::guests::modules::Module;
 use aedile_tests_support::operator::Operator;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
-use crate::{Bar, Context, Figure, Samples, Unit};
+use crate::{Bar, Context, Measurement, Samples, Unit};
 
 pub(super) const ABOUT: &str = "Two node processes serve requested runs for one author, who keeps \
 up to 100 waiting. Each has its own input, which the plugin returns; odd inputs fail. Halfway, the \
@@ -38,15 +38,15 @@ const ECHO: &str = r#"(import "aedile:maintenance/run@0.1.0" "input" (func $inpu
             (i64.store (i32.const 1040) (i64.const 1))))
     (i32.const 1024))"#;
 
-pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
-    let mut figures = Vec::new();
+pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
+    let mut measurements = Vec::new();
     for (kind, on) in [(Kind::Sqlite, "SQLite"), (Kind::Postgres, "PostgreSQL")] {
-        figures.extend(Box::pin(measure(context, kind, on)).await?);
+        measurements.extend(Box::pin(measure(context, kind, on)).await?);
     }
-    Ok(figures)
+    Ok(measurements)
 }
 
-async fn measure(context: &Context, kind: Kind, on: &str) -> anyhow::Result<[Figure; 3]> {
+async fn measure(context: &Context, kind: Kind, on: &str) -> anyhow::Result<[Measurement; 3]> {
     let count = context.size(1000, 100, 20);
     let env = Environment::new(kind, 4, 0).await;
     let mut nodes = ["a", "b"].map(|name| env.node(name, &[]));
@@ -78,26 +78,26 @@ async fn measure(context: &Context, kind: Kind, on: &str) -> anyhow::Result<[Fig
     let correct = results.iter().filter(|is_own| **is_own).count();
     let growth = settled_bytes(context, log).await.saturating_sub(before);
 
-    let figure = |what: &str, unit, value| {
+    let measurement = |what: &str, unit, value| {
         let mut samples = Samples::default();
         samples.push(value);
-        Figure::new(format!("{what}, {count} requests, {on}"), unit, samples)
+        Measurement::new(format!("{what}, {count} requests, {on}"), unit, samples)
     };
     let count = count as f64;
     Ok([
-        figure(
+        measurement(
             "own result reported",
             Unit::Percent,
             100.0 * correct as f64 / count,
         )
         .must(Bar::AtLeast(100.0, "")),
-        figure(
+        measurement(
             "growth of the replicated state",
             Unit::Bytes("request"),
             growth as f64 / count,
         )
         .must(Bar::AtMost(0.0, "")),
-        figure("rate", Unit::PerSecond("runs"), count / seconds),
+        measurement("rate", Unit::PerSecond("runs"), count / seconds),
     ])
 }
 

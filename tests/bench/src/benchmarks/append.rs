@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 
 use crate::measure::{alternate, rate};
 use crate::waiting::Waiting;
-use crate::{Bar, Context, Figure, Samples, Unit, raw};
+use crate::{Bar, Context, Measurement, Samples, Unit, raw};
 
 pub(super) const ABOUT: &str = "Each proposer appends one command and waits for the result. \
 Concurrent commands share rows. The serial client waits for each row to be applied before sending \
@@ -18,14 +18,14 @@ the next; it uses the same SQL crate, a warm pool, its own database and no safet
 inserts commit one row at a time. With 1, 16 and 256 proposers, PicoMQ reaches 1 990, 15 400 and \
 132 000 commands/s on SQLite, and 1 530, 12 400 and 99 000 on PostgreSQL.";
 
-pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
-    let mut figures = Vec::new();
+pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
+    let mut measurements = Vec::new();
     for (name, kind) in [
         ("SQLite", Kind::Sqlite),
         ("PostgreSQL", Kind::Postgres),
         ("MariaDB", Kind::Mariadb),
     ] {
-        figures.push(beside_inserts(context, name, kind).await?);
+        measurements.push(beside_inserts(context, name, kind).await?);
         for (proposers, each, bar) in [
             (1, context.size(500, 200, 3), 1.0),
             (16, context.size(250, 100, 3), 1.3),
@@ -47,8 +47,8 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
                 },
             )
             .await?;
-            figures.push(
-                Figure::new(
+            measurements.push(
+                Measurement::new(
                     format!("{name}, concurrency {proposers}"),
                     Unit::PerSecond("commands"),
                     product,
@@ -57,14 +57,15 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
                 .must(Bar::RatioAtLeast(bar)),
             );
             let what = format!("{name}, concurrency {proposers}: latency");
-            figures
-                .push(Figure::new(what, Unit::Milliseconds, own).beside("serial client", theirs));
+            measurements.push(
+                Measurement::new(what, Unit::Milliseconds, own).beside("serial client", theirs),
+            );
         }
     }
-    Ok(figures)
+    Ok(measurements)
 }
 
-async fn beside_inserts(context: &Context, name: &str, kind: Kind) -> anyhow::Result<Figure> {
+async fn beside_inserts(context: &Context, name: &str, kind: Kind) -> anyhow::Result<Measurement> {
     let count = context.size(500, 200, 3);
     let (product, baseline) = alternate(
         context.rounds,
@@ -83,7 +84,10 @@ async fn beside_inserts(context: &Context, name: &str, kind: Kind) -> anyhow::Re
     )
     .await?;
     let what = format!("{name}, concurrency 1");
-    Ok(Figure::new(what, Unit::PerSecond("commands"), product).beside("raw inserts", baseline))
+    Ok(
+        Measurement::new(what, Unit::PerSecond("commands"), product)
+            .beside("raw inserts", baseline),
+    )
 }
 
 /// A command that changes the state.

@@ -11,7 +11,7 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor as _, PgConnection};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Bar, Context, Figure, Samples, Unit};
+use crate::{Bar, Context, Measurement, Samples, Unit};
 
 pub(super) const ABOUT: &str = "A holder renews on a dedicated PostgreSQL server while contenders \
 poll every 2.5 s over four shared connections. The last rows compare the write-ahead log from one \
@@ -41,14 +41,14 @@ const OTHERS: [(&str, &str); 3] = [
     ),
 ];
 
-pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
+pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
     let cluster = Cluster::start().await?;
     let url = cluster.url("postgres");
     let mut holder = session(&url, "holder").await?;
     let epoch = acquire(&mut holder).await?;
     let renewals = context.size(500, 200, 3);
     let most = context.size(1000, 1000, 10);
-    let mut figures = Vec::new();
+    let mut measurements = Vec::new();
     for contenders in [1, 10, 100, 1000] {
         if contenders > most {
             continue;
@@ -80,8 +80,8 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
         while let Some(task) = tasks.join_next().await {
             task??;
         }
-        figures.push(
-            Figure::new(
+        measurements.push(
+            Measurement::new(
                 format!("renewal, contenders: {contenders}"),
                 Unit::Milliseconds,
                 beside,
@@ -90,8 +90,8 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
             .must(Bar::P99AtMost(20.0, "")),
         );
     }
-    figures.extend(wal(context, &url).await?);
-    Ok(figures)
+    measurements.extend(wal(context, &url).await?);
+    Ok(measurements)
 }
 
 async fn session(url: &str, node: &str) -> anyhow::Result<Session> {
@@ -135,13 +135,13 @@ async fn renew(
     Ok(took)
 }
 
-async fn wal(context: &Context, url: &str) -> anyhow::Result<Vec<Figure>> {
+async fn wal(context: &Context, url: &str) -> anyhow::Result<Vec<Measurement>> {
     let looks = context.size(1_000, 500, 10);
     let mut connection = PgConnection::connect(url).await?;
     connection.execute(TABLE).await?;
     let mut follower = session(url, "follower").await?;
     let unit = Unit::Bytes("follower-hour");
-    let mut figures = Vec::new();
+    let mut measurements = Vec::new();
     for (name, statement) in OTHERS {
         let (mut ours, mut theirs) = (Samples::default(), Samples::default());
         for _ in 0..context.rounds {
@@ -158,10 +158,12 @@ async fn wal(context: &Context, url: &str) -> anyhow::Result<Vec<Figure>> {
             ours.push((between - before) / looks as f64 * HOURLY);
             theirs.push((after - between) / looks as f64 * HOURLY);
         }
-        figures.push(Figure::new("write-ahead log from polling", unit, ours).beside(name, theirs));
+        measurements.push(
+            Measurement::new("write-ahead log from polling", unit, ours).beside(name, theirs),
+        );
     }
     connection.close().await?;
-    Ok(figures)
+    Ok(measurements)
 }
 
 /// Bytes of write-ahead log since the server was made.

@@ -7,7 +7,7 @@ use aedile_storage::Store;
 use crate::cleaning::{PICOMQ_BATCH, Queue, Way, delete_each};
 use crate::measure::{alternate, rate};
 use crate::stores::{Bucket, Files, delete_all};
-use crate::{Bar, Context, Figure, Samples, Unit};
+use crate::{Bar, Context, Measurement, Samples, Unit};
 
 pub(super) const ABOUT: &str = "Drains the destroyed queue with the shipped Wasm cleaner, in a \
 separate run for each baseline. The native baseline compiles the same source for the host, with \
@@ -33,8 +33,8 @@ const ON_PAR: Bar = Bar::RatioAtLeast(0.9);
 const LOOKUPS: usize = 512;
 const RATE: Unit = Unit::PerSecond("objects");
 
-pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
-    let mut figures = files(context, context.size(20_000, 5_000, 20)).await?;
+pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
+    let mut measurements = files(context, context.size(20_000, 5_000, 20)).await?;
     for (latency, objects, alone) in [
         (
             Duration::ZERO,
@@ -58,7 +58,7 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
         } else {
             Bar::RatioAtLeast(1.0)
         };
-        figures.extend([
+        measurements.extend([
             env.unguarded_lookups().await?,
             env.unguarded_deletes().await?,
             env.against_batches().await?.must(ON_PAR),
@@ -69,12 +69,12 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     }
     let mut long = TestEnvironment::new(context, context.size(40_000, 20_000, 20), DISTANT).await?;
     long.name.push_str(", long queue");
-    figures.push(long.unguarded_deletes().await?);
-    figures.push(long.against_whole_queue().await?.must(ON_PAR));
-    Ok(figures)
+    measurements.push(long.unguarded_deletes().await?);
+    measurements.push(long.against_whole_queue().await?.must(ON_PAR));
+    Ok(measurements)
 }
 
-async fn files(context: &Context, objects: usize) -> anyhow::Result<Vec<Figure>> {
+async fn files(context: &Context, objects: usize) -> anyhow::Result<Vec<Measurement>> {
     let queue = Queue::new(context, objects).await?;
     let through = async |way| {
         let files = Files::with(queue.objects())?;
@@ -97,12 +97,12 @@ async fn files(context: &Context, objects: usize) -> anyhow::Result<Vec<Figure>>
             .await
     })
     .await?;
-    let figure = |name, (product, baseline)| {
-        Figure::new("local files: Wasm cleaner", RATE, product).beside(name, baseline)
+    let measurement = |name, (product, baseline)| {
+        Measurement::new("local files: Wasm cleaner", RATE, product).beside(name, baseline)
     };
     Ok(vec![
-        figure("native", native).must(ON_PAR),
-        figure("sequential", sequential).must(Bar::RatioAtLeast(1.5)),
+        measurement("native", native).must(ON_PAR),
+        measurement("sequential", sequential).must(Bar::RatioAtLeast(1.5)),
     ])
 }
 
@@ -134,7 +134,11 @@ impl<'a> TestEnvironment<'a> {
     }
 
     /// Measures the storage layer alone. `work` returns the number of objects it handled.
-    async fn unguarded(&self, what: &str, work: impl AsyncFn() -> usize) -> anyhow::Result<Figure> {
+    async fn unguarded(
+        &self,
+        what: &str,
+        work: impl AsyncFn() -> usize,
+    ) -> anyhow::Result<Measurement> {
         let mut samples = Samples::default();
         for _ in 0..self.context.rounds {
             self.fill()?;
@@ -142,20 +146,20 @@ impl<'a> TestEnvironment<'a> {
             let objects = work().await;
             samples.push(rate(objects, self.context.since(began)));
         }
-        Ok(Figure::new(
+        Ok(Measurement::new(
             format!("{}: unguarded {what}", self.name),
             RATE,
             samples,
         ))
     }
 
-    async fn unguarded_lookups(&self) -> anyhow::Result<Figure> {
+    async fn unguarded_lookups(&self) -> anyhow::Result<Measurement> {
         let ids = &self.queue.marked[..self.queue.marked.len().min(LOOKUPS)];
         let work = async || self.store.links_many(ids, 128).await.len();
         self.unguarded("HEAD requests, 128 at a time", work).await
     }
 
-    async fn unguarded_deletes(&self) -> anyhow::Result<Figure> {
+    async fn unguarded_deletes(&self) -> anyhow::Result<Measurement> {
         let gate = || Some(Duration::from_secs(60));
         let work = async || self.store.delete(&self.queue.marked, &gate).await.len();
         self.unguarded("bulk deletes", work).await
@@ -172,7 +176,7 @@ impl<'a> TestEnvironment<'a> {
         name: &'static str,
         rounds: usize,
         baseline: impl AsyncFn() -> anyhow::Result<f64>,
-    ) -> anyhow::Result<Figure> {
+    ) -> anyhow::Result<Measurement> {
         let (product, baseline) = alternate(
             rounds,
             async || {
@@ -191,7 +195,7 @@ impl<'a> TestEnvironment<'a> {
             ""
         };
         let what = format!("{}: Wasm cleaner{verified}", self.name);
-        Ok(Figure::new(what, RATE, product).beside(name, baseline))
+        Ok(Measurement::new(what, RATE, product).beside(name, baseline))
     }
 
     async fn against_bulk(
@@ -199,7 +203,7 @@ impl<'a> TestEnvironment<'a> {
         way: Way,
         name: &'static str,
         batch: usize,
-    ) -> anyhow::Result<Figure> {
+    ) -> anyhow::Result<Measurement> {
         let (plain, all) = (self.bucket.plain()?, self.queue.marked.len());
         let delete = async |ids: &[u64]| delete_all(&plain, ids).await;
         let baseline = async || {
@@ -211,23 +215,23 @@ impl<'a> TestEnvironment<'a> {
             .await
     }
 
-    async fn against_batches(&self) -> anyhow::Result<Figure> {
+    async fn against_batches(&self) -> anyhow::Result<Measurement> {
         let name = "`object_store`, 2000 per call";
         self.against_bulk(Way::Wasm, name, PICOMQ_BATCH).await
     }
 
-    async fn against_whole_queue(&self) -> anyhow::Result<Figure> {
+    async fn against_whole_queue(&self) -> anyhow::Result<Measurement> {
         let name = "`object_store`, whole queue";
         self.against_bulk(Way::WasmVerified, name, usize::MAX).await
     }
 
-    async fn against_native(&self) -> anyhow::Result<Figure> {
+    async fn against_native(&self) -> anyhow::Result<Measurement> {
         let baseline = async || self.drain(Way::Native).await;
         self.compare(Way::Wasm, "native", self.context.more_rounds(), baseline)
             .await
     }
 
-    async fn against_sequential(&self, count: usize) -> anyhow::Result<Figure> {
+    async fn against_sequential(&self, count: usize) -> anyhow::Result<Measurement> {
         let delete = async |ids: &[u64]| delete_each(&self.store, ids).await;
         let baseline = async || {
             self.queue

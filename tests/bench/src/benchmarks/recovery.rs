@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::child::{self, Task};
 use crate::node::Endpoints;
 use crate::numbers::Numbers;
-use crate::{Bar, Context, Figure, Samples, Unit, database, world};
+use crate::{Bar, Context, Measurement, Samples, Unit, database, world};
 
 pub(super) const ABOUT: &str = "A leader archives a snapshot, while its lease is due for renewal \
 every 2.5 s. Its memory is the peak above that of a process that only loads the catalog. Another \
@@ -13,7 +13,7 @@ process then restores that archive into a new SQLite database, and must read no 
 baseline lists one page after another and then opens the original database. A simulated S3 service \
 without latency shares the cores.";
 
-pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
+pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
     let objects = context.size(1_000_000, 100_000, 2_000);
     let (dir, payload) = (
         tempfile::tempdir()?,
@@ -31,12 +31,12 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
         let path = dir.path().join(round.to_string());
         let url = database::with_snapshot(&path, &payload).await?.expose();
         let run = async |task, url: &str| {
-            let place = Endpoints {
+            let endpoints = Endpoints {
                 url: url.to_owned(),
                 storage: numbers.uri(),
                 rate: None,
             };
-            child::spawn(&context.binary, task, &serde_json::to_string(&place)?).await
+            child::spawn(&context.binary, task, &serde_json::to_string(&endpoints)?).await
         };
         let opened = child::spawn(&context.binary, Task::Open, &url).await?;
         let archived = run(Task::Archive, &url).await?;
@@ -57,16 +57,17 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     }
     let what = |text| format!("{objects} objects: {text}");
     Ok(vec![
-        Figure::new(what("archive a snapshot"), Unit::Seconds, archive).must(Bar::AtMost(10.0, "")),
-        Figure::new(
+        Measurement::new(what("archive a snapshot"), Unit::Seconds, archive)
+            .must(Bar::AtMost(10.0, "")),
+        Measurement::new(
             what("longest time between renewals"),
             Unit::Seconds,
             renewal,
         )
         .must(Bar::P99AtMost(3.0, "none is missed")),
-        Figure::new(what("memory beyond the catalog"), Unit::Mebibytes, memory)
+        Measurement::new(what("memory beyond the catalog"), Unit::Mebibytes, memory)
             .must(Bar::AtMost(256.0, "")),
-        Figure::new(what("restore"), Unit::Seconds, restore)
+        Measurement::new(what("restore"), Unit::Seconds, restore)
             .beside("listing and cold start", baseline)
             .must(Bar::RatioAtMost(2.0)),
     ])

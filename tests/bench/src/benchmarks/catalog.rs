@@ -6,25 +6,25 @@ use sqlx::sqlite::{SqliteConnectOptions, SqliteConnection};
 
 use crate::child::{self, Task};
 use crate::measure::alternate;
-use crate::{Bar, Context, Figure, Samples, Unit, database, world};
+use crate::{Bar, Context, Measurement, Samples, Unit, database, world};
 
 pub(super) const ABOUT: &str = "A SQLite snapshot holds 1 000 000 objects in 100 000 streams: \
 half stream objects, and half stream-set objects with three ranges. Each run is a new process, \
 with memory as reported by the operating system. Decoding and cold starts include dialect \
 detection. The baseline reads the snapshot without decoding it.";
 
-pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
+pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
     let mut all = Vec::new();
     for dialect in [Dialect::Base, Dialect::NEWEST] {
-        for mut figure in measure(context, dialect).await? {
-            figure.what = format!("{dialect}: {}", figure.what);
-            all.push(figure);
+        for mut measurement in measure(context, dialect).await? {
+            measurement.what = format!("{dialect}: {}", measurement.what);
+            all.push(measurement);
         }
     }
     Ok(all)
 }
 
-async fn measure(context: &Context, dialect: Dialect) -> anyhow::Result<Vec<Figure>> {
+async fn measure(context: &Context, dialect: Dialect) -> anyhow::Result<Vec<Measurement>> {
     let objects = context.size(1_000_000, 200_000, 800);
     let streams = context.size(100_000, 20_000, 80);
     let state = world::catalog(dialect, streams, objects);
@@ -61,16 +61,16 @@ async fn measure(context: &Context, dialect: Dialect) -> anyhow::Result<Vec<Figu
     }
 
     let what = format!("encoding the snapshot, {megabytes:.0} MB");
-    let mut encoding = Figure::new(what, Unit::Seconds, encode);
+    let mut encoding = Measurement::new(what, Unit::Seconds, encode);
     // PicoMQ's own time is known only for the smaller `base` snapshot.
     if dialect == Dialect::Base {
         encoding = encoding.must(Bar::AtMost(0.15, "PicoMQ: 0.18"));
     }
-    let mut figures = vec![
+    let mut measurements = vec![
         encoding,
-        Figure::new("decoding the snapshot", Unit::Seconds, decode)
+        Measurement::new("decoding the snapshot", Unit::Seconds, decode)
             .must(Bar::AtMost(0.35, "PicoMQ: 0.7")),
-        Figure::new("resident memory", Unit::Bytes("object"), resident)
+        Measurement::new("resident memory", Unit::Bytes("object"), resident)
             .must(Bar::AtMost(200.0, "PicoMQ: 362")),
     ];
     for (what, task) in [
@@ -89,18 +89,18 @@ async fn measure(context: &Context, dialect: Dialect) -> anyhow::Result<Vec<Figu
             async || read_bytes(context, &path).await,
         )
         .await?;
-        figures.push(
-            Figure::new(what, Unit::Seconds, product)
+        measurements.push(
+            Measurement::new(what, Unit::Seconds, product)
                 .beside("read only", baseline)
                 .must(Bar::AtMost(2.0, "")),
         );
-        figures.push(Figure::new(
+        measurements.push(Measurement::new(
             format!("{what}: peak memory"),
             Unit::Mebibytes,
             peak,
         ));
     }
-    Ok(figures)
+    Ok(measurements)
 }
 
 async fn read_bytes(context: &Context, path: &std::path::Path) -> anyhow::Result<f64> {

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use crate::child::{self, Report, Task};
 use crate::node::{self, Endpoints};
 use crate::world::{EPOCH, NODE, NOW, World};
-use crate::{Bar, Context, Figure, Unit, database};
+use crate::{Bar, Context, Measurement, Unit, database};
 
 pub(super) const ABOUT: &str = "Each leader is a new process that calls the host function of the \
 plugin `parts` until no work is left. Composites have 100 parts each. One leader records them; then \
@@ -38,19 +38,24 @@ const LENGTH: u64 = 10;
 const CHANGES: usize = 99;
 const REQUESTS: Bar = Bar::AtMost(200.0, "");
 
-pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
-    let mut figures = Vec::new();
+pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
+    let mut measurements = Vec::new();
     for (what, crashes) in [("in scheduled passes", false), ("through a crash", true)] {
         let share = Box::pin(reclaimed(context, crashes)).await?;
         let what = format!("leaked bytes reclaimed {what}");
-        figures.push(figure(what, Unit::Percent, share, Bar::AtLeast(100.0, "")));
+        measurements.push(measurement(
+            what,
+            Unit::Percent,
+            share,
+            Bar::AtLeast(100.0, ""),
+        ));
     }
-    figures.extend(Box::pin(requests_and_memory(context)).await?);
-    Ok(figures)
+    measurements.extend(Box::pin(requests_and_memory(context)).await?);
+    Ok(measurements)
 }
 
-fn figure(what: String, unit: Unit, value: f64, bar: Bar) -> Figure {
-    Figure::new(what, unit, [value].into_iter().collect()).must(bar)
+fn measurement(what: String, unit: Unit, value: f64, bar: Bar) -> Measurement {
+    Measurement::new(what, unit, [value].into_iter().collect()).must(bar)
 }
 
 /// The percentage of the leaked bytes that later leaders delete.
@@ -104,7 +109,7 @@ async fn reclaimed(context: &Context, crashes: bool) -> anyhow::Result<f64> {
     Ok(100.0 * (1.0 - stored() / leaked))
 }
 
-async fn requests_and_memory(context: &Context) -> anyhow::Result<Vec<Figure>> {
+async fn requests_and_memory(context: &Context) -> anyhow::Result<Vec<Measurement>> {
     let (mut world, service) = (World::new(), Service::start().await?);
     let small = service.linked(&mut world, 10, Stored::All);
     let count = context.size(10_000, 1_000, 20);
@@ -118,11 +123,11 @@ async fn requests_and_memory(context: &Context) -> anyhow::Result<Vec<Figure>> {
         value,
     });
     let cluster = Cluster::new(context, &mut world, &service).await?;
-    let catalog = child::spawn(&context.binary, Task::Open, &cluster.place.url).await?;
+    let catalog = child::spawn(&context.binary, Task::Open, &cluster.endpoints.url).await?;
     let memory =
         |report: Report| report.peak.saturating_sub(catalog.peak) as f64 / f64::from(1 << 20);
 
-    let ticks = node::term(&context.clock, &cluster.place).await?;
+    let ticks = node::term(&context.clock, &cluster.endpoints).await?;
     node::reclaim_in(&ticks).await?;
     for _ in 0..context.size(CHANGES, CHANGES, 2) {
         service.linked(&mut world, 2, Stored::All);
@@ -137,7 +142,7 @@ async fn requests_and_memory(context: &Context) -> anyhow::Result<Vec<Figure>> {
     let replay = service.inner.chain_requests.load(Ordering::Relaxed);
     let failover = service.requests();
 
-    let operator = node::operator(&cluster.place)?;
+    let operator = node::operator(&cluster.endpoints)?;
     let explained = operator.explain(&small.parts[0].to_string()).await?;
     let answer = explained.explanation.state.answer;
     anyhow::ensure!(answer.contains("part of the live composite"), "{answer}");
@@ -167,11 +172,11 @@ async fn requests_and_memory(context: &Context) -> anyhow::Result<Vec<Figure>> {
 
     let requests = |what, requests: u64| {
         let what = format!("{count} composites: {what}");
-        figure(what, Unit::Count("requests"), requests as f64, REQUESTS)
+        measurement(what, Unit::Count("requests"), requests as f64, REQUESTS)
     };
     let memory = |what, report| {
         let what = format!("memory for {} parts {what}", count * PARTS);
-        figure(what, Unit::Mebibytes, memory(report), Bar::AtMost(64.0, ""))
+        measurement(what, Unit::Mebibytes, memory(report), Bar::AtMost(64.0, ""))
     };
     Ok(vec![
         requests("after a failover", failover),
@@ -244,7 +249,7 @@ enum Stored {
 /// A database, and the client through which PicoMQ's commands reach it.
 struct Cluster<'a> {
     context: &'a Context,
-    place: Endpoints,
+    endpoints: Endpoints,
     log: Log,
     _dir: tempfile::TempDir,
 }
@@ -261,7 +266,7 @@ impl<'a> Cluster<'a> {
         Ok(Self {
             context,
             log: Log::open(&url, LogOptions::default(), context.clock.clone()).await?,
-            place: Endpoints {
+            endpoints: Endpoints {
                 url: url.expose(),
                 storage: service.uri.clone(),
                 rate: None,
@@ -278,8 +283,8 @@ impl<'a> Cluster<'a> {
     }
 
     async fn lead(&self) -> anyhow::Result<Report> {
-        let place = serde_json::to_string(&self.place)?;
-        child::spawn(&self.context.binary, Task::Reclaim, &place).await
+        let endpoints = serde_json::to_string(&self.endpoints)?;
+        child::spawn(&self.context.binary, Task::Reclaim, &endpoints).await
     }
 }
 

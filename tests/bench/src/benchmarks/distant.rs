@@ -10,7 +10,7 @@ use aedile_tests_support::logs::put;
 use aedile_tests_support::proxy::Proxy;
 
 use crate::measure::rate;
-use crate::{Bar, Context, Figure, Samples, Unit};
+use crate::{Bar, Context, Measurement, Samples, Unit};
 
 pub(super) const ABOUT: &str = "A client reaches the database through a relay that adds 20 ms to \
 each round trip, while a local writer inserts 500 rows/s as PicoMQ does, without snapshots. The \
@@ -23,13 +23,13 @@ const ROUND_TRIP: Duration = Duration::from_millis(20);
 /// The interval between the local writer's rows.
 const PACE: Duration = Duration::from_millis(2);
 
-pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
-    let mut figures = measure(context, "PostgreSQL", Kind::Postgres).await?;
-    figures.extend(measure(context, "MariaDB", Kind::Mariadb).await?);
-    Ok(figures)
+pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
+    let mut measurements = measure(context, "PostgreSQL", Kind::Postgres).await?;
+    measurements.extend(measure(context, "MariaDB", Kind::Mariadb).await?);
+    Ok(measurements)
 }
 
-async fn measure(context: &Context, name: &str, kind: Kind) -> anyhow::Result<Vec<Figure>> {
+async fn measure(context: &Context, name: &str, kind: Kind) -> anyhow::Result<Vec<Measurement>> {
     let database = Database::create(kind).await?;
     let (_proxy, distant) = Proxy::distant(&database, ROUND_TRIP).await?;
     let log = Log::open(
@@ -64,20 +64,20 @@ async fn measure(context: &Context, name: &str, kind: Kind) -> anyhow::Result<Ve
     let single = |value| Samples::from_iter([value]);
     let p99 = single(latencies.quantile(0.99));
     Ok(vec![
-        Figure::new(
+        Measurement::new(
             format!("{name}: p99 from propose to result"),
             Unit::Milliseconds,
             p99,
         )
         .beside("bare round trip", round_trips.clone())
         .must(Bar::RatioAtMost(5.0)),
-        Figure::new(
+        Measurement::new(
             format!("{name}: propose to result"),
             Unit::Milliseconds,
             latencies,
         )
         .beside("bare round trip", round_trips),
-        Figure::new(
+        Measurement::new(
             format!("{name}: local writer"),
             Unit::PerSecond("rows"),
             single(written),

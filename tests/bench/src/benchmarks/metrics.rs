@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use super::deploy;
-use crate::{Bar, Context, Figure, Samples, Unit};
+use crate::{Bar, Context, Measurement, Samples, Unit};
 
 pub(super) const ABOUT: &str = "Requests `/metrics` from a node with idle plugins. Each request \
 opens a connection and renders the page. The `/livez` baseline is almost entirely connection \
@@ -22,7 +22,7 @@ cost.";
 /// The timeout when waiting for the first ticks.
 const LIMIT: Duration = Duration::from_secs(120);
 
-pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
+pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
     let plugins = context.size(100, 100, 3);
     aedile_admin::metrics::record();
     let database = Database::create(Kind::Sqlite).await?;
@@ -70,7 +70,7 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     node.stop().await;
     let what = format!("{} KB of metrics, {plugins} plugins", bytes / 1000);
     Ok(vec![
-        Figure::new(what, Unit::Milliseconds, metrics)
+        Measurement::new(what, Unit::Milliseconds, metrics)
             .beside("`/livez`", alive)
             .must(Bar::AtMost(10.0, "")),
     ])

@@ -9,7 +9,7 @@ use aedile_tests_support::guests::{Double, module};
 
 use crate::bare::{Bare, bare_error};
 use crate::child::{self, Task};
-use crate::{Bar, Context, Figure, Samples, Unit};
+use crate::{Bar, Context, Measurement, Samples, Unit};
 
 pub(super) const ABOUT: &str = "An empty tick creates a store and instance, calls the plugin and \
 drops both. The baseline does the same in Wasmtime without limits or metering, and host overhead \
@@ -27,7 +27,7 @@ const MARKS: u64 = 2000;
 /// The number of plugins that the memory target assumes.
 const MANY: f64 = 1000.0;
 
-pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
+pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
     let ticks = context.size(20_000, 5_000, 20);
     let plugins = context.size(1000, 100, 3);
     let empty = tokio::spawn(empty_ticks(context.clone(), ticks)).await??;
@@ -37,23 +37,23 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
     let (marks, swaps) = tokio::spawn(worked(context.clone())).await??;
     let one = |value: f64| std::iter::once(value).collect::<Samples>();
     Ok(vec![
-        Figure::new("empty tick", Unit::Microseconds, empty.ticks)
+        Measurement::new("empty tick", Unit::Microseconds, empty.ticks)
             .beside("wasmtime alone", empty.bare)
             .must(Bar::RatioAtMost(EMPTY_TICK_RATIO)),
-        Figure::new("host overhead", Unit::Microseconds, added).must(Bar::AtMost(25.0, "")),
-        Figure::new(
+        Measurement::new("host overhead", Unit::Microseconds, added).must(Bar::AtMost(25.0, "")),
+        Measurement::new(
             format!("cleaner tick over {MARKS} marks"),
             Unit::Microseconds,
             marks,
         ),
-        Figure::new("swap to a cached module", Unit::Milliseconds, swaps),
-        Figure::new(
+        Measurement::new("swap to a cached module", Unit::Milliseconds, swaps),
+        Measurement::new(
             format!("resident memory per idle plugin, {plugins} loaded"),
             Unit::Mebibytes,
             one(each / MIB),
         )
         .must(Bar::AtMost(1.0, "")),
-        Figure::new(
+        Measurement::new(
             format!("resident memory of 1000 idle plugins, scaled from {plugins}"),
             Unit::Mebibytes,
             one(each * MANY / MIB),

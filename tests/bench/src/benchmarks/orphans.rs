@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::child::{self, Report, Task};
 use crate::node::Endpoints;
 use crate::numbers::Numbers;
-use crate::{Bar, Context, Figure, Samples, Unit, database, world};
+use crate::{Bar, Context, Measurement, Samples, Unit, database, world};
 
 pub(super) const ABOUT: &str = "In a sweep, a new leader lists every key, checks it against two \
 views and records the result, through the host functions that the plugin calls. All but 16 objects \
@@ -26,13 +26,13 @@ const RATIO: f64 = 1.2;
 /// The memory target of both.
 const MIB: f64 = 256.0;
 
-pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Figure>> {
+pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
     let some = context.size(1_000_000, 100_000, 2_000);
     let many = context.size(10_000_000, 1_000_000, 3_000);
     let rounds = context.rounds.div_ceil(2);
-    let mut figures = measure(context, some, rounds, true).await?;
-    figures.extend(measure(context, many, rounds, false).await?);
-    Ok(figures)
+    let mut measurements = measure(context, some, rounds, true).await?;
+    measurements.extend(measure(context, many, rounds, false).await?);
+    Ok(measurements)
 }
 
 async fn measure(
@@ -40,7 +40,7 @@ async fn measure(
     keys: usize,
     rounds: usize,
     deletes: bool,
-) -> anyhow::Result<Vec<Figure>> {
+) -> anyhow::Result<Vec<Measurement>> {
     let numbers = Numbers::start(keys as u64, Duration::ZERO, None, &context.clock).await?;
     let dir = tempfile::tempdir()?;
     let create = async |name: &str, payload: &[u8]| {
@@ -58,12 +58,13 @@ async fn measure(
     let fresh = create("swept", &payload).await?;
 
     let spawn = async |task, url: &String| {
-        let place = Endpoints {
+        let endpoints = Endpoints {
             url: url.clone(),
             storage: numbers.uri(),
             rate: None,
         };
-        let report = child::spawn(&context.binary, task, &serde_json::to_string(&place)?).await?;
+        let report =
+            child::spawn(&context.binary, task, &serde_json::to_string(&endpoints)?).await?;
         anyhow::ensure!(report.objects == keys, "{} keys", report.objects);
         Ok(report)
     };
@@ -100,20 +101,20 @@ async fn measure(
             .collect::<Samples>()
     };
     let time = |what, reports: &[Report], bar| {
-        Figure::new(what, Unit::Seconds, seconds(reports))
+        Measurement::new(what, Unit::Seconds, seconds(reports))
             .beside("listing only", seconds(&listing))
             .must(bar)
     };
     let memory = |what, reports: &[Report], base| {
         let above = |report: &Report| report.peak.saturating_sub(base) as f64 / f64::from(1 << 20);
-        Figure::new(what, Unit::Mebibytes, reports.iter().map(above).collect())
+        Measurement::new(what, Unit::Mebibytes, reports.iter().map(above).collect())
             .must(Bar::AtMost(MIB, ""))
     };
-    let mut figures = Vec::new();
+    let mut measurements = Vec::new();
     for (which, reports) in &sweeps {
         let what = format!("{which}, {keys} keys");
-        figures.push(time(what.clone(), reports, Bar::AtMost(SECONDS, "")));
-        figures.push(memory(format!("{what}: peak memory"), reports, 0));
+        measurements.push(time(what.clone(), reports, Bar::AtMost(SECONDS, "")));
+        measurements.push(memory(format!("{what}: peak memory"), reports, 0));
     }
     for (kind, url, reports) in [
         ("orphaned", &orphaned, &of_orphaned),
@@ -121,12 +122,12 @@ async fn measure(
     ] {
         let catalog = child::spawn(&context.binary, Task::Read, url).await?.peak;
         let what = format!("usage, {keys} {kind} keys");
-        figures.push(time(what.clone(), reports, Bar::RatioAtMost(RATIO)));
-        figures.push(memory(
+        measurements.push(time(what.clone(), reports, Bar::RatioAtMost(RATIO)));
+        measurements.push(memory(
             format!("{what}: memory beyond the catalog"),
             reports,
             catalog,
         ));
     }
-    Ok(figures)
+    Ok(measurements)
 }
