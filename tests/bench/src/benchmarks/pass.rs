@@ -1,9 +1,12 @@
 //! Compares a whole `aedile run --until-idle` with bare bulk deletes.
 
+use std::time::Duration;
+
 use aedile_storage::object_key;
 use aedile_tests_support::binary;
 use aedile_tests_support::s3::{ACCESS_KEY_ID, SECRET_ACCESS_KEY};
 use aedile_tests_support::scratch::memory_dir;
+use anyhow::Context as _;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::aws::AmazonS3;
 use object_store::{ObjectStore as _, ObjectStoreExt as _};
@@ -31,9 +34,9 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
     let is_empty = bucket.list(None).next().await.transpose()?.is_none();
     anyhow::ensure!(is_empty, "the bucket must be empty");
     let server = if uri == own.uri() {
-        "the tests' S3 server"
+        "the tests' S3 server".to_owned()
     } else {
-        "the named server"
+        server_name(&uri).await?
     };
 
     // Fills the cache of compiled plugins.
@@ -66,6 +69,26 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
         );
     }
     Ok(measurements)
+}
+
+/// What the endpoint of a storage URI calls itself.
+async fn server_name(uri: &str) -> anyhow::Result<String> {
+    let (_, query) = uri.split_once('?').unwrap_or_default();
+    let mut parameters = url::form_urlencoded::parse(query.as_bytes());
+    let (_, endpoint) = parameters
+        .find(|(name, _)| name == "endpoint")
+        .context("AEDILE_BENCH_STORAGE needs an endpoint")?;
+    let client = reqwest::Client::builder().no_proxy().build()?;
+    let response = client
+        .head(&*endpoint)
+        .timeout(Duration::from_secs(10))
+        .send()
+        .await?;
+    let name = response.headers().get(reqwest::header::SERVER);
+    Ok(name
+        .and_then(|name| name.to_str().ok())
+        .unwrap_or("another server")
+        .to_owned())
 }
 
 async fn fill(bucket: &AmazonS3, ids: impl Iterator<Item = u64>) -> anyhow::Result<()> {
