@@ -198,3 +198,18 @@ fn explain_finds_a_stream_hold_on_a_marked_object_without_a_node() {
     let output = cluster.aedile(0, &format!("explain {}", objects[0]));
     assert!(output.contains("protected by a hold"), "{output}");
 }
+
+#[test]
+fn expired_trash_does_not_trip_the_breaker_in_usage() {
+    let mut cluster = Cluster::new(Base, 3);
+    let (stream, parts) = cluster.commit(2);
+    cluster.link(stream, &parts);
+    cluster.delete(stream);
+    cluster.aedile(0, "run --until-idle --min-age 1m");
+    cluster.advance(secs(90));
+    let usage = cluster.json(0, "usage --orphan-breaker-count 0");
+    let orphaned = &usage["categories"]["orphaned"];
+    assert_eq!(orphaned["objects"], 2);
+    assert_eq!(orphaned["reclaimable_bytes"], orphaned["bytes"]);
+    assert_contains(&usage["notes"].to_string(), "leaked parts make up 2 of");
+}

@@ -401,7 +401,9 @@ impl Backend for Dry {
 fn reason(selected: &DeleteCandidate, there: bool) -> String {
     let named = match selected.part_of {
         Some(of) if selected.operation == Operation::Delete => {
-            format!("leaked part of the destroyed composite {of}, with no readable record")
+            format!(
+                "leaked part of the destroyed composite {of}, whose records are trimmed or deleted"
+            )
         }
         Some(of) => format!("part of the composite {of}, which is deleted with its parts"),
         None => "marked destroyed".to_owned(),

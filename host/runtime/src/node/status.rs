@@ -71,8 +71,11 @@ impl<'a> StatusBuilder<'a> {
         status.stop_file = self.stop_file(&stops, &set);
         status.store_suspect = self.context.store_suspect();
         status.store_notes = deps.store.notes();
-        let blocked = leases.find_in_terms(|term| term.parts.blocked());
-        status.store_notes.extend(blocked);
+        let notes = leases.find_in_terms(|term| {
+            let notes = term.parts.notes();
+            (!notes.is_empty()).then_some(notes)
+        });
+        status.store_notes.extend(notes.unwrap_or_default());
         status.orphans = leases
             .find_in_terms(|term| term.orphans.found())
             .map(|found| OrphanStatus {

@@ -194,6 +194,8 @@ fn a_damaged_record_is_rebuilt_from_the_live_composites() {
     sim.trim(stream, 4);
     sim.clean(&[composite]);
     reclaim(&mut sim, &parts);
+    sim.advance(secs(5));
+    assert!(leader_notes(&mut sim).contains("was rebuilt"));
 }
 
 #[test]
@@ -220,7 +222,7 @@ fn the_record_is_compacted() {
     for _ in 0..210 {
         composite = sim.relink(stream, composite, &parts);
         sim.advance(secs(6));
-        assert!(sim.record_files().len() <= 100);
+        assert!(sim.record_files().len() <= 10);
     }
     assert_eq!(sim.object(&first), None);
     restart(&mut sim);
@@ -241,6 +243,10 @@ fn a_role_that_cannot_write_the_record_still_reclaims_parts() {
     sim.trim(stream, 4);
     assert!(reclaim(&mut sim, &parts) < secs(60));
     assert!(sim.record_files().is_empty());
+    assert!(leader_notes(&mut sim).contains("cannot be updated"));
+    sim.allow();
+    sim.advance(secs(90));
+    assert_eq!(leader_notes(&mut sim), "");
 }
 
 #[test]
@@ -332,4 +338,28 @@ fn ten_files_hold_every_change_to_the_record_across_restarts() {
         assert_eq!(sim.recorded_composites(), expected, "round {round}");
         assert!(sim.record_files().len() <= 10, "round {round}");
     }
+}
+
+fn leader_notes(sim: &mut Sim) -> String {
+    let leader = sim.leader();
+    sim.status(leader).expect("it runs").store_notes.join("\n")
+}
+
+#[test]
+fn trash_of_an_unknown_stream_is_not_reported_as_blocked_until_it_expires() {
+    let mut sim = Sim::start(Plan::quiet(Dialect::Retention));
+    sim.stall_picomq();
+    sim.commit(3);
+    let (stream, parts) = sim.commit(2);
+    sim.advance(secs(10));
+    let composite = sim.link(stream, &parts);
+    sim.delete(stream);
+    sim.wait_until("it is recorded", |sim| {
+        sim.recorded_composites().contains(&composite)
+    });
+    sim.advance(TRASH / 2);
+    assert_eq!(leader_notes(&mut sim), "");
+    sim.advance(TRASH);
+    assert!(leader_notes(&mut sim).contains("leaked parts cannot be deleted"));
+    assert_eq!(sim.stored(&parts), parts);
 }

@@ -249,6 +249,7 @@ fn is_wanted(deletion: &Deletion, wanted: &str) -> bool {
 fn unknown_deletion(wanted: &str, state: &State) -> Error {
     let exists = match Registry::contains(state, wanted) {
         true => "a stream of that name exists, and ",
+        false if wanted.starts_with("stream:") => "the stream had no name, or ",
         false => "",
     };
     Error::Precondition(format!(

@@ -6,6 +6,7 @@
 
 mod judge;
 mod queue;
+mod streams;
 mod writer;
 
 use std::collections::BTreeMap;
@@ -14,11 +15,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
-use aedile_state::{ObjectId, Operation, State, StreamId};
+use aedile_state::{ObjectId, Operation, State};
 use aedile_storage::{DeleteOutcome, ObjectIndex};
 
 use self::judge::{Blocks, Judge, Verdict};
 use self::queue::{Part, Queue};
+use self::streams::{drop_trash, learn_stream};
 use self::writer::Writer;
 use crate::backend::{Backend, BackendError, DeleteCandidate};
 use crate::control::compat::require_confirmed;
@@ -81,6 +83,14 @@ impl LeakedParts {
         Some(format!("{PARTS_BLOCKED}: {reason}"))
     }
 
+    /// What an operator should know about the parts and their record.
+    pub(crate) fn notes(&self) -> Vec<String> {
+        self.blocked()
+            .into_iter()
+            .chain(self.writer.notes())
+            .collect()
+    }
+
     /// Brings the record up to date, and deletes some parts that are due.
     pub(crate) async fn step(
         &self,
@@ -113,6 +123,7 @@ impl LeakedParts {
             lock(&self.queue).settle(state, &mut guards.links.lock(), now);
         }
         self.writer.save(guards).await?;
+        self.writer.report_rebuild(guards).await;
         step.waiting = lock(&self.queue).waiting();
         // Parts that were not even retried have since been held.
         let is_over = |at| step.waiting == 0 || guards.boot().since(at) > 2 * RETRY_DELAY;
@@ -129,7 +140,10 @@ impl LeakedParts {
         now: i64,
         step: &mut Step,
     ) -> Result<(), BackendError> {
-        let due = self.due(guards, state, now, step);
+        let mut due = self.due(guards, state, now, step);
+        if require_confirmed(state).is_err() {
+            drop_trash(guards, state, now, &mut due).await?;
+        }
         if !due.is_empty() {
             // A crash while they are deleted must not lose the rest.
             self.writer.save(guards).await?;
@@ -242,10 +256,7 @@ impl LeakedParts {
                     continue;
                 }
             };
-            if let Some(mut entry) = links.composites.get(part.composite) {
-                entry.stream = entry.stream.or(blocks.keys().next().copied().map(StreamId));
-                links.composites.set(part.composite, Some(entry));
-            }
+            learn_stream(&mut links, part.composite, &blocks);
             let judge = Judge::new(&view.state, &links, &holds, (now, guards.delays()));
             match judge.with_index(part, &blocks) {
                 Verdict::Delete => drop(parts.insert(part.id, Inspected { part, size, blocks })),

@@ -11,7 +11,7 @@ use crate::guard::Guards;
 use crate::guard::composites::file;
 use crate::guard::composites::manifest::{self, FOLDER, Kind, Manifest};
 use crate::model::entropy::nonce;
-use crate::model::lock;
+use crate::model::{elapsed, lock};
 
 /// The most replaced files that are deleted at a time.
 const PRUNE_FILES: usize = 200;
@@ -19,6 +19,10 @@ const PRUNE_FILES: usize = 200;
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 /// How often one of the stored files is read back.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(60);
+/// How long a rebuilt record is reported.
+const REBUILD_NOTICE: Duration = Duration::from_secs(24 * 3600);
+const REBUILT: &str = "the record of composites was rebuilt after damage within the last day; only \
+                       the plugin `orphans` can reclaim the parts that were waiting then";
 /// The proposer of the manifest's keys.
 const PROPOSER: &str = "aedile";
 
@@ -32,8 +36,9 @@ pub(super) struct Writer(Mutex<Progress>);
 
 #[derive(Debug, Default)]
 struct Progress {
-    /// When the last write failed, if it did.
-    failed_at: Option<BootInstant>,
+    /// When and why the last write failed, if it did.
+    failure: Option<(BootInstant, String)>,
+    is_recently_rebuilt: bool,
     /// When a file was last read back, and how many have been.
     verified_at: Option<BootInstant>,
     verified: usize,
@@ -42,10 +47,40 @@ struct Progress {
 }
 
 impl Writer {
+    /// Why the stored record may be incomplete.
+    pub(super) fn notes(&self) -> Vec<String> {
+        let progress = lock(&self.0);
+        let mut notes = Vec::new();
+        if let Some((_, reason)) = &progress.failure {
+            notes.push(format!(
+                "the record of composites cannot be updated, so the next leader may not know all \
+                 leaked parts: {reason}"
+            ));
+        }
+        if progress.is_recently_rebuilt {
+            notes.push(REBUILT.to_owned());
+        }
+        notes
+    }
+
+    /// Warns once in each term that follows a loss of entries closely.
+    pub(super) async fn report_rebuild(&self, guards: &Guards<impl Backend>) {
+        let rebuilt_at = guards.links.lock().composites.manifest().rebuilt_at();
+        if let Some(at) = rebuilt_at
+            && let Ok(now) = guards.backend.now().await
+        {
+            let is_recent = elapsed(at, now.0) < REBUILD_NOTICE;
+            let was_reported = std::mem::replace(&mut lock(&self.0).is_recently_rebuilt, is_recent);
+            if is_recent && !was_reported {
+                tracing::warn!("{REBUILT}");
+            }
+        }
+    }
+
     /// Stores what has changed. A failure is logged, and does not stop deletion.
     pub(super) async fn save(&self, guards: &Guards<impl Backend>) -> Result<(), BackendError> {
-        let is_recent = |at| guards.boot().since(at) < RETRY_DELAY;
-        let is_paused = lock(&self.0).failed_at.is_some_and(is_recent);
+        let is_recent = |(at, _): &(_, _)| guards.boot().since(*at) < RETRY_DELAY;
+        let is_paused = lock(&self.0).failure.as_ref().is_some_and(is_recent);
         if is_paused || guards.backend.is_dry_run() {
             return Ok(());
         }
@@ -57,11 +92,15 @@ impl Writer {
         let result = Box::pin(write(guards, needs_base)).await;
         let mut progress = lock(&self.0);
         match result {
-            Ok(()) => (progress.failed_at, progress.needs_base) = (None, false),
+            Ok(()) => {
+                progress.failure = None;
+                progress.needs_base = false;
+            }
             Err(BackendError::Unavailable(reason)) => {
-                if progress.failed_at.replace(guards.boot()).is_none() {
+                if progress.failure.is_none() {
                     tracing::warn!(%reason, "failed to update the record of composites");
                 }
+                progress.failure = Some((guards.boot(), reason));
             }
             Err(lost) => return Err(lost),
         }

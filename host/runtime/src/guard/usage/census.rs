@@ -214,6 +214,8 @@ impl Census {
             };
             if let Class::Trash { until } = class {
                 self.trash.add(size, until);
+            } else if class == Class::Orphan && rules.links.origin(id).is_some() {
+                self.trash.add_expired();
             }
             self.possible_parts += u64::from(class == Class::PossiblePart);
             self.disputed += u64::from(class == Class::Disputed);
@@ -244,7 +246,7 @@ impl Census {
         }
         if refusal.is_none() {
             usage.notes.extend(self.spared.notes());
-            usage.notes.extend(self.trash.note());
+            usage.notes.extend(self.trash.notes());
             let record = &rules.links.composites;
             let delays = record.manifest().delays().unwrap_or_default();
             if record.is_damaged() || !record.protection_after_damage(delays, rules.now).is_zero() {
@@ -269,7 +271,7 @@ impl Census {
         let orphaned = self
             .tally(Orphaned)
             .objects
-            .saturating_sub(self.trash.objects);
+            .saturating_sub(self.trash.explained());
         let candidates = orphaned + self.tally(Reserved).reclaimable_objects;
         let breaker = orphans.breaker(candidates, self.data_objects);
         let undecided = if state.is_ambiguous() {

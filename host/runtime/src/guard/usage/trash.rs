@@ -11,7 +11,9 @@ pub(crate) fn time(millis: i64) -> impl std::fmt::Display {
 /// The listed objects that are in the trash.
 #[derive(Debug, Default)]
 pub(super) struct Trash {
-    pub(super) objects: u64,
+    objects: u64,
+    /// The recorded parts that have left it.
+    expired: u64,
     bytes: u64,
     /// When the first and the last of them expire.
     expiries: Option<(i64, i64)>,
@@ -25,7 +27,27 @@ impl Trash {
         self.expiries = Some((first.min(until), last.max(until)));
     }
 
-    pub(super) fn note(&self) -> Option<String> {
+    pub(super) fn add_expired(&mut self) {
+        self.expired += 1;
+    }
+
+    /// The orphaned objects that the record explains, which do not trip the circuit breaker.
+    pub(super) fn explained(&self) -> u64 {
+        self.objects + self.expired
+    }
+
+    pub(super) fn notes(&self) -> impl Iterator<Item = String> {
+        let expired = (self.expired > 0).then(|| {
+            format!(
+                "leaked parts make up {} of the orphaned objects; the default plugin `parts` \
+                 deletes those without `orphans`",
+                self.expired
+            )
+        });
+        self.waiting().into_iter().chain(expired)
+    }
+
+    fn waiting(&self) -> Option<String> {
         let (first, last) = self.expiries?;
         let first = time(first).to_string();
         let last = time(last).to_string();
@@ -34,7 +56,8 @@ impl Trash {
             false => format!("between {first} and {last}"),
         };
         Some(format!(
-            "the trash has {} of the orphaned objects ({} bytes); they expire {when}",
+            "the trash has {} of the orphaned objects ({} bytes); with the last leader's \
+             settings, they expire {when}",
             self.objects, self.bytes
         ))
     }

@@ -1,0 +1,63 @@
+//! Finds the stream of a composite that no leader saw live. It decides whether the trash applies.
+
+use std::collections::BTreeMap;
+
+use aedile_state::{ObjectId, State, StreamId};
+use aedile_storage::ObjectIndex;
+
+use super::judge::{Blocks, Judge};
+use super::queue::Part;
+use crate::backend::{Backend, BackendError};
+use crate::guard::{Guards, LinkIndex, READ_CONCURRENCY};
+
+/// Records a composite's stream from the index of one of its parts, unless it is known.
+pub(super) fn learn_stream(links: &mut LinkIndex, composite: ObjectId, blocks: &Blocks) {
+    if let Some(mut entry) = links.composites.get(composite) {
+        entry.stream = entry.stream.or(blocks.keys().next().copied().map(StreamId));
+        links.composites.set(composite, Some(entry));
+    }
+}
+
+/// Removes the parts that seemed due only because their stream was unknown. While nothing may be
+/// deleted, they would otherwise be reported as blocked.
+pub(super) async fn drop_trash(
+    guards: &Guards<impl Backend>,
+    state: &State,
+    now: i64,
+    due: &mut Vec<Part>,
+) -> Result<(), BackendError> {
+    let mut samples = due.clone();
+    samples.dedup_by_key(|part| part.composite);
+    samples.retain(|part| {
+        let entry = guards.links.lock().composites.get(part.composite);
+        entry.is_some_and(|entry| entry.stream.is_none())
+    });
+    // Another cluster's object would give a wrong stream.
+    if samples.is_empty()
+        || guards
+            .trust
+            .verify_for_sweep(&guards.backend, state)
+            .await
+            .is_err()
+    {
+        return Ok(());
+    }
+    let composites: BTreeMap<_, _> = samples
+        .iter()
+        .map(|part| (part.id.0, part.composite))
+        .collect();
+    let ids: Vec<_> = composites.keys().map(|&id| (id, None)).collect();
+    let indexes = guards.backend.store().indexes(&ids, READ_CONCURRENCY);
+    let indexes = guards.until_term_ends(indexes).await?;
+
+    let holds = guards.holds(state);
+    let mut links = guards.links.lock();
+    for (id, index) in indexes {
+        if let Ok(ObjectIndex::LastBlocks(blocks)) = index {
+            learn_stream(&mut links, composites[&id], &blocks);
+        }
+    }
+    let judge = Judge::new(state, &links, &holds, (now, guards.delays()));
+    due.retain(|part| judge.may_be_due(part.composite));
+    Ok(())
+}
