@@ -64,7 +64,8 @@ async fn main() -> anyhow::Result<()> {
         let measurements = (bench.run)(&context)
             .await
             .with_context(|| format!("benchmark {}", bench.name))?;
-        let ran = format!("{}, {:.0} s", now()?, context.since(began).as_secs_f64());
+        let seconds = context.since(began).as_secs_f64();
+        let ran = format!("{}, {seconds:.0} s, on {}", now()?, machine()?);
         println!("{} ({ran})\n{}", bench.name, table(&measurements));
         missed += measurements
             .iter()
@@ -74,7 +75,7 @@ async fn main() -> anyhow::Result<()> {
         // Write after each benchmark, so that an interrupted run keeps its results.
         if let Some(path) = &arguments.write {
             let names: Vec<_> = ALL.iter().map(|bench| bench.name).collect();
-            std::fs::write(path, page.text(&machine()?, &names))?;
+            std::fs::write(path, page.text(&names))?;
         }
     }
     if missed > 0 {
@@ -99,28 +100,16 @@ fn now() -> anyhow::Result<String> {
 }
 
 /// Describes the machine and the software versions.
-fn machine() -> anyhow::Result<[(&'static str, String); 2]> {
+fn machine() -> anyhow::Result<String> {
     let cpu = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let model = cpu
         .lines()
         .find_map(|line| line.strip_prefix("model name")?.split_once(':'))
         .map_or("unknown processor", |(_, model)| model.trim());
     let cores = std::thread::available_parallelism()?;
-    Ok([
-        (
-            "machine",
-            format!(
-                "{cores} cores of {model}, {}",
-                output_of("uname", &["-sr"])?
-            ),
-        ),
-        (
-            "versions",
-            format!(
-                "aedile {}, {}",
-                env!("CARGO_PKG_VERSION"),
-                output_of("rustc", &["--version"])?
-            ),
-        ),
-    ])
+    Ok(format!(
+        "{cores} cores of {model}, {}, {}",
+        output_of("uname", &["-sr"])?,
+        output_of("rustc", &["--version"])?
+    ))
 }
