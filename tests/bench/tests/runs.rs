@@ -25,7 +25,7 @@ async fn every_benchmark_yields_measurements() {
         page.set(bench.name, bench.about, "now", &measurements);
     }
     let names: Vec<_> = ALL.iter().map(|bench| bench.name).collect();
-    let page = page.text(&[], &names);
+    let page = page.text(&names);
     for name in names {
         assert!(page.contains(&format!("## {name}")), "{page}");
     }
