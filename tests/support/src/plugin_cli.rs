@@ -52,7 +52,7 @@ impl PluginCli {
         binary::json_for(code, &args)
     }
 
-    /// Like [`PluginCli::says`], and also asserts that the command wrote nothing.
+    /// Like [`PluginCli::assert_prints`], and also asserts that the command wrote nothing.
     pub async fn refuses(&self, code: i32, args: &[&str], parts: &[&str]) {
         let before = self.everything().await;
         self.assert_prints(code, args, parts);
