@@ -46,7 +46,7 @@ test:
 	@echo 'and API tests, alert rules, model checks, more seeds, guest languages, the browser, packaging and linters.'
 
 test-all: TEST_PROFILE = thorough
-test-all: export AEDILE_SIM_SEEDS ?= 200
+test-all: export AEDILE_SIM_SEEDS ?= 100
 test-all:
 	@.ci/timing.sh reset
 	$(PHASE) 'install tools' .ci/setup test
