@@ -62,6 +62,7 @@ async fn a_wrong_guess_between_proposer_and_retention_deletes_no_live_object() {
             &format!("run --until-idle --enable orphans,trimmed --orphan-grace 0s {flags}"),
         );
         assert_contains(&output, "3 marks on which they disagree");
+        assert_contains(&output, "kept until the dialect is known: 3 marks");
         let live = inspect::live(&pico.state().await);
         assert_eq!(
             live.iter().filter(|&&id| pico.path(id).exists()).count(),

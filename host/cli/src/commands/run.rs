@@ -253,7 +253,7 @@ async fn pass(
 ) -> anyhow::Result<Exit> {
     let log = parts.log.clone();
     let clock = parts.clock.clone();
-    let marks = move || log.view().state.counts().marks as u64;
+    let marks = || log.view().state.counts().marks as u64;
     // The queue can grow during the pass, so the total is its largest size so far.
     let most = AtomicU64::new(0);
     let position = || {
@@ -266,7 +266,8 @@ async fn pass(
     if json {
         output::json(&pass)?;
     } else {
-        print(&pass.report, &pass.reclaimed);
+        let disputed = log.view().state.disputed_marks() as u64;
+        print(&pass.report, &pass.reclaimed, disputed);
     }
     Ok(exit_of(&pass.report))
 }
@@ -284,7 +285,7 @@ fn exit_of(outcome: &Outcome) -> Exit {
     }
 }
 
-fn print(outcome: &Outcome, reclaimed: &Reclaimed) {
+fn print(outcome: &Outcome, reclaimed: &Reclaimed, disputed: u64) {
     let totals = outcome.totals();
     output::line(&format!(
         "deleted {}, cleaned {}, expired {}, {} in {}",
@@ -307,6 +308,12 @@ fn print(outcome: &Outcome, reclaimed: &Reclaimed) {
             format::count(totals.waiting, "mark")
         ));
     }
+    if disputed > 0 {
+        output::line(&format!(
+            "kept until the dialect is known: {}",
+            format::count(disputed, "mark")
+        ));
+    }
     let Outcome::LeftOver {
         parked,
         conflicts,
@@ -316,7 +323,7 @@ fn print(outcome: &Outcome, reclaimed: &Reclaimed) {
         ..
     } = outcome
     else {
-        if totals.held + totals.waiting == 0 {
+        if totals.held + totals.waiting + disputed == 0 {
             output::line("no work remains");
         }
         return;
