@@ -39,6 +39,8 @@ struct Progress {
     /// When and why the last write failed, if it did.
     failure: Option<(BootInstant, String)>,
     is_recently_rebuilt: bool,
+    /// The time of a rebuild that is too old to report.
+    old_rebuild: Option<i64>,
     /// When a file was last read back, and how many have been.
     verified_at: Option<BootInstant>,
     verified: usize,
@@ -66,14 +68,20 @@ impl Writer {
     /// Warns once in each term that follows a loss of entries closely.
     pub(super) async fn report_rebuild(&self, guards: &Guards<impl Backend>) {
         let rebuilt_at = guards.links.lock().composites.manifest().rebuilt_at();
+        if rebuilt_at == lock(&self.0).old_rebuild {
+            return;
+        }
         if let Some(at) = rebuilt_at
             && let Ok(now) = guards.backend.now().await
         {
             let is_recent = elapsed(at, now.0) < REBUILD_NOTICE;
-            let was_reported = std::mem::replace(&mut lock(&self.0).is_recently_rebuilt, is_recent);
-            if is_recent && !was_reported {
+            let mut progress = lock(&self.0);
+            if !is_recent {
+                progress.old_rebuild = Some(at);
+            } else if !progress.is_recently_rebuilt {
                 tracing::warn!("{REBUILT}");
             }
+            progress.is_recently_rebuilt = is_recent;
         }
     }
 
