@@ -108,8 +108,9 @@ fn machine() -> anyhow::Result<String> {
         .map_or("unknown processor", |(_, model)| model.trim());
     let cores = std::thread::available_parallelism()?;
     Ok(format!(
-        "{cores} cores of {model}, {}, {}",
+        "{cores} cores of {model}, {}, {}, Aedile {}",
         output_of("uname", &["-sr"])?,
-        output_of("rustc", &["--version"])?
+        output_of("rustc", &["--version"])?,
+        env!("CARGO_PKG_VERSION")
     ))
 }

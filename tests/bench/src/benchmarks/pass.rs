@@ -43,7 +43,8 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
     pass(context, &Queue::new(context, 1).await?, &bucket, &uri).await?;
     let mut measurements = Vec::new();
     for (objects, rounds, target) in [
-        (context.size(10_000, 2_000, 20), context.rounds, 0.8),
+        // Short runs vary more, so there are more of them.
+        (context.size(10_000, 2_000, 20), 2 * context.rounds, 0.8),
         (
             context.size(100_000, 10_000, 30),
             context.rounds.div_ceil(2),
