@@ -138,6 +138,25 @@ fn usage_and_explain_show_the_trash() {
 }
 
 #[test]
+fn a_short_orphan_grace_keeps_trash_that_was_never_recorded() {
+    let mut cluster = Cluster::new(Base, 3);
+    let (stream, parts) = cluster.commit(2);
+    let composite = cluster.link(stream, &parts);
+    cluster.delete(stream);
+    cluster.clean(&[composite]);
+    let abandoned = cluster.abandon(STREAM, 0..1);
+    let pass = "run --until-idle --enable orphans --orphan-grace 1m";
+    cluster.aedile(0, pass);
+    cluster.advance(secs(70));
+    cluster.aedile(0, pass);
+    assert_eq!(cluster.stored(&[abandoned]), []);
+    assert_eq!(cluster.stored(&parts), parts);
+    cluster.prints(&format!("explain {}", parts[0].0), "deleted stream");
+    cluster.aedile(0, &format!("{pass} --min-age 0s"));
+    assert_eq!(cluster.stored(&parts), []);
+}
+
+#[test]
 fn usage_follows_the_leaders_window_and_orphans_respect_the_trash() {
     let mut cluster = Cluster::new(aedile_state::Dialect::Base, 3);
     let (stream, parts) = cluster.commit(2);

@@ -8,6 +8,7 @@ use aedile_storage::{StorageError, Store};
 use humantime::format_duration;
 
 use super::ages;
+use super::trash::possible_trash;
 use crate::control::compat::require_confirmed;
 use crate::guard::LinkIndex;
 use crate::guard::usage::classify::{Class, Classifier, Object};
@@ -64,13 +65,20 @@ pub async fn describe_uncatalogued(
             "it is a part of a destroyed composite, and is deleted with it".to_owned()
         }
         Class::Parked => "it is a part of a parked composite; see `aedile parked list`".to_owned(),
-        Class::Orphan => format!(
-            "it is an orphan: nothing refers to it; {}",
-            blocked.map_or_else(
-                || waits_for(state, id, now, grace),
-                |it| format!("its deletion is blocked: {it}")
-            )
-        ),
+        Class::Orphan => {
+            let fate = match blocked {
+                Some(reason) => format!("its deletion is blocked: {reason}"),
+                None => waits_for(state, id, now, grace),
+            };
+            let mut text = format!("it is an orphan: nothing refers to it; {fate}");
+            if !possible_trash(store, state, &[id], grace).await.is_empty() {
+                text.push_str(
+                    "; it may be a part of a deleted stream, so it stays at least as long as the \
+                     trash does",
+                );
+            }
+            text
+        }
         Class::Disputed => {
             "it is kept until the dialect is known, which decides whether it is live".to_owned()
         }

@@ -12,6 +12,7 @@ mod found;
 pub(crate) mod inspection;
 #[cfg(test)]
 mod tests;
+mod trash;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::atomic::Ordering;
@@ -25,6 +26,7 @@ use aedile_storage::{Composite, DeleteOutcome, Stored};
 
 use self::found::{Found, Stage};
 use self::inspection::{Candidate, Inspection};
+use self::trash::possible_trash;
 use crate::backend::{Backend, BackendError};
 use crate::control::compat::require_confirmed;
 use crate::control::uncommitted::Uncommitted;
@@ -34,9 +36,9 @@ use crate::guard::{
     Basis, CHUNK, Deletion, Guards, LinkPin, OrphanOptions, Protection, Protections,
     READ_CONCURRENCY, Refusal, Streams, known,
 };
-use crate::model::lock;
 use crate::model::orphan::Orphan;
 use crate::model::reclaimed::Reclaimed;
+use crate::model::{elapsed, lock};
 
 /// Limits on a sweep's work and memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -462,7 +464,7 @@ impl OrphanSweeper {
         } else if grace.is_zero() && !waiting.is_empty() {
             tracing::warn!(
                 count = waiting.len(),
-                "deleting orphans with no grace period: an upload that commits late loses its data"
+                "orphans have no grace period: an upload that commits late loses its data"
             );
         }
         self.write_ages(guards, plugin, aged.commands).await?;
@@ -537,6 +539,15 @@ impl OrphanSweeper {
             .collect())
     }
 
+    /// How long an eligible orphan has been one, at database time `now`. Like the rest of the
+    /// trash, this uses the database's clock: the logical one is slow under a short grace period.
+    fn age(&self, id: ObjectId, now: i64) -> Duration {
+        let orphan = lock(&self.last).at(Stage::Eligible, id);
+        orphan.map_or(Duration::ZERO, |Orphan { age, .. }| {
+            age.counted.max(elapsed(age.first_seen, now))
+        })
+    }
+
     async fn delete_orphan_chunk(
         &self,
         guards: &Guards<impl Backend>,
@@ -551,6 +562,10 @@ impl OrphanSweeper {
         let streams = guards.until_term_ends(read).await?;
         let now = guards.backend.now().await?.0;
         let delays = guards.delays();
+        let mut recent = chunk.to_vec();
+        recent.retain(|&id| self.age(id, now) < delays.trash);
+        let read = possible_trash(guards.backend.store(), &holds.state, &recent, self.grace());
+        let trash = guards.until_term_ends(read).await?;
         guards
             .trust
             .verify_for_sweep(&guards.backend, &holds.state)
@@ -565,8 +580,12 @@ impl OrphanSweeper {
             let protections = Protections::new(state, &links, &held);
             let mut approved = Vec::with_capacity(ids.len());
             for &id in ids {
-                let orphan = lock(&self.last).at(Stage::Eligible, id);
-                let age = orphan.map_or(Duration::ZERO, |orphan| orphan.age.counted);
+                let age = self.age(id, now);
+                let delays = if trash.contains(&id) {
+                    delays.of_deleted_stream()
+                } else {
+                    delays
+                };
                 let unread = || Streams::Unknown("it has not been read".to_owned());
                 let streams = || streams.get(&id).cloned().unwrap_or_else(unread);
                 let basis = Basis::Unreferenced { age, now, delays };

@@ -30,6 +30,16 @@ pub(crate) struct Delays {
     pub(crate) trash: Duration,
 }
 
+impl Delays {
+    /// The delays of an object with records of a deleted stream, whether or not it is recorded.
+    pub(crate) fn of_deleted_stream(self) -> Self {
+        Self {
+            window: self.trash,
+            ..self
+        }
+    }
+}
+
 /// What is known about a composite besides its links.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Entry {

@@ -160,3 +160,30 @@ async fn a_failed_read_keeps_an_orphan() {
     };
     assert!(reason.contains("its index cannot be read"), "{reason}");
 }
+
+#[tokio::test]
+async fn an_orphan_of_a_deleted_stream_stays_for_a_day_despite_a_short_grace() {
+    let mut env = TestEnvironment::new();
+    let stream = env.world.stream;
+    let part = env.orphan(&upload(stream, 0, 30));
+    env.close();
+    env.world.apply(Command::DeleteStream {
+        node: NODE,
+        node_epoch: EPOCH,
+        stream,
+        epoch: 0,
+    });
+    let options = OrphanOptions {
+        grace: OrphanOptions::SHORTEST_GRACE,
+        ..OrphanOptions::default()
+    };
+    let mut state = env.world.state.clone();
+    for hour in [0, 1, 23, 24] {
+        let term = env.term_of(state, NOW + hour * HOUR_MS, options, true);
+        sweep(&term).await;
+        let deletion = delete(&term, &[part]).await.remove(0);
+        let is_deleted = matches!(deletion, Deletion::Outcome(DeleteOutcome::Deleted));
+        assert_eq!(is_deleted, hour == 24, "hour {hour}: {deletion:?}");
+        state = term.guards.backend.latest().state.clone();
+    }
+}

@@ -1,0 +1,34 @@
+//! Recognises trash that the record of composites lacks, as it does after a reinstall.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use aedile_state::{ObjectId, State, StreamId};
+use aedile_storage::{Contents, Store};
+
+use crate::guard::READ_CONCURRENCY;
+
+/// The orphans that may be parts of a deleted stream, according to their own indexes. A `grace`
+/// of zero is for tests, and waives this protection along with that of late commits.
+pub(super) async fn possible_trash(
+    store: &Store,
+    state: &State,
+    orphans: &[ObjectId],
+    grace: Duration,
+) -> HashSet<ObjectId> {
+    if grace.is_zero() {
+        return HashSet::new();
+    }
+    let is_deleted = |stream| stream < state.next_stream_id() && state.stream(stream).is_none();
+    let ids: Vec<u64> = orphans.iter().map(|id| id.0).collect();
+    let found = store.contents_many(&ids, READ_CONCURRENCY).await;
+    found
+        .into_iter()
+        .filter(|(_, contents)| match contents {
+            Ok(Contents::Streams(streams)) => streams.iter().copied().map(StreamId).any(is_deleted),
+            Ok(Contents::Absent | Contents::Unreadable(_)) => false,
+            Err(_) => true,
+        })
+        .map(|(id, _)| ObjectId(id))
+        .collect()
+}
