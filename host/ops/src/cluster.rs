@@ -34,6 +34,9 @@ pub struct Cluster {
     pub trust: Trust,
     /// The orphan sweep's rules, for [`Cluster::usage`] and a new module's dry run.
     pub orphans: OrphanOptions,
+    /// The nodes' `--min-age` if it is set, for the delays that [`Cluster::usage`] and
+    /// [`Cluster::explain`] report.
+    pub min_age: Option<Duration>,
     /// The nodes' `--version-grace`, for the command that [`Cluster::usage`] suggests.
     pub version_grace: Option<Duration>,
     /// The same for `--wal-version-grace`.
@@ -67,6 +70,7 @@ impl Cluster {
             builtins: aedile_builtins::defaults(),
             trust: Trust::default(),
             orphans: OrphanOptions::default(),
+            min_age: None,
             version_grace: None,
             wal_version_grace: None,
             engine: EngineOptions::default(),

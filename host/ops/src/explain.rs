@@ -5,7 +5,7 @@ use std::time::Duration;
 use aedile_log::{Change, LogError, Reader, Trace};
 use aedile_runtime::explain::{Aside, Explained, ObjectHistory, explain};
 use aedile_runtime::internal::Heartbeat;
-use aedile_runtime::internal::{describe_uncatalogued, undelete_time_left};
+use aedile_runtime::internal::{OrphanDelays, describe_uncatalogued, undelete_time_left};
 use aedile_runtime::parked::Parked;
 use aedile_runtime::plan::LeftObject;
 use aedile_runtime::runs::deletions;
@@ -47,11 +47,12 @@ impl Cluster {
                 explained.inspect(state, &store).await;
                 let unlisted = ObjectState::of(state, id) == ObjectState::default();
                 if unlisted && id < state.next_object_id() && explained.aside.is_none() {
-                    let grace = leader_grace(&nodes).unwrap_or(self.orphans.grace);
+                    let own = OrphanDelays::new(self.orphans.grace, self.min_age);
+                    let delays = leader_delays(&nodes).unwrap_or(own);
                     let held = nodes
                         .leader()
                         .and_then(|(node, _)| Heartbeat::of(node).status.orphans?.held);
-                    let sweep = (grace, held.as_deref());
+                    let sweep = (delays, held.as_deref());
                     match describe_uncatalogued((state, now), &store, id, sweep, &self.clock).await
                     {
                         Ok(answer) => explained.answer = answer,
@@ -78,9 +79,14 @@ impl Cluster {
     }
 }
 
-fn leader_grace(nodes: &Nodes) -> Option<Duration> {
+fn leader_delays(nodes: &Nodes) -> Option<OrphanDelays> {
     let (_, config) = nodes.leader()?;
-    aedile_engine::value::duration(config.values.get("orphan-grace")?.as_ref()?).ok()
+    let settings = config.settings();
+    let duration = |name: &str| aedile_engine::value::duration(settings.get(name)?.as_ref()?).ok();
+    Some(OrphanDelays::new(
+        duration("orphan-grace")?,
+        duration("min-age"),
+    ))
 }
 
 /// An object's state in the metadata.

@@ -106,6 +106,7 @@ pub mod internal {
     pub use crate::archive::head::{Addition, Head};
     pub use crate::archive::replay::{Replay, Step, Unusable, replay};
     pub use crate::capability::orphans::describe::describe_uncatalogued;
+    pub use crate::capability::orphans::trash::OrphanDelays;
     pub use crate::capability::parts::PARTS_BLOCKED;
     pub use crate::control::cluster_plugins::{ClusterPlugin, RunningSettings, cluster_plugins};
     pub use crate::control::confirm::write_keys;

@@ -11,7 +11,7 @@ pub(crate) struct Tally {
     pub(crate) store_suspect: bool,
     deleted: u64,
     absent: u64,
-    /// Objects that were no longer orphans when the host rechecked them.
+    /// Objects that the host kept, because they are protected or no longer orphans.
     spared: u64,
     failed: u64,
     /// The first object that could not be deleted, and why.
@@ -86,7 +86,10 @@ impl Tally {
         if self.removed() > 0 {
             let _ = write!(line, "deleted {} orphans", self.removed());
         }
-        for (count, what) in [(self.spared, "no longer orphaned"), (self.failed, "failed")] {
+        for (count, what) in [
+            (self.spared, "protected or in use"),
+            (self.failed, "failed"),
+        ] {
             if count > 0 {
                 let comma = if line.is_empty() { "" } else { ", " };
                 let _ = write!(line, "{comma}{count} {what}");

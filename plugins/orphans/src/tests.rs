@@ -119,7 +119,7 @@ fn each_outcome_counts_once() {
     let report = host.tick::<Orphans>("{}").expect("a report");
     assert_eq!(
         report.summary,
-        "deleted 2 orphans, 1 no longer orphaned, 2 failed"
+        "deleted 2 orphans, 1 protected or in use, 2 failed"
     );
     assert_eq!((report.done, report.failed), (2, 2));
     let counted: Vec<_> = host

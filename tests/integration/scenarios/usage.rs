@@ -145,14 +145,39 @@ fn a_short_orphan_grace_keeps_trash_that_was_never_recorded() {
     cluster.delete(stream);
     cluster.clean(&[composite]);
     let abandoned = cluster.abandon(STREAM, 0..1);
-    let pass = "run --until-idle --enable orphans --orphan-grace 1m";
+    cluster
+        .variables
+        .insert("AEDILE_ORPHAN_GRACE", "1m".to_owned());
+    cluster.aedile(0, "run --until-idle");
+    let pass = "run --until-idle --enable orphans";
+    let explain = format!("explain {}", parts[0].0);
+    assert_contains(&cluster.aedile(0, &explain), "the trash keeps it for 1day");
     cluster.aedile(0, pass);
     cluster.advance(secs(70));
     cluster.aedile(0, pass);
     assert_eq!(cluster.stored(&[abandoned]), []);
     assert_eq!(cluster.stored(&parts), parts);
-    cluster.prints(&format!("explain {}", parts[0].0), "deleted stream");
-    cluster.aedile(0, &format!("{pass} --min-age 0s"));
+    assert_contains(&cluster.aedile(0, &explain), "the trash keeps it until");
+    assert_contains(
+        &cluster.aedile(0, "usage"),
+        "waits 1m, or 1d for a deleted stream;",
+    );
+    assert_contains(
+        &cluster.aedile(0, "plan --enable orphans"),
+        "it is in the trash",
+    );
+
+    cluster.variables.insert("AEDILE_MIN_AGE", "2h".to_owned());
+    assert_contains(&cluster.aedile(0, &explain), "grace period of 2h");
+    assert_contains(&cluster.aedile(0, "usage"), "waits 2h;");
+    assert_contains(
+        &cluster.aedile(0, "plan --enable orphans"),
+        "of the 2h grace period",
+    );
+
+    cluster.variables.insert("AEDILE_MIN_AGE", "0s".to_owned());
+    assert_contains(&cluster.aedile(0, &explain), "in its next sweep");
+    cluster.aedile(0, pass);
     assert_eq!(cluster.stored(&parts), []);
 }
 

@@ -15,6 +15,7 @@ pub(super) fn usage() -> Command {
         s::EVERY,
         s::SAVE,
         s::JSON,
+        s::MIN_AGE,
         s::ORPHAN_GRACE,
         s::ORPHAN_BREAKER_COUNT,
         s::ORPHAN_BREAKER_PERCENT,
@@ -106,7 +107,14 @@ fn requested_runs() -> [Command; 3] {
 
 /// `aedile explain`.
 pub(super) fn explain() -> Command {
-    named("explain", &[s::META_URL, s::STORAGE, s::JSON])
+    let settings = [
+        s::META_URL,
+        s::STORAGE,
+        s::JSON,
+        s::MIN_AGE,
+        s::ORPHAN_GRACE,
+    ];
+    named("explain", &settings)
         .about("Show an object's history and why it was or was not deleted")
         .long_about(
             "Show which nodes reserved, committed and marked an object, as far back as the log \

@@ -51,7 +51,7 @@ fn node_settings(config: &Config) -> NodeSettings {
         contends: !config.switch(settings::NO_LEASE).unwrap_or(false),
         builtins: builtins::configured(config).unwrap_or_default(),
         plugin_dir: config.plugin_dir().unwrap_or_default(),
-        min_age: config.min_age().unwrap_or_default(),
+        min_age: config.min_age().ok().flatten().unwrap_or_default(),
         ..RuntimeOptions::default()
     });
     node

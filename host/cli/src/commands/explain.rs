@@ -22,6 +22,13 @@ pub(crate) async fn run(config: &Config, wanted: &str) -> anyhow::Result<Exit> {
             storage.inspect_err(|error| tracing::warn!("the store was not consulted: {error}"));
         cluster.storage = storage.ok();
     }
+    match config
+        .orphans()
+        .and_then(|orphans| Ok((orphans, config.min_age()?)))
+    {
+        Ok(settings) => (cluster.orphans, cluster.min_age) = settings,
+        Err(error) => tracing::warn!("{error}; assuming the default delays"),
+    }
     let reading = cluster.explain(wanted);
     let report = progress::during(&cluster.clock, "reading the log", reading, || None).await?;
     if json {

@@ -59,7 +59,7 @@ pub(crate) fn runtime_options(config: &Config) -> anyhow::Result<RuntimeOptions>
             .roll_back_after()?
             .unwrap_or(defaults.roll_back_after),
         confirm_empty_store: config.switch(settings::CONFIRM_EMPTY_STORE)?,
-        min_age: config.min_age()?,
+        min_age: config.min_age()?.unwrap_or_default(),
         orphans: config.orphans()?,
         heartbeat: config.heartbeat()?.unwrap_or(defaults.heartbeat),
         ..defaults

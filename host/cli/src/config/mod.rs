@@ -503,12 +503,11 @@ impl Config {
             .collect()
     }
 
-    /// The undelete window: how long a destroyed object is kept.
-    pub(crate) fn min_age(&self) -> Result<Duration, ConfigError> {
+    /// The undelete window: how long a destroyed object is kept. `None` if it is not set.
+    pub(crate) fn min_age(&self) -> Result<Option<Duration>, ConfigError> {
         let longest = Duration::from_secs(365 * 24 * 3600);
         let age = self.duration(settings::MIN_AGE, Duration::ZERO, longest)?;
-        let age = age.unwrap_or_default();
-        if !age.is_zero() && age < Duration::from_secs(1) {
+        if age.is_some_and(|age| !age.is_zero() && age < Duration::from_secs(1)) {
             let reason = "must be 0s or at least 1s".to_owned();
             return Err(self.invalid(settings::MIN_AGE, reason));
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aedile_log::{LogError, NodeRecord, Reader};
 use aedile_runtime::compat::{LeasePolicy, picomq_lease};
-use aedile_runtime::internal::Heartbeat;
+use aedile_runtime::internal::{Heartbeat, OrphanDelays};
 use aedile_runtime::{LeaseStatus, control};
 use aedile_runtime::{PluginState, Role};
 use aedile_state::State;
@@ -115,7 +115,11 @@ impl<'a> Advisor<'a> {
 
     /// A command, and what to know before running it.
     fn remedy(&self, category: Category) -> Option<(String, String)> {
-        let grace = duration_argument(self.cluster.orphans.grace);
+        let delays = OrphanDelays::new(self.cluster.orphans.grace, self.cluster.min_age);
+        let mut grace = duration_argument(delays.any);
+        if let Some(trash) = delays.deleted_stream {
+            grace += &format!(", or {} for a deleted stream", duration_argument(trash));
+        }
         let (plugin, note) = match category {
             Category::Live | Category::CompositeParts => {
                 ("trimmed", "objects that are wholly trimmed".to_owned())

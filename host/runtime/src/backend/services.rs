@@ -10,7 +10,7 @@ use crate::control::{NodeConfig, builtin_record};
 use crate::model::options::{Builtin, RuntimeOptions};
 
 /// How long the leaked parts of a deleted stream are kept by default.
-const DEFAULT_TRASH: Duration = Duration::from_hours(24);
+pub(crate) const DEFAULT_TRASH: Duration = Duration::from_hours(24);
 
 /// Optional outside services. The default has none.
 #[derive(Clone, Debug, Default)]

@@ -266,7 +266,7 @@ fn planned_ticks(pass: &PluginPass, effects: &mut Effects) -> PlannedTicks {
 fn orphans(capabilities: &Capabilities<Dry>) -> Option<PlannedOrphans> {
     let guards = &capabilities.guards;
     let found = capabilities.orphans.found()?;
-    let grace = capabilities.orphans.grace();
+    let grace = capabilities.orphans.delay(guards);
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let reason = |counted: Duration| match &found.held {
         Some(_) if !guards.backend.latest().state.is_dialect_confirmed() => {

@@ -25,6 +25,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     cluster.storage = Some(config.storage()?);
     let in_force = in_force(config).await?;
     cluster.orphans = in_force.config.orphans()?;
+    cluster.min_age = in_force.config.min_age()?;
     cluster.version_grace = in_force.config.grace(settings::VERSION_GRACE)?;
     cluster.wal_version_grace = in_force.config.grace(settings::WAL_VERSION_GRACE)?;
     let mut scan = Scan::default();
@@ -61,15 +62,19 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
 
 /// The settings that decide what counts as reclaimable.
 async fn in_force(config: &Config) -> anyhow::Result<InForce> {
+    let min_age = config.min_age()?;
     let mut services = Services::default();
+    services.trash = min_age;
     services.version_grace = config.grace(settings::VERSION_GRACE)?;
     services.wal_version_grace = config.grace(settings::WAL_VERSION_GRACE)?;
     let mut own = services.node_config(&RuntimeOptions {
+        min_age: min_age.unwrap_or_default(),
         orphans: config.orphans()?,
         ..RuntimeOptions::default()
     });
-    own.values
-        .retain(|name, _| name.starts_with("orphan-") || name.ends_with("version-grace"));
+    own.values.retain(|name, _| {
+        name == "min-age" || name.starts_with("orphan-") || name.ends_with("version-grace")
+    });
     let reader = commands::reader(config, &commands::clock()).await?;
     let in_force = InForce::read(config, &own, &reader).await;
     reader.close().await;

@@ -57,6 +57,13 @@ pub(crate) struct Aged {
     pub(crate) skipped: Duration,
 }
 
+impl Aged {
+    /// Whether more time was skipped than the interval between clock writes explains.
+    pub(crate) fn is_gap(&self) -> bool {
+        self.skipped >= millis(TICK_MS)
+    }
+}
+
 /// Sets the ages of `orphans`, which are sorted by id, after a complete sweep. Drops the records of
 /// objects that are no longer orphans, and adds new ones unless the grace period is zero.
 pub(crate) fn age(
@@ -141,12 +148,12 @@ pub(crate) fn age(
 }
 
 /// The age that a sweep at `now` would give an orphan, if an earlier one has recorded it.
-pub(crate) fn age_of(state: &State, id: ObjectId, now: i64, grace: Duration) -> Option<Duration> {
+pub(crate) fn age_of(state: &State, id: ObjectId, now: i64, grace: Duration) -> Option<Age> {
     let clock = advance(Clock::read(state), now, grace, &mut Aged::default());
     let cohorts = state.kv_scan(SEEN, None);
     let cohorts = cohorts.filter_map(|(_, value)| clock.date(value));
     let own = cohorts.filter(|(cohort, _)| cohort.ids.binary_search(&id.0).is_ok());
-    own.map(|(_, age)| age.counted).min()
+    own.map(|(_, age)| age).min_by_key(|age| age.counted)
 }
 
 /// Those of the sorted `candidates` that a sweep of any term has found expendable, sorted. If
@@ -314,7 +321,7 @@ mod tests {
 
         notes.apply(&forget(&notes.0, |id| (id.0 == 2).then_some(1)));
         assert_eq!(known(&notes, &listed(&[1, 3, 7])), listed(&[1, 3, 7]));
-        let hours = |id| age_of(&notes.0, ObjectId(id), START + HOUR, DAY);
+        let hours = |id| age_of(&notes.0, ObjectId(id), START + HOUR, DAY).map(|age| age.counted);
         assert_eq!(
             [1, 7, 2].map(hours),
             [Some(millis(HOUR)), Some(millis(0)), None]

@@ -8,7 +8,7 @@ use aedile_storage::{StorageError, Store};
 use humantime::format_duration;
 
 use super::ages;
-use super::trash::possible_trash;
+use super::trash::{OrphanDelays, possible_trash};
 use crate::control::compat::require_confirmed;
 use crate::guard::LinkIndex;
 use crate::guard::usage::classify::{Class, Classifier, Object};
@@ -24,7 +24,7 @@ pub async fn describe_uncatalogued(
     (state, now): (&State, i64),
     store: &Store,
     id: ObjectId,
-    (grace, blocked): (Duration, Option<&str>),
+    (delays, blocked): (OrphanDelays, Option<&str>),
     clock: &SharedClock,
 ) -> Result<String, StorageError> {
     let Some(stored) = store.head(id.0).await? else {
@@ -68,16 +68,20 @@ pub async fn describe_uncatalogued(
         Class::Orphan => {
             let fate = match blocked {
                 Some(reason) => format!("its deletion is blocked: {reason}"),
-                None => waits_for(state, id, now, grace),
+                None => match trash_wait(state, id, now, delays) {
+                    Some(wait)
+                        if possible_trash(store, state, &[id], delays.any)
+                            .await
+                            .contains(&id) =>
+                    {
+                        format!(
+                            "it may be a part of a deleted stream, so the trash keeps it {wait}"
+                        )
+                    }
+                    _ => waits_for(state, id, now, delays.any),
+                },
             };
-            let mut text = format!("it is an orphan: nothing refers to it; {fate}");
-            if !possible_trash(store, state, &[id], grace).await.is_empty() {
-                text.push_str(
-                    "; it may be a part of a deleted stream, so it stays at least as long as the \
-                     trash does",
-                );
-            }
-            text
+            format!("it is an orphan: nothing refers to it; {fate}")
         }
         Class::Disputed => {
             "it is kept until the dialect is known, which decides whether it is live".to_owned()
@@ -86,11 +90,26 @@ pub async fn describe_uncatalogued(
     })
 }
 
+/// How long the trash would still keep an orphan of a deleted stream.
+fn trash_wait(state: &State, id: ObjectId, now: i64, delays: OrphanDelays) -> Option<String> {
+    let delay = delays.deleted_stream?;
+    let Some(age) = ages::age_of(state, id, now, delays.any) else {
+        return Some(format!(
+            "for {} after a sweep has seen it",
+            format_duration(delay)
+        ));
+    };
+    let until = age
+        .first_seen
+        .saturating_add(i64::try_from(delay.as_millis()).ok()?);
+    (now < until).then(|| format!("until {}", trash::time(until)))
+}
+
 fn waits_for(state: &State, id: ObjectId, now: i64, grace: Duration) -> String {
     if let Err(reason) = require_confirmed(state) {
         return reason;
     }
-    let age = ages::age_of(state, id, now, grace);
+    let age = ages::age_of(state, id, now, grace).map(|age| age.counted);
     let left = grace.saturating_sub(Duration::from_secs(age.unwrap_or_default().as_secs()));
     let grace = format_duration(grace);
     let plugin = "the plugin `orphans`";

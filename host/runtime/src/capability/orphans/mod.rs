@@ -7,38 +7,31 @@
 
 pub(crate) mod ages;
 mod cohort;
+mod delete;
 pub(crate) mod describe;
 mod found;
 pub(crate) mod inspection;
 #[cfg(test)]
 mod tests;
-mod trash;
+pub(crate) mod trash;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::sync::atomic::Ordering;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, UnixMillis};
 use aedile_log::View;
-use aedile_state::{Command, ObjectId, State};
-use aedile_storage::{Composite, DeleteOutcome, Stored};
+use aedile_state::{Command, ObjectId};
+use aedile_storage::{Composite, Stored};
 
 use self::found::{Found, Stage};
 use self::inspection::{Candidate, Inspection};
-use self::trash::possible_trash;
 use crate::backend::{Backend, BackendError};
 use crate::control::compat::require_confirmed;
 use crate::control::uncommitted::Uncommitted;
-use crate::guard::delete::Recheck;
-use crate::guard::holds::{check_no_new_stream_hold, read_streams};
-use crate::guard::{
-    Basis, CHUNK, Deletion, Guards, LinkPin, OrphanOptions, Protection, Protections,
-    READ_CONCURRENCY, Refusal, Streams, known,
-};
+use crate::guard::{CHUNK, Guards, LinkPin, OrphanOptions, READ_CONCURRENCY, known};
+use crate::model::lock;
 use crate::model::orphan::Orphan;
-use crate::model::reclaimed::Reclaimed;
-use crate::model::{elapsed, lock};
 
 /// Limits on a sweep's work and memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -158,7 +151,7 @@ pub(crate) struct OrphanSweeper {
     expendable: Mutex<Arc<Vec<Candidate>>>,
     /// Why the last attempt to sweep was refused, if it was.
     pub(crate) refusal: Mutex<Option<String>>,
-    /// Those that it kept because of their index, with the reasons.
+    /// Those that it kept because of their index, with the reasons. A plan adds the protected ones.
     spared: Mutex<BTreeMap<ObjectId, String>>,
 }
 
@@ -212,6 +205,12 @@ impl OrphanSweeper {
     /// How long an object must be an orphan before it can be deleted.
     pub(crate) fn grace(&self) -> Duration {
         self.options.grace
+    }
+
+    /// The grace period, or the undelete window if that is longer: an orphan may be a part whose
+    /// composite is still within it.
+    pub(crate) fn delay(&self, guards: &Guards<impl Backend>) -> Duration {
+        self.options.grace.max(guards.window.length())
     }
 
     /// What the last complete sweep of this term found.
@@ -420,14 +419,13 @@ impl OrphanSweeper {
                 }
             }
         }
-        // An orphan may be a part whose composite is still within the undelete window.
-        let grace = self.options.grace.max(guards.window.length());
+        let grace = self.delay(guards);
         let inspection = &mut listing.inspection;
         inspection.retain(|id| orphans.binary_search_by_key(id, |orphan| orphan.id).is_ok());
         let mut aged = ages::age(&after.state, &mut orphans, inspection, now, grace);
         aged.commands
             .extend(Uncommitted::record(&after.state, &inspection.uncommitted));
-        if !aged.skipped.is_zero() {
+        if aged.is_gap() {
             tracing::warn!(
                 skipped = %humantime::format_duration(aged.skipped),
                 "not counting part of the time since the last orphan sweep: the database clock \
@@ -491,157 +489,6 @@ impl OrphanSweeper {
             guards.propose(plugin, chunk.to_vec()).await?;
         }
         Ok(())
-    }
-
-    /// Deletes orphans that the sweep found eligible. Results are in input order.
-    pub(crate) async fn delete(
-        &self,
-        guards: &Guards<impl Backend>,
-        plugin: &str,
-        ids: &[ObjectId],
-    ) -> Result<Vec<Deletion>, BackendError> {
-        guards.authority()?;
-        let mut work = self.take(guards.boot())?;
-        let SweepState::Ready(ready) = &mut work.state else {
-            let refusal = "no sweep for orphans has completed".to_owned();
-            return Ok(vec![
-                Deletion::Refused(Refusal::Conflict(refusal));
-                ids.len()
-            ]);
-        };
-        let mut answers: HashMap<ObjectId, Deletion> = HashMap::with_capacity(ids.len());
-        let asked: Vec<ObjectId> = ids
-            .iter()
-            .copied()
-            .collect::<BTreeSet<_>>()
-            .into_iter()
-            .filter(|id| {
-                let past_grace = lock(&self.last).at(Stage::Eligible, *id).is_some();
-                if !past_grace {
-                    let refusal =
-                        "the sweep did not find it, or its grace period has not ended".to_owned();
-                    answers.insert(*id, Deletion::Refused(Refusal::Conflict(refusal)));
-                } else if let Some(reason) = ready.unread.get(id) {
-                    answers.insert(*id, Deletion::Outcome(DeleteOutcome::Retry(reason.clone())));
-                    return false;
-                }
-                past_grace
-            })
-            .collect();
-        for chunk in asked.chunks(CHUNK) {
-            self.delete_orphan_chunk(guards, plugin, chunk, &mut answers)
-                .await?;
-        }
-        let unanswered = || Deletion::Outcome(DeleteOutcome::Retry("no delete result".to_owned()));
-        Ok(ids
-            .iter()
-            .map(|id| answers.get(id).cloned().unwrap_or_else(unanswered))
-            .collect())
-    }
-
-    /// How long an eligible orphan has been one, at database time `now`. Like the rest of the
-    /// trash, this uses the database's clock: the logical one is slow under a short grace period.
-    fn age(&self, id: ObjectId, now: i64) -> Duration {
-        let orphan = lock(&self.last).at(Stage::Eligible, id);
-        orphan.map_or(Duration::ZERO, |Orphan { age, .. }| {
-            age.counted.max(elapsed(age.first_seen, now))
-        })
-    }
-
-    async fn delete_orphan_chunk(
-        &self,
-        guards: &Guards<impl Backend>,
-        plugin: &str,
-        chunk: &[ObjectId],
-        answers: &mut HashMap<ObjectId, Deletion>,
-    ) -> Result<(), BackendError> {
-        // These checks query the store and can be slow, so they come before the final view.
-        let holds = guards.backend.fresh().await?;
-        let held = guards.holds(&holds.state);
-        let read = read_streams(guards.backend.store(), &held, chunk);
-        let streams = guards.until_term_ends(read).await?;
-        let now = guards.backend.now().await?.0;
-        let delays = guards.delays();
-        let mut recent = chunk.to_vec();
-        recent.retain(|&id| self.age(id, now) < delays.trash);
-        let read = possible_trash(guards.backend.store(), &holds.state, &recent, self.grace());
-        let trash = guards.until_term_ends(read).await?;
-        guards
-            .trust
-            .verify_for_sweep(&guards.backend, &holds.state)
-            .await?;
-        let mut judge = |state: &State, ids: &[ObjectId]| {
-            check_no_new_stream_hold(&holds.state, state)?;
-            let links = guards.links.lock();
-            if let Some(problem) = links.doubt(state) {
-                return Err(BackendError::Unavailable(problem));
-            }
-            let held = guards.holds(state);
-            let protections = Protections::new(state, &links, &held);
-            let mut approved = Vec::with_capacity(ids.len());
-            for &id in ids {
-                let age = self.age(id, now);
-                let delays = if trash.contains(&id) {
-                    delays.of_deleted_stream()
-                } else {
-                    delays
-                };
-                let unread = || Streams::Unknown("it has not been read".to_owned());
-                let streams = || streams.get(&id).cloned().unwrap_or_else(unread);
-                let basis = Basis::Unreferenced { age, now, delays };
-                let refusal = match protections.of(id, basis, streams) {
-                    None => {
-                        approved.push(id);
-                        continue;
-                    }
-                    Some(used @ (Protection::Referenced(_) | Protection::MaybeLinked(_))) => {
-                        tracing::info!(object = id.0, reason = %used, "object is no longer an orphan");
-                        Refusal::Conflict(used.to_string())
-                    }
-                    Some(protection) => Refusal::Retained(protection.to_string()),
-                };
-                answers.insert(id, Deletion::Refused(refusal));
-            }
-            Ok(approved)
-        };
-        // Check against a fresh view, so that a late commit protects its object.
-        let view = self.known_composites(guards).await?;
-        let send: Vec<Orphan> = judge(&view.state, chunk)?
-            .iter()
-            .filter_map(|&id| lock(&self.last).at(Stage::Eligible, id))
-            .collect();
-        guards.authority()?;
-        let mut unsent = false;
-        let mut check = Recheck::new(guards, None, judge);
-        let outcomes = guards
-            .backend
-            .delete_orphans(plugin, &send, &mut check)
-            .await;
-        let checked = check.finish();
-        let deleted = outcomes
-            .iter()
-            .filter(|(_, outcome)| *outcome == DeleteOutcome::Deleted)
-            .map(|(id, _)| lock(&self.last).at(Stage::Eligible, *id))
-            .map(|orphan| Reclaimed::object(orphan.map(|orphan| orphan.size)))
-            .sum();
-        let freed = guards.freed_by(deleted).await;
-        guards.account_unmarked(plugin, freed).await;
-        for (id, outcome) in outcomes {
-            match &outcome {
-                DeleteOutcome::Deleted | DeleteOutcome::Absent => {
-                    lock(&self.last).mark_gone(id);
-                    guards.counters.deleted.fetch_add(1, Ordering::Relaxed);
-                }
-                DeleteOutcome::NotSent => unsent = true,
-                _ => {}
-            }
-            answers.insert(id, Deletion::Outcome(outcome));
-        }
-        if unsent {
-            // A slow store can reach the deadline even though the lease was renewed since.
-            guards.authority()?;
-        }
-        checked
     }
 
     /// Returns a fresh view after reading the record, and the links of all its live and marked

@@ -6,7 +6,31 @@ use std::time::Duration;
 use aedile_state::{ObjectId, State, StreamId};
 use aedile_storage::{Contents, Store};
 
+use crate::backend::services::DEFAULT_TRASH;
 use crate::guard::READ_CONCURRENCY;
+
+/// How long orphans wait under a node's settings.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct OrphanDelays {
+    /// Applies to every orphan.
+    pub any: Duration,
+    /// Applies to those with records of a deleted stream, if they wait longer.
+    pub deleted_stream: Option<Duration>,
+}
+
+impl OrphanDelays {
+    /// The delays for these values of `--orphan-grace` and `--min-age`.
+    pub fn new(grace: Duration, min_age: Option<Duration>) -> Self {
+        let any = grace.max(min_age.unwrap_or_default());
+        let trash = min_age.unwrap_or(DEFAULT_TRASH);
+        let deleted_stream = (!grace.is_zero() && trash > any).then_some(trash);
+        Self {
+            any,
+            deleted_stream,
+        }
+    }
+}
 
 /// The orphans that may be parts of a deleted stream, according to their own indexes. A `grace`
 /// of zero is for tests, and waives this protection along with that of late commits.
