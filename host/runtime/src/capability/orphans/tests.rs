@@ -566,7 +566,7 @@ async fn a_held_composite_without_a_mark_protects_its_parts() {
 
 #[test]
 fn a_stream_hold_added_during_the_check_invalidates_it() {
-    let check = super::check_no_new_stream_hold;
+    let check = crate::guard::holds::check_no_new_stream_hold;
     let mut world = World::new();
     let before = world.state.clone();
     hold(&mut world, "stream/0");
