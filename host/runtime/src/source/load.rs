@@ -4,10 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_engine::{Engine, Grant, Grants, Manifest, Plugin};
+use futures_util::{StreamExt as _, stream};
 
 use super::PluginSettings;
 use crate::control::settings::{check_declared_lease, check_scope, grant_argument};
 use crate::model::error::chain;
+use crate::model::options::Builtin;
 use crate::model::schedule::Interval;
 use crate::model::timetable::{Cron, Timetable};
 
@@ -87,6 +89,37 @@ pub(crate) enum GrantSource {
 pub(crate) struct LoadFailure {
     pub(crate) plugin: Option<String>,
     pub(crate) text: String,
+}
+
+/// Loads built-in plugins, with results in input order. No more load at a time than the engine
+/// compiles, because waiting counts towards its timeout.
+pub(super) async fn load_builtins(
+    engine: &Engine,
+    builtins: &[Builtin],
+) -> Vec<Result<Arc<LoadedPlugin>, LoadFailure>> {
+    let loads = stream::iter(builtins.to_vec()).map(|builtin: Builtin| async move {
+        if builtin.settings.enabled {
+            // It needs no approval, and `load` does not validate a compiled module again.
+            let compiled = engine.load(builtin.bytes.clone(), &Grants::all()).await;
+            compiled.map_err(|error| LoadFailure {
+                plugin: None,
+                text: chain(&error),
+            })?;
+        }
+        let origin = "built-in".to_owned();
+        load(
+            engine,
+            builtin.bytes,
+            builtin.settings,
+            GrantSource::Builtin,
+            origin,
+        )
+        .await
+    });
+    loads
+        .buffered(engine.options().compilations)
+        .collect()
+        .await
 }
 
 /// Checks the grants, compiles the module and validates the configuration.

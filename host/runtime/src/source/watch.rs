@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::Problem;
 use super::deployed::{Deployed, Deployments, RevisionLoader};
 use super::directory::Directory;
-use super::load::{GrantSource, LoadedPlugin, load};
+use super::load::{LoadedPlugin, load_builtins};
 use crate::backend::PluginLookup;
 use crate::control::released::LATER_BUILTINS;
 use crate::control::requested::queue;
@@ -114,20 +114,13 @@ impl Sources {
         origin: DeploySource<'_>,
     ) -> Result<(Self, PluginSet), RuntimeError> {
         let mut builtins = Vec::with_capacity(options.builtins.len());
-        for builtin in &options.builtins {
+        let results = load_builtins(&engine, &options.builtins).await;
+        for (builtin, loaded) in options.builtins.iter().zip(results) {
             let broken = |reason: String| RuntimeError::Builtin {
                 name: builtin.name.clone(),
                 reason,
             };
-            let loaded = load(
-                &engine,
-                builtin.bytes.clone(),
-                builtin.settings.clone(),
-                GrantSource::Builtin,
-                "built-in".to_owned(),
-            )
-            .await
-            .map_err(|failure| broken(failure.text))?;
+            let loaded = loaded.map_err(|failure| broken(failure.text))?;
             let destructive: Vec<String> = loaded
                 .manifest()
                 .grants
