@@ -130,7 +130,11 @@ impl AdaptiveLimiter {
             .last_throttle
             .is_some_and(|last| during.start <= last);
         match (stale, throttled, accepted) {
-            (false, 0, _) => self.succeeded(during.end, accepted, max),
+            (false, 0, _) => {
+                self.succeeded(during.end, accepted, max);
+                let round_trip = during.end.since(during.start);
+                self.state().window.credit_wait(round_trip, max);
+            }
             (false, ..) => self.throttled(during.end, throttled, accepted),
             (true, _, 0) => {}
             (true, ..) => {

@@ -1,10 +1,14 @@
 //! How many requests may be in flight.
 
+use std::time::Duration;
+
 /// The minimum fraction of the configured concurrency.
 const MIN_SHARE: f64 = 1.0 / 64.0;
 /// The fraction to start with. By default that is three bulk deletes, whose 3000 keys fit in the
 /// 3500 that a partition of S3 takes per second.
 const INITIAL_SHARE: f64 = 1.0 / 4.0;
+/// A round trip this long costs more than the backoff after a throttled request.
+const LONG_ROUND_TRIP: Duration = Duration::from_millis(500);
 
 /// A congestion window, as a fraction of the configured concurrency. It doubles every round
 /// trip until the store throttles, then halves and grows by one request per round trip.
@@ -51,6 +55,13 @@ impl Window {
         };
         self.share = (self.share + 1.0 / (max * round)).min(1.0);
     }
+
+    /// Counts a slow response twice during the slow start, which saves one of its round trips.
+    pub(super) fn credit_wait(&mut self, round_trip: Duration, max: usize) {
+        if self.slow_start && round_trip >= LONG_ROUND_TRIP {
+            self.grow(max);
+        }
+    }
 }
 
 #[cfg(test)]
@@ -62,6 +73,22 @@ mod tests {
         for _ in 0..window.concurrency(max) {
             window.grow(max);
         }
+    }
+
+    #[test]
+    fn slow_responses_hasten_only_the_slow_start() {
+        let after_three = |mut window: Window, millis| {
+            for _ in 0..3 {
+                window.grow(10);
+                window.credit_wait(Duration::from_millis(millis), 10);
+            }
+            window.concurrency(10)
+        };
+        assert_eq!(after_three(Window::new(), 30), 6);
+        assert_eq!(after_three(Window::new(), 900), 9);
+        let mut throttled = Window::new();
+        throttled.halve();
+        assert_eq!(after_three(throttled, 900), 3);
     }
 
     #[test]
