@@ -82,11 +82,11 @@ fn two_forced_holders_apply_each_command_once() {
     cluster.advance(secs(2));
     cluster.steal_lease(secs(75));
     let b = cluster.leading("b", "--ttl 5m");
-    // By then both have replayed the archive, so neither needs more requests than the other.
     cluster.advance(secs(10));
-    for node in [&a, &b] {
-        cluster.set_latency(node.machine, Server::Bucket, secs(2));
-    }
+    // Verifying the store takes `a` one round trip and `b` up to two. With these latencies, each
+    // sends its delete before the other's ends, however the jitter orders their ticks.
+    cluster.set_latency(a.machine, Server::Bucket, secs(6));
+    cluster.set_latency(b.machine, Server::Bucket, secs(4));
     cluster.mark(50..150);
     cluster.drain();
     cluster.advance(secs(10));
