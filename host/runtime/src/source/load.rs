@@ -98,14 +98,16 @@ pub(super) async fn load_builtins(
     builtins: &[Builtin],
 ) -> Vec<Result<Arc<LoadedPlugin>, LoadFailure>> {
     let loads = stream::iter(builtins.to_vec()).map(|builtin: Builtin| async move {
-        if builtin.settings.enabled {
-            // It needs no approval, and `load` does not validate a compiled module again.
+        // It needs no approval, and `load` does not validate a module that is in use again.
+        let _in_use = if builtin.settings.enabled {
             let compiled = engine.load(builtin.bytes.clone(), &Grants::all()).await;
-            compiled.map_err(|error| LoadFailure {
+            Some(compiled.map_err(|error| LoadFailure {
                 plugin: None,
                 text: chain(&error),
-            })?;
-        }
+            })?)
+        } else {
+            None
+        };
         let origin = "built-in".to_owned();
         load(
             engine,

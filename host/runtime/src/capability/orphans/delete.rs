@@ -88,10 +88,18 @@ impl OrphanSweeper {
         let streams = guards.until_term_ends(read).await?;
         let now = guards.backend.now().await?.0;
         let delays = guards.delays();
-        let mut recent = chunk.to_vec();
-        recent.retain(|&id| self.age(id, now) < delays.trash);
-        let read = possible_trash(guards.backend.store(), &holds.state, &recent, self.grace());
-        let trash = guards.until_term_ends(read).await?;
+        let is_recorded_trash = |id| {
+            let origin = guards.links.lock().origin(id);
+            origin.is_some_and(|(_, entry)| entry.delay(&holds.state, delays) == delays.trash)
+        };
+        let recent = chunk
+            .iter()
+            .copied()
+            .filter(|&id| self.age(id, now) < delays.trash);
+        let (recorded, unknown): (Vec<_>, Vec<_>) = recent.partition(|&id| is_recorded_trash(id));
+        let read = possible_trash(guards.backend.store(), &holds.state, &unknown, self.grace());
+        let mut trash = guards.until_term_ends(read).await?;
+        trash.extend(recorded);
         guards
             .trust
             .verify_for_sweep(&guards.backend, &holds.state)

@@ -66,20 +66,16 @@ pub async fn describe_uncatalogued(
         }
         Class::Parked => "it is a part of a parked composite; see `aedile parked list`".to_owned(),
         Class::Orphan => {
-            let fate = match blocked {
-                Some(reason) => format!("its deletion is blocked: {reason}"),
-                None => match trash_wait(state, id, now, delays) {
-                    Some(wait)
-                        if possible_trash(store, state, &[id], delays.any)
-                            .await
-                            .contains(&id) =>
-                    {
-                        format!(
-                            "it may be a part of a deleted stream, so the trash keeps it {wait}"
-                        )
-                    }
-                    _ => waits_for(state, id, now, delays.any),
-                },
+            let fate = if let Some(reason) = blocked {
+                format!("its deletion is blocked: {reason}")
+            } else if let Some(wait) = trash_wait(state, id, now, delays)
+                && possible_trash(store, state, &[id], delays.any)
+                    .await
+                    .contains(&id)
+            {
+                format!("it may be a part of a deleted stream, so the trash keeps it {wait}")
+            } else {
+                waits_for(state, id, now, delays.any)
             };
             format!("it is an orphan: nothing refers to it; {fate}")
         }
