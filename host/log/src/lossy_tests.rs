@@ -7,11 +7,12 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use aedile_clock::{SharedClock, SystemClock, UnixMillis};
+use aedile_clock::{ManualClock, SharedClock, SystemClock, UnixMillis};
 use aedile_state::{Command, State, StreamId, Value, codec};
 use async_trait::async_trait;
 use sqlx::{Connection as _, SqliteConnection};
 use tempfile::TempDir;
+use tokio::sync::Notify;
 
 use crate::internal::RequestRows;
 use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, RunRecord};
@@ -55,6 +56,8 @@ struct Lossy {
     fetch_lock: tokio::sync::Mutex<()>,
     /// The server id to report.
     server: AtomicI64,
+    /// Notified when the client has read a snapshot.
+    snapshot_read: Notify,
 }
 
 fn lost() -> AppendError {
@@ -64,7 +67,27 @@ fn lost() -> AppendError {
     })
 }
 
+/// Lets other tasks run until the condition holds.
+async fn until(condition: impl Fn() -> bool + Send + Sync) {
+    let clock: SharedClock = Arc::new(SystemClock);
+    let met = async {
+        while !condition() {
+            tokio::task::yield_now().await;
+        }
+    };
+    clock.timeout(BOUND, met).await.unwrap();
+}
+
 impl Lossy {
+    fn fetches(&self) -> usize {
+        self.fetches.load(Ordering::SeqCst)
+    }
+
+    /// Waits for the fetch in flight, if there is one.
+    async fn finish_fetch(&self) {
+        drop(self.fetch_lock.lock().await);
+    }
+
     /// Replays the database. Returns the last index and the state.
     async fn replay(&self) -> (u64, State) {
         let (mut last, mut state) = match self.inner.snapshot().await.unwrap() {
@@ -121,12 +144,9 @@ impl Store for Lossy {
                 let sent = self.inner.append(position, rows, fence).await;
                 self.snapshot_all().await;
                 drop(fetch_lock);
-                let fetches = || self.fetches.load(Ordering::SeqCst);
                 // The next poll sees the snapshot and is processed before the one after it.
-                let seen = fetches() + 2;
-                while fetches() < seen {
-                    tokio::task::yield_now().await;
-                }
+                let seen = self.fetches() + 2;
+                until(|| self.fetches() >= seen).await;
                 return sent;
             }
             Fault::Forgotten(from) => {
@@ -144,6 +164,7 @@ impl Store for Lossy {
             }
             Fault::Request => {}
             Fault::ReplyAndSnapshot => {
+                let _fetch_lock = self.fetch_lock.lock().await;
                 let sent = self.inner.append(position, rows, fence).await.unwrap();
                 assert!(matches!(sent, Append::Landed(..)), "{sent:?}");
                 self.snapshot_all().await;
@@ -177,16 +198,18 @@ impl Store for Lossy {
     }
     async fn fetch(&self, from: u64, limit: u32) -> Result<Fetch, LogError> {
         self.fetches.fetch_add(1, Ordering::SeqCst);
-        while self.fetches_blocked.load(Ordering::SeqCst) {
-            tokio::task::yield_now().await;
-        }
+        until(|| !self.fetches_blocked.load(Ordering::SeqCst)).await;
         let _lock = self.fetch_lock.lock().await;
         let fetch = self.inner.fetch(from, limit).await?;
         let server = Some(self.server.load(Ordering::SeqCst));
         Ok(Fetch { server, ..fetch })
     }
     async fn snapshot(&self) -> Result<Option<Row>, LogError> {
-        self.inner.snapshot().await
+        let snapshot = self.inner.snapshot().await?;
+        if snapshot.is_some() {
+            self.snapshot_read.notify_one();
+        }
+        Ok(snapshot)
     }
     async fn store_snapshot(
         &self,
@@ -243,11 +266,19 @@ struct Fixture {
     log: Log,
 }
 
-/// A client on an empty log.
-async fn open(options: LogOptions) -> Fixture {
+/// A client with this poll interval and one registered node.
+async fn fixture(poll: Duration) -> Fixture {
+    fixture_on(Arc::new(SystemClock), poll).await
+}
+
+async fn fixture_on(clock: SharedClock, poll: Duration) -> Fixture {
+    let options = LogOptions {
+        poll_min: poll,
+        poll_max: poll,
+        ..LogOptions::default()
+    };
     let directory = TempDir::new().unwrap();
     let url = MetaUrl::sqlite(directory.path().join("meta.db"));
-    let clock: SharedClock = Arc::new(SystemClock);
     let inner = store::connect(&url, Access::Write, &options, &clock)
         .await
         .unwrap();
@@ -260,6 +291,7 @@ async fn open(options: LogOptions) -> Fixture {
         fetches_blocked: AtomicBool::default(),
         fetch_lock: tokio::sync::Mutex::default(),
         server: AtomicI64::default(),
+        snapshot_read: Notify::new(),
     });
     let log = Log::start(
         &url,
@@ -270,6 +302,17 @@ async fn open(options: LogOptions) -> Fixture {
     )
     .await
     .unwrap();
+    // The client fetches once to load, and once more as its tailer starts. If that poll saw the
+    // row below, the append would cause another poll during the test.
+    until(|| lossy.fetches() >= 2).await;
+    lossy.finish_fetch().await;
+    let register = Command::RegisterNode {
+        node: aedile_state::NodeId(1),
+        node_epoch: 1,
+        http_address: "a".to_owned(),
+        slots: 1,
+    };
+    log.propose(vec![register]).await.unwrap();
     Fixture {
         _directory: directory,
         lossy,
@@ -277,27 +320,7 @@ async fn open(options: LogOptions) -> Fixture {
     }
 }
 
-/// A client with this poll interval and one registered node.
-async fn fixture(poll: Duration) -> Fixture {
-    let options = LogOptions {
-        poll_min: poll,
-        poll_max: poll,
-        ..LogOptions::default()
-    };
-    let fixture = open(options).await;
-    fixture
-        .log
-        .propose(vec![Command::RegisterNode {
-            node: aedile_state::NodeId(1),
-            node_epoch: 1,
-            http_address: "a".to_owned(),
-            slots: 1,
-        }])
-        .await
-        .unwrap();
-    fixture
-}
-
+/// The snapshot forecast still polls about two seconds after a row.
 const NEVER: Duration = Duration::from_secs(3600);
 const OFTEN: Duration = Duration::from_millis(1);
 /// The timeout for events that should happen promptly.
@@ -438,6 +461,8 @@ async fn a_partly_appended_proposal_reports_its_committed_commands() {
 #[tokio::test]
 async fn a_tip_lost_in_a_failover_does_not_block_appends() {
     let fixture = fixture(NEVER).await;
+    fixture.lossy.fetches_blocked.store(true, Ordering::SeqCst);
+    fixture.lossy.finish_fetch().await;
     let next = fixture.log.view().index + 1;
     let others = [put("/a"), put("/b")].map(|put| codec::encode_batch(&[put]).into());
     let sent = fixture
@@ -450,7 +475,6 @@ async fn a_tip_lost_in_a_failover_does_not_block_appends() {
     // The index conflicts, then a failover loses the rows that took it.
     let faults = vec![Fault::Forgotten(next), Fault::No];
     *fixture.lossy.faults.lock().unwrap() = faults;
-    fixture.lossy.fetches_blocked.store(true, Ordering::SeqCst);
     let answer = fixture.log.propose(vec![create_stream()]);
     let clock: SharedClock = Arc::new(SystemClock);
     let answers = clock
@@ -498,22 +522,19 @@ async fn fetches_are_size_limited_and_always_make_progress() {
 
 #[tokio::test]
 async fn a_reply_that_stays_lost_ends_as_unknown() {
-    let options = LogOptions {
-        propose_timeout: Duration::from_millis(200),
-        ..LogOptions::default()
-    };
+    let clock = ManualClock::new(UnixMillis(0));
     let Fixture {
         _directory,
         lossy,
         log,
-    } = open(options).await;
+    } = fixture_on(Arc::new(clock.clone()), NEVER).await;
     *lossy.faults.lock().unwrap() = vec![Fault::Request; 10_000];
-    let answers = log.propose(vec![put("/a")]).await.unwrap();
-    assert_eq!(answers, [Answer::Unknown]);
-    assert!(
-        lossy.fired.lock().unwrap().len() > 1,
-        "it was not tried again"
-    );
+    let expire_after_a_retry = async {
+        until(|| lossy.fired.lock().unwrap().len() > 1).await;
+        clock.advance(LogOptions::default().propose_timeout);
+    };
+    let (answers, ()) = tokio::join!(log.propose(vec![put("/a")]), expire_after_a_retry);
+    assert_eq!(answers.unwrap(), [Answer::Unknown]);
     // The client goes on afterwards.
     lossy.faults.lock().unwrap().clear();
     let answers = log.propose(vec![put("/b")]).await.unwrap();
@@ -524,8 +545,8 @@ async fn a_reply_that_stays_lost_ends_as_unknown() {
 /// An append returns what a poll would, so a poll is needed only for other writers' rows.
 #[tokio::test]
 async fn own_appends_are_not_fetched() {
-    let fixture = fixture(NEVER).await;
-    let fetches = || fixture.lossy.fetches.load(Ordering::SeqCst);
+    let fixture = fixture_on(Arc::new(ManualClock::new(UnixMillis(0))), NEVER).await;
+    let fetches = || fixture.lossy.fetches();
     let before = fetches();
     for number in 0..20 {
         let both = vec![create_stream(), put("/key")];
@@ -565,6 +586,10 @@ async fn another_snapshot_of_the_same_index_is_noticed_on_another_server() {
         fixture.log.catch_up(BOUND).await.unwrap();
         let index = fixture.log.view().index;
         assert_eq!(fixture.lossy.tip().await.unwrap().row, 0);
+        // The background comparison must read the original, or it reports a divergence first.
+        let clock: SharedClock = Arc::new(SystemClock);
+        let read = fixture.lossy.snapshot_read.notified();
+        clock.timeout(BOUND, read).await.unwrap();
 
         let mut server = SqliteConnection::connect(&fixture.lossy.file)
             .await
@@ -581,7 +606,6 @@ async fn another_snapshot_of_the_same_index_is_noticed_on_another_server() {
             assert!(answer.is_err(), "{answer:?}");
         }
         let mut health = fixture.log.health();
-        let clock: SharedClock = Arc::new(SystemClock);
         let stopped = health.wait_for(LogHealth::has_stopped);
         let stopped = clock.timeout(BOUND, stopped).await.unwrap().unwrap();
         assert!(
