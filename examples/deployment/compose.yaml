@@ -15,7 +15,7 @@ services:
     environment:
       AEDILE_META_URL: postgres://pico:pico@database/pico
       AEDILE_STORAGE: "-2@s3://records?region=us-east-1&endpoint=http://storage:9000&pathStyle=true"
-      # Only for PicoMQ 0.1.1 and older: see docs/reference/compatibility.md.
+      # Required for PicoMQ before 0.1.0, and refused after 0.1.1: see docs/reference/compatibility.md.
       # AEDILE_TAKE_OVER: "true"
       AEDILE_ADMIN: 0.0.0.0:7460
       AEDILE_ADMIN_TOKEN: "${AEDILE_ADMIN_TOKEN:?make one with openssl rand -hex 16}"

@@ -186,8 +186,9 @@ fn node_reports(nodes: &[Status], id: ObjectId) -> ObjectHistory {
             Some(Aside { reason, waits })
         })
     };
-    // The leader's undelete window is the one in effect.
-    let leader = nodes.iter().find(|node| node.role == Role::Holder);
+    // The leader's undelete window is the one in effect. A crashed leader has a lower epoch.
+    let holders = nodes.iter().filter(|node| node.role == Role::Holder);
+    let leader = holders.max_by_key(|node| node.epoch);
     ObjectHistory {
         aside: nodes.iter().find_map(aside),
         held: nodes.iter().find_map(|node| reason(&node.held)),

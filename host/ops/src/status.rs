@@ -1,8 +1,8 @@
 //! A cluster's leases, backlog, nodes and recent runs, as read from its database.
 
 use aedile_log::{DivergenceRecord, LogError, NodeRecord, Reader, RunRecord};
-use aedile_runtime::compat::DialectStatus;
-use aedile_runtime::control::NodeConfig;
+use aedile_runtime::compat::{DialectStatus, LeasePolicy};
+use aedile_runtime::control::{NodeConfig, SHARED_LEASE};
 use aedile_runtime::internal::last_pass_warnings;
 use aedile_runtime::status::is_gone;
 use aedile_runtime::{Counted, LeaseStatus, Reclaimed, ReclaimedTotals, Status};
@@ -15,6 +15,9 @@ use crate::review;
 
 /// How many records of the lease history are searched for the last pass.
 const RECENT_TERMS: u32 = 50;
+
+const PICOMQ_LEADS: &str = "Aedile's maintenance and backups are paused while a PicoMQ node holds \
+                            the lease; run the nodes with --take-over to let Aedile lead";
 
 /// The status of a cluster. It serializes as `aedile status --json`. Times are Unix milliseconds.
 #[derive(Debug, Serialize)]
@@ -113,14 +116,20 @@ impl ClusterStatus {
     /// # Errors
     /// The database fails or its log is unreadable.
     pub async fn read(reader: &Reader, runs: u32, own: &NodeConfig) -> Result<Self, LogError> {
-        let now = reader.database_now().await?.0;
-        let leases = reader.lease_rows().await?.into_iter();
         let (view, verification) = reader.verified_view().await?;
         let nodes = reader.nodes().await?;
+        // The leases are read after the heartbeats, so that they reveal an outdated role.
+        let now = reader.database_now().await?.0;
+        let rows = reader.lease_rows().await?.into_iter();
+        let leases: Vec<_> = rows.map(|row| LeaseStatus::new(row, now)).collect();
         let runs = reader.runs(runs).await?.into_iter();
         let divergences = reader.divergences().await?.into_iter();
         let mut warnings = review::cluster(&view.state, &Nodes::new(&nodes, now), own);
         warnings.extend(last_pass_warnings(&reader.terms(RECENT_TERMS).await?));
+        let policy = LeasePolicy::of(view.state.dialect());
+        if leases.iter().any(|row| picomq_leads(row, policy)) {
+            warnings.push(PICOMQ_LEADS.to_owned());
+        }
         let backup = backup_status(&nodes, now);
         let nodes: Vec<_> = nodes
             .into_iter()
@@ -130,7 +139,7 @@ impl ClusterStatus {
             now,
             warnings,
             backup,
-            leases: leases.map(|row| LeaseStatus::new(row, now)).collect(),
+            leases,
             dialect: DialectStatus::new(&view, verification),
             state: Counted::new(&view, now),
             reclaimed: ReclaimedTotals::new(&view.state),
@@ -145,6 +154,11 @@ impl ClusterStatus {
         let running = self.nodes.iter().filter(|node| !node.gone);
         running.filter_map(|node| node.status.as_ref())
     }
+}
+
+/// Whether this is the lease that elects Aedile's leader, and a PicoMQ node holds it.
+pub(crate) fn picomq_leads(row: &LeaseStatus, policy: LeasePolicy) -> bool {
+    policy == LeasePolicy::Shared && row.name == SHARED_LEASE && row.native && row.holder.is_some()
 }
 
 impl NodeReport {

@@ -25,6 +25,22 @@ fn failures_appear_in_the_log_and_the_status() {
 }
 
 #[test]
+fn crashed_leader_is_not_reported_as_the_leader() {
+    let mut cluster = Cluster::new(Base, 2);
+    let first = cluster.leading("anna", "--min-age 1h");
+    cluster.mark([0]);
+    cluster.prints("status", "anna holder");
+    cluster.crash(first.machine);
+    cluster.leading("ben", "--min-age 5h");
+    cluster.prints("status", "ben holder");
+
+    let status = cluster.aedile(0, "status");
+    assert_contains(&status, "former holder");
+    assert_contains(&status, "undelete window of 5 h");
+    assert_contains(&cluster.aedile(0, "explain 0"), "in about 4h 59m");
+}
+
+#[test]
 fn duplicate_node_name_is_reported() {
     let mut cluster = Cluster::new(Base, 1);
     let nodes = [(); 2].map(|()| cluster.node("anna", ""));

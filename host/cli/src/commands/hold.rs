@@ -119,6 +119,8 @@ pub(crate) async fn remove(config: &Config, text: &str) -> anyhow::Result<Exit> 
     let Released { holds, .. } = cluster.controls(&author).release(text).await?;
     if config.switch(settings::JSON)? {
         output::json(&Done::Released { holds: &holds })?;
+    } else if holds.is_empty() {
+        output::line("no holds to release");
     } else {
         for hold in &holds {
             output::line(&format!("released: {}", hold.released()));

@@ -157,9 +157,15 @@ fn backup(found: &ClusterStatus) {
     }
 }
 
+/// Whether the lease names this node. A crashed leader's heartbeat still claims the role.
+fn leads(found: &ClusterStatus, status: &Status) -> bool {
+    let shared = found.leases.iter().find(|row| row.name == SHARED_LEASE);
+    shared.is_some_and(|row| row.holder.as_ref() == Some(&status.holder))
+}
+
 /// Prints the marks that the leader retains because of holds or the undelete window.
 fn retained(found: &ClusterStatus) {
-    let Some(leader) = found.running().find(|status| status.role == Role::Holder) else {
+    let Some(leader) = found.running().find(|status| leads(found, status)) else {
         return;
     };
     let backlog = leader.backlog;
@@ -195,7 +201,13 @@ fn nodes(found: &ClusterStatus, style: Style) {
     .max_width(WIDTH - INDENT);
     for record in &found.nodes {
         let status = &record.status;
-        let role = status.as_ref().map_or("?".to_owned(), role);
+        let role = match status {
+            Some(status) if status.role == Role::Holder && !leads(found, status) => {
+                "former holder".to_owned()
+            }
+            Some(status) => role(status),
+            None => "?".to_owned(),
+        };
         let gone = record.gone && role != "stopped";
         let mut plugins = status.iter().flat_map(|status| &status.plugins).map(plugin);
         table.row([

@@ -137,6 +137,9 @@ fn a_held_native_lease_is_a_warning_that_says_what_to_do() {
     run(&cluster, &["check"])
         .exits(0)
         .assert_prints(&["warn  lease", "use --take-over"]);
+    run(&cluster, &["status"])
+        .exits(0)
+        .assert_prints(&["backups are paused", "--take-over"]);
     run(&cluster, &["check", "--take-over"])
         .exits(0)
         .assert_prints(&["all checks passed"]);

@@ -10,6 +10,7 @@ use aedile_runtime::control::SHARED_LEASE;
 
 use super::{Findings, NodeSettings, privileges};
 use crate::in_force::{self, Nodes};
+use crate::status::picomq_leads;
 use crate::{ErrorKind, format, review};
 
 pub(super) const TOPIC: &str = "database";
@@ -166,14 +167,13 @@ async fn leases(
     }
     let rows = reader.lease_rows().await?.into_iter();
     let leases: Vec<_> = rows.map(|row| LeaseStatus::new(row, now)).collect();
-    let yields = !node.take_over && policy == Some(LeasePolicy::Shared);
     match leases.iter().find(|row| row.name == SHARED_LEASE) {
         None => findings.ok(LEASE, "no lease row exists yet; `aedile run` creates it"),
         Some(row) if row.frozen.is_some() => {
             let fix = "run `aedile lease unfreeze` when the freeze is no longer needed";
             findings.warn(LEASE, format::lease(row, now), fix);
         }
-        Some(row) if row.holder.is_some() && row.native && yields => {
+        Some(row) if !node.take_over && policy.is_some_and(|policy| picomq_leads(row, policy)) => {
             let fix = "PicoMQ renews the lease until it stops; use --take-over to let Aedile lead";
             findings.warn(LEASE, format::lease(row, now), fix);
         }

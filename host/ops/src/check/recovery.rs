@@ -190,7 +190,10 @@ async fn backups(
     } else if !archives {
         findings.warn(BACKUP, "there is none", "run `aedile plugin enable backup`");
     } else if reader.terms(1).await?.is_empty() {
-        findings.ok(BACKUP, "there is none yet; `aedile run` writes the first");
+        findings.ok(
+            BACKUP,
+            "there is none yet; the first node to lead writes one",
+        );
     } else {
         let fix =
             "run `aedile backup now`, and see that an enabled plugin has the grant backup.write";

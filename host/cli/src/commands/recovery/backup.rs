@@ -51,7 +51,8 @@ pub(crate) async fn run(config: &Config, verify: bool) -> anyhow::Result<Exit> {
 fn print(backups: &Backups) {
     if backups.chains.is_empty() {
         output::line(
-            "the store has no backup; if there should be one, see that it is mounted and that --storage is right",
+            "the store has no backup; if there should be one, see that an Aedile node leads, \
+             that the store is mounted and that --storage is right",
         );
         return;
     }
