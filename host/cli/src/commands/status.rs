@@ -165,7 +165,8 @@ fn leads(found: &ClusterStatus, status: &Status) -> bool {
 
 /// Prints the marks that the leader retains because of holds or the undelete window.
 fn retained(found: &ClusterStatus) {
-    let Some(leader) = found.running().find(|status| leads(found, status)) else {
+    let holders = found.running().filter(|status| status.role == Role::Holder);
+    let Some(leader) = holders.max_by_key(|status| status.epoch) else {
         return;
     };
     let backlog = leader.backlog;
