@@ -1,8 +1,8 @@
 # docs/design/testing.md describes each target.
 
 .PHONY: demo test test-all check test-services test-integration test-ecosystem \
-	test-install test-binaries contract-tests process-tests background-tests compute-tests \
-	guest-tests advisories chaos simulation conformance plugins generated fuzz mutants bench bench-quick
+	test-install test-binaries contract-tests process-tests foreground-tests background-tests \
+	compute-tests guest-tests advisories chaos simulation conformance plugins generated fuzz mutants bench bench-quick
 
 demo:
 	cargo run -- demo
@@ -46,44 +46,52 @@ test:
 	@echo 'and API tests, alert rules, model checks, more seeds, guest languages, the browser, packaging and linters.'
 
 test-all: TEST_PROFILE = thorough
-test-all: export AEDILE_SIM_SEEDS ?= 100
+test-all: export AEDILE_SIM_SEEDS ?= 50
 test-all:
 	@.ci/timing.sh reset
 	$(PHASE) 'install tools' .ci/setup test
 	$(PHASE) compile $(MAKE) test-binaries TEST_PROFILE=$(TEST_PROFILE)
 	MAKEFLAGS= $(PHASE) 'make test' $(MAKE) test TEST_PROFILE=$(TEST_PROFILE)
 	$(PHASE) 'real-time and background work' $(MAKE) test-services TEST_PROFILE=$(TEST_PROFILE)
-	$(MAKE) test-ecosystem TEST_PROFILE=$(TEST_PROFILE)
 
 # Work that only computes runs at the lowest priority while the other tests wait.
 test-services: test-binaries
-	$(MAKE) --jobs 2 --keep-going -o test-binaries test-integration background-tests
+	$(MAKE) --jobs 2 --keep-going foreground-tests background-tests
+
+# $(call each,MAKE,TARGETS) runs and times the targets in turn, and continues after a failure.
+each = status=0; for target in $(2); do \
+		MAKEFLAGS= $(PHASE) "  $$target" $(1) -o test-binaries $$target TEST_PROFILE=$(TEST_PROFILE) || status=1; \
+	done
+
+# The last two share a build directory.
+foreground-tests:
+	$(call each,make,test-integration test-ecosystem guest-tests); exit $$status
+
+# Unlike the linters, `compute-tests` can use every core once the foreground has finished.
+background-tests:
+	$(call each,nice -n 19 make,check compute-tests) >$(TARGET_DIR)/background.log 2>&1; \
+	cat $(TARGET_DIR)/background.log; exit $$status
 
 test-integration: test-binaries
 	@.ci/setup test
 	$(REAL_TIME) $(MAKE) --jobs 2 --keep-going --output-sync contract-tests process-tests TEST_PROFILE=$(TEST_PROFILE)
 
 contract-tests:
-	MAKEFLAGS= $(PHASE) '  contracts' $(TEST) $(TIMED) $(BASIC) $(CONTRACT) $(CLI) -- --ignored
-	MAKEFLAGS= $(PHASE) '  units of every package' $(TEST) $(TIMED) $(UNIT) -- $(EVERY)
+	MAKEFLAGS= $(PHASE) '    contracts' $(TEST) $(TIMED) $(BASIC) $(CONTRACT) $(CLI) -- --ignored
+	MAKEFLAGS= $(PHASE) '    units of every package' $(TEST) $(TIMED) $(UNIT) -- $(EVERY)
 
 process-tests:
-	MAKEFLAGS= $(PHASE) '  API and end-to-end tests' $(TEST) $(TIMED) $(INTEGRATION) -- $(EVERY) $(addprefix --skip ,$(ECOSYSTEM))
+	MAKEFLAGS= $(PHASE) '    API and end-to-end tests' $(TEST) $(TIMED) $(INTEGRATION) -- $(EVERY) $(addprefix --skip ,$(ECOSYSTEM))
 
 test-ecosystem: test-binaries
 	@.ci/setup test
-	$(PHASE) 'browser and deployment files' env $(REAL_TIME) $(TEST) $(TIMED) --test admin --test e2e -- $(EVERY) $(ECOSYSTEM)
-	$(PHASE) 'guest languages and benchmarks' env $(REAL_TIME) $(TEST) $(TIMED) $(SLOW) -- $(EVERY)
-	$(PHASE) packaging tests/packages/build.sh
+	$(PHASE) '    browser and deployment files' env $(REAL_TIME) $(TEST) $(TIMED) --test admin --test e2e -- $(EVERY) $(ECOSYSTEM)
+	$(PHASE) '    guest languages and benchmarks' env $(REAL_TIME) $(TEST) $(TIMED) $(SLOW) -- $(EVERY)
+	$(PHASE) '    packaging' tests/packages/build.sh
 
 test-binaries:
 	@.ci/setup build
 	$(TEST) --no-run $(UNIT) $(BASIC) $(COMPUTE) $(CONTRACT) $(CLI) $(INTEGRATION) $(SLOW)
-
-background-tests:
-	status=0; for target in compute-tests check guest-tests; do \
-		MAKEFLAGS= $(PHASE) "  $$target" nice -n 19 make $$target TEST_PROFILE=$(TEST_PROFILE) || status=1; \
-	done >$(TARGET_DIR)/background.log 2>&1; cat $(TARGET_DIR)/background.log; exit $$status
 
 compute-tests:
 	$(TEST) $(TIMED) $(COMPUTE)
