@@ -537,8 +537,9 @@ impl State {
                 epoch: asked,
                 until: *until,
             });
+            // If the term has ended instead, the next request is already due.
+            self.schedule_renewal(in_flight, now);
         }
-        self.schedule_renewal(in_flight, now);
     }
 
     /// Authority is measured from when the request was sent, not from its reply.

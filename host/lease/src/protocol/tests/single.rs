@@ -361,6 +361,22 @@ fn a_failed_renewal_does_not_delay_a_release() {
 }
 
 #[test]
+fn a_successful_renewal_does_not_delay_what_follows_its_term() {
+    for (end, next) in [
+        (done(1), Request::Release { epoch: 1 }),
+        (Event::Stop, Request::Release { epoch: 1 }),
+        (Event::Ended { epoch: 1 }, Request::Read),
+    ] {
+        let mut single = Single::holding();
+        single.wake();
+        single.step(end);
+        single.reply("keeper-0", 1);
+        assert_eq!(single.state.authority_until(), None);
+        assert_eq!(single.asked.unwrap().1, next);
+    }
+}
+
+#[test]
 fn a_holder_whose_database_takes_no_writes_asks_again_soon() {
     let mut single = Single::holding();
     single.wake();
