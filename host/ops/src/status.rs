@@ -17,7 +17,8 @@ use crate::review;
 const RECENT_TERMS: u32 = 50;
 
 const PICOMQ_LEADS: &str = "Aedile's maintenance and backups are paused while a PicoMQ node holds \
-                            the lease; run the nodes with --take-over to let Aedile lead";
+                            the lease; to lead, a node needs --take-over and must pass \
+                            `aedile check`";
 
 /// The status of a cluster. It serializes as `aedile status --json`. Times are Unix milliseconds.
 #[derive(Debug, Serialize)]

@@ -191,10 +191,10 @@ pub(super) fn print(config: &Config, tested: &Tested) -> anyhow::Result<()> {
         output::line(&style.bad(&format!("expectation failed: {text}")));
     }
     if trial.failure.is_none() {
-        let made = match trial.tried == trial.attacks {
-            true => format!("{} idempotency checks", trial.tried),
-            false => format!("{} of {} idempotency checks", trial.tried, trial.attacks),
-        };
+        let mut made = format::count(trial.attacks as u64, "idempotency check");
+        if trial.tried != trial.attacks {
+            made = format!("{} of {made}", trial.tried);
+        }
         output::line(&match trial.divergences.len() {
             0 => style.good(&format!("{made}: all reached the same final state")),
             count => style.bad(&format!("{made}: {count} reached a different final state")),
