@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use aedile_log::{Change, LogError, Reader, Trace};
+use aedile_runtime::Status;
 use aedile_runtime::explain::{Aside, Explained, ObjectHistory, explain};
-use aedile_runtime::internal::Heartbeat;
+use aedile_runtime::internal::{Heartbeat, latest_leader};
 use aedile_runtime::internal::{OrphanDelays, describe_uncatalogued, undelete_time_left};
 use aedile_runtime::parked::Parked;
 use aedile_runtime::plan::LeftObject;
 use aedile_runtime::runs::deletions;
-use aedile_runtime::{Role, Status};
 use aedile_state::{Command, NOOP, ObjectId, Operation, State};
 use aedile_storage::{KeyKind, key_kind, object_key};
 
@@ -186,9 +186,8 @@ fn node_reports(nodes: &[Status], id: ObjectId) -> ObjectHistory {
             Some(Aside { reason, waits })
         })
     };
-    // The leader's undelete window is the one in effect. A crashed leader has a lower epoch.
-    let holders = nodes.iter().filter(|node| node.role == Role::Holder);
-    let leader = holders.max_by_key(|node| node.epoch);
+    // The leader's undelete window is the one in effect.
+    let leader = latest_leader(nodes);
     ObjectHistory {
         aside: nodes.iter().find_map(aside),
         held: nodes.iter().find_map(|node| reason(&node.held)),

@@ -6,8 +6,8 @@ use std::time::Duration;
 use aedile_clock::SharedClock;
 use aedile_log::{Log, NodeRecord};
 use aedile_runtime::control::ChangeError;
-use aedile_runtime::internal::Heartbeat;
-use aedile_runtime::{PluginState, Role};
+use aedile_runtime::internal::{Heartbeat, latest_leader};
+use aedile_runtime::{PluginState, Status};
 
 use crate::Error;
 use crate::rollout::live;
@@ -57,20 +57,19 @@ fn find(nodes: &[NodeRecord], name: &str, latest: u64) -> Result<bool, ChangeErr
         running.is_none_or(|revision| revision >= latest)
     };
     let nodes: Vec<Heartbeat> = nodes.iter().map(Heartbeat::of).filter(is_current).collect();
-    let enabled = |node: &&Heartbeat| {
-        node.plugin(name)
-            .is_some_and(|plugin| plugin.state != PluginState::Disabled)
+    let enabled = |node: &Status| {
+        node.plugins
+            .iter()
+            .any(|plugin| plugin.name == name && plugin.state != PluginState::Disabled)
     };
-    if let Some(owner) = nodes.iter().find(enabled) {
+    if let Some(owner) = nodes.iter().find(|node| enabled(&node.status)) {
         let shared = owner
             .plugin(name)
             .is_some_and(|plugin| plugin.lease.is_none());
-        // A crashed leader looks live until its heartbeat expires.
-        let leaders = nodes.iter().filter(|node| node.status.role == Role::Holder);
-        return match leaders.max_by_key(|node| node.status.epoch) {
-            Some(leader) if shared && !enabled(&leader) => refuse(format!(
+        return match latest_leader(nodes.iter().map(|node| &node.status)) {
+            Some(leader) if shared && !enabled(leader) => refuse(format!(
                 "is enabled on node {}, but not on the leader, {}; add it there",
-                owner.status.node, leader.status.node
+                owner.status.node, leader.node
             )),
             _ => Ok(true),
         };

@@ -127,7 +127,7 @@ pub mod internal {
     pub use crate::guard::store::{verify_objects, verify_objects_with_reader};
     pub use crate::guard::window::undelete_time_left;
     pub use crate::model::entropy::nonce;
-    pub use crate::model::heartbeat::{ArchiveHealth, Heartbeat, Permissions};
+    pub use crate::model::heartbeat::{ArchiveHealth, Heartbeat, Permissions, latest_leader};
     pub use crate::model::lineage::{
         Abandoned, Excluded, Lineage, PENDING, Position, STALE_RESTORE, is_pending, node_epochs,
     };

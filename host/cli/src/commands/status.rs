@@ -1,6 +1,7 @@
 //! `aedile status`: the leader, the backlog, each node's plugins and recent runs.
 
 use aedile_ops::status::ClusterStatus;
+use aedile_runtime::internal::latest_leader;
 use aedile_runtime::{PluginState, PluginStatus, Role, Status, Wanted, WantedState};
 
 use crate::commands::lease;
@@ -165,8 +166,7 @@ fn leads(found: &ClusterStatus, status: &Status) -> bool {
 
 /// Prints the marks that the leader retains because of holds or the undelete window.
 fn retained(found: &ClusterStatus) {
-    let holders = found.running().filter(|status| status.role == Role::Holder);
-    let Some(leader) = holders.max_by_key(|status| status.epoch) else {
+    let Some(leader) = latest_leader(found.running()) else {
         return;
     };
     let backlog = leader.backlog;

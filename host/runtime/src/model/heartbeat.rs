@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::model::activity::Activity;
-use crate::model::status::{PluginStatus, Status};
+use crate::model::status::{PluginStatus, Role, Status};
 
 /// What a node reports about itself.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -81,6 +81,13 @@ impl Heartbeat {
     }
 }
 
+/// The latest of the nodes that claim to lead. A crashed leader's heartbeat keeps its claim, but
+/// has a lower epoch than its successor's.
+pub fn latest_leader<'a>(nodes: impl IntoIterator<Item = &'a Status>) -> Option<&'a Status> {
+    let holders = nodes.into_iter().filter(|node| node.role == Role::Holder);
+    holders.max_by_key(|node| node.epoch)
+}
+
 fn readable_fields<T: Default + Serialize + DeserializeOwned>(document: &Value) -> T {
     let mut readable = json!(T::default());
     for (field, value) in document.as_object().into_iter().flatten() {
@@ -98,7 +105,6 @@ mod tests {
     use aedile_clock::UnixMillis;
 
     use super::*;
-    use crate::model::status::Role;
 
     #[test]
     fn an_unreadable_field_does_not_hide_the_others() {
