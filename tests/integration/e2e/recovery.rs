@@ -488,7 +488,7 @@ async fn outdated_database_fails_the_check_and_is_saved_before_it_is_replaced() 
     cluster.aedile(0, PASS);
     let use_old = format!("--meta-url {}", old.url());
     let text = cluster.aedile(5, &format!("check {use_old}"));
-    assert_contains(&text, "the database is outdated");
+    assert_contains(&text, "the database is outdated: ");
     assert_contains(&text, "do not start PicoMQ");
 
     let report = cluster.json(&format!("restore --yes {use_old}"));

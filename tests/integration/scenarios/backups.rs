@@ -89,6 +89,29 @@ fn fork_stops_deletes_and_backups_until_it_is_confirmed() {
 }
 
 #[test]
+fn check_tells_a_short_fork_from_an_outdated_database() {
+    let mut cluster = Cluster::new(Base, 3);
+    let picomq = cluster.picomq();
+    cluster.crash(picomq);
+    cluster.aedile(0, "backup now");
+    for key in ["a", "b", "c"] {
+        cluster.put(key, "1");
+    }
+    cluster.aedile(0, "backup now");
+    cluster.inject(Fault::FailOver(3));
+    // The failover restarts PicoMQ. It is stopped before its first write.
+    cluster.advance(secs(0));
+    cluster.crash(picomq);
+    assert_contains(&cluster.aedile(5, "check"), "the database is outdated: ");
+
+    cluster.put("fork", "1");
+    assert_contains(&cluster.aedile(5, "check"), "has forked from the archive");
+
+    cluster.deny(CHAINS, "InvalidObjectState");
+    assert_contains(&cluster.aedile(5, "backup now"), "outdated or has forked");
+}
+
+#[test]
 fn node_that_does_not_take_over_a_fork_still_reports_it() {
     let mut cluster = Cluster::forked();
     (0..3).for_each(|id| cluster.alter(&aedile_storage::object_key(id), |bytes| bytes.push(0)));

@@ -34,7 +34,19 @@ pub struct Head {
     /// Why the newest chain cannot be replayed to its end.
     pub damage: Option<Unusable>,
     /// Why the database does not continue the archive, whether or not an operator has accepted that.
-    pub(crate) divergence: Option<String>,
+    divergence: Option<Divergence>,
+}
+
+/// Why a database does not continue the archive.
+#[derive(Clone, Debug, thiserror::Error)]
+enum Divergence {
+    /// Only the row numbers have been compared.
+    #[error("the database is outdated or has forked: {0}")]
+    Shorter(String),
+    #[error("the database is outdated: {0}")]
+    Outdated(String),
+    #[error("the database has forked from the archive: {0}")]
+    Forked(String),
 }
 
 /// What to add to the archive.
@@ -52,9 +64,20 @@ impl Head {
     /// # Errors
     /// The store is unavailable, or the database fails.
     pub async fn of_reader(store: &Store, reader: &Reader) -> Result<Self, ArchiveError> {
-        Self::read(store, reader).await
+        let mut head = Self::read(store, reader).await?;
+        if let Some(Divergence::Shorter(ends)) = head.divergence.clone() {
+            // An operator recovers differently from a fork. The refusal stands if this replay fails.
+            let view = Catalog::current(reader).await?;
+            head.divergence = Some(match head.clone().compare(store, reader, &view).await {
+                Ok(Some((Relation::Forks(evidence), _))) => Divergence::Forked(evidence),
+                Ok(Some((Relation::Precedes, _))) => Divergence::Outdated(ends),
+                _ => Divergence::Shorter(ends),
+            });
+        }
+        Ok(head)
     }
 
+    /// As [`Self::of_reader`], but refuses a database with too few rows without waiting for a replay.
     #[inline(never)]
     pub(crate) fn read<'a>(
         store: &'a Store,
@@ -71,27 +94,36 @@ impl Head {
             // The view is read after the listing, so that it includes every archived row.
             let view = catalog.current().await?;
             if view.index < end.row {
-                head.divergence = Some(format!(
-                    "the database is outdated: the archive reaches row {}, but the database ends at row {}",
+                head.divergence = Some(Divergence::Shorter(format!(
+                    "the archive reaches row {}, but the database ends at row {}",
                     end.row, view.index
-                ));
+                )));
                 return Ok(head);
             }
-            let Some(replay) = head.replay_newest(store, &view.state).await? else {
-                return Ok(head);
-            };
-            let database = History::of_database(catalog, &view, &replay.history).await?;
-            match compute(store, move || database.relation_to(&replay.history)).await? {
-                Relation::Forks(evidence) => {
-                    head.divergence = Some(format!(
-                        "the database has forked from the archive: {evidence}"
-                    ));
+            match head.compare(store, catalog, &view).await? {
+                Some((Relation::Forks(evidence), _)) => {
+                    head.divergence = Some(Divergence::Forked(evidence));
                 }
-                _ if head.damage.is_some() => {}
-                _ => head.tip = Some(replay.header),
+                Some((_, header)) if head.damage.is_none() => head.tip = Some(header),
+                _ => {}
             }
             Ok(head)
         })
+    }
+
+    /// How the database relates to the newest usable chain, and that chain's last header.
+    async fn compare(
+        &mut self,
+        store: &Store,
+        catalog: &dyn Catalog,
+        view: &View,
+    ) -> Result<Option<(Relation, Header)>, ArchiveError> {
+        let Some(replay) = self.replay_newest(store, &view.state).await? else {
+            return Ok(None);
+        };
+        let database = History::of_database(catalog, view, &replay.history).await?;
+        let relation = compute(store, move || database.relation_to(&replay.history)).await?;
+        Ok(Some((relation, replay.header)))
     }
 
     /// Replays the newest chain that has a usable snapshot, and notes the damage on the way.
