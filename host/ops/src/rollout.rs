@@ -2,6 +2,7 @@
 //!
 //! A node of another version that does not report a readable state counts as still waiting.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use aedile_log::NodeRecord;
@@ -18,6 +19,8 @@ use crate::{Cluster, Error, Report};
 /// A wait polls after a twentieth of the time that it has lasted, within these limits.
 const MIN_POLL: Duration = Duration::from_millis(50);
 const MAX_POLL: Duration = Duration::from_secs(1);
+/// A wait names a node whose heartbeat is this late.
+const OVERDUE_MS: u64 = 5_000;
 pub(crate) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A revision's state on a node, with an explanation.
@@ -98,6 +101,13 @@ pub fn live(nodes: &[NodeRecord], now: i64) -> impl Iterator<Item = &NodeRecord>
     nodes.iter().filter(move |record| {
         !is_gone(record, now) && Heartbeat::of(record).status.role != Role::Stopped
     })
+}
+
+/// Whether a node has missed a heartbeat at `now`.
+fn is_overdue(node: &NodeRecord, now: i64) -> bool {
+    let interval = Heartbeat::of(node).status.heartbeat_ms;
+    let silence = u64::try_from(now.saturating_sub(node.seen.0)).unwrap_or(0);
+    interval != 0 && silence > interval.saturating_add(OVERDUE_MS)
 }
 
 /// Refuses a name that a file in a live node's plugin directory uses.
@@ -265,9 +275,11 @@ pub async fn wait(cluster: &Cluster, report: &Report, timeout: Duration) -> Resu
     let rollout = async {
         let millis = i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX);
         let deadline = log.database_now().await?.0.saturating_add(millis);
+        let mut reported = HashSet::new();
         loop {
+            let now = log.database_now().await?.0;
             // Heartbeats are read first, so the view has every revision that they mention.
-            let nodes = crate::local::live_nodes(&log).await?;
+            let nodes: Vec<_> = live(&log.records().nodes().await?, now).cloned().collect();
             let fate = follow(&log.catch_up(CATCH_UP_TIMEOUT).await?.state, report, number);
             let carrier = fate.1;
             let (rollout, pending) = assess(fate, report, &nodes, deadline);
@@ -283,6 +295,16 @@ pub async fn wait(cluster: &Cluster, report: &Report, timeout: Duration) -> Resu
                     tracing::warn!("promoted after {}", promotion.record.why);
                 }
                 return Ok(rollout);
+            }
+            for (record, NodeProgress { node, progress }) in nodes.iter().zip(rollout.nodes) {
+                if matches!(progress, Progress::Waiting(_))
+                    && is_overdue(record, now)
+                    && reported.insert(node.clone())
+                {
+                    tracing::warn!(
+                        "node {node} has missed a heartbeat; waiting until it reports or has missed three"
+                    );
+                }
             }
             cluster
                 .clock

@@ -41,6 +41,19 @@ fn crashed_leader_is_not_reported_as_the_leader() {
 }
 
 #[test]
+fn wait_names_a_crashed_node_once() {
+    let mut cluster = Cluster::new(Base, 2);
+    let first = cluster.leading("anna", "");
+    cluster.prints("status", "anna holder");
+    cluster.crash(first.machine);
+    cluster.leading("ben", "");
+
+    let output = cluster.aedile(0, "plugin disable cleaner --wait");
+    assert_contains(&output, "node anna has missed a heartbeat");
+    assert_eq!(output.matches("missed a heartbeat").count(), 1, "{output}");
+}
+
+#[test]
 fn duplicate_node_name_is_reported() {
     let mut cluster = Cluster::new(Base, 1);
     let nodes = [(); 2].map(|()| cluster.node("anna", ""));
