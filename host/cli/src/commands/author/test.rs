@@ -193,7 +193,7 @@ pub(super) fn print(config: &Config, tested: &Tested) -> anyhow::Result<()> {
     if trial.failure.is_none() {
         let mut made = format::count(trial.attacks as u64, "idempotency check");
         if trial.tried != trial.attacks {
-            made = format!("{} of {made}", trial.tried);
+            made = format!("{} of {made}", format::grouped(trial.tried as u64));
         }
         output::line(&match trial.divergences.len() {
             0 => style.good(&format!("{made}: all reached the same final state")),
