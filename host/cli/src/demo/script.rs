@@ -26,6 +26,8 @@ const NODES: [&str; 3] = ["alpha", "beta", "gamma"];
 const BACKLOG: u32 = 3_000;
 /// Timeout of one step, after which the demo continues.
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);
+/// Starting nodes compile their plugins, which is slow in a debug build.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval for polling whether deletion has started.
 const KILL_POLL: Duration = Duration::from_millis(1);
 /// The file stem of the plugin's module and settings.
@@ -123,7 +125,7 @@ impl Scenario<'_> {
         self.monitor
             .progress
             .event(&format!("three nodes started: {}", NODES.join(", ")));
-        self.leader("a first leader", STEP_TIMEOUT).await?;
+        self.leader("a first leader", START_TIMEOUT).await?;
         Ok(())
     }
 
