@@ -180,7 +180,9 @@ fn rollout(nodes: &[NodeProgress], elapsed: Duration) {
     for NodeProgress { node, progress } in nodes {
         match progress {
             Progress::Done(_) => done.push(node),
-            Progress::Waiting(text) => line(&style.warn(&format!("  pending on {node}: {text}"))),
+            Progress::Waiting(text) => {
+                line(&style.warn(&format!("  timed out; pending on {node}: {text}")))
+            }
             Progress::Refused(text) => line(&style.bad(&format!("  refused by {node}: {text}"))),
         }
     }
