@@ -130,11 +130,12 @@ fn plan() -> Command {
 }
 
 fn check() -> Command {
-    named("check", &s::of_node(&[s::JSON]))
+    named("check", &s::of_node(&[s::JSON, s::WAL]))
         .about("Check the configuration, database, lease, store and plugins")
         .long_about(
             "Check the configuration, the database (access, permissions, tables, log format), the \
-         lease, the store (access, identity, delete support) and the plugins. Warnings and \
+         lease, the store (access, identity, delete support), the write-ahead log and the \
+         plugins. Warnings and \
          failures include a suggested fix. Nothing is modified: delete support is tested on \
          keys that do not exist. Exits with the code of the first failure, or 0.",
         )

@@ -132,7 +132,7 @@ pub mod internal {
         Abandoned, Excluded, Lineage, PENDING, Position, STALE_RESTORE, is_pending, node_epochs,
     };
     pub use crate::model::plan::NOT_EXERCISED;
-    pub use crate::model::store_record::KEY as STORE_KEY;
+    pub use crate::model::store_record::{KEY as STORE_KEY, confirmed_at};
     pub use crate::node::observer::{archive_health, own_heartbeat};
     pub use crate::plan::preflight::preflight_with;
     pub use crate::trial::records::TestRecords;

@@ -12,6 +12,7 @@ use crate::format::contents::{self, ENTRY, TAIL};
 pub use crate::format::index::IndexEntry;
 use crate::format::index::{index_entry, is_filler};
 pub use crate::format::{payload, wal};
+pub use crate::keys::wal_prefix;
 use crate::plugin_files::on_key;
 pub use crate::plugin_files::{ARCHIVE_PREFIX, OWN_PREFIX};
 use crate::store::Backend;

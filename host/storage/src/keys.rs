@@ -5,6 +5,8 @@
 
 use std::fmt::Write as _;
 
+use md5::{Digest as _, Md5};
+
 /// The kind of object that a key names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
@@ -40,6 +42,11 @@ pub fn object_key(id: u64) -> String {
     // Writing to a string does not fail.
     let _ = write!(key, "/DEFAULT/{id}");
     key
+}
+
+/// The prefix of the keys of a node's write-ahead log.
+pub fn wal_prefix(node: i32) -> String {
+    format!("{}/", hex::encode_upper(Md5::digest(node.to_string())))
 }
 
 /// Classifies a key.
@@ -157,6 +164,7 @@ mod tests {
             assert_eq!(object_key(id), key);
             assert_eq!(key_kind(key), KeyKind::Data(id));
         }
+        assert_eq!(wal_prefix(1), "C4CA4238A0B923820DCC509A6F75849B/");
     }
 
     #[test]

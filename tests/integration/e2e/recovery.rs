@@ -172,8 +172,17 @@ async fn write_ahead_log_is_read_from_its_own_store() {
         &cluster.aedile(0, "restore"),
         "no write-ahead log was found",
     );
+    let check = "check --wal -3@file://DIR/wal";
+    let partial = "--meta-url sqlite:DIR/partial.db";
+    cluster.aedile(0, &format!("restore --yes {partial}"));
+    let text = cluster.aedile(0, &format!("check {partial}"));
+    assert_contains(&text, "no write-ahead log to compare");
+    let text = cluster.aedile(5, &format!("{check} {partial}"));
+    assert_contains(&text, "does not account for the records of stream");
+
     let report = cluster.json("restore --yes --wal -3@file://DIR/wal");
     assert_nothing_is_lost(&mut cluster, &report).await;
+    assert_contains(&cluster.aedile(0, check), "agrees with the database");
 }
 
 #[tokio::test]

@@ -40,6 +40,7 @@ fn node_settings(config: &Config) -> NodeSettings {
     let mut node = NodeSettings::default();
     node.url = config.meta_url().ok();
     node.storage = config.storage().ok();
+    node.wal = config.wal().unwrap_or_default();
     node.dialect = commands::dialect::options(config).unwrap_or_default();
     node.services = config.services().unwrap_or_default();
     node.engine = config.engine().unwrap_or_default();
@@ -104,6 +105,7 @@ fn configuration(config: &Config, findings: &mut Findings) {
         config.switch(settings::NO_LEASE).map(drop),
         config.plugin_dir().map(drop),
         config.storage().map(drop),
+        config.wal().map(drop),
         config.trust().map(drop),
         config.roll_back_after().map(drop),
         config.engine().map(drop),

@@ -5,6 +5,7 @@ mod plugins;
 mod privileges;
 mod recovery;
 mod storage;
+mod wal;
 
 use std::error::Error as StdError;
 
@@ -29,6 +30,8 @@ pub struct NodeSettings {
     pub url: Option<MetaUrl>,
     /// The object store; `None` skips its checks.
     pub storage: Option<StorageUri>,
+    /// The store of the write-ahead log, if that is not `storage`.
+    pub wal: Option<StorageUri>,
     /// How the log's dialect is chosen.
     pub dialect: DialectOptions,
     /// The runtime's options, including its plugins.

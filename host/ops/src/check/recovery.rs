@@ -16,7 +16,7 @@ use crate::{ErrorKind, format};
 
 const BACKUP: &str = "backup";
 const UNDELETE: &str = "undelete";
-const RESTORE_FIRST: &str = "do not start PicoMQ: it would discard its write-ahead log and \
+pub(super) const RESTORE_FIRST: &str = "do not start PicoMQ: it would discard its write-ahead log and \
     overwrite objects. Correct --meta-url, or run `aedile restore`";
 const BACK_UP: &str = "run `aedile backup now`";
 /// The age at which a backup that lacks changes is reported, as in the alert.
@@ -79,6 +79,7 @@ pub(super) async fn check(
         }
         return Ok(());
     }
+    Box::pin(super::wal::check(node, reader, state, store, findings)).await;
     let builtins = in_force::builtins(&node.runtime.builtins, &node.services.standby, state);
     let archives = super::any_requests(&builtins, "backup.write");
     match Box::pin(backups(store, reader, view, archives, findings)).await {

@@ -33,6 +33,7 @@ pub use self::rename::{Rename, Renamed};
 pub use self::restore::{
     Base, LeftOut, RESTORE_HOLDER, Restore, RestoreOutcome, RestoreReport, RestoredStream,
 };
+pub(crate) use self::restore::{WalComparison, compare_wal};
 pub(crate) use self::status::reported_health;
 pub use self::status::{BACKUP_PLUGIN, BackupStatus};
 pub use self::undelete::{

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 pub const KEY: &str = "aedile/store";
 
 /// When an operator last confirmed the store, in Unix milliseconds.
-pub(crate) fn confirmed_at(state: &State) -> Option<i64> {
+pub fn confirmed_at(state: &State) -> Option<i64> {
     Some(Record::read(state)?.confirmation?.at_ms)
 }
 

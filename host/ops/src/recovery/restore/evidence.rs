@@ -66,18 +66,7 @@ impl Evidence {
     ) -> Result<Self, Error> {
         let excluded = Lineage::of(&origin.latest).excluded;
         survey.exclude(&excluded);
-        wal.objects.retain(|object| {
-            let process = object.process;
-            let is_running = origin
-                .latest
-                .node(process.node)
-                .is_some_and(|it| it.epoch == process.epoch);
-            let is_abandoned = excluded
-                .abandoned
-                .is_some_and(|it| object.version.written <= it.until);
-            Some(&process.epoch) > excluded.wal_epochs.get(&process.node.0)
-                && (is_running || !is_abandoned)
-        });
+        wal.exclude_other_histories(&origin.latest);
         let mut evidence = Self {
             differences: survey.compare(stores.data, &origin.base, progress).await?,
             origin,

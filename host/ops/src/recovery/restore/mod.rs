@@ -8,6 +8,7 @@
 mod base;
 mod evidence;
 mod fork;
+mod lost_rows;
 mod rebuild;
 mod report;
 mod running;
@@ -27,6 +28,7 @@ use futures_util::future::BoxFuture;
 
 use self::base::Sources;
 use self::evidence::Evidence;
+pub(crate) use self::lost_rows::{WalComparison, compare_wal};
 pub use self::rebuild::RESTORE_HOLDER;
 use self::rebuild::{Context, Plan, check_skipped_ids, rebuild};
 pub use self::report::{Base, LeftOut, Restore, RestoreOutcome, RestoreReport, RestoredStream};
@@ -145,7 +147,11 @@ impl Cluster {
             plan.repair.state().encode_snapshot(),
         );
         if !replace_log(&self.url, last, snapshot, &self.clock).await? {
-            return Err(running::refusal("the log has grown meanwhile"));
+            return Err(Error::Precondition(
+                "the database was not replaced, because its log has grown: another restore has \
+                 just finished, or a PicoMQ or Aedile node is still running"
+                    .to_owned(),
+            ));
         }
         plan.report.outcome = RestoreOutcome::Restored;
         Ok(())

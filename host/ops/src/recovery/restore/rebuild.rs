@@ -29,7 +29,7 @@ pub const RESTORE_HOLDER: &str = "restore";
 
 /// Ids to skip beyond the evidence, for those that were issued but left no trace.
 const OBJECT_MARGIN: u64 = 10_000;
-const STREAM_MARGIN: u64 = 1000;
+pub(super) const STREAM_MARGIN: u64 = 1000;
 const PRODUCER_MARGIN: u64 = 1_000_000;
 
 /// What a restore takes from its surroundings.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use aedile_runtime::internal::Lineage;
 use aedile_state::{NodeId, State};
 use aedile_storage::Store;
 use aedile_storage::internal::read;
@@ -148,6 +149,22 @@ impl Wal {
             objects,
             ..Self::default()
         })
+    }
+
+    /// Forgets the objects that a restore or a confirmation of this state has set aside.
+    pub(super) fn exclude_other_histories(&mut self, state: &State) {
+        let excluded = Lineage::of(state).excluded;
+        self.objects.retain(|object| {
+            let process = object.process;
+            let is_running = state
+                .node(process.node)
+                .is_some_and(|it| it.epoch == process.epoch);
+            let is_abandoned = excluded
+                .abandoned
+                .is_some_and(|it| object.version.written <= it.until);
+            Some(&process.epoch) > excluded.wal_epochs.get(&process.node.0)
+                && (is_running || !is_abandoned)
+        });
     }
 
     /// The processes, with the time of the oldest object that is left of each.

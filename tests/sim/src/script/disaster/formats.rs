@@ -62,7 +62,8 @@ impl WalObject {
             ..
         } = self;
         format!(
-            "C{node:031X}/_kafka_simulated/{node}/{node_epoch}/wal/{position}-{}",
+            "{}_kafka_simulated/{node}/{node_epoch}/wal/{position}-{}",
+            aedile_storage::internal::wal_prefix(*node),
             self.end()
         )
     }

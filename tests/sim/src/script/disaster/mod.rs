@@ -2,6 +2,7 @@
 //!
 //! The other invariants assume a single history, so they are suspended here.
 
+mod failover;
 mod formats;
 mod ledger;
 mod picomq;
@@ -30,7 +31,7 @@ const ROUNDS: usize = 3;
 const CHAINS: &str = "aedile/backup/0";
 
 /// The events that a long campaign must include.
-pub(crate) const KINDS: [&str; 13] = [
+pub(crate) const KINDS: [&str; 14] = [
     "Aedile ran on a fork",
     "Aedile was reinstalled",
     "PicoMQ took writes on the wrong database",
@@ -42,6 +43,7 @@ pub(crate) const KINDS: [&str; 13] = [
     "a restore was rehearsed",
     "an object was lost",
     "later records were dropped",
+    "only the write-ahead log showed lost rows",
     "the database was lost",
     "the database was set back",
 ];
@@ -313,6 +315,7 @@ impl Scenario {
     fn round(&mut self) {
         self.back_up();
         self.work(12);
+        self.check_lagging_replica();
         let dump = (self.tables(), self.ledger.clone());
         for _ in 0..self.random.below(3) {
             self.work(8);
@@ -359,6 +362,7 @@ impl Scenario {
         }
         let again = self.restore(&Restore::default()).expect("a preview");
         assert_eq!(again.outcome, RestoreOutcome::Unchanged, "{again:?}");
+        self.assert_wal_agrees();
         self.picomq.start();
         self.ledger = ledger::check(&self.ledger, &mut self.picomq, &report, loss);
         self.streams()

@@ -126,10 +126,26 @@ impl Picomq {
         self.send(node, |_| vec![Command::ExpirePreparedObjects { now_ms }]);
     }
 
-    /// Starts both nodes on the present database.
-    pub(super) fn start(&mut self) {
+    fn forget_state(&mut self) {
         self.state = State::in_dialect(self.sim.0.plan.dialect);
         self.applied = 0;
+    }
+
+    /// Where each stream would end if the nodes started on the present database.
+    pub(super) fn ends_after_start(&mut self) -> BTreeMap<StreamId, u64> {
+        self.forget_state();
+        let state = self.state();
+        let mut ends =
+            BTreeMap::from_iter(state.streams_after(None).map(|it| (it.id, it.end_offset)));
+        for batch in NODES.into_iter().flat_map(|node| self.uncommitted(node)) {
+            ends.insert(StreamId(batch.stream), batch.offsets.end);
+        }
+        ends
+    }
+
+    /// Starts both nodes on the present database.
+    pub(super) fn start(&mut self) {
+        self.forget_state();
         NODES.into_iter().for_each(|node| self.restart(node));
     }
 

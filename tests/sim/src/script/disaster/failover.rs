@@ -1,0 +1,52 @@
+//! `aedile check` fails on any database on which PicoMQ would discard acknowledged records.
+
+use aedile_ops::check::{self, Finding, NodeSettings, Severity};
+
+use super::Scenario;
+
+impl Scenario {
+    fn check(&mut self) -> Vec<Finding> {
+        self.command(async |cluster| {
+            let mut node = NodeSettings::default();
+            node.url = Some(cluster.url);
+            node.storage = cluster.storage;
+            node.dialect = cluster.dialect;
+            check::run(&node, &cluster.clock).await.0
+        })
+    }
+
+    /// Checks that the write-ahead log raises no false alarm.
+    pub(super) fn assert_wal_agrees(&mut self) {
+        let findings = self.check();
+        let wal = findings.iter().find(|finding| finding.topic == "wal");
+        assert_eq!(
+            wal.map(|finding| finding.severity),
+            Some(Severity::Ok),
+            "{findings:#?}"
+        );
+    }
+
+    /// Runs the check on a replica that lacks the last few rows, then returns to the primary.
+    pub(super) fn check_lagging_replica(&mut self) {
+        self.assert_wal_agrees();
+        let primary = self.tables();
+        let mut replica = primary.clone();
+        for _ in 0..=self.random.below(6) {
+            replica.rows = replica.rows.without_max().1;
+        }
+        self.load(replica);
+        let ends = self.picomq.ends_after_start();
+        let mut live = self.ledger.iter().filter(|(_, it)| !it.is_deleted);
+        let lost = live.find(|(id, it)| it.start < it.end && ends.get(id) < Some(&it.end));
+        if let Some((&stream, _)) = lost {
+            let findings = self.check();
+            let failures = findings.iter().filter(|it| it.severity == Severity::Fail);
+            match Vec::from_iter(failures.map(|it| it.topic))[..] {
+                [] => panic!("PicoMQ would discard records of stream {stream}: {findings:#?}"),
+                ["wal"] => self.fired("only the write-ahead log showed lost rows"),
+                _ => {}
+            }
+        }
+        self.load(primary);
+    }
+}
