@@ -26,7 +26,7 @@ pub enum StorageError {
     },
     /// The directory does not exist. It is never created.
     #[error(
-        "storage directory {} does not exist; mount it, or correct --storage",
+        "storage directory {} does not exist; mount it, or correct --storage or --wal",
         path.display()
     )]
     MissingDirectory {
@@ -34,7 +34,7 @@ pub enum StorageError {
         path: PathBuf,
     },
     /// The path exists but is not a directory.
-    #[error("storage path {} is not a directory; correct --storage", path.display())]
+    #[error("storage path {} is not a directory; correct --storage or --wal", path.display())]
     NotADirectory {
         /// The path.
         path: PathBuf,

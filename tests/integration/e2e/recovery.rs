@@ -178,11 +178,28 @@ async fn write_ahead_log_is_read_from_its_own_store() {
     let text = cluster.aedile(0, &format!("check {partial}"));
     assert_contains(&text, "no write-ahead log to compare");
     let text = cluster.aedile(5, &format!("{check} {partial}"));
-    assert_contains(&text, "does not account for the records of stream");
+    assert_contains(&text, "does not account for records of");
+    cluster.aedile(5, &format!("check --wal -3@file://DIR/typo {partial}"));
 
     let report = cluster.json("restore --yes --wal -3@file://DIR/wal");
     assert_nothing_is_lost(&mut cluster, &report).await;
-    assert_contains(&cluster.aedile(0, check), "agrees with the database");
+    assert_contains(&cluster.aedile(0, check), "no sign of lost rows");
+}
+
+#[tokio::test]
+async fn lost_name_fails_the_check_until_it_is_given_up_or_restored() {
+    let mut cluster = lost(Kind::Sqlite).await;
+    cluster.aedile(0, "restore --yes");
+    restart(&mut cluster).await;
+    let key = "/recovered/6".to_owned();
+    cluster.send(vec![Command::DeleteKv { key }]).await;
+    assert_contains(&cluster.aedile(5, "check"), "written to stream 6");
+
+    assert_contains(&cluster.aedile(0, "store confirm"), "has given them up");
+    assert_contains(&cluster.aedile(0, "check"), "has given them up");
+
+    assert_contains(&cluster.aedile(0, "restore --yes"), "/recovered/6");
+    assert_contains(&cluster.aedile(0, "check"), "no sign of lost rows");
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ mod plugins;
 mod privileges;
 mod recovery;
 mod storage;
-mod wal;
+pub(crate) mod wal;
 
 use std::error::Error as StdError;
 

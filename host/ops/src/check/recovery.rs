@@ -79,7 +79,7 @@ pub(super) async fn check(
         }
         return Ok(());
     }
-    Box::pin(super::wal::check(node, reader, state, store, findings)).await;
+    super::wal::check(node.wal.as_ref(), reader, state, store, findings).await;
     let builtins = in_force::builtins(&node.runtime.builtins, &node.services.standby, state);
     let archives = super::any_requests(&builtins, "backup.write");
     match Box::pin(backups(store, reader, view, archives, findings)).await {

@@ -3,66 +3,103 @@
 use aedile_log::Reader;
 use aedile_runtime::internal::confirmed_at;
 use aedile_state::State;
-use aedile_storage::{Store, StoreOptions, internal as storage};
+use aedile_storage::{StorageError, StorageUri, Store, StoreOptions, internal as storage};
 
 use super::recovery::RESTORE_FIRST;
-use super::{Findings, NodeSettings};
+use super::{Findings, Severity};
 use crate::recovery::{WalComparison, compare_wal};
-use crate::{ErrorKind, describe, format};
+use crate::{Cluster, Error, ErrorKind, describe, format};
 
 const TOPIC: &str = "wal";
-const PREVIEW: &str = "after a database failover, run `aedile restore` before you start PicoMQ";
+const AFTER_FAILOVER: &str = "if the database may have lost commits, stop every node and run \
+    `aedile restore` before you start PicoMQ";
+const SAME_VALUE: &str = "if PicoMQ has --wal, pass the same value";
 
+/// `uri` is the log's own store, if it has one.
 pub(super) async fn check(
-    node: &NodeSettings,
+    uri: Option<&StorageUri>,
     reader: &Reader,
     state: &State,
     store: &Store,
     findings: &mut Findings,
 ) {
-    let comparison = async {
-        let Some(uri) = &node.wal else {
-            return compare_wal(store, store, reader, state).await;
-        };
-        let wal = Store::open(uri, StoreOptions::default(), storage::clock(store).clone())?;
-        wal.check().await?;
-        compare_wal(store, &wal, reader, state).await
+    let wal = match open(uri, store).await {
+        Ok(wal) => wal,
+        Err(error) => {
+            return findings.fail(TOPIC, ErrorKind::Storage, describe(&error), SAME_VALUE);
+        }
     };
-    match comparison.await {
-        Ok(comparison) => report(&comparison, state, findings),
+    match Box::pin(compare_wal(store, &wal, reader, state)).await {
+        Ok(comparison) if !comparison.nodes.is_empty() => report(&comparison, state, findings),
+        Ok(_) if uri.is_some() => {
+            findings.warn(TOPIC, "--wal has no write-ahead log to compare", SAME_VALUE)
+        }
+        Ok(_) => findings.ok(
+            TOPIC,
+            format!("no write-ahead log to compare; {SAME_VALUE}"),
+        ),
         Err(error) => {
             let text = format!("the write-ahead log was not compared: {}", describe(&error));
-            findings.warn(TOPIC, text, PREVIEW);
+            findings.warn(TOPIC, text, AFTER_FAILOVER);
         }
     }
 }
 
-fn report(comparison: &WalComparison, state: &State, findings: &mut Findings) {
-    let Some(discarded) = comparison.discarded else {
-        let objects = format::count(comparison.listed, "object");
-        let text = if comparison.listed == 0 {
-            "no write-ahead log to compare; if PicoMQ has --wal, pass the same value".to_owned()
-        } else if comparison.compared == comparison.listed {
-            format!("the write-ahead log ({objects}) agrees with the database")
-        } else {
-            format!(
-                "the newest {} of the write-ahead log's {objects} agree with the database; {PREVIEW}",
-                format::grouped(comparison.compared)
-            )
-        };
-        return findings.ok(TOPIC, text);
+/// Logs what the check finds, unless it passes.
+pub(crate) async fn log_problems(
+    cluster: &Cluster,
+    state: &State,
+    store: &Store,
+) -> Result<(), Error> {
+    let mut findings = Findings::default();
+    let reader = cluster.reader().await?;
+    check(cluster.wal.as_ref(), &reader, state, store, &mut findings).await;
+    reader.close().await;
+    for finding in findings.0.iter().filter(|it| it.severity != Severity::Ok) {
+        tracing::warn!("{}; {}", finding.text, finding.fix);
+    }
+    Ok(())
+}
+
+async fn open(uri: Option<&StorageUri>, data: &Store) -> Result<Store, StorageError> {
+    let Some(uri) = uri else {
+        return Ok(data.clone());
     };
-    let text = format!(
-        "the database is outdated: it does not account for the records of stream {} up to offset {}, written at {}",
-        discarded.stream,
-        format::grouped(discarded.end),
-        format::time(discarded.written)
-    );
-    if confirmed_at(state) >= Some(discarded.written) {
-        let fix = "the store has been confirmed since, so PicoMQ may start and discard them. \
-                   To keep them, run `aedile restore` first";
-        findings.warn(TOPIC, text, fix);
+    let store = Store::open(uri, StoreOptions::default(), storage::clock(data).clone())?;
+    store.check().await?;
+    Ok(store)
+}
+
+fn report(comparison: &WalComparison, state: &State, findings: &mut Findings) {
+    let WalComparison {
+        nodes,
+        skipped,
+        at_risk,
+    } = comparison;
+    if let Some((stream, &written)) = at_risk.iter().max_by_key(|(_, written)| **written) {
+        let text = format!(
+            "the database is outdated: it does not account for records of {}; the last were written to stream {stream} at {}",
+            format::count(at_risk.len() as u64, "stream"),
+            format::time(written)
+        );
+        if confirmed_at(state) >= Some(written) {
+            let fix = "`aedile store confirm` has given them up. To keep them, run `aedile restore` before you start PicoMQ";
+            findings.warn(TOPIC, text, fix);
+        } else {
+            findings.fail(TOPIC, ErrorKind::Storage, text, RESTORE_FIRST);
+        }
+    } else if *skipped > 0 {
+        let text = format!(
+            "skipped {} of the write-ahead log, because a node holds a lease",
+            format::count(*skipped, "older object")
+        );
+        findings.warn(TOPIC, text, AFTER_FAILOVER);
     } else {
-        findings.fail(TOPIC, ErrorKind::Storage, text, RESTORE_FIRST);
+        let nodes = Vec::from_iter(nodes.iter().map(|node| format!("node {node}")));
+        let text = format!(
+            "no sign of lost rows in the write-ahead log of {}",
+            nodes.join(", ")
+        );
+        findings.ok(TOPIC, text);
     }
 }

@@ -3,26 +3,29 @@
 use aedile_runtime::guard::{ConfirmStore, StoreConfirmation, accept_clock, confirm_store};
 
 use super::{Access, Controls};
-use crate::Error;
+use crate::{Error, check};
 
 impl Controls<'_> {
     /// Records that the configured store belongs to the database. With `alias`, its known
-    /// addresses are kept.
+    /// addresses are kept. Logs a warning if that gives up records in the write-ahead log.
     ///
     /// # Errors
     /// The store contradicts the catalog, or it or the database fails.
     pub async fn confirm_store(&self, alias: bool) -> Result<StoreConfirmation, Error> {
-        let store = match self.access {
-            Access::Database(cluster) => cluster.store()?,
-            Access::Node(_) => return Err(Error::NoStorage),
+        let Access::Database(cluster) = self.access else {
+            return Err(Error::NoStorage);
         };
+        let store = cluster.store()?;
         let mut request = ConfirmStore::default();
         request.who = self.author.who.clone();
         request.why = self.author.why.clone();
         request.alias = alias;
         let log = self.open().await?;
         let result = confirm_store(&log, &store, request).await;
-        self.close(&log, result.map_err(Error::from)).await
+        let view = log.view();
+        let confirmation = self.close(&log, result.map_err(Error::from)).await?;
+        check::wal::log_problems(cluster, &view.state, &store).await?;
+        Ok(confirmation)
     }
 
     /// Records that the database's clock is right, and returns its time in Unix milliseconds.

@@ -1,50 +1,56 @@
-//! Finds acknowledged records that a starting PicoMQ node would discard, because the database has
-//! lost the rows that created, opened or committed them. The archive may never have had those rows.
+//! Finds acknowledged records that a starting PicoMQ node would lose, because the database lacks
+//! the rows that created, opened, named or committed them. The archive may never have had those rows.
 //!
 //! The cluster may be running. So the uploads are read before the write-ahead log, which has their
-//! records until their commit, and a suspicion is tested against a view that is read last.
+//! records until their commit, and a suspicion is tested against views that are read last.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use aedile_log::Reader;
+use aedile_runtime::LeaseStatus;
 use aedile_runtime::internal::{is_pending, node_epochs};
-use aedile_state::{NodeId, ObjectId, State, Stream, StreamId, StreamState};
-use aedile_storage::internal::{Layout, wal_prefix};
+use aedile_state::{NodeId, ObjectId, Registry, State, Stream, StreamId, StreamState};
+use aedile_storage::internal::{Layout, clock, wal_prefix};
 use aedile_storage::{KeyKind, StorageError, Store, key_kind};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::rebuild::STREAM_MARGIN;
 use super::survey::{Object, layouts};
 use super::versions::Version;
-use super::wal::{Fate, Record, Wal};
+use super::wal::{Fate, Wal};
 use crate::Error;
 use crate::recovery::{CONCURRENCY, Progress};
 
 const PAGE: usize = 10_000;
-/// The most that is read of one node's log. The lost rows are the newest, and so are their records.
-const MAX_OBJECTS: usize = 2000;
-const MAX_BYTES: u64 = 64 << 20;
+/// While the cluster runs, only this many of each log's newest objects are read.
+const MAX_OBJECTS_WHILE_RUNNING: usize = 5000;
+/// A node's registration can be lost too, and only a node's id leads to its keys. So this many ids
+/// are tried from 0 and from each registered node's.
+const PROBED_NODES: i32 = 32;
 /// How many of the newest reservations are examined.
 const MAX_RESERVATIONS: usize = 1000;
+/// Time for a running node to finish a deletion, which begins with the stream's name.
+const DELETION_TIME: Duration = Duration::from_secs(2);
 
 /// The result of comparing a database with the write-ahead logs.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct WalComparison {
-    /// How many objects the logs have.
-    pub(crate) listed: u64,
-    /// How many of them were compared.
-    pub(crate) compared: u64,
-    /// The newest records that the database does not account for.
-    pub(crate) discarded: Option<Discarded>,
+    /// The nodes that have a log.
+    pub(crate) nodes: Vec<NodeId>,
+    /// How many objects were not read, because the cluster is running.
+    pub(crate) skipped: u64,
+    /// The streams that would lose records, and when the last was written, by the store's clock.
+    pub(crate) at_risk: BTreeMap<StreamId, i64>,
 }
 
-/// Records that a starting node would discard.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Discarded {
-    /// When they were written, by the store's clock.
-    pub(crate) written: i64,
-    pub(crate) stream: StreamId,
+/// Some stored records of a stream.
+#[derive(Clone, Copy, Debug)]
+struct Records {
+    written: i64,
+    stream: StreamId,
     /// The offset after the last of them.
-    pub(crate) end: u64,
+    end: u64,
 }
 
 /// Compares the database, of which `state` is a recent view, with each node's write-ahead log.
@@ -54,28 +60,60 @@ pub(crate) async fn compare_wal(
     reader: &Reader,
     state: &State,
 ) -> Result<WalComparison, Error> {
+    let now = reader.database_now().await?.0;
+    let mut leases = reader.lease_rows().await?.into_iter();
+    let is_running = leases.any(|row| LeaseStatus::new(row, now).holder.is_some());
+    let limit = if is_running {
+        MAX_OBJECTS_WHILE_RUNNING
+    } else {
+        usize::MAX
+    };
+
     let uploads = uncommitted_uploads(data, state).await?;
-    let mut state = state.clone();
-    let mut comparison = WalComparison::default();
-    // A node's registration can be lost too. Nodes are usually numbered in sequence.
-    let known = node_epochs(&state).into_keys();
-    for node in BTreeSet::from_iter(known.flat_map(|id| [id, id.saturating_add(1)])) {
-        let log = NodeLog::read(wal, NodeId(node), &state).await?;
-        comparison.listed += log.listed as u64;
-        comparison.compared += log.wal.objects.len() as u64;
-        if log.discarded(&uploads, &state).is_some() {
-            state = reader.view().await?.state;
-            comparison.discarded = comparison.discarded.max(log.discarded(&uploads, &state));
+    let firsts = node_epochs(state).into_keys().chain([0]);
+    let ids = BTreeSet::from_iter(firsts.flat_map(|id| id..=id.saturating_add(PROBED_NODES)));
+    let listings = stream::iter(ids).map(|id| list(wal, NodeId(id)));
+    let listings: Vec<_> = listings.buffered(CONCURRENCY).try_collect().await?;
+    let mut logs = Vec::new();
+    for listing in listings {
+        logs.extend(NodeLog::read(wal, &listing, limit, state).await?);
+    }
+
+    let mut at_risk = streams_at_risk(&logs, &uploads, state);
+    for delay in [Duration::ZERO, DELETION_TIME] {
+        if !at_risk.is_empty() {
+            clock(data).sleep(delay).await;
+            let remaining = streams_at_risk(&logs, &uploads, &reader.view().await?.state);
+            at_risk.retain(|stream, _| remaining.contains_key(stream));
         }
     }
-    Ok(comparison)
+    Ok(WalComparison {
+        nodes: logs.iter().map(|log| log.node).collect(),
+        skipped: logs.iter().map(|log| log.skipped as u64).sum(),
+        at_risk,
+    })
+}
+
+fn streams_at_risk(
+    logs: &[NodeLog],
+    uploads: &[(ObjectId, Records)],
+    state: &State,
+) -> BTreeMap<StreamId, i64> {
+    let registry = Registry::of(state);
+    let mut lost = Vec::new();
+    for log in logs {
+        lost.extend(log.without_stream(state, &registry));
+        lost.extend(log.without_commit(uploads, state));
+    }
+    lost.sort_by_key(|records| records.written);
+    lost.iter().map(|it| (it.stream, it.written)).collect()
 }
 
 /// The blocks of the stored objects whose ids are still reserved.
 async fn uncommitted_uploads(
     store: &Store,
     state: &State,
-) -> Result<Vec<(ObjectId, Discarded)>, StorageError> {
+) -> Result<Vec<(ObjectId, Records)>, StorageError> {
     let reserved = Vec::from_iter(state.reservations_after(None).map(|(id, _)| id.0));
     let newest = &reserved[reserved.len().saturating_sub(MAX_RESERVATIONS)..];
     let mut objects = Vec::new();
@@ -93,7 +131,7 @@ async fn uncommitted_uploads(
             continue;
         };
         for entry in entries {
-            let records = Discarded {
+            let records = Records {
                 written: object.modified,
                 stream: StreamId(entry.stream),
                 end: entry.offsets.end,
@@ -104,97 +142,109 @@ async fn uncommitted_uploads(
     Ok(uploads)
 }
 
-/// The newest part of one node's write-ahead log.
+/// The objects of a node's write-ahead log.
+async fn list(store: &Store, node: NodeId) -> Result<Vec<Version>, StorageError> {
+    let prefix = wal_prefix(node.0);
+    let mut listing = Vec::new();
+    let mut after = None;
+    loop {
+        let mut page = store.list(&prefix, after.as_deref(), PAGE).await?;
+        let logged = page.iter().filter(|it| key_kind(&it.key) == KeyKind::Wal);
+        listing.extend(logged.map(Version::from));
+        if page.len() < PAGE {
+            return Ok(listing);
+        }
+        after = page.pop().map(|stored| stored.key);
+    }
+}
+
+/// A summary of one node's write-ahead log.
 struct NodeLog {
     node: NodeId,
-    wal: Wal,
-    /// The number of objects in the whole log.
-    listed: usize,
+    /// The epoch of the last process that has written it.
+    epoch: i64,
+    /// How many of its oldest objects were not read.
+    skipped: usize,
+    is_damaged: bool,
+    first_offsets: BTreeMap<StreamId, u64>,
+    /// Each stream's last recoverable records, with the stream's epoch.
+    last_records: BTreeMap<StreamId, (i64, Records)>,
 }
 
 impl NodeLog {
-    async fn read(store: &Store, node: NodeId, state: &State) -> Result<Self, Error> {
-        let prefix = wal_prefix(node.0);
-        let mut listing = Vec::new();
-        let mut after = None;
-        loop {
-            let mut page = store.list(&prefix, after.as_deref(), PAGE).await?;
-            let logged = page.iter().filter(|it| key_kind(&it.key) == KeyKind::Wal);
-            listing.extend(logged.map(Version::from));
-            if page.len() < PAGE {
-                break;
-            }
-            after = page.pop().map(|stored| stored.key);
-        }
-        let mut wal = Wal::new(&listing)?;
+    /// Reads the newest `limit` objects. `None` if there is none.
+    async fn read(
+        store: &Store,
+        listing: &[Version],
+        limit: usize,
+        state: &State,
+    ) -> Result<Option<Self>, Error> {
+        let mut wal = Wal::new(listing)?;
         wal.exclude_other_histories(state);
-        let listed = wal.objects.len();
-        let mut first = listed;
-        let mut bytes = 0;
-        while first > listed.saturating_sub(MAX_OBJECTS) && bytes < MAX_BYTES {
-            first -= 1;
-            bytes += wal.objects[first].version.source.size;
-        }
-        wal.objects.drain(..first);
-        wal.read(store, None).await?;
-        Ok(Self { node, wal, listed })
-    }
-
-    fn discarded(&self, uploads: &[(ObjectId, Discarded)], state: &State) -> Option<Discarded> {
-        self.without_open_stream(state)
-            .max(self.without_commit(uploads, state))
+        let Some(process) = wal.objects.last().map(|object| object.process) else {
+            return Ok(None);
+        };
+        let skipped = wal.objects.len().saturating_sub(limit);
+        wal.objects.drain(..skipped);
+        let mut first_offsets = BTreeMap::new();
+        let mut last_records = BTreeMap::new();
+        wal.scan(store, None, &mut |record| {
+            let entry = record.block.entry;
+            let stream = StreamId(entry.stream);
+            first_offsets.entry(stream).or_insert(entry.offsets.start);
+            if record.fate == Fate::Recoverable {
+                let records = Records {
+                    written: record.written,
+                    stream,
+                    end: entry.offsets.end,
+                };
+                last_records.insert(stream, (record.epoch, records));
+            }
+        })
+        .await?;
+        Ok(Some(Self {
+            node: process.node,
+            epoch: process.epoch,
+            skipped,
+            is_damaged: !wal.warnings.is_empty(),
+            first_offsets,
+            last_records,
+        }))
     }
 
     fn has_open(&self, row: Stream) -> bool {
         (row.state, row.node) == (StreamState::Opened, self.node)
     }
 
-    /// Records of a stream, or of a stream's epoch, that the database does not know.
-    fn without_open_stream(&self, state: &State) -> Option<Discarded> {
+    /// Records whose stream, stream epoch or stream name the database does not know.
+    fn without_stream(&self, state: &State, registry: &Registry) -> Vec<Records> {
         // A restore skips ids, and closes the streams whose log it has not seen.
         let is_restored = is_pending(state);
-        let skipped = if is_restored { STREAM_MARGIN } else { 0 };
-        let first_unissued = state.next_stream_id().0.saturating_sub(skipped);
-        let is_unknown = |record: &&Record| {
-            let entry = &record.block.entry;
-            match state.stream(StreamId(entry.stream)) {
-                None => entry.stream >= first_unissued,
-                Some(row) if entry.offsets.end <= row.end_offset => false,
-                Some(row) if is_restored && record.epoch == row.epoch => !self.has_open(row),
-                Some(row) => record.epoch > row.epoch,
-            }
+        let skipped_ids = if is_restored { STREAM_MARGIN } else { 0 };
+        let first_unissued = StreamId(state.next_stream_id().0.saturating_sub(skipped_ids));
+        let is_unnamed = |id| registry.problem().is_none() && registry.name(id).is_none();
+        let is_unknown = |&(epoch, records): &(i64, Records)| match state.stream(records.stream) {
+            None => records.stream >= first_unissued,
+            Some(row) if records.end <= row.end_offset => false,
+            Some(row) if epoch != row.epoch => epoch > row.epoch,
+            Some(row) if is_restored => !self.has_open(row),
+            Some(row) => row.end_offset == 0 && is_unnamed(row.id),
         };
-        let records = self.wal.records.iter();
-        records
-            .filter(|record| record.fate == Fate::Recoverable)
-            .filter(is_unknown)
-            .map(|record| Discarded {
-                written: record.written,
-                stream: StreamId(record.block.entry.stream),
-                end: record.block.entry.offsets.end,
-            })
-            .max()
+        let unknown = self.last_records.values().copied().filter(is_unknown);
+        unknown.map(|(_, records)| records).collect()
     }
 
     /// Uploaded records that have left the log, which a node trims only after their commit.
-    fn without_commit(
-        &self,
-        uploads: &[(ObjectId, Discarded)],
-        state: &State,
-    ) -> Option<Discarded> {
+    fn without_commit(&self, uploads: &[(ObjectId, Records)], state: &State) -> Vec<Records> {
         // Only the whole log of the node's present process shows that a record is absent.
-        let is_whole = self.wal.objects.len() == self.listed && self.wal.warnings.is_empty();
-        if !is_whole || self.wal.objects.last()?.process.epoch < state.node(self.node)?.epoch {
-            return None;
+        let is_superseded = state
+            .node(self.node)
+            .is_some_and(|it| it.epoch > self.epoch);
+        if self.skipped > 0 || self.is_damaged || is_superseded {
+            return Vec::new();
         }
-        let mut first_logged = BTreeMap::new();
-        for entry in self.wal.records.iter().map(|record| &record.block.entry) {
-            first_logged
-                .entry(StreamId(entry.stream))
-                .or_insert(entry.offsets.start);
-        }
-        let is_trimmed = |records: &Discarded| {
-            let first = first_logged.get(&records.stream);
+        let is_trimmed = |records: &Records| {
+            let first = self.first_offsets.get(&records.stream);
             state.stream(records.stream).is_some_and(|row| {
                 self.has_open(row)
                     && records.end > row.end_offset
@@ -205,6 +255,6 @@ impl NodeLog {
         uncommitted
             .map(|&(_, records)| records)
             .filter(is_trimmed)
-            .max()
+            .collect()
     }
 }

@@ -54,6 +54,8 @@ pub(super) struct Record {
     pub(super) fate: Fate,
 }
 
+type Visit<'a> = dyn FnMut(Record) + Send + 'a;
+
 /// What becomes of a record without a restore's help.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
@@ -192,9 +194,23 @@ impl Wal {
     /// Reads the records that a starting node would find. With `since`, it also reads those that
     /// were still stored at that time.
     pub(super) async fn read(&mut self, store: &Store, since: Option<i64>) -> Result<(), Error> {
+        let mut records = Vec::new();
+        self.scan(store, since, &mut |record| records.push(record))
+            .await?;
+        self.records = records;
+        Ok(())
+    }
+
+    /// As [`Self::read`], but passes the records to `visit` instead of keeping them.
+    pub(super) async fn scan(
+        &mut self,
+        store: &Store,
+        since: Option<i64>,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), Error> {
         let objects = std::mem::take(&mut self.objects);
         for log in objects.chunk_by(|one, next| one.process.node == next.process.node) {
-            self.read_node(store, log, since).await?;
+            self.read_node(store, log, since, visit).await?;
         }
         self.objects = objects;
         Ok(())
@@ -205,6 +221,7 @@ impl Wal {
         store: &Store,
         log: &[Object],
         since: Option<i64>,
+        visit: &mut Visit<'_>,
     ) -> Result<(), Error> {
         let objects = unfenced(log, since);
         let Some(newest) = objects.last() else {
@@ -247,7 +264,7 @@ impl Wal {
                 _ if position > trimmed && is_reachable => Some(Fate::Recoverable),
                 _ => Some(Fate::Unreachable),
             };
-            if self.add(object, &bytes, fate).is_none() {
+            if Self::decode(object, &bytes, fate, visit).is_none() {
                 self.warn(object, "it is damaged");
                 is_reachable &= !object.ends_after(trimmed);
             }
@@ -275,19 +292,19 @@ impl Wal {
         ));
     }
 
-    /// Adds those of an object's records whose position has a fate. `None` at the first damage.
-    fn add(
-        &mut self,
+    /// Visits those of an object's records whose position has a fate. `None` at the first damage.
+    fn decode(
         object: &Object,
         bytes: &[u8],
         fate: impl Fn(i64) -> Option<Fate>,
+        visit: &mut Visit<'_>,
     ) -> Option<()> {
         let is_wanted = |position| fate(position).is_some();
         wal::read_batches(bytes, is_wanted, |position, epoch, entry| {
             let Some(fate) = fate(position) else {
                 return;
             };
-            self.records.push(Record {
+            visit(Record {
                 process: object.process,
                 written: object.version.written,
                 epoch,
