@@ -7,6 +7,8 @@ set -euo pipefail
 . "$(dirname "$0")/common.sh"
 
 export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
+# Cargo takes a registry's crates for immutable, also in the local registry that it verifies with.
+rm -rf "${CARGO_HOME:-$HOME/.cargo}"/registry/src/-*/aedile-* "$CARGO_TARGET_DIR"/debug/.fingerprint/aedile-*
 package --registry crates-io
 cd "$scratch"
 
