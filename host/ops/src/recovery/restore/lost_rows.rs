@@ -12,17 +12,16 @@ use aedile_runtime::LeaseStatus;
 use aedile_runtime::internal::{is_pending, node_epochs};
 use aedile_state::{NodeId, ObjectId, Registry, State, Stream, StreamId, StreamState};
 use aedile_storage::internal::{Layout, clock, wal_prefix};
-use aedile_storage::{KeyKind, StorageError, Store, key_kind};
+use aedile_storage::{StorageError, Store};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::rebuild::STREAM_MARGIN;
 use super::survey::{Object, layouts};
 use super::versions::Version;
-use super::wal::{Fate, Wal};
+use super::wal::{Fate, Wal, list};
 use crate::Error;
 use crate::recovery::{CONCURRENCY, Progress};
 
-const PAGE: usize = 10_000;
 /// While the cluster runs, only this many of each log's newest objects are read.
 const MAX_OBJECTS_WHILE_RUNNING: usize = 5000;
 /// A node's registration can be lost too, and only a node's id leads to its keys. So this many ids
@@ -72,7 +71,7 @@ pub(crate) async fn compare_wal(
     let uploads = uncommitted_uploads(data, state).await?;
     let firsts = node_epochs(state).into_keys().chain([0]);
     let ids = BTreeSet::from_iter(firsts.flat_map(|id| id..=id.saturating_add(PROBED_NODES)));
-    let listings = stream::iter(ids).map(|id| list(wal, NodeId(id)));
+    let listings = stream::iter(ids).map(|id| list(wal, wal_prefix(id)));
     let listings: Vec<_> = listings.buffered(CONCURRENCY).try_collect().await?;
     let mut logs = Vec::new();
     for listing in listings {
@@ -140,22 +139,6 @@ async fn uncommitted_uploads(
         }
     }
     Ok(uploads)
-}
-
-/// The objects of a node's write-ahead log.
-async fn list(store: &Store, node: NodeId) -> Result<Vec<Version>, StorageError> {
-    let prefix = wal_prefix(node.0);
-    let mut listing = Vec::new();
-    let mut after = None;
-    loop {
-        let mut page = store.list(&prefix, after.as_deref(), PAGE).await?;
-        let logged = page.iter().filter(|it| key_kind(&it.key) == KeyKind::Wal);
-        listing.extend(logged.map(Version::from));
-        if page.len() < PAGE {
-            return Ok(listing);
-        }
-        after = page.pop().map(|stored| stored.key);
-    }
 }
 
 /// A summary of one node's write-ahead log.

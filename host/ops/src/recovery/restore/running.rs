@@ -9,6 +9,7 @@ use aedile_runtime::LeaseStatus;
 use aedile_storage::Store;
 
 use super::survey::Survey;
+use super::wal;
 use crate::Error;
 use crate::recovery::Progress;
 
@@ -17,9 +18,8 @@ const POLL: Duration = Duration::from_millis(250);
 const LONGEST_LEASE: Duration = Duration::from_secs(310);
 /// How long a write-ahead log must have been unchanged.
 const QUIET: Duration = Duration::from_secs(5);
-const PAGE: usize = 1000;
 
-pub(super) fn refusal(evidence: &str) -> Error {
+fn refusal(evidence: &str) -> Error {
     Error::Precondition(format!(
         "the cluster is still running: {evidence}. Stop every PicoMQ and Aedile node first"
     ))
@@ -102,20 +102,13 @@ pub(super) async fn check_wal(
         .filter_map(|key| key.split_inclusive('/').next())
         .collect();
     for prefix in prefixes {
-        let mut after = None;
-        loop {
-            let mut page = store.list(prefix, after.as_deref(), PAGE).await?;
-            let is_new = |key: &str| key.contains("/wal/") && !known.contains(key);
-            if let Some(new) = page.iter().find(|object| is_new(&object.key)) {
-                return Err(refusal(&format!(
-                    "a node has just written {}",
-                    new.key.escape_debug()
-                )));
-            }
-            if page.len() < PAGE {
-                break;
-            }
-            after = page.pop().map(|object| object.key);
+        let listing = wal::list(store, prefix.to_owned()).await?;
+        let mut keys = listing.iter().map(|object| object.source.key.as_str());
+        if let Some(new) = keys.find(|key| !known.contains(key)) {
+            return Err(refusal(&format!(
+                "a node has just written {}",
+                new.escape_debug()
+            )));
         }
     }
     Ok(())

@@ -5,9 +5,9 @@ use std::ops::Range;
 
 use aedile_runtime::internal::Lineage;
 use aedile_state::{NodeId, State};
-use aedile_storage::Store;
 use aedile_storage::internal::read;
 use aedile_storage::internal::wal::{self, HEADER_BYTES, split_header};
+use aedile_storage::{KeyKind, StorageError, Store, key_kind};
 use futures_util::{StreamExt as _, stream};
 
 use super::versions::Version;
@@ -16,6 +16,7 @@ use crate::recovery::blocks::Block;
 
 /// Objects have up to 8 MiB by default.
 const CONCURRENCY: usize = 8;
+const PAGE: usize = 10_000;
 
 /// One run of a PicoMQ node. By default its epoch is its start time in Unix milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -315,6 +316,21 @@ impl Wal {
                 fate,
             });
         })
+    }
+}
+
+/// The current objects of the logs below `prefix`.
+pub(super) async fn list(store: &Store, prefix: String) -> Result<Vec<Version>, StorageError> {
+    let mut listing = Vec::new();
+    let mut after = None;
+    loop {
+        let mut page = store.list(&prefix, after.as_deref(), PAGE).await?;
+        let logged = page.iter().filter(|it| key_kind(&it.key) == KeyKind::Wal);
+        listing.extend(logged.map(Version::from));
+        if page.len() < PAGE {
+            return Ok(listing);
+        }
+        after = page.pop().map(|stored| stored.key);
     }
 }
 
