@@ -135,9 +135,8 @@ fn check() -> Command {
         .long_about(
             "Check the configuration, the database (access, permissions, tables, log format), the \
          lease, the store (access, identity, delete support), the write-ahead log and the \
-         plugins. Warnings and \
-         failures include a suggested fix. Nothing is modified: delete support is tested on \
-         keys that do not exist. Exits with the code of the first failure, or 0.",
+         plugins. Warnings and failures include a suggested fix. Nothing is modified: delete \
+         support is tested on keys that do not exist. Exits with the code of the first failure, or 0.",
         )
         .after_long_help(
             "Example:\n  aedile check --meta-url sqlite:./pico.db --storage -2@file://./objects",

@@ -52,3 +52,4 @@ mod uninstall;
 mod upgrade;
 mod usage;
 mod usage_s3;
+mod write_ahead_log;

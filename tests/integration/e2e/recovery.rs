@@ -39,7 +39,7 @@ async fn beside(kind: Kind, dialect: Dialect, objects: &str) -> Picomq {
     cluster
 }
 
-async fn lost(kind: Kind) -> Picomq {
+pub(crate) async fn lost(kind: Kind) -> Picomq {
     beside(kind, Dialect::Base, "upgrade/lost-database-objects.tar").await
 }
 
@@ -58,7 +58,7 @@ fn read(cluster: &Picomq, state: &State, stream: StreamId) -> Vec<records::Batch
 }
 
 /// Registers the fixture's node again, as a starting PicoMQ does.
-async fn restart(cluster: &mut Picomq) {
+pub(crate) async fn restart(cluster: &mut Picomq) {
     let node = NodeId(1);
     let node_epoch = cluster.state().await.node(node).unwrap().epoch + 1;
     cluster
@@ -72,7 +72,7 @@ async fn restart(cluster: &mut Picomq) {
 }
 
 /// Checks the restored fixture with the independent reader.
-async fn assert_nothing_is_lost(cluster: &mut Picomq, report: &Value) {
+pub(crate) async fn assert_nothing_is_lost(cluster: &mut Picomq, report: &Value) {
     let state = cluster.state().await;
     for (id, name, count, in_wal) in ACKNOWLEDGED {
         let mut streams = report["streams"].as_array().unwrap().iter();
@@ -155,51 +155,6 @@ async fn bucket_alone_is_restored_once_the_dialect_is_named() {
     let report = cluster.json("restore --yes --dialect base");
     assert!(report["next_object_id"].as_u64() < Some(20_000));
     assert_nothing_is_lost(&mut cluster, &report).await;
-}
-
-#[tokio::test]
-async fn write_ahead_log_is_read_from_its_own_store() {
-    let mut cluster = lost(Kind::Sqlite).await;
-    let (objects, wal) = (cluster.dir().join("objects"), cluster.dir().join("wal"));
-    let key = inspect::files(&objects)
-        .into_keys()
-        .find(|key| key.contains("/wal/"))
-        .unwrap();
-    let folder = key.split('/').next().unwrap();
-    fs::create_dir(&wal).unwrap();
-    fs::rename(objects.join(folder), wal.join(folder)).unwrap();
-    assert_contains(
-        &cluster.aedile(0, "restore"),
-        "no write-ahead log was found",
-    );
-    let check = "check --wal -3@file://DIR/wal";
-    let partial = "--meta-url sqlite:DIR/partial.db";
-    cluster.aedile(0, &format!("restore --yes {partial}"));
-    let text = cluster.aedile(0, &format!("check {partial}"));
-    assert_contains(&text, "no write-ahead log to compare");
-    let text = cluster.aedile(5, &format!("{check} {partial}"));
-    assert_contains(&text, "does not account for records of");
-    cluster.aedile(5, &format!("check --wal -3@file://DIR/typo {partial}"));
-
-    let report = cluster.json("restore --yes --wal -3@file://DIR/wal");
-    assert_nothing_is_lost(&mut cluster, &report).await;
-    assert_contains(&cluster.aedile(0, check), "no sign of lost rows");
-}
-
-#[tokio::test]
-async fn lost_name_fails_the_check_until_it_is_given_up_or_restored() {
-    let mut cluster = lost(Kind::Sqlite).await;
-    cluster.aedile(0, "restore --yes");
-    restart(&mut cluster).await;
-    let key = "/recovered/6".to_owned();
-    cluster.send(vec![Command::DeleteKv { key }]).await;
-    assert_contains(&cluster.aedile(5, "check"), "written to stream 6");
-
-    assert_contains(&cluster.aedile(0, "store confirm"), "has given them up");
-    assert_contains(&cluster.aedile(0, "check"), "has given them up");
-
-    assert_contains(&cluster.aedile(0, "restore --yes"), "/recovered/6");
-    assert_contains(&cluster.aedile(0, "check"), "no sign of lost rows");
 }
 
 #[tokio::test]

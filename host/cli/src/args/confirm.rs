@@ -30,7 +30,7 @@ pub(super) fn commands() -> [Command; 2] {
 }
 
 fn confirm() -> Command {
-    named("confirm", &[s::META_URL, s::STORAGE, s::ALIAS, s::WHO, s::WHY, s::JSON])
+    named("confirm", &[s::META_URL, s::STORAGE, s::WAL, s::ALIAS, s::WHO, s::WHY, s::JSON])
         .about("Confirm the store after a database restore or a storage migration")
         .long_about(
             "Record that --storage belongs to this database, so that deletes resume. Run `aedile \

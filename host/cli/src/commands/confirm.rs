@@ -11,7 +11,8 @@ pub(crate) async fn store(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     let author = author(config, settings::WHY)?;
     let alias = config.switch(settings::ALIAS)?;
-    let cluster = commands::recovery::cluster(config)?;
+    let mut cluster = commands::recovery::cluster(config)?;
+    cluster.wal = config.wal()?;
     let controls = cluster.controls(&author);
     let confirming = controls.confirm_store(alias);
     let confirmed = progress::during(&cluster.clock, "listing", confirming, || None).await?;

@@ -13,6 +13,8 @@ use crate::{Cluster, Error, ErrorKind, describe, format};
 const TOPIC: &str = "wal";
 const AFTER_FAILOVER: &str = "if the database may have lost commits, stop every node and run \
     `aedile restore` before you start PicoMQ";
+const AFTER_DAMAGE: &str = "before that node starts, put back any damaged or deleted object, then \
+    preview `aedile restore`. A crash can also leave a gap, after which nothing was acknowledged";
 const SAME_VALUE: &str = "if PicoMQ has --wal, pass the same value";
 
 /// `uri` is the log's own store, if it has one.
@@ -38,27 +40,23 @@ pub(super) async fn check(
             TOPIC,
             format!("no write-ahead log to compare; {SAME_VALUE}"),
         ),
-        Err(error) => {
-            let text = format!("the write-ahead log was not compared: {}", describe(&error));
-            findings.warn(TOPIC, text, AFTER_FAILOVER);
-        }
+        Err(error) => report_not_compared(&error, findings),
     }
 }
 
 /// Logs what the check finds, unless it passes.
-pub(crate) async fn log_problems(
-    cluster: &Cluster,
-    state: &State,
-    store: &Store,
-) -> Result<(), Error> {
+pub(crate) async fn log_problems(cluster: &Cluster, state: &State, store: &Store) {
     let mut findings = Findings::default();
-    let reader = cluster.reader().await?;
-    check(cluster.wal.as_ref(), &reader, state, store, &mut findings).await;
-    reader.close().await;
+    match cluster.reader().await {
+        Ok(reader) => {
+            check(cluster.wal.as_ref(), &reader, state, store, &mut findings).await;
+            reader.close().await;
+        }
+        Err(error) => report_not_compared(&error.into(), &mut findings),
+    }
     for finding in findings.0.iter().filter(|it| it.severity != Severity::Ok) {
         tracing::warn!("{}; {}", finding.text, finding.fix);
     }
-    Ok(())
 }
 
 async fn open(uri: Option<&StorageUri>, data: &Store) -> Result<Store, StorageError> {
@@ -70,12 +68,21 @@ async fn open(uri: Option<&StorageUri>, data: &Store) -> Result<Store, StorageEr
     Ok(store)
 }
 
+fn report_not_compared(error: &Error, findings: &mut Findings) {
+    let text = format!("the write-ahead log was not compared: {}", describe(error));
+    findings.warn(TOPIC, text, AFTER_FAILOVER);
+}
+
 fn report(comparison: &WalComparison, state: &State, findings: &mut Findings) {
     let WalComparison {
         nodes,
         skipped,
+        damage,
         at_risk,
     } = comparison;
+    for text in damage {
+        findings.warn(TOPIC, text.clone(), AFTER_DAMAGE);
+    }
     if let Some((stream, &written)) = at_risk.iter().max_by_key(|(_, written)| **written) {
         let text = format!(
             "the database is outdated: it does not account for records of {}; the last were written to stream {stream} at {}",
@@ -94,7 +101,7 @@ fn report(comparison: &WalComparison, state: &State, findings: &mut Findings) {
             format::count(*skipped, "older object")
         );
         findings.warn(TOPIC, text, AFTER_FAILOVER);
-    } else {
+    } else if damage.is_empty() {
         let nodes = Vec::from_iter(nodes.iter().map(|node| format!("node {node}")));
         let text = format!(
             "no sign of lost rows in the write-ahead log of {}",

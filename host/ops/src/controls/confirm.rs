@@ -24,7 +24,7 @@ impl Controls<'_> {
         let result = confirm_store(&log, &store, request).await;
         let view = log.view();
         let confirmation = self.close(&log, result.map_err(Error::from)).await?;
-        check::wal::log_problems(cluster, &view.state, &store).await?;
+        check::wal::log_problems(cluster, &view.state, &store).await;
         Ok(confirmation)
     }
 

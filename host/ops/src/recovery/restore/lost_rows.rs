@@ -29,8 +29,8 @@ const MAX_OBJECTS_WHILE_RUNNING: usize = 5000;
 const PROBED_NODES: i32 = 32;
 /// How many of the newest reservations are examined.
 const MAX_RESERVATIONS: usize = 1000;
-/// Time for a running node to finish a deletion, which begins with the stream's name.
-const DELETION_TIME: Duration = Duration::from_secs(2);
+/// Time for a running node to finish an upload, or a deletion, which begins with the stream's name.
+const SETTLING_TIME: Duration = Duration::from_secs(2);
 
 /// The result of comparing a database with the write-ahead logs.
 #[derive(Debug)]
@@ -39,6 +39,8 @@ pub(crate) struct WalComparison {
     pub(crate) nodes: Vec<NodeId>,
     /// How many objects were not read, because the cluster is running.
     pub(crate) skipped: u64,
+    /// A message for each log that its node cannot recover in full.
+    pub(crate) damage: Vec<String>,
     /// The streams that would lose records, and when the last was written, by the store's clock.
     pub(crate) at_risk: BTreeMap<StreamId, i64>,
 }
@@ -77,18 +79,29 @@ pub(crate) async fn compare_wal(
     for listing in listings {
         logs.extend(NodeLog::read(wal, &listing, limit, state).await?);
     }
+    let mut damage = Vec::new();
+    for log in logs.iter().filter(|log| !log.damage.is_empty()) {
+        clock(wal).sleep(SETTLING_TIME).await;
+        damage.extend(log.lasting_damage(wal, limit, state).await?);
+    }
 
     let mut at_risk = streams_at_risk(&logs, &uploads, state);
-    for delay in [Duration::ZERO, DELETION_TIME] {
+    for delay in [Duration::ZERO, SETTLING_TIME] {
         if !at_risk.is_empty() {
             clock(data).sleep(delay).await;
             let remaining = streams_at_risk(&logs, &uploads, &reader.view().await?.state);
             at_risk.retain(|stream, _| remaining.contains_key(stream));
         }
     }
+    let is_unexplained = at_risk.is_empty() && damage.is_empty();
+    if is_unexplained && logs.iter().any(|log| log.missing_start(state).is_some()) {
+        let latest = reader.view().await?.state;
+        damage.extend(logs.iter().filter_map(|log| log.missing_start(&latest)));
+    }
     Ok(WalComparison {
         nodes: logs.iter().map(|log| log.node).collect(),
         skipped: logs.iter().map(|log| log.skipped as u64).sum(),
+        damage,
         at_risk,
     })
 }
@@ -148,7 +161,8 @@ struct NodeLog {
     epoch: i64,
     /// How many of its oldest objects were not read.
     skipped: usize,
-    is_damaged: bool,
+    /// A message for each object that was missing or unreadable.
+    damage: Vec<String>,
     first_offsets: BTreeMap<StreamId, u64>,
     /// Each stream's last recoverable records, with the stream's epoch.
     last_records: BTreeMap<StreamId, (i64, Records)>,
@@ -189,10 +203,40 @@ impl NodeLog {
             node: process.node,
             epoch: process.epoch,
             skipped,
-            is_damaged: !wal.warnings.is_empty(),
+            damage: wal.warnings,
             first_offsets,
             last_records,
         }))
+    }
+
+    /// Damage that a second reading finds too. A trim or an upload in progress looks like damage once.
+    async fn lasting_damage(
+        &self,
+        store: &Store,
+        limit: usize,
+        state: &State,
+    ) -> Result<Option<String>, Error> {
+        let listing = list(store, wal_prefix(self.node.0)).await?;
+        let Some(again) = Self::read(store, &listing, limit, state).await? else {
+            return Ok(None);
+        };
+        Ok(again.damage.into_iter().find(|it| self.damage.contains(it)))
+    }
+
+    /// Describes a gap between an open stream's committed records and its first in the log.
+    fn missing_start(&self, state: &State) -> Option<String> {
+        if self.skipped > 0 {
+            return None;
+        }
+        self.first_offsets.iter().find_map(|(&stream, &first)| {
+            let row = state.stream(stream)?;
+            (self.has_open(row) && first > row.end_offset).then(|| {
+                format!(
+                    "offsets [{}, {first}) of stream {stream} are neither committed nor in the write-ahead log of node {}",
+                    row.end_offset, self.node
+                )
+            })
+        })
     }
 
     fn has_open(&self, row: Stream) -> bool {
@@ -223,7 +267,7 @@ impl NodeLog {
         let is_superseded = state
             .node(self.node)
             .is_some_and(|it| it.epoch > self.epoch);
-        if self.skipped > 0 || self.is_damaged || is_superseded {
+        if self.skipped > 0 || !self.damage.is_empty() || is_superseded {
             return Vec::new();
         }
         let is_trimmed = |records: &Records| {
@@ -239,5 +283,44 @@ impl NodeLog {
             .map(|&(_, records)| records)
             .filter(is_trimmed)
             .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::sync::Arc;
+
+    use aedile_clock::SystemClock;
+    use aedile_storage::StoreOptions;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn object_that_has_been_trimmed_is_not_damage() -> Result<(), Box<dyn std::error::Error>>
+    {
+        let root = tempfile::tempdir()?;
+        let folder = root
+            .path()
+            .join("C4CA4238A0B923820DCC509A6F75849B/_kafka_picomq/1/1/wal");
+        fs::create_dir_all(&folder)?;
+        fs::write(folder.join("0-10"), "unreadable")?;
+        let uri = format!("-2@file://{}", root.path().display()).parse()?;
+        let store = Store::open(&uri, StoreOptions::default(), Arc::new(SystemClock))?;
+        let state = State::default();
+        let listing = list(&store, wal_prefix(1)).await?;
+        let log = NodeLog::read(&store, &listing, usize::MAX, &state)
+            .await?
+            .expect("a log");
+        assert!(
+            log.lasting_damage(&store, usize::MAX, &state)
+                .await?
+                .is_some()
+        );
+
+        // A busy node can trim during both readings, but not the same object.
+        fs::rename(folder.join("0-10"), folder.join("10-20"))?;
+        assert_eq!(log.lasting_damage(&store, usize::MAX, &state).await?, None);
+        Ok(())
     }
 }
