@@ -53,7 +53,7 @@ fn archived(cluster: &Picomq) -> Vec<PathBuf> {
     keys.map(|key| archive(cluster).join(key)).collect()
 }
 
-fn read(cluster: &Picomq, state: &State, stream: StreamId) -> Vec<records::Batch> {
+pub(crate) fn read(cluster: &Picomq, state: &State, stream: StreamId) -> Vec<records::Batch> {
     records::read(state, stream, 0, &|id| fs::read(cluster.path(id)).ok())
 }
 

@@ -3,24 +3,26 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use aedile_state::Command;
+use aedile_state::{Command, StreamId};
 use aedile_tests_support::databases::Kind;
 use aedile_tests_support::inspect;
 use aedile_tests_support::picomq::{Picomq, assert_contains};
+use serde_json::json;
 
-use crate::recovery::{assert_nothing_is_lost, lost, restart};
+use crate::recovery::{assert_nothing_is_lost, lost, read, restart};
 
 const HOLD_LEASE: &str = "UPDATE meta_lease SET holder = 'node', expires_at_ms = 9000000000000";
 
-/// A cluster with a current database, and an object from the middle of its log.
+/// A cluster with a current database, and the log object with offsets [10, 20) of stream 6's 40.
 async fn restored() -> (Picomq, PathBuf) {
     let cluster = lost(Kind::Sqlite).await;
     cluster.aedile(0, "restore --yes");
     let objects = cluster.dir().join("objects");
     let keys = inspect::files(&objects).into_keys();
-    let key = keys.filter(|key| key.contains("/wal/")).nth_back(3);
+    let key = keys.filter(|key| key.contains("/wal/")).nth_back(2);
     (cluster, objects.join(key.unwrap()))
 }
 
@@ -47,6 +49,13 @@ async fn write_ahead_log_is_read_from_its_own_store() {
     let text = cluster.aedile(5, &format!("{check} {partial}"));
     assert_contains(&text, "does not account for records of");
     cluster.aedile(5, &format!("check --wal -3@file://DIR/typo {partial}"));
+    cluster.aedile(
+        5,
+        &format!("store confirm --wal -3@file://DIR/typo {partial}"),
+    );
+    cluster.aedile(5, &format!("{check} {partial}"));
+    let text = cluster.aedile(0, &format!("store confirm {partial}"));
+    assert_contains(&text, "no write-ahead log to compare");
     let confirm = format!("store confirm --wal -3@file://DIR/wal {partial}");
     assert_contains(&cluster.aedile(0, &confirm), "has given them up");
 
@@ -77,8 +86,8 @@ async fn damaged_or_missing_object_is_reported_until_it_is_put_back() {
     let bytes = fs::read(&object).unwrap();
 
     fs::write(&object, &bytes[..bytes.len() - 1]).unwrap();
-    let text = cluster.aedile(0, "check");
-    assert_contains(&text, "it is damaged");
+    let text = cluster.aedile(5, "check");
+    assert_contains(&text, "its node cannot start");
     assert!(!text.contains("no sign of lost rows"), "{text}");
 
     // Aedile can hold the lease while PicoMQ is stopped.
@@ -86,11 +95,78 @@ async fn damaged_or_missing_object_is_reported_until_it_is_put_back() {
     fs::remove_file(&object).unwrap();
     assert_contains(
         &cluster.aedile(0, "check"),
-        "it does not follow the object before it",
+        &format!("{} is missing", object.file_name().unwrap().display()),
     );
 
     fs::write(&object, bytes).unwrap();
     assert_contains(&cluster.aedile(0, "check"), "no sign of lost rows");
+}
+
+fn last_beside(object: &Path) -> PathBuf {
+    let folder = fs::read_dir(object.parent().unwrap()).unwrap();
+    folder.map(|entry| entry.unwrap().path()).max().unwrap()
+}
+
+/// The offsets of stream 6's original records that data objects hold.
+async fn committed(cluster: &mut Picomq) -> Vec<u64> {
+    let state = cluster.state().await;
+    let batches = read(cluster, &state, StreamId(6));
+    let text = String::from_iter(
+        batches
+            .iter()
+            .map(|it| String::from_utf8_lossy(&it.payload)),
+    );
+    (0..40)
+        .filter(|at| text.contains(&format!("rec/walonly-{at}-end")))
+        .collect()
+}
+
+#[tokio::test]
+async fn records_after_a_deleted_object_are_restored() {
+    let (mut cluster, object) = restored().await;
+    fs::remove_file(&object).unwrap();
+    let last = last_beside(&object);
+    let last = fs::File::open(last).unwrap();
+    let written = last.metadata().unwrap().modified().unwrap();
+    last.set_modified(written + Duration::from_secs(61))
+        .unwrap();
+
+    assert_contains(&cluster.aedile(5, "check"), "discards the later records");
+    assert_eq!(cluster.json("restore")["needs_accept_loss"], json!(true));
+    cluster.aedile(0, "restore --yes --accept-loss");
+    assert_eq!(
+        committed(&mut cluster).await,
+        Vec::from_iter((0..10).chain(20..40))
+    );
+    assert_contains(&cluster.aedile(0, "check"), "no sign of lost rows");
+}
+
+#[tokio::test]
+async fn gap_near_the_end_is_taken_for_a_crash_until_the_object_is_created() {
+    let (mut cluster, object) = restored().await;
+    fs::remove_file(&object).unwrap();
+    assert_eq!(cluster.json("restore")["needs_accept_loss"], json!(false));
+
+    fs::write(&object, []).unwrap();
+    let text = cluster.aedile(0, "restore --yes --accept-loss");
+    assert_contains(&text, "move it out of the store");
+    cluster.aedile(5, "check");
+    fs::remove_file(&object).unwrap();
+    cluster.aedile(0, "check");
+    cluster.aedile(0, "restore --yes --accept-loss");
+    assert_eq!(
+        committed(&mut cluster).await,
+        Vec::from_iter((0..10).chain(20..40))
+    );
+}
+
+#[tokio::test]
+async fn intact_records_of_a_damaged_object_are_copied() {
+    let (mut cluster, object) = restored().await;
+    let last = last_beside(&object);
+    fs::write(&last, [fs::read(&last).unwrap(), b"torn".to_vec()].concat()).unwrap();
+    cluster.aedile(0, "restore --yes --accept-loss");
+    assert_eq!(committed(&mut cluster).await, Vec::from_iter(0..40));
 }
 
 #[tokio::test]
@@ -103,7 +179,7 @@ async fn missing_start_is_reported() {
             fs::remove_file(path).unwrap();
         }
     }
-    assert_contains(&cluster.aedile(0, "check"), "neither committed nor in");
+    assert_contains(&cluster.aedile(5, "check"), "neither committed nor in");
 }
 
 #[tokio::test]

@@ -13,8 +13,8 @@ use crate::{Cluster, Error, ErrorKind, describe, format};
 const TOPIC: &str = "wal";
 const AFTER_FAILOVER: &str = "if the database may have lost commits, stop every node and run \
     `aedile restore` before you start PicoMQ";
-const AFTER_DAMAGE: &str = "before that node starts, put back any damaged or deleted object, then \
-    preview `aedile restore`. A crash can also leave a gap, after which nothing was acknowledged";
+const AFTER_DAMAGE: &str = "before you start PicoMQ, put back any damaged or deleted object. Without \
+    a copy, run `aedile restore`, with the same --wal if PicoMQ has one";
 const SAME_VALUE: &str = "if PicoMQ has --wal, pass the same value";
 
 /// `uri` is the log's own store, if it has one.
@@ -44,22 +44,27 @@ pub(super) async fn check(
     }
 }
 
-/// Logs what the check finds, unless it passes.
-pub(crate) async fn log_problems(cluster: &Cluster, state: &State, store: &Store) {
+/// Logs what the check finds, unless it has read a log and passes.
+pub(crate) async fn log_problems(cluster: &Cluster, state: &State, data: &Store, wal: &Store) {
+    let comparing = async {
+        let reader = cluster.reader().await?;
+        let result = Box::pin(compare_wal(data, wal, &reader, state)).await;
+        reader.close().await;
+        result
+    };
     let mut findings = Findings::default();
-    match cluster.reader().await {
-        Ok(reader) => {
-            check(cluster.wal.as_ref(), &reader, state, store, &mut findings).await;
-            reader.close().await;
-        }
-        Err(error) => report_not_compared(&error.into(), &mut findings),
+    match comparing.await {
+        Ok(comparison) if !comparison.nodes.is_empty() => report(&comparison, state, &mut findings),
+        Ok(_) => findings.warn(TOPIC, "no write-ahead log to compare", SAME_VALUE),
+        Err(error) => report_not_compared(&error, &mut findings),
     }
     for finding in findings.0.iter().filter(|it| it.severity != Severity::Ok) {
         tracing::warn!("{}; {}", finding.text, finding.fix);
     }
 }
 
-async fn open(uri: Option<&StorageUri>, data: &Store) -> Result<Store, StorageError> {
+/// Opens the log's store, which is `data` unless it has its own.
+pub(crate) async fn open(uri: Option<&StorageUri>, data: &Store) -> Result<Store, StorageError> {
     let Some(uri) = uri else {
         return Ok(data.clone());
     };
@@ -77,11 +82,15 @@ fn report(comparison: &WalComparison, state: &State, findings: &mut Findings) {
     let WalComparison {
         nodes,
         skipped,
-        damage,
+        defects,
         at_risk,
     } = comparison;
-    for text in damage {
-        findings.warn(TOPIC, text.clone(), AFTER_DAMAGE);
+    for defect in defects {
+        if defect.may_be_harmless() {
+            findings.warn(TOPIC, defect.to_string(), AFTER_DAMAGE);
+        } else {
+            findings.fail(TOPIC, ErrorKind::Storage, defect.to_string(), AFTER_DAMAGE);
+        }
     }
     if let Some((stream, &written)) = at_risk.iter().max_by_key(|(_, written)| **written) {
         let text = format!(
@@ -93,7 +102,8 @@ fn report(comparison: &WalComparison, state: &State, findings: &mut Findings) {
             let fix = "`aedile store confirm` has given them up. To keep them, run `aedile restore` before you start PicoMQ";
             findings.warn(TOPIC, text, fix);
         } else {
-            findings.fail(TOPIC, ErrorKind::Storage, text, RESTORE_FIRST);
+            let fix = format!("{RESTORE_FIRST}; {SAME_VALUE}");
+            findings.fail(TOPIC, ErrorKind::Storage, text, &fix);
         }
     } else if *skipped > 0 {
         let text = format!(
@@ -101,7 +111,7 @@ fn report(comparison: &WalComparison, state: &State, findings: &mut Findings) {
             format::count(*skipped, "older object")
         );
         findings.warn(TOPIC, text, AFTER_FAILOVER);
-    } else if damage.is_empty() {
+    } else if defects.is_empty() {
         let nodes = Vec::from_iter(nodes.iter().map(|node| format!("node {node}")));
         let text = format!(
             "no sign of lost rows in the write-ahead log of {}",

@@ -16,6 +16,7 @@ impl Controls<'_> {
             return Err(Error::NoStorage);
         };
         let store = cluster.store()?;
+        let wal = check::wal::open(cluster.wal.as_ref(), &store).await?;
         let mut request = ConfirmStore::default();
         request.who = self.author.who.clone();
         request.why = self.author.why.clone();
@@ -24,7 +25,7 @@ impl Controls<'_> {
         let result = confirm_store(&log, &store, request).await;
         let view = log.view();
         let confirmation = self.close(&log, result.map_err(Error::from)).await?;
-        check::wal::log_problems(cluster, &view.state, &store).await;
+        check::wal::log_problems(cluster, &view.state, &store, &wal).await;
         Ok(confirmation)
     }
 

@@ -294,13 +294,10 @@ impl Evidence {
     }
 
     fn warn(&mut self, fork: Option<Fork>) {
-        for warnings in [
-            &mut self.origin.warnings,
-            &mut self.survey.warnings,
-            &mut self.wal.warnings,
-        ] {
-            self.warnings.append(warnings);
-        }
+        self.warnings.append(&mut self.origin.warnings);
+        self.warnings.append(&mut self.survey.warnings);
+        self.warnings
+            .extend(self.wal.defects.iter().map(ToString::to_string));
         let mut restarts = self.wal.processes();
         restarts.retain(|it, _| {
             it.is_newer_than(&self.origin.latest) && self.origin.source != Base::Bucket

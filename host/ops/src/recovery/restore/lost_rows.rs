@@ -15,6 +15,7 @@ use aedile_storage::internal::{Layout, clock, wal_prefix};
 use aedile_storage::{StorageError, Store};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
+use super::defect::Defect;
 use super::rebuild::STREAM_MARGIN;
 use super::survey::{Object, layouts};
 use super::versions::Version;
@@ -39,8 +40,8 @@ pub(crate) struct WalComparison {
     pub(crate) nodes: Vec<NodeId>,
     /// How many objects were not read, because the cluster is running.
     pub(crate) skipped: u64,
-    /// A message for each log that its node cannot recover in full.
-    pub(crate) damage: Vec<String>,
+    /// Why nodes cannot recover their logs in full.
+    pub(crate) defects: Vec<Defect>,
     /// The streams that would lose records, and when the last was written, by the store's clock.
     pub(crate) at_risk: BTreeMap<StreamId, i64>,
 }
@@ -79,10 +80,10 @@ pub(crate) async fn compare_wal(
     for listing in listings {
         logs.extend(NodeLog::read(wal, &listing, limit, state).await?);
     }
-    let mut damage = Vec::new();
-    for log in logs.iter().filter(|log| !log.damage.is_empty()) {
+    let mut defects = Vec::new();
+    for log in logs.iter().filter(|log| !log.defects.is_empty()) {
         clock(wal).sleep(SETTLING_TIME).await;
-        damage.extend(log.lasting_damage(wal, limit, state).await?);
+        defects.extend(log.lasting_defect(wal, limit, state).await?);
     }
 
     let mut at_risk = streams_at_risk(&logs, &uploads, state);
@@ -93,15 +94,15 @@ pub(crate) async fn compare_wal(
             at_risk.retain(|stream, _| remaining.contains_key(stream));
         }
     }
-    let is_unexplained = at_risk.is_empty() && damage.is_empty();
+    let is_unexplained = at_risk.is_empty() && defects.iter().all(Defect::may_be_harmless);
     if is_unexplained && logs.iter().any(|log| log.missing_start(state).is_some()) {
         let latest = reader.view().await?.state;
-        damage.extend(logs.iter().filter_map(|log| log.missing_start(&latest)));
+        defects.extend(logs.iter().filter_map(|log| log.missing_start(&latest)));
     }
     Ok(WalComparison {
         nodes: logs.iter().map(|log| log.node).collect(),
         skipped: logs.iter().map(|log| log.skipped as u64).sum(),
-        damage,
+        defects,
         at_risk,
     })
 }
@@ -161,8 +162,9 @@ struct NodeLog {
     epoch: i64,
     /// How many of its oldest objects were not read.
     skipped: usize,
-    /// A message for each object that was missing or unreadable.
-    damage: Vec<String>,
+    defects: Vec<Defect>,
+    /// Whether it has uncommitted records that its node would not reach.
+    has_unreachable: bool,
     first_offsets: BTreeMap<StreamId, u64>,
     /// Each stream's last recoverable records, with the stream's epoch.
     last_records: BTreeMap<StreamId, (i64, Records)>,
@@ -185,11 +187,17 @@ impl NodeLog {
         wal.objects.drain(..skipped);
         let mut first_offsets = BTreeMap::new();
         let mut last_records = BTreeMap::new();
+        let mut has_unreachable = false;
         wal.scan(store, None, &mut |record| {
             let entry = record.block.entry;
             let stream = StreamId(entry.stream);
             first_offsets.entry(stream).or_insert(entry.offsets.start);
-            if record.fate == Fate::Recoverable {
+            if record.fate == Fate::Unreachable {
+                has_unreachable |= match state.stream(stream) {
+                    Some(row) => entry.offsets.end > row.end_offset,
+                    None => stream >= state.next_stream_id(),
+                };
+            } else if record.fate == Fate::Recoverable {
                 let records = Records {
                     written: record.written,
                     stream,
@@ -203,39 +211,41 @@ impl NodeLog {
             node: process.node,
             epoch: process.epoch,
             skipped,
-            damage: wal.warnings,
+            defects: wal.defects,
+            has_unreachable,
             first_offsets,
             last_records,
         }))
     }
 
-    /// Damage that a second reading finds too. A trim or an upload in progress looks like damage once.
-    async fn lasting_damage(
+    /// The worst defect that a second reading finds too. A trim or an upload in progress shows only once.
+    async fn lasting_defect(
         &self,
         store: &Store,
         limit: usize,
         state: &State,
-    ) -> Result<Option<String>, Error> {
+    ) -> Result<Option<Defect>, Error> {
         let listing = list(store, wal_prefix(self.node.0)).await?;
         let Some(again) = Self::read(store, &listing, limit, state).await? else {
             return Ok(None);
         };
-        Ok(again.damage.into_iter().find(|it| self.damage.contains(it)))
+        let is_repaired = |it: &Defect| matches!(it, Defect::Deleted(_)) && !again.has_unreachable;
+        let lasting = again
+            .defects
+            .into_iter()
+            .filter(|it| self.defects.contains(it) && !is_repaired(it));
+        Ok(lasting.min_by_key(Defect::may_be_harmless))
     }
 
-    /// Describes a gap between an open stream's committed records and its first in the log.
-    fn missing_start(&self, state: &State) -> Option<String> {
+    /// A gap between an open stream's committed records and its first in the log.
+    fn missing_start(&self, state: &State) -> Option<Defect> {
         if self.skipped > 0 {
             return None;
         }
         self.first_offsets.iter().find_map(|(&stream, &first)| {
             let row = state.stream(stream)?;
-            (self.has_open(row) && first > row.end_offset).then(|| {
-                format!(
-                    "offsets [{}, {first}) of stream {stream} are neither committed nor in the write-ahead log of node {}",
-                    row.end_offset, self.node
-                )
-            })
+            (self.has_open(row) && first > row.end_offset)
+                .then_some(Defect::MissingStart(stream, row.end_offset..first))
         })
     }
 
@@ -267,7 +277,7 @@ impl NodeLog {
         let is_superseded = state
             .node(self.node)
             .is_some_and(|it| it.epoch > self.epoch);
-        if self.skipped > 0 || !self.damage.is_empty() || is_superseded {
+        if self.skipped > 0 || !self.defects.is_empty() || is_superseded {
             return Vec::new();
         }
         let is_trimmed = |records: &Records| {
@@ -313,14 +323,14 @@ mod tests {
             .await?
             .expect("a log");
         assert!(
-            log.lasting_damage(&store, usize::MAX, &state)
+            log.lasting_defect(&store, usize::MAX, &state)
                 .await?
                 .is_some()
         );
 
         // A busy node can trim during both readings, but not the same object.
         fs::rename(folder.join("0-10"), folder.join("10-20"))?;
-        assert_eq!(log.lasting_damage(&store, usize::MAX, &state).await?, None);
+        assert_eq!(log.lasting_defect(&store, usize::MAX, &state).await?, None);
         Ok(())
     }
 }

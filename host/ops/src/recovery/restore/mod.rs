@@ -6,6 +6,7 @@
 //! the only change to the database is one snapshot, so an interrupted restore can be repeated.
 
 mod base;
+mod defect;
 mod evidence;
 mod fork;
 mod lost_rows;

@@ -10,6 +10,7 @@ use aedile_storage::internal::wal::{self, HEADER_BYTES, split_header};
 use aedile_storage::{KeyKind, StorageError, Store, key_kind};
 use futures_util::{StreamExt as _, stream};
 
+use super::defect::Defect;
 use super::versions::Version;
 use crate::Error;
 use crate::recovery::blocks::Block;
@@ -17,6 +18,8 @@ use crate::recovery::blocks::Block;
 /// Objects have up to 8 MiB by default.
 const CONCURRENCY: usize = 8;
 const PAGE: usize = 10_000;
+/// An upload is not expected to stay unfinished for longer than this while later ones succeed.
+const LONGEST_UPLOAD_MS: i64 = 60_000;
 
 /// One run of a PicoMQ node. By default its epoch is its start time in Unix milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -75,7 +78,7 @@ pub(super) struct Wal {
     pub(super) objects: Vec<Object>,
     /// In the same order, once they have been read.
     pub(super) records: Vec<Record>,
-    pub(super) warnings: Vec<String>,
+    pub(super) defects: Vec<Defect>,
 }
 
 impl Object {
@@ -115,6 +118,12 @@ impl Object {
             .as_deref()
             .and_then(split_header)
             .map_or(-1, |(trimmed, _)| trimmed))
+    }
+
+    /// The key of an object that would fill the log between this one and `next`.
+    fn key_up_to(&self, next: &Self) -> String {
+        let folder = self.version.source.key.trim_end_matches(|it| it != '/');
+        format!("{folder}{}-{}", self.span.end, next.span.start)
     }
 
     fn ends_after(&self, position: i64) -> bool {
@@ -243,7 +252,7 @@ impl Wal {
             read(store, source, 0..source.size)
         });
         let mut reads = reads.buffered(CONCURRENCY);
-        // A node's recovery ends at the first missing or damaged object.
+        // A node's recovery ends at the first missing object. A damaged one must be removed whole.
         let mut is_reachable = true;
         let mut next = None;
         for &Wanted { object, uploaded } in &wanted {
@@ -253,69 +262,64 @@ impl Wal {
                 .transpose()?
                 .flatten()
                 .unwrap_or_default();
+            let mut batches = Vec::new();
+            let is_wanted = |position| position > trimmed || since.is_some();
+            let decoded = wal::read_batches(&bytes, is_wanted, |position, epoch, entry| {
+                batches.push((position, epoch, entry));
+            });
+            if decoded.is_none() {
+                let key = object.version.source.key.clone();
+                if object.ends_after(trimmed) && object.version.is_current() {
+                    self.defects.push(Defect::Damaged(key));
+                } else {
+                    self.defects.push(Defect::DamagedHistory(key));
+                }
+            }
             if object.ends_after(trimmed) {
                 let follows = next
                     .replace(object.span.end)
                     .is_none_or(|at| at == object.span.start);
-                is_reachable &= follows && object.version.is_current();
+                is_reachable &= follows && object.version.is_current() && decoded.is_some();
             }
-            let fate = |position: i64| match position {
-                _ if position <= trimmed && since.is_none() => None,
-                _ if position <= uploaded => Some(Fate::Uploaded),
-                _ if position > trimmed && is_reachable => Some(Fate::Recoverable),
-                _ => Some(Fate::Unreachable),
-            };
-            if Self::decode(object, &bytes, fate, visit).is_none() {
-                self.warn(object, "it is damaged");
-                is_reachable &= !object.ends_after(trimmed);
+            for (position, epoch, entry) in batches {
+                let fate = if position <= uploaded {
+                    Fate::Uploaded
+                } else if position > trimmed && is_reachable {
+                    Fate::Recoverable
+                } else {
+                    Fate::Unreachable
+                };
+                visit(Record {
+                    process: object.process,
+                    written: object.version.written,
+                    epoch,
+                    block: Block {
+                        source: object.version.source.clone(),
+                        entry,
+                    },
+                    fate,
+                });
             }
         }
         Ok(())
     }
 
-    /// One process's objects up to the first that is missing. It acknowledged nothing after that.
+    /// One process's objects up to its first unfinished upload. It acknowledged nothing after that.
     fn acknowledged<'a>(&mut self, log: &[&'a Object], uploaded: i64) -> Vec<&'a Object> {
-        let is_hole = |pair: &[&Object]| {
-            pair[0].span.end != pair[1].span.start && pair[0].ends_after(uploaded)
-        };
-        let Some(last) = log.windows(2).position(is_hole) else {
-            return log.to_vec();
-        };
-        self.warn(log[last + 1], "it does not follow the object before it");
-        log[..=last].to_vec()
-    }
-
-    fn warn(&mut self, object: &Object, reason: &str) {
-        self.warnings.push(format!(
-            "node {} cannot recover its write-ahead log from {} on: {reason}",
-            object.process.node,
-            object.version.source.key.escape_debug()
-        ));
-    }
-
-    /// Visits those of an object's records whose position has a fate. `None` at the first damage.
-    fn decode(
-        object: &Object,
-        bytes: &[u8],
-        fate: impl Fn(i64) -> Option<Fate>,
-        visit: &mut Visit<'_>,
-    ) -> Option<()> {
-        let is_wanted = |position| fate(position).is_some();
-        wal::read_batches(bytes, is_wanted, |position, epoch, entry| {
-            let Some(fate) = fate(position) else {
-                return;
-            };
-            visit(Record {
-                process: object.process,
-                written: object.version.written,
-                epoch,
-                block: Block {
-                    source: object.version.source.clone(),
-                    entry,
-                },
-                fate,
-            });
-        })
+        for (at, pair) in log.windows(2).enumerate() {
+            let (before, after) = (pair[0], pair[1]);
+            if before.span.end == after.span.start || !before.ends_after(uploaded) {
+                continue;
+            }
+            let key = before.key_up_to(after);
+            let last_write = log[log.len() - 1].version.written;
+            if last_write - after.version.written <= LONGEST_UPLOAD_MS {
+                self.defects.push(Defect::Unfinished(key));
+                return log[..=at].to_vec();
+            }
+            self.defects.push(Defect::Deleted(key));
+        }
+        log.to_vec()
     }
 }
 

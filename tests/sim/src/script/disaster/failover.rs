@@ -5,7 +5,7 @@ use aedile_ops::check::{self, Finding, NodeSettings, Severity};
 use super::Scenario;
 
 impl Scenario {
-    fn check(&mut self) -> Vec<Finding> {
+    pub(super) fn check(&mut self) -> Vec<Finding> {
         self.command(async |cluster| {
             let mut node = NodeSettings::default();
             node.url = Some(cluster.url);

@@ -5,6 +5,7 @@
 mod failover;
 mod formats;
 mod ledger;
+mod log_damage;
 mod picomq;
 
 use std::sync::mpsc;
@@ -31,7 +32,7 @@ const ROUNDS: usize = 3;
 const CHAINS: &str = "aedile/backup/0";
 
 /// The events that a long campaign must include.
-pub(crate) const KINDS: [&str; 14] = [
+pub(crate) const KINDS: [&str; 16] = [
     "Aedile ran on a fork",
     "Aedile was reinstalled",
     "PicoMQ took writes on the wrong database",
@@ -39,6 +40,8 @@ pub(crate) const KINDS: [&str; 14] = [
     "a damaged chain was restored",
     "a fork was set aside",
     "a forked database was replaced",
+    "a log object was damaged",
+    "a log object was deleted",
     "a mistake was undone",
     "a restore was rehearsed",
     "an object was lost",
@@ -330,10 +333,11 @@ impl Scenario {
         }
         let mut request = Restore::default();
         request.write = true;
-        let loss = match self.random.below(10) {
+        let loss = match self.random.below(11) {
             0 | 1 => self.mistake(&mut request),
             2 => self.lose_object(),
             3..=6 => self.lose_database(Default::default(), &mut request),
+            7 => self.lose_log_object(),
             _ => self.lose_database(dump, &mut request),
         };
         let report = self.restore(&request).or_else(|error| {

@@ -251,6 +251,19 @@ impl Picomq {
         batches
     }
 
+    /// Makes a node's recovery end before the object that has this batch, and returns its key.
+    pub(super) fn cut_log_at(&mut self, payload: &[u8]) -> String {
+        let rest = self.logs.values_mut().find_map(|log| {
+            let at = log.iter().position(|it| it.batch.payload == payload)?;
+            Some(&mut log[at..])
+        });
+        let rest = rest.expect("a logged batch");
+        for object in rest.iter_mut() {
+            object.batch.stream = u64::MAX;
+        }
+        rest[0].key()
+    }
+
     /// Appends and acknowledges a batch. A closed stream is opened on `node`.
     pub(super) fn append(
         &mut self,
