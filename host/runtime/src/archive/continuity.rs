@@ -72,7 +72,14 @@ impl History {
         view: &View,
         other: &Self,
     ) -> Result<Self, LogError> {
-        let mut history = Self::new(view.state.clone(), view.index);
+        // Dialects destroy different objects, so only states of one dialect are comparable.
+        let dialect = other.state.dialect();
+        let state = if view.state.is_ambiguous() && view.state.candidates().contains(dialect) {
+            view.state.under(dialect)
+        } else {
+            view.state.clone()
+        };
+        let mut history = Self::new(state, view.index);
         let ends = other.rows.keys().next().zip(other.rows.keys().next_back());
         if let Some((&first, &last)) = ends {
             let rows = catalog.rows(first, last).await?.into_iter();

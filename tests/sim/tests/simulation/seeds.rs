@@ -138,3 +138,10 @@ fn lost_read_of_the_dialect_verification_does_not_stop_reclamation() {
         );
     }
 }
+
+#[test]
+#[ignore = "slow without optimisation"]
+fn undecided_node_continues_an_archive_of_one_dialect() {
+    let plan = Suite::Disasters.plan(482);
+    assert_eq!(Suite::Disasters.run(&plan, false).violation, None);
+}
