@@ -52,6 +52,10 @@ impl State {
 /// Evidence that no commands lead from `earlier` to `later`. Unlike [`State::first_contradiction`],
 /// this also detects a history that has outgrown the other. Linear in the size of the catalog.
 pub fn contradiction(earlier: &State, later: &State) -> Option<String> {
+    // Dialects destroy different objects, so only states of one dialect are comparable.
+    if later.is_ambiguous() && later.candidates().contains(earlier.dialect) {
+        return contradiction(earlier, &later.under(earlier.dialect));
+    }
     if let Some(section) = earlier.first_contradiction(later) {
         return Some(format!("they disagree about the {section}"));
     }

@@ -72,14 +72,7 @@ impl History {
         view: &View,
         other: &Self,
     ) -> Result<Self, LogError> {
-        // Dialects destroy different objects, so only states of one dialect are comparable.
-        let dialect = other.state.dialect();
-        let state = if view.state.is_ambiguous() && view.state.candidates().contains(dialect) {
-            view.state.under(dialect)
-        } else {
-            view.state.clone()
-        };
-        let mut history = Self::new(state, view.index);
+        let mut history = Self::new(view.state.clone(), view.index);
         let ends = other.rows.keys().next().zip(other.rows.keys().next_back());
         if let Some((&first, &last)) = ends {
             let rows = catalog.rows(first, last).await?.into_iter();
