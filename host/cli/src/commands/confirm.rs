@@ -1,7 +1,10 @@
 //! `aedile store confirm` and `aedile clock accept`.
 
+use aedile_ops::describe;
+use aedile_storage::{StorageUri, Store};
+
 use crate::commands::control::author;
-use crate::config::Config;
+use crate::config::{Config, Source};
 use crate::exit::Exit;
 use crate::output::{self, format, progress};
 use crate::{commands, settings};
@@ -12,7 +15,17 @@ pub(crate) async fn store(config: &Config) -> anyhow::Result<Exit> {
     let author = author(config, settings::WHY)?;
     let alias = config.switch(settings::ALIAS)?;
     let mut cluster = commands::recovery::cluster(config)?;
-    cluster.wal = config.wal()?;
+    cluster.wal = match reachable_wal(config).await {
+        // The comparison only informs, so a value from the environment cannot prevent a confirmation.
+        Err(error) if config.source(settings::WAL) != Some(&Source::Flag) => {
+            tracing::warn!(
+                "ignoring the write-ahead log's store: {}",
+                describe(&*error)
+            );
+            None
+        }
+        result => result?,
+    };
     let controls = cluster.controls(&author);
     let confirming = controls.confirm_store(alias);
     let confirmed = progress::during(&cluster.clock, "listing", confirming, || None).await?;
@@ -40,6 +53,15 @@ pub(crate) async fn store(config: &Config) -> anyhow::Result<Exit> {
         ));
     }
     Ok(Exit::Ok)
+}
+
+async fn reachable_wal(config: &Config) -> anyhow::Result<Option<StorageUri>> {
+    let wal = config.wal()?;
+    if let Some(uri) = &wal {
+        let store = Store::open(uri, config.store(), commands::clock())?;
+        store.check().await?;
+    }
+    Ok(wal)
 }
 
 #[derive(serde::Serialize)]
