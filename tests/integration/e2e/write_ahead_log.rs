@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use aedile_state::{Command, StreamId};
 use aedile_tests_support::databases::Kind;
-use aedile_tests_support::inspect;
 use aedile_tests_support::picomq::{Picomq, assert_contains};
+use aedile_tests_support::{binary, inspect};
 use serde_json::json;
 
 use crate::recovery::{assert_nothing_is_lost, lost, read, restart};
@@ -62,6 +62,24 @@ async fn write_ahead_log_is_read_from_its_own_store() {
     let report = cluster.json("restore --yes --wal -3@file://DIR/wal");
     assert_nothing_is_lost(&mut cluster, &report).await;
     assert_contains(&cluster.aedile(0, check), "no sign of lost rows");
+}
+
+#[tokio::test]
+async fn unusable_store_in_the_environment_does_not_prevent_a_confirmation() {
+    let (cluster, _) = restored().await;
+    let missing = format!("-3@file://{}/missing", cluster.dir().display());
+    for wal in [&missing, "nonsense://user:hunter2@bucket"] {
+        let variables = [
+            ("AEDILE_META_URL", &*cluster.url()),
+            ("AEDILE_STORAGE", &*cluster.storage()),
+            ("PICO_WAL", wal),
+        ];
+        let output = binary::run_with(&["store", "confirm"], &variables);
+        let text = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{text}");
+        assert_contains(&text, "ignoring the write-ahead log's store");
+        assert!(!text.contains("hunter2"), "{text}");
+    }
 }
 
 #[tokio::test]
@@ -163,8 +181,23 @@ async fn gap_near_the_end_is_taken_for_a_crash_until_the_object_is_created() {
 #[tokio::test]
 async fn intact_records_of_a_damaged_object_are_copied() {
     let (mut cluster, object) = restored().await;
+    let mut bytes = fs::read(&object).unwrap();
+    bytes[..4].fill(0);
+    fs::write(&object, bytes).unwrap();
     let last = last_beside(&object);
     fs::write(&last, [fs::read(&last).unwrap(), b"torn".to_vec()].concat()).unwrap();
+    cluster.aedile(0, "restore --yes --accept-loss");
+    assert_eq!(committed(&mut cluster).await, Vec::from_iter(0..40));
+}
+
+#[tokio::test]
+async fn impossible_trim_position_does_not_hide_the_log() {
+    let (mut cluster, object) = restored().await;
+    let last = last_beside(&object);
+    let mut bytes = fs::read(&last).unwrap();
+    bytes[40] = 0x7F;
+    fs::write(&last, bytes).unwrap();
+    assert_contains(&cluster.aedile(5, "check"), "is damaged");
     cluster.aedile(0, "restore --yes --accept-loss");
     assert_eq!(committed(&mut cluster).await, Vec::from_iter(0..40));
 }

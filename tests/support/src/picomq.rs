@@ -271,7 +271,8 @@ impl Picomq {
         self.database.url()
     }
 
-    pub(crate) fn storage(&self) -> String {
+    /// The value of `--storage`.
+    pub fn storage(&self) -> String {
         format!("-2@file://{}/objects", self.dir().display())
     }
 

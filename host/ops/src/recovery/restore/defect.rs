@@ -32,8 +32,8 @@ impl fmt::Display for Defect {
         match self {
             Self::Damaged(key) => write!(
                 out,
-                "{} is damaged, so its node cannot start. Replace it with an intact copy, or move \
-                 it out of the store after a restore has copied the remaining records",
+                "{} is damaged, so its node cannot start or would lose records. Replace it with an intact \
+                 copy, or move it out of the store after a restore has copied the remaining records",
                 key.escape_debug()
             ),
             Self::DamagedHistory(key) => write!(

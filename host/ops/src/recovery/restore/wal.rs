@@ -114,10 +114,13 @@ impl Object {
     async fn trimmed(&self, store: &Store) -> Result<i64, Error> {
         let source = &self.version.source;
         let head = read(store, source, 0..source.size.min(HEADER_BYTES)).await?;
-        Ok(head
-            .as_deref()
-            .and_then(split_header)
-            .map_or(-1, |(trimmed, _)| trimmed))
+        Ok(head.and_then(|it| self.trim_position(&it)).unwrap_or(-1))
+    }
+
+    /// The header has no checksum, but a node cannot have trimmed what it had not yet written.
+    fn trim_position(&self, bytes: &[u8]) -> Option<i64> {
+        let (trimmed, _) = split_header(bytes)?;
+        (trimmed <= self.span.end.cast_signed()).then_some(trimmed)
     }
 
     /// The key of an object that would fill the log between this one and `next`.
@@ -264,10 +267,10 @@ impl Wal {
                 .unwrap_or_default();
             let mut batches = Vec::new();
             let is_wanted = |position| position > trimmed || since.is_some();
-            let decoded = wal::read_batches(&bytes, is_wanted, |position, epoch, entry| {
-                batches.push((position, epoch, entry));
-            });
-            if decoded.is_none() {
+            let keep = |position, epoch, entry| batches.push((position, epoch, entry));
+            let is_intact = wal::read_batches(&bytes, object.span.start, is_wanted, keep)
+                && object.trim_position(&bytes).is_some();
+            if !is_intact {
                 let key = object.version.source.key.clone();
                 if object.ends_after(trimmed) && object.version.is_current() {
                     self.defects.push(Defect::Damaged(key));
@@ -279,7 +282,7 @@ impl Wal {
                 let follows = next
                     .replace(object.span.end)
                     .is_none_or(|at| at == object.span.start);
-                is_reachable &= follows && object.version.is_current() && decoded.is_some();
+                is_reachable &= follows && object.version.is_current() && is_intact;
             }
             for (position, epoch, entry) in batches {
                 let fate = if position <= uploaded {
