@@ -166,8 +166,17 @@ async fn gap_near_the_end_is_taken_for_a_crash_until_the_object_is_created() {
     assert_eq!(cluster.json("restore")["needs_accept_loss"], json!(false));
 
     fs::write(&object, []).unwrap();
-    let text = cluster.aedile(0, "restore --yes --accept-loss");
-    assert_contains(&text, "move it out of the store");
+    let name = object.file_name().unwrap().display();
+    for _ in 0..2 {
+        let text = cluster.aedile(0, "restore --yes --accept-loss");
+        assert_contains(&text, "may have destroyed a stream's newest records");
+        assert_contains(
+            &text,
+            &format!("{name} out of the store. After that, start"),
+        );
+    }
+    let preview = cluster.aedile(0, "restore --meta-url sqlite:DIR/empty.db");
+    assert_contains(&preview, "[10, 20)");
     cluster.aedile(5, "check");
     fs::remove_file(&object).unwrap();
     cluster.aedile(0, "check");

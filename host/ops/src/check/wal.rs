@@ -13,8 +13,9 @@ use crate::{Cluster, Error, ErrorKind, describe, format};
 const TOPIC: &str = "wal";
 const AFTER_FAILOVER: &str = "if the database may have lost commits, stop every node and run \
     `aedile restore` before you start PicoMQ";
-const AFTER_DAMAGE: &str = "before you start PicoMQ, put back any damaged or deleted object. Without \
-    a copy, run `aedile restore`, with the same --wal if PicoMQ has one";
+const AFTER_DAMAGE: &str = "before you start PicoMQ, put back an intact copy. Without one, run \
+    `aedile restore`, with the same --wal if PicoMQ has one, and do what its last line says";
+const UNLESS_EXPLAINED: &str = "do not start PicoMQ until you know why it is missing";
 const SAME_VALUE: &str = "if PicoMQ has --wal, pass the same value";
 
 /// `uri` is the log's own store, if it has one.
@@ -87,7 +88,7 @@ fn report(comparison: &WalComparison, state: &State, findings: &mut Findings) {
     } = comparison;
     for defect in defects {
         if defect.may_be_harmless() {
-            findings.warn(TOPIC, defect.to_string(), AFTER_DAMAGE);
+            findings.warn(TOPIC, defect.to_string(), UNLESS_EXPLAINED);
         } else {
             findings.fail(TOPIC, ErrorKind::Storage, defect.to_string(), AFTER_DAMAGE);
         }

@@ -11,6 +11,9 @@ use crate::output::table::Table;
 use crate::output::{self, format};
 use crate::settings;
 
+const NEXT_STEPS: &str = "start PicoMQ with the same node ids, then run `aedile backup now`, \
+    rename any /recovered streams and start Aedile";
+
 /// Restores the database, or previews that.
 pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
@@ -148,11 +151,25 @@ fn conclusion(report: &RestoreReport) {
     if let Some(key) = &report.saved {
         output::line(&format!("the replaced state is saved as {key}"));
     }
+    let damaged = report.damaged_wal.join(" and ");
+    if !damaged.is_empty() {
+        let text = "the damage may have destroyed a stream's newest records, which leaves no gap";
+        output::line(&style.bad(text));
+    }
+    if report.outcome == RestoreOutcome::Unchanged {
+        output::line("gaps that an earlier restore has filled are not listed again");
+    }
     output::line(&match report.outcome {
-        RestoreOutcome::Restored => style.good(
-            "restored; unless this is a rehearsal, start PicoMQ with the same node ids, then run \
-             `aedile backup now`, rename any /recovered streams and start Aedile",
-        ),
+        RestoreOutcome::Restored | RestoreOutcome::Unchanged if !damaged.is_empty() => {
+            style.warn(&format!(
+                "the intact records are restored; unless this is a rehearsal, move {} out of the \
+                 store. After that, {NEXT_STEPS}",
+                damaged.escape_debug()
+            ))
+        }
+        RestoreOutcome::Restored => style.good(&format!(
+            "restored; unless this is a rehearsal, {NEXT_STEPS}"
+        )),
         RestoreOutcome::Unchanged => {
             style.good("the database already matches the store; nothing was written")
         }

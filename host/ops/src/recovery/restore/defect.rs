@@ -49,8 +49,9 @@ impl fmt::Display for Defect {
             Self::Unfinished(key) => write!(
                 out,
                 "{} is missing, so the rest of that log is ignored. If a crash interrupted its \
-                 upload, nothing after it was acknowledged. If it was deleted, put it back; without \
-                 a copy, create it empty, so that a restore keeps the later records",
+                 upload, nothing after it was acknowledged. If you moved it out after a restore, \
+                 start PicoMQ. If it was deleted, put it back; without a copy, create it empty, so \
+                 that a restore keeps the later records",
                 key.escape_debug()
             ),
             Self::MissingStart(stream, Range { start, end }) => write!(

@@ -148,6 +148,7 @@ pub(super) fn rebuild(evidence: &Evidence, request: &Restore, context: Context) 
         next_object_id: 0,
         next_stream_id: 0,
         saved: None,
+        damaged_wal: evidence.wal.damaged_keys(),
         warnings: evidence.warnings.clone(),
     };
     // A damaged chain can reach further than the database, which must then supersede it.

@@ -58,6 +58,8 @@ pub struct RestoreReport {
     pub next_stream_id: u64,
     /// The key under which the replaced state was saved.
     pub saved: Option<String>,
+    /// The keys of the write-ahead log objects to move out of the store before PicoMQ starts.
+    pub damaged_wal: Vec<String>,
     /// Damage and anything else that needs attention.
     pub warnings: Vec<String>,
 }

@@ -191,6 +191,15 @@ impl Wal {
             .collect()
     }
 
+    /// The damaged objects that a starting node would read.
+    pub(super) fn damaged_keys(&self) -> Vec<String> {
+        let keys = self.defects.iter().filter_map(|defect| match defect {
+            Defect::Damaged(key) => Some(key.clone()),
+            _ => None,
+        });
+        keys.collect()
+    }
+
     /// Whether the start of every process since this state is visible.
     pub(super) fn is_complete_since(&self, state: &State) -> bool {
         let mut previous: Option<&Object> = None;
