@@ -1,7 +1,7 @@
 # docs/design/testing.md describes each target.
 
 .PHONY: demo test test-all check test-services test-integration test-ecosystem \
-	test-install test-binaries contract-tests process-tests foreground-tests background-tests \
+	test-install test-binaries basic-tests contract-tests process-tests foreground-tests background-tests toy-benchmarks \
 	compute-tests guest-tests advisories chaos simulation conformance plugins generated fuzz mutants bench bench-quick
 
 demo:
@@ -13,16 +13,21 @@ TEST_PROFILE = dev
 # A lint in xtask checks that each test binary is in one of these lists.
 TEST = cargo test --workspace --no-fail-fast --profile $(TEST_PROFILE)
 UNIT = --lib --exclude 'aedile-bench-*'
+# `make test` runs the unit and documentation tests of the host crates.
+WITHOUT_HOST = $(addprefix --exclude ,aedile $(patsubst host/%,aedile-%,$(filter-out host/cli,$(wildcard host/*))))
 BASIC = --test conformance --test engine --test scenarios --test simulation
-COMPUTE = --test bounded --test memory --test repository --test model
+COMPUTE = --test bounded --test memory --test model
+LINTS = --test repository
 CONTRACT = --test contract
 CLI = --test cli
 INTEGRATION = --test isolation --test compile --test admin --test e2e --test service
-SLOW = --test examples --test runs
+SLOW = --test examples
 # Tests that need a server, a tool or optimisation are marked `#[ignore]`. Only `make chaos` runs `chaos::`.
 EVERY = --include-ignored --skip chaos::
 # The modules of `admin` and `e2e` that need a browser or deployment tools.
 ECOSYSTEM = browser:: monitoring:: containers:: install:: schema::generated
+# The simulations whose length `AEDILE_SIM_SEEDS` sets.
+CAMPAIGNS = seeds::random_
 GUESTS = --manifest-path plugins/Cargo.toml
 TARGET_DIR = $(abspath $(or $(CARGO_TARGET_DIR),target))
 BIN_DIR = $(TARGET_DIR)/$(patsubst dev,debug,$(TEST_PROFILE))
@@ -41,9 +46,9 @@ test: export AEDILE_TEST_POSTGRES_URL = unavailable-in-make-test
 test: export AEDILE_TEST_MARIADB_URL = unavailable-in-make-test
 test: export AEDILE_SIM_SEEDS = 4
 test:
-	cargo test --no-fail-fast --profile $(TEST_PROFILE)
+	cargo test --no-fail-fast --profile $(TEST_PROFILE) -- $(addprefix --skip ,$(TEST_SKIP))
 	@echo 'Passed. Left to `make test-all`: PostgreSQL, MariaDB, S3 and registry contracts, end-to-end'
-	@echo 'and API tests, alert rules, model checks, more seeds, guest languages, the browser, packaging and linters.'
+	@echo 'and API tests, alert rules, model checks, more seeds, guest languages, the browser and linters.'
 
 test-all: TEST_PROFILE = thorough
 test-all: export AEDILE_SIM_SEEDS ?= 50
@@ -51,7 +56,6 @@ test-all:
 	@.ci/timing.sh reset
 	$(PHASE) 'install tools' .ci/setup test
 	$(PHASE) compile $(MAKE) test-binaries TEST_PROFILE=$(TEST_PROFILE)
-	MAKEFLAGS= $(PHASE) 'make test' $(MAKE) test TEST_PROFILE=$(TEST_PROFILE)
 	$(PHASE) 'real-time and background work' $(MAKE) test-services TEST_PROFILE=$(TEST_PROFILE)
 
 # Work that only computes runs at the lowest priority while the other tests wait.
@@ -65,20 +69,26 @@ each = status=0; for target in $(2); do \
 
 # The last two share a build directory.
 foreground-tests:
-	$(call each,make,test-integration test-ecosystem guest-tests); exit $$status
+	$(call each,make BESIDE=basic-tests,test-integration test-ecosystem guest-tests); exit $$status
 
 # Unlike the linters, `compute-tests` can use every core once the foreground has finished.
 background-tests:
 	$(call each,nice -n 19 make,check compute-tests) >$(TARGET_DIR)/background.log 2>&1; \
 	cat $(TARGET_DIR)/background.log; exit $$status
 
+# `process-tests` takes longest. The others run beside it, one after another.
 test-integration: test-binaries
 	@.ci/setup test
-	$(REAL_TIME) $(MAKE) --jobs 2 --keep-going --output-sync contract-tests process-tests TEST_PROFILE=$(TEST_PROFILE)
+	$(REAL_TIME) $(MAKE) --jobs 2 --keep-going --output-sync process-tests $(BESIDE) contract-tests TEST_PROFILE=$(TEST_PROFILE)
+
+# `compute-tests` runs the campaigns, with more seeds.
+basic-tests:
+	MAKEFLAGS= $(PHASE) '    make test' make test TEST_SKIP=$(CAMPAIGNS) TEST_PROFILE=$(TEST_PROFILE)
 
 contract-tests:
 	MAKEFLAGS= $(PHASE) '    contracts' $(TEST) $(TIMED) $(BASIC) $(CONTRACT) $(CLI) -- --ignored
-	MAKEFLAGS= $(PHASE) '    units of every package' $(TEST) $(TIMED) $(UNIT) -- $(EVERY)
+	MAKEFLAGS= $(PHASE) '    ignored units' $(TEST) $(TIMED) $(UNIT) -- --ignored
+	MAKEFLAGS= $(PHASE) '    units of the test packages' $(TEST) $(TIMED) $(UNIT) $(WITHOUT_HOST)
 
 process-tests:
 	MAKEFLAGS= $(PHASE) '    API and end-to-end tests' $(TEST) $(TIMED) $(INTEGRATION) -- $(EVERY) $(addprefix --skip ,$(ECOSYSTEM))
@@ -86,17 +96,16 @@ process-tests:
 test-ecosystem: test-binaries
 	@.ci/setup test
 	$(PHASE) '    browser and deployment files' env $(REAL_TIME) $(TEST) $(TIMED) --test admin --test e2e -- $(EVERY) $(ECOSYSTEM)
-	$(PHASE) '    guest languages and benchmarks' env $(REAL_TIME) $(TEST) $(TIMED) $(SLOW) -- $(EVERY)
-	$(PHASE) '    packaging' tests/packages/build.sh
+	$(PHASE) '    guest languages' env $(REAL_TIME) $(TEST) $(TIMED) $(SLOW) -- $(EVERY)
 
 test-binaries:
 	@.ci/setup build
-	$(TEST) --no-run $(UNIT) $(BASIC) $(COMPUTE) $(CONTRACT) $(CLI) $(INTEGRATION) $(SLOW)
+	$(TEST) --no-run $(UNIT) $(BASIC) $(COMPUTE) $(LINTS) $(CONTRACT) $(CLI) $(INTEGRATION) $(SLOW)
 
 compute-tests:
 	$(TEST) $(TIMED) $(COMPUTE)
-	$(TEST) $(TIMED) --test simulation -- seeds::random_
-	$(TEST) --doc
+	$(TEST) $(TIMED) --test simulation -- $(CAMPAIGNS)
+	$(TEST) --doc $(WITHOUT_HOST)
 
 guest-tests:
 	cargo test $(GUESTS) --features kv-ttl/next
@@ -106,6 +115,7 @@ guest-tests:
 	CARGO_TARGET_DIR=$(CURDIR)/target/guests plugins/build.sh --check
 
 test-install:
+	tests/packages/build.sh
 	tests/packages/install.sh
 
 # Fetches the RustSec database, so it is not part of `check`.
@@ -131,7 +141,7 @@ check:
 	cargo deny $(DENY)
 	cargo deny $(GUESTS) $(DENY)
 	.ci/lint/scripts.sh
-	$(TEST) --test repository
+	$(TEST) $(LINTS)
 
 chaos: export AEDILE_CHAOS_SECONDS ?= 300
 chaos: export AEDILE_HANDOVERS ?= 300
@@ -139,13 +149,18 @@ chaos:
 	@.ci/setup test
 	$(TEST) --test e2e -- --include-ignored --nocapture --test-threads 1 chaos:: handovers::
 
-# An injected bug is inert until a test enables it, so one build serves both commands.
-SIMULATE = cargo test --target-dir target/fault-injection --release -p aedile-tests-sim --features mutants
+# Selecting these packages gives the dependencies the same features in `simulation` and `bench`, so
+# they are compiled once.
+OPTIMISED = --release -p aedile -p aedile-tests-bench
+# An injected bug is inert until a test enables it, so one build serves both commands. Only the
+# workspace's crates are compiled with it, beside the copies that `bench` uses.
+SIMULATE = cargo test $(OPTIMISED) -p aedile-tests-sim --features aedile-tests-sim/mutants
 simulation: export AEDILE_SIM_SEEDS ?= 2000
-simulation: export RUSTFLAGS += --cfg aedile_fault_injection
+simulation: export AEDILE_FAULT_INJECTION = 1
+# SUITE=random_commands runs one suite.
 simulation:
 	AEDILE_SIM_SEEDS= $(SIMULATE) --test mutants
-	$(SIMULATE) --test simulation -- --include-ignored --nocapture seeds::
+	$(SIMULATE) --test simulation -- --include-ignored --nocapture seeds::$(SUITE)
 
 conformance:
 	$(TEST) --test conformance -- --nocapture
@@ -166,9 +181,18 @@ fuzz:
 mutants:
 	tests/mutants $(MUTANTS)
 
+# Checks that every benchmark yields its figures, in the build of `make test-all`.
+toy-benchmarks: TEST_PROFILE = thorough
+toy-benchmarks:
+	@.ci/setup test
+	cargo build --workspace --profile $(TEST_PROFILE) --bin aedile --bin xtask
+	$(REAL_TIME) $(TEST) --test runs
+
+# BENCH has the names and flags, such as BENCH='pass --write docs/design/benchmarks.md'.
 bench: BENCH ?= --write docs/design/benchmarks.md
 bench-quick: BENCH ?= --scale quick
+bench-quick: toy-benchmarks
 bench bench-quick:
 	@.ci/setup test
-	cargo build --release -p aedile -p aedile-tests-bench
+	cargo build $(OPTIMISED)
 	AEDILE_TEST_BINARY=$(TARGET_DIR)/release/aedile $(TARGET_DIR)/release/aedile-tests-bench $(BENCH)

@@ -28,6 +28,7 @@ REEXPORTS = [
 ]
 # rustdoc does not say whether an `async fn` is `Send`. All but these are.
 NOT_SEND = {
+    "<aedile_ops::Cluster>::preview_purge",
     "<aedile_ops::Cluster>::purge",
     "<aedile_ops::Cluster>::uninstall",
     "<aedile_runtime::Runtime>::run_until_idle",
@@ -75,6 +76,9 @@ class Crate:
                 if use["is_glob"]:
                     yield from self.walk(item, prefix)
                     continue
+            # Re-exporting a function also lists a private module of the same name.
+            if item and "module" in item["inner"] and item["visibility"] != "public":
+                continue
             yield f"{prefix}::{name}", item
             if item and "module" in item["inner"]:
                 yield from self.walk(item, f"{prefix}::{name}")
@@ -209,7 +213,9 @@ def implementations(crate: Crate, keys: list[int]) -> Iterator[str]:
             names, where = crate.generics(block["generics"])
             types = "".join(f"{name}, " for name in names if name[0] != "'")
             key = (owner, "".join(f"{name}, " for name in names), types, where)
-            traits.setdefault(key, []).append(crate.path(block["trait"]))
+            # A conversion from a type that is not exported cannot be written down.
+            if "<_>" not in (bound := crate.path(block["trait"])):
+                traits.setdefault(key, []).append(bound)
     for (owner, params, types, where), bounds in traits.items():
         required = re.sub(r"&(?!')", "&'static ", " + ".join(bounds)).replace("'_", "'static")
         check = f"fn is<{params}X: ?Sized + {required}>(){where} {{}} is::<{types}{owner}>()"
@@ -219,9 +225,16 @@ def implementations(crate: Crate, keys: list[int]) -> Iterator[str]:
 def implement(crate: Crate, path: str, trait: Json) -> Iterator[str]:
     """Implements a trait with its required items only, and with all of them."""
     crate.self_type = "Self"
-    if not trait["items"]:
+    if trait["is_dyn_compatible"]:
+        yield f"fn f(_: &dyn {path}) {{}}"
+    blocks = (crate.item(key)["inner"]["impl"] for key in trait["implementations"])
+    if not trait["items"] or any("generic" in block["for"] for block in blocks):
         # An alias for its supertraits, implemented for every type that has them.
         yield f"fn f(v: impl {crate.bounds(trait['bounds'])}) -> impl {path} {{ v }}"
+        crate.self_type = "X"
+        for item in map(crate.item, trait["items"]):
+            owner = {"params": [{"name": "X", "kind": {"type": {"bounds": trait["bounds"]}}}], "where_predicates": []}
+            yield call(crate, f"<X as {path}>::{item['name']}", item["inner"]["function"], owner)
         return
     required, provided = "", ""
     for item in map(crate.item, trait["items"]):
@@ -242,8 +255,6 @@ def implement(crate: Crate, path: str, trait: Json) -> Iterator[str]:
             required += method
     for body in dict.fromkeys([required, required + provided]):
         yield f"#[derive(Debug)] struct S; impl {path} for S {{ {body}}}"
-    if trait["is_dyn_compatible"]:
-        yield f"fn f(_: &dyn {path}) {{}}"
 
 
 def uses(crate: Crate, path: str, item: Json) -> Iterator[str]:

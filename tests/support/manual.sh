@@ -100,7 +100,7 @@ failing_plugin() {
         aedile plugin set kv-ttl --limit host-call-bytes=4KiB --wait &&
         picomq put sessions/large 8192 &&
         ! aedile plugin run kv-ttl --wait &&
-        await_output kv-ttl aedile runs --failed
+        await_output 'kv-ttl .* schedule +limit' aedile runs --failed
 }
 
 tripped_breaker() {

@@ -10,10 +10,11 @@ pub const PAGE: &str = "docs/design/testing.md";
 const HEADING: &str = "\n## Long-run results\n";
 
 const INTRODUCTION: &str = "
-Generated from [tests/evidence](../../tests/evidence). Each result describes the code on its date.
+Generated from [tests/evidence](../../tests/evidence). Each result describes its commit. A range contains the commit of a
+run that did not record it.
 
-| Property | Result | Command | Date |
-|---|---|---|---|
+| Property | Result | Command | Date | Commit |
+|---|---|---|---|---|
 ";
 
 /// Returns the page with current results.
@@ -31,8 +32,8 @@ pub fn page() -> String {
     for run in runs.values().flatten() {
         let _ = writeln!(
             page,
-            "| {} | {} | `{}` | {} |",
-            run.claim, run.figure, run.command, run.date
+            "| {} | {} | `{}` | {} | {} |",
+            run.claim, run.figure, run.command, run.date, run.commit
         );
     }
     page

@@ -25,6 +25,7 @@ const FILES: &[(&str, &str, &str)] = files! {
     "/assets/groups.js", SCRIPT, "groups.js";
     "/assets/operations.js", SCRIPT, "operations.js";
     "/assets/plugin.js", SCRIPT, "plugin.js";
+    "/assets/rollout.js", SCRIPT, "rollout.js";
     "/assets/requested.js", SCRIPT, "requested.js";
     "/assets/storage.js", SCRIPT, "storage.js";
     "/assets/tasks.js", SCRIPT, "tasks.js";

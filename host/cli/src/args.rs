@@ -94,7 +94,13 @@ fn named(name: &'static str, settings: &[Setting]) -> Command {
 }
 
 fn run() -> Command {
-    let run_only = [s::CONFIRM_EMPTY_STORE, s::UNTIL_IDLE, s::WAIT, s::JSON];
+    let run_only = [
+        s::CONFIRM_EMPTY_STORE,
+        s::UNTIL_IDLE,
+        s::ONLY,
+        s::WAIT,
+        s::JSON,
+    ];
     named("run", &s::of_node(&run_only))
         .about("Start a node that runs maintenance while it holds the lease")
         .long_about(

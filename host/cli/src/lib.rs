@@ -162,6 +162,7 @@ async fn run(path: &[&str], leaf: &ArgMatches, config: &Config) -> anyhow::Resul
         ["runs"] => boxed(|| commands::runs::list(config)).await,
         ["runs", "requested"] => boxed(|| requested::list(config)).await,
         ["runs", "cancel"] => boxed(|| requested::cancel(config, text(leaf, "run"))).await,
+        ["runs", "resume"] => boxed(|| requested::resume(config, text(leaf, "run"))).await,
         ["runs", "repeat"] => boxed(|| requested::repeat(config, text(leaf, "run"))).await,
         ["runs", "show"] if aedile_ops::runs::is_id(text(leaf, "run")) => {
             boxed(|| requested::show(config, text(leaf, "run"))).await

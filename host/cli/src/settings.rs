@@ -25,7 +25,7 @@ pub struct Setting {
 impl Setting {
     /// Whether repeated flags, or an array in the file, are joined with commas.
     pub(crate) fn is_list(&self) -> bool {
-        *self == HTTP_ALLOW
+        [HTTP_ALLOW, ONLY].contains(self)
     }
 }
 
@@ -300,6 +300,10 @@ settings! {
         "Run one pass, trying each object once, then exit",
         "Exits 0 if no work remains, or 7 if only conflicts and parked objects remain, which \
          another pass would not resolve.";
+    ONLY = "only", "AEDILE_ONLY", Some("NAMES"), file: false, secret: false,
+        "With --until-idle, run only these plugins",
+        "A comma-separated list. The other plugins and their requested runs are left alone. An \
+         optional built-in plugin also needs --enable, as in `--enable scrub --only scrub`.";
     WAIT = "wait", "AEDILE_WAIT", Some("DURATION"), file: false, secret: false,
         "With --until-idle, how long to wait for the lease [default: no limit]",
         "Exits 9 on timeout.";
@@ -388,8 +392,15 @@ settings! {
         "Use it when the original name has been taken again.";
     ACCEPT_LOSS = "accept-loss", "AEDILE_ACCEPT_LOSS", None, file: false, secret: false,
         "Restore although some records are gone or must be set aside",
-        "The remaining records keep their offsets, and gaps are filled. `aedile restore` also needs \
-         it to write any data object, so rehearse with it only on a copy of the store.";
+        "The remaining records keep their offsets, and gaps are filled. For `aedile restore`, it \
+         includes --copy-records.";
+    COPY_RECORDS = "copy-records", "AEDILE_COPY_RECORDS", None, file: false, secret: false,
+        "Let a restore that drops no record write to the store",
+        "It copies records from noncurrent versions or the write-ahead log into new objects.";
+    REHEARSAL = "rehearsal", "AEDILE_REHEARSAL", None, file: false, secret: false,
+        "Restore into a scratch database, also beside a running cluster",
+        "The database must be empty. Neither the restore nor any later command on that database \
+         writes to the store.";
     TRIM_GAPS = "trim-gaps", "AEDILE_TRIM_GAPS", None, file: false, secret: false,
         "Trim a stream past a gap that is too long to fill",
         "That gives up the records before the gap. It applies to gaps of more than 100,000 \
@@ -468,6 +479,9 @@ settings! {
     PURGE = "purge", "AEDILE_PURGE", None, file: false, secret: false,
         "Also delete the data that is otherwise kept",
         "This cannot be undone.";
+    MODULES = "modules", "AEDILE_MODULES", None, file: false, secret: false,
+        "Also delete the modules that no revision and no backup names",
+        "This covers the modules of all plugins, except those stored within the last hour.";
     IF_REVISION = "if-revision", "AEDILE_IF_REVISION", Some("REVISION"), file: false, secret: false,
         "Apply the change only if this is still the latest revision",
         "A revision number from `aedile plugin history`, or 0 if there is none yet. Exits 11 if \

@@ -3,10 +3,14 @@
 //! Each is injected by one `if mutant(Mutant::…)`. The condition is a constant `false`
 //! unless the build has both the `mutants` feature and [`FAULT_INJECTION`].
 
-/// Whether this build was made with `--cfg aedile_fault_injection`. Features that
-/// disable a safety check have no effect without it, so neither `--all-features`
-/// nor another crate in the dependency graph can turn them on.
-pub const FAULT_INJECTION: bool = cfg!(aedile_fault_injection);
+/// Whether this crate was compiled with `AEDILE_FAULT_INJECTION=1` in the environment. Features
+/// that disable a safety check have no effect without it, so neither `--all-features` nor another
+/// crate in the dependency graph can turn them on. Unlike a compiler flag, it leaves the
+/// dependencies as they are.
+pub const FAULT_INJECTION: bool = match option_env!("AEDILE_FAULT_INJECTION") {
+    Some(value) => matches!(value.as_bytes(), b"1"),
+    None => false,
+};
 
 /// A bug that can be injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +46,50 @@ pub enum Mutant {
     TrustsAnyStore,
     /// A jump of the database clock pauses nothing.
     IgnoresClockJumps,
+    /// The later ticks of a requested run get no input.
+    DropsInput,
+    /// A version on a cron schedule ticks as soon as it is loaded.
+    RunsOnDeploy,
+    /// An on-demand plugin ticks as soon as it is loaded.
+    RunsOnDemandUnasked,
+    /// A request with an input counts as a scheduled run.
+    InputMovesSchedule,
+    /// A request always goes before a run that is due.
+    StarvesSchedule,
+    /// A scheduled tick always goes before a request.
+    StarvesRequests,
+    /// The schedule retries a request that has failed.
+    RetriesEndedRequest,
+    /// An interrupted request loses an attempt.
+    HandoverSpendsAttempt,
+    /// A request succeeds although all of its items failed.
+    HidesFailedItems,
+    /// Deploying a canary makes it live.
+    CanaryGoesLive,
+    /// A revocation binds only the latest revision.
+    RevokesOnlyCandidate,
+    /// A change of settings reaches only the candidate.
+    SetsOnlyCandidate,
+    /// A deploy starts from the settings of a candidate with another module.
+    InheritsFromCandidate,
+    /// A change does not list what it alters for the live version.
+    HidesLiveChanges,
+    /// A canary tick gets no input.
+    CanaryLacksInput,
+    /// An automatic rollback does not check that its target can run.
+    RollsBackBlindly,
+    /// A revocation that misses by a slash succeeds.
+    IgnoresNearMiss,
+    /// A wait does not include the end of a tick that the change forbids.
+    IgnoresForbiddenTick,
+    /// A restore to an earlier time sets the operators' decisions back too.
+    RestoresOldDecisions,
+    /// A leader runs the requests that a restore has suspended.
+    RunsSuspended,
+    /// A restore keeps the records that a node logged after a takeover.
+    RestoresRefusedRecords,
+    /// A repeated restore is carried out again.
+    RepeatsRestore,
 }
 
 /// Whether the bug is active. Always `false` outside the simulation build.

@@ -10,6 +10,7 @@ use aedile_state::State;
 use crate::appender::Observation;
 use crate::pending::{Delivery, Pending};
 use crate::selfcheck::{self, Comparison, MAX_VIEWS, RecentViews};
+use crate::snapshot_reads::SnapshotReads;
 use crate::speculative::{self, SpeculativeApply};
 use crate::store::{Anchor, Fetch, Fingerprint, Row, Store};
 use crate::verification;
@@ -45,6 +46,8 @@ pub(crate) struct Applier {
     pub(crate) journal: crate::journal::Journal,
     /// The pool that decodes snapshots.
     workers: Workers,
+    /// `None` until the client runs, so that its first load has the store's whole timeout.
+    pub(crate) snapshot_reads: Option<SnapshotReads>,
 }
 
 /// The action that a fetch calls for.
@@ -238,7 +241,11 @@ impl Applier {
     /// Installs the stored snapshot if its index is at least `least` and it is consistent
     /// with the view.
     async fn install(&mut self, store: &dyn Store, least: u64) -> Result<Install, LogError> {
-        let Some((index, payload)) = store.snapshot().await? else {
+        let snapshot = match &mut self.snapshot_reads {
+            Some(reads) => reads.read(store).await?,
+            None => store.snapshot().await?,
+        };
+        let Some((index, payload)) = snapshot else {
             return Ok(Install::None);
         };
         if index < least {

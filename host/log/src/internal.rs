@@ -8,7 +8,7 @@ use aedile_clock::SharedClock;
 use aedile_state::{Action, Command, Entry};
 
 use crate::store::{self, Access, Store};
-use crate::{Log, LogError, LogOptions, MetaUrl, Reader, RunRecord, schema};
+use crate::{Log, LogError, LogOptions, MetaUrl, Reader, RunRecord, View, schema};
 
 #[cfg(feature = "simulation")]
 pub use crate::store::simulated::route;
@@ -86,6 +86,14 @@ impl StoredLog {
             }
         }
     }
+}
+
+/// The state after the last row or, if the log has a hole, before that.
+///
+/// # Errors
+/// As [`Reader::view`].
+pub async fn view_before_hole(reader: &Reader) -> Result<View, LogError> {
+    reader.view_before_hole().await
 }
 
 /// Rows with their indexes.

@@ -74,6 +74,7 @@ mod records;
 mod schema;
 mod selfcheck;
 mod sender;
+mod snapshot_reads;
 mod snapshots;
 mod speculative;
 mod store;

@@ -108,6 +108,19 @@ impl Reader {
         .await
     }
 
+    /// [`Reader::view`], or the state before the first missing row if the log has a hole.
+    pub(crate) async fn view_before_hole(&self) -> Result<View, LogError> {
+        self.check_log().await?;
+        self.read(|store| async move {
+            let mut applier = Applier::new(self.clock.workers(), self.dialect);
+            match applier.load(store.as_ref(), &self.options).await {
+                Ok(()) | Err(LogError::Gap { .. }) => Ok(applier.view),
+                Err(error) => Err(error),
+            }
+        })
+        .await
+    }
+
     /// Checks that PicoMQ's tables exist.
     async fn check_log(&self) -> Result<(), LogError> {
         for table in self.tables().await? {

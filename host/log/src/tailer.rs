@@ -14,6 +14,7 @@ use crate::forecast::Forecast;
 use crate::pending::Pending;
 use crate::records::DivergenceRecord;
 use crate::selfcheck::{Mismatch, SelfCheck};
+use crate::snapshot_reads::SnapshotReads;
 use crate::snapshots::Snapshots;
 use crate::store::Store;
 use crate::view::{LogHealth, View};
@@ -108,6 +109,7 @@ impl Tailer {
     /// Applies rows until cancellation or a fatal error. `recorded` is a divergence recorded
     /// before startup.
     pub(crate) async fn run(mut self, mut applier: Applier, recorded: Option<DivergenceRecord>) {
+        applier.snapshot_reads = Some(SnapshotReads::new(self.clock.clone(), &self.options));
         let mut wait = self.options.poll_min;
         let exit_guard = ExitGuard {
             health: self.health.clone(),
@@ -123,7 +125,7 @@ impl Tailer {
                 .wait_until_cleared(&mut applier, recorded, Divergence::Recorded)
                 .await;
         }
-        // A poll is never cancelled midway; its statements have timeouts.
+        // A poll is never cancelled between statements; each has a timeout.
         while running && !self.cancel.is_cancelled() {
             self.pending.expire(self.clock.boot());
             match self.poll(&mut applier).await {
@@ -231,6 +233,7 @@ impl Tailer {
         fresh.journal = applier.journal.clone();
         fresh.journal.clear();
         fresh.load(self.store.as_ref(), &self.options).await?;
+        fresh.snapshot_reads = applier.snapshot_reads.take();
         *applier = fresh;
         self.pending.reopen(applier.view.index);
         self.check.found.mark_unchanged();

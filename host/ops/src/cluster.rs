@@ -5,14 +5,16 @@ use std::time::Duration;
 
 use aedile_clock::{SharedClock, SystemClock};
 use aedile_engine::{Engine, EngineOptions};
-use aedile_log::{DialectOptions, Log, LogError, LogOptions, MetaUrl, Reader};
+use aedile_log::{DialectOptions, Log, LogError, LogErrorKind, LogOptions, MetaUrl, Reader};
 use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule};
+use aedile_runtime::internal::Versions;
 use aedile_runtime::{Builtin, OrphanOptions};
 use aedile_storage::{StorageUri, Store, StoreOptions};
 use aedile_supply::{Bundle, Trust};
 
 use crate::edit::existing;
 use crate::in_force::Nodes;
+use crate::report::VersionRole;
 use crate::settings::add_missing;
 use crate::{Author, Change, Editor, Error, Report, Settings, check_name, deploy, review, standby};
 
@@ -53,9 +55,15 @@ pub struct Cluster {
 
 /// Whether a change is written.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Mode {
+pub(crate) enum Mode {
     Write,
     DryRun,
+}
+
+impl Mode {
+    pub(crate) fn from_dry_run(dry_run: bool) -> Self {
+        if dry_run { Self::DryRun } else { Self::Write }
+    }
 }
 
 impl Cluster {
@@ -119,7 +127,7 @@ impl Cluster {
             let editor = Editor::new(&log, &name, author, defaults)?;
             let mut report = match &step {
                 Step::Install(upload) => upload.draft(self, &editor).await?,
-                Step::Set(settings) => self.draft_settings(&editor, settings).await?,
+                Step::Set(settings) => Box::pin(self.draft_settings(&editor, settings)).await?,
                 Step::Reset => self.draft_reset(&editor)?,
                 Step::Edit(crate::Edit::Rollback(to)) if self.storage.is_some() => {
                     Box::pin(crate::rollback::with_preflight(self, &editor, *to)).await?
@@ -134,58 +142,30 @@ impl Cluster {
             if disabled && report.follows == Some(0) {
                 crate::rollout::check_name_is_free(self, &name).await?;
             }
-            if mode == Mode::DryRun {
-                if !matches!(step, Step::Install(_)) {
-                    report.follows = None;
+            editor.describe(&mut report);
+            match (step, mode) {
+                (Step::Install(_), Mode::DryRun) => Ok(report),
+                (_, Mode::DryRun) => Ok(Report {
+                    follows: None,
+                    ..report
+                }),
+                (Step::Install(upload), Mode::Write) => {
+                    Box::pin(upload.install(self, &editor, report)).await
                 }
-                return Ok(report);
+                (_, Mode::Write) => Box::pin(editor.write(report)).await,
             }
-            // The module comes first, so that no revision refers to a missing one.
-            if let Step::Install(upload) = step {
-                upload.store().await?;
-            }
-            editor.write(report).await
         }
         .await;
         log.close().await;
         result
     }
 
-    async fn draft_settings(
-        &self,
-        editor: &Editor<'_>,
-        settings: &Settings,
-    ) -> Result<Report, Error> {
-        let mut revalidate = settings.config.is_some();
-        let mut report = editor.draft(Action::Set, |record| {
-            let limits = record.limits.clone();
-            settings.apply(editor.name, record)?;
-            revalidate |= limits != record.limits;
-            revalidate |=
-                settings.lease.is_some() && record.lease.is_some() && self.storage.is_some();
-            Ok(())
-        })?;
-        if *settings == Settings::default() {
-            let text = "nothing to set: give a schedule, limit, fencing, lease or configuration";
-            return Err(Error::Invalid(text.to_owned()));
-        }
-        let module = match &report.record.module {
-            _ if !revalidate => None,
-            ModuleRef::Embedded => self.builtin_module(editor.name).map(Vec::from),
-            ModuleRef::Stored(stored) => Some(self.fetch(stored).await?),
-        };
-        if let Some(module) = module {
-            deploy::revalidate(self, module, &report.record).await?;
-        }
-        if settings.config.is_some() {
-            standby::configure(self, editor, &mut report).await?;
-        }
-        Ok(report)
-    }
-
     fn draft_reset(&self, editor: &Editor<'_>) -> Result<Report, Error> {
         let name = editor.name;
-        editor.draft(Action::Reset, |record| {
+        editor.draft_latest(|number, latest| {
+            let base = editor.base(None, VersionRole::Live);
+            let mut record =
+                editor.attribute(base.unwrap_or_else(|| latest.clone()), Action::Reset);
             let Some(module) = self.builtin_module(name) else {
                 let names: Vec<_> = aedile_builtins::PLUGINS.iter().map(|p| p.name).collect();
                 return Err(Error::Invalid(format!(
@@ -202,20 +182,27 @@ impl Cluster {
             // A built-in module needs no approval.
             let manifest = self.engine()?.inspect(module)?.manifest;
             add_missing(&mut record.grants, &manifest.grants);
-            Ok(())
+            if editor.defaults.is_none() {
+                editor.refuse_stale_copy(number)?;
+            }
+            Ok(record)
         })
     }
 
-    /// Returns a deployed plugin's latest record, and a bundle of it with the module.
+    /// Returns the record of a deployed plugin's live version, and a bundle of it with the module.
     ///
     /// # Errors
     /// The plugin is unknown or built in, or the database or store fails.
     pub async fn export(&self, name: &str) -> Result<(Record, Bundle), Error> {
         check_name(name)?;
         let log = self.open_log().await?;
-        let current = control::current(&log.view().state, name, || self.builtin_defaults(name));
+        let state = log.view().state.clone();
         log.close().await;
-        let record = existing(&current?, name)?;
+        let current = control::current(&state, name, || self.builtin_defaults(name))?;
+        let latest = existing(&current, name)?;
+        let record = Versions::of(&state, name, None)
+            .live
+            .map_or(latest, |live| live.record);
         let ModuleRef::Stored(stored) = &record.module else {
             return Err(Error::Invalid(format!(
                 "cannot export `{name}`: its module is built into aedile. Configure it in the \
@@ -260,8 +247,13 @@ impl Cluster {
             return Ok(None);
         }
         let now = log.database_now().await?.0;
-        // Changes need no privilege on the heartbeats.
-        let nodes = Nodes::new(&log.records().nodes().await.unwrap_or_default(), now);
+        let heartbeats = match log.records().nodes().await {
+            // The defaults could disable the plugin or replace its rules.
+            Err(error) if error.kind() == LogErrorKind::Unavailable => return Err(error.into()),
+            // Changes need no privilege on the heartbeats.
+            heartbeats => heartbeats.unwrap_or_default(),
+        };
+        let nodes = Nodes::new(&heartbeats, now);
         let reported = nodes
             .leader()
             .and_then(|(_, config)| config.plugins.get(name)?.clone());

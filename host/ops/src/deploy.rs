@@ -6,14 +6,17 @@ use std::sync::Arc;
 use aedile_clock::Workers;
 use aedile_engine::{Engine, EngineOptions, Grant, Inspection, Plugin};
 use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule};
-use aedile_runtime::internal::{check_declared_lease, preflight_with, state_version, waiting_runs};
+use aedile_runtime::internal::{
+    Lineage, REHEARSAL, check_declared_lease, preflight_with, state_version, waiting_runs,
+};
 use aedile_runtime::{Candidate, Plan, PlanParts, PluginSettings, PreflightError, RuntimeOptions};
 use aedile_storage::Store;
 use aedile_supply::{Bundle, SupplyError, Trust, Verdict, check_signature_text, sha256_hex};
 
 use crate::file_settings::{self, FileSettings};
-use crate::report::added_destructive;
-use crate::{Cluster, Deploy, Editor, Error, Import, Report, format, rollout, schema};
+use crate::module_use::await_deletions;
+use crate::report::{VersionRole, added_destructive};
+use crate::{Cluster, Deploy, Editor, Error, Import, Outcome, Report, format, rollout, schema};
 
 /// A module whose interface and signature have been checked.
 pub(crate) struct Upload {
@@ -112,16 +115,18 @@ impl Upload {
         let requested = &self.inspection.manifest.grants;
         rollout::check_name_is_free(cluster, name).await?;
         let current = editor.current()?;
-        let before = current.record.as_ref();
+        let role = self
+            .request
+            .canary
+            .map_or(VersionRole::Live, |_| VersionRole::Candidate);
+        let base = editor.base(Some(&self.inspection.digest), role);
+        let base = base.or_else(|| current.record.clone());
+        let before = base.as_ref();
         let file = self.request.settings_file.as_ref();
         let file = file.filter(|file| file.applies(editor, before));
         let record = self.record(editor, before, file)?;
         let plan = self.first_tick(cluster, &record).await?;
-        let previous = if current.previous > 0 {
-            before.cloned()
-        } else {
-            None
-        };
+        let previous = current.record.filter(|_| current.previous > 0);
         let mut report = Report::draft(name, current.previous, previous, record);
         let missing = control::missing_grants(requested, &report.record);
         report.needs_approval = Some(missing.iter().map(ToString::to_string).collect());
@@ -216,11 +221,34 @@ impl Upload {
         })
     }
 
-    pub(crate) async fn store(self) -> Result<(), Error> {
+    /// Stores the module and then writes its draft, so that no revision names a missing module.
+    pub(crate) async fn install(
+        self,
+        cluster: &Cluster,
+        editor: &Editor<'_>,
+        mut report: Report,
+    ) -> Result<Report, Error> {
+        if Lineage::of(&editor.log.view().state).rehearsal {
+            return Err(Error::Unsafe(format!("no module was stored: {REHEARSAL}")));
+        }
         self.store.check().await?;
+        let reservation = editor.reserve(&report).await?;
+        await_deletions(editor.log, &cluster.clock, &self.inspection.digest).await?;
         let stored = self.store.put_module(self.request.module.into()).await?;
         tracing::debug!(digest = %stored.digest, written = stored.written, "module stored");
-        Ok(())
+        if report.outcome == Outcome::Unchanged
+            && (stored.written || rollout::awaits_module(editor.log, editor.name).await)
+        {
+            report.reloads = true;
+            report
+                .notes
+                .push("the module is in the store again, and the nodes reload it".to_owned());
+        }
+        let result = editor.write(report).await;
+        if let Some(reservation) = reservation {
+            reservation.release(editor.log).await;
+        }
+        result
     }
 }
 

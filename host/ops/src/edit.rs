@@ -1,15 +1,15 @@
-//! Derives a plugin's next revision from its latest one, and writes it.
+//! Derives a plugin's next revision from its live version and its candidate.
 
-use aedile_clock::SharedClock;
+use aedile_clock::{Mutant, SharedClock, mutant};
 use aedile_log::Log;
 use aedile_runtime::PluginSettings;
 use aedile_runtime::control::{
-    self, Action, ChangeError, ControlError, Current, Record, RequestedRun, WriteOutcome,
+    self, Action, ChangeError, ControlError, Current, Record, RequestedRun, Revision,
 };
-use aedile_runtime::internal::{record_cancellations, submit_run, waiting_runs};
+use aedile_runtime::internal::{requested_grants, submit_run, waiting_runs};
 
-use crate::report::added_destructive;
-use crate::{Author, Conflict, Edit, Error, Outcome, Report, local, rollback};
+use crate::report::{VersionRole, added_destructive};
+use crate::{Author, Edit, Error, Grants, Outcome, Report, local, rollback};
 
 /// Checks the syntax of a plugin name.
 ///
@@ -57,7 +57,9 @@ impl<'a> Editor<'a> {
     /// # Errors
     /// The edit is invalid for this plugin, conflicts with another, or cannot be written.
     pub async fn apply(&self, edit: &Edit) -> Result<Report, Error> {
-        self.write(self.draft_edit(edit)?).await
+        let mut report = self.draft_edit(edit)?;
+        self.describe(&mut report);
+        self.write(report).await
     }
 
     /// Asks the leader to run the plugin now. Returns the request's time in Unix milliseconds.
@@ -140,20 +142,63 @@ impl<'a> Editor<'a> {
         record.by(action, &self.author.who, &self.author.why)
     }
 
-    /// Drafts a revision by modifying the settings of an existing plugin.
+    /// The settings that a new module starts from: those of the version that has this module, or else
+    /// of the live one. If both have it, a new canary starts from the candidate.
+    ///
+    /// `None` unless there are two versions to choose from.
+    pub(crate) fn base(&self, digest: Option<&str>, role: VersionRole) -> Option<Record> {
+        let versions = self.versions();
+        let (live, candidate) = versions.live.zip(versions.candidate)?;
+        let has_module = |version: &Revision| version.record.module.digest() == digest;
+        let continues =
+            has_module(&candidate) && (role == VersionRole::Candidate || !has_module(&live));
+        if continues || mutant(Mutant::InheritsFromCandidate) {
+            Some(candidate.record)
+        } else {
+            Some(live.record)
+        }
+    }
+
+    /// Drafts a change to the live version of an existing plugin, and to its candidate.
     pub(crate) fn draft(
         &self,
         action: Action,
-        modify: impl FnOnce(&mut Record) -> Result<(), Error>,
+        modify: impl Fn(&mut Record) -> Result<(), Error>,
+    ) -> Result<Report, Error> {
+        let modified = |number: u64, before: &Record| {
+            let mut record = self.attribute(before.clone(), action);
+            modify(&mut record)?;
+            if self.defaults.is_none() && record.config == before.config {
+                self.refuse_stale_copy(number)?;
+            }
+            Ok::<_, Error>(record)
+        };
+        let mut report = self.draft_latest(modified)?;
+        let versions = self.versions();
+        // A grant can make the candidate live.
+        if let (Some(live), Some(_)) = (versions.live, versions.candidate)
+            && self.versions_after(&report).candidate.is_some()
+        {
+            let record = modified(live.number, &live.record)?;
+            let is_skipped = match action {
+                Action::Revoke => mutant(Mutant::RevokesOnlyCandidate),
+                _ => mutant(Mutant::SetsOnlyCandidate),
+            };
+            if !record.same_setting(&live.record) && !is_skipped {
+                report.live_draft = Some(record);
+                report.outcome = Outcome::Valid;
+            }
+        }
+        Ok(report)
+    }
+
+    /// Drafts a revision from the number and the settings of an existing plugin's latest one.
+    pub(crate) fn draft_latest(
+        &self,
+        derive: impl FnOnce(u64, &Record) -> Result<Record, Error>,
     ) -> Result<Report, Error> {
         let current = self.current()?;
-        let before = existing(&current, self.name)?;
-        let mut record = self.attribute(before.clone(), action);
-        modify(&mut record)?;
-        let fixes_settings = !matches!(action, Action::Enable | Action::Disable);
-        if fixes_settings && self.defaults.is_none() && record.config == before.config {
-            self.refuse_stale_copy(current.previous)?;
-        }
+        let record = derive(current.previous, &existing(&current, self.name)?)?;
         Ok(Report {
             destructive: added_destructive(current.record.as_ref(), &record),
             ..Report::draft(self.name, current.previous, current.record, record)
@@ -161,7 +206,7 @@ impl<'a> Editor<'a> {
     }
 
     /// Fails if the nodes' files may have changed since revision `number` copied its settings.
-    fn refuse_stale_copy(&self, number: u64) -> Result<(), Error> {
+    pub(crate) fn refuse_stale_copy(&self, number: u64) -> Result<(), Error> {
         let name = self.name;
         if control::uses_local_settings(&self.log.view().state, name, number) {
             return Err(Error::Invalid(format!(
@@ -173,34 +218,95 @@ impl<'a> Editor<'a> {
     }
 
     pub(crate) fn draft_edit(&self, edit: &Edit) -> Result<Report, Error> {
+        // The latest revision decides for every version whether the plugin runs.
         let switch = |action| {
-            self.draft(action, |record| {
+            self.draft_latest(|_, latest| {
+                let mut record = self.attribute(latest.clone(), action);
                 record.enabled = action == Action::Enable;
-                Ok(())
+                Ok(record)
             })
         };
         match edit {
             Edit::Enable => switch(Action::Enable),
             Edit::Disable => switch(Action::Disable),
             Edit::Grant(grants) => self.draft(Action::Grant, |record| grants.add_to(record)),
-            Edit::Revoke(grants) => self.draft(Action::Revoke, |record| {
-                let names = grants.checked_names()?;
-                let prefixes = &grants.kv_prefixes;
-                // Without a name prefix, a grant is revoked for all of them.
-                let is_revoked = |text: &str| {
-                    names
-                        .iter()
-                        .any(|name| name == text || text.split(':').next() == Some(name))
-                };
-                record.grants.retain(|text| !is_revoked(text));
-                record.kv_prefixes.retain(|old| !prefixes.contains(old));
-                Ok(())
-            }),
+            Edit::Revoke(grants) => self.draft_revocation(grants),
             Edit::Rollback(to) => rollback::without_preflight(self, *to),
             Edit::ForceRollback(to) => rollback::forced(self, *to),
             Edit::Promote => self.draft_promotion(),
+            Edit::Withdraw => self.draft_withdrawal(),
             Edit::Remove => self.draft_removal(),
         }
+    }
+
+    fn draft_revocation(&self, grants: &Grants) -> Result<Report, Error> {
+        let name = self.name;
+        let mut report = self.draft(Action::Revoke, |record| grants.remove_from(record))?;
+        // A candidate has at least the rights of the live version.
+        let remaining = grants.remaining_in(&report.record);
+        report.still_granted = remaining.covering;
+        if !remaining.narrower.is_empty() {
+            let narrower = remaining.narrower.join(" ");
+            report
+                .notes
+                .push(format!("narrower grants remain: {narrower}"));
+        }
+        if let Some(Revision { record, .. }) = self.versions_after(&report).live
+            && let Some(requested) = requested_grants(&self.log.view().state, name, &record)
+            && let missing @ [_, ..] = &control::missing_grants(&requested, &record)[..]
+        {
+            let command = control::grant_command(name, missing);
+            report.stops_plugin = true;
+            report.notes.push(format!(
+                "the plugin stops until it has these grants again: {command}"
+            ));
+        }
+        Ok(report)
+    }
+
+    fn draft_withdrawal(&self) -> Result<Report, Error> {
+        let name = self.name;
+        let current = self.current()?;
+        let versions = self.versions();
+        let latest = current.removed.as_ref().map(|removal| &removal.record);
+        let record = match (versions.candidate, versions.live) {
+            (Some(_), Some(Revision { number: 0, record })) => Record {
+                // A removal makes each node use its own settings again.
+                removed: self
+                    .defaults
+                    .as_ref()
+                    .is_some_and(|it| it.same_setting(&record)),
+                ..record
+            },
+            (Some(_), Some(Revision { number, record })) => Record {
+                of: Some(number),
+                ..record
+            },
+            (Some(_), None) => {
+                return Err(Error::Invalid(format!(
+                    "cannot withdraw the candidate of `{name}`: there is no live version to keep. \
+                     Use `aedile plugin remove {name}`"
+                )));
+            }
+            // If the leader has just rolled it back, there is nothing to change and no error.
+            (None, _) => match latest.or(current.record.as_ref()) {
+                Some(latest) if latest.action == Action::Rollback => latest.clone(),
+                _ => {
+                    existing(&current, name)?;
+                    return Err(Error::Invalid(format!(
+                        "cannot withdraw a candidate of `{name}`: it has none; see `aedile plugin \
+                         history {name}`"
+                    )));
+                }
+            },
+        };
+        let record = self.attribute(record, Action::Rollback);
+        Ok(Report::draft(
+            name,
+            current.previous,
+            current.record,
+            record,
+        ))
     }
 
     fn draft_promotion(&self) -> Result<Report, Error> {
@@ -245,38 +351,6 @@ impl<'a> Editor<'a> {
             report.notes.push(format!(
                 "{name} is built in: each node reverts to its own module and configuration"
             ));
-        }
-        Ok(report)
-    }
-
-    /// Writes a draft, and drops the fields that only a dry run reports.
-    pub(crate) async fn write(&self, mut report: Report) -> Result<Report, Error> {
-        let follows = report.follows.take().unwrap_or_default();
-        report.previous = None;
-        report.first_tick = None;
-        let written = control::write(self.log, self.name, follows, report.record.clone()).await?;
-        (report.outcome, report.revision) = match written {
-            WriteOutcome::Unchanged { number } => (Outcome::Unchanged, Some(number)),
-            WriteOutcome::Written { number } => {
-                // The stored record has the database's timestamp.
-                let stored = control::revision(&self.log.view().state, self.name, number);
-                if let Some(Ok(stored)) = stored {
-                    report.record = stored.record;
-                }
-                (Outcome::Written, Some(number))
-            }
-            WriteOutcome::Lost { winner } => {
-                let winner = *winner;
-                return Err(Error::Conflict(Box::new(Conflict {
-                    attempt: report,
-                    winner,
-                })));
-            }
-        };
-        if report.record.action == Action::Remove
-            && let Err(error) = Box::pin(record_cancellations(self.log, self.name)).await
-        {
-            tracing::warn!(%error, "the plugin's requested runs will not start; the leader records their cancellation");
         }
         Ok(report)
     }

@@ -81,6 +81,14 @@ pub enum Error {
     /// A concurrent change was written first.
     #[error("{0}")]
     Conflict(Box<Conflict>),
+    /// A revocation was applied, but other grants still allow what it named.
+    #[error(
+        "`{plugin}` still has {rights}, which covers what you revoked. To revoke that: aedile plugin \
+         revoke {plugin} {rights}",
+        plugin = .0.plugin,
+        rights = .0.still_granted.join(" ")
+    )]
+    StillGranted(Box<Report>),
     /// A revision cannot be read or written.
     #[error(transparent)]
     Control(#[from] ControlError),
@@ -118,6 +126,7 @@ impl Error {
             Self::Unsafe(_) => ErrorKind::Storage,
             Self::NotFrozen(error) => ErrorKind::of(error).unwrap_or(ErrorKind::Internal),
             Self::Refused { source, .. } => ErrorKind::of(&**source).unwrap_or(ErrorKind::Plugin),
+            Self::StillGranted(_) => ErrorKind::Plugin,
             Self::Stale { .. } | Self::Conflict(_) => ErrorKind::Conflict,
             Self::Control(error) => ErrorKind::of(error).unwrap_or(ErrorKind::Internal),
             Self::Backend(error) => ErrorKind::of(&**error).unwrap_or(ErrorKind::Internal),

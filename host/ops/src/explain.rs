@@ -10,11 +10,11 @@ use aedile_runtime::internal::{OrphanDelays, describe_uncatalogued, undelete_tim
 use aedile_runtime::parked::Parked;
 use aedile_runtime::plan::LeftObject;
 use aedile_runtime::runs::deletions;
+use aedile_runtime::status::is_gone;
 use aedile_state::{Command, NOOP, ObjectId, Operation, State};
 use aedile_storage::{KeyKind, key_kind, object_key};
 
 use crate::in_force::Nodes;
-use crate::status::NodeReport;
 use crate::task::{Explanation, Step, Timeline};
 use crate::{Cluster, Error, format, runs};
 
@@ -138,10 +138,8 @@ async fn read(
     let trace = reader.trace(|state| ObjectState::of(state, id)).await?;
     let records = reader.nodes().await?;
     let configs = Nodes::new(&records, now);
-    let nodes = records.into_iter().map(|node| NodeReport::new(node, now));
-    let running = nodes
-        .filter(|node| !node.gone)
-        .filter_map(|node| node.status);
+    let running = (records.iter().filter(|node| !is_gone(node, now)))
+        .filter_map(|node| serde_json::from_value(node.status.clone()).ok());
     let mut of = node_reports(&Vec::from_iter(running), id);
     runs::each(reader, |run| {
         of.deletions.extend(deletions([&run], id));

@@ -116,8 +116,13 @@ fn from_file(editor: &Editor<'_>, current: &Record) -> bool {
     let mut revision = control::latest(state, editor.name);
     while let Some(Ok(found)) = revision {
         let earlier = match found.record.action {
+            Action::Revoke => break,
+            // What became of another module says nothing about this one's settings.
+            _ if found.record.module.digest() != Some(&stored.digest) => {
+                found.number.saturating_sub(1)
+            }
             Action::Deploy => return source.ends_with(SOURCE_SUFFIX),
-            Action::Set | Action::Revoke => break,
+            Action::Set => break,
             _ => found.number.saturating_sub(1),
         };
         revision = control::revision(state, editor.name, earlier);

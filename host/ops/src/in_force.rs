@@ -186,10 +186,9 @@ fn shown(value: &Option<String>) -> String {
     }
 }
 
-/// A plugin's latest revision, unless it is a removal or unreadable.
+/// The revision of a plugin's live version.
 fn revision(state: &State, name: &str) -> Option<Revision> {
-    let revision = control::latest(state, name)?.ok()?;
-    (!revision.record.removed).then_some(revision)
+    aedile_runtime::internal::Versions::of(state, name, None).live
 }
 
 /// Warns about each setting in `config` that a revision replaces with another value.

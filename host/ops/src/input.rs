@@ -13,8 +13,8 @@ pub(crate) async fn check(editor: &Editor<'_>, input: &str) -> Result<(), Error>
     };
     let has = |wanted: &str| grants.iter().any(|grant| grant == wanted);
     // The built-in module reads no input, whatever it is granted.
-    let record = editor.current()?.record;
-    let is_builtin = record.is_some_and(|record| record.module.digest().is_none());
+    let is_builtin =
+        (editor.versions().live).is_some_and(|live| live.record.module.digest().is_none());
     if has("storage.find-orphans") && (is_builtin || !has("run.input")) {
         return check_approval(input).map_err(|reason| {
             Error::Invalid(format!(
@@ -45,7 +45,9 @@ async fn grants(editor: &Editor<'_>) -> Result<Option<Vec<String>>, Error> {
             return Ok(reported);
         }
     }
-    Ok(current.record.map(|record| record.grants))
+    // The live version serves the request.
+    let live = editor.versions().live.map(|live| live.record);
+    Ok(live.or(current.record).map(|record| record.grants))
 }
 
 fn check_approval(input: &str) -> Result<(), String> {

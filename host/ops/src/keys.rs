@@ -165,9 +165,10 @@ impl<'a> Keys<'a> {
             let most = format::bytes(MAX_VALUE_BYTES as u64);
             return Err(Error::Invalid(format!("a value can have at most {most}")));
         }
-        let limit = match control::latest(self.state, self.plugin) {
-            Some(Ok(latest)) if !latest.record.removed => latest.record.limits.kv_bytes,
-            _ => nodes
+        let limit = match aedile_runtime::internal::Versions::of(self.state, self.plugin, None).live
+        {
+            Some(live) => live.record.limits.kv_bytes,
+            None => nodes
                 .iter()
                 .find_map(|it| rollout::loaded(it, self.plugin)?.limits.kv_bytes),
         };

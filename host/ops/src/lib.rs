@@ -1,7 +1,8 @@
 //! Operator tasks as a library, shared by the command line, the admin API and embedders.
 //!
-//! Each change to a plugin writes one revision that holds its complete settings. Everything
-//! is validated before the first write, and of two concurrent changes only one is written.
+//! Each change to a plugin writes a revision that holds its complete settings, or one each for the
+//! live version and its candidate. Everything is validated before the first write, and of two
+//! concurrent changes only one is written.
 //!
 //! ```no_run
 //! # async fn example(wasm: Vec<u8>) -> Result<(), Box<dyn std::error::Error>> {
@@ -17,10 +18,13 @@
 //! # }
 //! ```
 
+mod account;
 pub mod check;
 mod cluster;
+mod commit;
 pub mod controls;
 mod deploy;
+mod difference;
 mod edit;
 mod error;
 pub mod explain;
@@ -32,6 +36,7 @@ mod input;
 pub mod keys;
 mod local;
 mod logins;
+mod module_use;
 mod node;
 mod prune;
 pub mod recovery;
@@ -39,10 +44,12 @@ pub mod removal;
 mod report;
 mod request;
 pub mod review;
+mod revoke;
 mod rollback;
 pub mod rollout;
 pub mod runs;
 pub mod schema;
+mod set;
 mod settings;
 mod standby;
 pub mod status;
@@ -51,11 +58,23 @@ pub mod usage;
 
 pub use cluster::Cluster;
 pub use controls::Controls;
+pub use difference::Difference;
 pub use edit::{Editor, check_name};
 pub use error::{Conflict, Error, ErrorKind, describe};
 pub use file_settings::FileSettings;
 pub use logins::Logins;
 pub use node::Node;
-pub use report::{Outcome, Report};
+pub use report::{Outcome, Refusal, Report, VersionRole};
 pub use request::{Author, Change, Deploy, Edit, Import};
 pub use settings::{Grants, Settings};
+
+/// Shared between Aedile's crates. Not a stable interface.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::account::{Account, CanaryProgress, Candidate, PluginVersions, Version};
+    pub use crate::difference::differences;
+    pub use crate::removal::modules::{PrunedModules, prune_with_modules};
+    pub use crate::runs::requested::{RequestPage, RunTarget, follow_request, request_page};
+    pub use crate::settings::split_grants;
+    pub use crate::status::node_reports;
+}

@@ -2,6 +2,7 @@
 
 use std::num::NonZeroU64;
 
+use aedile_log::Log;
 use aedile_runtime::control::Prune;
 
 use crate::{Cluster, Error, check_name, local, rollout};
@@ -21,14 +22,7 @@ impl Cluster {
         check_name(name)?;
         let log = self.open_log().await?;
         let result = async {
-            let nodes = local::live_nodes(&log).await?;
-            let running = nodes
-                .iter()
-                .filter_map(|node| rollout::loaded(node, name))
-                // Falling back to the built-in module takes a complete history.
-                .map(|plugin| plugin.revision.unwrap_or(1))
-                .min();
-            let prune = Prune::plan(&log.view().state, name, keep, running)?;
+            let prune = plan(&log, name, keep).await?;
             if !dry_run {
                 prune.apply(&log).await?;
             }
@@ -38,4 +32,16 @@ impl Cluster {
         log.close().await;
         result
     }
+}
+
+/// Plans a prune that keeps what the nodes run.
+pub(crate) async fn plan(log: &Log, name: &str, keep: Option<NonZeroU64>) -> Result<Prune, Error> {
+    let nodes = local::live_nodes(log).await?;
+    let running = nodes
+        .iter()
+        .filter_map(|node| rollout::loaded(node, name))
+        // Falling back to the built-in module takes a complete history.
+        .map(|plugin| plugin.revision.unwrap_or(1))
+        .min();
+    Ok(Prune::plan(&log.view().state, name, keep, running)?)
 }

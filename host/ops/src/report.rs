@@ -6,6 +6,8 @@ use aedile_runtime::control::Record;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use crate::Difference;
+
 /// `written`: a revision was added. `unchanged`: the plugin already has these settings.
 /// `fits`: a dry run found no problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -19,6 +21,38 @@ pub enum Outcome {
     /// A dry run found no problem.
     #[serde(rename = "fits")]
     Valid,
+}
+
+impl Outcome {
+    /// The outcome of a draft that replaces `previous` with `record`.
+    pub(crate) fn of_draft(previous: Option<&Record>, record: &Record) -> Self {
+        match previous {
+            Some(previous) if previous.same_setting(record) => Self::Unchanged,
+            _ => Self::Valid,
+        }
+    }
+}
+
+/// One of the two versions that a plugin can have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum VersionRole {
+    /// The version that ticks.
+    Live,
+    /// A canary, or a new module that waits for a grant.
+    Candidate,
+}
+
+/// A version that refused settings which the other accepted. A candidate that does is withdrawn.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct Refusal {
+    /// The version that refused them.
+    #[schema(inline)]
+    pub version: VersionRole,
+    /// Its reason.
+    pub reason: String,
 }
 
 /// The result of a change to a plugin, or of its dry run.
@@ -36,8 +70,22 @@ pub struct Report {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub revision: Option<u64>,
-    /// The plugin's complete settings after the change.
+    /// The complete settings of that revision, which is the candidate if there is one.
     pub record: Record,
+    /// The revision that the change wrote for the live version, beside the candidate's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub live_revision: Option<u64>,
+    /// What the change alters for the live version.
+    #[schema(inline)]
+    pub live_changes: Vec<Difference>,
+    /// Set: the version that refused the settings, if only one did.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(inline, nullable = false)]
+    pub refused_by: Option<Refusal>,
+    /// Revoke: the remaining grants that cover a revoked prefix, or differ from it only by a slash.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub still_granted: Vec<String>,
     /// Deploy and import: requested grants that are missing. The module waits for them.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -68,8 +116,20 @@ pub struct Report {
     #[serde(skip)]
     pub settings_file: Option<String>,
     /// Further remarks for the operator.
-    #[serde(skip)]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
+    /// Whether the plugin had a live version before the change.
+    #[serde(skip)]
+    pub had_live_version: bool,
+    /// Whether it revokes a grant that the live version needs.
+    #[serde(skip)]
+    pub(crate) stops_plugin: bool,
+    /// The changed live version, if `record` is its candidate.
+    #[serde(skip)]
+    pub(crate) live_draft: Option<Record>,
+    /// Whether the nodes must load the module again, although no setting has changed.
+    #[serde(skip)]
+    pub(crate) reloads: bool,
 }
 
 impl Report {
@@ -88,18 +148,19 @@ impl Report {
         previous: Option<Record>,
         record: Record,
     ) -> Self {
-        let unchanged = previous
-            .as_ref()
-            .is_some_and(|old| old.same_setting(&record));
         Self {
-            outcome: if unchanged {
-                Outcome::Unchanged
-            } else {
-                Outcome::Valid
-            },
+            outcome: Outcome::of_draft(previous.as_ref(), &record),
             plugin: plugin.to_owned(),
             revision: None,
             record,
+            live_revision: None,
+            live_changes: Vec::new(),
+            refused_by: None,
+            still_granted: Vec::new(),
+            had_live_version: false,
+            live_draft: None,
+            reloads: false,
+            stops_plugin: false,
             needs_approval: None,
             follows: Some(follows),
             previous: Some(previous),

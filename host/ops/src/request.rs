@@ -65,6 +65,8 @@ pub enum Edit {
     Remove,
     /// [`Edit::Rollback`] without its checks.
     ForceRollback(Option<u64>),
+    /// Give up the candidate, and keep the live version as it is.
+    Withdraw,
 }
 
 /// A module to deploy. The plugin keeps its existing grants and settings.

@@ -5,9 +5,9 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use aedile_log::NodeRecord;
-use aedile_runtime::control::{self, Action, Revision};
-use aedile_runtime::internal::Heartbeat;
+use aedile_log::{Log, NodeRecord};
+use aedile_runtime::control::{self, Action, Record, Revision};
+use aedile_runtime::internal::{Heartbeat, INPUT_NOT_EXERCISED, NOT_EXERCISED, Versions};
 use aedile_runtime::status::is_gone;
 use aedile_runtime::{PluginState, PluginStatus, Role, WantedState};
 use aedile_state::State;
@@ -136,83 +136,202 @@ pub(crate) async fn check_name_is_free(cluster: &Cluster, name: &str) -> Result<
     Ok(())
 }
 
-fn progress(plugin: Option<&PluginStatus>, number: u64, removed: bool) -> Progress {
-    let Some(PluginStatus {
-        wanted: Some(wanted),
-        state,
-        ..
-    }) = plugin
+/// Whether a live node has failed to load a plugin's latest revision. It may not try again soon.
+pub(crate) async fn awaits_module(log: &Log, name: &str) -> bool {
+    let nodes = crate::local::live_nodes(log).await.unwrap_or_default();
+    nodes.iter().map(Heartbeat::of).any(|heartbeat| {
+        let wanted = heartbeat
+            .plugin(name)
+            .and_then(|plugin| plugin.wanted.as_ref());
+        wanted.is_some_and(|it| {
+            matches!(
+                it.state,
+                WantedState::Refused { .. } | WantedState::Retrying { .. }
+            )
+        })
+    })
+}
+
+/// What must be true on a node for a change to be in effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Goal {
+    /// It has loaded the latest revision.
+    Loads,
+    /// Whatever becomes of the candidate, no version before this revision ticks.
+    ReplacesLive(u64),
+    /// No earlier revision ticks with its old rights. The plugin need not run.
+    Restricts,
+    /// Some version runs, even if a candidate waits for a grant.
+    Starts,
+    /// The deployment is gone since this time.
+    Removes(i64),
+}
+
+impl Goal {
+    fn of(report: &Report) -> Self {
+        let record = &report.record;
+        match report.live_revision {
+            _ if record.removed => Self::Removes(record.at_ms),
+            Some(live) => Self::ReplacesLive(live),
+            None if matches!(record.action, Action::Revoke | Action::Disable) => Self::Restricts,
+            None if record.action == Action::Enable => Self::Starts,
+            None => Self::Loads,
+        }
+    }
+}
+
+/// The progress of revision `number` on a node that last reported at `seen`.
+fn progress(plugin: Option<&PluginStatus>, seen: i64, number: u64, goal: Goal) -> Progress {
+    let done = |text: &str| Progress::Done(text.to_owned());
+    let Some((plugin, wanted)) = plugin.and_then(|plugin| Some((plugin, plugin.wanted.as_ref()?)))
     else {
-        if removed && plugin.is_none_or(|plugin| plugin.revision.is_none()) {
-            return Progress::Done("gone".to_owned());
-        }
-        return Progress::Waiting("has not reported the revision yet".to_owned());
+        return match (goal, plugin) {
+            (Goal::Removes(_), Some(plugin)) if plugin.revision.is_some() => {
+                Progress::Waiting("still has the plugin".to_owned())
+            }
+            // An earlier heartbeat may precede the deploy too.
+            (Goal::Removes(at), _) if seen >= at => done("gone"),
+            _ => Progress::Waiting("has not reported the revision yet".to_owned()),
+        };
     };
-    let seen = wanted.number;
-    match &wanted.state {
-        _ if seen < number => Progress::Waiting(format!("at revision {seen}")),
-        _ if seen > number => Progress::Done(format!("already at revision {seen}")),
-        WantedState::Running if *state == PluginState::Disabled => {
-            Progress::Done("disabled".to_owned())
+    let latest = wanted.number;
+    let pending = || Progress::Waiting(wanted.state.as_str().to_owned());
+    let is_stopped = matches!(plugin.state, PluginState::Absent | PluginState::Disabled);
+    let runs_before = |number| !is_stopped && plugin.revision < Some(number);
+    if latest < number {
+        return Progress::Waiting(format!("at revision {latest}"));
+    }
+    if let Goal::ReplacesLive(live) = goal {
+        if runs_before(live) {
+            return Progress::Waiting("still runs the live version's earlier settings".to_owned());
         }
-        WantedState::Running => Progress::Done("runs it".to_owned()),
-        WantedState::Canary { .. } => Progress::Done("runs it as a canary".to_owned()),
+        return done("has applied it to the live version");
+    }
+    if latest > number {
+        let is_switching = matches!(
+            wanted.state,
+            WantedState::Fetching | WantedState::Compiling | WantedState::Swapping
+        );
+        if is_switching && runs_before(number) {
+            return pending();
+        }
+        return Progress::Done(format!("already at revision {latest}"));
+    }
+    match &wanted.state {
+        WantedState::Running if plugin.state == PluginState::Disabled => done("disabled"),
+        WantedState::Running => done("runs it"),
+        WantedState::Canary { .. } => done("runs it as a canary"),
+        state if goal == Goal::Restricts && cannot_load(state) => {
+            done("runs nothing that the change forbids")
+        }
+        WantedState::NeedsApproval { .. } if goal == Goal::Starts && !is_stopped => {
+            done("runs the live version")
+        }
         WantedState::NeedsApproval { command, .. } => {
             Progress::Refused(format!("needs approval: {command}"))
         }
         WantedState::Refused { reason } => Progress::Refused(reason.clone()),
         WantedState::Retrying { reason, .. } => Progress::Waiting(reason.clone()),
-        loading => Progress::Waiting(loading.as_str().to_owned()),
+        _ => pending(),
     }
 }
 
-/// Follows a change through the later revisions. Returns its verdict, and the revision that
-/// carries it: its own, or its promotion.
-fn follow(state: &State, report: &Report, written: u64) -> (Verdict, u64) {
+fn cannot_load(state: &WantedState) -> bool {
+    matches!(
+        state,
+        WantedState::NeedsApproval { .. }
+            | WantedState::Refused { .. }
+            | WantedState::Retrying { .. }
+    )
+}
+
+/// What later revisions have made of a change.
+#[derive(Clone, Debug)]
+struct Course {
+    verdict: Verdict,
+    /// The revision that carries it: its own, or its promotion.
+    carrier: u64,
+    /// Whether it deployed a module that no version has any longer, so that no node will load it.
+    is_obsolete: bool,
+}
+
+/// Follows a change, which ended in revision `written`, through the later revisions.
+fn follow(state: &State, report: &Report, written: u64) -> Course {
     let name = &report.plugin;
-    let mut current = written;
+    // The verdict on a change of both versions is the live one's.
+    let first = report.live_revision.unwrap_or(written);
+    let mut course = Course {
+        verdict: Verdict::Undecided,
+        carrier: written,
+        is_obsolete: false,
+    };
     let mut superseded = false;
     let start = control::first_number(state, name).max(written + 1);
     let later = (start..).map_while(|number| control::revision(state, name, number));
     for Revision { number, record } in later.flatten() {
         match record.action {
-            Action::Promote if number == current + 1 => current = number,
-            Action::Rollback if record.of < Some(written) => {
+            Action::Promote if number == course.carrier + 1 => course.carrier = number,
+            Action::Rollback if record.of < Some(first) && undoes(&record, &report.record) => {
                 let separator = if record.why.is_empty() { "" } else { ": " };
-                let who = record.who;
-                let why = record.why;
-                let reason = format!("revision {written} was rolled back by {who}{separator}{why}");
-                return (Verdict::RolledBack(reason), current);
+                let Record { who, why, .. } = record;
+                let reason = format!("revision {first} was rolled back by {who}{separator}{why}");
+                course.verdict = Verdict::RolledBack(reason);
+                return course;
             }
             _ => superseded = true,
         }
     }
-    let ticks = report.record.enabled && !report.record.removed;
-    let verdict = if !ticks || control::is_healthy(state, name, current) {
-        Verdict::Accepted
+    let ticks = report.record.enabled && !report.record.removed && !report.stops_plugin;
+    let is_healthy = |number| control::is_healthy(state, name, number);
+    if !ticks || is_healthy(first) || is_healthy(course.carrier) {
+        course.verdict = Verdict::Accepted;
     } else if superseded {
-        Verdict::Superseded
-    } else {
-        Verdict::Undecided
-    };
-    (verdict, current)
+        course.verdict = Verdict::Superseded;
+        let Versions {
+            live, candidate, ..
+        } = Versions::of(state, name, None);
+        let digest = report.record.module.digest();
+        let mut versions = live.iter().chain(&candidate);
+        course.is_obsolete = matches!(report.record.action, Action::Deploy | Action::Import)
+            && versions.all(|version| version.record.module.digest() != digest);
+    }
+    course
 }
 
-/// The error of the desired revision in a node's plugin status.
-fn failure(plugin: &PluginStatus) -> Option<&str> {
-    let error = plugin.error.as_deref()?;
-    match plugin.wanted.as_ref()?.state {
-        WantedState::Running => Some(error),
-        // Any other error is the live version's.
-        WantedState::Canary { .. } => error.starts_with("canary ").then_some(error),
-        _ => None,
+/// Whether a rollback to an earlier revision undoes a change. Some changes outlast it.
+fn undoes(rollback: &Record, change: &Record) -> bool {
+    match change.action {
+        Action::Revoke => false,
+        Action::Disable | Action::Enable => rollback.enabled != change.enabled,
+        _ => true,
     }
 }
 
+/// Whether a plugin's error is that of its canary, and not of its live version.
+pub(crate) fn is_canary_error(error: &str) -> bool {
+    error.starts_with("canary ")
+}
+
+/// The error of the changed version in a node's plugin status.
+fn failure(plugin: &PluginStatus, goal: Goal) -> Option<&str> {
+    let error = plugin.error.as_deref()?;
+    let concerns_change = match (&plugin.wanted.as_ref()?.state, goal) {
+        (_, Goal::ReplacesLive(_)) => !is_canary_error(error),
+        (WantedState::Running, _) => true,
+        (WantedState::Canary { .. }, _) => is_canary_error(error),
+        _ => false,
+    };
+    concerns_change.then_some(error)
+}
+
 /// Whether a node will tick the desired revision before `deadline`, in Unix milliseconds.
-fn ticks_before(plugin: &PluginStatus, deadline: i64) -> bool {
-    let starts_at_once = match plugin.wanted.as_ref().map(|wanted| &wanted.state) {
-        Some(WantedState::Canary { done, .. }) => *done == 0,
+fn ticks_before(plugin: &PluginStatus, goal: Goal, deadline: i64) -> bool {
+    let starts_at_once = match (plugin.wanted.as_ref().map(|wanted| &wanted.state), goal) {
+        (_, Goal::ReplacesLive(_)) if plugin.state == PluginState::Absent => return false,
+        (Some(WantedState::Canary { done, .. }), Goal::Loads | Goal::Restricts | Goal::Starts) => {
+            *done == 0
+        }
+        (Some(state), Goal::Restricts | Goal::Starts) if cannot_load(state) => return false,
         _ => plugin.schedule.starts_with("every"),
     };
     match plugin.state {
@@ -227,29 +346,32 @@ fn ticks_before(plugin: &PluginStatus, deadline: i64) -> bool {
 
 /// The state of a rollout, and whether waiting until `deadline` could change it.
 fn assess(
-    (mut verdict, number): (Verdict, u64),
+    course: Course,
     report: &Report,
     records: &[NodeRecord],
     deadline: i64,
 ) -> (Rollout, bool) {
+    let (mut verdict, number, goal) = (course.verdict, course.carrier, Goal::of(report));
     let mut nodes = Vec::new();
     let mut pending = false;
-    for heartbeat in records.iter().map(Heartbeat::of) {
+    for record in records {
+        let heartbeat = Heartbeat::of(record);
         let node = &heartbeat.status.node;
         let plugin = heartbeat.plugin(&report.plugin);
         let progress = match &verdict {
             Verdict::RolledBack(reason) => Progress::Refused(reason.clone()),
-            _ => progress(plugin, number, report.record.removed),
+            _ if course.is_obsolete => Progress::Done("need not load it".to_owned()),
+            _ => progress(plugin, record.seen.0, number, goal),
         };
         match (&progress, &verdict, plugin) {
             (Progress::Waiting(_), ..) => pending = true,
             (Progress::Done(_), Verdict::Undecided, Some(plugin)) => {
-                if let Some(error) = failure(plugin) {
+                if let Some(error) = failure(plugin, goal) {
                     verdict =
                         Verdict::Failing(format!("revision {number} fails on {node}: {error}"));
                     pending = true;
                 }
-                pending |= ticks_before(plugin, deadline);
+                pending |= ticks_before(plugin, goal, deadline);
             }
             _ => {}
         }
@@ -280,17 +402,14 @@ pub async fn wait(cluster: &Cluster, report: &Report, timeout: Duration) -> Resu
             let now = log.database_now().await?.0;
             // Heartbeats are read first, so the view has every revision that they mention.
             let nodes: Vec<_> = live(&log.records().nodes().await?, now).cloned().collect();
-            let fate = follow(&log.catch_up(CATCH_UP_TIMEOUT).await?.state, report, number);
-            let carrier = fate.1;
-            let (rollout, pending) = assess(fate, report, &nodes, deadline);
+            let course = follow(&log.catch_up(CATCH_UP_TIMEOUT).await?.state, report, number);
+            let carrier = course.carrier;
+            let (rollout, pending) = assess(course, report, &nodes, deadline);
             let waited = cluster.clock.boot().since(started);
             if !pending || waited >= timeout {
                 if let Some(Ok(promotion)) =
                     control::revision(&log.view().state, &report.plugin, carrier)
-                    && promotion
-                        .record
-                        .why
-                        .contains(aedile_runtime::internal::NOT_EXERCISED)
+                    && [NOT_EXERCISED, INPUT_NOT_EXERCISED].iter().any(|text| promotion.record.why.contains(text))
                 {
                     tracing::warn!("promoted after {}", promotion.record.why);
                 }
@@ -335,7 +454,7 @@ mod tests {
 
     #[test]
     fn a_revision_is_done_only_once_the_node_reports_it() {
-        let of = |wanted: Value| progress(Some(&status(wanted)), 3, false);
+        let of = |wanted: Value| progress(Some(&status(wanted)), 0, 3, Goal::Loads);
         assert!(matches!(of(Value::Null), Progress::Waiting(_)));
         assert!(matches!(
             of(json!({"number": 2, "state": "running"})),
@@ -364,15 +483,25 @@ mod tests {
         );
         let refused = json!({"number": 3, "state": "refused", "reason": "a flipped byte"});
         assert_eq!(of(refused), Progress::Refused("a flipped byte".to_owned()));
-        assert!(matches!(progress(None, 3, false), Progress::Waiting(_)));
+        assert!(matches!(
+            progress(None, 0, 3, Goal::Loads),
+            Progress::Waiting(_)
+        ));
     }
 
     #[test]
     fn a_removal_is_done_once_the_node_drops_the_plugin() {
         assert!(matches!(
-            progress(Some(&status(Value::Null)), 3, true),
+            progress(Some(&status(Value::Null)), 9, 3, Goal::Removes(5)),
             Progress::Waiting(_)
         ));
-        assert!(matches!(progress(None, 3, true), Progress::Done(_)));
+        assert!(matches!(
+            progress(None, 9, 3, Goal::Removes(5)),
+            Progress::Done(_)
+        ));
+        assert!(matches!(
+            progress(None, 4, 3, Goal::Removes(5)),
+            Progress::Waiting(_)
+        ));
     }
 }

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::Error;
+use crate::revoke::KEY_PREFIX;
 
 const MIN_INTERVAL_MS: u64 = 100;
 const YEAR_MS: u64 = 365 * 86_400_000;
@@ -150,7 +151,7 @@ impl Grants {
     /// Collects permissions. A name of the form `kv-prefix=PREFIX` counts as a key prefix.
     pub fn new(mut names: Vec<String>, mut kv_prefixes: Vec<String>) -> Self {
         names.retain(|name| {
-            let prefix = name.strip_prefix("kv-prefix=");
+            let prefix = name.strip_prefix(KEY_PREFIX);
             kv_prefixes.extend(prefix.map(str::to_owned));
             prefix.is_none()
         });
@@ -194,6 +195,27 @@ impl Grants {
         };
         self.names.iter().map(check).collect()
     }
+}
+
+/// Splits a comma-separated list of permissions. A prefix can contain commas, so it ends only before
+/// another permission.
+pub fn split_grants(list: &str) -> Vec<String> {
+    let has_prefix = |text: &str| text.starts_with(KEY_PREFIX) || Grant::scope(text).is_some();
+    let is_permission = |text: &str| text.starts_with(KEY_PREFIX) || text.parse::<Grant>().is_ok();
+    let mut permissions: Vec<String> = Vec::new();
+    for part in list.split(',') {
+        match permissions.last_mut() {
+            _ if part.trim().is_empty() => {}
+            Some(last) if has_prefix(last) && !is_permission(part.trim()) => {
+                *last = format!("{last},{part}")
+            }
+            _ => permissions.push(part.trim_start().to_owned()),
+        }
+    }
+    for permission in permissions.iter_mut().filter(|text| !has_prefix(text)) {
+        permission.truncate(permission.trim_end().len());
+    }
+    permissions
 }
 
 pub(crate) fn add_missing(list: &mut Vec<String>, items: &[impl ToString]) {
@@ -256,6 +278,26 @@ mod tests {
         ] {
             let error = set_limit(name, value, &mut LimitChanges::default()).expect_err(value);
             assert!(error.contains(hint), "{value}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_list_is_split_between_permissions() {
+        for (list, expected) in [
+            ("state", &["state"][..]),
+            ("state , metrics,", &["state", "metrics"]),
+            ("state,typo", &["state", "typo"]),
+            ("kv-prefix=a/, state", &["kv-prefix=a/", "state"]),
+            (
+                "kv-prefix=a,b,kv-prefix=c",
+                &["kv-prefix=a,b", "kv-prefix=c"],
+            ),
+            (
+                "records.append:/a,records.append:/b",
+                &["records.append:/a", "records.append:/b"],
+            ),
+        ] {
+            assert_eq!(split_grants(list), expected);
         }
     }
 

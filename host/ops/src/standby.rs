@@ -1,10 +1,11 @@
 //! Configures the built-in plugins that nodes do not load until they have rules.
 
+use aedile_engine::Grant;
 use aedile_runtime::control::{self, ModuleRef, Record};
 use aedile_runtime::{Builtin, PluginSettings};
 
 use crate::report::added_destructive;
-use crate::{Cluster, Editor, Error, Outcome, Report, review, rollout};
+use crate::{Cluster, Editor, Error, review, rollout};
 
 fn module(name: &str) -> Option<&'static [u8]> {
     let plugin = aedile_builtins::find(name)?;
@@ -23,23 +24,30 @@ pub(crate) fn defaults(cluster: &Cluster, name: &str) -> Result<Option<Record>, 
     Ok(Some(record))
 }
 
-/// Completes a draft that sets such a plugin's configuration, and reviews its rules as a
-/// starting node would. Other drafts are left unchanged.
+/// What an operator should know about such a plugin's configuration.
+#[derive(Debug, Default)]
+pub(crate) struct Review {
+    pub(crate) notes: Vec<String>,
+    /// The destructive grants that it has once it is enabled.
+    pub(crate) destructive: Vec<Grant>,
+}
+
+/// Completes a record that sets such a plugin's configuration, and reviews its rules as a
+/// starting node would. Other records are left unchanged.
 pub(crate) async fn configure(
     cluster: &Cluster,
     editor: &Editor<'_>,
-    report: &mut Report,
-) -> Result<(), Error> {
+    record: &mut Record,
+) -> Result<Review, Error> {
     let name = editor.name;
-    let record = &mut report.record;
+    let mut report = Review::default();
     let (Some(module), ModuleRef::Embedded) = (module(name), &record.module) else {
-        return Ok(());
+        return Ok(report);
     };
     if record.version.is_empty() {
         rollout::check_name_is_free(cluster, name).await?;
         // See `Services::standby`.
         record.version = cluster.engine()?.inspect(module)?.manifest.version;
-        report.outcome = Outcome::Valid;
     }
     let mut builtin = Builtin {
         name: name.to_owned(),
@@ -67,5 +75,5 @@ pub(crate) async fn configure(
         let note = format!("disabled; to enable it: aedile plugin enable {name}");
         report.notes.push(note);
     }
-    Ok(())
+    Ok(report)
 }

@@ -3,11 +3,13 @@
 use aedile_log::{DivergenceRecord, LogError, NodeRecord, Reader, RunRecord};
 use aedile_runtime::compat::{DialectStatus, LeasePolicy};
 use aedile_runtime::control::{NodeConfig, SHARED_LEASE};
-use aedile_runtime::internal::last_pass_warnings;
+use aedile_runtime::internal::{Items, last_pass_warnings};
 use aedile_runtime::status::is_gone;
 use aedile_runtime::{Counted, LeaseStatus, Reclaimed, ReclaimedTotals, Status};
-use serde::Serialize;
+use serde::{Deserialize as _, Serialize};
 
+pub use crate::account::NodeRole;
+use crate::account::heartbeats;
 use crate::in_force::Nodes;
 use crate::recovery::BackupStatus;
 use crate::recovery::internal::backup_status;
@@ -60,9 +62,11 @@ pub struct NodeReport {
     pub seen: i64,
     /// Whether it has stopped reporting.
     pub gone: bool,
+    /// Its role.
+    pub role: NodeRole,
     /// The last log row that it has applied.
     pub applied_index: u64,
-    /// What it reported; `None` if another version wrote an unknown format.
+    /// What it reported, without the leases that it has lost since; `None` if another version wrote an unknown format.
     pub status: Option<Status>,
 }
 
@@ -88,7 +92,7 @@ pub struct RunSummary {
     pub ended: i64,
     /// How it ended.
     pub outcome: String,
-    /// What it did.
+    /// What it did, followed by the number of failed items if there are any.
     pub summary: String,
     /// The storage that it reclaimed, if recorded.
     pub reclaimed: Option<Reclaimed>,
@@ -118,11 +122,7 @@ impl ClusterStatus {
     /// The database fails or its log is unreadable.
     pub async fn read(reader: &Reader, runs: u32, own: &NodeConfig) -> Result<Self, LogError> {
         let (view, verification) = reader.verified_view().await?;
-        let nodes = reader.nodes().await?;
-        // The leases are read after the heartbeats, so that they reveal an outdated role.
-        let now = reader.database_now().await?.0;
-        let rows = reader.lease_rows().await?.into_iter();
-        let leases: Vec<_> = rows.map(|row| LeaseStatus::new(row, now)).collect();
+        let (nodes, leases, now) = heartbeats(reader).await?;
         let runs = reader.runs(runs).await?.into_iter();
         let divergences = reader.divergences().await?.into_iter();
         let mut warnings = review::cluster(&view.state, &Nodes::new(&nodes, now), own);
@@ -132,10 +132,7 @@ impl ClusterStatus {
             warnings.push(PICOMQ_LEADS.to_owned());
         }
         let backup = backup_status(&nodes, now);
-        let nodes: Vec<_> = nodes
-            .into_iter()
-            .map(|it| NodeReport::new(it, now))
-            .collect();
+        let nodes = node_reports(&nodes, &leases, now);
         Ok(Self {
             now,
             warnings,
@@ -150,7 +147,7 @@ impl ClusterStatus {
         })
     }
 
-    /// The statuses of running nodes. A dead node's row is stale and may still claim leadership.
+    /// The statuses of running nodes.
     pub fn running(&self) -> impl Iterator<Item = &Status> {
         let running = self.nodes.iter().filter(|node| !node.gone);
         running.filter_map(|node| node.status.as_ref())
@@ -162,22 +159,33 @@ pub(crate) fn picomq_leads(row: &LeaseStatus, policy: LeasePolicy) -> bool {
     policy == LeasePolicy::Shared && row.name == SHARED_LEASE && row.native && row.holder.is_some()
 }
 
-impl NodeReport {
-    pub(crate) fn new(record: NodeRecord, now: i64) -> Self {
-        Self {
-            gone: is_gone(&record, now),
-            node: record.node,
-            version: record.version,
+/// The nodes as the heartbeats and the leases show them at `now`.
+#[doc(hidden)]
+pub fn node_reports(nodes: &[NodeRecord], leases: &[LeaseStatus], now: i64) -> Vec<NodeReport> {
+    let report = |record: &NodeRecord| {
+        let gone = is_gone(record, now);
+        let mut status = Status::deserialize(&record.status).ok();
+        NodeReport {
+            gone,
+            role: NodeRole::settle(status.as_mut(), gone, leases),
+            node: record.node.clone(),
+            version: record.version.clone(),
             started: record.started.0,
             seen: record.seen.0,
             applied_index: record.applied_index,
-            status: serde_json::from_value(record.status).ok(),
+            status,
         }
-    }
+    };
+    nodes.iter().map(report).collect()
 }
 
 impl RunSummary {
-    fn new(run: RunRecord) -> Self {
+    fn new(mut run: RunRecord) -> Self {
+        if let Some(failed) = Items::of(&run).describe_failed() {
+            run.summary = format!("{} ({failed})", run.summary)
+                .trim_start()
+                .to_owned();
+        }
         Self {
             reclaimed: Reclaimed::of_run(&run),
             id: run.id,

@@ -31,7 +31,7 @@
 //! | [`guard`] | Safety checks that no plugin can bypass |
 //! | `capability` | Work that spans several calls, such as sweeps and backups, and its state |
 //! | [`source`], `host` | Loading plugins, and serving their calls |
-//! | `scheduler` | Ticks, backoff, canaries and automatic rollback |
+//! | `scheduler` | When plugins tick, their requests, canaries and automatic rollback |
 //! | `node`, [`mod@plan`], [`trial`] | A running node, dry runs and plugin tests |
 //!
 //! # Example
@@ -98,43 +98,59 @@ pub use source::{PluginSettings, Problem, ScheduleSettings};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::archive::ArchiveError;
-    pub use crate::archive::chain::{Chain, File, group, list};
+    pub use crate::archive::chain::{Chain, File, group_below, list};
     pub use crate::archive::continuity::{Fork, History, Relation, find_fork, supersedes};
+    pub use crate::archive::coverage::Coverage;
     pub use crate::archive::file::{
-        GENERATION_KEY, Header, counters, decode, encode_snapshot, generation,
+        GENERATION_KEY, Header, decode, encode, encode_snapshot, generation,
     };
+    pub use crate::archive::fork_record::recorded_fork;
     pub use crate::archive::head::{Addition, Head};
+    pub use crate::archive::modules::{archived_modules, named_modules};
     pub use crate::archive::replay::{Replay, Step, Unusable, replay};
     pub use crate::capability::orphans::describe::describe_uncatalogued;
     pub use crate::capability::orphans::trash::OrphanDelays;
-    pub use crate::capability::parts::PARTS_BLOCKED;
+    pub use crate::control::approval::requested_grants;
     pub use crate::control::cluster_plugins::{ClusterPlugin, RunningSettings, cluster_plugins};
     pub use crate::control::confirm::write_keys;
+    pub use crate::control::decisions::carried_decisions;
     pub use crate::control::health::knows_state;
+    pub use crate::control::hold::lost::UNDELETE_HOLDER;
     pub use crate::control::lease_history::last_pass_warnings;
     pub use crate::control::prune::delete_keys;
     pub use crate::control::requested::finish::{cancel_run, record_cancellations};
-    pub use crate::control::requested::lookup::Tables;
+    pub use crate::control::requested::lookup::{RequestFilter, Tables};
     pub use crate::control::requested::plugin_of;
     pub use crate::control::requested::queue::waiting_runs;
+    pub use crate::control::requested::suspension::{resume_run, suspend_runs};
     pub use crate::control::run_now::submit_run;
     pub use crate::control::settings::{check_declared_lease, check_scope};
     pub use crate::control::state_version::{
         key as state_version_key, read as state_version, write as put_state_version,
     };
+    pub use crate::control::versions::Versions;
+    pub use crate::control::write::{WriteOptions, write_revision};
     pub use crate::guard::composites::{RecordedParts, recorded_parts};
     pub use crate::guard::keys::{MAX_KEY_BYTES, PLUGINS as PLUGIN_KEYS};
-    pub use crate::guard::store::{verify_objects, verify_objects_with_reader};
+    pub use crate::guard::store::{verify_history, verify_objects, verify_objects_with_reader};
     pub use crate::guard::window::undelete_time_left;
     pub use crate::model::entropy::nonce;
     pub use crate::model::heartbeat::{ArchiveHealth, Heartbeat, Permissions, latest_leader};
     pub use crate::model::lineage::{
-        Abandoned, Excluded, Lineage, PENDING, Position, STALE_RESTORE, is_pending, node_epochs,
+        Abandoned, Excluded, Lineage, Position, REHEARSAL, RecordPosition, RestoreRecord,
+        STALE_RESTORE, is_pending, node_epochs, why_pending,
     };
-    pub use crate::model::plan::NOT_EXERCISED;
+    pub use crate::model::plan::{INPUT_NOT_EXERCISED, NOT_EXERCISED};
     pub use crate::model::store_record::{KEY as STORE_KEY, confirmed_at};
-    pub use crate::node::observer::{archive_health, own_heartbeat};
+    pub use crate::model::trigger::{Items, RunTrigger};
+    pub use crate::node::observer::{archive_health, are_parts_blocked, own_heartbeat};
     pub use crate::plan::preflight::preflight_with;
+    pub use crate::scheduler::backups::BACKUP_GRANT;
+    pub use crate::scheduler::policy::{
+        CanaryStatus, Due, Inputs, LoadedVersions, Next, Policy, Queue, ScheduleChange, Ticked,
+        Trigger,
+    };
+    pub use crate::scheduler::status::{Settlement, TickStatus, Work};
     pub use crate::trial::records::TestRecords;
     pub use crate::trial::runner::trial_with_records;
 }

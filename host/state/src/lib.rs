@@ -98,6 +98,7 @@ pub use state::State;
 pub mod internal {
     pub use crate::apply::repair::Repair;
     pub use crate::registry::description::Description;
+    pub use crate::registry::name_record::NameRecord;
     pub use crate::registry::records as names;
     pub use crate::succession::contradiction;
 }

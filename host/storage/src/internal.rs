@@ -49,6 +49,11 @@ pub async fn leftovers_at(
     store.leftovers_at(kind, key).await
 }
 
+/// `uri` with the credentials that a store was configured with.
+pub fn with_credentials_of(store: &Store, uri: crate::StorageUri) -> crate::StorageUri {
+    uri.with_variables_of(store.uri())
+}
+
 /// The store's source of time.
 pub fn clock(store: &Store) -> &aedile_clock::SharedClock {
     store.clock()

@@ -89,6 +89,11 @@ impl StorageUri {
         self
     }
 
+    pub(crate) fn with_variables_of(mut self, other: &Self) -> Self {
+        self.variables = other.variables.clone();
+        self
+    }
+
     pub(crate) fn variables(&self) -> &Variables {
         &self.variables
     }

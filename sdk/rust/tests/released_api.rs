@@ -12,3 +12,7 @@ mod release_c876ba0 {
 mod release_946db57 {
     include!("../../../tests/compat/released/946db57/sdk-api.rs.in");
 }
+
+mod release_9fb33d2 {
+    include!("../../../tests/compat/released/9fb33d2/sdk-api.rs.in");
+}

@@ -5,6 +5,8 @@ import { createInterface } from 'node:readline';
 
 import { checkOperations } from './operations.mjs';
 import { checkPluginPage, checkRollback } from './plugin.mjs';
+import { checkRequests } from './requests.mjs';
+import { checkRollout } from './rollout.mjs';
 import { checkStorage } from './storage.mjs';
 
 const { chromium } = await import(process.env.PLAYWRIGHT);
@@ -132,10 +134,12 @@ await confirm();
 await page.locator('#requested-list li', { hasText: 'succeeded' }).nth(1).waitFor();
 
 await page.getByRole('link', { name: 'Overview' }).click();
+await checkRequests({ page, has, shoot, happen });
 await checkStorage({ page, has, shoot, happen });
 await checkOperations({ page, has, shoot, happen });
 
 await checkRollback({ page, has, shoot });
+await checkRollout({ page, has, shoot, happen });
 
 // A node that does not answer is not taken for one that does.
 await happen('stop the node');

@@ -499,8 +499,10 @@ async fn requested_runs(client: &aedile_tests_admin::Client, id: &str) {
         .await;
     let listed = client.get("/api/v1/requested-runs?plugin=cleaner").await;
     assert_eq!(listed["requests"][0]["id"], id);
-    assert_eq!(client.post(&path(id, "/cancel"), &who).await.status, 409);
-    for verb in ["/cancel", "/repeat"] {
+    for verb in ["/cancel", "/resume"] {
+        assert_eq!(client.post(&path(id, verb), &who).await.status, 409);
+    }
+    for verb in ["/cancel", "/repeat", "/resume"] {
         assert_eq!(
             client
                 .post(&path("cleaner-0000000000000000", verb), &who)
@@ -512,7 +514,10 @@ async fn requested_runs(client: &aedile_tests_admin::Client, id: &str) {
     // Without a leader the new run stays in the queue.
     assert_eq!(client.post("/api/v1/lease/freeze", &who).await.status, 200);
     let repeated = client.post(&path(id, "/repeat"), &who).await.json();
-    let cancel = path(repeated["request"]["id"].as_str().unwrap(), "/cancel");
+    let repeated = repeated["request"]["id"].as_str().unwrap();
+    let resumed = client.post(&path(repeated, "/resume"), &who).await.json();
+    assert_eq!(resumed["state"], "waiting");
+    let cancel = path(repeated, "/cancel");
     assert_eq!(
         client.post(&cancel, &who).await.json()["state"],
         "cancelled"

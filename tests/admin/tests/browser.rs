@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
+use aedile_runtime::control::run_now;
 use aedile_tests_admin::{Client, TOKEN, root};
 use aedile_tests_support::catalog::{self, faults};
 use aedile_tests_support::databases::Kind;
@@ -95,10 +96,14 @@ async fn the_dashboard_shows_what_happens_and_acts_with_the_token() {
         match line.as_str() {
             "crash the leader" => anna.crash(),
             "deploy a plugin" => deploy_ledger(&operator).await,
+            "deploy a live version" => deploy_trial(&operator, "2.0.0", "<b>daily</b>", 0).await,
+            "deploy a canary" => deploy_trial(&operator, "3.0.0", "weekly", 50).await,
             "break a plugin" => {
                 let broken = Module::dying("broken", "1.0.0", "the tape has ended");
                 operator.deploy(&broken, |_| {}).await;
             }
+            "request runs of a disabled plugin" => request_idle_runs(&operator).await,
+            "suspend the requests" => suspend_requests(&operator).await,
             "destroy an object" => {
                 catalog::destroyed(&mut env.raw().await, live.next().unwrap()).await;
             }
@@ -141,6 +146,35 @@ async fn deploy_ledger(operator: &Operator) {
         record.kv_prefixes.push("reports/".to_owned());
     });
     deploy.await;
+}
+
+async fn deploy_trial(operator: &Operator, version: &str, title: &str, canary: u32) {
+    let module = Module::noter("trial", version, "k", version);
+    let deploy = operator.deploy(&module, |record| {
+        record.canary = canary;
+        record.schedule.interval_ms = Some(3_600_000);
+        record.config.insert("title".to_owned(), title.into());
+    });
+    deploy.await;
+}
+
+/// Leaves more than a page of requests waiting.
+async fn request_idle_runs(operator: &Operator) {
+    let module = Module::noter("idle", "1.0.0", "k", "v");
+    operator.deploy(&module, |it| it.enabled = false).await;
+    let log = operator.log();
+    let now = log.database_now().await.unwrap().0;
+    let requests = (0..23).map(|nonce| run_now("idle", "<b>ann</b>", now, nonce));
+    log.propose(requests.collect()).await.unwrap();
+}
+
+/// Suspends the requests as a restore does.
+async fn suspend_requests(operator: &Operator) {
+    let log = operator.log();
+    let suspended = aedile_runtime::internal::suspend_runs(&log.view().state);
+    let keys = suspended.into_iter().flat_map(|(_, keys)| keys);
+    let puts = keys.map(|(key, value)| aedile_state::Command::PutKv { key, value });
+    log.propose(puts.collect()).await.unwrap();
 }
 
 /// Asserts that the dashboard's actions appear in the revision history.

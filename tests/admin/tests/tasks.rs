@@ -135,6 +135,21 @@ pub(crate) async fn a_plugin(client: &Client) {
     let large = json!({"settings": {"config": config}});
     assert!(done(client, &format!("{notes}/set"), &large).await["record"]["config"] == config);
     done(client, &format!("{notes}/set"), &set(4)).await;
+
+    order["canary"] = json!(10_000);
+    order["settings"]["every"] = json!("300ms");
+    for (decision, interval) in [("withdraw", 200), ("promote", 300)] {
+        done(client, "/api/v1/deploy", &order).await;
+        let candidate = &client.get(notes).await["candidate"];
+        assert_eq!(candidate["differences"][0]["key"], "schedule.interval_ms");
+        done(client, &format!("{notes}/{decision}"), &json!({})).await;
+        let decided = client.get(notes).await;
+        assert!(decided["candidate"].is_null(), "{decided}");
+        assert_eq!(
+            decided["live"]["record"]["schedule"]["interval_ms"],
+            interval
+        );
+    }
     let revoked = done(client, &format!("{notes}/revoke"), &grant).await;
     assert_eq!(revoked["record"]["kv_prefixes"], json!([]));
 

@@ -16,6 +16,7 @@ mod context;
 mod database;
 mod durations;
 mod hostile;
+mod invocation;
 mod measure;
 mod measurement;
 mod native;
@@ -31,5 +32,6 @@ mod world;
 
 pub use benchmarks::{ALL, Bench};
 pub use context::{Context, Scale};
+pub use invocation::{RealServer, command};
 pub use measurement::{Bar, Measurement, Samples, Unit};
 pub use report::{Page, table};

@@ -4,7 +4,8 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use aedile_tests_bench::child::{self, Task};
-use aedile_tests_bench::{ALL, Context, Page, Scale, table};
+use aedile_tests_bench::{ALL, Context, Page, Scale, command, table};
+use aedile_tests_support::evidence;
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
 
@@ -50,6 +51,13 @@ async fn main() -> anyhow::Result<()> {
             names.join(", ")
         );
     }
+    // Each section says that `make bench` repeats it, which holds only for that build.
+    let is_release = !cfg!(debug_assertions) && variable("AEDILE_TEST_BINARY").is_some();
+    anyhow::ensure!(
+        is_release || arguments.write.is_none(),
+        "--write needs the release builds; run `make bench BENCH='NAME --write FILE'`"
+    );
+    let commit = evidence::commit();
     let context = Context::new(arguments.scale, std::env::current_exe()?);
     let chosen = ALL.iter().filter(|bench| {
         arguments.names.is_empty() || arguments.names.iter().any(|name| name == bench.name)
@@ -60,18 +68,32 @@ async fn main() -> anyhow::Result<()> {
     };
     let mut missed = 0;
     for bench in chosen {
+        if let Some(server) = page.real_server(bench.name)
+            && variable(server.variable).is_none()
+        {
+            println!(
+                "{}: keeping the results from {}; set {} to measure it again\n",
+                bench.name, server.name, server.variable
+            );
+            continue;
+        }
+        let command = command(bench.name, arguments.scale, variable)?;
         let began = context.now();
         let measurements = (bench.run)(&context)
             .await
             .with_context(|| format!("benchmark {}", bench.name))?;
         let seconds = context.since(began).as_secs_f64();
-        let ran = format!("{}, {seconds:.0} s, on {}", now()?, machine()?);
+        let ran = format!(
+            "`{command}`, commit {commit}, {}, {seconds:.0} s, on {}",
+            now()?,
+            machine()?
+        );
         println!("{} ({ran})\n{}", bench.name, table(&measurements));
         missed += measurements
             .iter()
             .filter(|f| f.holds() == Some(false))
             .count();
-        page.set(bench.name, bench.about, &ran, &measurements);
+        page.set(bench.name, bench.about, &ran, &measurements)?;
         // Write after each benchmark, so that an interrupted run keeps its results.
         if let Some(path) = &arguments.write {
             let names: Vec<_> = ALL.iter().map(|bench| bench.name).collect();
@@ -82,6 +104,10 @@ async fn main() -> anyhow::Result<()> {
         println!("targets missed: {missed}");
     }
     Ok(())
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok()
 }
 
 fn output_of(program: &str, arguments: &[&str]) -> anyhow::Result<String> {

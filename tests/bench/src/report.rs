@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use crate::{Bar, Measurement, Samples, Unit};
+use crate::invocation::{MINIO, PICOMQ};
+use crate::{Bar, Measurement, RealServer, Samples, Unit};
 
 /// The minimum number of runs for a meaningful 99th percentile.
 const MANY: usize = 100;
@@ -124,13 +125,34 @@ impl Page {
         }
     }
 
-    /// Sets a benchmark's section: its description, when and where it ran, and its measurements.
-    pub fn set(&mut self, name: &str, about: &str, ran: &str, measurements: &[Measurement]) {
-        let text = format!(
-            "{about}\n\n`cargo run --release -p aedile-tests-bench -- {name}`, {ran}\n\n{}",
-            table(measurements).trim_end()
-        );
+    /// The real server that a benchmark's section has results from, if any.
+    pub fn real_server(&self, name: &str) -> Option<RealServer> {
+        real_server(self.sections.get(name)?)
+    }
+
+    /// Sets a benchmark's section: its description, how it ran, and its measurements.
+    ///
+    /// # Errors
+    /// The section has results from a real server, and the measurements are not from that one.
+    pub fn set(
+        &mut self,
+        name: &str,
+        about: &str,
+        ran: &str,
+        measurements: &[Measurement],
+    ) -> anyhow::Result<()> {
+        let text = format!("{about}\n\n{ran}\n\n{}", table(measurements).trim_end());
+        if let Some(server) = self.real_server(name) {
+            anyhow::ensure!(
+                real_server(&text) == Some(server),
+                "the results of `{name}` are from {0}, and this run used another server; \
+                 point {1} at {0}",
+                server.name,
+                server.variable
+            );
+        }
         self.sections.insert(name.to_owned(), text);
+        Ok(())
     }
 
     /// Renders the page, with its sections in the order of `names`.
@@ -142,7 +164,10 @@ impl Page {
              the project's own. Compare a p99 target with the p99 in the range column, or with \
              the maximum for fewer than 100 runs. PicoMQ's results were measured once, with \
              its own crates on 2 cores of AMD EPYC. Unlike the ratios, they and the absolute \
-             targets do not adapt to a slower machine.\n",
+             targets do not adapt to a slower machine.\n\n\
+             Each section names the command that repeats it and the commit that it measured. A \
+             range contains the commit of a run that did not record it. Replace the capitalised \
+             placeholders in a command.\n",
         );
 
         for name in names {
@@ -152,6 +177,11 @@ impl Page {
         }
         text
     }
+}
+
+fn real_server(section: &str) -> Option<RealServer> {
+    let mut servers = [MINIO, PICOMQ].into_iter();
+    servers.find(|server| section.contains(&format!(" on {} |", server.name)))
 }
 
 #[cfg(test)]
@@ -184,13 +214,16 @@ mod tests {
 
         let names = ["append", "deploy"];
         let mut page = Page::default();
-        page.set("deploy", "About it.", "monday", &measurement(1.0));
-        page.set("append", "About it.", "monday", &measurement(2.0));
+        page.set("deploy", "About it.", "monday", &measurement(1.0))
+            .unwrap();
+        page.set("append", "About it.", "monday", &measurement(2.0))
+            .unwrap();
         let before = page.text(&names);
 
         let mut page = Page::parse(&before);
         assert_eq!(page.text(&names), before);
-        page.set("append", "About it.", "tuesday", &measurement(3.0));
+        page.set("append", "About it.", "tuesday", &measurement(3.0))
+            .unwrap();
         let after = page.text(&names);
         let (append, deploy) = after.split_once("## deploy").unwrap();
         assert!(
@@ -201,6 +234,28 @@ mod tests {
             deploy.contains("monday") && deploy.contains("1.00 s"),
             "{deploy}"
         );
+    }
+
+    #[test]
+    fn a_stand_in_cannot_replace_a_published_result_from_a_real_server() {
+        let published = include_str!("../../../docs/design/benchmarks.md");
+        let on = |server: &str| {
+            let what = format!("10 objects on {server}");
+            [Measurement::new(
+                what,
+                Unit::Seconds,
+                [1.0].into_iter().collect(),
+            )]
+        };
+        for (name, server) in [("pass", MINIO), ("redrive", PICOMQ)] {
+            let mut page = Page::parse(published);
+            let before = page.text(&[name]);
+            assert_eq!(page.real_server(name), Some(server));
+            assert!(page.set(name, "", "today", &on("a stand-in")).is_err());
+            assert_eq!(page.text(&[name]), before);
+            page.set(name, "", "today", &on(server.name)).unwrap();
+            assert_ne!(page.text(&[name]), before);
+        }
     }
 
     #[test]

@@ -22,7 +22,8 @@ async fn every_benchmark_yields_measurements() {
                 measurement.what
             );
         }
-        page.set(bench.name, bench.about, "now", &measurements);
+        let set = page.set(bench.name, bench.about, "now", &measurements);
+        set.expect("a new section");
     }
     let names: Vec<_> = ALL.iter().map(|bench| bench.name).collect();
     let page = page.text(&names);

@@ -12,3 +12,7 @@ mod release_c876ba0 {
 mod release_946db57 {
     include!("../released/946db57/host-api.rs.in");
 }
+
+mod release_9fb33d2 {
+    include!("../released/9fb33d2/host-api.rs.in");
+}

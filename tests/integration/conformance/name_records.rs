@@ -105,7 +105,7 @@ fn put(state: &mut State, records: Result<names::Records, String>) {
 fn new_and_renamed_records_are_valid_in_every_release() {
     for &dialect in Dialect::ALL {
         let mut state = State::in_dialect(dialect);
-        let records = names::new_name(&state, "/recovered/7", StreamId(7), 9);
+        let records = names::new_name(&state, "/recovered/7", StreamId(7), 9, None);
         put(&mut state, records);
         let (stream, content_type) = look_up(&state, "/recovered/7");
         assert!(

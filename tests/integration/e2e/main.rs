@@ -37,6 +37,8 @@ mod reclaimed;
 mod recovery;
 mod resource_limits;
 mod restore;
+mod restore_evidence;
+mod restore_procedure;
 mod settings_in_force;
 mod storage;
 mod storage_ledger;

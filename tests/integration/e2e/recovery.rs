@@ -4,6 +4,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
@@ -114,7 +115,10 @@ async fn archive_is_restored_into_any_database() {
         let before = inspect::files(&cluster.dir().join("objects"));
         assert_contains(&cluster.aedile(5, "check"), "do not start PicoMQ");
         assert_contains(&cluster.aedile(0, "backup verify"), "every chain replays");
-        assert_contains(&cluster.aedile(0, "restore"), "pass --yes");
+        assert_eq!(
+            cluster.json("restore")["next_command"],
+            "aedile restore --yes"
+        );
         assert_eq!(cluster.last().await, 0);
 
         let report = cluster.json("restore --yes");
@@ -374,37 +378,43 @@ async fn stream_is_undeleted_from_a_compacted_object() {
     cluster.aedile(0, "restore --yes");
     restart(&mut cluster).await;
     cluster.aedile(0, PASS);
-    let (state, stream, node) = (cluster.state().await, StreamId(2), NodeId(1));
-    let before = read(&cluster, &state, stream);
-    let (node_epoch, epoch) = (
-        state.node(node).unwrap().epoch,
-        state.stream(stream).unwrap().epoch,
-    );
-    cluster
-        .send(vec![
-            Command::DeleteKv {
-                key: "/c".to_owned(),
-            },
-            Command::CloseStream {
-                node,
-                node_epoch,
-                stream,
-                epoch,
-            },
-            Command::DeleteStream {
-                node,
-                node_epoch,
-                stream,
-                epoch,
-            },
-        ])
-        .await;
+    let state = cluster.state().await;
+    let before = read(&cluster, &state, StreamId(2));
+    crate::restore_procedure::delete_stream(&mut cluster).await;
     assert_contains(
         &cluster.aedile(0, "undelete /c --yes"),
         "500 of 500 records",
     );
     let restored = cluster.state().await;
     assert_eq!(read(&cluster, &restored, state.next_stream_id()), before);
+}
+
+#[tokio::test]
+async fn concurrent_undeletes_agree_on_one_copy_and_one_name() {
+    for names in [["/c", "/c"], ["/x", "/y"]] {
+        let mut cluster = lost(Kind::Sqlite).await;
+        cluster.aedile(0, "restore --yes");
+        restart(&mut cluster).await;
+        cluster.aedile(0, PASS);
+        crate::restore_procedure::delete_stream(&mut cluster).await;
+        let (url, storage) = (cluster.url(), cluster.storage());
+        let variables = [("AEDILE_META_URL", &*url), ("AEDILE_STORAGE", &*storage)];
+        let undelete = |name| {
+            let words = ["undelete", "/c", "--as", name, "--yes", "--json"];
+            let output = binary::run_with(&words, &variables);
+            serde_json::from_slice::<Value>(&output.stdout).ok()
+        };
+        let reports = std::thread::scope(|scope| {
+            let commands = names.map(|name| scope.spawn(move || undelete(name)));
+            commands.map(|command| command.join().unwrap())
+        });
+        // Both may have failed, but then one of them can be repeated.
+        let repeats = names.map(undelete);
+        let restored = reports.iter().chain(&repeats).flatten();
+        let restored =
+            BTreeSet::from_iter(restored.map(|it| json!([it["name"], it["streams"]]).to_string()));
+        assert_eq!(restored.len(), 1, "{restored:?}");
+    }
 }
 
 #[tokio::test]

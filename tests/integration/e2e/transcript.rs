@@ -64,6 +64,11 @@ async fn commands_of_946db57_keep_their_exit_codes_and_json_fields() {
     replay("946db57", 3, "echo.wasm", "echo").await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_of_9fb33d2_keep_their_exit_codes_and_json_fields() {
+    replay("9fb33d2", 4, "jobs.wasm", "jobs").await;
+}
+
 /// Replays a release's transcript on the fixture of this format, which has this plugin.
 async fn replay(release: &str, format: u32, module: &str, plugin: &str) {
     let dir = tempfile::tempdir().unwrap();

@@ -4,6 +4,7 @@ use aedile_state::Dialect::Base;
 use aedile_tests_sim::plan::Fault;
 use aedile_tests_support::guests::modules::Module;
 use aedile_tests_support::picomq::assert_contains;
+use serde_json::json;
 
 use crate::cluster::{Cluster, secs};
 
@@ -184,4 +185,99 @@ fn own_plugin_named_backup_is_reported() {
     cluster.leading("anna", "--plugin-dir DIR/plugins");
     cluster.prints("check", "has replaced the built-in one");
     assert_eq!(cluster.json(0, "status")["backup"]["failing"], true);
+}
+
+#[test]
+fn every_node_knows_how_far_the_backups_lag() {
+    let mut cluster = Cluster::new(Base, 3);
+    let picomq = cluster.picomq();
+    cluster.crash(picomq);
+    cluster.node("anna", "--no-lease");
+    let mut after = |seconds| {
+        cluster.advance(secs(seconds));
+        let backup = cluster.json(0, "status")["backup"].take();
+        let findings = cluster.json(0, "check")["items"].take();
+        let mut findings = findings.as_array().unwrap().iter();
+        let finding = findings.find(|it| it["what"] == "backup").unwrap();
+        let shown = json!([backup["stale"], finding["state"]]);
+        if shown[0] == true {
+            cluster.aedile(0, "backup now");
+        } else {
+            cluster.put("key", &seconds.to_string());
+        }
+        shown
+    };
+    // There is none; it has everything; it lacks a recent change; it lacks an old one.
+    assert_eq!(after(400), json!([true, "warn"]));
+    assert_eq!(after(1000), json!([false, "ok"]));
+    assert_eq!(after(100), json!([false, "ok"]));
+    assert_eq!(after(300), json!([true, "warn"]));
+}
+
+#[test]
+fn disabled_backups_are_shown_as_off() {
+    let mut cluster = Cluster::new(Base, 3);
+    cluster.leading("anna", "");
+    cluster.aedile(0, "plugin disable backup --wait");
+    cluster.advance(secs(400));
+    let backup = cluster.json(0, "status")["backup"].take();
+    let shown = json!([backup["off"], backup["stale"], backup["failing"]]);
+    assert_eq!(shown, json!([true, false, false]));
+}
+
+#[test]
+fn plugin_file_that_replaces_the_backups_is_reported_without_a_node() {
+    let mut cluster = Cluster::new(Base, 3);
+    cluster.install(&Module::noter("backup", "1.0.0", "key", "value"), "");
+    let findings = cluster.json(0, "check --plugin-dir DIR/plugins")["items"].take();
+    let mut findings = findings.as_array().unwrap().iter();
+    assert!(findings.any(|it| it["what"] == "plugins" && it["state"] == "warn"));
+}
+
+#[test]
+fn unreadable_chain_is_replaced_once() {
+    let mut cluster = Cluster::new(Base, 3);
+    cluster.aedile(0, "backup now");
+    cluster.deny("aedile/backup/0000000001-", "InvalidObjectState");
+    cluster.put("key", "1");
+    cluster.leading("anna", "");
+    cluster.advance(secs(100));
+    assert_eq!(cluster.backups().chains.len(), 2);
+    assert!(cluster.restored().0.kv_get("key").is_some());
+    assert_eq!(cluster.json(0, "status")["backup"]["failing"], false);
+}
+
+#[test]
+fn hold_is_archived_within_seconds_and_anything_at_a_clean_stop() {
+    let mut cluster = Cluster::new(Base, 3);
+    let node = cluster.leading("anna", "");
+    cluster.advance(secs(2));
+    cluster.aedile(0, "hold add stream:0");
+    cluster.advance(secs(3));
+    assert_eq!(aedile_runtime::hold::holds(&cluster.restored().0).len(), 1);
+    cluster.put("key", "1");
+    cluster.terminate(&node);
+    assert!(cluster.restored().0.kv_get("key").is_some());
+}
+
+#[test]
+fn fork_stays_reported_when_its_rows_are_gone() {
+    for command in ["run --until-idle", "backup now"] {
+        let mut cluster = Cluster::new(Base, 3);
+        let picomq = cluster.picomq();
+        cluster.crash(picomq);
+        cluster.put("key", "archived");
+        cluster.aedile(0, "backup now");
+        cluster.inject(Fault::FailOver(1));
+        cluster.put("key", "forked");
+        cluster.aedile(5, command);
+        cluster.put("later", "1");
+        // A snapshot replaces the rows.
+        cluster.verify_dialect();
+        cluster.aedile(5, "check");
+        cluster.aedile(5, "backup now");
+        cluster.aedile(0, "store confirm");
+        cluster.aedile(0, "backup now");
+        cluster.aedile(0, "check");
+    }
 }

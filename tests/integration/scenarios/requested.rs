@@ -1,6 +1,7 @@
 //! Requested runs: their ids, attempts, cancellation and outcomes.
 
 use aedile_runtime::control::{Action, run_now};
+use aedile_runtime::internal::suspend_runs;
 use aedile_state::Dialect::Base;
 use aedile_tests_sim::plan::Fault;
 use aedile_tests_sim::world::Server;
@@ -360,4 +361,28 @@ fn rejected_inputs_neither_delay_the_schedule_nor_roll_back() {
     let before = inputs(&cluster).len();
     cluster.advance(secs(10));
     assert!(inputs(&cluster).len() >= before + 3);
+}
+
+#[test]
+fn suspended_runs_wait_for_an_operator_and_hold_up_no_other() {
+    let mut cluster = deployed();
+    let [resumed, cancelled] = ["1", "2"].map(|it| request(&mut cluster, it, SUCCEED));
+    for (key, value) in suspend_runs(&cluster.state())
+        .into_iter()
+        .flat_map(|it| it.1)
+    {
+        cluster.put(&key, std::str::from_utf8(&value).unwrap());
+    }
+    cluster.leading("a", "");
+    cluster.aedile(0, "plugin run job --input 3 --wait");
+    cluster.advance(secs(120));
+    assert_eq!(inputs(&cluster), ["3"]);
+    assert_eq!(show(&mut cluster, &resumed)["waits_for"]["kind"], "resume");
+
+    cluster.aedile(0, &format!("runs cancel {cancelled}"));
+    cluster.aedile(2, &format!("runs resume {cancelled}"));
+    cluster.aedile(0, &format!("runs resume {resumed} --wait"));
+    cluster.aedile(2, &format!("runs resume {resumed}"));
+    assert_no_keys(&mut cluster);
+    assert_eq!(inputs(&cluster), ["3", "1"]);
 }

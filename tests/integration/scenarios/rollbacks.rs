@@ -65,7 +65,7 @@ fn failing_rollback_is_refused_and_a_forced_one_is_final() {
     assert_eq!(forced["verdict"]["state"], "failing");
     assert_silent(&mut cluster);
     // A later revision that fails goes back to the rollback, and no further.
-    cluster.aedile(0, "plugin set job --every 2s");
+    cluster.aedile(0, "plugin set job --limit commands=7");
     cluster.crash(a.machine);
     assert_silent(&mut cluster);
     let newest = cluster.newest("job").unwrap();
@@ -130,6 +130,8 @@ fn idle_ticks_do_not_end_probation_even_across_leaders() {
     cluster.wait_for_value(&key("job", "ran"), "1.0.0");
     cluster.advance(secs(5));
     assert_eq!(cluster.json(0, "plugin show job")["on_probation"], false);
+    let schedule = cluster.newest("job").unwrap().record.schedule;
+    assert_eq!(schedule.interval_ms, Some(70_000));
 }
 
 #[test]

@@ -64,6 +64,54 @@ fn duplicate_node_name_is_reported() {
     });
 }
 
+fn roles(cluster: &mut Cluster) -> Vec<[String; 2]> {
+    let status = cluster.json(0, "status");
+    let nodes = status["nodes"].as_array().unwrap().iter();
+    let text = |role: &serde_json::Value| role.as_str().unwrap().to_owned();
+    nodes
+        .map(|node| [text(&node["role"]), text(&node["status"]["role"])])
+        .collect()
+}
+
+#[test]
+fn status_has_one_holder_after_a_crash_and_a_restart_reuses_the_row() {
+    let mut cluster = Cluster::new(Base, 1);
+    let first = cluster.leading("anna", "");
+    cluster.advance(secs(3));
+    cluster.crash(first.machine);
+    let second = cluster.leading("ben", "");
+    cluster.advance(secs(3));
+    assert_eq!(
+        roles(&mut cluster),
+        [["former-holder", "follower"], ["holder", "holder"]]
+    );
+    cluster.crash(second.machine);
+    cluster.leading("ben", "");
+    cluster.advance(secs(100));
+    assert_eq!(
+        roles(&mut cluster),
+        [["gone", "follower"], ["holder", "holder"]]
+    );
+}
+
+#[test]
+fn a_second_process_with_the_leaders_name_gets_its_own_row() {
+    let mut cluster = Cluster::new(Base, 1);
+    cluster.leading("anna", "");
+    cluster.advance(secs(3));
+    let second = cluster.node("anna", "");
+    cluster.advance(secs(10));
+    assert_eq!(
+        roles(&mut cluster),
+        [["holder", "holder"], ["follower", "follower"]]
+    );
+    cluster.terminate(&second);
+    assert_eq!(
+        roles(&mut cluster),
+        [["holder", "holder"], ["stopped", "stopped"]]
+    );
+}
+
 #[test]
 fn restore_and_uninstall_refuse_a_running_cluster() {
     let mut cluster = Cluster::new(Base, 3);

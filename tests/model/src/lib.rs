@@ -4,3 +4,4 @@ pub mod explore;
 pub mod fence;
 pub mod fired;
 pub mod lease;
+pub mod scheduler;

@@ -3,13 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aedile_state::StreamId;
 use aedile_storage::{HttpClient, KeyKind, key_kind, object_key};
 use aedile_tests_s3::{Objects, Quota, Request, Response};
 use bytes::Bytes;
 use http::Method;
 
 use crate::leftovers::{self, Kind, Leftovers};
-use crate::objects::Content;
+use crate::picomq::{Batch, Content};
 use crate::world::{Port, Server, World};
 
 /// The cluster's bucket.
@@ -218,7 +219,11 @@ impl World {
                 .fail(|| "a delete was sent to another cluster's bucket".to_owned());
         }
         let own = std::mem::take(&mut self.bucket);
-        let bytes = Bytes::from(Content::of(0, 0..1).encode().repeat(2));
+        let bytes = Bytes::from(
+            Content::of(vec![Batch::of(StreamId(0), 0..1)])
+                .encode()
+                .repeat(2),
+        );
         for id in 0..FOREIGN_OBJECTS {
             self.bucket.put(object_key(id), bytes.clone());
         }

@@ -67,20 +67,44 @@ pub const KINDS: [&str; 44] = [
 ];
 
 /// The same for [`Suite::Commands`].
-const COMMAND_KINDS: [&str; 13] = [
+const COMMAND_KINDS: [&str; 37] = [
+    "a change of settings reached both versions",
+    "a cron run was on time",
+    "a deploy waited for a grant",
+    "a due run went between a request's attempts",
     "a leader promoted a canary",
     "a leader rolled back",
+    "a leader was asked to step down",
+    "a new leader kept a recorded interval",
     "a plugin was redeployed",
     "a removal cancelled a request",
     "a request failed",
+    "a request failed all its items",
+    "a request stood in for a due run",
     "a request succeeded",
     "a request succeeded in a later attempt",
+    "a request succeeded with failed items",
     "a request used all its attempts",
+    "a request went between a scheduled run's ticks",
+    "a requested tick had more without work",
+    "a requested tick trapped",
+    "a requested tick was interrupted",
+    "a revocation missed by a slash",
+    "a revocation reached both versions",
     "a running request was cancelled",
+    "a scheduled tick asked for a retry",
+    "a scheduled tick failed all its items",
+    "a scheduled tick had more without work",
+    "a scheduled tick trapped",
+    "a scheduled tick was rejected",
+    "a wait confirmed a change",
     "a waiting request was cancelled",
+    "an interrupted request kept all its attempts",
+    "an interval was on time",
     "the leases were frozen",
     "the operator promoted a canary",
     "the operator rolled back",
+    "the operator withdrew a candidate",
 ];
 
 /// A family of plans.

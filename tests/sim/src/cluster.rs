@@ -196,6 +196,11 @@ impl Cluster {
             for plugin in begun {
                 self.shared.lock().begins_tick(machine, &plugin);
             }
+            for line in ticks::probe_lines() {
+                let mut world = self.shared.lock();
+                world.note("tick", &(machine, &line));
+                world.with_model(|model| model.probe_logged(machine, &line));
+            }
         }
         Ok(())
     }

@@ -8,6 +8,7 @@ use aedile_lease::simulation::internal::{Call, Server as LeaseServer};
 use aedile_lease::{LeaseName, RESERVED, frozen_by};
 use async_trait::async_trait;
 
+use crate::commands::Model;
 use crate::database::Lease;
 use crate::ticks;
 use crate::world::{LOST, Lost, Port, Server, World, nanos};
@@ -75,6 +76,9 @@ impl World {
         let Some(row) = self.database.lease(call, now)? else {
             return Ok(None);
         };
+        if call.lease == self.row {
+            self.observe_term(call);
+        }
         match call.request {
             Request::Acquire { .. } if call.holder == RESERVED => {
                 self.fired("PicoMQ's lease was reserved");
@@ -96,6 +100,18 @@ impl World {
             self.renewed = self.now;
         }
         Ok(Some(row))
+    }
+
+    /// Shows the model a successful request that extends or ends the leader's term.
+    fn observe_term(&mut self, call: &Call) {
+        match call.request {
+            Request::Renew { .. } => self.with_model(Model::term_renewed),
+            Request::Release { .. } => self.with_model(Model::term_handed_over),
+            Request::Acquire { .. } if frozen_by(&call.holder).is_some() => {
+                self.with_model(Model::term_handed_over)
+            }
+            _ => None,
+        };
     }
 
     /// Acquires or renews `meta_lease` for the PicoMQ node, and returns its epoch.
@@ -145,6 +161,7 @@ impl World {
             return;
         }
         self.taken = Some((self.now, machine));
+        self.with_model(|model| model.term_began(machine));
         let replaced = self.holders.get(&before.holder).map(|process| process.0);
         if replaced.is_some_and(|holder| self.machines[holder].frozen) {
             self.fired("a holder was replaced while it stood still");

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock::EPOCH_MS;
 use crate::cluster::Order;
+use crate::picomq::Process;
 use crate::plan::Plan;
 use crate::random::Random;
 use crate::world::{Lost, Port, Server, World};
@@ -91,13 +92,17 @@ impl World {
 }
 
 impl Native {
-    pub(crate) fn epoch(&self) -> i64 {
+    fn epoch(&self) -> i64 {
         self.epoch.load(Relaxed)
     }
 
-    fn sender(&self) -> Option<Sender> {
+    pub(crate) fn process(&self) -> Process {
         let epoch = self.epoch();
-        Some(Sender { node: NODE, epoch })
+        Process { node: NODE, epoch }
+    }
+
+    fn sender(&self) -> Option<Sender> {
+        Some(self.process().sender())
     }
 
     async fn ask<R: Send + 'static>(
@@ -352,11 +357,12 @@ impl Native {
             true => &[NODE, SILENT][..],
             false => &[NODE],
         };
-        let register = |&node: &NodeId| Command::RegisterNode {
-            node,
-            node_epoch: self.epoch(),
-            http_address: String::new(),
-            slots: 1,
+        let register = |&node: &NodeId| {
+            Process {
+                node,
+                ..self.process()
+            }
+            .register()
         };
         let commands: Vec<_> = ids.iter().map(register).collect();
         loop {
@@ -385,20 +391,11 @@ impl Native {
     /// Fences a node that is live, in the dialects that can.
     async fn fence(&self, node: NodeId) -> Result<(), Broken> {
         let state = self.state().await;
-        let live = state.live_nodes().find(|(id, _)| *id == node);
-        let Some((_, row)) = live.filter(|_| self.plan.dialect.has_senders()) else {
+        if state.live_node(node).is_none() || !self.plan.dialect.has_senders() {
             return Ok(());
-        };
-        let target = Sender {
-            node,
-            epoch: row.epoch,
-        };
+        }
         self.port.shared.lock().fired("a PicoMQ node was fenced");
-        self.act(Action::FenceNode {
-            target,
-            heartbeats: 0,
-        })
-        .await
+        self.act(Process::of(&state, node).fenced()).await
     }
 
     fn broke(&self) {

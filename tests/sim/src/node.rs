@@ -2,6 +2,7 @@
 //! built-in plugins.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::simulation::{Failure, FollowUp, Reply, Statement};
 use aedile_log::{Log, LogOptions, NodeRecord, RunRecord, Verification};
 use aedile_runtime::{
-    Builtin, Observer, OrphanOptions, Parts, Retries, Runtime, RuntimeOptions, Services,
+    Builtin, Observer, OrphanOptions, Parts, PicomqApi, Retries, Runtime, RuntimeOptions, Services,
 };
 use aedile_storage::{Credentials, Store, StoreOptions};
 use async_trait::async_trait;
@@ -362,6 +363,10 @@ async fn start(
     if plan.setup.is_some() {
         options.reject_wait = Duration::from_secs(5);
         services.standby = aedile_builtins::standby();
+        // A plugin's stream prefixes are checked only if an API is configured. It is never called.
+        static API: LazyLock<PicomqApi> =
+            LazyLock::new(|| PicomqApi::new("http://127.0.0.1:1", None).expect("a valid URL"));
+        services.picomq = Some(API.clone());
     }
     let handle = Runtime::start_with(options, parts, services).await.ok()?;
     let runtime = handle.observer();

@@ -6,7 +6,7 @@ use aedile_state::Dialect;
 
 use crate::commands::{self, Command, Plugin, Setup};
 use crate::random::Random;
-use crate::world::Server;
+use crate::world::{LOST, Server};
 
 /// The grace period of orphans.
 pub(crate) const ORPHAN_GRACE: Duration = aedile_runtime::OrphanOptions::SHORTEST_GRACE;
@@ -192,6 +192,14 @@ impl Plan {
                     plan.fault_period,
                     Fault::Crash(node, Duration::from_millis(50)),
                 ));
+            }
+        }
+        if random.in_thousand(150) {
+            // A rolling restart, once the other faults have ended.
+            let mut at = plan.fault_period + random.between(LOST, LOST * 2);
+            for node in 0..plan.nodes {
+                plan.faults.push((at, Fault::Stop(node, Duration::ZERO)));
+                at += Duration::from_secs(4);
             }
         }
         plan.setup = Some(Setup::random(&mut random));

@@ -47,4 +47,17 @@ impl Random {
         let position = self.below(of.len().max(1) as u64);
         of.get(usize::try_from(position).unwrap_or(0))
     }
+
+    /// Returns one of the choices, with a probability in proportion to its weight.
+    ///
+    /// # Panics
+    /// If no choice has a weight.
+    pub fn weighted<T: Copy>(&mut self, choices: &[(usize, T)]) -> T {
+        let choices = choices
+            .iter()
+            .flat_map(|&(weight, choice)| std::iter::repeat_n(choice, weight));
+        *self
+            .pick(&choices.collect::<Vec<_>>())
+            .expect("a choice with a weight")
+    }
 }

@@ -9,6 +9,7 @@ use aedile_runtime::internal::cluster_plugins;
 use aedile_runtime::{LeaseStatus, Role};
 
 use crate::cluster::{Cluster, Order};
+use crate::commands::Model;
 use crate::node;
 use crate::plan::{Fault, ORPHAN_GRACE, Plan};
 use crate::world::{LOST, Link, Nanos, World, nanos};
@@ -20,7 +21,7 @@ const LOOK: Duration = Duration::from_secs(1);
 const SETTLE: Duration = Duration::from_secs(90);
 
 /// The further time allowed for commands, and for requests that use all their attempts.
-const SETTLE_COMMANDS: Duration = Duration::from_secs(300);
+const SETTLE_COMMANDS: Duration = Duration::from_secs(600);
 
 /// How long the cluster must stay idle once no work remains.
 const IDLE: Duration = Duration::from_secs(8);
@@ -79,6 +80,7 @@ impl Run {
             };
             calm >= 2
         })?;
+        self.check_ticks()?;
         if let Some(left) = self.unsettled() {
             return Err(format!("{settle:?} after the last fault {left}"));
         }
@@ -87,6 +89,13 @@ impl Run {
             self.stay_idle()?;
         }
         self.take_over()
+    }
+
+    /// Checks the trace of ticks, in a plan with commands.
+    fn check_ticks(&self) -> Result<(), String> {
+        let mut world = self.cluster.shared.lock();
+        world.with_model(Model::check_ticks);
+        world.truth.failure.take().map_or(Ok(()), Err)
     }
 
     /// Confirms the store, as an operator would, when a node cannot verify it and asks for
@@ -185,7 +194,15 @@ impl Run {
     /// failover, as an operator would.
     fn look(&mut self) -> Result<(), String> {
         for (machine, host) in self.cluster.hosts.iter().enumerate() {
-            let Some(seen) = host.window.look() else {
+            let seen = host.window.look();
+            let is_verified = seen
+                .as_ref()
+                .is_some_and(|seen| seen.log.view().state.is_dialect_confirmed());
+            self.cluster
+                .shared
+                .lock()
+                .with_model(|model| model.dialect_seen(machine, is_verified));
+            let Some(seen) = seen else {
                 continue;
             };
             let mut world = self.cluster.shared.lock();

@@ -16,6 +16,8 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::layer::{Context, SubscriberExt as _};
 
+use crate::commands::MARK;
+
 thread_local! {
     /// The machine that is currently running.
     static MACHINE: Cell<usize> = const { Cell::new(usize::MAX) };
@@ -23,6 +25,8 @@ thread_local! {
     static RUNNING: RefCell<BTreeMap<u64, (usize, String)>> = RefCell::default();
     /// The plugins whose ticks started during the current call to `begun`.
     static BEGUN: RefCell<Vec<String>> = RefCell::default();
+    /// The lines that the timed probe has logged since the last call to `probe_lines`.
+    static LINES: RefCell<Vec<String>> = RefCell::default();
 }
 
 struct Ticks;
@@ -41,6 +45,12 @@ impl<S: Subscriber> Layer<S> for Ticks {
 
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         crate::logs::record(machine(), event);
+        event.record(&mut |field: &Field, value: &dyn Debug| {
+            if field.name() == "message" {
+                let line = Some(format!("{value:?}")).filter(|line| line.starts_with(MARK));
+                LINES.with_borrow_mut(|lines| lines.extend(line));
+            }
+        });
     }
 
     fn on_close(&self, id: Id, _: Context<'_, S>) {
@@ -71,6 +81,11 @@ pub(crate) fn begun(machine: usize, act: impl FnOnce()) -> Vec<String> {
     MACHINE.set(machine);
     act();
     BEGUN.take()
+}
+
+/// Takes the lines that the timed probe has logged.
+pub(crate) fn probe_lines() -> Vec<String> {
+    LINES.take()
 }
 
 /// The plugins whose ticks run on a machine.

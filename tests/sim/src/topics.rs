@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 
 /// What a stream is used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Purpose {
-    /// Records that [`retention_rules`] lets Aedile trim.
+pub enum Purpose {
+    /// Records that the retention rules let Aedile trim.
     Logs,
     /// Records under a longer prefix, which must be kept.
     Audit,
@@ -61,7 +61,7 @@ fn entries(dialect: Dialect, StreamId(id): StreamId, purpose: Purpose) -> Vec<(S
 }
 
 /// The commands that give a stream its name.
-pub(crate) fn register(dialect: Dialect, stream: StreamId, purpose: Purpose) -> Vec<Command> {
+pub fn register(dialect: Dialect, stream: StreamId, purpose: Purpose) -> Vec<Command> {
     let entries = entries(dialect, stream, purpose).into_iter();
     entries
         .map(|(key, value)| Command::PutKv { key, value })
@@ -69,7 +69,7 @@ pub(crate) fn register(dialect: Dialect, stream: StreamId, purpose: Purpose) -> 
 }
 
 /// The commands that remove a stream's name.
-pub(crate) fn unregister(dialect: Dialect, stream: StreamId) -> Vec<Command> {
+pub fn unregister(dialect: Dialect, stream: StreamId) -> Vec<Command> {
     let purposes = [Purpose::Logs, Purpose::Audit, Purpose::Group].into_iter();
     let entries = purposes.flat_map(|purpose| entries(dialect, stream, purpose));
     entries.map(|(key, _)| Command::DeleteKv { key }).collect()

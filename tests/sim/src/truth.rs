@@ -11,7 +11,7 @@ use aedile_tests_oracle::{Action, Command, Dialect, Machine, Operation, decode_e
 
 use crate::bucket::Bucket;
 use crate::clock::{EPOCH_MS, YEAR_MS};
-use crate::objects::Content;
+use crate::picomq::Content;
 use crate::plan::Plan;
 use crate::protections::{Protections, SESSIONS};
 use crate::world::{Nanos, World, nanos};
@@ -89,7 +89,7 @@ impl Truth {
 
     /// Records an upload. After a failover, the same id can be allocated again.
     pub(crate) fn uploaded(&mut self, id: u64, content: Content) {
-        self.ranges.insert(id, content.ranges);
+        self.ranges.insert(id, content.ranges());
         self.note_if_ahead(id);
         match content.links.is_empty() {
             true => self.composites.remove(&id),

@@ -1,13 +1,13 @@
 //! Checks that the simulation catches injected bugs. For each invariant, a test breaks one
-//! line of the host and expects a specific violation message. Without `--cfg
-//! aedile_fault_injection`, each test checks instead that its bug cannot be enabled.
+//! line of the host and expects a specific violation message. Without
+//! `AEDILE_FAULT_INJECTION=1`, each test checks instead that its bug cannot be enabled.
 
 use std::time::Duration;
 
 use aedile_clock::{Mutant, choose};
-use aedile_tests_sim::campaign::number;
+use aedile_tests_sim::campaign::{Suite, number};
+use aedile_tests_sim::commands::{Command, Conduct, Job, Plugin, Right, Schedule, Timing};
 use aedile_tests_sim::plan::{Fault, Module, Plan};
-use aedile_tests_sim::run::run;
 use aedile_tests_sim::world::Server;
 
 /// A mutant must be caught within this many seeds.
@@ -15,6 +15,10 @@ const SEEDS: u64 = 200;
 
 /// Enables a mutant and runs seeds until a violation occurs, which must match `words`.
 fn caught(mutant: Mutant, change: impl Fn(Plan) -> Plan, words: &[&str]) {
+    caught_by(Suite::Faults, mutant, change, words);
+}
+
+fn caught_by(suite: Suite, mutant: Mutant, change: impl Fn(Plan) -> Plan, words: &[&str]) {
     if !aedile_clock::FAULT_INJECTION {
         choose(Some(mutant));
         assert!(
@@ -26,14 +30,14 @@ fn caught(mutant: Mutant, change: impl Fn(Plan) -> Plan, words: &[&str]) {
     }
     let seeds = number("AEDILE_SIM_SEEDS").unwrap_or(SEEDS);
     for seed in 1..=seeds {
-        let plan = change(Plan::of(seed));
+        let plan = change(suite.plan(seed));
         assert_eq!(
-            run(&plan, false).violation,
+            suite.run(&plan, false).violation,
             None,
             "seed {seed}, nothing broken"
         );
         choose(Some(mutant));
-        let outcome = run(&plan, false);
+        let outcome = suite.run(&plan, false);
         choose(None);
         if let Some((_, what)) = outcome.violation {
             println!("{mutant:?}, seed {seed}: {what}");
@@ -167,4 +171,237 @@ fn a_foreign_bucket_is_trusted() {
 fn a_clock_jump_is_ignored() {
     let words = ["a clock that jumped"];
     caught(Mutant::IgnoresClockJumps, only(Fault::ClockJump), &words);
+}
+
+/// A plan without faults that deploys the timed probe after 3 s, issues `commands` at their
+/// seconds, and lasts at least 30 s.
+fn timed(timing: Timing, commands: &[(u64, Command)]) -> impl Fn(Plan) -> Plan {
+    move |plan| {
+        let mut plan = Plan::with_commands(plan.seed).keep(&[]);
+        plan.fault_period = Duration::from_secs(30);
+        let deploy = [(3, Command::DeployWith(1, timing))];
+        let commands = deploy.iter().chain(commands);
+        commands.fold(plan, |plan, &(at, command)| {
+            plan.with(
+                Duration::from_secs(at),
+                Fault::Command(Plugin::Timed, command),
+            )
+        })
+    }
+}
+
+#[test]
+fn later_ticks_of_a_request_get_no_input() {
+    let commands = [(6, Command::Run(Job::Long))];
+    let plan = timed(Timing::working(Schedule::OnDemand), &commands);
+    caught(Mutant::DropsInput, plan, &["T1: a requested run"]);
+}
+
+#[test]
+fn a_deploy_starts_a_run_on_a_cron_schedule() {
+    let commands = [(10, Command::Deploy(2))];
+    let plan = timed(Timing::working(Schedule::YearlyCron), &commands);
+    caught(Mutant::RunsOnDeploy, plan, &["T2: "]);
+}
+
+#[test]
+fn an_on_demand_plugin_runs_unasked() {
+    let commands = [(10, Command::Deploy(2)), (15, Command::StepDown)];
+    let plan = timed(Timing::working(Schedule::OnDemand), &commands);
+    caught(Mutant::RunsOnDemandUnasked, plan, &["T3: "]);
+}
+
+#[test]
+fn a_request_with_an_input_moves_the_schedule() {
+    let commands = [(11, Command::Run(Job::Succeeds))];
+    let plan = timed(Timing::working(Schedule::MediumInterval), &commands);
+    caught(Mutant::InputMovesSchedule, plan, &["T4: "]);
+}
+
+#[test]
+fn requests_starve_the_schedule() {
+    let commands = [(8, Command::Run(Job::Slow)); 6];
+    let plan = timed(Timing::working(Schedule::ShortInterval), &commands);
+    caught(Mutant::StarvesSchedule, plan, &["T5: requests starve"]);
+}
+
+#[test]
+fn the_schedule_starves_a_request() {
+    let backlog = Timing {
+        schedule: Schedule::ShortInterval,
+        conduct: Conduct::InSpells(Job::Long),
+    };
+    let commands = [10, 18].map(|at| (at, Command::Run(Job::Succeeds)));
+    let words = ["T5: the schedule starves"];
+    caught(Mutant::StarvesRequests, timed(backlog, &commands), &words);
+}
+
+#[test]
+fn a_failed_request_makes_the_schedule_due() {
+    let commands = [
+        (10, Command::Run(Job::Traps)),
+        (15, Command::Run(Job::Rejects)),
+    ];
+    let plan = timed(Timing::working(Schedule::LongInterval), &commands);
+    caught(Mutant::RetriesEndedRequest, plan, &["T6: "]);
+}
+
+#[test]
+fn a_handover_uses_up_an_attempt() {
+    let commands = [(6, Command::Run(Job::Stalls)), (8, Command::StepDown)];
+    let plan = timed(Timing::working(Schedule::OnDemand), &commands);
+    caught(Mutant::HandoverSpendsAttempt, plan, &["T7: "]);
+}
+
+#[test]
+fn a_run_whose_items_all_failed_succeeds() {
+    let commands = [(6, Command::Run(Job::FailsAll))];
+    let plan = timed(Timing::working(Schedule::OnDemand), &commands);
+    let words = ["T8: a request succeeded"];
+    caught(Mutant::HidesFailedItems, plan, &words);
+}
+
+/// A plan without faults that deploys version 2 of a probe after 3 s, issues `commands` at their
+/// seconds, and lasts at least 30 s.
+fn operated(commands: &[(u64, Command)]) -> impl Fn(Plan) -> Plan {
+    move |plan| {
+        let mut plan = Plan::with_commands(plan.seed).keep(&[]);
+        plan.fault_period = Duration::from_secs(30);
+        let commands = [(3, Command::Deploy(2))]
+            .into_iter()
+            .chain(commands.iter().copied());
+        commands.fold(plan, |plan, (at, command)| {
+            plan.with(
+                Duration::from_secs(at),
+                Fault::Command(Plugin::Deployed, command),
+            )
+        })
+    }
+}
+
+#[test]
+fn a_canary_goes_live_at_once() {
+    let plan = operated(&[(10, Command::Canary(3))]);
+    caught(
+        Mutant::CanaryGoesLive,
+        plan,
+        &["but the operator wants", "D5: "],
+    );
+}
+
+#[test]
+fn a_revocation_misses_the_live_version() {
+    for right in [Right::Function, Right::Keys, Right::Streams] {
+        let commands = [
+            (6, Command::Grant(right)),
+            (10, Command::Canary(3)),
+            (11, Command::Revoke(right)),
+        ];
+        let words = [
+            "but the operator wants",
+            "is disabled or removed",
+            "D5: ",
+            "D9: ",
+        ];
+        caught(Mutant::RevokesOnlyCandidate, operated(&commands), &words);
+    }
+}
+
+#[test]
+fn a_change_of_settings_misses_the_live_version() {
+    let plan = operated(&[(10, Command::Canary(3)), (11, Command::Set)]);
+    caught(
+        Mutant::SetsOnlyCandidate,
+        plan,
+        &["but the operator wants", "D5: "],
+    );
+}
+
+#[test]
+fn a_deploy_inherits_from_a_candidate() {
+    let plan = operated(&[(10, Command::CanaryWith(3)), (11, Command::Deploy(2))]);
+    caught(
+        Mutant::InheritsFromCandidate,
+        plan,
+        &["but the operator wants", "D5: "],
+    );
+}
+
+#[test]
+fn a_change_hides_what_it_alters() {
+    caught(
+        Mutant::HidesLiveChanges,
+        operated(&[(10, Command::Set)]),
+        &["D5: "],
+    );
+}
+
+#[test]
+fn a_canary_gets_no_input() {
+    let plan = operated(&[(10, Command::Canary(5)), (11, Command::Run(Job::Succeeds))]);
+    caught(Mutant::CanaryLacksInput, plan, &["D6: "]);
+}
+
+#[test]
+fn a_rollback_restores_a_version_that_cannot_run() {
+    let plan = operated(&[
+        (10, Command::Revoke(Right::Function)),
+        (12, Command::Deploy(4)),
+    ]);
+    caught(Mutant::RollsBackBlindly, plan, &["D7: "]);
+}
+
+#[test]
+fn a_revocation_that_misses_by_a_slash_succeeds() {
+    let plan = operated(&[
+        (6, Command::Grant(Right::Keys)),
+        (10, Command::NearlyRevoke(Right::Keys)),
+    ]);
+    caught(Mutant::IgnoresNearMiss, plan, &["D8: "]);
+}
+
+#[test]
+fn a_wait_returns_during_a_forbidden_tick() {
+    let commands = [
+        (10, Command::Run(Job::Slow)),
+        (10, Command::Run(Job::Slow)),
+        (11, Command::Disable),
+    ];
+    let plan = timed(Timing::working(Schedule::OnDemand), &commands);
+    caught(Mutant::IgnoresForbiddenTick, plan, &["D9: "]);
+}
+
+#[test]
+fn restore_sets_a_decision_back() {
+    caught_by(
+        Suite::Disasters,
+        Mutant::RestoresOldDecisions,
+        as_it_is,
+        &["R1"],
+    );
+}
+
+#[test]
+fn suspended_request_runs() {
+    caught_by(Suite::Disasters, Mutant::RunsSuspended, as_it_is, &["R2"]);
+}
+
+#[test]
+fn repeated_restore_drops_new_writes() {
+    caught_by(
+        Suite::Disasters,
+        Mutant::RepeatsRestore,
+        as_it_is,
+        &["R5", "has lost"],
+    );
+}
+
+#[test]
+fn refused_records_are_restored() {
+    caught_by(
+        Suite::Disasters,
+        Mutant::RestoresRefusedRecords,
+        as_it_is,
+        &["R6", "has lost"],
+    );
 }

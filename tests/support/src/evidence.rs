@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use aedile_clock::{Clock as _, SystemClock};
 use chrono::DateTime;
@@ -20,10 +21,12 @@ pub struct Found {
     pub figure: String,
     /// The UTC date, such as `2026-12-17`.
     pub date: String,
+    /// The code that was measured; see [`commit`].
+    pub commit: String,
 }
 
 impl Found {
-    /// Creates a result dated today.
+    /// Creates a result of the checked-out commit, dated today.
     pub fn today(
         claim: impl Into<String>,
         command: impl Into<String>,
@@ -35,8 +38,34 @@ impl Found {
             command: command.into(),
             figure: figure.into(),
             date: now.date_naive().to_string(),
+            commit: commit(),
         }
     }
+}
+
+/// The checked-out commit, followed by `with uncommitted changes` if the sources differ from it.
+/// It is `unknown` outside a git checkout.
+pub fn commit() -> String {
+    commit_of(&crate::tools::root()).unwrap_or_else(|| "unknown".to_owned())
+}
+
+fn commit_of(checkout: &Path) -> Option<String> {
+    let commit = git(checkout, "rev-parse --short=8 HEAD")?;
+    // Pages and results do not affect a measurement, and a run rewrites them.
+    let sources = ":!*.md :!tests/evidence :!tests/mutants.json";
+    let status = format!("status --porcelain --untracked-files=all -- {sources}");
+    Some(if git(checkout, &status)?.is_empty() {
+        commit
+    } else {
+        format!("{commit} with uncommitted changes")
+    })
+}
+
+fn git(checkout: &Path, line: &str) -> Option<String> {
+    let mut git = Command::new("git");
+    let output = git.current_dir(checkout).args(line.split(' ')).output();
+    let output = output.ok().filter(|output| output.status.success())?;
+    Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
 fn folder() -> PathBuf {
@@ -70,4 +99,36 @@ pub fn read() -> io::Result<BTreeMap<String, Vec<Found>>> {
         all.insert(name.to_string_lossy().into_owned(), found);
     }
     Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs git"]
+    fn only_changed_sources_qualify_the_commit() {
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path();
+        let run = |line: &str| git(dir, line).expect(line);
+        let write = |file: &str, text: &str| std::fs::write(dir.join(file), text).unwrap();
+        run("init");
+        assert_eq!(commit_of(dir), None);
+        write("lib.rs", "old");
+        run("add lib.rs");
+        run("-c user.name=a -c user.email=a@example.org -c commit.gpgsign=false commit -m a");
+        let commit = run("rev-parse HEAD")[..8].to_owned();
+
+        std::fs::create_dir_all(dir.join("tests/evidence")).unwrap();
+        write("tests/evidence/run.json", "[]");
+        write("tests/README.md", "new");
+        assert_eq!(commit_of(dir), Some(commit.clone()));
+
+        let changed = Some(format!("{commit} with uncommitted changes"));
+        write("lib.rs", "new");
+        assert_eq!(commit_of(dir), changed);
+        write("lib.rs", "old");
+        write("tests/untracked.rs", "new");
+        assert_eq!(commit_of(dir), changed);
+    }
 }

@@ -177,7 +177,8 @@ impl Picomq {
         .await;
     }
 
-    async fn append(&mut self, entries: Vec<Entry>) {
+    /// Appends a row.
+    pub async fn append(&mut self, entries: Vec<Entry>) {
         let payload = encode_row(self.dialect, &entries).expect("a valid row");
         loop {
             let next = self.last().await + 1;

@@ -133,7 +133,7 @@ async fn update_catalog(pico: &mut Picomq, request: &str) {
             if Description::of(&state, name) != Ok(None) {
                 return;
             }
-            let records = names::new_name(&state, name, state.next_stream_id(), 0);
+            let records = names::new_name(&state, name, state.next_stream_id(), 0, None);
             let (key, mut value) = records.expect("a known layout").remove(0);
             if let Some(ttl) = number(request, "pico-ttl: ") {
                 // It follows the content type, whose length ends at byte 12.

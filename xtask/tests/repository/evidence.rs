@@ -1,4 +1,5 @@
-//! The files in `tests/evidence` are well formed and name existing tests.
+//! The files in `tests/evidence` are well formed and name existing tests, and every figure names
+//! its commit.
 
 use serde::Deserialize;
 use xtask::named::Functions;
@@ -48,6 +49,27 @@ fn long_run_results_are_well_formed() {
             let lengths: Vec<usize> = date.iter().map(|part| part.len()).collect();
             let digits = found.date.chars().filter(char::is_ascii_digit).count();
             assert_eq!((lengths, digits), (vec![4, 2, 2], 8), "{name}: {found:?}");
+            assert!(starts_with_commit(&found.commit), "{name}: {found:?}");
         }
+    }
+}
+
+fn starts_with_commit(text: &str) -> bool {
+    text.chars().take_while(char::is_ascii_hexdigit).count() >= 8
+}
+
+#[test]
+fn every_benchmark_names_its_command_and_commit() {
+    let page = text("docs/design/benchmarks.md");
+    let sections = Vec::from_iter(page.split("\n## ").skip(1));
+    assert!(!sections.is_empty());
+    for section in sections {
+        let name = section.lines().next().expect("a heading");
+        let command = format!("make bench BENCH={name}`, commit ");
+        let commit = section.split_once(&command).map(|(_, rest)| rest);
+        assert!(
+            commit.is_some_and(starts_with_commit),
+            "{name} needs a run at full scale, in a git checkout"
+        );
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use aedile_ops::task::{Failure, Task};
-use aedile_ops::{Author, Change, Edit, Editor, Error, Outcome};
+use aedile_ops::{Author, Change, Difference, Edit, Editor, Error, Outcome};
 use aedile_runtime::control;
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ use crate::state::AppState;
 
 const DEFAULT_AUTHOR: &str = "admin API";
 
-// `enable` and `disable` accept this body too, and ignore `to` and `force`.
+// The other edits accept this body too, and ignore `to` and `force`.
 /// A rollback to an earlier revision.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -49,6 +49,10 @@ pub(super) struct Done {
     pub(super) revision: Option<u64>,
     /// Remarks for the operator.
     pub(super) notes: Vec<String>,
+    /// What a change to a plugin alters for its live version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(inline, nullable = false)]
+    pub(super) live_changes: Option<Vec<Difference>>,
 }
 
 fn outcomes() -> utoipa::openapi::ObjectBuilder {
@@ -71,6 +75,7 @@ impl Done {
             outcome,
             revision: None,
             notes: vec![note],
+            live_changes: None,
         })
     }
 }
@@ -130,6 +135,7 @@ async fn apply(app: &AppState, name: &str, edit: Edit, body: EditRequest) -> Api
         outcome: if written { "written" } else { "unchanged" },
         revision: report.revision.filter(|number| *number > 0),
         notes: report.notes,
+        live_changes: Some(report.live_changes),
     }))
 }
 
@@ -149,6 +155,24 @@ pub(super) async fn disable(
     Json(body): Json<EditRequest>,
 ) -> ApiResult {
     apply(&app, &name, Edit::Disable, body).await
+}
+
+/// `POST /api/v1/plugins/{plugin}/promote`.
+pub(super) async fn promote(
+    State(app): App,
+    Name(name): Name,
+    Json(body): Json<EditRequest>,
+) -> ApiResult {
+    apply(&app, &name, Edit::Promote, body).await
+}
+
+/// `POST /api/v1/plugins/{plugin}/withdraw`.
+pub(super) async fn withdraw(
+    State(app): App,
+    Name(name): Name,
+    Json(body): Json<EditRequest>,
+) -> ApiResult {
+    apply(&app, &name, Edit::Withdraw, body).await
 }
 
 /// `POST /api/v1/plugins/{plugin}/rollback`.

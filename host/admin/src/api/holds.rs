@@ -59,6 +59,7 @@ pub(super) async fn add(
     let notes = labels.map(|label| format!("{label} will not be deleted by any Aedile node"));
     let notes = notes.chain(held.warning).collect();
     Ok(Json(Done {
+        live_changes: None,
         outcome: "held",
         revision: None,
         notes,
@@ -76,6 +77,7 @@ pub(super) async fn remove(
         .release(&name)
         .await?;
     Ok(Json(Done {
+        live_changes: None,
         outcome: "released",
         revision: None,
         notes: released.holds.iter().map(Hold::released).collect(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use aedile_ops::internal::{Candidate, PluginVersions, Version};
 use aedile_runtime::PluginStatus;
 use aedile_runtime::control::{self, Damaged, Record};
 use aedile_runtime::internal::{ClusterPlugin, Heartbeat, RunningSettings, own_heartbeat};
@@ -52,6 +53,12 @@ pub(super) struct Plugin {
     /// The newest revision; null if the plugin was never deployed or configured.
     #[schema(required)]
     newest: Option<Revision>,
+    /// The version that ticks; null for a removed plugin or a plugin file.
+    #[schema(required, inline)]
+    live: Option<Version>,
+    /// The version that is to replace it; null if there is none.
+    #[schema(required, inline)]
+    candidate: Option<Candidate>,
     /// The status on this node; null if the node does not have the plugin.
     #[schema(required)]
     here: Option<PluginStatus>,
@@ -76,9 +83,17 @@ fn describe(app: &AppState, wanted: impl Fn(&str) -> bool) -> Vec<Plugin> {
     names.retain(|name| wanted(name));
     let plugins = names.into_iter().map(|name| {
         let cluster = running.iter().find(|plugin| plugin.status.name == name);
-        let mut nodes = [&own].into_iter().chain(&others);
-        let node = cluster.and_then(|plugin| nodes.find(|it| it.status.node == plugin.node));
+        let node = cluster.and_then(|plugin| match plugin.seen {
+            None => Some(&own),
+            Some(_) => others.iter().find(|it| it.status.node == plugin.node),
+        });
+        let builtin = app.observer.by_itself(&name);
+        let PluginVersions {
+            live, candidate, ..
+        } = PluginVersions::of(state, &name, builtin.as_ref(), cluster);
         Plugin {
+            live,
+            candidate,
             newest: control::latest(state, &name).map(Revision::from),
             here: own.plugin(&name).cloned(),
             cluster: cluster.cloned(),

@@ -2,12 +2,17 @@
 
 use std::sync::Arc;
 
+use aedile_clock::UnixMillis;
+use aedile_log::NodeRecord;
+use aedile_ops::internal::node_reports;
 use aedile_ops::recovery::BackupStatus;
 use aedile_ops::recovery::internal::backup_status;
+use aedile_ops::status::NodeRole;
 use aedile_runtime::activity::{self, Running};
 use aedile_runtime::compat::DialectStatus;
+use aedile_runtime::control::SHARED_LEASE;
 use aedile_runtime::internal::ClusterPlugin;
-use aedile_runtime::{Counted, LeaseStatus, ReclaimedTotals, Role, Status, runs, status::is_gone};
+use aedile_runtime::{Counted, LeaseStatus, ReclaimedTotals, Role, Status, runs};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use serde::{Deserialize, Serialize};
@@ -194,8 +199,10 @@ struct Node {
     /// Time of the last heartbeat in Unix milliseconds (database clock).
     seen: i64,
     gone: bool,
+    #[schema(inline)]
+    role: NodeRole,
     applied_index: u64,
-    /// The reported status; null if another version wrote it in an unknown format.
+    /// The reported status, without the leases that the node has lost since; null if another version wrote it in an unknown format.
     #[schema(required)]
     status: Option<Status>,
 }
@@ -215,33 +222,50 @@ pub(super) struct Nodes {
 /// `GET /api/v1/nodes`.
 pub(super) async fn nodes(State(app): State<Arc<AppState>>) -> Json<Nodes> {
     let cache = app.cache();
-    let nodes = cache.nodes.iter().map(|record| Node {
-        node: record.node.clone(),
-        version: record.version.clone(),
-        started: record.started.0,
-        seen: record.seen.0,
-        gone: is_gone(record, cache.now),
-        applied_index: record.applied_index,
-        status: serde_json::from_value(record.status.clone()).ok(),
-    });
-    let mut nodes: Vec<_> = nodes.collect();
     let own = app.observer.status();
-    // A node that has just started may have had no row at the last poll.
-    if nodes.iter().all(|row| row.node != own.node) {
-        nodes.push(Node {
-            node: own.node.clone(),
-            version: own.version.clone(),
-            started: own.started,
-            seen: app.database_now(),
-            gone: false,
-            applied_index: own.applied_index,
-            status: Some(own),
+    let mut records = cache.nodes.clone();
+    // This node's row is older than its status, and may not exist yet.
+    let is_own = |row: &NodeRecord| row.status["holder"] == own.holder;
+    let name = match records.iter().position(is_own) {
+        Some(position) => records.remove(position).node,
+        None => {
+            records.retain(|row| row.node != own.node);
+            own.node.clone()
+        }
+    };
+    let mut leases = cache.leases.clone();
+    // This node follows the shared lease more closely than it polls.
+    let leader = leader(&own, &app.history(), app.clock.boot()).holder;
+    leases.retain(|lease| lease.name != SHARED_LEASE);
+    leases.push(LeaseStatus {
+        name: SHARED_LEASE.to_owned(),
+        holder: leader,
+        ..LeaseStatus::default()
+    });
+    records.push(NodeRecord {
+        node: name,
+        started: UnixMillis(own.started),
+        seen: UnixMillis(cache.now),
+        version: own.version.clone(),
+        applied_index: own.applied_index,
+        status: serde_json::json!(own),
+    });
+    records.sort_by(|a, b| a.node.cmp(&b.node));
+    let nodes = node_reports(&records, &leases, cache.now)
+        .into_iter()
+        .map(|report| Node {
+            node: report.node,
+            version: report.version,
+            started: report.started,
+            seen: report.seen,
+            gone: report.gone,
+            role: report.role,
+            applied_index: report.applied_index,
+            status: report.status,
         });
-        nodes.sort_by(|a, b| a.node.cmp(&b.node));
-    }
     Json(Nodes {
         backup: backup_status(&cache.nodes, cache.now),
-        nodes,
+        nodes: nodes.collect(),
         now: cache.now,
         database: freshness(&app),
     })

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use aedile_ops::Author;
-use aedile_ops::runs::{RequestedRun, RunQueue, input_to_repeat};
+use aedile_ops::internal::{RequestPage, request_page};
+use aedile_ops::runs::{RequestedRun, RunQueue, RunState, input_to_repeat};
+use aedile_runtime::internal::RequestFilter;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use serde::{Deserialize, Serialize};
@@ -31,7 +33,7 @@ pub(super) struct RunNow {
     revision: Option<u64>,
 }
 
-/// A request to repeat a run.
+/// A request to repeat or resume a run.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RepeatRun {
@@ -65,6 +67,8 @@ pub(super) struct QueuedRun {
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct RequestedRuns {
     requests: Vec<RequestedRun>,
+    /// Whether further runs match.
+    more: bool,
 }
 
 /// Query parameters of `GET /api/v1/requested-runs`.
@@ -74,6 +78,12 @@ pub(super) struct RequestedRuns {
 pub(super) struct RequestedQuery {
     /// Only runs of this plugin.
     plugin: Option<String>,
+    /// Only runs in this state.
+    #[param(inline)]
+    state: Option<RunState>,
+    /// The number of matching runs to skip.
+    #[serde(default)]
+    offset: usize,
     /// Maximum number of runs. Default: 50.
     #[param(minimum = 1, maximum = 1000)]
     limit: Option<usize>,
@@ -113,10 +123,14 @@ pub(super) async fn list(
     query: Result<Query<RequestedQuery>, QueryRejection>,
 ) -> Result<Json<RequestedRuns>, Problem> {
     let Query(query) = query?;
-    let requests = queue(&app)
-        .list(query.plugin.as_deref(), limit(query.limit)?)
-        .await?;
-    Ok(Json(RequestedRuns { requests }))
+    let filter = RequestFilter {
+        plugin: query.plugin.as_deref(),
+        state: query.state,
+        offset: query.offset,
+        limit: limit(query.limit)?,
+    };
+    let RequestPage { requests, more } = request_page(app.observer.log(), filter).await?;
+    Ok(Json(RequestedRuns { requests, more }))
 }
 
 /// `GET /api/v1/requested-runs/{request}`.
@@ -132,6 +146,18 @@ pub(super) async fn cancel(
 ) -> Result<Json<RequestedRun>, Problem> {
     let author = author(body.who, body.why, None)?;
     Ok(Json(queue(&app).cancel(&id, &author).await?))
+}
+
+/// `POST /api/v1/requested-runs/{request}/resume`.
+pub(super) async fn resume(
+    State(app): App,
+    Name(id): Name,
+    Json(body): Json<RepeatRun>,
+) -> Result<Json<RequestedRun>, Problem> {
+    let who = author(body.who, String::new(), None)?.who;
+    let request = queue(&app).resume(&id).await?;
+    tracing::info!(id, who, "resumed a requested run");
+    Ok(Json(request))
 }
 
 /// `POST /api/v1/requested-runs/{request}/repeat`.

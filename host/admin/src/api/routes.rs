@@ -287,6 +287,21 @@ fn plugins() -> Vec<Route> {
                 .errors(&[404, 409]),
         ),
         route(
+            "/api/v1/plugins/{plugin}/promote",
+            actions::promote,
+            Op::post::<ChangeRequest, Done>("promote", "Make the canary the live version")
+                .errors(&[404, 409]),
+        ),
+        route(
+            "/api/v1/plugins/{plugin}/withdraw",
+            actions::withdraw,
+            Op::post::<ChangeRequest, Done>(
+                "withdraw",
+                "Give up the candidate and keep the live version",
+            )
+            .errors(&[404, 409]),
+        ),
+        route(
             "/api/v1/plugins/{plugin}/rollback",
             actions::rollback,
             Op::post::<actions::EditRequest, Done>("rollback", "Restore an earlier revision")
@@ -413,6 +428,15 @@ fn requested_runs() -> Vec<Route> {
             requested::cancel,
             Op::post::<requested::CancelRun, RequestedRun>("cancelRun", "Cancel a requested run")
                 .errors(&[404, 409]),
+        ),
+        route(
+            "/api/v1/requested-runs/{request}/resume",
+            requested::resume,
+            Op::post::<requested::RepeatRun, RequestedRun>(
+                "resumeRun",
+                "Resume a run that a restore has suspended",
+            )
+            .errors(&[404, 409]),
         ),
         route(
             "/api/v1/requested-runs/{request}/repeat",

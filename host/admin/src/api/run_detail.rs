@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use aedile_runtime::Reclaimed;
 use aedile_runtime::activity::LogPosition;
+use aedile_runtime::internal::RunTrigger;
 use utoipa::ToSchema;
 use utoipa::openapi::ObjectBuilder;
 
@@ -16,6 +17,8 @@ use crate::response::string_enum;
 #[derive(Default, serde::Serialize, ToSchema)]
 #[serde(default)]
 pub(super) struct Detail {
+    #[schema(inline, value_type = RunTrigger)]
+    trigger: Option<RunTrigger>,
     ticks: u64,
     done: u64,
     failed: u64,

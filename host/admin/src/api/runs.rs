@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use aedile_log::RunRecord;
 use aedile_runtime::Reclaimed;
+use aedile_runtime::internal::{Items, RunTrigger};
 use aedile_runtime::runs::{Choice, Run, name};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
@@ -66,6 +67,9 @@ struct ListedRun {
     #[serde(flatten)]
     #[schema(inline)]
     run: Run,
+    /// Why it ran. Null if an older version did not record that.
+    #[schema(required, inline)]
+    trigger: Option<RunTrigger>,
     /// Null for a canary, and for a run recorded by an older version.
     #[schema(required)]
     reclaimed: Option<Reclaimed>,
@@ -81,8 +85,9 @@ impl ListedRun {
         let mut log = detail["log"].as_array().into_iter().flatten();
         Self {
             run: Run::new(record),
+            trigger: RunTrigger::of(record),
             reclaimed: Reclaimed::of_run(record),
-            failed_items: detail["failed"].as_u64().unwrap_or(0),
+            failed_items: Items::of(record).failed,
             routine: matches!(record.outcome.as_str(), "done" | "more")
                 && detail["failed"] == 0
                 && detail["asked_by"].is_null()
@@ -129,6 +134,9 @@ pub(super) struct DetailedRun {
     #[serde(flatten)]
     #[schema(inline)]
     run: Run,
+    /// Why it ran. Null if an older version did not record that.
+    #[schema(required, inline)]
+    trigger: Option<RunTrigger>,
     #[schema(value_type = Detail)]
     detail: Value,
 }
@@ -148,6 +156,7 @@ pub(super) async fn one(
     })?;
     Ok(Json(DetailedRun {
         run: Run::new(run),
+        trigger: RunTrigger::of(run),
         detail: run.detail.clone(),
     }))
 }

@@ -2,7 +2,7 @@
 
 import { confirm, toast, token } from './dialog.js';
 import { draw, h } from './dom.js';
-import { createRequested } from './requested.js';
+import { createRequested, parseSelection } from './requested.js';
 import { createTasks } from './tasks.js';
 import { now, page, top } from './view.js';
 
@@ -127,17 +127,20 @@ function loadAll() {
 }
 
 function loadPage() {
-  act.requested.load(state.plugin);
+  act.requested.load();
   if (state.page === 'operations') act.tasks.load();
-  else loadRuns();
+  else if (state.page !== 'requests') loadRuns();
   if (state.plugin) loadPlugin(state.plugin);
 }
 
-// Pages are `#/`, `#/operations` and `#/plugins/NAME`. Other fragments are anchors.
+// Pages are `#/`, `#/operations`, `#/requests` and `#/plugins/NAME`. Other fragments are anchors.
 function route() {
   const [, name = '', plugin = null] = location.hash.match(/^#\/(?:(operations)|plugins\/([\w.-]+))$/) ?? [];
   if (location.hash && !location.hash.startsWith('#/')) return;
-  Object.assign(state, { page: plugin ? 'plugin' : name, plugin, runs: [], filter: { plugin: '', failed: false } });
+  const requests = parseSelection(location.hash);
+  act.requested.select(plugin ? { plugin } : requests);
+  const other = requests ? 'requests' : name;
+  Object.assign(state, { page: plugin ? 'plugin' : other, plugin, runs: [], filter: { plugin: '', failed: false } });
   show();
   window.scrollTo(0, 0);
   if (state.link === 'live') loadPage();
@@ -171,6 +174,8 @@ async function unlock() {
 const QUESTIONS = {
   enable: (name) => [`Enable ${name}?`, 'The plugin will resume running on the leader.', 'Enable'],
   disable: (name) => [`Disable ${name}?`, 'The plugin will stop on all nodes until you enable it again. A tick in progress finishes first.', 'Disable'],
+  promote: (name) => [`Promote the canary of ${name}?`, 'It will replace the live version, with its own settings, without waiting for its remaining dry runs.', 'Promote'],
+  withdraw: (name) => [`Withdraw the candidate of ${name}?`, 'The live version will keep running with its current settings.', 'Withdraw'],
   rollback: (name, to) => [`Roll back ${name} to revision ${to}?`, 'This restores the module, configuration, schedule and limits of that revision. Grants revoked since then stay revoked.', 'Roll back'],
 };
 
@@ -246,10 +251,12 @@ const act = {
   },
 };
 
-const revisions = (overview) => overview?.plugins.map(({ status }) => status.revision).join();
+const revisions = (overview) => overview?.plugins.map(({ status: { revision, wanted } }) =>
+  [revision, wanted?.number, wanted?.state]).join();
 
 function heard(overview) {
   const news = overview.last_run !== state.overview?.last_run || revisions(overview) !== revisions(state.overview);
+  const hasNewLeader = state.overview && overview.leader.holder !== state.overview.leader.holder;
   const again = state.link !== 'live';
   state.overview = overview;
   state.at = performance.now();
@@ -257,6 +264,7 @@ function heard(overview) {
   show();
   if (again) loadAll();
   else if (news) loadPage();
+  if (hasNewLeader) loadNodes();
 }
 
 let listening = null;
@@ -309,7 +317,8 @@ regularly(loadNodes, 15_000);
 regularly(loadLeases, 15_000);
 regularly(loadPage, 15_000);
 regularly(() => act.tasks.slots.parked.value?.requests.length && act.tasks.load(), 1000);
-regularly(() => act.requested.hasUnfinished() && act.requested.load(state.plugin), 1000);
+regularly(() => act.requested.hasUnfinished() && act.requested.load(), 1000);
+regularly(() => state.settings.get(state.plugin)?.plugin.candidate && loadPlugin(state.plugin), 2000);
 window.onhashchange = route;
 route();
 connect();

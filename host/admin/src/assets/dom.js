@@ -24,7 +24,7 @@ function set(node, name, value) {
   else if (name === 'style') {
     // One by one: the page's policy allows no style attribute.
     for (const [property, text] of Object.entries(value ?? {})) node.style.setProperty(property, text);
-  } else if (name === 'value' || name === 'checked') {
+  } else if (name === 'value' || name === 'checked' || name === 'selected') {
     if (node !== document.activeElement) node[name] = value;
   } else if (value === undefined || value === null || value === false) node.removeAttribute(name);
   else node.setAttribute(name, value === true ? '' : value);

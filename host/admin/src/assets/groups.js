@@ -7,6 +7,7 @@
  * @property {string} node
  * @property {string} digest
  * @property {string} outcome
+ * @property {string | null} trigger
  * @property {boolean} routine
  * @property {boolean} failed
  * @property {number} failed_items
@@ -25,8 +26,8 @@ function kind(run) {
 }
 
 /**
- * Groups each plugin's consecutive runs of one kind on one node. A group keeps its key as runs
- * join it or expire from it.
+ * Groups each plugin's consecutive runs of one kind and trigger on one node. A group keeps its key
+ * as runs join it or expire from it.
  * @param {Run[]} runs Newest first.
  * @returns {Group[]} Ordered by their newest run.
  */
@@ -38,7 +39,8 @@ export function groupRuns(runs) {
   for (const run of runs) {
     const current = byPlugin.get(run.plugin);
     const newer = current?.runs.at(-1);
-    if (current && newer?.node === run.node && kind(run) !== null && kind(run) === kind(newer)) {
+    const hasSameOrigin = newer?.node === run.node && newer.trigger === run.trigger;
+    if (current && hasSameOrigin && kind(run) !== null && kind(run) === kind(newer)) {
       current.runs.push(run);
     } else {
       const group = { key: `group:${newer?.run ?? run.plugin}`, runs: [run] };

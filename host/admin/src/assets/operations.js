@@ -142,7 +142,7 @@ const undelete = ({ tasks }) =>
       rows(streams.map((stream) => [
         stream.name,
         [
-          stream.deleted_at && `deleted ${moment(stream.deleted_at)}`,
+          stream.deleted_after && `deleted after ${moment(stream.deleted_after)}`,
           `${number(stream.recoverable)} of ${count(stream.records, 'record')} recoverable`,
           stream.restored_as && `restored as ${stream.restored_as}`,
         ].filter(Boolean).join(', '),

@@ -1,8 +1,8 @@
-// Requested runs: starting, listing, cancelling and repeating them.
+// Requested runs: starting, listing, cancelling, resuming and repeating them.
 
 import { confirm, toast } from './dialog.js';
 import { h } from './dom.js';
-import { ago, count, moment } from './text.js';
+import { ago, count, moment, number } from './text.js';
 
 /**
  * @typedef {object} RequestedRun
@@ -15,10 +15,24 @@ import { ago, count, moment } from './text.js';
  * @property {number} attempts
  * @property {number | null} ended
  * @property {string | null} reason
+ * @property {number} done_items
+ * @property {number} failed_items
+ * @property {boolean} suspended
+ * @property {{text: string} | null} waits_for
  * @property {{summary: string} | null} last_run
  */
 
-const LIMIT = 20;
+/**
+ * The requests that a page shows: one by its id, or a page of those that match.
+ * @typedef {object} Selection
+ * @property {string} [id]
+ * @property {string} [plugin]
+ * @property {string} [state]
+ * @property {number} [page] Counted from 1.
+ */
+
+const PAGE_SIZE = 20;
+const STATES = ['waiting', 'running', 'retrying', 'cancelling', 'succeeded', 'failed', 'cancelled'];
 
 /** @type {Record<string, string>} */
 const COLOURS = { running: 'good', succeeded: 'good', retrying: 'warn', cancelling: 'warn', failed: 'bad' };
@@ -41,19 +55,65 @@ function parseInput(text) {
   }
 }
 
+/**
+ * The selection in a URL fragment such as `#/requests?state=failed`; null for another page.
+ * @param {string} fragment
+ * @returns {Selection | null}
+ */
+export function parseSelection(fragment) {
+  const match = fragment.match(/^#\/requests(?:\/([\w.-]+)|\?(.*))?$/);
+  if (!match) return null;
+  if (match[1]) return { id: match[1] };
+  const query = new URLSearchParams(match[2]);
+  const page = Number(query.get('page'));
+  return {
+    plugin: query.get('plugin') ?? '',
+    state: query.get('state') ?? '',
+    page: Number.isSafeInteger(page) && page > 1 ? page : 1,
+  };
+}
+
+/** @param {Selection} selection */
+function link({ plugin, state, page = 1 }) {
+  const query = `${new URLSearchParams({ ...(plugin && { plugin }), ...(state && { state }), ...(page > 1 && { page: `${page}` }) })}`;
+  return query ? `#/requests?${query}` : '#/requests';
+}
+
+/** @param {Selection} selection */
+function path({ id, plugin, state, page = 1 }) {
+  if (id) return `requested-runs/${id}`;
+  const range = { offset: `${(page - 1) * PAGE_SIZE}`, limit: `${PAGE_SIZE}` };
+  return `requested-runs?${new URLSearchParams({ ...(plugin && { plugin }), ...(state && { state }), ...range })}`;
+}
+
+/** @param {RequestedRun} run */
+function result(run) {
+  const partlyFailed = run.failed_items > 0 && run.done_items > 0;
+  return [
+    run.waits_for && `Waits for ${run.waits_for.text}`,
+    run.reason,
+    partlyFailed && `${number(run.failed_items)} of ${count(run.done_items + run.failed_items, 'item')} failed`,
+    run.last_run?.summary,
+  ].filter(Boolean).join('; ');
+}
+
+/** @param {RequestedRun} run */
+const colour = (run) => (run.state === 'succeeded' && run.failed_items > 0 ? 'warn' : COLOURS[run.state] ?? 'calm');
+
 /** @param {import('./tasks.js').Api} api */
 export function createRequested(api) {
-  /** @type {{plugin: string | null, runs: RequestedRun[], error?: string}} */
-  let shown = { plugin: null, runs: [] };
+  /** @type {{selection: Selection | null, runs?: RequestedRun[], more?: boolean, error?: string}} */
+  let shown = { selection: null };
 
-  /** @param {string | null} plugin The plugin whose page is open. */
-  async function load(plugin) {
-    const slot = plugin === shown.plugin ? shown : { plugin, runs: [] };
-    shown = slot;
-    if (!plugin) return;
-    const result = await api.get(`requested-runs?plugin=${plugin}&limit=${LIMIT}`)
-      .then(({ requests }) => ({ runs: requests, error: undefined }), (error) => ({ error: error.message }));
-    Object.assign(slot, result);
+  /** Reads the selected requests again. */
+  async function load() {
+    const slot = shown;
+    const { selection } = slot;
+    if (!selection) return;
+    const loaded = await api.get(path(selection)).then(
+      (body) => ({ runs: selection.id ? [body] : body.requests, more: body.more, error: undefined }),
+      (error) => ({ error: error.message }));
+    Object.assign(slot, loaded);
     api.show();
   }
 
@@ -65,7 +125,7 @@ export function createRequested(api) {
     const run = await api.authorize() && await confirm(question, request);
     if (!run) return;
     toast(`Run ${run.id} is ${run.state}.`);
-    await load(shown.plugin);
+    await load();
   }
 
   /** @param {RequestedRun} run */
@@ -74,6 +134,14 @@ export function createRequested(api) {
     text: 'A tick in progress ends first, and may complete the run. Nothing is undone.',
     button: 'Cancel run',
   }, (by) => api.post(`requested-runs/${run.id}/cancel`, by));
+
+  /** @param {RequestedRun} run */
+  const resume = (run) => change({
+    title: `Resume run ${run.id}?`,
+    text: 'A restore has suspended it. It may already have run, or been cancelled, after the last backup.',
+    button: 'Resume',
+    reason: false,
+  }, (by) => api.post(`requested-runs/${run.id}/resume`, by));
 
   /** @param {RequestedRun} run */
   const repeat = (run) => change({
@@ -90,14 +158,70 @@ export function createRequested(api) {
 
   /** @param {RequestedRun} run */
   const description = (run) => h('div', null,
-    h('p', null, h('code', null, run.id), ` by ${run.who}, `,
+    h('p', null, h('a', { href: `#/requests/${run.id}` }, h('code', null, run.id)), ` by ${run.who}, `,
       h('time', { title: moment(run.at) }, ago(run.at, api.now())), `, ${count(run.attempts, 'attempt')}`),
     run.input !== null && h('p', { class: 'input' }, 'Input: ', h('code', null, run.input)),
-    h('p', { class: 'calm' }, [run.reason, run.last_run?.summary].filter(Boolean).join('; ')));
+    h('p', { class: 'calm' }, result(run)));
+
+  /** @param {boolean} writes */
+  const list = (writes) => h('ul', { class: 'panel list requested', id: 'requested-list' },
+    !shown.runs?.length && h('li', { class: 'calm none' }, shown.runs ? 'No requested runs.' : shown.error ?? 'Loading…'),
+    shown.runs?.map((run) => h('li', { key: run.id, class: 'row' },
+      h('span', { class: `chip ${colour(run)}` }, run.state),
+      description(run),
+      writes && run.suspended && h('button', { onclick: () => resume(run) }, 'Resume'),
+      writes && action(run))));
+
+  /**
+   * @param {string} title
+   * @param {unknown[]} controls
+   */
+  const heading = (title, ...controls) => h('div', { class: 'head' }, h('h2', { id: 'requested' }, title),
+    shown.runs && shown.error && h('span', { class: 'warn' }, `not updated: ${shown.error}`), controls);
+
+  /**
+   * @param {'plugin' | 'state'} field
+   * @param {string} label
+   * @param {string[]} values
+   */
+  function filter(field, label, values) {
+    const current = shown.selection?.[field] ?? '';
+    /** @param {{target: HTMLSelectElement}} event */
+    const onchange = (event) => { location.hash = link({ ...shown.selection, [field]: event.target.value, page: 1 }); };
+    // A removed plugin still has a history.
+    const options = [...new Set(['', ...values, current])];
+    return h('label', { class: 'filter' }, h('span', { class: 'hidden' }, label),
+      h('select', { id: `filter-${field}`, onchange }, options.map((value) =>
+        h('option', { key: value, value, selected: value === current }, value || `All ${field}s`))));
+  }
+
+  function pager() {
+    const page = shown.selection?.page ?? 1;
+    return (page > 1 || shown.more) && h('nav', { class: 'pager', 'aria-label': 'Pages of requests' },
+      page > 1 && h('a', { id: 'previous-page', href: link({ ...shown.selection, page: page - 1 }) }, 'Previous'),
+      h('span', { class: 'calm' }, `Page ${page}`),
+      shown.more && h('a', { id: 'next-page', href: link({ ...shown.selection, page: page + 1 }) }, 'Next'));
+  }
+
+  /** @param {RequestedRun} run */
+  function facts(run) {
+    /** @type {(name: string, value: unknown) => unknown} */
+    const fact = (name, value) => h('div', null, h('dt', null, name), h('dd', null, value));
+    return h('div', { class: 'panel more', id: 'request-facts' }, h('dl', { class: 'facts' },
+      fact('Plugin', h('a', { href: `#/plugins/${run.plugin}` }, run.plugin)),
+      fact('Requested', moment(run.at)),
+      run.ended !== null && fact('Ended', moment(run.ended)),
+      fact('Items done', number(run.done_items)),
+      fact('Items failed', number(run.failed_items))));
+  }
 
   return {
     load,
-    hasUnfinished: () => shown.runs.some((run) => run.ended === null),
+    /** @param {Selection | null} selection */
+    select(selection) {
+      shown = { selection };
+    },
+    hasUnfinished: () => shown.runs?.some((run) => run.ended === null),
     /**
      * @param {string} plugin
      * @param {number} revision
@@ -110,16 +234,23 @@ export function createRequested(api) {
       fields: [h('label', null, 'Input as JSON ', h('small', null, 'optional; recorded, so no secrets'),
         h('textarea', { name: 'input', id: 'input', rows: 3, spellcheck: 'false' }))],
     }, async ({ input, ...by }) => (await api.post(`plugins/${plugin}/run`, { ...by, revision, ...parseInput(input) })).request),
-    /** @param {{writes: boolean}} overview */
+    /**
+     * The section of a plugin's page.
+     * @param {{writes: boolean}} overview
+     */
     view: ({ writes }) => h('section', { 'aria-labelledby': 'requested' },
-      h('div', { class: 'head' }, h('h2', { id: 'requested' }, 'Requested runs'),
-        shown.error && h('span', { class: 'warn' }, `not updated: ${shown.error}`),
-        shown.runs.length === LIMIT && h('span', { class: 'calm' }, `the first ${LIMIT}`)),
-      h('ul', { class: 'panel list requested', id: 'requested-list' },
-        shown.runs.length === 0 && h('li', { class: 'calm none' }, 'No requested runs.'),
-        shown.runs.map((run) => h('li', { key: run.id, class: 'row' },
-          h('span', { class: `chip ${COLOURS[run.state] ?? 'calm'}` }, run.state),
-          description(run),
-          writes && action(run))))),
+      heading('Requested runs', shown.more && h('a', { href: link({ ...shown.selection }) }, 'Show all')),
+      list(writes)),
+    /**
+     * The page of all requests, or of one.
+     * @param {{writes: boolean, plugins: {status: {name: string}}[]}} overview
+     */
+    page: ({ writes, plugins }) => h('section', { 'aria-labelledby': 'requested' }, shown.selection?.id
+      ? [heading('Requested run', h('a', { href: link({}) }, 'All requests')), list(writes), shown.runs?.map(facts)]
+      : [
+        heading('Requested runs', filter('plugin', 'Plugin', plugins.map(({ status }) => status.name)), filter('state', 'State', STATES)),
+        list(writes),
+        pager(),
+      ]),
   };
 }

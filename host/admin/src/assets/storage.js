@@ -47,7 +47,7 @@ import { ago, bytes, count, moment, number } from './text.js';
  * @property {string | null} error Why this node's last measurement failed.
  */
 
-/** @typedef {{current_at: number | null, bytes: number, failing: boolean}} Backup */
+/** @typedef {{current_at: number | null, bytes: number, failing: boolean, stale: boolean, off: boolean}} Backup */
 
 /**
  * @typedef {object} Props
@@ -61,7 +61,6 @@ import { ago, bytes, count, moment, number } from './text.js';
  */
 
 const STALE_AFTER_MS = 24 * 3600 * 1000;
-const BACKUP_STALE_AFTER_MS = 300 * 1000;
 
 const LABELS = new Map([
   ['live', 'Live'],
@@ -132,14 +131,15 @@ function reclaimable({ totals, latest, now }) {
 /** @param {Props} props */
 function backup({ archive, now }) {
   const at = archive?.current_at ?? null;
-  const stale = at !== null && now - at > BACKUP_STALE_AFTER_MS;
+  const absent = archive?.off ? 'Off' : 'None yet';
   return h('article', { class: 'panel tile', id: 'backup' },
     h('h3', null, 'Backup'),
     at === null
-      ? h('p', { class: 'figure missing' }, 'Not reported')
+      ? h('p', { class: 'figure missing' }, archive ? absent : 'Not reported')
       : [h('p', { class: 'figure' }, bytes(archive?.bytes ?? 0)),
-        h('p', { class: stale ? 'sub warn' : 'sub', title: moment(at) }, `Current ${ago(at, now)}`)],
-    archive?.failing === true && h('p', { class: 'sub warn' }, 'Failing; aedile check says why'));
+        h('p', { class: archive?.stale ? 'sub warn' : 'sub', title: moment(at) }, `Current ${ago(at, now)}`)],
+    (archive?.failing || archive?.stale) === true
+      && h('p', { class: 'sub warn' }, `${archive?.failing ? 'Failing' : 'Stale'}; aedile check says why`));
 }
 
 /** @param {Usage} usage */

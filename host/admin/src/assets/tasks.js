@@ -28,7 +28,7 @@ import { count, number } from './text.js';
 /**
  * @typedef {object} Deleted
  * @property {string} name
- * @property {number | null} deleted_at
+ * @property {number | null} deleted_after
  * @property {number} records
  * @property {number} recoverable
  * @property {boolean} complete

@@ -5,6 +5,7 @@ import { h } from './dom.js';
 import { groupRuns } from './groups.js';
 import { operations } from './operations.js';
 import { pluginCards } from './plugin.js';
+import { canaryNote, rolloutCard } from './rollout.js';
 import { freed, storage } from './storage.js';
 import { ago, bytes, clock, count, moment, number, span } from './text.js';
 
@@ -18,6 +19,8 @@ const ROLES = {
   unreachable: ['bad', 'database unreachable'],
   'wrong-role': ['bad', 'database read-only'],
   stopped: ['calm', 'stopped'],
+  'former-holder': ['warn', 'former leader'],
+  gone: ['bad', 'offline'],
 };
 
 const PLUGINS = {
@@ -46,7 +49,9 @@ const OUTCOMES = {
 };
 
 function outcome(run) {
-  if (!run.failed && run.failed_items > 0) return ['warn', 'items failed'];
+  if (['done', 'more'].includes(run.outcome) && run.failed_items > 0) {
+    return run.failed ? ['bad', 'all items failed'] : ['warn', 'items failed'];
+  }
   return OUTCOMES[run.outcome] ?? ['calm', run.outcome];
 }
 
@@ -66,7 +71,7 @@ export function top(s, act) {
       h('span', null, 'Aedile')),
     s.overview && h('span', { class: 'where' }, s.overview.node.node),
     h('span', { class: 'gap' }),
-    s.overview && h('nav', { 'aria-label': 'Pages' }, [['', 'Overview'], ['operations', 'Operations']].map(([to, name]) =>
+    s.overview && h('nav', { 'aria-label': 'Pages' }, [['', 'Overview'], ['requests', 'Requests'], ['operations', 'Operations']].map(([to, name]) =>
       h('a', { href: `#/${to}`, 'aria-current': s.page === to && 'page' }, name))),
     h('span', { class: `link ${kind}`, id: 'link' }, text),
     s.token
@@ -257,6 +262,7 @@ function history(s, act, report) {
       h('div', null, h('dt', null, 'Source'), h('dd', null, plugin.origin || '–')),
       h('div', null, h('dt', null, 'Reported by'), h('dd', null, reporter(s, report))),
       h('div', null, h('dt', null, 'Schedule'), h('dd', null, plugin.schedule || '–')),
+      h('div', null, h('dt', null, 'Next run'), h('dd', { id: 'next-run' }, nextRunInFull(s, report))),
       s.settings.get(plugin.name)?.plugin.on_probation && h('div', null, h('dt', null, 'Probation'), h('dd', null, 'until a tick completes work')),
       h('div', null, h('dt', null, 'Ticks'), h('dd', null, `${number(plugin.ticks)}, ${number(plugin.failed)} failed`)),
       h('div', null, h('dt', null, 'Memory'), h('dd', null, `${bytes(plugin.last?.peak_memory ?? 0)} of ${bytes(limits.memory)}`)),
@@ -284,6 +290,29 @@ function history(s, act, report) {
 
 const next = (ms) => (ms < 1000 ? 'next in a moment' : `next in ${span(ms)}`);
 
+const WAITS = {
+  leader: 'waits for a leader',
+  unfreeze: 'frozen',
+  enable: 'waits to be enabled',
+  grant: 'waits for a grant',
+  deploy: 'waits for a deploy',
+  load: 'loading',
+  canary: 'waits for its canary',
+  request: 'on request',
+};
+
+// When a plugin runs next or what it waits for, in a few words.
+function nextRun(s, { status, leads, waits_for: waits }) {
+  if (WAITS[waits?.kind]) return WAITS[waits.kind];
+  return leads && status.next > now(s) ? next(status.next - now(s)) : status.schedule;
+}
+
+function nextRunInFull(s, report) {
+  const { status, waits_for: waits } = report;
+  const time = report.leads && status.next > now(s) && moment(Math.round(status.next / 1000) * 1000);
+  return [time, waits && `waits for ${waits.text}`].filter(Boolean).join('; ') || nextRun(s, report);
+}
+
 function plugin(s, act, report) {
   const of = report.status;
   const [kind, word, title] = PLUGINS[of.state] ?? ['calm', of.state];
@@ -295,11 +324,11 @@ function plugin(s, act, report) {
       h('a', { class: 'name', href: `#/plugins/${of.name}` },
         h('strong', null, of.name), h('span', null, of.version)),
       chip(kind, word, title),
-      h('p', { class: 'last' }, of.last
+      h('p', { class: 'last' }, canaryNote(of.wanted), of.last
         ? [h('span', { class: 'when' }, ago(of.last.started, now(s))), ' ',
           h('span', { class: of.failures > 0 ? 'bad' : null }, of.last.summary || of.last.outcome)]
         : of.state !== 'disabled' && `no tick on ${report.node} yet`),
-      h('p', { class: 'next' }, of.next > now(s) ? next(of.next - now(s)) : of.schedule),
+      h('p', { class: 'next', title: nextRunInFull(s, report) }, nextRun(s, report)),
       s.overview.writes && h('div', { class: 'acts' },
         h('button', { onclick: () => act.requested.start(of.name, newest), disabled: of.state === 'disabled' }, 'Run now'),
         of.state === 'disabled'
@@ -339,14 +368,17 @@ function detail(s, run) {
   return h('div', { class: 'more' },
     h('p', { class: 'summary' }, run.summary),
     h('dl', { class: 'facts' },
+      run.trigger && h('div', null, h('dt', null, 'Trigger'), h('dd', null, run.trigger)),
       h('div', null, h('dt', null, 'Started'), h('dd', null, moment(run.started))),
       h('div', null, h('dt', null, 'Duration'), h('dd', null, span(run.ended - run.started))),
       of.ticks !== undefined && h('div', null, h('dt', null, 'Ticks'), h('dd', null, number(of.ticks))),
+      of.failed > 0 && h('div', null, h('dt', null, 'Items failed'), h('dd', null, `${number(of.failed)} of ${number(of.done + of.failed)}`)),
       of.cpu_ms !== undefined && h('div', null, h('dt', null, 'CPU time'), h('dd', null, span(of.cpu_ms))),
       of.peak_memory !== undefined && h('div', null, h('dt', null, 'Memory'), h('dd', null, bytes(of.peak_memory))),
       commands(of),
       tally('Deletes', of.deletions),
       of.asked_by && h('div', null, h('dt', null, 'Requested by'), h('dd', null, of.asked_by.join(', '))),
+      of.requests && h('div', null, h('dt', null, 'Requests'), of.requests.map((id) => h('dd', null, h('a', { href: `#/requests/${id}` }, id)))),
       h('div', null, h('dt', null, 'Module'), h('dd', null, h('code', { title: run.digest }, run.digest.slice(0, 12))))),
     of.log?.length > 0
       ? h('ol', { class: 'log' },
@@ -354,6 +386,8 @@ function detail(s, run) {
         of.log.map(logLine))
       : h('p', { class: 'calm' }, 'No log output.'));
 }
+
+const origin = (run) => (run.trigger ? `${run.trigger}, ${run.node}` : run.node);
 
 function runCells(s, all, summary) {
   const [run] = all;
@@ -366,7 +400,7 @@ function runCells(s, all, summary) {
     all.length === 1 ? chip(kind, word) : chip(trouble ? kind : 'calm', trouble ? `${all.length} × ${word}` : count(all.length, 'run')),
     h('span', { class: 'last' }, summary),
     h('span', { class: 'freed' }, amounts.length > 0 && `Freed: ${freed(amounts)}`),
-    h('span', { class: 'next' }, run.node),
+    h('span', { class: 'next' }, origin(run)),
   ];
 }
 
@@ -396,7 +430,7 @@ function runningRow(run) {
       chip('good', 'running'),
       h('span', { class: 'last' }, h('span', { class: 'when' }, progress.join(', ')), ' ', run.latest),
       h('span', { class: 'freed' }),
-      h('span', { class: 'next' }, run.node)));
+      h('span', { class: 'next' }, origin(run))));
 }
 
 function runs(s, act) {
@@ -418,12 +452,10 @@ function runs(s, act) {
         (group.runs.length === 1 ? runRow(s, act, group.runs[0]) : groupRow(s, act, group)))));
 }
 
-// What a node is, by its last word. One that has crashed cannot take it back.
-function role(s, { node, gone, status }) {
-  if (node === s.overview.node.node) return ROLES[s.overview.node.role];
-  if (gone && status?.role !== 'stopped') return ['bad', 'offline'];
-  if (status?.role === 'holder' && status.holder !== s.overview.leader.holder) return ['warn', 'former leader'];
-  return ROLES[status?.role] ?? ['calm', '?'];
+// This node's role is streamed, so it is newer than the list's.
+function role(s, node) {
+  const isOwn = node.status?.holder === s.overview.node.holder;
+  return ROLES[isOwn ? s.overview.node.role : node.role] ?? ['calm', '?'];
 }
 
 // How old it is what the database told, as it was asked for at this time.
@@ -472,6 +504,8 @@ function pluginPage(s, act) {
   const lines = s.runs.flatMap(({ run }) => [...s.details.get(run)?.detail.log ?? []].reverse()).slice(0, 50).reverse();
   return [
     h('ul', { class: 'panel list' }, found ? plugin(s, act, found) : h('li', { class: 'calm none' }, `${s.plugin} is not loaded on any node.`)),
+    s.settings.has(s.plugin) && rolloutCard(s.settings.get(s.plugin).plugin, now(s) + (s.overview.clock_offset_ms ?? 0),
+      s.overview.writes ? (what, revision) => act.change(s.plugin, what, revision) : null),
     s.settings.has(s.plugin) && pluginCards(s.settings.get(s.plugin)),
     act.requested.view(s.overview),
     h('section', { 'aria-labelledby': 'log' },
@@ -492,6 +526,7 @@ const PAGES = {
     s.nodes && nodes(s, act),
   ],
   operations: (s, act) => operations({ tasks: act.tasks, writes: s.overview.writes, frozen: s.overview.leader.frozen }),
+  requests: (s, act) => act.requested.page(s.overview),
   plugin: pluginPage,
 };
 

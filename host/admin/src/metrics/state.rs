@@ -5,7 +5,7 @@ use std::time::Duration;
 use aedile_engine::series;
 use aedile_log::LogHealth;
 use aedile_runtime::control::Uncommitted;
-use aedile_runtime::internal::{PARTS_BLOCKED, archive_health};
+use aedile_runtime::internal::{archive_health, are_parts_blocked};
 use aedile_runtime::{PluginState, PluginStatus, ReclaimedTotals, Role};
 
 use super::page::Page;
@@ -167,9 +167,12 @@ fn backup(app: &AppState, status: &aedile_runtime::Status, page: &mut Page) {
     let Some(backup) = archive_health(&app.observer, status) else {
         return;
     };
-    if let Some(at) = backup.current_at {
-        let age = app.database_now().saturating_sub(at).max(0);
-        page.one("aedile_backup_age_seconds", age as f64 / 1000.0);
+    page.one("aedile_backup_off", flag(backup.off));
+    if backup.off {
+        return;
+    }
+    if let Some(age) = backup.age(app.database_now()) {
+        page.one("aedile_backup_age_seconds", age.as_secs_f64());
     }
     page.one("aedile_backup_bytes", backup.bytes as f64);
     page.one("aedile_backup_failing", flag(backup.problem.is_some()));
@@ -230,9 +233,10 @@ fn backlog(app: &AppState, status: &aedile_runtime::Status, page: &mut Page) {
     ] {
         page.one(name, value);
     }
-    let mut notes = status.store_notes.iter();
-    let is_blocked = notes.any(|note| note.starts_with(PARTS_BLOCKED));
-    page.one("aedile_parts_blocked", flag(is_blocked));
+    page.one(
+        "aedile_parts_blocked",
+        flag(are_parts_blocked(&app.observer)),
+    );
     if let Some(orphans) = &status.orphans {
         page.one("aedile_orphan_objects", orphans.orphans as f64);
         page.one("aedile_orphan_bytes", orphans.bytes as f64);

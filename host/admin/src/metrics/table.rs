@@ -422,7 +422,12 @@ pub const TABLE: &[Metric] = &[
     gauge(
         "aedile_backup_age_seconds",
         &[],
-        "Time since the archive last had every change. Only on the node that writes it.",
+        "At most how long the database has had changes that no readable backup holds.",
+    ),
+    gauge(
+        "aedile_backup_off",
+        &[],
+        "1 if an operator has disabled backups.",
     ),
     gauge(
         "aedile_backup_bytes",

@@ -7,7 +7,7 @@ use super::wait::DEFAULT_WAIT;
 use crate::settings::{self as s, Setting};
 
 /// The subcommands of `aedile plugin`.
-pub(super) fn commands() -> [Command; 17] {
+pub(super) fn commands() -> [Command; 18] {
     [
         deploy(),
         show(),
@@ -20,6 +20,7 @@ pub(super) fn commands() -> [Command; 17] {
         revoke(),
         rollback(),
         promote(),
+        withdraw(),
         run(),
         logs(),
         reset(),
@@ -48,7 +49,7 @@ fn grants() -> Arg {
         .required(true)
         .action(ArgAction::Append)
         .num_args(1..)
-        .help("Grant names from `aedile plugin inspect`, or kv-prefix=PREFIX for a key prefix")
+        .help("Grant names or kv-prefix=PREFIX, separated by spaces or commas")
 }
 
 /// How long to wait for the nodes.
@@ -119,7 +120,7 @@ fn deploy() -> Command {
          uploads the module to the store under its SHA-256 and records a revision in the \
          metadata. Each node fetches and verifies the module, and switches to it between two \
          ticks.\n\n\
-         Grants, configuration, schedule and limits carry over from the previous revision. A \
+         Grants, configuration, schedule and limits carry over from the live version. A \
          module that lacks a grant waits in the needs-approval state while any previous version \
          keeps running. Deploying the same module with the same settings has no effect.\n\n\
          The module's settings file is applied unless the command has its own grants or \
@@ -139,10 +140,10 @@ fn deploy() -> Command {
 fn show() -> Command {
     named("show", &[s::META_URL, s::JSON])
         .arg(plugin())
-        .about("Show a plugin's latest revision and its status on each node")
+        .about("Show a plugin's live version, its candidate and its status on each node")
         .long_about(
-            "Show a plugin's latest revision (module, grants, schedule, limits, configuration, \
-             author and reason) and the digest that each node is running.",
+            "Show a plugin's live version (module, grants, schedule, limits, configuration, \
+             author and reason), how a candidate differs, and the digest that each node is running.",
         )
         .after_long_help("Example:\n  aedile plugin show kv-ttl")
 }
@@ -195,8 +196,8 @@ fn set() -> Command {
     .arg(plugin())
     .about("Change a running plugin's configuration, schedule or limits")
     .long_about(
-        "Change a plugin's configuration, schedule or limits from its next tick. Other settings \
-         are kept. Changing a deployed module's configuration requires --storage, to validate \
+        "Change a plugin's configuration, schedule or limits from its next tick, for the live \
+         version and any candidate. Other settings are kept. Changing a deployed module's configuration requires --storage, to validate \
          it with the module. To change grants, use `aedile plugin grant` and `revoke`.",
     )
     .after_long_help(
@@ -244,8 +245,9 @@ fn revoke() -> Command {
         .arg(wait())
         .about("Revoke a plugin's permissions")
         .long_about(
-            "Revoke a plugin's permissions. Any version that needs one of them stops running \
-             and waits for approval.",
+            "Revoke a plugin's permissions. This binds the live version and any candidate. A \
+             version that needs one of them stops running and waits for approval. Exits 6 if \
+             another grant still covers a prefix that you name, or differs from it only by a slash.",
         )
         .after_long_help("Example:\n  aedile plugin revoke kv-ttl commands.put-kv")
 }
@@ -292,6 +294,22 @@ fn promote() -> Command {
              the plugin was changed concurrently.",
         )
         .after_long_help("Example:\n  aedile plugin promote kv-ttl --if-revision 4")
+}
+
+fn withdraw() -> Command {
+    change("withdraw", &[])
+        .arg(plugin())
+        .arg(wait())
+        .about("Give up a plugin's candidate and keep its live version")
+        .long_about(
+            "Give up a plugin's candidate: a canary, or a new module that waits for a grant. The \
+             live version keeps its settings, including those changed since the candidate was \
+             deployed. Exits 2 if there is no candidate, unless the last change withdrew one or \
+             was another rollback.",
+        )
+        .after_long_help(
+            "Example:\n  aedile plugin withdraw kv-ttl --why \"deletes more than 0.1.0\"",
+        )
 }
 
 /// How long to wait for a requested run.
@@ -361,6 +379,7 @@ fn prune() -> Command {
         s::META_URL,
         s::STORAGE,
         s::KEEP_LAST,
+        s::MODULES,
         s::PURGE,
         s::YES,
         s::EVERY,
@@ -370,14 +389,16 @@ fn prune() -> Command {
     named("prune", &flags)
         .mut_arg(s::YES.name, |arg| arg.help("Purge without asking").long_help(None))
         .mut_arg(s::PURGE.name, |arg| {
-            arg.help("Also delete a removed plugin's keys and files, and all unused modules")
+            arg.help("Also delete a removed plugin's keys, files and modules")
                 .long_help(None)
         })
         .arg(plugin())
         .about("Delete a plugin's oldest revisions")
         .long_about(
             "Permanently delete a plugin's oldest revisions from the replicated state. Revision \
-             numbers are never reused. The plugin's keys, files and modules are kept without --purge.\n\n\
+             numbers are never reused. The plugin's keys and files are kept without --purge, and its \
+             modules without --modules. That exits 5 if the database is pending, forked or \
+             outdated.\n\n\
              On a terminal, --purge lists what it would delete and asks first. Exits 2 if you decline.",
         )
         .after_long_help("Example:\n  aedile plugin prune kv-ttl --keep-last 5")

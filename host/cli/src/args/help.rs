@@ -37,7 +37,9 @@ const PLUGIN_TASKS: &[Task] = &[
     ),
     (
         "Deploy",
-        &["deploy", "promote", "rollback", "reset", "remove", "prune"],
+        &[
+            "deploy", "promote", "withdraw", "rollback", "reset", "remove", "prune",
+        ],
     ),
     (
         "Configure and run",

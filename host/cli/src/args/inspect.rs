@@ -54,7 +54,7 @@ pub(super) fn runs() -> Command {
             s::JSON,
         ],
     )
-    .about("List and show plugin runs, or cancel and repeat requested ones")
+    .about("List and show plugin runs, or cancel, resume and repeat requested ones")
     .long_about(
         "List ticks that did work or failed on any node, newest first. Consecutive ticks of one \
          plugin form one run. The last 1000 runs of each plugin are kept.",
@@ -81,7 +81,7 @@ pub(super) fn runs() -> Command {
     .subcommands(requested_runs())
 }
 
-fn requested_runs() -> [Command; 3] {
+fn requested_runs() -> [Command; 4] {
     let id = Arg::new("run")
         .value_name("ID")
         .required(true)
@@ -98,6 +98,14 @@ fn requested_runs() -> [Command; 3] {
                  Nothing is undone. Exits 2 if the run is unknown, has succeeded or has failed.",
             )
             .after_long_help("Example:\n  aedile runs cancel scrub-5c1e0a9d37b2f648"),
+        named("resume", &[s::META_URL, s::JSON])
+            .args([id.clone(), wait_for_run()])
+            .about("Resume a requested run that a restore has suspended")
+            .long_about(
+                "Resume a requested run that a restore has suspended. It may already have run, or \
+                 been cancelled, after the last backup. Exits 2 if it is unknown or has ended.",
+            )
+            .after_long_help("Example:\n  aedile runs resume scrub-5c1e0a9d37b2f648 --wait"),
         named("repeat", &[s::META_URL, s::WHO, s::JSON])
             .args([id, wait_for_run()])
             .about("Request a new run with the input of one that has ended")

@@ -60,7 +60,9 @@ fn restore() -> Command {
             s::UNTIL,
             s::CHAIN,
             s::ACCEPT_LOSS,
+            s::COPY_RECORDS,
             s::TRIM_GAPS,
+            s::REHEARSAL,
             s::YES,
             s::EVERY,
             s::JSON,
@@ -72,8 +74,9 @@ fn restore() -> Command {
             .help("Undo the trims and deletions after this time")
             .long_help(
                 "Undo the trims and deletions after this time\n\n\
-             A timestamp (2026-12-31T23:59:59Z) or a duration before now (2h). The restore starts \
-             from the last backup up to that time, and keeps later records.",
+             A timestamp (2026-12-31T23:59:59Z, '2026-12-31 23:59+00') or a duration before now \
+             (2h). Without an offset, it is in UTC. The restore starts from the last backup up to \
+             that time, and keeps later records and operators' decisions.",
             )
     })
     .mut_arg(s::UNTIL.name, |arg| {
@@ -87,14 +90,16 @@ fn restore() -> Command {
              or from the database if that continues it, or from nothing. It then adds every newer \
              object in the store, keeps the write-ahead log recoverable and skips all used ids. \
              If PicoMQ has started on an empty or outdated database, its writes are set aside.\n\n\
-             Stop every PicoMQ and Aedile node first, and do not start PicoMQ until the restore is \
-             done. Nothing is written without --yes. No object is deleted or overwritten, and the \
-             state that is replaced is saved in the store.",
+             Without --yes, it changes nothing and also works beside a running cluster: it says what \
+             is wrong, what would change, and which command to run next. If the database is lost or \
+             outdated, do not start PicoMQ until the restore is done. No object is deleted or \
+             overwritten, and the state that is replaced is saved in the store.",
     )
     .after_long_help(
         "Examples:\n  \
              aedile restore                             preview\n  \
              aedile restore --yes\n  \
+             aedile restore --meta-url sqlite:scratch.db --rehearsal --yes\n  \
              aedile restore --at 2026-12-31T09:00:00Z   preview the state before a mistake\n  \
              aedile restore --dialect retention --yes   without a backup",
     )

@@ -2,10 +2,13 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use aedile_engine::{Engine, EngineOptions, Grant, Inspection, Kind};
 use aedile_ops::format;
+use aedile_ops::internal::Account;
 use aedile_runtime::PluginStatus;
+use aedile_runtime::internal::ClusterPlugin;
 use anyhow::Context;
 use serde::Serialize;
 use serde_json::json;
@@ -33,11 +36,12 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     let clock = commands::clock();
     let reader = commands::reader(config, &clock).await?;
-    let now = reader.database_now().await?.0;
-    let records = reader.nodes().await?;
-    let view = reader.view().await?;
+    let account = Account::read(&reader).await;
     reader.close().await;
-    let (deployed, deployed_json) = commands::control::deployed(&view.state, now);
+    let account = account?;
+    let (records, in_cluster, now) = (&account.nodes, &account.plugins, account.now);
+    let cluster = commands::control::cluster(config, None)?;
+    let (deployed, deployed_json) = commands::control::deployed(&account, &cluster);
     let on_nodes: Vec<NodePlugin> = records
         .iter()
         .filter_map(|record| Some((record, node_status(record)?)))
@@ -62,6 +66,7 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
         output::json(&json!({
             "now": now,
             "deployed": deployed_json,
+            "cluster": in_cluster,
             "nodes": on_nodes,
             "built_in": built_in,
         }))?;
@@ -72,6 +77,7 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
         print_indented(&deployed);
         output::line("");
     }
+    print_next_runs(in_cluster, now);
     print_nodes(&on_nodes, now);
     output::line("");
     output::line(&Style::stdout().bold("built into this binary"));
@@ -99,6 +105,42 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     }
     print_indented(&table);
     Ok(Exit::Ok)
+}
+
+/// When a plugin runs next, or what it waits for.
+pub(super) fn next_run(plugin: &ClusterPlugin, now: i64) -> String {
+    let time = plugin.status.next.filter(|_| plugin.leads).map(|at| {
+        match u64::try_from(at.saturating_sub(now)) {
+            Ok(left @ 1000..) => {
+                let left = format::span(Duration::from_millis(left));
+                // The leader's estimate of a cron time can be a few milliseconds early.
+                format!("in {left}, at {}", format::time(at.saturating_add(500)))
+            }
+            // The heartbeat may be older than the interval.
+            _ => "soon".to_owned(),
+        }
+    });
+    match (time, &plugin.waits_for) {
+        (Some(time), Some(reason)) => format!("{time}; waits for {}", reason.text),
+        (Some(time), None) => time,
+        (None, Some(reason)) => format!("waits for {}", reason.text),
+        (None, None) => "not reported yet".to_owned(),
+    }
+}
+
+fn print_next_runs(plugins: &[ClusterPlugin], now: i64) {
+    if plugins.is_empty() {
+        return;
+    }
+    output::line(&Style::stdout().bold("next runs"));
+    let columns = ["plugin", "schedule", "next run"];
+    let mut table = Table::new(&columns.map(|name| (name, Align::Left)));
+    for plugin in plugins {
+        let PluginStatus { name, schedule, .. } = &plugin.status;
+        table.row([name.clone(), schedule.clone(), next_run(plugin, now)]);
+    }
+    print_indented(&table);
+    output::line("");
 }
 
 fn print_nodes(on_nodes: &[NodePlugin], now: i64) {

@@ -1,6 +1,5 @@
 //! `aedile run`: contend for the lease and work while holding it.
 
-mod duplicate_name;
 mod reload;
 mod watchdog;
 
@@ -146,6 +145,15 @@ async fn serve(
             "cannot be combined with --until-idle, because a pass needs the lease".to_owned();
         return Err(config.invalid(settings::NO_LEASE, reason).into());
     }
+    if let Some(names) = config.text(settings::ONLY) {
+        if !until_idle {
+            let reason = "needs --until-idle; a node runs every enabled plugin".to_owned();
+            return Err(config.invalid(settings::ONLY, reason).into());
+        }
+        // An empty name is refused like any unknown one, instead of selecting every plugin.
+        let names = names.split(',').map(|name| name.trim().to_owned());
+        setup.services.only_plugins = names.collect();
+    }
     // A single pass is too short to need a listener.
     let listener = match config.admin()? {
         Some(admin) if !until_idle => listen(admin).await?,
@@ -186,15 +194,12 @@ async fn serve(
         opened = start::open_with_retry(&setup, listener) => opened?,
         () = stop.cancelled() => return Ok(End::Finished(Exit::Ok)),
     };
-    let node = setup.runtime.node.clone();
-    let heartbeat = setup.runtime.heartbeat;
     let logins = Logins::new(&setup.url, &opened);
     let access = setup.services.http.clone();
     let handle = Runtime::start_with(setup.runtime, opened, setup.services).await?;
     let observer = handle.observer();
     supervision.watch(&observer);
     let reload = reload::follow(leaf, config, access, supervision.hangup.as_mut());
-    let duplicate_name = duplicate_name::watch(&observer, &node, heartbeat);
     let admin = listener.map(|listener| listener.serve(observer.clone()));
     let mut status = handle.watch();
     let end = tokio::select! {
@@ -203,7 +208,6 @@ async fn serve(
         // The status channel closes if the runtime stops unexpectedly.
         () = async { while status.changed().await.is_ok() {} } => None,
         error = logins.until_refused(Some(&observer)) => Some(End::LoginRefused(error)),
-        never = duplicate_name => match never {},
         never = reload => match never {},
         // When there is an admin listener, it monitors the store.
         never = observer.follow_store(), if admin.is_none() => match never {},

@@ -7,6 +7,7 @@ use aedile_log::{LogError, Reader, RunRecord};
 use aedile_ops::runs::each;
 use aedile_runtime::Reclaimed;
 use aedile_runtime::activity::{self, LogLine, Running};
+use aedile_runtime::internal::{Items, RunTrigger};
 use aedile_runtime::runs::{Choice, Run};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -24,7 +25,30 @@ pub(super) fn as_json(run: &RunRecord) -> Value {
     let mut value = json!(Run::new(run));
     value["id"] = run.id.into();
     value["reclaimed"] = json!(Reclaimed::of_run(run));
+    value["trigger"] = json!(RunTrigger::of(run));
+    value["failed_items"] = Items::of(run).failed.into();
     value
+}
+
+/// A run's outcome, with its failed items if it has any.
+fn outcome(run: &RunRecord) -> String {
+    match Items::of(run).describe_failed() {
+        Some(failed) => format!("{} ({failed})", run.outcome),
+        None => run.outcome.clone(),
+    }
+}
+
+/// [`outcome`] in the colour of a success or a failure.
+pub(super) fn styled_outcome(run: &RunRecord, style: Style) -> String {
+    if aedile_runtime::runs::failed(run) {
+        style.bad(&outcome(run))
+    } else {
+        style.good(&outcome(run))
+    }
+}
+
+fn trigger(run: &RunRecord) -> &'static str {
+    RunTrigger::of(run).map_or("-", RunTrigger::as_str)
 }
 
 /// List the runs.
@@ -114,6 +138,7 @@ fn print(running: &[Running], runs: &[RunRecord], now: i64, more: bool) {
         ("plugin", Align::Left),
         ("node", Align::Left),
         ("epoch", Align::Right),
+        ("trigger", Align::Left),
         ("outcome", Align::Left),
         ("reclaimed", Align::Right),
         ("summary", Align::Left),
@@ -127,6 +152,7 @@ fn print(running: &[Running], runs: &[RunRecord], now: i64, more: bool) {
             format!("{} {}", run.plugin, run.version),
             run.node.clone(),
             "-".to_owned(),
+            run.trigger.clone().unwrap_or_else(|| "-".to_owned()),
             "running".to_owned(),
             "-".to_owned(),
             format!("{}{separator}{}", progress(run), run.latest),
@@ -140,7 +166,8 @@ fn print(running: &[Running], runs: &[RunRecord], now: i64, more: bool) {
             format!("{} {}", run.plugin, run.version),
             run.node.clone(),
             run.epoch.to_string(),
-            run.outcome.clone(),
+            trigger(run).to_owned(),
+            outcome(run),
             format::reclaimed_cell(Reclaimed::of_run(run)),
             run.summary.clone(),
         ]);
@@ -215,12 +242,9 @@ fn print_one(run: &RunRecord, now: i64) {
         "run {}: {} {} on {}, epoch {}",
         run.id, run.plugin, run.version, run.node, run.epoch
     )));
-    let outcome = if aedile_runtime::runs::failed(run) {
-        style.bad(&run.outcome)
-    } else {
-        style.good(&run.outcome)
-    };
+    let outcome = styled_outcome(run, style);
     output::line(&format!("outcome   {outcome}: {}", run.summary));
+    output::line(&format!("trigger   {}", trigger(run)));
     output::line(&format!(
         "time      {}, {}; took {}{}",
         format::time(run.started.0),

@@ -1,8 +1,7 @@
 //! `aedile status`: the leader, the backlog, each node's plugins and recent runs.
 
-use aedile_ops::status::ClusterStatus;
-use aedile_runtime::internal::latest_leader;
-use aedile_runtime::{PluginState, PluginStatus, Role, Status, Wanted, WantedState};
+use aedile_ops::status::{ClusterStatus, NodeRole};
+use aedile_runtime::{PluginState, PluginStatus, Status, Wanted, WantedState};
 
 use crate::commands::lease;
 use crate::commands::{self, LISTED, SHARED_LEASE, in_force, watch};
@@ -151,22 +150,28 @@ fn backup(found: &ClusterStatus) {
             format::bytes(backup.bytes)
         )
     });
-    if backup.failing {
+    if backup.off {
+        field("backup", "off");
+    } else if backup.failing {
         alert("backup", &format!("{text}; failing, see `aedile check`"));
+    } else if backup.stale {
+        alert("backup", &format!("{text}; stale, see `aedile check`"));
+    } else if backup.current_at.is_some() && backup.age_ms.is_none() {
+        field(
+            "backup",
+            &format!("{text}; `aedile check` looks for later changes"),
+        );
     } else {
         field("backup", &text);
     }
 }
 
-/// Whether the lease names this node. A crashed leader's heartbeat still claims the role.
-fn leads(found: &ClusterStatus, status: &Status) -> bool {
-    let shared = found.leases.iter().find(|row| row.name == SHARED_LEASE);
-    shared.is_some_and(|row| row.holder.as_ref() == Some(&status.holder))
-}
-
 /// Prints the marks that the leader retains because of holds or the undelete window.
 fn retained(found: &ClusterStatus) {
-    let Some(leader) = latest_leader(found.running()) else {
+    let leaders = (found.nodes.iter())
+        .filter(|node| matches!(node.role, NodeRole::Holder | NodeRole::FormerHolder))
+        .filter_map(|node| node.status.as_ref());
+    let Some(leader) = leaders.max_by_key(|status| status.epoch) else {
         return;
     };
     let backlog = leader.backlog;
@@ -202,18 +207,15 @@ fn nodes(found: &ClusterStatus, style: Style) {
     .max_width(WIDTH - INDENT);
     for record in &found.nodes {
         let status = &record.status;
-        let role = match status {
-            Some(status) if status.role == Role::Holder && !leads(found, status) => {
-                "former holder".to_owned()
-            }
-            Some(status) => role(status),
-            None => "?".to_owned(),
+        let role = match record.role {
+            NodeRole::FormerHolder => "former holder".to_owned(),
+            NodeRole::Unknown => "?".to_owned(),
+            role => word(&role),
         };
-        let gone = record.gone && role != "stopped";
         let mut plugins = status.iter().flat_map(|status| &status.plugins).map(plugin);
         table.row([
             record.node.clone(),
-            if gone { "gone".to_owned() } else { role },
+            role,
             format::ago(record.seen, found.now),
             record.version.clone(),
             record.applied_index.to_string(),

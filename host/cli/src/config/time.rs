@@ -1,20 +1,47 @@
 //! Absolute and relative times.
 
+use std::time::Duration;
+
+use chrono::{DateTime, NaiveDateTime};
+
 use super::{Config, ConfigError};
 use crate::settings::Setting;
 
-/// Parses an RFC 3339 timestamp or Unix milliseconds.
+/// Parses Unix milliseconds, or a timestamp as RFC 3339 or psql writes it. The seconds are optional.
 pub(crate) fn parse_timestamp(text: &str) -> Option<i64> {
     if let Ok(millis) = text.parse() {
         return Some(millis);
     }
-    if let Ok(time) = chrono::DateTime::parse_from_rfc3339(text) {
-        return Some(time.timestamp_millis()).filter(|millis| *millis >= 0);
-    }
-    // Without an offset, it is in UTC.
-    let time = humantime::parse_rfc3339_weak(text).ok()?;
-    let since = time.duration_since(std::time::UNIX_EPOCH).ok()?;
-    i64::try_from(since.as_millis()).ok()
+    let millis = with_offset(text).or_else(|| without_offset(text))?;
+    (millis >= 0).then_some(millis)
+}
+
+const FORMATS: [&str; 2] = ["%Y-%m-%d %H:%M:%S%.f", "%Y-%m-%d %H:%M"];
+
+fn normalized(text: &str) -> String {
+    text.trim()
+        .to_ascii_uppercase()
+        .replace("UTC", "Z")
+        .replacen('T', " ", 1)
+}
+
+fn with_offset(text: &str) -> Option<i64> {
+    let text = normalized(text);
+    let parse = |format: &&str| DateTime::parse_from_str(&text, &format!("{format} %#z")).ok();
+    FORMATS
+        .iter()
+        .find_map(parse)
+        .map(|time| time.timestamp_millis())
+}
+
+/// Reads the time as UTC.
+fn without_offset(text: &str) -> Option<i64> {
+    let text = normalized(text);
+    let parse = |format: &&str| NaiveDateTime::parse_from_str(&text, format).ok();
+    FORMATS
+        .iter()
+        .find_map(parse)
+        .map(|time| time.and_utc().timestamp_millis())
 }
 
 impl Config {
@@ -32,6 +59,16 @@ impl Config {
         Ok(time)
     }
 
+    /// A time's distance from now, if it is given as a duration.
+    pub(crate) fn distance(&self, setting: Setting) -> Option<Duration> {
+        aedile_engine::value::duration(self.text(setting)?).ok()
+    }
+
+    /// Whether a time is given as a timestamp without an offset.
+    pub(crate) fn lacks_offset(&self, setting: Setting) -> bool {
+        self.text(setting).and_then(without_offset).is_some()
+    }
+
     fn time(
         &self,
         setting: Setting,
@@ -40,12 +77,45 @@ impl Config {
         let Some(text) = self.text(setting) else {
             return Ok(None);
         };
-        let distance = aedile_engine::value::duration(text).ok();
+        let distance = self.distance(setting);
         let distance = distance.and_then(|distance| i64::try_from(distance.as_millis()).ok());
         let time = distance.map(from_now).or_else(|| parse_timestamp(text));
         time.map(Some).ok_or_else(|| {
             let reason = format!("`{text}` is not a time: write 2h, 90d, or 2026-12-31T23:59:59Z");
             self.invalid(setting, reason)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn timestamps_are_read_as_people_and_psql_write_them() {
+        let nine = 1_798_707_600_000;
+        for (text, millis) in [
+            ("2026-12-31T09:00:00Z", 0),
+            ("2026-12-31t09:00:00z", 0),
+            ("2026-12-31 09:00:00.250371+00", 250),
+            ("2026-12-31 11:00+02", 0),
+            ("2026-12-31 14:30:00+05:30", 0),
+            ("2026-12-31 04:00:00 -0500", 0),
+            ("2026-12-31 09:00 UTC", 0),
+            ("2026-12-31T09:00Z", 0),
+            ("2026-12-31T09:01", 60_000),
+            (" 2026-12-31 09:00:01 ", 1000),
+        ] {
+            assert_eq!(parse_timestamp(text), Some(nine + millis), "{text}");
+        }
+        for text in [
+            "2026-12-31",
+            "09:00",
+            "2026-12-31 09:00 CET",
+            "2026-02-30 09:00",
+            "26-12-31 09:00",
+        ] {
+            assert_eq!(parse_timestamp(text), None, "{text}");
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! Read-only diagnosis of a node's database, lease, store and plugins.
 
 mod database;
+mod modules;
 mod plugins;
 mod privileges;
 mod recovery;

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use aedile_clock::SharedClock;
-use aedile_engine::{Engine, EngineOptions, Grants, Plugin};
-use aedile_runtime::internal::{check_declared_lease, check_scope};
+use aedile_engine::{Engine, EngineOptions, Grants, Manifest, Plugin};
+use aedile_runtime::internal::{BACKUP_GRANT, check_declared_lease, check_scope};
 use aedile_runtime::source::SettingsFile;
 use aedile_runtime::{Builtin, PluginSettings, RuntimeOptions};
 
@@ -66,10 +66,24 @@ pub(super) async fn check(
     }
     for file in files {
         match check_file(&engine, &file).await {
-            Ok(text) => findings.ok(TOPIC, with_path(&file, text)),
+            Ok((manifest, _)) if displaces_backups(options, &manifest) => {
+                let text = "it replaces the built-in plugin of that name, and writes no backups";
+                findings.warn(
+                    TOPIC,
+                    with_path(&file, text),
+                    "give the plugin another name",
+                );
+            }
+            Ok((_, text)) => findings.ok(TOPIC, with_path(&file, text)),
             Err(error) => findings.fail(TOPIC, ErrorKind::Plugin, with_path(&file, error), ""),
         }
     }
+}
+
+fn displaces_backups(options: &RuntimeOptions, manifest: &Manifest) -> bool {
+    let displaced = options.builtins.iter().find(|it| it.name == manifest.name);
+    let writes = |builtin| super::any_requests(std::slice::from_ref(builtin), BACKUP_GRANT);
+    displaced.is_some_and(writes) && !manifest.requests(BACKUP_GRANT)
 }
 
 fn with_path(path: &Path, text: impl std::fmt::Display) -> String {
@@ -96,7 +110,7 @@ async fn check_settings(plugin: &Plugin, settings: &PluginSettings) -> Result<()
 }
 
 /// Loads a module with the grants in its settings file, and describes it.
-async fn check_file(engine: &Engine, file: &Path) -> Result<String, Cause> {
+async fn check_file(engine: &Engine, file: &Path) -> Result<(Manifest, String), Cause> {
     let bytes = aedile_supply::file::read(file, engine.options().module_bytes as u64)?;
     let (toml, settings) = match SettingsFile::find(file) {
         Some(file) => (file.path.clone(), file.read()),
@@ -118,8 +132,9 @@ async fn check_file(engine: &Engine, file: &Path) -> Result<String, Cause> {
     let version = &plugin.manifest().version;
     let digest = format::short(plugin.digest());
     let state = if settings.enabled { "" } else { ", disabled" };
-    Ok(format!(
+    let text = format!(
         "{name} {version} ({digest}){state}, with {}",
         toml.display()
-    ))
+    );
+    Ok((plugin.manifest().clone(), text))
 }

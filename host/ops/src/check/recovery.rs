@@ -4,23 +4,23 @@ use std::time::Duration;
 
 use aedile_log::{Reader, View};
 use aedile_runtime::compat::LeasePolicy;
-use aedile_runtime::internal::Heartbeat;
-use aedile_runtime::internal::{self as archive, ArchiveError, Chain, Head, Header, Lineage};
+use aedile_runtime::internal::{self as archive, ArchiveError, Chain, Head, Lineage};
+use aedile_runtime::internal::{ArchiveHealth, Coverage, Heartbeat};
 use aedile_storage::internal::ARCHIVE_PREFIX;
 use aedile_storage::{KeyKind, Listing, StorageError, Store, key_kind};
 
 use super::{Findings, NodeSettings};
 use crate::in_force::{self, Nodes};
 use crate::recovery::reported_health;
-use crate::{ErrorKind, format};
+use crate::{ErrorKind, format, rollout};
 
 const BACKUP: &str = "backup";
 const UNDELETE: &str = "undelete";
 pub(super) const RESTORE_FIRST: &str = "do not start PicoMQ: it would discard its write-ahead log and \
     overwrite objects. Correct --meta-url, or run `aedile restore`";
 const BACK_UP: &str = "run `aedile backup now`";
-/// The age at which a backup that lacks changes is reported, as in the alert.
-const STALE_MS: i64 = 5 * 60_000;
+const RESUME: &str = "run `aedile backup now`. Only a leader takes backups by itself; `aedile status` \
+    shows whether there is one";
 
 const PAGE: usize = 1000;
 /// The search for PicoMQ's keys ends after this many pages of other keys.
@@ -81,7 +81,7 @@ pub(super) async fn check(
     }
     super::wal::check(node.wal.as_ref(), reader, state, store, findings).await;
     let builtins = in_force::builtins(&node.runtime.builtins, &node.services.standby, state);
-    let archives = super::any_requests(&builtins, "backup.write");
+    let archives = super::any_requests(&builtins, archive::BACKUP_GRANT);
     match Box::pin(backups(store, reader, view, archives, findings)).await {
         Ok(()) => {}
         Err(error) => {
@@ -131,23 +131,25 @@ async fn backups(
         findings.fail(BACKUP, ErrorKind::Storage, reason, RESTORE_FIRST);
         return Ok(());
     }
-    if archive::is_pending(state) {
-        findings.warn(
-            BACKUP,
-            archive::PENDING,
-            "unless this is a rehearsal, start PicoMQ with the same node ids",
-        );
+    if let Some(reason) = archive::why_pending(state) {
+        let fix = if Lineage::of(state).rehearsal {
+            "discard it when you have finished, and never start PicoMQ on it"
+        } else {
+            "unless this is a rehearsal, start PicoMQ with the same node ids"
+        };
+        findings.warn(BACKUP, reason, fix);
         return Ok(());
     }
     let now = reader.database_now().await?.0;
     let nodes = reader.nodes().await?;
-    let health = reported_health(&nodes, now).unwrap_or_default();
-    let is_stale = |tip: &Header| {
-        let current_at = health.current_at.unwrap_or(tip.time).max(tip.time);
-        tip.last < view.index
-            && tip.counters != archive::counters(state)
-            && now - current_at > STALE_MS
+    let reported = reported_health(&nodes, now);
+    let is_off = reported.as_ref().map_or(!archives, |health| health.off);
+    let mut health = reported.unwrap_or_default();
+    health.current_at = match Coverage::of(&head, health.current_at) {
+        Some(coverage) => Some(coverage.at(reader, view, now).await?.time),
+        None => None,
     };
+    let stale_age = health.age(now).filter(|age| *age > ArchiveHealth::STALE);
     if let Some(fork) = archive::find_fork(store, &head.chains, &Lineage::of(state)).await? {
         let fix = format!(
             "to go back to the earlier history, stop PicoMQ and run `aedile restore --chain {}`; to \
@@ -159,6 +161,12 @@ async fn backups(
             format!("the archive has two histories: {fork}"),
             &fix,
         );
+    } else if is_off {
+        let newest = health.current_at.map_or("there is none".to_owned(), |at| {
+            format!("the last is current as of {}", format::time(at))
+        });
+        let fix = "to turn them on, run `aedile plugin enable backup`";
+        findings.warn(BACKUP, format!("backups are off; {newest}"), fix);
     } else if let Some(problem) = &health.problem {
         findings.warn(
             BACKUP,
@@ -178,9 +186,13 @@ async fn backups(
             format::grouped(tip.last),
             format::time(tip.time)
         );
-        match is_stale(tip) {
-            true => findings.warn(BACKUP, format!("{text}, and lacks later changes"), BACK_UP),
-            false => findings.ok(BACKUP, text),
+        match stale_age {
+            Some(age) => {
+                let age = format::span(Duration::from_secs(age.as_secs()));
+                let text = format!("{text}, and lacks later changes of up to {age} ago");
+                findings.warn(BACKUP, text, RESUME);
+            }
+            None => findings.ok(BACKUP, text),
         }
     } else if !head.chains.is_empty() {
         findings.warn(
@@ -188,17 +200,13 @@ async fn backups(
             "the archive has only the history that this database has replaced",
             BACK_UP,
         );
-    } else if !archives {
-        findings.warn(BACKUP, "there is none", "run `aedile plugin enable backup`");
-    } else if reader.terms(1).await?.is_empty() {
+    } else if reader.terms(1).await?.is_empty() && rollout::live(&nodes, now).next().is_none() {
         findings.ok(
             BACKUP,
             "there is none yet; the first node to lead writes one",
         );
     } else {
-        let fix =
-            "run `aedile backup now`, and see that an enabled plugin has the grant backup.write";
-        findings.warn(BACKUP, "there is none, although a node has led", fix);
+        findings.warn(BACKUP, "there is none, although a node has run", RESUME);
     }
     Ok(())
 }

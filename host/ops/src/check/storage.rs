@@ -73,13 +73,14 @@ pub(super) async fn check(
         Ok(Some(jump)) => findings.fail("database", ErrorKind::Database, jump, ""),
         Err(error) => findings.error("database", &error),
     }
+    super::modules::check(&view.state, &store, findings).await;
     recovery::check(node, (reader, view), (&store, versioned), findings).await
 }
 
 /// Reports whether `multipart` can list and date the store's uploads.
 async fn uploads(store: &Store, findings: &mut Findings) {
     const SAMPLE: usize = 32;
-    let fix = "use a lifecycle rule to abort incomplete uploads instead";
+    let fix = "use a lifecycle rule that aborts incomplete uploads after a day or more instead";
     let is_undated =
         |it: &Leftover| !it.is_dated() && matches!(key_kind(&it.key), KeyKind::Data(_));
     match store.leftovers(LeftoverKind::Upload, None, SAMPLE).await {
@@ -97,7 +98,8 @@ fn ownership(verdict: StoreVerdict, findings: &mut Findings) {
     match verdict {
         StoreVerdict::Verified(text) => findings.ok(TOPIC, text),
         StoreVerdict::Damaged(text) => {
-            let fix = "`aedile run --until-idle --enable scrub` lists the affected objects";
+            let fix =
+                "`aedile run --until-idle --enable scrub --only scrub` lists the affected objects";
             findings.warn(TOPIC, text, fix);
         }
         StoreVerdict::Undetermined(text) => {
@@ -130,7 +132,9 @@ fn properties(probe: Option<StoreProbe>, report: &StoreReport, findings: &mut Fi
 
 fn bucket(probe: StoreProbe, findings: &mut Findings) {
     let unknown = |feature, reason| format!("cannot determine {feature} ({reason})");
-    let fix = "add a lifecycle rule that removes noncurrent versions and expired delete markers";
+    let fix = "restore and undelete read noncurrent versions, so keep them for longer than your \
+               oldest backup. `aedile usage` shows how to purge older ones; a lifecycle rule needs \
+               such a minimum age too, and ignores holds";
     match probe.versioning {
         Versioning::Off => findings.ok(TOPIC, "versioning is off, so deletes free space"),
         Versioning::On => findings.warn(TOPIC, "versioning is on, so deletes free no space", fix),

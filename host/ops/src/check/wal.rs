@@ -33,7 +33,7 @@ pub(super) async fn check(
         }
     };
     match Box::pin(compare_wal(store, &wal, reader, state)).await {
-        Ok(comparison) if !comparison.nodes.is_empty() => report(&comparison, state, findings),
+        Ok(comparison) if comparison.has_logs() => report(&comparison, state, findings),
         Ok(_) if uri.is_some() => {
             findings.warn(TOPIC, "--wal has no write-ahead log to compare", SAME_VALUE)
         }
@@ -55,7 +55,7 @@ pub(crate) async fn log_problems(cluster: &Cluster, state: &State, data: &Store,
     };
     let mut findings = Findings::default();
     match comparing.await {
-        Ok(comparison) if !comparison.nodes.is_empty() => report(&comparison, state, &mut findings),
+        Ok(comparison) if comparison.has_logs() => report(&comparison, state, &mut findings),
         Ok(_) => findings.warn(TOPIC, "no write-ahead log to compare", SAME_VALUE),
         Err(error) => report_not_compared(&error, &mut findings),
     }
@@ -82,10 +82,18 @@ fn report_not_compared(error: &Error, findings: &mut Findings) {
 fn report(comparison: &WalComparison, state: &State, findings: &mut Findings) {
     let WalComparison {
         nodes,
+        unread,
         skipped,
         defects,
         at_risk,
     } = comparison;
+    for text in unread {
+        findings.warn(
+            TOPIC,
+            text,
+            "this matters only for a restore, or after a failover of the database",
+        );
+    }
     for defect in defects {
         if defect.may_be_harmless() {
             findings.warn(TOPIC, defect.to_string(), UNLESS_EXPLAINED);
@@ -112,7 +120,7 @@ fn report(comparison: &WalComparison, state: &State, findings: &mut Findings) {
             format::count(*skipped, "older object")
         );
         findings.warn(TOPIC, text, AFTER_FAILOVER);
-    } else if defects.is_empty() {
+    } else if defects.is_empty() && !nodes.is_empty() {
         let nodes = Vec::from_iter(nodes.iter().map(|node| format!("node {node}")));
         let text = format!(
             "no sign of lost rows in the write-ahead log of {}",

@@ -119,7 +119,9 @@ impl From<ArchiveError> for Error {
         match error {
             ArchiveError::Storage(error) => error.into(),
             ArchiveError::Log(error) => error.into(),
-            ArchiveError::Refused(reason) => Self::Unsafe(reason),
+            ArchiveError::Refused(reason) | ArchiveError::Unreadable(reason) => {
+                Self::Unsafe(reason)
+            }
         }
     }
 }

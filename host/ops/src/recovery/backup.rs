@@ -6,7 +6,8 @@ use std::time::Duration;
 use aedile_log::Reader;
 use aedile_log::internal::rows_of_reader;
 use aedile_runtime::RuntimeOptions;
-use aedile_runtime::internal::{Addition, Head, PENDING, is_pending, verify_objects_with_reader};
+use aedile_runtime::internal::{Addition, Head, verify_objects_with_reader, why_pending};
+use aedile_state::Command;
 use aedile_storage::Store;
 
 use super::{BackupChain, Progress};
@@ -22,13 +23,14 @@ impl Cluster {
         let store = self.store()?;
         store.check().await?;
         let reader = self.reader().await?;
-        let result = Box::pin(back_up(&store, &reader, progress)).await;
+        let result = Box::pin(back_up(self, &store, &reader, progress)).await;
         reader.close().await;
         result
     }
 }
 
 async fn back_up(
+    cluster: &Cluster,
     store: &Store,
     reader: &Reader,
     progress: &Progress,
@@ -43,7 +45,12 @@ async fn back_up(
         ..RuntimeOptions::default()
     };
     let verdict = verify_objects_with_reader(reader, &view, store, &options).await?;
-    let pending = is_pending(&view.state).then_some(PENDING);
+    if let Some(command) = head.fork_record(&view.state)
+        && let Err(error) = append(cluster, command).await
+    {
+        tracing::warn!(%error, "failed to note the fork in the database");
+    }
+    let pending = why_pending(&view.state);
     if let Some(reason) = head
         .refusal(&view.state)
         .as_deref()
@@ -76,4 +83,11 @@ async fn back_up(
             .await?;
     }
     head.chains.last().map(BackupChain::of).ok_or_else(nothing)
+}
+
+async fn append(cluster: &Cluster, command: Command) -> Result<(), Error> {
+    let log = cluster.open_log().await?;
+    let result = super::online::propose(&log, vec![command]).await;
+    log.close().await;
+    result.map(drop)
 }

@@ -56,6 +56,12 @@ impl Format {
         }
     }
 
+    /// The same, unless the batch's producer has chosen it.
+    pub(super) fn server_time(self, batch: &Batch) -> Option<i64> {
+        let is_producers = self == Self::Kafka && !payload::has_server_time(&batch.payload);
+        self.timestamp(batch).filter(|_| !is_producers)
+    }
+
     /// An object that covers these offsets of a stream.
     pub(super) fn object(self, stream: &Stream, offsets: Range<u64>, timestamp: i64) -> Bytes {
         let per_batch: u64 = if self == Self::Kafka { 1 << 30 } else { 10_000 };

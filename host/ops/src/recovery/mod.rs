@@ -31,7 +31,8 @@ pub use self::archive::{BackupChain, Backups};
 pub use self::offsets::Offsets;
 pub use self::rename::{Rename, Renamed};
 pub use self::restore::{
-    Base, LeftOut, RESTORE_HOLDER, Restore, RestoreOutcome, RestoreReport, RestoredStream,
+    Base, Changes, Consent, Diagnosis, LeftOut, NameChange, ProducerReset, RESTORE_HOLDER, Restore,
+    RestoreOutcome, RestoreReport, RestoredStream, StreamRecords,
 };
 pub(crate) use self::restore::{WalComparison, compare_wal};
 pub(crate) use self::status::reported_health;
@@ -43,7 +44,7 @@ pub use self::undelete::{
 /// The same operations on connections that the caller has. Not a stable interface.
 #[doc(hidden)]
 pub mod internal {
-    pub use super::restore::rebuild_snapshot;
+    pub use super::restore::{Diagnosed, rebuild_snapshot, restore_or_diagnose};
     pub use super::status::backup_status;
     pub use super::undelete::undelete;
 }

@@ -1,9 +1,10 @@
 //! Makes a stream readable from its start to its end, with copies of records and with fillers.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
-use aedile_state::Stream;
-use aedile_storage::internal::{Layout, Source, create_object, layout};
+use aedile_state::{NodeId, Stream};
+use aedile_storage::internal::{Layout, Source, create_object, layout, wal_prefix};
 use aedile_storage::{KeyKind, Store, key_kind};
 
 use super::blocks::{self, Block};
@@ -97,6 +98,30 @@ pub(super) struct Predecessor {
 pub(super) struct Stores<'a> {
     pub(super) data: &'a Store,
     pub(super) wal: &'a Store,
+    /// The nodes whose logs are in stores of their own.
+    pub(super) node_wals: &'a BTreeMap<NodeId, Store>,
+}
+
+impl<'a> Stores<'a> {
+    /// One store for everything.
+    pub(super) fn single(store: &'a Store) -> Self {
+        static NONE: BTreeMap<NodeId, Store> = BTreeMap::new();
+        Self {
+            data: store,
+            wal: store,
+            node_wals: &NONE,
+        }
+    }
+
+    /// The store that has a key.
+    pub(super) fn of(self, key: &str) -> &'a Store {
+        if key_kind(key) != KeyKind::Wal {
+            return self.data;
+        }
+        let mut own = self.node_wals.iter();
+        let own = own.find(|(node, _)| key.starts_with(&wal_prefix(node.0)));
+        own.map_or(self.wal, |(_, store)| store)
+    }
 }
 
 impl NewObject {
@@ -108,10 +133,7 @@ impl NewObject {
         stream: &Stream,
         predecessor: Option<Predecessor>,
     ) -> Result<u64, Error> {
-        let store_of = |source: &Source| match key_kind(&source.key) {
-            KeyKind::Wal => stores.wal,
-            _ => stores.data,
-        };
+        let store_of = |source: &Source| stores.of(&source.key);
         let bytes = match &self.content {
             Content::Copy(blocks) => blocks::copy(&store_of, blocks, stream.id).await?,
             Content::Filler(format) => {

@@ -1,8 +1,9 @@
 //! Gives a recovered stream its name and content type.
 
 use aedile_log::Log;
+use aedile_state::internal::NameRecord;
 use aedile_state::internal::names::{self, RECOVERED_PREFIX};
-use aedile_state::{Command, Registry, Value};
+use aedile_state::{Command, Registry, State, Value};
 use serde::Serialize;
 
 use super::online::{CATCH_UP, check_name, propose};
@@ -46,6 +47,8 @@ pub struct Renamed {
     pub to: String,
     /// Whether this is more than a preview.
     pub written: bool,
+    /// Anything that needs attention.
+    pub warnings: Vec<String>,
 }
 
 impl Cluster {
@@ -72,7 +75,8 @@ impl Cluster {
         let log = self.open_log().await?;
         let result = Box::pin(rename(&log, &from, &to, request)).await;
         log.close().await;
-        result.map(|()| Renamed {
+        result.map(|warnings| Renamed {
+            warnings,
             from,
             to,
             written: request.write,
@@ -80,7 +84,8 @@ impl Cluster {
     }
 }
 
-async fn rename(log: &Log, from: &str, to: &str, request: &Rename) -> Result<(), Error> {
+/// Returns the warnings.
+async fn rename(log: &Log, from: &str, to: &str, request: &Rename) -> Result<Vec<String>, Error> {
     let refuse = |reason: String| {
         Error::Precondition(format!("cannot rename `{}`: {reason}", from.escape_debug()))
     };
@@ -96,13 +101,23 @@ async fn rename(log: &Log, from: &str, to: &str, request: &Rename) -> Result<(),
         return Err(refuse("no stream has that name".to_owned()));
     };
     let mut records = names::renamed(old, to, request.content_type.as_deref()).map_err(refuse)?;
-    let (key, value) = records.pop().unwrap_or_default();
+    let (key, mut value) = records.pop().unwrap_or_default();
+    let mut warnings = Vec::new();
+    let mut topic_key = None;
+    match kafka_topic(&state, &key, &value) {
+        Ok(None) => {}
+        Ok(Some((key, record))) => (topic_key, value) = (Some(key), record),
+        Err(reason) => warnings.push(format!(
+            "Kafka clients will not find the stream, because {reason}; give it another topic with \
+             PicoMQ's `PATCH /_streams`"
+        )),
+    }
     // An interrupted attempt has left the same record.
     if key == old_key || Registry::contains(&state, to) && state.kv_get(&key) != Some(&value[..]) {
         return Err(in_use());
     }
     if !request.write {
-        return Ok(());
+        return Ok(warnings);
     }
     let claim = Command::PutKvIfAbsent {
         key,
@@ -116,6 +131,35 @@ async fn rename(log: &Log, from: &str, to: &str, request: &Rename) -> Result<(),
             .into_iter()
             .map(|(key, value)| Command::PutKv { key, value }),
     );
+    commands.extend(topic_key.map(|key| Command::PutKvIfAbsent {
+        key,
+        value: to.into(),
+    }));
     commands.push(Command::DeleteKv { key: old_key });
-    propose(log, commands).await.map(drop)
+    propose(log, commands).await?;
+    Ok(warnings)
+}
+
+/// Gives a name record the Kafka topic that PicoMQ 0.1.1 derives when it creates a stream. Returns the
+/// topic's key and the new record; `None` in other versions, or if the stream has a topic.
+fn kafka_topic(
+    state: &State,
+    name: &str,
+    record: &[u8],
+) -> Result<Option<(String, Vec<u8>)>, String> {
+    let is_plain = name.starts_with('/') && !names::has_envelopes(record);
+    let parsed =
+        NameRecord::parse(state.dialect(), record).filter(|it| is_plain && it.topic() == Some(""));
+    let Some(parsed) = parsed else {
+        return Ok(None);
+    };
+    let topic = NameRecord::default_topic(name).ok_or("its name is not a valid topic")?;
+    let key = format!("idx/topic/{topic}");
+    if state
+        .kv_get(&key)
+        .is_some_and(|owner| owner != name.as_bytes())
+    {
+        return Err(format!("the topic `{topic}` is in use"));
+    }
+    Ok(Some((key, parsed.with_topic(&topic))))
 }

@@ -22,15 +22,34 @@ pub struct BackupStatus {
     pub bytes: u64,
     /// Whether the last attempt to extend it failed.
     pub failing: bool,
+    /// At most how long the database has had changes that no readable backup holds, in milliseconds.
+    /// Null if backups are off, or if no running node knows.
+    #[schema(required)]
+    pub age_ms: Option<u64>,
+    /// Whether that is more than five minutes.
+    pub stale: bool,
+    /// Whether an operator has disabled backups.
+    pub off: bool,
 }
 
-/// What the running nodes report at `now`. The leader's report comes first, and then the newest.
+/// What the running nodes report at `now`. A fork comes first, and then the report of the node
+/// that writes the backups, that of the leader, and the newest.
 pub(crate) fn reported_health(nodes: &[NodeRecord], now: i64) -> Option<ArchiveHealth> {
     let reports = rollout::live(nodes, now).filter_map(|node| {
         let Heartbeat {
             status, archive, ..
         } = Heartbeat::of(node);
-        Some(((status.role == Role::Holder, node.seen), archive?))
+        let archive = archive?;
+        let is_writer = !archive.observed && !archive.off;
+        Some((
+            (
+                archive.diverged,
+                is_writer,
+                status.role == Role::Holder,
+                node.seen,
+            ),
+            archive,
+        ))
     });
     reports
         .max_by_key(|(rank, _)| *rank)
@@ -43,7 +62,11 @@ pub fn backup_status(nodes: &[NodeRecord], now: i64) -> Option<BackupStatus> {
         let statuses = Vec::from_iter(nodes.iter().map(|node| Heartbeat::of(node).status));
         return BackupStatus::latest(statuses.iter());
     };
+    let age = health.age(now);
     Some(BackupStatus {
+        age_ms: age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
+        stale: age > Some(ArchiveHealth::STALE),
+        off: health.off,
         current_at: health.current_at,
         bytes: health.bytes,
         failing: health.problem.is_some(),
@@ -64,6 +87,9 @@ impl BackupStatus {
                 .map(|seconds| (seconds * 1000.0).round() as i64),
             bytes: gauge("bytes")? as u64,
             failing: gauge("failing")? > 0.0,
+            age_ms: None,
+            stale: false,
+            off: false,
         })
     }
 

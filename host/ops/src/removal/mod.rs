@@ -1,5 +1,6 @@
-//! Removes what Aedile has stored: a removed plugin's data, or everything.
+//! Removes what Aedile has stored: unused modules, a removed plugin's data, or everything.
 
+pub(crate) mod modules;
 mod plugin;
 mod uninstall;
 
@@ -17,7 +18,7 @@ use serde::Serialize;
 
 pub use self::plugin::Purge;
 pub use self::uninstall::{Uninstall, Uninstalled};
-use crate::Error;
+use crate::{Cluster, Error};
 
 /// Keys per listing request.
 const PAGE: usize = 1000;
@@ -60,44 +61,21 @@ impl Selection {
         self.totals.key_bytes += (key.len() + value.len()) as u64;
     }
 
-    async fn add_files(
-        &mut self,
-        store: &Store,
-        prefix: &str,
-        wanted: impl Fn(&Stored) -> bool,
-    ) -> Result<(), Error> {
-        let mut after = None;
-        loop {
-            let mut page = store.list(prefix, after.as_deref(), PAGE).await?;
-            // Consoles and file gateways create empty folder markers, which are not Aedile's.
-            let files = page.iter().filter(|file| !file.key.ends_with('/'));
-            for file in files.filter(|file| wanted(file)) {
-                self.files.push(own_key(&file.key).map_err(file_error)?);
-                self.totals.files += 1;
-                self.totals.file_bytes = self.totals.file_bytes.saturating_add(file.size);
-            }
-            if page.len() < PAGE {
-                return Ok(());
-            }
-            after = page.pop().map(|last| last.key);
+    async fn add_files(&mut self, store: &Store, prefix: &str) -> Result<(), Error> {
+        for file in list_files(store, prefix).await? {
+            self.files.push(own_key(&file.key).map_err(file_error)?);
+            self.totals.files += 1;
+            self.totals.file_bytes = self.totals.file_bytes.saturating_add(file.size);
         }
+        Ok(())
     }
 
-    /// Fails if the files could be another cluster's, or the backups of a lost database.
+    /// [`verify_store`], if there are files to remove.
     async fn verify(&self, reader: &Reader, view: &View, store: &Store) -> Result<(), Error> {
-        if self.files.is_empty() {
+        if self.totals.files == 0 {
             return Ok(());
         }
-        let reason = match verify_store_with_reader(reader, view, store, &RuntimeOptions::default())
-            .await?
-        {
-            StoreVerdict::Verified(_) | StoreVerdict::Damaged(_) => return Ok(()),
-            StoreVerdict::Refused(reason) => reason,
-            _ => "nothing shows that the store belongs to this database; if it does, run `aedile \
-                  store confirm` first"
-                .to_owned(),
-        };
-        Err(Error::Unsafe(format!("nothing was removed: {reason}")))
+        verify_store(reader, view, store).await
     }
 
     /// Deletes the files first, because the keys identify the store. `check` precedes each batch.
@@ -121,6 +99,59 @@ impl Selection {
         }
         Ok(())
     }
+}
+
+/// A reader and a log client of one cluster.
+struct Connections {
+    reader: Reader,
+    log: Log,
+}
+
+impl Connections {
+    async fn open(cluster: &Cluster) -> Result<Self, Error> {
+        let reader = cluster.reader().await?;
+        match cluster.open_log().await {
+            Ok(log) => Ok(Self { reader, log }),
+            Err(error) => {
+                reader.close().await;
+                Err(error.into())
+            }
+        }
+    }
+
+    async fn close(self) {
+        self.log.close().await;
+        self.reader.close().await;
+    }
+}
+
+/// The files below a prefix.
+async fn list_files(store: &Store, prefix: &str) -> Result<Vec<Stored>, Error> {
+    let mut files: Vec<Stored> = Vec::new();
+    loop {
+        let after = files.last().map(|last| last.key.as_str());
+        let page = store.list(prefix, after, PAGE).await?;
+        let is_last = page.len() < PAGE;
+        files.extend(page);
+        if is_last {
+            // Consoles and file gateways create empty folder markers, which are not Aedile's.
+            files.retain(|file| !file.key.ends_with('/'));
+            return Ok(files);
+        }
+    }
+}
+
+/// Fails if the store's files could be another cluster's, or the backups of a lost database.
+async fn verify_store(reader: &Reader, view: &View, store: &Store) -> Result<(), Error> {
+    let options = RuntimeOptions::default();
+    let reason = match verify_store_with_reader(reader, view, store, &options).await? {
+        StoreVerdict::Verified(_) | StoreVerdict::Damaged(_) => return Ok(()),
+        StoreVerdict::Refused(reason) => reason,
+        _ => "nothing shows that the store belongs to this database; if it does, run `aedile \
+              store confirm` first"
+            .to_owned(),
+    };
+    Err(Error::Unsafe(format!("nothing was removed: {reason}")))
 }
 
 fn file_error(error: FileError) -> Error {

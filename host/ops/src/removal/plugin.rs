@@ -2,21 +2,13 @@
 
 use aedile_log::{Log, Reader};
 use aedile_runtime::control::{self, Prune};
-use aedile_runtime::internal::{PLUGIN_KEYS, state_version_key};
-use aedile_state::State;
-use aedile_storage::{FileKey, MODULE_PREFIX, Stored};
+use aedile_runtime::internal::{PLUGIN_KEYS, named_modules, state_version_key};
+use aedile_storage::{FileKey, Store};
 
-use super::{Removed, Selection, file_error};
+use super::modules::{self, Module};
+use super::{Connections, Removed, Selection, file_error};
+use crate::cluster::Mode;
 use crate::{Cluster, Error, check_name, local, rollout};
-
-/// A deploy stores its module before its revision, so a new module may be about to be used.
-const MODULE_GRACE_MS: i64 = 3_600_000;
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Mode {
-    Preview,
-    Delete,
-}
 
 /// What purging a plugin deletes.
 #[derive(Clone, Debug)]
@@ -38,18 +30,18 @@ impl Cluster {
     /// # Errors
     /// As for [`Cluster::purge`].
     pub async fn preview_purge(&self, name: &str) -> Result<Purge, Error> {
-        self.run_purge(name, Mode::Preview).await
+        self.run_purge(name, Mode::DryRun).await
     }
 
-    /// Deletes a removed plugin's history, keys and files, and all modules that no revision uses.
+    /// Deletes a removed plugin's history, keys and files, and its modules, and any other that
+    /// no revision and no backup names.
     /// With `dry_run` it only reports them.
     ///
     /// # Errors
     /// The plugin is built in, is not removed or still runs; the store is not this cluster's; or
     /// the database or the store fails. Purging again finishes the job.
     pub async fn purge(&self, name: &str, dry_run: bool) -> Result<(Prune, Removed), Error> {
-        let mode = if dry_run { Mode::Preview } else { Mode::Delete };
-        let purge = self.run_purge(name, mode).await?;
+        let purge = self.run_purge(name, Mode::from_dry_run(dry_run)).await?;
         Ok((purge.history, purge.removed))
     }
 
@@ -59,22 +51,15 @@ impl Cluster {
                 "cannot purge `{name}`: a built-in plugin returns to its configuration when it is removed"
             )));
         }
-        let reader = self.reader().await?;
-        let result = async {
-            let log = self.open_log().await?;
-            let result = self.purge_with(&reader, &log, name, mode).await;
-            log.close().await;
-            result
-        }
-        .await;
-        reader.close().await;
+        let connections = Connections::open(self).await?;
+        let result = self.purge_with(&connections, name, mode).await;
+        connections.close().await;
         result
     }
 
     async fn purge_with(
         &self,
-        reader: &Reader,
-        log: &Log,
+        Connections { reader, log }: &Connections,
         name: &str,
         mode: Mode,
     ) -> Result<Purge, Error> {
@@ -90,34 +75,26 @@ impl Cluster {
             selection.add_key(&version_key, value);
         }
         let files = FileKey::prefix_of(name).map_err(file_error)?;
-        selection.add_files(&store, &files, |_| true).await?;
+        selection.add_files(&store, &files).await?;
         let files = selection
             .files
             .iter()
             .map(|file| file.as_str().to_owned())
             .collect();
 
-        let now = log.database_now().await?.0;
-        let own = format!("{}{name}/", control::PREFIX);
-        let mentions = |state: &State, digest: &str, is_own: bool| {
-            // A text search also covers the revisions that this version cannot read.
-            state.kv_scan(control::PREFIX, None).any(|(key, value)| {
-                key.starts_with(&own) == is_own && String::from_utf8_lossy(value).contains(digest)
-            })
-        };
-        let is_unused = |module: &Stored| {
-            let state = &log.view().state;
-            let digest = &module.key[MODULE_PREFIX.len()..];
-            let is_old = module.modified.0.saturating_add(MODULE_GRACE_MS) < now;
-            !mentions(state, digest, false) && (is_old || mentions(state, digest, true))
-        };
-        selection
-            .add_files(&store, MODULE_PREFIX, is_unused)
-            .await?;
+        let removal = prune.latest;
+        // A revision after the removal uses its module again.
+        let purged = control::revision_key(name, 0)..=control::revision_key(name, removal);
+        let is_purged =
+            |key: &str| (purged.start().as_str()..=purged.end().as_str()).contains(&key);
+        let unused = Box::pin(unused_modules(reader, log, &store, &is_purged)).await?;
+        selection.totals.files += unused.len() as u64;
+        selection.totals.file_bytes += unused.iter().map(Module::size).sum::<u64>();
         selection.verify(reader, &view, &store).await?;
-        if mode == Mode::Delete {
+        if mode == Mode::Write {
             let check = async || require_removed(log, name).await;
             selection.remove(log, Some(&store), check).await?;
+            modules::delete((log, &store, &self.clock), &unused, |key| !is_purged(key)).await?;
             prune.apply(log).await?;
         }
         Ok(Purge {
@@ -127,6 +104,33 @@ impl Cluster {
             files,
         })
     }
+}
+
+/// The modules that only the purged revisions use, and those that nothing names.
+async fn unused_modules(
+    reader: &Reader,
+    log: &Log,
+    store: &Store,
+    is_purged: impl Fn(&str) -> bool,
+) -> Result<Vec<Module>, Error> {
+    let now = log.database_now().await?.0;
+    let view = log.view();
+    let own = named_modules(&view.state, &is_purged);
+    let used = modules::in_use(&view.state, |key| !is_purged(key));
+    let mut unused = modules::list(store).await?;
+    unused.retain(|module| !used.contains(module.digest()));
+    let archived = match modules::in_backups(store, reader, &view.state).await {
+        Err(Error::Unsafe(_)) => None,
+        archived => Some(archived?),
+    };
+    let is_forgotten = |module: &Module| {
+        !module.is_recent(now)
+            && archived
+                .as_ref()
+                .is_some_and(|it| !it.contains(module.digest()))
+    };
+    unused.retain(|module| own.contains(module.digest()) || is_forgotten(module));
+    Ok(unused)
 }
 
 async fn require_removed(log: &Log, name: &str) -> Result<(), Error> {

@@ -79,7 +79,7 @@ impl Cluster {
         }
         let store = request.files.then(|| self.store()).transpose()?;
         if let Some(store) = &store {
-            selection.add_files(store, OWN_PREFIX, |_| true).await?;
+            selection.add_files(store, OWN_PREFIX).await?;
             selection.verify(reader, &view, store).await?;
         }
         let blocks = |it: &LeaseStatus| {
@@ -96,8 +96,8 @@ impl Cluster {
             && store.may_have_versions().await == Some(true)
         {
             report.warnings.push(format!(
-                "the bucket keeps deleted files as noncurrent versions; expire those below \
-                 `{OWN_PREFIX}` with a lifecycle rule"
+                "the bucket keeps deleted files as noncurrent versions; a lifecycle rule that is \
+                 limited to the prefix `{OWN_PREFIX}` removes those"
             ));
         }
         if keeps_lineage {

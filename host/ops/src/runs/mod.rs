@@ -1,12 +1,12 @@
 //! Follows a plugin's run history, and runs a plugin on request.
 
-mod requested;
+pub(crate) mod requested;
 
 use std::time::Duration;
 
 use aedile_log::{LogError, Reader, RunRecord};
 use aedile_runtime::control;
-pub use aedile_runtime::control::{RequestedRun, RunState};
+pub use aedile_runtime::control::{RequestedRun, RunState, WaitKind, WaitReason};
 use aedile_runtime::internal::Heartbeat;
 
 pub use self::requested::{

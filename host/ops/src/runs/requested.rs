@@ -5,14 +5,50 @@ use std::time::Duration;
 use aedile_clock::{SharedClock, UnixMillis};
 use aedile_log::{Log, RUNS_KEPT, RunRecord};
 use aedile_runtime::control::{self, RequestedRun, RunState};
-use aedile_runtime::internal::{Tables, cancel_run, plugin_of};
+use aedile_runtime::internal::{Items, RequestFilter, Tables, cancel_run, plugin_of, resume_run};
 use aedile_runtime::runs::{self, Run};
+use aedile_state::State;
 
 use super::{PAGE, POLL_INTERVAL};
 use crate::{Author, Cluster, Editor, Error, ErrorKind, check_name};
 
 /// How long a lookup waits for the end of the log.
 const CATCH_UP: Duration = Duration::from_secs(5);
+
+/// How often a wait looks for its reason. A run that starts promptly costs no such queries.
+const EXPLAIN_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The run that [`follow_request`] waits for.
+#[derive(Clone, Copy, Debug)]
+pub enum RunTarget<'a> {
+    /// A new one.
+    New {
+        /// Its plugin.
+        plugin: &'a str,
+        /// Its input, as JSON text.
+        input: Option<&'a str>,
+        /// Who requests it.
+        author: &'a Author,
+    },
+    /// A new one with the plugin and input of the run with this id.
+    Repeat(&'a str, &'a Author),
+    /// The one with this id.
+    Existing(&'a str),
+    /// The same, which is resumed if it is suspended.
+    Resume(&'a str),
+}
+
+/// Part of a list of requested runs.
+#[derive(Clone, Debug)]
+pub struct RequestPage {
+    /// The unfinished ones in their order, then the latest others.
+    pub requests: Vec<RequestedRun>,
+    /// Whether further ones match.
+    pub more: bool,
+}
+
+/// Receives a run each time that a wait has looked for its reason.
+type WaitObserver<'a> = &'a (dyn Fn(&RequestedRun) + Sync);
 
 /// A requested run, and its result so far.
 #[derive(Clone, Debug)]
@@ -45,10 +81,7 @@ impl<'a> RunQueue<'a> {
     pub async fn find(&self, id: &str) -> Result<RequestedRun, Error> {
         // The request may have been made through another node.
         let view = self.log.catch_up(CATCH_UP).await?;
-        Tables::Log(self.log)
-            .find(&view.state, id)
-            .await?
-            .ok_or_else(|| unknown(id))
+        find_in(Tables::Log(self.log), &view.state, id).await
     }
 
     /// See [`list`].
@@ -60,10 +93,9 @@ impl<'a> RunQueue<'a> {
         plugin: Option<&str>,
         limit: usize,
     ) -> Result<Vec<RequestedRun>, Error> {
-        let plugin = plugin.map(check_name).transpose()?;
-        Ok(Tables::Log(self.log)
-            .list(&self.log.view().state, plugin, limit)
-            .await?)
+        let filter = first_requests(plugin, limit)?;
+        let view = self.log.view();
+        Ok(Tables::Log(self.log).list(&view.state, filter).await?)
     }
 
     /// See [`cancel`].
@@ -89,6 +121,25 @@ impl<'a> RunQueue<'a> {
         }
     }
 
+    /// Lets a run go on that a restore has suspended. Any other unfinished run is left as it is.
+    ///
+    /// # Errors
+    /// The run is unknown or has ended, or the database fails.
+    pub async fn resume(&self, id: &str) -> Result<RequestedRun, Error> {
+        let request = self.find(id).await?;
+        if request.state.is_final() || request.state == RunState::Cancelling {
+            return Err(Error::Precondition(format!(
+                "cannot resume run {id}: its state is {}",
+                request.state.as_str()
+            )));
+        }
+        if !request.suspended {
+            return Ok(request);
+        }
+        resume_run(self.log, id).await?;
+        self.find(id).await
+    }
+
     /// Waits up to `timeout` for a run to end, also through outages of the database.
     ///
     /// # Errors
@@ -96,12 +147,28 @@ impl<'a> RunQueue<'a> {
     pub async fn wait(
         &self,
         clock: &SharedClock,
-        mut request: RequestedRun,
+        request: RequestedRun,
         timeout: Duration,
     ) -> Result<Requested, Error> {
+        self.observe(clock, request, timeout, &|_| {}).await
+    }
+
+    async fn observe(
+        &self,
+        clock: &SharedClock,
+        mut request: RequestedRun,
+        timeout: Duration,
+        observer: WaitObserver<'_>,
+    ) -> Result<Requested, Error> {
         let began = clock.boot();
+        let mut explained = began;
         let mut outage = None;
         while !request.state.is_final() && clock.boot().since(began) < timeout {
+            if clock.boot().since(explained) >= EXPLAIN_INTERVAL {
+                self.explain(&mut request).await;
+                observer(&request);
+                explained = clock.boot();
+            }
             clock.sleep(POLL_INTERVAL.min(timeout)).await;
             outage = None;
             match self.refresh(&request).await {
@@ -110,14 +177,23 @@ impl<'a> RunQueue<'a> {
                 Err(error) => return Err(error),
             }
         }
-        match outage {
-            Some(error) => Err(error),
-            None => Ok(Requested {
-                at: request.at,
-                run: self.result(&request).await,
-                request,
-            }),
+        if let Some(error) = outage {
+            return Err(error);
         }
+        self.explain(&mut request).await;
+        Ok(Requested {
+            at: request.at,
+            run: self.result(&request).await,
+            request,
+        })
+    }
+
+    /// Adds what a run waits for. If the database fails, that is left unknown: the run itself is
+    /// queued, and an error would invite a second request.
+    async fn explain(&self, request: &mut RequestedRun) {
+        let view = self.log.view();
+        let runs = std::slice::from_mut(request);
+        drop(Tables::Log(self.log).explain(&view.state, runs).await);
     }
 
     async fn refresh(&self, request: &RequestedRun) -> Result<RequestedRun, Error> {
@@ -170,12 +246,16 @@ impl<'a> RunQueue<'a> {
     /// number and no details.
     async fn result(&self, request: &RequestedRun) -> Option<RunRecord> {
         let last = request.last_run.clone()?;
-        let decided = if last.failed {
-            RunState::Failed
-        } else {
-            RunState::Succeeded
+        let items = Items {
+            done: request.done_items,
+            failed: request.failed_items,
         };
-        if request.state != decided {
+        let was_ended_by_tick = match request.state {
+            RunState::Succeeded => true,
+            RunState::Failed => last.failed || items.all_failed(),
+            _ => false,
+        };
+        if !was_ended_by_tick {
             return None;
         }
         let is_own = |run: &RunRecord| {
@@ -210,8 +290,38 @@ fn lists(run: &RunRecord, field: &str, text: &str) -> bool {
         .is_some_and(|list| list.iter().any(|item| item == text))
 }
 
-fn unknown(id: &str) -> Error {
-    Error::UnknownRun { id: id.to_owned() }
+/// The run with this id, and what it waits for.
+async fn find_in(tables: Tables<'_>, state: &State, id: &str) -> Result<RequestedRun, Error> {
+    let found = tables.find(state, id).await?;
+    let mut request = found.ok_or_else(|| Error::UnknownRun { id: id.to_owned() })?;
+    let runs = std::slice::from_mut(&mut request);
+    tables.explain(state, runs).await?;
+    Ok(request)
+}
+
+fn first_requests(plugin: Option<&str>, limit: usize) -> Result<RequestFilter<'_>, Error> {
+    Ok(RequestFilter {
+        plugin: plugin.map(check_name).transpose()?,
+        limit,
+        ..RequestFilter::default()
+    })
+}
+
+/// The requested runs that match a filter.
+///
+/// # Errors
+/// The plugin's name is invalid, or the database fails.
+pub async fn request_page(log: &Log, filter: RequestFilter<'_>) -> Result<RequestPage, Error> {
+    let with_one_more = RequestFilter {
+        plugin: filter.plugin.map(check_name).transpose()?,
+        limit: filter.limit.saturating_add(1),
+        ..filter
+    };
+    let view = log.view();
+    let mut requests = Tables::Log(log).list(&view.state, with_one_more).await?;
+    let more = requests.len() > filter.limit;
+    requests.truncate(filter.limit);
+    Ok(RequestPage { requests, more })
 }
 
 /// Whether the text has the form of a requested run's id.
@@ -244,18 +354,58 @@ pub async fn request_with_input(
     input: Option<&str>,
     timeout: Duration,
 ) -> Result<Requested, Error> {
-    let defaults = cluster.builtin_defaults(plugin)?;
+    let target = RunTarget::New {
+        plugin,
+        input,
+        author,
+    };
+    follow_request(cluster, target, timeout, &|_| {}).await
+}
+
+/// Requests a run unless it exists, and waits up to `timeout` for its result. Meanwhile `observer`
+/// regularly sees what it waits for.
+///
+/// # Errors
+/// As [`Editor::request_run`], [`RunQueue::find`], [`input_to_repeat`] and [`RunQueue::wait`].
+pub async fn follow_request(
+    cluster: &Cluster,
+    target: RunTarget<'_>,
+    timeout: Duration,
+    observer: WaitObserver<'_>,
+) -> Result<Requested, Error> {
     let log = cluster.open_log().await?;
+    let queue = RunQueue::new(&log);
     let result = Box::pin(async {
-        let editor = Editor::new(&log, plugin, author, defaults)?;
-        let request = editor.submit_run(&cluster.clock, input).await?;
-        RunQueue::new(&log)
-            .wait(&cluster.clock, request, timeout)
-            .await
+        let request = match target {
+            RunTarget::New {
+                plugin,
+                input,
+                author,
+            } => submit(cluster, &log, plugin, author, input).await?,
+            RunTarget::Repeat(id, author) => {
+                let earlier = queue.find(id).await?;
+                let input = input_to_repeat(&earlier)?;
+                submit(cluster, &log, &earlier.plugin, author, input).await?
+            }
+            RunTarget::Existing(id) => queue.find(id).await?,
+            RunTarget::Resume(id) => queue.resume(id).await?,
+        };
+        (queue.observe(&cluster.clock, request, timeout, observer)).await
     })
     .await;
     log.close().await;
     result
+}
+
+async fn submit(
+    cluster: &Cluster,
+    log: &Log,
+    plugin: &str,
+    author: &Author,
+    input: Option<&str>,
+) -> Result<RequestedRun, Error> {
+    let editor = Editor::new(log, plugin, author, cluster.builtin_defaults(plugin)?)?;
+    editor.submit_run(&cluster.clock, input).await
 }
 
 /// The input with which to repeat a run.
@@ -283,15 +433,7 @@ pub async fn repeat(
     author: &Author,
     timeout: Duration,
 ) -> Result<Requested, Error> {
-    let earlier = find(cluster, id).await?;
-    request_with_input(
-        cluster,
-        &earlier.plugin,
-        author,
-        input_to_repeat(&earlier)?,
-        timeout,
-    )
-    .await
+    follow_request(cluster, RunTarget::Repeat(id, author), timeout, &|_| {}).await
 }
 
 /// Waits up to `timeout` for the run with this id.
@@ -299,16 +441,7 @@ pub async fn repeat(
 /// # Errors
 /// As [`RunQueue::find`] and [`RunQueue::wait`].
 pub async fn wait(cluster: &Cluster, id: &str, timeout: Duration) -> Result<Requested, Error> {
-    let log = cluster.open_log().await?;
-    let queue = RunQueue::new(&log);
-    let result = async {
-        queue
-            .wait(&cluster.clock, queue.find(id).await?, timeout)
-            .await
-    }
-    .await;
-    log.close().await;
-    result
+    follow_request(cluster, RunTarget::Existing(id), timeout, &|_| {}).await
 }
 
 /// Cancels a run. A waiting one ends at once. A running one is [`RunState::Cancelling`] until its
@@ -329,14 +462,10 @@ pub async fn cancel(cluster: &Cluster, id: &str, author: &Author) -> Result<Requ
 /// [`Error::UnknownRun`], or the database fails.
 pub async fn find(cluster: &Cluster, id: &str) -> Result<RequestedRun, Error> {
     let reader = cluster.reader().await?;
-    let found = async {
-        Tables::Reader(&reader)
-            .find(&reader.view().await?.state, id)
-            .await
-    }
-    .await;
+    let found = async { find_in(Tables::Reader(&reader), &reader.view().await?.state, id).await };
+    let found = found.await;
     reader.close().await;
-    found?.ok_or_else(|| unknown(id))
+    found
 }
 
 /// Up to `limit` requested runs: the unfinished ones in their order, then the latest others. Needs
@@ -349,11 +478,11 @@ pub async fn list(
     plugin: Option<&str>,
     limit: usize,
 ) -> Result<Vec<RequestedRun>, Error> {
-    let plugin = plugin.map(check_name).transpose()?;
+    let filter = first_requests(plugin, limit)?;
     let reader = cluster.reader().await?;
     let found = async {
         Tables::Reader(&reader)
-            .list(&reader.view().await?.state, plugin, limit)
+            .list(&reader.view().await?.state, filter)
             .await
     }
     .await;

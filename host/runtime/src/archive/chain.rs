@@ -157,15 +157,15 @@ pub(super) async fn list_from(
         let complete = page.len() < PAGE || page.last().is_some_and(is_past_chains);
         all.extend(page);
         if complete {
-            return Ok(group(&all));
+            return Ok(group_below(ARCHIVE_PREFIX, &all));
         }
     }
 }
 
-/// The chains among these keys, oldest first. Other keys are ignored.
-pub fn group(listing: &[Stored]) -> Vec<Chain> {
+/// The chains directly below `prefix` among these keys, oldest first. Other keys are ignored.
+pub fn group_below(prefix: &str, listing: &[Stored]) -> Vec<Chain> {
     let mut chains = BTreeMap::new();
-    for (chain, file) in listing.iter().filter_map(parse) {
+    for (chain, file) in listing.iter().filter_map(|stored| parse(prefix, stored)) {
         let key = (chain.number, chain.name.clone());
         chains.entry(key).or_insert(chain).files.push(file);
     }
@@ -176,9 +176,9 @@ pub fn group(listing: &[Stored]) -> Vec<Chain> {
     chains
 }
 
-fn parse(stored: &Stored) -> Option<(Chain, File)> {
+fn parse(prefix: &str, stored: &Stored) -> Option<(Chain, File)> {
     let source = Source::from(stored);
-    let (name, file) = source.key.strip_prefix(ARCHIVE_PREFIX)?.split_once('/')?;
+    let (name, file) = source.key.strip_prefix(prefix)?.split_once('/')?;
     let (chain, file): (Vec<_>, Vec<_>) = (name.split('-').collect(), file.split('-').collect());
     let ([number, generation, _], [first, last, time, nonce]) = (&chain[..], &file[..]) else {
         return None;

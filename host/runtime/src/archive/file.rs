@@ -49,7 +49,7 @@ pub struct Header {
     pub time: i64,
     /// The SHA-256 of row `last`, if the writer had it. It shows whether a log continues the file.
     pub last_row: Option<String>,
-    /// The [`counters`] after that row, against which a replay is checked.
+    /// The next ids and the numbers of streams and keys after that row, against which a replay is checked.
     pub counters: [u64; 4],
     /// In a snapshot, the end of the chain before it, if the writer found that this state continues
     /// or supersedes it.
@@ -83,7 +83,7 @@ fn dialects(state: &State) -> impl Iterator<Item = Dialect> {
 
 /// The next stream and object ids, and the numbers of streams and keys. No dialect's rules differ
 /// on them.
-pub fn counters(state: &State) -> [u64; 4] {
+pub(super) fn counters(state: &State) -> [u64; 4] {
     let counts = state.counts();
     [
         state.next_stream_id().0,
@@ -106,7 +106,11 @@ pub fn encode_snapshot(header: &Header, state: &State) -> io::Result<Vec<u8>> {
     encode(header, payloads)
 }
 
-pub(crate) fn encode(
+/// Encodes a file with these payloads.
+///
+/// # Errors
+/// Compression fails.
+pub fn encode(
     header: &Header,
     payloads: impl Iterator<Item = impl AsRef<[u8]>>,
 ) -> io::Result<Vec<u8>> {

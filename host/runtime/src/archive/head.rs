@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use aedile_log::{Reader, View};
-use aedile_state::State;
+use aedile_state::{Command, State};
 use aedile_storage::internal::{self as storage, Source};
 use aedile_storage::{Gate, Store};
 use futures_util::future::BoxFuture;
@@ -11,6 +11,7 @@ use futures_util::future::BoxFuture;
 use super::chain::{self, Chain, File};
 use super::continuity::{History, Relation, supersedes};
 use super::file::{self, Header};
+use super::fork_record::{self, recorded_fork};
 use super::replay::{self, Replay, Unusable};
 use super::{ArchiveError, compute};
 use crate::backend::Catalog;
@@ -19,9 +20,8 @@ use crate::model::lineage::{STALE_RESTORE, is_pending};
 
 /// How far a chain's times may be ahead of the database's clock.
 const CLOCK_SKEW_MS: i64 = 15 * 60_000;
-/// A snapshot that the store refuses to serve is not replaced sooner, because the next would
-/// probably be refused too.
-const UNREADABLE_MS: i64 = 24 * 3_600_000;
+/// A file that shows whether the store would serve a new chain. Its name is like a chain's.
+const PROBE: &str = "0-probe";
 
 /// The archive, as compared with a database.
 #[derive(Clone, Debug, Default)]
@@ -31,6 +31,8 @@ pub struct Head {
     /// The header of the newest chain's last file, if that chain is intact and the database
     /// continues it.
     pub tip: Option<Header>,
+    /// The header of the last file that a restore could use, if the database continues it.
+    pub(super) readable: Option<Header>,
     /// Why the newest chain cannot be replayed to its end.
     pub damage: Option<Unusable>,
     /// Why the database does not continue the archive, whether or not an operator has accepted that.
@@ -64,11 +66,18 @@ impl Head {
     /// # Errors
     /// The store is unavailable, or the database fails.
     pub async fn of_reader(store: &Store, reader: &Reader) -> Result<Self, ArchiveError> {
-        let mut head = Self::read(store, reader).await?;
+        Self::diagnose(store, reader).await
+    }
+
+    pub(crate) async fn diagnose(
+        store: &Store,
+        catalog: &dyn Catalog,
+    ) -> Result<Self, ArchiveError> {
+        let mut head = Self::read(store, catalog).await?;
         if let Some(Divergence::Shorter(ends)) = head.divergence.clone() {
             // An operator recovers differently from a fork. The refusal stands if this replay fails.
-            let view = Catalog::current(reader).await?;
-            head.divergence = Some(match head.clone().compare(store, reader, &view).await {
+            let view = catalog.current().await?;
+            head.divergence = Some(match head.clone().compare(store, catalog, &view).await {
                 Ok(Some((Relation::Forks(evidence), _))) => Divergence::Forked(evidence),
                 Ok(Some((Relation::Precedes, _))) => Divergence::Outdated(ends),
                 _ => Divergence::Shorter(ends),
@@ -93,6 +102,10 @@ impl Head {
             };
             // The view is read after the listing, so that it includes every archived row.
             let view = catalog.current().await?;
+            if let Some(evidence) = recorded_fork(&view.state, &head.chains) {
+                head.divergence = Some(Divergence::Forked(evidence));
+                return Ok(head);
+            }
             if view.index < end.row {
                 head.divergence = Some(Divergence::Shorter(format!(
                     "the archive reaches row {}, but the database ends at row {}",
@@ -104,8 +117,11 @@ impl Head {
                 Some((Relation::Forks(evidence), _)) => {
                     head.divergence = Some(Divergence::Forked(evidence));
                 }
-                Some((_, header)) if head.damage.is_none() => head.tip = Some(header),
-                _ => {}
+                Some((_, header)) => {
+                    head.tip = head.damage.is_none().then(|| header.clone());
+                    head.readable = Some(header);
+                }
+                None => {}
             }
             Ok(head)
         })
@@ -179,6 +195,20 @@ impl Head {
         ))
     }
 
+    /// Whether the database is refused, although it is not known to have changes of its own.
+    pub(crate) fn is_outdated(&self, state: &State) -> bool {
+        !matches!(self.divergence, Some(Divergence::Forked(_))) && self.refusal(state).is_some()
+    }
+
+    /// The command that keeps a fork reported until an operator decides, if one is needed.
+    pub fn fork_record(&self, state: &State) -> Option<Command> {
+        let Some(Divergence::Forked(evidence)) = &self.divergence else {
+            return None;
+        };
+        let is_reported = self.refusal(state).is_some() && !is_pending(state);
+        fork_record::command(state, &self.chains, evidence).filter(|_| is_reported)
+    }
+
     /// The index of the last archived row, if a segment can continue from there at `time`.
     pub fn continuable(&self, state: &State, time: i64) -> Option<u64> {
         let tip = self.tip.as_ref()?;
@@ -202,8 +232,15 @@ impl Head {
         time: i64,
         gate: Gate<'_>,
     ) -> Result<(), ArchiveError> {
-        if let Some(reason) = self.refusal(&view.state).or_else(|| self.unreadable(time)) {
+        if let Some(reason) = self.refusal(&view.state) {
             return Err(ArchiveError::Refused(reason));
+        }
+        if let Some(Unusable::Unreadable(reason)) = &self.damage {
+            match Box::pin(serves_new_files(store, gate)).await {
+                Ok(true) => {}
+                Ok(false) => return Err(ArchiveError::Unreadable(reason.clone())),
+                Err(_) => return Err(ArchiveError::Refused(reason.clone())),
+            }
         }
         let nonce = nonce(storage::clock(store));
         let mut header = Header::new(&view.state, 0, view.index, time);
@@ -251,23 +288,19 @@ impl Head {
         Box::pin(store.put_file(&key, bytes.into(), gate)).await?;
         if file.first == 0 {
             let verified = replay::verify(store, &file).await?;
-            verified.map_err(|unusable| ArchiveError::Refused(unusable.to_string()))?;
+            verified.map_err(|unusable| match unusable {
+                Unusable::Unreadable(reason) => ArchiveError::Unreadable(reason),
+                other => ArchiveError::Refused(other.to_string()),
+            })?;
         }
         self.chains.pop_if(|newest| newest.name == chain.name);
         chain.files.push(file);
         self.chains.push(chain);
+        self.readable = Some(header.clone());
         self.tip = Some(header);
         self.damage = None;
         self.divergence = None;
         Ok(())
-    }
-
-    fn unreadable(&self, time: i64) -> Option<String> {
-        let Some(Unusable::Unreadable(reason)) = &self.damage else {
-            return None;
-        };
-        let age = time.saturating_sub(self.chains.last()?.snapshot()?.time);
-        (age.abs() < UNREADABLE_MS).then(|| reason.clone())
     }
 
     /// Whether the newest chain still has the same files, and no other has followed it.
@@ -287,4 +320,19 @@ impl Head {
         }
         Ok(is_unchanged)
     }
+}
+
+/// Whether a file that is written now can be read back. Otherwise new chains would only pile up.
+async fn serves_new_files(store: &Store, gate: Gate<'_>) -> Result<bool, ArchiveError> {
+    let key = storage::archive_key(PROBE)?;
+    let source = Source {
+        key: key.as_str().to_owned(),
+        version: None,
+        size: PROBE.len() as u64,
+    };
+    store.put_file(&key, PROBE.into(), gate).await?;
+    let read = storage::read(store, &source, 0..source.size).await;
+    // A role that may not delete leaves this one file.
+    let _ = store.delete_file(&key, gate).await;
+    Ok(matches!(read, Ok(Some(_))))
 }

@@ -2,11 +2,15 @@
 //!
 //! `file` is the format and `chain` the names in the store. `replay` reads a chain, `continuity`
 //! compares two histories, and `head` compares the archive with a database and extends it.
+//! `coverage` says how current it is.
 
 pub(crate) mod chain;
 pub(crate) mod continuity;
+pub(crate) mod coverage;
 pub(crate) mod file;
+pub(crate) mod fork_record;
 pub(crate) mod head;
+pub(crate) mod modules;
 pub(crate) mod replay;
 
 use aedile_log::LogError;
@@ -21,6 +25,9 @@ pub enum ArchiveError {
     /// The database failed.
     #[error(transparent)]
     Log(#[from] LogError),
+    /// The store accepts files, but does not serve them.
+    #[error("{0}")]
+    Unreadable(String),
     /// Anything else, such as a fork.
     #[error("{0}")]
     Refused(String),

@@ -78,7 +78,8 @@ impl World {
                 epoch: 1,
             },
         )?;
-        let mut records = names::new_name(&state, name, stream, u128::MAX - u128::from(stream.0))?;
+        let mut records =
+            names::new_name(&state, name, stream, u128::MAX - u128::from(stream.0), None)?;
         records.extend(names::renamed(records.clone(), name, Some(content_type))?);
         for (key, value) in records {
             apply(&mut state, Command::PutKv { key, value })?;

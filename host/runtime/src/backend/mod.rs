@@ -131,8 +131,8 @@ pub(crate) trait Backend: Send + Sync + 'static {
     /// all other checks, immediately before the request.
     fn begin(&self, _plugin: &str, _effect: Effect) -> Result<Mode, BackendError> {
         // A rehearsal has production's node addresses, files and webhooks.
-        if lineage::is_pending(&self.latest().state) {
-            return Err(BackendError::Unavailable(lineage::PENDING.to_owned()));
+        if let Some(reason) = lineage::why_pending(&self.latest().state) {
+            return Err(BackendError::Unavailable(reason.to_owned()));
         }
         self.authority()
             .map(|_| Mode::Live)

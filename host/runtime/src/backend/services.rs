@@ -38,6 +38,8 @@ pub struct Services {
     /// How long the leaked parts of a deleted stream are kept if [`RuntimeOptions::min_age`] is
     /// zero. `None` means 24 hours.
     pub trash: Option<Duration>,
+    /// The plugins to which a single pass is limited. If there are none, it runs all.
+    pub only_plugins: Vec<String>,
     /// Set in dry runs that may lack the nodes' settings, where an absent one is no error.
     pub(crate) assume_configured: bool,
     /// Built-in modules that are loaded only for a revision that configures them; their own

@@ -1,23 +1,22 @@
 //! Extends, verifies and prunes the archive during a term.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
 use aedile_engine::wit::Archive;
 use aedile_log::View;
-use aedile_log::internal::is_routine;
-use aedile_state::codec;
 use aedile_storage::internal::{self as storage, ARCHIVE_PREFIX};
 use aedile_storage::{StorageError, Store};
 
 use crate::archive::chain::Chain;
 use crate::archive::continuity::find_fork;
+use crate::archive::coverage::is_change;
 use crate::archive::head::{Addition, Head};
 use crate::archive::replay::Unusable;
 use crate::archive::{ArchiveError, replay};
 use crate::backend::{Backend, BackendError};
-use crate::guard::Guards;
+use crate::guard::{Action, Guards};
 use crate::model::heartbeat::ArchiveHealth;
 use crate::model::lineage::Lineage;
 use crate::model::lock;
@@ -41,7 +40,7 @@ const VERIFIED_BYTES: u64 = 256 << 10;
 pub(crate) struct ArchiveWriter {
     /// A call takes it out, so a cancelled call causes a reload.
     progress: Mutex<Progress>,
-    health: Mutex<Option<ArchiveHealth>>,
+    health: Mutex<Option<(BootInstant, ArchiveHealth)>>,
 }
 
 #[derive(Debug, Default)]
@@ -86,7 +85,9 @@ impl From<BackendError> for Failure {
 impl From<ArchiveError> for Failure {
     fn from(error: ArchiveError) -> Self {
         match error {
-            ArchiveError::Storage(StorageError::Denied { .. }) => Self::Denied(error.to_string()),
+            ArchiveError::Storage(StorageError::Denied { .. }) | ArchiveError::Unreadable(_) => {
+                Self::Denied(error.to_string())
+            }
             ArchiveError::Log(_) => Self::Unavailable(error.to_string()),
             _ => Self::Other(error.to_string()),
         }
@@ -94,8 +95,8 @@ impl From<ArchiveError> for Failure {
 }
 
 impl ArchiveWriter {
-    /// The result of the last attempt to bring the archive up to date.
-    pub(crate) fn health(&self) -> Option<ArchiveHealth> {
+    /// The time and the result of the last attempt to bring the archive up to date.
+    pub(crate) fn health(&self) -> Option<(BootInstant, ArchiveHealth)> {
         lock(&self.health).clone()
     }
 
@@ -115,7 +116,7 @@ impl ArchiveWriter {
             guards.authority()?;
             wrote_snapshot = matches!(result, Ok(true));
             progress.record(result.err(), guards.boot());
-            *lock(&self.health) = Some(progress.health.clone());
+            *lock(&self.health) = Some((guards.boot(), progress.health.clone()));
         }
         let chain = progress.head.as_ref().and_then(|head| head.chains.last());
         let snapshot = chain.and_then(Chain::snapshot);
@@ -309,10 +310,8 @@ fn rows_after(archived: u64, backend: &impl Backend, view: &View) -> Option<Addi
     let Some(rows) = backend.recent_rows(archived + 1, view.index) else {
         return Some(new_chain(backend, view));
     };
-    let routine = |row: &Arc<[u8]>| {
-        codec::decode_row(view.state.dialect(), row).is_ok_and(|row| row.iter().all(is_routine))
-    };
-    (rows.len() >= ROUTINE_ROWS || !rows.iter().all(routine)).then_some(Addition::Segment(rows))
+    let has_change = rows.iter().any(|row| is_change(view.state.dialect(), row));
+    (rows.len() >= ROUTINE_ROWS || has_change).then_some(Addition::Segment(rows))
 }
 
 fn new_chain(backend: &impl Backend, view: &View) -> Addition {
@@ -362,9 +361,9 @@ async fn delete_chains(
 
 async fn verify_store(guards: &Guards<impl Backend>, view: &View) -> Result<(), Failure> {
     match guards
-        .trust
-        .refusal_of_writes(&guards.backend, &view.state)
+        .permit(Action::WriteOwnFiles, &view.state, &[])
         .await?
+        .err()
     {
         Some(reason) => Err(Failure::Other(format!(
             "the store fails verification: {reason}"

@@ -3,9 +3,10 @@
 
 use aedile_state::State;
 
+use super::versions::Versions;
 use super::{
-    Action, Damage, Damaged, LimitChanges, ModuleRef, Record, Revision, Schedule, before, latest,
-    revision, uses_local_settings,
+    Action, Damage, Damaged, LimitChanges, ModuleRef, Record, Revision, Schedule, before, history,
+    latest, revision, uses_local_settings,
 };
 use crate::model::settings::PluginSettings;
 
@@ -157,7 +158,8 @@ pub struct Rollback {
     pub notes: Vec<String>,
 }
 
-/// Prepares a rollback to revision `to`, or by default to the one that [`before`] selects.
+/// Prepares a rollback to revision `to`, by default the live version beside a candidate, or else
+/// the one that [`before`] selects.
 ///
 /// # Errors
 /// The target does not exist, is a removal or is unreadable.
@@ -181,7 +183,11 @@ pub fn prepare_rollback(
         Ok(revision) => revision.number,
         Err(damaged) => damaged.number.unwrap_or_default(),
     };
-    let target = match to {
+    let Versions {
+        live, candidate, ..
+    } = Versions::of(state, name, None);
+    let withdrawal = live.as_ref().filter(|_| candidate.is_some());
+    let target = match to.or(withdrawal.map(|live| live.number)) {
         Some(to) => match revision(state, name, to) {
             Some(target) => target.map_err(|damaged| unreadable(name, &damaged))?,
             None => {
@@ -209,18 +215,21 @@ pub fn prepare_rollback(
             target.number
         ));
     }
-    let record = match &newest {
-        Ok(newest) if !newest.record.removed => newest.record.back_to(&target),
-        // There are no current settings whose revocations must be preserved.
-        _ => target.record.back_to(&target),
-    };
-    let revoked: Vec<&str> = target
-        .record
-        .grants
-        .iter()
-        .filter(|grant| !record.grants.contains(grant))
-        .map(String::as_str)
-        .collect();
+    let is_candidate = |it: &Revision| it.record.module.digest() == target.record.module.digest();
+    // After a removal, the last settings before it still show what was revoked.
+    let current = candidate.filter(is_candidate).or(live).or_else(|| {
+        let mut revisions = history(state, name).into_iter().flatten();
+        revisions.rfind(|revision| !revision.record.removed)
+    });
+    let mut record = current.as_ref().unwrap_or(&target).record.back_to(&target);
+    if !newest.is_ok_and(|newest| !newest.record.removed) {
+        record.enabled = target.record.enabled;
+    }
+    let mut revoked = target.record.grants.clone();
+    revoked.retain(|grant| !record.grants.contains(grant));
+    let prefixes = target.record.kv_prefixes.iter();
+    let prefixes = prefixes.filter(|prefix| !record.kv_prefixes.contains(prefix));
+    revoked.extend(prefixes.map(|prefix| format!("kv-prefix={prefix}")));
     let mut notes = Vec::new();
     if !revoked.is_empty() {
         notes.push(format!(

@@ -12,6 +12,8 @@ use serde_json::{Map, Value};
 
 use super::health::has_passed_probation;
 use super::rollback::is_automatic_rollback;
+use super::versions::Versions;
+use super::waiting::{self, WaitReason};
 use super::{Action, NodeConfig, Revision, SHARED_LEASE, revision, uses_local_settings};
 use crate::model::heartbeat::{Heartbeat, Permissions};
 use crate::model::status::{LeaseStatus, PluginState, PluginStatus, Role, Status, is_gone};
@@ -29,6 +31,9 @@ pub struct ClusterPlugin {
     pub seen: Option<i64>,
     /// The status on that node.
     pub status: PluginStatus,
+    /// What its next run waits for, other than the time in `status.next`.
+    #[cfg_attr(feature = "openapi", schema(required))]
+    pub waits_for: Option<WaitReason>,
 }
 
 /// The settings that a plugin runs with.
@@ -67,7 +72,7 @@ pub fn cluster_plugins(
     let mut reports = Vec::new();
     for node in nodes {
         let status = Heartbeat::of(node).status;
-        let is_own = own.is_some_and(|own| own.node == node.node);
+        let is_own = own.is_some_and(|own| own.holder == status.holder);
         if !is_own && !is_gone(node, now) && status.role != Role::Stopped {
             reports.push((status, Some(node.seen.0)));
         }
@@ -81,7 +86,7 @@ pub fn cluster_plugins(
             let confirms =
                 |row: &LeaseStatus| row.name == lease && row.holder.as_ref() == Some(holder);
             if seen.is_none() || leases.iter().any(confirms) {
-                leaders.insert(lease, &status.node);
+                leaders.insert(lease, &status.holder);
             }
         }
     }
@@ -90,7 +95,7 @@ pub fn cluster_plugins(
     for (status, seen) in &reports {
         for plugin in &status.plugins {
             let leader = leaders.get(plugin.lease.as_deref().unwrap_or(SHARED_LEASE));
-            let leads = leader == Some(&&status.node);
+            let leads = leader == Some(&&status.holder);
             // A leader knows every deployment, so another node can only add one that was removed.
             if leads || leader.is_none() || plugin.wanted.is_none() || seen.is_none() {
                 plugins.push(ClusterPlugin {
@@ -98,6 +103,7 @@ pub fn cluster_plugins(
                     leads,
                     seen: *seen,
                     status: plugin.clone(),
+                    waits_for: waiting::of_plugin(plugin, &status.problems, leads, leases),
                 });
             }
         }
@@ -142,6 +148,18 @@ impl ClusterPlugin {
 impl RunningSettings {
     /// A plugin's settings on the node that wrote `heartbeat`; `None` if it does not say.
     pub fn of(state: &State, heartbeat: &Heartbeat, name: &str) -> Option<Self> {
+        let mut loaded = Self::loaded(state, heartbeat, name)?;
+        let number = heartbeat.plugin(name)?.revision.unwrap_or(0);
+        Versions::of(state, name, None).restrict(
+            number,
+            &mut loaded.grants,
+            &mut loaded.kv_prefixes,
+        );
+        Some(Self::new(loaded.grants, loaded.kv_prefixes, loaded.config))
+    }
+
+    /// The settings before any later revocation.
+    fn loaded(state: &State, heartbeat: &Heartbeat, name: &str) -> Option<Self> {
         let plugin = heartbeat.plugin(name)?;
         let configured = || NodeConfig::in_heartbeat(heartbeat).plugins.remove(name)?;
         let Some(number) = plugin.revision else {
@@ -149,8 +167,11 @@ impl RunningSettings {
                 grants,
                 kv_prefixes,
             } = heartbeat.permissions.get(name)?.clone();
-            let is_file = plugin.origin.ends_with(".wasm");
-            let record = if is_file { None } else { configured() };
+            let record = if plugin.is_from_file() {
+                None
+            } else {
+                configured()
+            };
             return Some(Self::new(grants, kv_prefixes, record.map(|it| it.config)));
         };
         let record = revision(state, name, number)?.ok()?.record;

@@ -32,13 +32,19 @@ impl Source {
     pub(super) fn of_next(state: &State, name: &str, record: &Record) -> Self {
         let local = match record.action {
             Action::Enable | Action::Disable => is_switch(record) && is_only_switched(state, name),
-            Action::Rollback => record
-                .of
-                .is_some_and(|target| uses_local_settings(state, name, target)),
+            // The nodes' own settings would give back what has been revoked.
+            Action::Rollback => record.of.is_some_and(|target| {
+                uses_local_settings(state, name, target) && !is_revoked_since(state, name, target)
+            }),
             _ => false,
         };
         if local { Self::Local } else { Self::Revision }
     }
+}
+
+fn is_revoked_since(state: &State, name: &str, number: u64) -> bool {
+    let mut revisions = history(state, name).into_iter().flatten();
+    revisions.any(|later| later.number > number && later.record.action == Action::Revoke)
 }
 
 fn is_switch(record: &Record) -> bool {

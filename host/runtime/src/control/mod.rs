@@ -19,10 +19,12 @@
 //! To make a change, read the settings with [`current`], edit the [`Record`], and call
 //! [`write()`].
 
+pub(crate) mod approval;
 mod change;
 pub(crate) mod cluster_plugins;
 pub mod compat;
 pub(crate) mod confirm;
+pub(crate) mod decisions;
 pub mod explain;
 mod freeze;
 pub(crate) mod health;
@@ -43,7 +45,9 @@ pub(crate) mod state_version;
 mod step_down;
 pub(crate) mod stop_file;
 pub(crate) mod uncommitted;
-mod write;
+pub(crate) mod versions;
+pub(crate) mod waiting;
+pub(crate) mod write;
 
 #[cfg(test)]
 mod tests;
@@ -57,6 +61,7 @@ pub use health::is_healthy;
 pub use local::uses_local_settings;
 pub use node_config::NodeConfig;
 pub use prune::Prune;
+pub(crate) use read::latest_number;
 pub use read::{Damage, Damaged, Revision, before, first_number, history, latest, names, revision};
 pub use record::{Action, LimitChanges, ModuleRef, Record, Schedule, StoredModule};
 pub use released::check_named_lease_allowed;
@@ -67,6 +72,7 @@ pub use settings::{RecordError, check_lease, check_prefix, grant_command, missin
 pub(crate) use step_down::step_downs;
 pub use step_down::{COOL_DOWN, LONGEST_COOL_DOWN, StepDown, ask_to_step_down};
 pub use uncommitted::Uncommitted;
+pub use waiting::{WaitKind, WaitReason};
 pub use write::{ControlError, WriteOutcome, write};
 
 pub use crate::model::settings::DEFAULT_GRANTS;

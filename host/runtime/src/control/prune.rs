@@ -15,6 +15,7 @@ use super::health::{HEALTHY_PREFIX, has_passed_probation};
 use super::read::{PRUNED_PREFIX, first_number};
 use super::requested::finish::record_cancellations;
 use super::rollback::{is_automatic_rollback, rollback_target};
+use super::versions::Versions;
 use super::{Action, ChangeError, ControlError, PREFIX, Revision, history, latest, unreadable};
 
 /// Revisions kept by default, unless the plugin was removed.
@@ -88,6 +89,12 @@ impl Prune {
         })
     }
 
+    /// Whether it deletes this key.
+    #[doc(hidden)]
+    pub fn deletes(&self, key: &str) -> bool {
+        self.keys.iter().any(|deleted| deleted == key)
+    }
+
     /// Deletes the revisions, oldest first.
     ///
     /// # Errors
@@ -139,14 +146,14 @@ fn oldest_needed(state: &State, name: &str, newest: &Revision) -> u64 {
         return if rolled_back { previous } else { newest.number };
     }
     let all: Vec<Revision> = history(state, name).into_iter().flatten().collect();
-    let since_removal = || all.iter().rev().take_while(|old| !old.record.removed);
-    let healthy = since_removal().find(|old| has_passed_probation(state, name, old.number));
-    let live = since_removal().find(|old| old.record.canary == 0);
+    let mut since_removal = all.iter().rev().take_while(|old| !old.record.removed);
+    let healthy = since_removal.find(|old| has_passed_probation(state, name, old.number));
+    let live = Versions::of(state, name, None).live;
     [
         healthy.map(|old| old.number),
         // With only canaries, the built-in module is live, which takes a complete history.
-        Some(live.map_or(1, |old| old.number)),
-        rollback_target(state, name, newest, None).and_then(|target| target.of),
+        Some(live.map_or(1, |live| live.number)),
+        rollback_target(state, name, newest, None, &[]).and_then(|target| target.of),
     ]
     .into_iter()
     .flatten()

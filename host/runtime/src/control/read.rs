@@ -2,6 +2,7 @@
 
 use aedile_state::State;
 
+use super::approval::is_approved;
 use super::{Action, PREFIX, Record, VERSION, is_name, revision_key};
 
 /// Key prefix of the markers `<name>/NNNNNNNNNN`, below which revisions have been pruned.
@@ -100,6 +101,20 @@ pub fn latest(state: &State, name: &str) -> Option<Result<Revision, Damaged>> {
         .map(|(key, value)| read(name, key, value))
 }
 
+/// The numbers of a plugin's revisions, readable or not, newest first.
+pub(super) fn numbers(state: &State, name: &str) -> impl Iterator<Item = u64> + use<> {
+    let prefix = format!("{PREFIX}{name}/rev/");
+    let keys = state.kv_scan(&prefix, None);
+    Vec::from_iter(keys.filter_map(|(key, _)| number(name, key)))
+        .into_iter()
+        .rev()
+}
+
+/// The number of a plugin's latest revision, even if that is unreadable; 0 if it has none.
+pub(crate) fn latest_number(state: &State, name: &str) -> u64 {
+    numbers(state, name).next().unwrap_or(0)
+}
+
 /// One revision of a plugin, if it exists.
 pub fn revision(state: &State, name: &str, number: u64) -> Option<Result<Revision, Damaged>> {
     let key = revision_key(name, number);
@@ -109,7 +124,7 @@ pub fn revision(state: &State, name: &str, number: u64) -> Option<Result<Revisio
 
 /// The default rollback target for revision `number`: the latest earlier revision with
 /// different settings. Skips unreadable revisions, removals, canaries, and revisions
-/// between a rollback and its target.
+/// between a rollback and its target. One that lacked a grant comes last.
 pub fn before(state: &State, name: &str, number: u64) -> Option<Revision> {
     let all: Vec<Revision> = history(state, name).into_iter().flatten().collect();
     let find = |number: u64| all.iter().find(|revision| revision.number == number);
@@ -126,18 +141,21 @@ pub fn before(state: &State, name: &str, number: u64) -> Option<Revision> {
         .filter(|it| it.record.action == Action::Rollback && it.number <= number)
         .map(|it| it.record.of.unwrap_or(0).saturating_add(1)..it.number)
         .collect();
-    all.iter()
+    let mut targets = all
+        .iter()
         .rev()
         .filter(|revision| revision.number < origin.number)
         .filter(|revision| !revision.record.removed && revision.record.canary == 0)
         .filter(|revision| !undone.iter().any(|range| range.contains(&revision.number)))
-        .find(|revision| {
+        .filter(|revision| {
             !current
                 .record
                 .back_to(revision)
                 .same_setting(&current.record.promoted())
-        })
-        .cloned()
+        });
+    let nearest = targets.clone().next();
+    let approved = targets.find(|it| is_approved(state, name, it.number, &it.record));
+    approved.or(nearest).cloned()
 }
 
 pub(super) fn read(name: &str, key: &str, value: &[u8]) -> Result<Revision, Damaged> {

@@ -1,5 +1,6 @@
 //! The contents of a revision, and their stored format.
 
+use aedile_engine::Grant;
 use serde::{Deserialize, Serialize};
 
 use super::local::Source;
@@ -379,10 +380,15 @@ impl Record {
     }
 
     /// Serializes the record. Fails with its size if it is too large.
-    pub(super) fn encode(&self, settings: Source) -> Result<Vec<u8>, usize> {
+    pub(super) fn encode(
+        &self,
+        settings: Source,
+        requests: Option<&[Grant]>,
+    ) -> Result<Vec<u8>, usize> {
         let bytes = serde_json::to_vec(&StoredRecord {
             v: VERSION,
             settings,
+            requests: requests.map(|grants| grants.iter().map(ToString::to_string).collect()),
             record: self.clone(),
         })
         .unwrap_or_default();
@@ -413,6 +419,9 @@ impl Record {
 struct StoredRecord {
     v: u64,
     settings: Source,
+    /// The grants that the module requests.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    requests: Option<Vec<String>>,
     #[serde(flatten)]
     record: Record,
 }

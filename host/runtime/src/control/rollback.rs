@@ -6,6 +6,7 @@ use aedile_engine::Grant;
 use aedile_state::State;
 
 use crate::control::health::{has_passed_probation, is_healthy, knows_state};
+use crate::control::versions::Versions;
 use crate::control::{self, Action, ModuleRef, Record, Revision};
 
 /// Prefix of the author of automatic revisions. The node name follows.
@@ -40,18 +41,27 @@ pub(crate) fn is_withdrawn(state: &State, name: &str, running: Option<u64>) -> b
     disabled
 }
 
-/// Chooses the target of an automatic rollback. In order of preference: the latest healthy
-/// revision, the latest enabled revision, or the built-in module, whose grants are `builtin`.
+/// Chooses the target of an automatic rollback. A canary gives way to the live version. Otherwise, in
+/// order of preference: the latest settings of the latest healthy module, the latest enabled
+/// revision, or the built-in module, whose rights are `builtin`, written as for `plugin grant`.
 ///
-/// A target was not itself rolled back, knows the stored state, and has no grant or prefix that an
-/// operator has since revoked. It never precedes an operator's rollback or removal.
+/// A target was not itself rolled back, is not one of the `unrunnable` revisions, knows the stored
+/// state, and has no grant or prefix that an operator has since revoked. It never precedes an
+/// operator's rollback or removal. It keeps a schedule that the operator has since set by itself.
 pub(crate) fn rollback_target(
     state: &State,
     name: &str,
     bad: &Revision,
     builtin: Option<&[String]>,
+    unrunnable: &[u64],
 ) -> Option<Record> {
-    let mut target = find_target(state, name, bad, builtin)?;
+    if bad.record.canary > 0
+        && let Some(live) = Versions::of(state, name, None).live
+        && !unrunnable.contains(&live.number)
+    {
+        return Some(back_to(&live));
+    }
+    let mut target = find_target(state, name, bad, builtin, unrunnable)?;
     target.enabled = true;
     // Probation can last for weeks. By then, old rules could delete data that must now be kept.
     let was_accepted = is_healthy(state, name, bad.number) || is_automatic_rollback(&bad.record);
@@ -60,7 +70,23 @@ pub(crate) fn rollback_target(
     if was_accepted && destructive && target.config != bad.record.config {
         return None;
     }
+    // During a canary, the target's schedule is still in force.
+    let is_on_demand = bad.record.schedule.on_demand && bad.record.canary == 0;
+    if is_on_demand && !target.schedule.on_demand {
+        return None;
+    }
     Some(target)
+}
+
+/// Whether `after` is a `set` that changed nothing but the schedule.
+fn only_reschedules(before: &Record, after: &Record) -> bool {
+    let rescheduled = Record {
+        schedule: after.schedule.clone(),
+        ..before.clone()
+    };
+    after.action == Action::Set
+        && before.schedule != after.schedule
+        && rescheduled.same_setting(after)
 }
 
 fn find_target(
@@ -68,21 +94,34 @@ fn find_target(
     name: &str,
     bad: &Revision,
     builtin: Option<&[String]>,
+    unrunnable: &[u64],
 ) -> Option<Record> {
     let knows_state = knows_state(state, name);
     let mut rights = Rights::default();
     let is_canary = bad.record.canary > 0;
-    let mut fallback = None;
+    // The eligible revisions that have had no successful tick, latest first.
+    let mut untried: Vec<Record> = Vec::new();
     let mut failed = vec![without_canary(bad)];
     let mut precedes_rollback = false;
     // Automatic rollbacks have undone the revisions above this one.
     let mut ceiling = bad.number;
     // Pruned revisions may have revoked a grant of the built-in module.
     let mut complete = control::first_number(state, name) == 1 && bad.number <= DEPTH;
+    let mut later: Option<Record> = None;
+    let mut chosen_schedule = None;
     for number in (bad.number.saturating_sub(DEPTH)..=bad.number).rev() {
-        let Some(Ok(revision)) = control::revision(state, name, number) else {
+        let Some(Ok(mut revision)) = control::revision(state, name, number) else {
             continue;
         };
+        if let Some(later) = later.replace(revision.record.clone())
+            && !is_canary
+            && only_reschedules(&revision.record, &later)
+        {
+            chosen_schedule.get_or_insert(later.schedule);
+        }
+        if let Some(schedule) = &chosen_schedule {
+            revision.record.schedule.clone_from(schedule);
+        }
         let record = &revision.record;
         let automatic = is_automatic_rollback(record);
         if record.removed {
@@ -100,7 +139,7 @@ fn find_target(
         }
         if record.same_setting(&bad.record) && has_passed_probation(state, name, number) {
             // These settings have worked, for example before the plugin was disabled for a while.
-            return fallback;
+            return untried.into_iter().next();
         }
         let manual = record.action == Action::Rollback && !automatic;
         // The version that is live during a canary may have been written while disabled.
@@ -108,38 +147,35 @@ fn find_target(
             && record.canary == 0
             && knows_state(&record.module)
             && !rights.exceeded_by(record)
-            && !lacks_scoped_grant(record, &bad.record)
+            && !unrunnable.contains(&number)
             && !failed.iter().any(|failed| record.same_setting(failed));
         if eligible {
+            untried.push(back_to(&revision));
             if manual || is_healthy(state, name, number) {
-                return Some(back_to(&revision));
+                // The rollback must not undo a change that has yet to get a tick.
+                let module = record.module.digest();
+                return untried.into_iter().find(|it| it.module.digest() == module);
             }
-            fallback.get_or_insert_with(|| back_to(&revision));
         }
         if manual {
-            return fallback;
+            return untried.into_iter().next();
         }
         if automatic {
             ceiling = record.of.unwrap_or(0);
         }
     }
-    if fallback.is_some() {
-        return fallback;
+    if !untried.is_empty() {
+        return untried.into_iter().next();
     }
-    if !(complete && rights.allow(builtin?) && knows_state(&ModuleRef::Embedded)) {
+    let may_run = complete && rights.allow(builtin?) && knows_state(&ModuleRef::Embedded);
+    // The built-in module would run on the schedule of each node's own settings.
+    if !may_run || chosen_schedule.is_some() {
         return None;
     }
     let mut record = Record::new(Action::Rollback, ModuleRef::Embedded, String::new());
     // A removal makes each node use its local settings again.
     record.removed = true;
     Some(record)
-}
-
-/// Whether `older` has the same module without any name prefix, so that it would only wait for
-/// approval. Revoking one prefix must not take the others with it.
-fn lacks_scoped_grant(older: &Record, bad: &Record) -> bool {
-    let is_scoped = |record: &Record| record.grants.iter().any(|it| Grant::scope(it).is_some());
-    older.module == bad.module && is_scoped(bad) && !is_scoped(older)
 }
 
 /// Tracks revoked grants and prefixes while walking from the latest revision to older ones.
@@ -189,11 +225,15 @@ impl Rights {
         Self::of(record).any(|right| self.taken.contains(&right))
     }
 
-    /// Whether the built-in module may run with `grants`. A newer binary may request grants
+    /// Whether the built-in module may run with `rights`. A newer binary may request grants
     /// that no revision had.
-    fn allow(&self, grants: &[String]) -> bool {
-        grants.iter().cloned().map(Right::Grant).all(|grant| {
-            self.seen.contains(&grant) || !(self.revoked || self.taken.contains(&grant))
+    fn allow(&self, rights: &[String]) -> bool {
+        let parse = |text: &String| match text.strip_prefix("kv-prefix=") {
+            Some(prefix) => Right::Prefix(prefix.to_owned()),
+            None => Right::Grant(text.clone()),
+        };
+        rights.iter().map(parse).all(|right| {
+            self.seen.contains(&right) || !(self.revoked || self.taken.contains(&right))
         })
     }
 }
@@ -263,7 +303,7 @@ mod tests {
         fn rollback_target(&self, builtin: bool) -> Option<Record> {
             let bad = control::latest(&self.state, "kv")?.ok()?;
             let grants = [DELETE.to_owned()];
-            rollback_target(&self.state, "kv", &bad, builtin.then_some(&grants))
+            rollback_target(&self.state, "kv", &bad, builtin.then_some(&grants), &[])
         }
 
         fn of(&self) -> Option<u64> {
@@ -316,6 +356,25 @@ mod tests {
     }
 
     #[test]
+    fn rollback_keeps_a_schedule_that_was_set_by_itself() {
+        let hourly = |record: &mut Record| record.schedule.interval_ms = Some(3_600_000);
+        let mut history = History::default();
+        history.add('a', true, |_| {});
+        history.add('b', false, |_| {});
+        history.add('b', false, |record| {
+            record.action = Action::Set;
+            hourly(record);
+        });
+        let target = history.rollback_target(false).expect("a target");
+        assert_eq!(target.of, Some(1));
+        assert_eq!(target.schedule.interval_ms, Some(3_600_000));
+        history.add('a', false, |record| {
+            *record = target.by(Action::Rollback, &format!("{AUTOMATIC_AUTHOR}node"), "why");
+        });
+        assert_eq!(history.rollback_target(true), None);
+    }
+
+    #[test]
     fn a_late_rollback_never_restores_old_destructive_rules() {
         let mut history = History::default();
         for (days, good) in [(1, true), (30, false)] {
@@ -360,7 +419,7 @@ mod tests {
             history.add('d', false, |_| {});
             assert_eq!(history.of(), Some(1), "all others could do more");
             history.add('e', false, more);
-            assert_eq!(history.of(), Some(2));
+            assert_eq!(history.of(), Some(5), "the second's module may run again");
         }
         // The built-in module does not get a revoked grant back either.
         let mut history = History::default();
@@ -409,15 +468,48 @@ mod tests {
     }
 
     #[test]
-    fn revoking_one_prefix_does_not_roll_back_to_having_none() {
+    fn rollback_keeps_changes_that_have_had_no_tick() {
+        let set = |record: &mut Record| {
+            record.action = Action::Set;
+            record.config.insert("days".to_owned(), 30.into());
+        };
         let mut history = History::default();
-        let grants = ["records.append:/a", "records.append:/b"].map(str::to_owned);
-        history.add('a', false, |_| {});
-        history.add('a', true, |record| record.grants.extend_from_slice(&grants));
-        history.add('a', false, |record| {
-            record.action = Action::Revoke;
-            record.grants.extend_from_slice(&grants[1..]);
+        history.add('a', true, |_| {});
+        history.add('b', false, |record| record.canary = 3);
+        history.add('a', false, set);
+        history.add('b', false, |record| {
+            set(record);
+            record.canary = 3;
         });
-        assert_eq!(history.rollback_target(false), None);
+        assert_eq!(history.of(), Some(3), "the canary is withdrawn");
+        history.add('b', false, set);
+        assert_eq!(history.of(), Some(3), "its promotion is rolled back");
+    }
+
+    #[test]
+    fn rollback_skips_revisions_that_cannot_run() {
+        let mut history = History::default();
+        for module in ['a', 'b', 'c'] {
+            history.add(module, module != 'c', |_| {});
+        }
+        let bad = control::latest(&history.state, "kv")
+            .expect("a revision")
+            .expect("readable");
+        let of = |unrunnable| rollback_target(&history.state, "kv", &bad, None, unrunnable)?.of;
+        assert_eq!([of(&[]), of(&[2]), of(&[2, 1])], [Some(2), Some(1), None]);
+    }
+
+    #[test]
+    fn the_builtin_does_not_get_a_revoked_prefix_back() {
+        let mut history = History::default();
+        history.add('a', false, |record| record.action = Action::Revoke);
+        let bad = control::latest(&history.state, "kv")
+            .expect("a revision")
+            .expect("readable");
+        let target = |right: &str| {
+            rollback_target(&history.state, "kv", &bad, Some(&[right.to_owned()]), &[])
+        };
+        assert!(target("state").is_some());
+        assert_eq!(target("kv-prefix=sessions/"), None);
     }
 }

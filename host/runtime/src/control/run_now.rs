@@ -114,8 +114,8 @@ pub(crate) fn check_input(text: &str) -> Result<(), String> {
         .map_err(|error| format!("the input is not JSON ({error}); a string needs double quotes"))
 }
 
-/// Pending requests, ordered by plugin and age. An unreadable value counts as a request,
-/// because an extra tick is harmless.
+/// Pending requests, ordered by plugin and age. An unreadable value is listed until a leader
+/// fails it.
 pub fn run_requests(state: &State) -> Vec<RunRequest> {
     queue::plugins(state)
         .into_iter()

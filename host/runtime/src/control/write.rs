@@ -1,13 +1,15 @@
 //! Writes a plugin's next revision.
 
+use aedile_engine::Grant;
 use aedile_log::{Answer, Log, LogError};
 use aedile_state::{Command, State, Value};
 
+use super::approval::requested_grants;
 use super::local::Source;
 use super::read::{first_number, read};
 use super::{
     ChangeError, Damaged, MAX_RECORD_BYTES, MAX_REVISION, Record, Revision, is_name, latest,
-    revision, revision_key, uses_local_settings,
+    latest_number, revision, revision_key, uses_local_settings,
 };
 
 /// The result of writing a revision.
@@ -84,7 +86,31 @@ pub async fn write(
     log: &Log,
     name: &str,
     previous: u64,
+    record: Record,
+) -> Result<WriteOutcome, ControlError> {
+    write_revision(log, name, previous, record, WriteOptions::default()).await
+}
+
+/// What a writer knows beyond the record.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct WriteOptions<'a> {
+    /// The grants that the module requests. By default, an earlier revision supplies them.
+    pub requests: Option<&'a [Grant]>,
+    /// Whether to write even unchanged settings, so that the nodes load the module again.
+    pub reloads: bool,
+}
+
+/// [`write()`] with options.
+///
+/// # Errors
+/// The same.
+pub async fn write_revision(
+    log: &Log,
+    name: &str,
+    previous: u64,
     mut record: Record,
+    options: WriteOptions<'_>,
 ) -> Result<WriteOutcome, ControlError> {
     if !is_name(name) {
         return Err(ControlError::Name(name.escape_debug().to_string()));
@@ -100,14 +126,11 @@ pub async fn write(
             ControlError::NoPrevious { name, number }
         })?),
     };
-    let newest = latest(state, name).and_then(|newest| match newest {
-        Ok(revision) => Some(revision.number),
-        Err(damaged) => damaged.number,
-    });
-    let is_newest = newest.unwrap_or(0) == previous;
+    let is_newest = latest_number(state, name) == previous;
     let source = Source::of_next(state, name, &record);
     if let Some(Ok(before)) = &before
         && is_newest
+        && !options.reloads
         && uses_local_settings(state, name, previous) == (source == Source::Local)
         && before.record.same_setting(&record)
     {
@@ -124,8 +147,10 @@ pub async fn write(
     }
     record.at_ms = log.database_now().await?.0;
     let key = revision_key(name, number);
+    let requests = options.requests.map(<[Grant]>::to_vec);
+    let requests = requests.or_else(|| requested_grants(state, name, &record));
     let value = record
-        .encode(source)
+        .encode(source, requests.as_deref())
         .map_err(|found| ControlError::TooLarge { found })?;
     check_readable(&value).map_err(|reason| {
         ChangeError::Refused(format!(

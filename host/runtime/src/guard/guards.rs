@@ -212,6 +212,15 @@ impl<B: Backend> Guards<B> {
         self.holds.of(state)
     }
 
+    /// Notes a fork that this term has found in the database, so that it stays reported.
+    pub(crate) async fn record_fork(&self) -> Result<(), BackendError> {
+        let view = self.backend.latest();
+        if let Some(command) = self.trust.continuity().fork_record(&view.state) {
+            self.propose("aedile", vec![command]).await?;
+        }
+        Ok(())
+    }
+
     /// How long this node keeps bytes that nothing refers to.
     pub(crate) fn delays(&self) -> Delays {
         let window = self.window.length();
@@ -224,10 +233,11 @@ impl<B: Backend> Guards<B> {
         RetentionRules::new(self.holds.of(state), self.window.cutoff())
     }
 
-    /// Advances the undelete window and releases expired holds.
-    pub(crate) async fn refresh_retention(&self) -> Result<(), BackendError> {
+    /// Advances the undelete window and releases expired holds. `turn` is the number of other
+    /// leases whose holders release them first.
+    pub(crate) async fn refresh_retention(&self, turn: u16) -> Result<(), BackendError> {
         self.window.refresh(&self.backend).await?;
-        self.holds.release_expired(&self.backend).await
+        self.holds.release_expired(&self.backend, turn).await
     }
 
     /// Determines which marked objects contain data from held streams.

@@ -22,10 +22,12 @@ use super::{
 };
 use crate::backend::{Backend, BackendError};
 use crate::control::hold::{HoldIndex, Holds, holds, release};
-use crate::model::lock;
+use crate::model::{elapsed, lock};
 
-/// Interval between checks for expired holds.
+/// The longest interval between checks for expired holds.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
+/// How much longer than the previous lease's holder each holder waits before it releases a hold.
+const RELEASE_STAGGER_MS: i64 = 3000;
 /// Objects read between lease checks.
 const BATCH: usize = 512;
 
@@ -78,7 +80,8 @@ impl RetentionRules {
 pub(super) struct HoldFilter {
     index: HoldIndex,
     stream_cache: Mutex<HeldStreamCache>,
-    next_expiry_check: Mutex<BootInstant>,
+    /// The database time at which this term releases a hold, and when to read that clock again.
+    next_expiry_check: Mutex<(i64, BootInstant)>,
 }
 
 impl HoldFilter {
@@ -170,23 +173,34 @@ impl HoldFilter {
         Ok(())
     }
 
-    /// Releases expired holds.
-    pub(super) async fn release_expired(&self, backend: &impl Backend) -> Result<(), BackendError> {
+    /// Releases expired holds. The holder of every lease does this, each in its `turn`, so that
+    /// only the first writes a row.
+    pub(super) async fn release_expired(
+        &self,
+        backend: &impl Backend,
+        turn: u16,
+    ) -> Result<(), BackendError> {
         let cached = holds(&backend.latest().state);
         let Some(first_expiry) = cached.iter().filter_map(|hold| hold.until).min() else {
             return Ok(());
         };
-        if !self.is_release_due(backend.clock().boot()) {
+        let delay = i64::from(turn) * RELEASE_STAGGER_MS;
+        let due = first_expiry.saturating_add(delay);
+        let checked = backend.clock().boot();
+        let (known_due, next_check) = *lock(&self.next_expiry_check);
+        if due == known_due && checked < next_check {
             return Ok(());
         }
+        *lock(&self.next_expiry_check) = (due, checked + EXPIRY_INTERVAL);
         term::check_lease(backend)?;
         let now = backend.now().await?.0;
-        if now < first_expiry {
+        if now < due {
+            let wait = elapsed(now, due).min(EXPIRY_INTERVAL);
+            *lock(&self.next_expiry_check) = (due, checked + wait);
             return Ok(());
         }
-        // The holder of every lease does this, so another may have since the last poll.
         let mut over = holds(&backend.fresh().await?.state);
-        over.retain(|hold| hold.until.is_some_and(|until| until <= now));
+        over.retain(|hold| hold.until.is_some_and(|until| until <= now - delay));
         if over.is_empty() {
             return Ok(());
         }
@@ -197,15 +211,6 @@ impl HoldFilter {
             tracing::warn!(reason = %hold.reason(), "hold expired");
         }
         Ok(())
-    }
-
-    fn is_release_due(&self, now: BootInstant) -> bool {
-        let mut again = lock(&self.next_expiry_check);
-        let due = *again <= now;
-        if due {
-            *again = now + EXPIRY_INTERVAL;
-        }
-        due
     }
 
     /// The marks known to be held, with the reasons.

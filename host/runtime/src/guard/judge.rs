@@ -11,7 +11,7 @@ use super::LinkIndex;
 use super::links::{LinkState, UnreadableComposite};
 
 /// Whether this build approves every delete, to test the demo's verdict. That takes
-/// both the feature `without-guard` and `--cfg aedile_fault_injection`.
+/// both the feature `without-guard` and `AEDILE_FAULT_INJECTION=1`.
 pub const WITHOUT_GUARD: bool = cfg!(feature = "without-guard") && aedile_clock::FAULT_INJECTION;
 
 /// Why a mark contradicts the catalog.

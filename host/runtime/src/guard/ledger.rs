@@ -5,7 +5,7 @@
 //! after a crash, or by an overlapping leader, is counted once. Orphans, versions and uploads
 //! have no mark, and are counted once the store confirms their removal.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Mutex;
 
 use aedile_log::Answer;
@@ -117,7 +117,6 @@ impl<B: Backend> Guards<B> {
         &self,
         candidates: &[DeleteCandidate],
         outcomes: &[(ObjectId, DeleteOutcome)],
-        absent: &HashSet<ObjectId>,
     ) {
         // A dry run looks up each of these objects, so a plan uses their exact sizes.
         if self.backend.is_dry_run() {
@@ -136,7 +135,7 @@ impl<B: Backend> Guards<B> {
         let mut uncounted = lock(&self.ledger.uncounted);
         uncounted.prune(state);
         for &(id, ref outcome) in outcomes {
-            if *outcome != DeleteOutcome::Deleted || absent.contains(&id) {
+            if *outcome != DeleteOutcome::Deleted {
                 continue;
             }
             if let Some(&composite) = composite_of.get(&id)

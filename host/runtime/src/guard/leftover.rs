@@ -7,10 +7,9 @@ use aedile_clock::UnixMillis;
 use aedile_state::{ObjectId, State};
 use aedile_storage::{KeyKind, Leftover, LeftoverKind, key_kind};
 
-use crate::control::compat::require_confirmed;
 use crate::control::hold::Holds;
 use crate::guard::composites::Delays;
-use crate::guard::{Basis, LinkIndex, NotOrphan, Protection, Protections, Streams};
+use crate::guard::{Action, Basis, LinkIndex, NotOrphan, Protection, Protections, Streams};
 use crate::model::elapsed;
 
 /// Why an upload or a version is kept.
@@ -121,7 +120,9 @@ impl Rules<'_> {
         if entry.current {
             return Err(Retained::Current);
         }
-        require_confirmed(self.state).map_err(Retained::UnverifiedDialect)?;
+        Action::DeleteUnmarked
+            .check_dialect(self.state)
+            .map_err(Retained::UnverifiedDialect)?;
         // With the earlier of the two clocks, one that runs ahead cannot shorten the grace.
         let now = observed.store_time.min(self.database_time);
         let age = observed.since.map(|since| elapsed(since.0, now.0));

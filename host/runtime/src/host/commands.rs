@@ -9,8 +9,7 @@ use aedile_state::{Command, ObjectId, Registry, State};
 use super::PluginHost;
 use super::quota::Write;
 use crate::backend::Backend;
-use crate::control::compat::require_confirmed;
-use crate::guard::{Item, item};
+use crate::guard::{Action, Item, item};
 
 impl<B: Backend> PluginHost<B> {
     pub(super) async fn expire(&self) -> Call<Answer> {
@@ -112,7 +111,7 @@ impl<B: Backend> PluginHost<B> {
             Ok(view) => view,
             Err(error) => return Ok(Err(error)),
         };
-        let confirmed = require_confirmed(&view.state);
+        let confirmed = Action::RemoveRecords.check_dialect(&view.state);
         let judged = items
             .into_iter()
             .map(|item| {

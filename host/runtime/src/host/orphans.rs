@@ -8,7 +8,7 @@ use aedile_state::ObjectId;
 
 use crate::backend::Backend;
 use crate::capability::orphans::SweepStep;
-use crate::control::compat::require_confirmed;
+use crate::guard::Action;
 use crate::host::PluginHost;
 use crate::model::lock;
 
@@ -20,7 +20,7 @@ impl<B: Backend> PluginHost<B> {
         let refusal = if previews {
             None
         } else {
-            require_confirmed(state).err()
+            Action::DeleteUnmarked.check_dialect(state).err()
         };
         lock(&self.capabilities.orphans.refusal).clone_from(&refusal);
         if let Some(reason) = refusal {
@@ -76,7 +76,7 @@ impl<B: Backend> PluginHost<B> {
     }
 
     pub(crate) async fn delete_orphans(&self, ids: Vec<u64>) -> Call<Vec<DeleteOutcome>> {
-        if let Err(reason) = require_confirmed(&self.view.state) {
+        if let Err(reason) = Action::DeleteUnmarked.check_dialect(&self.view.state) {
             return Ok(Err(HostError::Unavailable(reason)));
         }
         let asked: Vec<ObjectId> = ids.iter().copied().map(ObjectId).collect();

@@ -67,6 +67,8 @@ pub struct Running {
     pub version: String,
     /// The node that runs it.
     pub node: String,
+    /// Why it runs: `schedule`, `request` or `pass`. Null if an older version reports it.
+    pub trigger: Option<String>,
     /// Start of the first tick, in Unix milliseconds by the node's clock.
     pub started: i64,
     /// How long it had been running when this was reported, in milliseconds.

@@ -1,6 +1,7 @@
 //! The document in a node's heartbeat row.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use aedile_log::NodeRecord;
 use serde::de::DeserializeOwned;
@@ -8,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::model::activity::Activity;
+use crate::model::elapsed;
 use crate::model::status::{PluginStatus, Role, Status};
 
 /// What a node reports about itself.
@@ -25,12 +27,12 @@ pub struct Heartbeat {
     /// The permissions of the plugins that have no revision.
     #[serde(default)]
     pub permissions: BTreeMap<String, Permissions>,
-    /// The archive, if this node is responsible for it or was when it stopped.
+    /// What it knows about the archive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive: Option<ArchiveHealth>,
 }
 
-/// What a leader knows about the archive.
+/// What a node knows about the archive.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ArchiveHealth {
@@ -42,6 +44,22 @@ pub struct ArchiveHealth {
     pub problem: Option<String>,
     /// Whether the database does not continue it.
     pub diverged: bool,
+    /// Without a `current_at`: when the node first found no usable backup.
+    pub absent_since: Option<i64>,
+    /// Whether an operator has disabled backups.
+    pub off: bool,
+    /// Whether the node has only looked at the archive, or at another node's report.
+    pub observed: bool,
+}
+
+impl ArchiveHealth {
+    /// The age beyond which a backup is stale, as in the alert.
+    pub const STALE: Duration = Duration::from_secs(300);
+
+    /// At most how long the database has had changes that no readable chain holds.
+    pub fn age(&self, now: i64) -> Option<Duration> {
+        Some(elapsed(self.current_at.or(self.absent_since)?, now))
+    }
 }
 
 /// What a plugin may do.

@@ -6,8 +6,12 @@ use aedile_state::{ObjectId, State};
 use serde::{Deserialize, Serialize};
 
 /// Why a restored database does not act on the store yet.
-pub const PENDING: &str = "no PicoMQ node has started on this database since it was restored, so \
+const PENDING: &str = "no PicoMQ node has started on this database since it was restored, so \
     it may be a rehearsal; Aedile changes nothing outside the database until one does";
+
+/// Why a declared rehearsal never does.
+pub const REHEARSAL: &str = "this database is a rehearsal, so Aedile changes nothing outside it. \
+    To put a restore to use, restore into an empty database without --rehearsal";
 
 /// Why a pending database can no longer be used.
 pub const STALE_RESTORE: &str = "this database is a restore that was never put to use, such as a \
@@ -32,6 +36,34 @@ pub struct Lineage {
     pub restored_epochs: Option<BTreeMap<i32, i64>>,
     /// Stored data that no restore may use.
     pub excluded: Excluded,
+    /// Whether the operator declared the last restore a rehearsal.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub rehearsal: bool,
+    /// The latest restores that led to this history, oldest first. Release 0.1.2 recorded none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub restores: Vec<RestoreRecord>,
+}
+
+/// What a restore was asked for, and what it found. Times are Unix milliseconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RestoreRecord {
+    /// When it ran.
+    pub time: i64,
+    /// The number of the newest chain of the history that it restored.
+    pub chain: Option<u64>,
+    /// Its `--at`.
+    pub at: Option<i64>,
+    /// Its `--until`.
+    pub until: Option<i64>,
+    /// How long before the restore that was, if it was given as a duration.
+    pub until_ago_ms: Option<i64>,
+    /// PicoMQ's last write to the store before it, by the store's clock.
+    pub last_write: i64,
+    /// The first object id of the new history.
+    pub first_object: u64,
+    /// How many copies and fillers it wrote, from that id on.
+    pub objects_written: u64,
 }
 
 /// Stored data that belongs to another history.
@@ -44,6 +76,27 @@ pub struct Excluded {
     pub wal_epochs: BTreeMap<i32, i64>,
     /// What an operator gave up by confirming a database that does not continue the archive.
     pub abandoned: Option<Abandoned>,
+    /// Logged records that PicoMQ had refused. The restored state may lack the evidence for that.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub refused: Vec<RecordPosition>,
+}
+
+/// The records of a stream epoch from an offset on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordPosition {
+    /// The stream's id.
+    pub stream: u64,
+    /// The stream epoch.
+    pub epoch: i64,
+    /// The first offset.
+    pub offset: u64,
+}
+
+impl RecordPosition {
+    /// Whether `other` is in the same stream epoch, and not earlier.
+    pub fn covers(&self, other: &Self) -> bool {
+        (self.stream, self.epoch) == (other.stream, other.epoch) && self.offset <= other.offset
+    }
 }
 
 /// The contents of a store when its earlier history was given up. That history's ids are reissued.
@@ -93,8 +146,17 @@ pub(crate) fn has_started_since(epochs: &BTreeMap<i32, i64>, state: &State) -> b
     now.iter().any(|(id, epoch)| Some(epoch) > epochs.get(id))
 }
 
-/// Whether the database was restored, and nothing shows yet that it is the cluster's own.
+/// Why the database may not act on the store, if it was restored and nothing shows yet that it is
+/// the cluster's own.
+pub fn why_pending(state: &State) -> Option<&'static str> {
+    let lineage = Lineage::of(state);
+    if lineage.rehearsal {
+        return Some(REHEARSAL);
+    }
+    (!has_started_since(&lineage.restored_epochs?, state)).then_some(PENDING)
+}
+
+/// Whether [`why_pending`] has a reason.
 pub fn is_pending(state: &State) -> bool {
-    let restored = Lineage::of(state).restored_epochs;
-    restored.is_some_and(|epochs| !has_started_since(&epochs, state))
+    why_pending(state).is_some()
 }

@@ -21,6 +21,7 @@ pub mod status;
 pub(crate) mod store_record;
 pub(crate) mod tick;
 pub(crate) mod timetable;
+pub(crate) mod trigger;
 pub(crate) mod usage;
 pub(crate) mod watchdog;
 

@@ -64,6 +64,9 @@ pub struct PlannedCommand {
 /// Precedes the reason in the detail of a read whose records a dry run has skipped.
 pub const NOT_EXERCISED: &str = "the code that handles records was not exercised: ";
 
+/// Says that a canary which reads an input has had none.
+pub const INPUT_NOT_EXERCISED: &str = "the code that handles an input was not exercised";
+
 impl PlannedCommand {
     /// A warning, if this is a read whose records the dry run has skipped.
     pub fn warning(&self) -> Option<&str> {

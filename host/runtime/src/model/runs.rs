@@ -4,6 +4,8 @@ use aedile_log::RunRecord;
 use aedile_state::ObjectId;
 use serde::{Deserialize, Serialize};
 
+use crate::model::trigger::Items;
+
 /// One entry in a plugin's run history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -26,7 +28,7 @@ pub struct Run {
     pub ended: i64,
     /// How the run ended, such as `done` or `trap`.
     pub outcome: String,
-    /// Whether the outcome is a failure.
+    /// Whether the outcome is a failure, or every item failed.
     pub failed: bool,
     /// The plugin's summary, or the error.
     pub summary: String,
@@ -59,12 +61,13 @@ pub fn name(run: &RunRecord) -> String {
     )
 }
 
-/// Whether a run ended in a failure.
+/// Whether a run ended in a failure, or every one of its items failed.
 pub fn failed(run: &RunRecord) -> bool {
-    !matches!(
+    let ended_normally = matches!(
         run.outcome.as_str(),
         "done" | "more" | "lease-lost" | "canary" | "promoted"
-    )
+    );
+    !ended_normally || Items::of(run).all_failed()
 }
 
 /// A filter over the run history.

@@ -296,6 +296,13 @@ pub struct PluginStatus {
     pub metrics: std::collections::BTreeMap<String, f64>,
 }
 
+impl PluginStatus {
+    /// Whether it was loaded from a plugin directory.
+    pub(crate) fn is_from_file(&self) -> bool {
+        self.revision.is_none() && self.origin.ends_with(".wasm")
+    }
+}
+
 /// Counts of pending maintenance work.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

@@ -9,6 +9,9 @@ use chrono_tz::Tz;
 use crate::model::entropy::Entropy;
 use crate::model::schedule::Interval;
 
+/// How a status describes [`Timetable::OnDemand`].
+pub(crate) const ON_DEMAND: &str = "on demand";
+
 /// When a plugin is due.
 #[derive(Clone, Debug)]
 pub(crate) enum Timetable {
@@ -30,6 +33,14 @@ impl Timetable {
         }
     }
 
+    /// The interval without its jitter, if the schedule is one.
+    pub(crate) fn interval(&self) -> Option<Duration> {
+        match self {
+            Self::Every(period) => Some(period.interval),
+            Self::Cron(_) | Self::OnDemand => None,
+        }
+    }
+
     /// A human-readable description.
     pub(crate) fn text(&self) -> String {
         match self {
@@ -44,7 +55,7 @@ impl Timetable {
                 }
             }
             Self::Cron(cron) => format!("cron {} {}", cron.text, cron.zone),
-            Self::OnDemand => "on demand".to_owned(),
+            Self::OnDemand => ON_DEMAND.to_owned(),
         }
     }
 }

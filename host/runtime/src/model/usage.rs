@@ -22,7 +22,7 @@ pub enum Category {
     Parked,
     /// Objects that were uploaded but not committed.
     Reserved,
-    /// Data objects that nothing needs and that the cleaner will not delete.
+    /// Data objects that are not in the catalog and that the cleaner will not delete, such as the trash.
     Orphaned,
     /// PicoMQ's write-ahead log, indexes and other per-node objects.
     WalAndIndex,

@@ -1,56 +1,90 @@
 //! What a node reports about the archive.
 
+use super::archive_monitor::RECENT;
 use super::context::NodeContext;
 use crate::model::heartbeat::ArchiveHealth;
 use crate::model::lock;
 use crate::model::status::{PluginState, PluginStatus, Role, Status};
+use crate::scheduler::backups::{BACKUP_GRANT, writes_backups};
 
-/// The grant that makes a plugin responsible for backups, whatever its name.
-const WRITE_GRANT: &str = "backup.write";
+/// Whether this node would write backups as the leader.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Writer {
+    Ready,
+    /// The operator has disabled backups.
+    Off,
+    /// It would not, for this reason.
+    Broken(String),
+}
 
-/// `None` on a follower, before the first attempt, and if the operator has disabled backups.
+impl Writer {
+    pub(super) fn of(context: &NodeContext, status: &Status) -> Self {
+        let set = context.plugins.set.borrow().clone();
+        let writes = |plugin: &&PluginStatus| {
+            let loaded = set.plugins.get(&plugin.name);
+            loaded.is_some_and(|it| writes_backups(it))
+        };
+        let displaces_writer = |plugin: &&PluginStatus| {
+            let mut grants = set.builtins.get(&plugin.name).into_iter().flatten();
+            grants.any(|grant| grant == BACKUP_GRANT)
+        };
+        let mut enabled = (status.plugins.iter()).filter(|it| it.state != PluginState::Disabled);
+        match (enabled.clone().find(writes), enabled.find(displaces_writer)) {
+            (Some(plugin), _) if plugin.state == PluginState::Quarantined => {
+                Self::Broken(format!("the plugin `{}` is quarantined", plugin.name))
+            }
+            (Some(_), _) => Self::Ready,
+            (None, Some(plugin)) if set.plugins.contains_key(&plugin.name) => {
+                Self::Broken(format!(
+                    "the plugin `{}` has replaced the built-in one, and writes no backups; rename it",
+                    plugin.name
+                ))
+            }
+            (None, Some(plugin)) => {
+                Self::Broken(format!("the plugin `{}` is not loaded", plugin.name))
+            }
+            (None, None) => Self::Off,
+        }
+    }
+}
+
+/// This node's report, if its last attempt has brought the archive up to date a short time ago.
+pub(super) fn recently_written(context: &NodeContext) -> Option<ArchiveHealth> {
+    let (at, health) = context.leases.find_in_terms(|term| term.archive.health())?;
+    (health.problem.is_none() && context.deps.clock.boot().since(at) < RECENT).then_some(health)
+}
+
+/// `None` until the node has written or observed the archive.
 pub(super) fn of(context: &NodeContext, status: &Status) -> Option<ArchiveHealth> {
     let view = context.deps.log.view();
     let leases = &context.leases;
-    let written = leases.find_in_terms(|term| term.archive.health());
+    let written = leases.find_in_terms(|term| Some(term.archive.health()?.1));
+    let is_responsible = written.is_some() || status.role == Role::Holder;
+    let observed = lock(&context.observed_archive).clone();
+    let known = recently_written(context).or(match (observed, written) {
+        (Some(observed), Some(written)) => Some(ArchiveHealth {
+            problem: written.problem.or(observed.problem),
+            ..observed
+        }),
+        (observed, written) => observed.or(written),
+    });
     let refusal = leases.find_in_terms(|term| term.guards.trust.continuity().refusal(&view.state));
     if let Some(reason) = refusal.or_else(|| lock(&context.store_health.divergence).clone()) {
         return Some(ArchiveHealth {
             problem: Some(reason),
             diverged: true,
-            ..written.unwrap_or_default()
+            ..known.unwrap_or_default()
         });
     }
-    let set = context.plugins.set.borrow().clone();
-    let writes = |plugin: &&PluginStatus| {
-        let mut grants = set
-            .plugins
-            .get(&plugin.name)
-            .into_iter()
-            .flat_map(|it| &it.manifest().grants);
-        grants.any(|grant| grant.to_string() == WRITE_GRANT)
-    };
-    let displaces_writer = |plugin: &&PluginStatus| {
-        let mut grants = set.builtins.get(&plugin.name).into_iter().flatten();
-        grants.any(|grant| grant == WRITE_GRANT)
-    };
-    let mut enabled = status
-        .plugins
-        .iter()
-        .filter(|it| it.state != PluginState::Disabled);
-    let problem = match enabled.clone().find(writes) {
-        Some(plugin) if plugin.state == PluginState::Quarantined => {
-            format!("the plugin `{}` is quarantined", plugin.name)
-        }
-        Some(_) => return written,
-        None => format!(
-            "the plugin `{}` has replaced the built-in one, and writes no backups; rename it",
-            enabled.find(displaces_writer)?.name
-        ),
-    };
-    let is_responsible = written.is_some() || status.role == Role::Holder;
-    is_responsible.then(|| ArchiveHealth {
-        problem: Some(problem),
-        ..written.unwrap_or_default()
-    })
+    match Writer::of(context, status) {
+        Writer::Off => Some(ArchiveHealth {
+            off: true,
+            ..ArchiveHealth::default()
+        }),
+        Writer::Broken(problem) if is_responsible => Some(ArchiveHealth {
+            problem: Some(problem),
+            ..known.unwrap_or_default()
+        }),
+        Writer::Ready | Writer::Broken(_) => known,
+    }
 }

@@ -1,7 +1,7 @@
 //! The state that a node's tasks share for the life of the process.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex};
 
 use aedile_clock::{SharedClock, UnixMillis, watch};
 use aedile_lease::{Authority, Freezer, Term};
@@ -19,6 +19,7 @@ use crate::control::parked::ParkedIndex;
 use crate::control::stop_file::{self, StopList};
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust, Window};
 use crate::model::entropy::Entropy;
+use crate::model::heartbeat::ArchiveHealth;
 use crate::model::options::RuntimeOptions;
 use crate::model::schedule::FailurePolicy;
 use crate::model::watchdog::Watchdog;
@@ -62,12 +63,22 @@ impl Plugins {
         }
     }
 
-    /// The plugins under the shared lease that the stop file does not stop.
-    pub(crate) fn for_single_pass(&self) -> PluginSet {
+    /// The plugins under the shared lease that the stop file does not stop. If `only` names any, the
+    /// others are left out.
+    pub(crate) fn for_single_pass(&self, only: &[String]) -> PluginSet {
         let mut set = PluginSet::clone(&self.set.borrow());
         let stops = self.stops.borrow().clone();
         set.plugins
             .retain(|name, loaded| loaded.settings.lease.is_none() && !stops.stops(name));
+        if !only.is_empty() {
+            set.plugins.retain(|name, _| only.contains(name));
+            set.problems.retain(|problem| {
+                problem
+                    .plugin
+                    .as_ref()
+                    .is_some_and(|name| only.contains(name))
+            });
+        }
         set
     }
 }
@@ -79,6 +90,8 @@ pub(crate) struct NodeContext {
     pub(crate) leases: LeaseState,
     pub(crate) plugins: Plugins,
     pub(crate) store_health: StoreHealth,
+    /// What the archive monitor has last found.
+    pub(crate) observed_archive: Mutex<Option<ArchiveHealth>>,
     pub(crate) clock_guard: Arc<ClockGuard>,
     pub(crate) deferred: Arc<DeferredDeletes>,
     pub(crate) parked: ParkedIndex,
@@ -103,6 +116,7 @@ impl NodeContext {
             deps,
             leases,
             store_health: StoreHealth::default(),
+            observed_archive: Mutex::default(),
             clock_guard: Arc::default(),
             deferred: Arc::new(DeferredDeletes::new(tries)),
             parked: ParkedIndex::default(),

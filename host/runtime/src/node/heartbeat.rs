@@ -13,6 +13,7 @@ use crate::model::error::chain;
 use crate::model::heartbeat::{Heartbeat, Permissions};
 use crate::model::status::{PluginState, Role, Status, StopFile, WantedState};
 use crate::node::context::NodeContext;
+use crate::node::row_name::RowName;
 use crate::node::status::StatusBuilder;
 
 /// The usual minimum time between heartbeats.
@@ -28,6 +29,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(crate) struct HeartbeatWriter {
     context: Arc<NodeContext>,
+    row: RowName,
     last: Option<BootInstant>,
     /// When the early heartbeats so far would have ended at one per [`MIN_INTERVAL`].
     paced_until: BootInstant,
@@ -58,6 +60,7 @@ struct PluginSummary {
     healthy: bool,
     quarantined: bool,
     has_ticked: bool,
+    has_next_run: bool,
     disabled: bool,
     canary_ticks: u32,
     revision: Option<u64>,
@@ -68,6 +71,7 @@ impl HeartbeatWriter {
     pub(crate) fn new(context: Arc<NodeContext>) -> Self {
         Self {
             context,
+            row: RowName::default(),
             last: None,
             paced_until: BootInstant::default(),
             written: None,
@@ -175,9 +179,18 @@ impl HeartbeatWriter {
         self.beat(status).await;
     }
 
-    async fn beat(&mut self, status: Status) {
-        self.last = Some(self.context.deps.clock.boot());
+    async fn beat(&mut self, mut status: Status) {
+        let clock = self.context.deps.clock.clone();
+        // The write reports a failure of the database.
+        let _ = clock
+            .timeout(WRITE_TIMEOUT, self.row.check(&self.context, &status))
+            .await;
+        self.last = Some(clock.boot());
+        let Some(row) = self.row.name(&status) else {
+            return;
+        };
         self.written = Some(summarize(&self.context, &status));
+        status.node.clone_from(&row);
         let heartbeat = compose(&self.context, status);
         let text = match serde_json::to_value(&heartbeat) {
             Ok(text) => text,
@@ -188,7 +201,7 @@ impl HeartbeatWriter {
         };
         self.reported = heartbeat.activity;
         let record = NodeRecord {
-            node: self.context.deps.options.node.clone(),
+            node: row,
             started: self.context.started,
             // The database fills in its own time.
             seen: self.context.deps.clock.unix(),
@@ -206,6 +219,7 @@ impl HeartbeatWriter {
         {
             Ok(Ok(())) => {
                 self.failures = 0;
+                self.row.written(clock.boot());
                 return;
             }
             Ok(Err(error)) => chain(&error),
@@ -254,6 +268,7 @@ fn summarize(context: &NodeContext, status: &Status) -> Summary {
         healthy: plugin.error.is_none(),
         quarantined: plugin.state == PluginState::Quarantined,
         has_ticked: plugin.last.is_some(),
+        has_next_run: plugin.next.is_some(),
         disabled: plugin.state == PluginState::Disabled,
         canary_ticks: match plugin.wanted.as_ref().map(|wanted| &wanted.state) {
             Some(WantedState::Canary { done, .. }) => *done,

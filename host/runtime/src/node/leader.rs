@@ -1,6 +1,6 @@
 //! Decides whether this node is eligible for a lease, and runs a term while it holds it.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -322,6 +322,9 @@ impl Leader {
         context
             .leases
             .begin_term(self.lease.clone(), capabilities.clone());
+        let set = context.plugins.set.borrow().clone();
+        let (builtins, loader) = (set.builtins.clone(), set.loader.clone());
+        drop(set);
         let leading = Arc::new(TermContext {
             lease: self.lease.clone(),
             clock: context.deps.clock.clone(),
@@ -334,10 +337,12 @@ impl Leader {
             health: context.plugins.health.clone(),
             watchdog: context.watchdog.clone(),
             stops: context.plugins.stops.subscribe(),
-            builtins: context.plugins.set.borrow().builtins.clone(),
+            builtins,
+            loader,
             roll_back_after: context.deps.options.roll_back_after,
             soft,
             hard,
+            is_stopping: AtomicBool::new(false),
             step_down: OnceLock::new(),
         });
         let done = CancellationToken::new();
@@ -370,6 +375,8 @@ impl Leader {
         let lease = self.lease.as_deref().unwrap_or(SHARED_LEASE);
         let epoch = leading.term.epoch;
         tracing::info!(epoch, lease, "term is ending; stopping its ticks");
+        let is_stopping = matches!(cause, EndCause::Stopped);
+        (leading.tasks.is_stopping).store(is_stopping, Ordering::Relaxed);
         leading.tasks.soft.cancel();
         if mutant(Mutant::ReleasesEarly) {
             self.election.keeper.release(&leading.term).await;

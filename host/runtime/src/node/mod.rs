@@ -1,6 +1,7 @@
 //! A running node: elections, terms, heartbeats and status.
 
 mod archive_health;
+mod archive_monitor;
 mod backlog_monitor;
 mod context;
 mod election;
@@ -10,6 +11,7 @@ mod lease_state;
 mod named_leases;
 pub(crate) mod observer;
 mod pass;
+mod row_name;
 pub(crate) mod runtime;
 mod status;
 mod store_health;

@@ -185,3 +185,9 @@ pub fn own_heartbeat(observer: &Observer) -> Heartbeat {
 pub fn archive_health(observer: &Observer, status: &Status) -> Option<ArchiveHealth> {
     super::archive_health::of(&observer.context, status)
 }
+
+/// Whether leaked parts are due, but a term of this node cannot delete them.
+pub fn are_parts_blocked(observer: &Observer) -> bool {
+    let leases = &observer.context.leases;
+    leases.find_in_terms(|term| term.parts.blocked()).is_some()
+}

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use crate::backend::{BackendError, Live};
 use crate::capability::Capabilities;
 use crate::control::lease_history::{add_problems, record};
-use crate::control::requested::queue::waiting_runs;
+use crate::control::requested::queue::runnable_runs;
 use crate::guard::update_parked;
 use crate::model::error::RuntimeError;
 use crate::model::reclaimed::{Reclaimed, WithReclaimed};
@@ -19,7 +19,7 @@ use crate::model::report::{Outcome, PassTotals};
 use crate::node::context::NodeContext;
 use crate::node::election::Election;
 use crate::node::lease_state::{PICOMQ_HOLDER_HINT, frozen_message};
-use crate::scheduler::{LeaderIdentity, RunRecorder, drain, left_over, serve_requests};
+use crate::scheduler::{Leader, LeaderIdentity, Pass, left_over};
 
 /// Acquire the lease, drain, release.
 pub(crate) async fn run(
@@ -31,6 +31,7 @@ pub(crate) async fn run(
     if let Some(reason) = context.deps.log.write_obstacle() {
         return Err(RuntimeError::Unavailable { reason });
     }
+    check_selection(context)?;
     // A pass that cannot use the store must not displace PicoMQ.
     if election.keeper.options().take_over
         && let Some(reason) = crate::guard::store::verify_objects(
@@ -65,6 +66,9 @@ pub(crate) async fn run(
     let new_record = || record(None, node, &term.holder, term.epoch, clock.unix());
     context.leases.history.enqueue(new_record());
     let outcome = lead(context, &held.capabilities, &held.term, stop).await;
+    if let Err(BackendError::Unavailable(reason)) = held.capabilities.guards.record_fork().await {
+        tracing::warn!(%reason, "failed to note the fork in the database");
+    }
     let reclaimed = held.capabilities.guards.ledger.take_report();
     election.update_reservation(context);
     held.end(keeper).await;
@@ -79,6 +83,25 @@ pub(crate) async fn run(
     context.leases.history.enqueue(end);
     context.leases.history.write(&context.deps.log, clock).await;
     outcome.map(|report| WithReclaimed { report, reclaimed })
+}
+
+/// Fails if the pass is limited to a plugin that it would not run.
+fn check_selection(context: &NodeContext) -> Result<(), RuntimeError> {
+    let only = &context.deps.services.only_plugins;
+    let set = context.plugins.for_single_pass(only);
+    let runs = |name: &String| set.plugins.get(name).is_some_and(|it| it.settings.enabled);
+    match only.iter().find(|name| !runs(name)) {
+        None => Ok(()),
+        Some(name) => Err(RuntimeError::Option {
+            option: "only",
+            reason: format!(
+                "a single pass cannot run `{}`: it is unknown, disabled or stopped, lacks a grant, or \
+                 has a named lease. See `aedile plugin list`; an optional built-in plugin also \
+                 needs --enable",
+                name.escape_debug()
+            ),
+        }),
+    }
 }
 
 /// An acquired term and its capabilities.
@@ -183,18 +206,20 @@ async fn lead(
     stop: &CancellationToken,
 ) -> Result<Outcome, RuntimeError> {
     let guards = &capabilities.guards;
-    let set = context.plugins.for_single_pass();
+    let only = &context.deps.services.only_plugins;
+    let set = context.plugins.for_single_pass(only);
     let all = context.plugins.set.borrow().clone();
     for (name, loaded) in &all.plugins {
         if let Some(lease) = loaded.settings.lease.as_ref()
             && loaded.settings.enabled
+            && only.is_empty()
         {
             tracing::info!(
                 plugin = name,
                 lease,
                 "skipping plugin: a single pass does not acquire named leases"
             );
-            if let requests @ 1.. = waiting_runs(&context.deps.log.view().state, name) {
+            if let requests @ 1.. = runnable_runs(&context.deps.log.view().state, name) {
                 let text = "requested runs wait for a node that holds the plugin's lease";
                 tracing::warn!(plugin = name, lease, requests, "{text}");
             }
@@ -217,7 +242,7 @@ async fn lead(
     };
     if let Err(error) = update_parked(guards)
         .await
-        .and(guards.refresh_retention().await)
+        .and(guards.refresh_retention(0).await)
     {
         match error {
             BackendError::LeaseLost if stop.is_cancelled() => return Err(RuntimeError::Stopped),
@@ -227,11 +252,6 @@ async fn lead(
             }
         }
     }
-    let recorder = || {
-        let log = context.deps.log.clone();
-        let clock = context.deps.clock.clone();
-        RunRecorder::new(log, clock, identity.clone(), context.plugins.health.clone())
-    };
     let interrupted = |_| {
         if stop.is_cancelled() {
             RuntimeError::Stopped
@@ -239,54 +259,44 @@ async fn lead(
             RuntimeError::LeaseLost
         }
     };
-    let served = Box::pin(serve_requests(
-        capabilities,
-        &set,
-        &identity,
-        control,
-        recorder(),
-    ));
-    let served = served.await.map_err(interrupted)?;
-    let until = context.deps.log.view().state.next_mark_seq();
-    let mut ticks = served.ticks;
-    let mut runs = std::collections::HashMap::new();
-    let drained = drain(
-        capabilities,
-        &set,
-        &identity,
-        control,
-        async |loaded, ticked| {
-            ticks += 1;
-            runs.entry(loaded.name().to_owned())
-                .or_insert_with(recorder)
-                .note(loaded, ticked)
-                .await;
-        },
-    )
-    .await;
+    let leader = Leader {
+        capabilities: capabilities.clone(),
+        identity,
+        health: context.plugins.health.clone(),
+        lease: None,
+        stop: stop.clone(),
+    };
+    let mut pass = Pass::new(leader, &set, control);
+    Box::pin(pass.serve_requests()).await.map_err(interrupted)?;
+    // Unless every plugin runs, none is expected to handle the marks.
+    let until = if only.is_empty() {
+        context.deps.log.view().state.next_mark_seq()
+    } else {
+        0
+    };
+    let drained = Box::pin(pass.drain()).await;
     // The last tick can end normally even though its write was fenced out.
     let over = guards.backend.stop.is_cancelled() && !stop.is_cancelled();
-    let result = match drained {
-        Ok(_) if over => return Err(RuntimeError::LeaseLost),
+    match drained {
+        Ok(()) if over => return Err(RuntimeError::LeaseLost),
         drained => drained.map_err(interrupted)?,
-    };
+    }
     let counters = &guards.counters;
     let view = context.deps.log.view();
     let left = left_over(guards, &view.state, until);
     let totals = PassTotals {
         held: left.held.len() as u64,
         waiting: left.waiting,
-        ticks,
+        ticks: pass.ticks,
         deleted: counters.deleted.load(Ordering::Relaxed),
         parts: counters.parts.load(Ordering::Relaxed),
         cleaned: counters.cleaned.load(Ordering::Relaxed),
         expired: counters.expired.load(Ordering::Relaxed),
         commands: counters.commands.load(Ordering::Relaxed),
     };
-    let plugins: Vec<(String, String)> = result
+    let plugins: Vec<(String, String)> = pass
+        .failures
         .into_iter()
-        .filter_map(|result| Some((result.loaded.name().to_owned(), result.failure?)))
-        .chain(served.failures)
         .chain(
             set.problems
                 .iter()

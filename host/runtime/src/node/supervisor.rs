@@ -15,7 +15,7 @@ use crate::node::leader::{EndCause, Leader, POLL_INTERVAL};
 use crate::node::named_leases::NamedLeases;
 use crate::node::status::StatusBuilder;
 use crate::node::store_health::StoreAccess;
-use crate::node::{backlog_monitor, store_monitor};
+use crate::node::{archive_monitor, backlog_monitor, store_monitor};
 
 /// Minimum time between status updates.
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(200);
@@ -75,7 +75,9 @@ impl Supervisor {
                 &context.deps.clock,
             );
             let store = store_monitor::follow(&context, takes_over);
-            futures_util::future::join3(holds, store, backlog_monitor::follow(&context)).await
+            let archive = archive_monitor::follow(&context);
+            futures_util::future::join4(holds, store, archive, backlog_monitor::follow(&context))
+                .await
         }));
         self.context
             .plugins

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use super::Plan;
-use super::run::{DryRun, PlanParts, close, control};
+use super::run::{DryRun, PlanParts, close};
 use crate::backend::picomq::PicomqApi;
 use crate::backend::services::Services;
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
 use crate::model::settings::PluginSettings;
-use crate::scheduler::{PluginPass, tick};
+use crate::scheduler::{PluginPass, Ticker as _};
 use crate::source::{GrantSource, load};
 
 /// A module and the settings to deploy it with.
@@ -89,8 +89,8 @@ pub async fn preflight_with(
             picomq,
             ..Services::default().assuming_configured()
         };
-        let run = DryRun::begin(view, options, &services, clock, &reader, store).await?;
-        let ticked = tick(&run.capabilities, &loaded, &run.identity, control()).await;
+        let mut run = DryRun::begin(view, options, &services, clock, &reader, store).await?;
+        let ticked = run.tick(&loaded).await;
         let result = PluginPass {
             loaded,
             ticks: 1,

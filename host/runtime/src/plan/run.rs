@@ -19,8 +19,8 @@ use crate::model::entropy::Entropy;
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
 use crate::model::reclaimed::{Reclaimed, WithReclaimed};
-use crate::scheduler::{LeaderIdentity, PluginPass, drain, left_over};
-use crate::source::{DeploySource, Sources, load_timeout};
+use crate::scheduler::{LeaderIdentity, PluginPass, TickResult, Ticker, drain, left_over, tick};
+use crate::source::{DeploySource, LoadedPlugin, Sources, load_timeout};
 
 /// The adapters of a dry run, which only reads from them.
 #[derive(Debug)]
@@ -105,7 +105,7 @@ fn dry_run<'a>(
     store: Store,
 ) -> BoxFuture<'a, Result<WithReclaimed<Plan>, RuntimeError>> {
     Box::pin(async move {
-        let run = DryRun::begin(
+        let mut run = DryRun::begin(
             view,
             options,
             services,
@@ -125,16 +125,10 @@ fn dry_run<'a>(
         // A live pass on this node would skip these too.
         let stops = stop_file::read(options.stop_file.as_deref());
         set.plugins.retain(|name, _| !stops.stops(name));
-        let result = drain(
-            &run.capabilities,
-            &set,
-            &run.identity,
-            control,
-            async |_, _| {},
-        )
-        .await
-        .map_err(|_| RuntimeError::LeaseLost)?;
         let guards = run.capabilities.guards.clone();
+        let result = drain(&guards, &set, &mut run)
+            .await
+            .map_err(|_| RuntimeError::LeaseLost)?;
         let mut report = run.end(&result);
         report.problems = set.problems;
         // The ledger of a dry run has only the removals that need no mark.
@@ -151,7 +145,7 @@ fn dry_run<'a>(
 }
 
 /// A dry run needs no lease, so only resource limits interrupt its ticks.
-pub(super) fn control() -> Control {
+fn control() -> Control {
     Control {
         authority: Arc::new(|| true),
         stop: CancellationToken::new(),
@@ -160,12 +154,25 @@ pub(super) fn control() -> Control {
 
 /// A dry run on the current state.
 pub(super) struct DryRun {
-    pub(super) capabilities: Arc<Capabilities<Dry>>,
-    pub(super) identity: LeaderIdentity,
+    capabilities: Arc<Capabilities<Dry>>,
+    identity: LeaderIdentity,
     index: u64,
     now: i64,
     /// The next mark sequence number at the start.
     until: u64,
+}
+
+impl Ticker for DryRun {
+    async fn tick(&mut self, loaded: &LoadedPlugin) -> TickResult {
+        tick(
+            &self.capabilities,
+            loaded,
+            &self.identity,
+            control(),
+            |_| {},
+        )
+        .await
+    }
 }
 
 impl DryRun {

@@ -11,6 +11,7 @@ use crate::host::log_buffer::LogBuffer;
 use crate::host::notes::TickRecorder;
 use crate::model::activity::{Activity, Running};
 use crate::model::lock;
+use crate::model::trigger::RunTrigger;
 
 /// A shorter run is not reported, so that ordinary ticks cause no heartbeats.
 const REPORTED_AFTER: Duration = Duration::from_secs(1);
@@ -115,13 +116,19 @@ pub(super) struct RunTracker {
 
 impl RunTracker {
     /// Begins a run, or continues the current one.
-    pub(super) fn tick_began(&self, version: &str, recorder: &Arc<TickRecorder>) {
+    pub(super) fn tick_began(
+        &self,
+        version: &str,
+        trigger: RunTrigger,
+        recorder: &Arc<TickRecorder>,
+    ) {
         recorder.publish_to(self.entry.log.clone());
         let mut run = lock(&self.entry.run);
         let run = run.get_or_insert_with(|| Run {
             began: self.clock.boot(),
             progress: Running {
                 started: self.clock.unix().0,
+                trigger: Some(trigger.as_str().to_owned()),
                 ..self.blank.clone()
             },
             lines_seen: self.entry.log.end().lines,
@@ -134,7 +141,7 @@ impl RunTracker {
 
     pub(super) fn tick_ended(&self, ticked: &TickResult) {
         let mut run = lock(&self.entry.run);
-        run.take_if(|_| !ticked.is_under_way());
+        run.take_if(|_| !ticked.status().is_under_way());
         let Some(run) = &mut *run else { return };
         run.current = None;
         run.progress.done = run.progress.done.saturating_add(ticked.done);

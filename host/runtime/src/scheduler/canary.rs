@@ -1,6 +1,6 @@
 //! Canary ticks: compares dry runs of a new revision and the current one.
 //!
-//! Both use the same view, time and seed, and run before the current version's live tick.
+//! Both use the same view, time, seed and input, and run before the current version's live tick.
 //! Any difference is therefore caused by the revision. Nothing that the canary does is
 //! applied.
 
@@ -8,17 +8,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_clock::UnixMillis;
+use aedile_clock::{Mutant, UnixMillis, mutant};
 use aedile_engine::Control;
 use aedile_log::View;
 use aedile_state::Command;
 
-use super::tick::tick_seeded;
-use super::{LeaderIdentity, PluginHealthRegistry};
+use super::{LeaderIdentity, PluginHealthRegistry, tick_on};
 use crate::backend::{Backend as _, BackendError, Dry, Effects, Live, RecordsSeen, fingerprint};
 use crate::capability::Capabilities;
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy};
-use crate::model::plan::NOT_EXERCISED;
+use crate::model::plan::{INPUT_NOT_EXERCISED, NOT_EXERCISED};
 use crate::model::schedule::Failure;
 use crate::source::{Canary, LoadedPlugin};
 
@@ -43,6 +42,10 @@ pub(crate) struct Progress {
     obstacle: Option<String>,
     /// What its ticks have read, if it reads records.
     records: Option<RecordsSeen>,
+    /// Whether it reads an input, and no tick that counts has had one.
+    lacks_input: bool,
+    /// The input with which only the canary asked for a retry.
+    retried_input: Option<String>,
 }
 
 /// The result of one canary tick.
@@ -81,6 +84,7 @@ impl Progress {
             *self = Self {
                 revision,
                 of: canary.map_or(0, |canary| canary.ticks),
+                lacks_input: canary.is_some_and(|it| it.loaded.manifest().requests("run.input")),
                 ..Self::default()
             };
         }
@@ -162,6 +166,11 @@ impl Progress {
             }) => format!("{ticks} ({NOT_EXERCISED}{reason})"),
             Some(RecordsSeen { count: 0, .. }) => format!("{ticks} ({NOT_EXERCISED}it read none)"),
             Some(RecordsSeen { count, .. }) => format!("{ticks} (records read: {count})"),
+        };
+        let ticks = if self.lacks_input {
+            format!("{ticks} ({INPUT_NOT_EXERCISED})")
+        } else {
+            ticks
         };
         let summary = match (&self.last, self.differing) {
             (Some(last), differing) => {
@@ -257,7 +266,7 @@ fn text(value: &[u8]) -> String {
 pub(crate) async fn step(
     capabilities: &Arc<Capabilities<Live>>,
     loaded: &LoadedPlugin,
-    canary: &Canary,
+    (canary, input): (&Canary, Option<String>),
     identity: &LeaderIdentity,
     control: impl Fn() -> Control,
     health: &PluginHealthRegistry,
@@ -279,10 +288,13 @@ pub(crate) async fn step(
         }
     };
     let seed = crate::model::entropy::tick_seed(loaded.plugin.digest(), view.index);
+    let retried_input = health.canary(loaded.name(), |progress| progress.retried_input.take());
+    let input = input.or(retried_input.flatten());
     let plan = async |loaded: &LoadedPlugin| {
         let scratch = scratch(capabilities, &view, now);
         let pinned = (scratch.guards.backend.latest(), seed);
-        let ticked = tick_seeded(&scratch, loaded, identity, control(), pinned, |host| {
+        let ticked = tick_on(&scratch, loaded, identity, control(), pinned, |mut host| {
+            host.input = input.clone().filter(|_| !mutant(Mutant::CanaryLacksInput));
             Box::new(host)
         })
         .await;
@@ -306,12 +318,21 @@ pub(crate) async fn step(
     }
     match failure {
         Some(Failure::Reject | Failure::Fault) => {
+            // An input that both versions fail says nothing about the canary.
+            if input.is_some()
+                && let Some(Failure::Reject | Failure::Fault) = plan(loaded).await.0.end.failure
+            {
+                return Step::Continue { difference: None };
+            }
             return update(&|progress| progress.failed(text.clone()));
         }
         Some(Failure::Retry(after)) => {
             let alone = !loaded.canary_only && plan(loaded).await.0.end.failure.is_none();
             if alone {
-                return update(&|progress| progress.retried(text, after));
+                return update(&|progress| {
+                    progress.retried_input.clone_from(&input);
+                    progress.retried(text, after)
+                });
             }
             return update(&|progress| progress.postponed(text, after));
         }
@@ -328,6 +349,7 @@ pub(crate) async fn step(
         if canary.loaded.manifest().requests("records.read") {
             progress.saw(&records);
         }
+        progress.lacks_input &= input.is_none();
         progress.compared(difference.clone())
     })
 }

@@ -61,6 +61,24 @@ fn recorded_schedule<'a>(state: &'a State, name: &str) -> Option<&'a [u8]> {
     state.kv_get(&format!("{SCHEDULE_PREFIX}{name}"))
 }
 
+fn parse_time(value: &[u8]) -> Option<i64> {
+    std::str::from_utf8(value).ok()?.parse().ok()
+}
+
+/// The keys of the plugin's records that cannot be read.
+pub(super) fn damaged_keys(state: &State, name: &str) -> Vec<String> {
+    let mut keys = Vec::new();
+    let done = format!("{DONE_PREFIX}{name}");
+    if (state.kv_get(&done)).is_some_and(|value| parse_time(value).is_none()) {
+        keys.push(done);
+    }
+    let is_damaged = |text: &[u8]| !text.is_empty() && !text.starts_with(b"cron ");
+    if recorded_schedule(state, name).is_some_and(is_damaged) {
+        keys.push(format!("{SCHEDULE_PREFIX}{name}"));
+    }
+    keys
+}
+
 /// Whether the recorded time belongs to another schedule.
 pub(crate) fn has_changed(state: &State, loaded: &LoadedPlugin) -> bool {
     recorded_schedule(state, loaded.name())
@@ -77,7 +95,7 @@ pub(crate) fn done(state: &State, loaded: &LoadedPlugin, now: UnixMillis) -> Opt
     } else {
         state.kv_get(&format!("{DONE_PREFIX}{name}"))
     };
-    let noted = stored.and_then(|value| std::str::from_utf8(value).ok()?.parse().ok());
+    let noted = stored.and_then(parse_time);
     let numbers = (1..=loaded.revision.unwrap_or(0)).rev();
     let mut records =
         numbers.map_while(|number| Some(control::revision(state, name, number)?.ok()?.record));
@@ -91,7 +109,9 @@ pub(crate) fn done(state: &State, loaded: &LoadedPlugin, now: UnixMillis) -> Opt
                     && it.action != Action::Remove
                     && it.schedule.cron == newest.schedule.cron
             };
+            // A canary's schedule is not in force.
             records
+                .filter(|it| it.canary == 0 || !it.enabled)
                 .take_while(keeps_it)
                 .last()
                 .map_or(newest.at_ms, |oldest| oldest.at_ms)

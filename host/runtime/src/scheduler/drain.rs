@@ -3,14 +3,14 @@
 
 use std::sync::Arc;
 
-use aedile_engine::Control;
 use aedile_state::State;
 
-use super::{LeaderIdentity, TickResult, audit, tick};
+use super::status::{TickStatus, Work};
+use super::{TickResult, audit};
 use crate::backend::{Backend, BackendError};
-use crate::capability::Capabilities;
 use crate::guard::{DeferReason, Guards};
 use crate::model::report::{LeftObject, left};
+use crate::model::timetable::Timetable;
 use crate::source::{LoadedPlugin, PluginSet};
 
 /// A pass gives up on a plugin after this many ticks.
@@ -33,20 +33,39 @@ pub(crate) struct PluginPass {
     pub(crate) failure: Option<String>,
 }
 
-/// Tick every plugin until nothing is left to do.
+/// Runs the ticks of a pass, live or dry.
+pub(crate) trait Ticker {
+    fn tick(&mut self, loaded: &LoadedPlugin) -> impl Future<Output = TickResult> + Send;
+}
+
+/// Whether a pass ticks the plugin, whatever its schedule.
+fn takes_part(loaded: &LoadedPlugin) -> bool {
+    // A canary without a live version does not tick.
+    if !loaded.settings.enabled || loaded.canary_only {
+        return false;
+    }
+    // Without its input, such a plugin may act on everything.
+    let needs_request =
+        matches!(loaded.timetable, Timetable::OnDemand) && loaded.manifest().requests("run.input");
+    if needs_request {
+        tracing::info!(
+            plugin = loaded.name(),
+            "skipping plugin: it is on demand and reads an input, so it runs only for a request"
+        );
+    }
+    !needs_request
+}
+
+/// Ticks every plugin until nothing is left to do.
 pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
-    capabilities: &Arc<Capabilities<B>>,
+    guards: &Guards<B>,
     set: &PluginSet,
-    identity: &LeaderIdentity,
-    control: impl Fn() -> Control,
-    mut after: impl AsyncFnMut(&LoadedPlugin, &TickResult),
+    ticker: &mut impl Ticker,
 ) -> Result<Vec<PluginPass>, BackendError> {
-    let guards = &capabilities.guards;
     let mut all: Vec<PluginPass> = set
         .plugins
         .values()
-        // A canary without a live version does not tick.
-        .filter(|loaded| loaded.settings.enabled && !loaded.canary_only)
+        .filter(|loaded| takes_part(loaded))
         .map(|loaded| PluginPass {
             loaded: loaded.clone(),
             ticks: 0,
@@ -69,32 +88,27 @@ pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
         {
             loop {
                 guards.authority()?;
-                let ticked = tick(capabilities, &result.loaded, identity, control()).await;
+                let ticked = ticker.tick(&result.loaded).await;
                 result.ticks += 1;
                 effects += ticked.effects;
                 *damage = audit::damage(&result.loaded, &ticked);
-                after(&result.loaded, &ticked).await;
-                if ticked.end.lost {
-                    return Err(BackendError::LeaseLost);
-                }
-                if ticked.end.failure.is_some() {
-                    result.failure = Some(ticked.end.text.clone());
-                } else if ticked.should_continue()
-                    || ticked.is_under_way() && !guards.backend.is_dry_run()
-                {
-                    let most = if ticked.should_continue() {
-                        MAX_TICKS
-                    } else {
+                let most = match ticked.status() {
+                    TickStatus::More(Work::Seen) => MAX_TICKS,
+                    TickStatus::More(Work::Reported) if !guards.backend.is_dry_run() => {
                         MAX_UNSEEN_TICKS
-                    };
-                    if result.ticks < most {
-                        continue;
                     }
-                    result.failure = Some(format!(
-                        "the plugin still reports more work after {most} ticks"
-                    ));
+                    TickStatus::Finished | TickStatus::More(_) => break,
+                    TickStatus::Interrupted => return Err(BackendError::LeaseLost),
+                    TickStatus::Retry(_) | TickStatus::Failed | TickStatus::NotStarted => {
+                        result.failure = Some(ticked.end.text);
+                        break;
+                    }
+                };
+                if result.ticks >= most {
+                    let reason = format!("the plugin still reports more work after {most} ticks");
+                    result.failure = Some(reason);
+                    break;
                 }
-                break;
             }
         }
         if effects == 0 {

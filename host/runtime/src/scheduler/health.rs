@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use aedile_clock::{BootInstant, SharedClock, watch};
+use aedile_clock::{BootInstant, Mutant, SharedClock, mutant, watch};
 use aedile_log::RunRecord;
 
 use super::TickResult;
 use super::activity::Activities;
+use super::backoff::Backoff;
 use super::canary::Progress;
 use super::custom_metrics::CustomMetrics;
 use super::metrics;
@@ -17,31 +18,27 @@ use crate::control::stop_file::StopList;
 use crate::model::entropy::Entropy;
 use crate::model::lock;
 use crate::model::schedule::{CircuitBreaker, FailurePolicy};
+use crate::model::settings::PluginSettings;
 use crate::model::status::{LastTick, PluginState, PluginStatus, WantedState};
+use crate::model::timetable::Timetable;
+use crate::model::trigger::RunTrigger;
 use crate::source::{LoadedPlugin, PluginSet};
 
 /// Runs kept in memory.
 const MAX_RUNS: usize = 200;
-
-/// Keeps a plugin that always reports more work from ticking in a busy loop. It doubles while the
-/// plugin reports none as done.
-const CONTINUATION_PAUSE: Duration = Duration::from_millis(100);
-const MAX_PAUSE_DOUBLINGS: u32 = 9;
 
 /// Retries in a row after which a plugin is reported as making no progress.
 const RETRIES_BEFORE_WARNING: u32 = 5;
 
 #[derive(Debug, Default)]
 struct Entry {
-    /// The module and configuration that `breaker` applies to.
+    /// The module and settings that `breaker` applies to.
     digest: String,
-    config: String,
+    settings: PluginSettings,
     breaker: CircuitBreaker,
-    /// End of the current backoff, which carries over to the next term.
-    not_before: Option<BootInstant>,
-    next: Option<i64>,
-    /// The ticks in a row that asked for another without reporting any work.
-    stalls: u32,
+    backoff: Option<Backoff>,
+    /// When the next scheduled tick is expected, by the boot clock and in Unix milliseconds.
+    next: Option<(BootInstant, i64)>,
     /// The version whose tick is in progress.
     running: Option<Arc<LoadedPlugin>>,
     last: Option<LastTick>,
@@ -106,29 +103,15 @@ impl PluginHealthRegistry {
             .send_modify(|count| *count = count.wrapping_add(1));
     }
 
-    /// Registers the current plugins. A new module, configuration or revision resets the
-    /// failure count.
+    /// Registers the current plugins. A new module, setting or revision may be the fix, so it
+    /// resets the failure count and ends the backoff.
     pub(crate) fn install(&self, set: &PluginSet) {
         let mut entries = self.entries();
-        entries.retain(|name, _| set.plugins.contains_key(name));
+        entries.retain(|name, entry| set.plugins.contains_key(name) || entry.running.is_some());
         for (name, loaded) in &set.plugins {
             let entry = entries.entry(name.clone()).or_default();
-            let digest = loaded.plugin.digest();
-            if entry.digest != digest || entry.config != loaded.config {
-                if entry.digest != digest {
-                    entry.loads += 1;
-                    entry.metrics = CustomMetrics::default();
-                }
-                digest.clone_into(&mut entry.digest);
-                entry.config.clone_from(&loaded.config);
-                entry.breaker = CircuitBreaker::default();
-                entry.not_before = None;
-            }
-            if entry.revision != loaded.revision {
-                entry.revision = loaded.revision;
-                entry.probation = Probation::default();
-                entry.breaker = CircuitBreaker::default();
-                entry.not_before = None;
+            if !entry.describes(loaded) {
+                entry.replace(loaded);
             }
             entry.canary.track(loaded.canary.as_deref());
         }
@@ -136,103 +119,82 @@ impl PluginHealthRegistry {
         self.notify_changed();
     }
 
-    /// The end of the plugin's backoff, if it has one.
-    pub(crate) fn not_before(&self, name: &str) -> Option<BootInstant> {
-        self.entries().get(name).and_then(|entry| entry.not_before)
+    /// The plugin's backoff, if its last scheduled tick failed.
+    pub(super) fn backoff(&self, name: &str) -> Option<Backoff> {
+        self.entries().get(name)?.backoff
+    }
+
+    pub(super) fn change_backoff(&self, name: &str, change: impl FnOnce(&mut Backoff)) {
+        let mut entries = self.entries();
+        if let Some(backoff) = entries
+            .get_mut(name)
+            .and_then(|entry| entry.backoff.as_mut())
+        {
+            change(backoff);
+        }
+    }
+
+    /// Ends the plugin's backoff, because the cause of its failure may be gone.
+    pub(super) fn end_backoff(&self, name: &str) {
+        if let Some(entry) = self.entries().get_mut(name) {
+            entry.backoff = None;
+        }
     }
 
     pub(crate) fn began(&self, loaded: &Arc<LoadedPlugin>) {
         if let Some(entry) = self.entries().get_mut(loaded.name()) {
             entry.running = Some(loaded.clone());
-            entry.next = None;
         }
         self.notify_changed();
     }
 
-    /// Records a finished tick and returns the delay before the next. `None` if a cron
-    /// schedule or a run request determines the next tick.
-    pub(crate) fn ended(
-        &self,
-        loaded: &LoadedPlugin,
-        ticked: &TickResult,
-        entropy: &Entropy,
-    ) -> Option<Duration> {
+    /// Records a finished tick. Only the failure of a scheduled one causes a backoff.
+    pub(crate) fn ended(&self, loaded: &LoadedPlugin, ticked: &TickResult, entropy: &Entropy) {
         metrics::tick(loaded, ticked);
         let mut entries = self.entries();
         let entry = entries.entry(loaded.name().to_owned()).or_default();
-        entry.running = None;
-        entry.ticks += 1;
-        entry.cpu += ticked.usage.cpu;
-        entry.last = Some(LastTick {
-            started: ticked.started.0,
-            took_ms: u64::try_from(ticked.took.as_millis()).unwrap_or(u64::MAX),
-            outcome: ticked.end.outcome.to_owned(),
-            summary: ticked.end.text.clone(),
-            cpu_ms: u64::try_from(ticked.usage.cpu.as_millis()).unwrap_or(u64::MAX),
-            peak_memory: ticked.peak_memory as u64,
-        });
-        // The last tick of a replaced version must not bring its series back.
-        if entry.digest == loaded.plugin.digest() {
-            entry.metrics.record(ticked);
-        }
-        entry.failed += u64::from(ticked.end.failure.is_some());
+        entry.count(loaded, ticked);
         let before = entry.breaker.clone();
-        let wait = match ticked.end.failure {
-            // A newer version was installed during this tick. Do not charge it.
-            _ if entry.revision != loaded.revision
-                || entry.digest != loaded.plugin.digest()
-                || entry.config != loaded.config =>
-            {
-                Some(Duration::ZERO)
-            }
-            None => {
-                if !ticked.end.lost {
+        // A newer version may have been installed during this tick.
+        if entry.describes(loaded) && shows_health(loaded, ticked) {
+            match ticked.end.failure {
+                None => {
                     entry.breaker.succeeded();
+                    entry.backoff = None;
                 }
-                entry.not_before = None;
-                let stalled = ticked.continues() && !ticked.is_under_way();
-                entry.stalls = if stalled {
-                    entry.stalls.saturating_add(1)
-                } else {
-                    0
-                };
-                if entry.stalls == MAX_PAUSE_DOUBLINGS {
-                    let plugin = loaded.name();
-                    tracing::warn!(plugin, "plugin keeps reporting more work but does none");
-                }
-                if ticked.should_continue() {
-                    Some(Duration::ZERO)
-                } else if ticked.continues() {
-                    let pause = CONTINUATION_PAUSE * (1 << entry.stalls.min(MAX_PAUSE_DOUBLINGS));
-                    let scheduled = loaded.timetable.wait(ticked.took, entropy);
-                    Some(scheduled.map_or(pause, |scheduled| scheduled.min(pause)))
-                } else {
-                    loaded.timetable.wait(ticked.took, entropy)
+                Some(failure) => {
+                    let text = ticked.end.text.clone();
+                    let wait = entry.breaker.failed(failure, text, &self.policy, entropy);
+                    if ticked.trigger == Some(RunTrigger::Schedule) {
+                        entry.backoff = Some(Backoff {
+                            until: self.clock.boot() + wait,
+                            stored_state: None,
+                        });
+                    }
                 }
             }
-            Some(_) if ticked.rejects_input() => loaded.timetable.wait(ticked.took, entropy),
-            Some(failure) => {
-                let text = ticked.end.text.clone();
-                let wait = entry.breaker.failed(failure, text, &self.policy, entropy);
-                entry.not_before = Some(self.clock.boot() + wait);
-                Some(wait)
-            }
-        };
+        }
         let after = entry.breaker.clone();
         drop(entries);
         log_transition(loaded, &before, &after);
-        self.due_in(loaded.name(), wait);
-        wait
+        self.notify_changed();
     }
 
-    /// Sets the time until the next tick, for the status.
-    pub(crate) fn due_in(&self, name: &str, wait: Option<Duration>) {
-        if let Some(entry) = self.entries().get_mut(name) {
-            entry.next = wait.map(|wait| {
-                let wait = i64::try_from(wait.as_millis()).unwrap_or(i64::MAX);
-                self.clock.unix().0.saturating_add(wait)
-            });
+    /// Sets when the next scheduled tick is expected, for the status.
+    pub(super) fn set_next_run(&self, name: &str, time: Option<BootInstant>) {
+        let mut entries = self.entries();
+        let Some(entry) = entries.get_mut(name) else {
+            return;
+        };
+        if entry.next.map(|(known, _)| known) == time {
+            return;
         }
+        entry.next = time.map(|time| {
+            let wait = i64::try_from(time.since(self.clock.boot()).as_millis());
+            let unix = self.clock.unix().0.saturating_add(wait.unwrap_or(i64::MAX));
+            (time, unix)
+        });
+        drop(entries);
         self.notify_changed();
     }
 
@@ -248,17 +210,14 @@ impl PluginHealthRegistry {
         }
     }
 
-    /// Shortens the backoff to `wait` if more failures, up to `after`, would roll the
-    /// revision back. Returns whether it did.
-    pub(crate) fn shorten_backoff(&self, name: &str, wait: Duration, after: u32) -> bool {
-        match self.entries().get_mut(name) {
-            Some(entry) if entry.probation.is_open(after) => {
-                entry.not_before = entry.not_before.min(Some(self.clock.boot() + wait));
-            }
-            _ => return false,
+    /// Shortens the backoff to `wait` if more failures, up to `after`, would roll the revision back.
+    pub(super) fn shorten_backoff(&self, name: &str, wait: Duration, after: u32) {
+        if let Some(entry) = self.entries().get_mut(name)
+            && entry.probation.is_open(after)
+            && let Some(backoff) = &mut entry.backoff
+        {
+            backoff.until = backoff.until.min(self.clock.boot() + wait);
         }
-        self.due_in(name, Some(wait));
-        true
     }
 
     /// Updates the plugin's canary progress.
@@ -311,19 +270,24 @@ impl PluginHealthRegistry {
         stops: &StopList,
     ) -> Vec<PluginStatus> {
         let entries = self.entries();
+        let mut plugins: BTreeMap<&String, &Arc<LoadedPlugin>> = set.plugins.iter().collect();
+        // A running tick keeps the version that it started with, even if that has left the set.
+        let running = entries
+            .iter()
+            .filter_map(|(name, entry)| Some((name, entry.running.as_ref()?)));
+        plugins.extend(running.filter(|_| !mutant(Mutant::IgnoresForbiddenTick)));
         let absent = set
             .deployed
             .keys()
-            .filter(|name| !set.plugins.contains_key(*name))
+            .filter(|name| !plugins.contains_key(name))
             .map(|name| PluginStatus {
                 name: name.clone(),
                 state: PluginState::Absent,
                 ..PluginStatus::default()
             });
-        let mut all: Vec<PluginStatus> = set
-            .plugins
+        let mut all: Vec<PluginStatus> = plugins
             .iter()
-            .map(|(name, loaded)| {
+            .map(|(&name, &loaded)| {
                 let empty = Entry::default();
                 let entry = entries.get(name).unwrap_or(&empty);
                 if loaded.canary_only {
@@ -336,8 +300,6 @@ impl PluginHealthRegistry {
                     };
                 }
                 let leads = led.contains(&loaded.settings.lease);
-                // A running tick keeps the version that it started with.
-                let loaded = entry.running.as_ref().unwrap_or(loaded);
                 PluginStatus {
                     name: name.clone(),
                     version: loaded.manifest().version.to_string(),
@@ -351,7 +313,7 @@ impl PluginHealthRegistry {
                     limits: (&loaded.settings.limits).into(),
                     state: entry.state(loaded, leads, stops),
                     last: entry.last.clone(),
-                    next: if leads { entry.next } else { None },
+                    next: entry.next.filter(|_| leads).map(|(_, unix)| unix),
                     ticks: entry.ticks,
                     failed: entry.failed,
                     cpu_ms: u64::try_from(entry.cpu.as_millis()).unwrap_or(u64::MAX),
@@ -380,9 +342,13 @@ impl PluginHealthRegistry {
                 (*done, *differing, *last) = entry.canary.counts();
                 plugin.error = entry.canary.obstacle().or(plugin.error.take());
             }
-            let other = plugin.revision != Some(wanted.number);
-            if wanted.state == WantedState::Running && plugin.state == PluginState::Running && other
-            {
+            let next = set.plugins.get(&plugin.name);
+            let is_replaced = |running: &&Arc<LoadedPlugin>| {
+                next.is_none_or(|next| {
+                    next.revision != running.revision || next.settings != running.settings
+                })
+            };
+            if plugins.get(&plugin.name).is_some_and(is_replaced) {
                 wanted.state = WantedState::Swapping;
             }
             plugin.wanted = Some(wanted);
@@ -392,7 +358,58 @@ impl PluginHealthRegistry {
     }
 }
 
+/// Whether a tick counts towards the plugin's circuit breaker. What becomes of an input says nothing
+/// about a schedule, and its rejection is no fault at all.
+fn shows_health(loaded: &LoadedPlugin, ticked: &TickResult) -> bool {
+    let has_schedule = !matches!(loaded.timetable, Timetable::OnDemand);
+    let is_about_input = ticked.rejects_input() || (ticked.had_input && has_schedule);
+    !ticked.end.lost && !is_about_input
+}
+
 impl Entry {
+    fn describes(&self, loaded: &LoadedPlugin) -> bool {
+        self.revision == loaded.revision
+            && self.digest == loaded.plugin.digest()
+            && self.settings == loaded.settings
+    }
+
+    fn replace(&mut self, loaded: &LoadedPlugin) {
+        let digest = loaded.plugin.digest();
+        if self.digest != digest {
+            self.loads += 1;
+            self.metrics = CustomMetrics::default();
+            digest.clone_into(&mut self.digest);
+        }
+        if self.revision != loaded.revision {
+            self.revision = loaded.revision;
+            self.probation = Probation::default();
+        }
+        self.settings.clone_from(&loaded.settings);
+        self.breaker = CircuitBreaker::default();
+        self.backoff = None;
+        self.next = None;
+    }
+
+    /// Adds a finished tick to the statistics.
+    fn count(&mut self, loaded: &LoadedPlugin, ticked: &TickResult) {
+        self.running = None;
+        self.ticks += 1;
+        self.failed += u64::from(ticked.end.failure.is_some());
+        self.cpu += ticked.usage.cpu;
+        self.last = Some(LastTick {
+            started: ticked.started.0,
+            took_ms: u64::try_from(ticked.took.as_millis()).unwrap_or(u64::MAX),
+            outcome: ticked.end.outcome.to_owned(),
+            summary: ticked.end.text.clone(),
+            cpu_ms: u64::try_from(ticked.usage.cpu.as_millis()).unwrap_or(u64::MAX),
+            peak_memory: ticked.peak_memory as u64,
+        });
+        // The last tick of a replaced version must not bring its series back.
+        if self.digest == loaded.plugin.digest() {
+            self.metrics.record(ticked);
+        }
+    }
+
     fn state(&self, loaded: &LoadedPlugin, leads: bool, stops: &StopList) -> PluginState {
         if !loaded.settings.enabled {
             PluginState::Disabled

@@ -11,6 +11,7 @@ use crate::control::stop_file::StopList;
 use crate::model::entropy::Entropy;
 use crate::model::schedule::{Failure, FailurePolicy};
 use crate::model::status::PluginState;
+use crate::model::trigger::RunTrigger;
 use crate::source::{LoadedPlugin, PluginSet};
 use crate::tests::cluster::kv_ttl;
 
@@ -64,14 +65,15 @@ async fn a_superseded_success_does_not_count_for_the_next_revision() {
 #[tokio::test]
 async fn a_superseded_failure_does_not_count_against_the_next_revision() {
     let (health, [one, two]) = overtaken().await;
-    let bad = TickResult::for_test("why", Some(Failure::Fault), false);
+    let mut bad = TickResult::for_test("why", Some(Failure::Fault), false);
+    bad.trigger = Some(RunTrigger::Schedule);
     health.ended(&one, &bad, &entropy());
     assert_eq!(
         health.judge(&one, &bad, 1),
         Verdict::Undecided,
         "it is gone"
     );
-    assert_eq!(health.not_before(two.name()), None);
+    assert_eq!(health.backoff(two.name()), None);
     let status = health.status(&set(&two), &[None].into(), &StopList::default());
     assert_eq!(status[0].state, PluginState::Waiting, "{status:?}");
     assert_eq!(status[0].failures, 0);
@@ -81,5 +83,5 @@ async fn a_superseded_failure_does_not_count_against_the_next_revision() {
         health.judge(&two, &bad, 1),
         Verdict::Failed("why".to_owned())
     );
-    assert!(health.not_before(two.name()).is_some());
+    assert!(health.backoff(two.name()).is_some());
 }

@@ -43,9 +43,19 @@ fn version(loaded: &LoadedPlugin) -> String {
 
 /// The start of this version's last recorded tick on an interval.
 pub(super) fn read(state: &State, loaded: &LoadedPlugin) -> Option<UnixMillis> {
-    let value = state.kv_get(&format!("{PREFIX}{}", loaded.name()))?;
-    let (time, recorded) = std::str::from_utf8(value).ok()?.split_once(' ')?;
-    (recorded == version(loaded)).then_some(UnixMillis(time.parse().ok()?))
+    let (time, recorded) = parse(state.kv_get(&format!("{PREFIX}{}", loaded.name()))?)?;
+    (recorded == version(loaded)).then_some(time)
+}
+
+fn parse(value: &[u8]) -> Option<(UnixMillis, &str)> {
+    let (time, version) = std::str::from_utf8(value).ok()?.split_once(' ')?;
+    Some((UnixMillis(time.parse().ok()?), version))
+}
+
+/// The key of the plugin's record, if that cannot be read.
+pub(super) fn damaged_key(state: &State, name: &str) -> Option<String> {
+    let key = format!("{PREFIX}{name}");
+    parse(state.kv_get(&key)?).is_none().then_some(key)
 }
 
 /// Records the start of a tick on an interval.

@@ -1,7 +1,12 @@
 //! Runs plugin ticks: on their schedules during a term, or until idle in a single pass.
+//!
+//! `policy` decides when a plugin ticks on a node, and `plugin_task` carries that out. `pass` has
+//! its own order. Both tick through `runner`, which records each run and settles its requests.
 
 mod activity;
 pub(crate) mod audit;
+mod backoff;
+pub(crate) mod backups;
 mod canary;
 mod cron;
 mod custom_metrics;
@@ -11,19 +16,25 @@ mod health;
 mod health_tests;
 mod last_run;
 mod metrics;
+mod pass;
 mod plugin_task;
+pub(crate) mod policy;
 mod probation;
-mod request_pass;
+mod recorded_schedule;
 mod request_sweep;
 mod requests;
+mod revisions;
+mod rollout;
+mod runner;
 mod runs;
+pub(crate) mod status;
 mod step_down;
 mod term;
 mod tick;
 
-pub(crate) use drain::{PluginPass, drain, left_over};
+pub(crate) use drain::{PluginPass, Ticker, drain, left_over};
 pub(crate) use health::PluginHealthRegistry;
-pub(crate) use request_pass::serve_requests;
-pub(crate) use runs::RunRecorder;
+pub(crate) use pass::Pass;
+pub(crate) use runner::Leader;
 pub(crate) use term::{TermContext, run_term};
 pub(crate) use tick::{LeaderIdentity, TickResult, tick, tick_on};

@@ -1,76 +1,53 @@
-//! The task that ticks one plugin for the length of a term.
+//! The task that ticks one plugin for the length of a term. It gathers the inputs of the
+//! [`Policy`], and carries out its decisions.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_clock::{BootInstant, UnixMillis, watch};
-use aedile_engine::{Control, Grant};
+use aedile_clock::{BootInstant, Mutant, mutant, watch};
+use aedile_engine::Grant;
+use aedile_log::View;
 use tokio_util::sync::CancellationToken;
 
-use super::activity::RunTracker;
-use super::canary::{self, Step};
-use super::probation::{self, RevisionWriter, Verdict};
-use super::requests::{Admission, QueueOwner, Requests};
+use super::backoff::BackoffWatch;
+use super::backups::DecisionWatch;
+use super::policy::{
+    Due, Inputs, LoadedVersions, MAX_PAUSE_DOUBLINGS, Next, Policy, Queue, ScheduleChange, Ticked,
+    Trigger,
+};
+use super::recorded_schedule::{RecordedSchedule, warn_of_damage};
+use super::requests::is_being_replaced;
+use super::runner::Runner;
+use super::status::TickStatus;
 use super::term::GRACE;
-use super::tick::tick_with;
-use super::{RunRecorder, TermContext, TickResult, cron, last_run};
+use super::{TermContext, TickResult, rollout};
 use crate::backend::Backend as _;
-use crate::control::health::has_passed_probation;
 use crate::control::rollback::is_withdrawn;
 use crate::control::stop_file::StopList;
-use crate::model::elapsed;
-use crate::model::schedule::{Failure, Interval};
-use crate::model::timetable::{Cron, Timetable};
+use crate::model::timetable::Timetable;
+use crate::model::trigger::RunTrigger;
 use crate::model::watchdog::{STALL_LIMIT, Watched};
 use crate::source::{LoadedPlugin, PluginSet};
 
-/// Delay before retrying a failed read of the database clock or a canary tick.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Longest delay before retrying a canary tick.
-const MAX_CANARY_DELAY: Duration = Duration::from_secs(60);
-/// Longest backoff of a revision that further failures would roll back.
-const PROBATION_BACKOFF: Duration = Duration::from_secs(2);
-
-/// When the next tick is due.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Due {
-    /// At this instant.
-    At(BootInstant),
-    /// At this instant, for this cron time.
-    Slot(BootInstant, UnixMillis),
-    /// Later: recompute the wait at this instant.
-    Recheck(BootInstant),
-    /// Only on request.
-    OnRequest,
-}
-
-impl Due {
-    fn time(self) -> Option<BootInstant> {
-        match self {
-            Self::At(time) | Self::Slot(time, _) | Self::Recheck(time) => Some(time),
-            Self::OnRequest => None,
-        }
-    }
-}
-
-/// The scheduling state of one plugin.
 struct PluginTask {
     term: Arc<TermContext>,
     name: String,
-    runs: RunRecorder,
-    tracker: RunTracker,
+    /// Cancelled when the task is to end.
+    stop: CancellationToken,
+    set: watch::Receiver<Arc<PluginSet>>,
+    stops: watch::Receiver<Arc<StopList>>,
+    views: watch::Receiver<Arc<View>>,
+    runner: Runner,
+    schedule: RecordedSchedule,
+    backoff: BackoffWatch,
     /// Whether the dialect was unconfirmed in the last view.
     awaits_dialect: bool,
-    requests: Requests,
-    /// The time up to which cron runs are complete.
-    done: Option<UnixMillis>,
-    due: Due,
-    /// When the canary ticks by itself. If `None`, it ticks before each live tick.
-    canary_due: Option<BootInstant>,
+    /// Whether this node has tried the latest revision since the task began.
+    has_caught_up: bool,
 }
 
-/// Ticks one plugin until it must stop. A new version is swapped in between ticks, and
-/// ticks at once if its schedule is an interval.
+/// Ticks one plugin until it must stop. A new version is swapped in between ticks.
 pub(super) async fn run_plugin(
     term: Arc<TermContext>,
     name: String,
@@ -80,522 +57,289 @@ pub(super) async fn run_plugin(
     let watched = term
         .watchdog
         .register(format!("the task of plugin `{name}`"));
-    let ticks = tick_until_stopped(term.clone(), name, set, stop, &watched);
-    watched.run(ticks).await;
-}
-
-async fn tick_until_stopped(
-    term: Arc<TermContext>,
-    name: String,
-    mut set: watch::Receiver<Arc<PluginSet>>,
-    stop: CancellationToken,
-    watched: &Watched<'_>,
-) {
-    let log = term.guards.backend.log.clone();
-    let mut views = log.views();
-    let mut stops = term.stops.clone();
-    let mut current: Option<Arc<LoadedPlugin>> = None;
     let mut task = PluginTask {
-        runs: RunRecorder::new(
-            log,
-            term.clock.clone(),
-            term.identity.clone(),
-            term.health.clone(),
-        ),
-        due: Due::OnRequest,
-        canary_due: None,
-        done: None,
-        requests: Requests::new(QueueOwner::of(&term), name.clone()),
+        runner: Runner::new(&term.leader(), &name),
+        stops: term.stops.clone(),
+        views: term.guards.backend.log.views(),
+        schedule: RecordedSchedule::default(),
+        backoff: BackoffWatch::new(term.clone(), name.clone()),
         awaits_dialect: false,
-        tracker: term.health.activities.track(&name, &term.identity.node),
+        has_caught_up: false,
         term: term.clone(),
-        name: name.clone(),
+        name,
+        stop,
+        set,
     };
-    loop {
-        let plugins = set.borrow_and_update().clone();
-        let Some(loaded) = plugins.plugins.get(&name).cloned() else {
-            break;
-        };
-        if loaded.settings.lease != term.lease {
-            // The plugin has moved to another lease.
-            break;
-        }
-        if !loaded.settings.enabled {
-            // Disabled, and the term has not cancelled this task yet.
-            break;
-        }
-        let same = current
-            .as_ref()
-            .is_some_and(|now| Arc::ptr_eq(now, &loaded));
-        if !same {
-            if current.is_some() || loaded.canary.is_some() {
-                // Reset the health record before the new version's first tick.
-                let now = set.borrow().clone();
-                term.health.install(&now);
-            }
-            let canary = loaded
-                .canary
-                .iter()
-                .map(|canary| &canary.loaded.settings.limits);
-            let limits = canary.chain([&loaded.settings.limits]);
-            let longest = limits.map(|limits| limits.wall + limits.grace).max();
-            watched.set_limit(longest.unwrap_or_default() + STALL_LIMIT);
-            task.begin(&loaded).await;
-            current = Some(loaded.clone());
-        }
-        let stopped = stops.borrow_and_update().stops(&name)
-            || is_withdrawn(&term.guards.backend.latest().state, &name, loaded.revision);
-        let state = views.borrow_and_update().state.clone();
-        task.follow_dialect(&loaded, state.is_dialect_confirmed());
-        drop(state);
-        let admission = match stopped {
-            true if task.requests.is_serving() => Admission::Ended,
-            true => Admission::Unchanged,
-            false => Box::pin(task.requests.admit(&loaded, &plugins)).await,
-        };
-        drop(plugins);
-        if stopped || admission == Admission::Ended {
-            task.interrupt().await;
-        }
-        if admission == Admission::Ended {
-            if stop.is_cancelled() || term.guards.backend.authority().is_none() {
-                break;
-            }
-            // The tick that was due would have continued the run without its input.
-            task.resume(&loaded).await;
-            continue;
-        }
-        let requested = admission == Admission::Started;
-        if !requested {
-            let wake = task.next_wake(&loaded, admission);
-            let due = async {
-                match wake {
-                    Some(time) if !stopped => term.clock.sleep_until(time).await,
-                    _ => std::future::pending().await,
-                }
-            };
-            tokio::select! {
-                biased;
-                () = stop.cancelled() => break,
-                () = term.guards.backend.authority.ended() => break,
-                changed = set.changed() => match changed {
-                    Ok(()) => continue,
-                    Err(_) => break,
-                },
-                changed = stops.changed() => match changed {
-                    Ok(()) => continue,
-                    Err(_) => break,
-                },
-                () = due => {}
-                // Shows the watchdog that this task is only idle.
-                () = term.clock.sleep(STALL_LIMIT / 2) => continue,
-                // Under load a new view is always ready, so views are polled last.
-                changed = views.changed(), if !stopped => match changed {
-                    Ok(()) => continue,
-                    Err(_) => break,
-                },
-            }
-        }
-        if stop.is_cancelled() || !term.guards.backend.authority.holds() {
-            break;
-        }
-
-        let canary_is_due = task.canary_due.map(|time| time <= term.clock.boot());
-        let is_paused = matches!(admission, Admission::Paused(_));
-        if is_paused && canary_is_due != Some(true) {
-            continue;
-        }
-        if !requested && canary_is_due != Some(true) && matches!(task.due, Due::Recheck(_)) {
-            task.resume(&loaded).await;
-            continue;
-        }
-        let was_due = !is_paused && task.is_due();
-        if let Some(canary) = &loaded.canary {
-            if requested || canary_is_due.unwrap_or(was_due) {
-                task.canary_tick(&loaded, canary, &stop).await;
-            }
-            if !requested && !was_due {
-                continue;
-            }
-            if loaded.canary_only {
-                // A dry run does not serve a request.
-                task.requests.postpone(Duration::ZERO).await;
-                let entropy = &term.guards.entropy;
-                let wait = loaded.timetable.wait(Duration::ZERO, entropy);
-                task.complete_run(&loaded, None, was_due).await;
-                task.schedule_next(&loaded, wait, false).await;
-                continue;
-            }
-        }
-        term.health.began(&loaded);
-        let (mut ticked, halted) = task.tick(&loaded, &stop, &mut stops).await;
-        task.requests.attribute(&mut ticked);
-        // A run with an input does not stand in for a scheduled one.
-        let was_due = was_due && task.requests.input().is_none();
-        let took_us = ticked.took.as_micros() as u64;
-        tracing::debug!(
-            plugin = name,
-            outcome = ticked.end.outcome,
-            took_us,
-            "tick finished"
-        );
-        let wait = term.health.ended(&loaded, &ticked, &term.guards.entropy);
-        let cut_short = ticked.end.lost || (ticked.more && stop.is_cancelled());
-        let complete = ticked.end.failure.is_none() && !ticked.continues() && !cut_short;
-        if complete {
-            task.complete_run(&loaded, Some(&ticked), was_due).await;
-        }
-        let run = task.runs.note(&loaded, &ticked).await;
-        if ticked.end.lost && !halted {
-            break;
-        }
-        // A tick that was told to stop has not finished its run.
-        let was_stopped = stop.is_cancelled() || stops.borrow().stops(&name);
-        if !(ticked.end.lost || (ticked.continues() && was_stopped)) {
-            Box::pin(task.requests.ticked(&ticked, run)).await;
-        }
-        task.judge(&loaded, &ticked).await;
-        let is_retried = ticked.end.lost || matches!(ticked.end.failure, Some(Failure::Retry(_)));
-        if (is_retried && !ticked.requests.is_empty()) || ticked.rejects_input() {
-            // The queue repeats or ends a requested run, and the schedule goes on as it was.
-            task.interrupt().await;
-            task.resume(&loaded).await;
-            continue;
-        }
-        let retry = task.probation_backoff(&loaded, &ticked, wait);
-        let continues = retry.is_some() || ticked.continues() || (was_due && !complete);
-        task.schedule_next(&loaded, retry.or(wait), continues).await;
-    }
-    task.interrupt().await;
+    watched.run(task.run(&watched)).await;
 }
 
 impl PluginTask {
-    /// Records the current run so far, and returns its requests to the queue.
-    async fn interrupt(&mut self) {
-        self.tracker.interrupt();
-        self.runs.flush().await;
-        self.requests.release().await;
+    async fn run(&mut self, watched: &Watched<'_>) {
+        while let Some((loaded, _)) = self.current() {
+            watched.set_limit(longest_tick(&loaded) + STALL_LIMIT);
+            let ended = self.run_version(&loaded).await;
+            self.runner.interrupt().await;
+            if ended.is_none() {
+                return;
+            }
+        }
     }
 
-    fn is_due(&self) -> bool {
-        matches!(self.due, Due::At(time) | Due::Slot(time, _) if time <= self.term.clock.boot())
+    /// The version to run, and its set. `None` once this term may no longer run the plugin.
+    fn current(&mut self) -> Option<(Arc<LoadedPlugin>, Arc<PluginSet>)> {
+        let set = self.set.borrow_and_update().clone();
+        let loaded = set.plugins.get(&self.name)?.clone();
+        let may_run = loaded.is_led_by(self.term.lease.as_deref()) && self.may_tick();
+        may_run.then_some((loaded, set))
+    }
+
+    fn may_tick(&self) -> bool {
+        !self.stop.is_cancelled() && self.term.guards.backend.authority().is_some()
+    }
+
+    /// Runs a version until another replaces it. Returns `None` if the task must end.
+    async fn run_version(&mut self, loaded: &Arc<LoadedPlugin>) -> Option<()> {
+        let mut policy = self.begin(loaded);
+        let mut decisions = DecisionWatch::new(loaded, &self.term.guards.backend.latest());
+        loop {
+            let (current, set) = self.current()?;
+            if !Arc::ptr_eq(&current, loaded) {
+                return Some(());
+            }
+            self.follow_dialect(&mut policy, loaded);
+            let backend = &self.term.guards.backend;
+            if let Some(time) = decisions.as_mut().and_then(|watch| watch.due(backend)) {
+                policy.bring_forward(time);
+            }
+            let inputs = self.inputs(loaded, &set).await;
+            (self.term.health).set_next_run(&self.name, policy.next_run(inputs.backoff));
+            match policy.next(&inputs, self.term.clock.boot()) {
+                Next::Wait(until) => {
+                    // The set keeps the modules of all plugins in memory.
+                    drop(set);
+                    policy.idled();
+                    self.wait(until).await?;
+                }
+                Next::ReadSchedule => {
+                    policy.set_due(self.schedule.read(&self.term.guards, loaded).await);
+                }
+                Next::Canary => self.canary_tick(&mut policy, loaded).await,
+                Next::CanaryAsScheduledRun => self.canary_run(&mut policy, loaded).await,
+                next @ (Next::Tick(trigger) | Next::CanaryAndTick(trigger)) => {
+                    let trigger = match trigger {
+                        Trigger::Schedule => Some(trigger),
+                        _ => self.runner.claim(loaded, &set).await,
+                    };
+                    drop(set);
+                    let Some(trigger) = trigger else { continue };
+                    if matches!(next, Next::CanaryAndTick(_)) {
+                        self.canary_tick(&mut policy, loaded).await;
+                    }
+                    // An operator may have been told by now that this version has stopped.
+                    if !Arc::ptr_eq(&self.current()?.0, loaded) {
+                        return Some(());
+                    }
+                    self.live_tick(&mut policy, loaded, trigger).await?;
+                }
+            }
+        }
+    }
+
+    /// Prepares the first tick of a version.
+    fn begin(&self, loaded: &LoadedPlugin) -> Policy {
+        let term = &self.term;
+        // The health record must describe this version before its first tick.
+        let set = self.set.borrow().clone();
+        term.health.install(&set);
+        warn_of_damage(&term.guards, &self.name);
+        let versions = match loaded.canary {
+            Some(_) if loaded.canary_only => LoadedVersions::CanaryOnly,
+            Some(_) => LoadedVersions::LiveAndCanary,
+            None => LoadedVersions::Live,
+        };
+        let now = term.clock.boot();
+        let mut policy = Policy::new(versions, loaded.timetable.interval(), now);
+        let runs_unasked = match loaded.timetable {
+            Timetable::Every(_) => false,
+            Timetable::Cron(_) => mutant(Mutant::RunsOnDeploy),
+            Timetable::OnDemand => mutant(Mutant::RunsOnDemandUnasked),
+        };
+        if runs_unasked {
+            policy.set_due(Due::At(now));
+        }
+        policy
     }
 
     /// Destructive work is refused until the dialect is confirmed. A plugin on an interval then
     /// catches up at once.
-    fn follow_dialect(&mut self, loaded: &LoadedPlugin, is_confirmed: bool) {
+    fn follow_dialect(&mut self, policy: &mut Policy, loaded: &LoadedPlugin) {
+        let is_confirmed = self.views.borrow_and_update().state.is_dialect_confirmed();
         let awaited = std::mem::replace(&mut self.awaits_dialect, !is_confirmed);
         if awaited
             && is_confirmed
-            && matches!(loaded.timetable, Timetable::Every(_))
+            && loaded.timetable.interval().is_some()
             && loaded.manifest().grants.iter().any(Grant::destructive)
         {
-            self.due = Due::At(self.term.clock.boot());
-            self.term.health.due_in(&self.name, Some(Duration::ZERO));
+            policy.set_due(Due::At(self.term.clock.boot()));
+            self.term.health.end_backoff(&self.name);
         }
     }
 
-    /// When the plugin or its canary next needs attention.
-    fn next_wake(&mut self, loaded: &LoadedPlugin, admission: Admission) -> Option<BootInstant> {
-        let term = &self.term;
-        let follows_live = loaded.canary.is_some() && self.canary_due.is_none();
-        // The canary may be the fix for the live version, so it does not share its backoff.
-        if follows_live && term.health.not_before(&self.name).is_some() {
-            let wait = loaded.timetable.wait(Duration::ZERO, &term.guards.entropy);
-            self.canary_due = wait.map(|wait| term.clock.boot() + wait);
-        }
-        let live = match admission {
-            Admission::Paused(until) => Some(until),
-            _ => self.due.time(),
+    async fn inputs(&mut self, loaded: &LoadedPlugin, set: &PluginSet) -> Inputs {
+        let is_listed = self.stops.borrow_and_update().stops(&self.name);
+        let view = self.term.guards.backend.latest();
+        // A follower may have been far behind the log, so what it had loaded can be long outdated.
+        self.has_caught_up = self.has_caught_up || !is_being_replaced(loaded, set, &view.state);
+        let stopped = is_listed
+            || !self.has_caught_up
+            || is_withdrawn(&view.state, &self.name, loaded.revision);
+        drop(view);
+        let queue = if stopped {
+            self.runner.interrupt().await;
+            Queue::Empty
+        } else {
+            self.runner.queue(loaded, set).await
         };
-        live.into_iter().chain(self.canary_due).min()
+        Inputs {
+            stopped,
+            queue,
+            backoff: self.backoff.end(),
+        }
     }
 
-    /// Schedules the first tick of a version. A canary starts at once on any schedule.
-    async fn begin(&mut self, loaded: &LoadedPlugin) {
-        self.interrupt().await;
-        self.canary_due = loaded.canary.as_ref().map(|_| self.term.clock.boot());
-        self.resume(loaded).await;
-        self.due = match (self.term.health.not_before(&self.name), self.due) {
-            (Some(backoff_end), Due::At(_)) => Due::At(backoff_end),
-            (Some(backoff_end), Due::Slot(at, slot)) => Due::Slot(backoff_end.max(at), slot),
-            (_, due) => due,
-        };
-    }
-
-    /// Computes the next tick from the last recorded run.
-    async fn resume(&mut self, loaded: &LoadedPlugin) {
-        let due = match &loaded.timetable {
-            Timetable::Every(period) => self.resume_interval(loaded, period).await,
-            Timetable::Cron(cron) => self.resume_cron(loaded, cron).await,
-            Timetable::OnDemand => {
-                self.term.health.due_in(&self.name, None);
-                Some(Due::OnRequest)
-            }
-        };
-        self.due = due.unwrap_or(Due::Recheck(self.term.clock.boot() + RETRY_DELAY));
-    }
-
-    /// The time that schedules follow; `None` if the database is unavailable.
-    async fn now(&self) -> Option<UnixMillis> {
-        let time = self.term.guards.backend.time().await.ok()?;
-        Some(self.without_jump(time.now))
-    }
-
-    /// Corrects a database time for a clock jump that has not been accepted.
-    fn without_jump(&self, time: UnixMillis) -> UnixMillis {
-        let jump = self.term.guards.backend.clock_guard.jump();
-        UnixMillis(time.0.saturating_sub(jump.map_or(0, |jump| jump.by_ms)))
-    }
-
-    async fn resume_interval(&self, loaded: &LoadedPlugin, period: &Interval) -> Option<Due> {
+    /// Waits until `until`, or until an input may have changed. Returns `None` if the task must end.
+    async fn wait(&mut self, until: Option<BootInstant>) -> Option<()> {
         let term = &self.term;
-        let mut wait = Duration::ZERO;
-        let last = last_run::read(&term.guards.backend.latest().state, loaded);
-        if let Some(last) = last {
-            // The previous leader may have stopped between its two writes.
-            probation::mark_healthy(&term.guards, loaded, Verdict::Idle).await;
-            let now = self.now().await?;
-            if last_run::is_plausible(last, now) {
-                wait = period.wait(elapsed(last.0, now.0), &term.guards.entropy);
-                term.health.due_in(&self.name, Some(wait));
-            }
-        }
-        Some(Due::At(term.clock.boot() + wait))
-    }
-
-    async fn resume_cron(&mut self, loaded: &LoadedPlugin, cron: &Cron) -> Option<Due> {
-        let now = self.now().await?;
-        let guards = &self.term.guards;
-        let boot = self.term.clock.boot();
-        let view = guards.backend.latest();
-        self.done
-            .take_if(|_| cron::has_changed(&view.state, loaded));
-        let recorded = cron::done(&view.state, loaded, now);
-        self.done = recorded.max(self.done.filter(|done| last_run::is_plausible(*done, now)));
-        if self.done.is_none() {
-            // Without a starting point, the next leader could not detect a missed first run.
-            cron::note(guards, &self.name, now).await;
-        }
-        let done = *self.done.get_or_insert(now);
-        cron::begin(guards, loaded, done).await;
-        let next = cron::next(cron, done, now);
-        self.term
-            .health
-            .due_in(&self.name, next.map(|next| next.left));
-        Some(next.map_or(Due::OnRequest, |next| match next.slot {
-            Some(slot) => Due::Slot(boot + next.wait, slot),
-            None => Due::Recheck(boot + next.wait),
-        }))
-    }
-
-    /// Records a complete run for the next leader. `ticked` is its last live tick, and
-    /// `was_due` is false if it ran only on request.
-    async fn complete_run(
-        &mut self,
-        loaded: &LoadedPlugin,
-        ticked: Option<&TickResult>,
-        was_due: bool,
-    ) {
-        let started = ticked.and_then(|ticked| Some(self.without_jump(ticked.now?)));
-        match (&loaded.timetable, self.due) {
-            (Timetable::Every(period), _) => {
-                if let Some((ticked, started)) = ticked.zip(started)
-                    && last_run::is_worth_recording(period.interval, ticked)
-                {
-                    last_run::record(&self.term.guards, loaded, started).await;
-                }
-            }
-            // A requested tick does not affect the cron schedule.
-            (Timetable::Cron(_), Due::Slot(_, slot)) if was_due => {
-                let done = started.map_or(slot, |started| started.max(slot));
-                self.done = Some(done);
-                cron::note(&self.term.guards, &self.name, done).await;
-            }
-            _ => {}
-        }
-    }
-
-    /// Schedules the next tick. A cron run that `continues` does so after `wait`, without
-    /// waiting for the next cron time.
-    async fn schedule_next(
-        &mut self,
-        loaded: &LoadedPlugin,
-        wait: Option<Duration>,
-        continues: bool,
-    ) {
-        let at = wait.map(|wait| self.term.clock.boot() + wait);
-        if matches!(loaded.timetable, Timetable::Cron(_)) && !(continues && at.is_some()) {
-            return self.resume(loaded).await;
-        }
-        self.due = match (at, self.due) {
-            (Some(at), Due::Slot(_, slot)) if self.is_due() => Due::Slot(at, slot),
-            (Some(at), _) => Due::At(at),
-            (None, _) => Due::OnRequest,
-        };
-    }
-
-    /// The shortened backoff after a failure that brings a new revision closer to rollback.
-    fn probation_backoff(
-        &self,
-        loaded: &LoadedPlugin,
-        ticked: &TickResult,
-        wait: Option<Duration>,
-    ) -> Option<Duration> {
-        let term = &self.term;
-        let revision = loaded.revision?;
-        let wait = wait?.min(PROBATION_BACKOFF);
-        let shortened = matches!(ticked.end.failure, Some(Failure::Reject | Failure::Fault))
-            && !has_passed_probation(&term.guards.backend.latest().state, &self.name, revision)
-            && term
-                .health
-                .shorten_backoff(&self.name, wait, term.roll_back_after);
-        shortened.then_some(wait)
-    }
-
-    /// Runs one tick. If the stop file lists the plugin meanwhile, the tick is asked to end
-    /// and then interrupted. Also returns whether it was interrupted.
-    async fn tick(
-        &mut self,
-        loaded: &LoadedPlugin,
-        stop: &CancellationToken,
-        stops: &mut watch::Receiver<Arc<StopList>>,
-    ) -> (TickResult, bool) {
-        let term = &self.term;
-        let soft = stop.child_token();
-        let halt = CancellationToken::new();
-        let control = term.control(&soft, &halt);
-        let ticking = tick_with(
-            &term.capabilities,
-            loaded,
-            &term.identity,
-            control,
-            |host| {
-                // Catching up with the log may just have revealed this.
-                if is_withdrawn(&host.view.state, &self.name, loaded.revision) {
-                    halt.cancel();
-                }
-                host.input = self.requests.input();
-                self.tracker
-                    .tick_began(&loaded.manifest().version.to_string(), &host.notes);
-            },
-        );
-        tokio::pin!(ticking);
-        let ticking = self.runs.during(ticking);
-        tokio::pin!(ticking);
-        let ticked = tokio::select! {
+        // Waking up shows the watchdog that this task is only idle.
+        let latest = term.clock.boot() + STALL_LIMIT / 2;
+        let times = until.into_iter().chain(self.backoff.next_check());
+        tokio::select! {
             biased;
-            ticked = &mut ticking => ticked,
-            () = stop_listed(stops, &self.name) => {
-                soft.cancel();
-                match term.clock.timeout(GRACE, &mut ticking).await {
-                    Ok(ticked) => ticked,
-                    Err(_) => {
-                        halt.cancel();
-                        ticking.await
-                    }
-                }
-            }
-        };
-        self.tracker.tick_ended(&ticked);
-        (ticked, halt.is_cancelled())
+            () = self.stop.cancelled() => None,
+            () = term.guards.backend.authority.ended() => None,
+            changed = self.set.changed() => changed.ok(),
+            changed = self.stops.changed() => changed.ok(),
+            () = term.clock.sleep_until(times.fold(latest, Ord::min)) => Some(()),
+            // Under load a new view is always ready, so views are polled last.
+            changed = self.views.changed() => changed.ok(),
+        }
     }
 
-    /// Runs a canary tick, then promotes or rolls back the canary if that decides it.
-    async fn canary_tick(
+    /// Runs a live tick and applies its result. Returns `None` if it ended with the term.
+    async fn live_tick(
+        &mut self,
+        policy: &mut Policy,
+        loaded: &Arc<LoadedPlugin>,
+        trigger: Trigger,
+    ) -> Option<()> {
+        let term = self.term.clone();
+        self.backoff.check();
+        term.health.began(loaded);
+        let began = term.clock.boot();
+        let halt = CancellationToken::new();
+        let mut ticked = self.stoppable_tick(loaded, trigger, &halt).await;
+        let was_halted = ticked.end.lost && halt.is_cancelled();
+        if was_halted {
+            "this version was stopped, disabled or withdrawn".clone_into(&mut ticked.end.text);
+        }
+        tracing::debug!(
+            plugin = self.name,
+            outcome = ticked.end.outcome,
+            took_us = ticked.took.as_micros() as u64,
+            "tick finished"
+        );
+        term.health.ended(loaded, &ticked, &term.guards.entropy);
+        let tick = Ticked {
+            trigger,
+            began,
+            status: ticked.status(),
+            interval_left: loaded.timetable.wait(ticked.took, &term.guards.entropy),
+        };
+        let change = policy.ticked(&tick, term.clock.boot());
+        let next_run = policy.next_run(self.backoff.ticked(&ticked));
+        term.health.set_next_run(&self.name, next_run);
+        if change == ScheduleChange::RunCompleted {
+            (self.schedule.complete(&term.guards, loaded, Some(&ticked))).await;
+        }
+        if trigger == Trigger::Schedule && policy.stalls() == MAX_PAUSE_DOUBLINGS {
+            let plugin = &self.name;
+            tracing::warn!(plugin, "plugin keeps reporting more work but does none");
+        }
+        self.runner.settle(loaded, &ticked).await;
+        if ticked.end.lost && !was_halted {
+            return None;
+        }
+        rollout::judge(&term, loaded, &ticked, &self.stop).await;
+        Some(())
+    }
+
+    /// Runs one tick. If the stop file lists the plugin meanwhile, the tick is asked to end, and
+    /// then interrupted through `halt`.
+    async fn stoppable_tick(
         &mut self,
         loaded: &LoadedPlugin,
-        canary: &crate::source::Canary,
-        stop: &CancellationToken,
-    ) {
-        let term = &self.term;
-        let halt = CancellationToken::new();
-        let control = || term.control(stop, &halt);
-        let step = canary::step(
-            &term.capabilities,
-            loaded,
-            canary,
-            &term.identity,
-            control,
-            &term.health,
-        )
-        .await;
-        self.canary_due = match step {
-            Step::Inconclusive { after, .. } => {
-                Some(term.clock.boot() + after.clamp(RETRY_DELAY, MAX_CANARY_DELAY))
-            }
-            _ => None,
+        trigger: Trigger,
+        halt: &CancellationToken,
+    ) -> TickResult {
+        let trigger = match trigger {
+            Trigger::Schedule => RunTrigger::Schedule,
+            Trigger::Request | Trigger::RequestWithInput => RunTrigger::Request,
         };
-        let revision_writer = self.revision_writer();
-        match step {
-            Step::Interrupted => {}
-            Step::Inconclusive { news, .. } | Step::Continue { difference: news } => {
-                if let Some(news) = news {
-                    self.runs.canary(canary, "canary", news).await;
-                }
+        let (term, name) = (&self.term, &self.name);
+        let soft = self.stop.child_token();
+        let control = term.control(&soft, halt);
+        let mut ticking = pin!(self.runner.tick(loaded, trigger, control, |state| {
+            // Catching up with the log may just have revealed this.
+            if is_withdrawn(state, name, loaded.revision) {
+                halt.cancel();
             }
-            Step::Passed { summary, .. } => {
-                self.runs.canary(canary, "promoted", summary.clone()).await;
-                revision_writer.promote(canary.revision, &summary).await;
-            }
-            Step::Failed(error) => {
-                self.runs
-                    .canary(canary, "canary-failed", error.clone())
-                    .await;
-                let why = format!("canary failed: {error}");
-                revision_writer.roll_back(canary.revision, &why).await;
-            }
+        }));
+        tokio::select! {
+            biased;
+            ticked = &mut ticking => return ticked,
+            () = stop_listed(&mut self.stops, name) => soft.cancel(),
         }
+        if let Ok(ticked) = term.clock.timeout(GRACE, &mut ticking).await {
+            return ticked;
+        }
+        halt.cancel();
+        ticking.await
     }
 
-    /// Marks a new revision as healthy, or rolls it back, based on its first ticks.
-    async fn judge(&self, loaded: &LoadedPlugin, ticked: &TickResult) {
-        let Some(revision) = loaded.revision else {
-            return;
-        };
-        let term = &self.term;
-        match term.health.judge(loaded, ticked, term.roll_back_after) {
-            Verdict::Undecided => {}
-            verdict @ (Verdict::Idle | Verdict::Healthy) => {
-                probation::mark_healthy(&term.guards, loaded, verdict).await;
-            }
-            Verdict::Failed(error) => {
-                let state = term.guards.backend.log.view().state.clone();
-                if !has_passed_probation(&state, &self.name, revision) {
-                    self.revision_writer().roll_back(revision, &error).await;
-                }
-            }
-        }
+    async fn canary_tick(&mut self, policy: &mut Policy, loaded: &LoadedPlugin) {
+        let (history, input) = (self.runner.history(), self.runner.input());
+        let status = rollout::canary_tick(&self.term, history, loaded, input, &self.stop).await;
+        policy.canary_ticked(status, self.term.clock.boot());
     }
 
-    fn revision_writer(&self) -> RevisionWriter<'_> {
-        RevisionWriter {
-            log: &self.term.guards.backend.log,
-            node: &self.term.identity.node,
-            name: &self.name,
-            builtin: self.term.builtins.get(&self.name).map(Vec::as_slice),
+    /// Lets a canary tick take the place of a scheduled run.
+    async fn canary_run(&mut self, policy: &mut Policy, loaded: &LoadedPlugin) {
+        self.canary_tick(policy, loaded).await;
+        let guards = &self.term.guards;
+        let now = self.term.clock.boot();
+        let tick = Ticked {
+            trigger: Trigger::Schedule,
+            began: now,
+            status: TickStatus::Finished,
+            interval_left: loaded.timetable.wait(Duration::ZERO, &guards.entropy),
+        };
+        if policy.ticked(&tick, now) == ScheduleChange::RunCompleted {
+            self.schedule.complete(guards, loaded, None).await;
         }
     }
+}
+
+/// How long a tick of the live version or its canary can take.
+fn longest_tick(loaded: &LoadedPlugin) -> Duration {
+    let longest =
+        |loaded: &LoadedPlugin| loaded.settings.limits.wall + loaded.settings.limits.grace;
+    let canary = loaded.canary.as_ref();
+    longest(loaded).max(canary.map_or(Duration::ZERO, |canary| longest(&canary.loaded)))
 }
 
 /// Completes when the stop file lists the plugin.
 async fn stop_listed(stops: &mut watch::Receiver<Arc<StopList>>, name: &str) {
     if stops.wait_for(|stops| stops.stops(name)).await.is_err() {
         std::future::pending::<()>().await;
-    }
-}
-
-impl TermContext {
-    /// The stop signal and authority check for a tick.
-    fn control(&self, stop: &CancellationToken, halt: &CancellationToken) -> Control {
-        let authority = self.guards.backend.authority.clone();
-        let hard = self.hard.clone();
-        let halt = halt.clone();
-        Control {
-            authority: Arc::new(move || {
-                !hard.is_cancelled() && !halt.is_cancelled() && authority.holds()
-            }),
-            stop: stop.clone(),
-        }
     }
 }

@@ -10,8 +10,6 @@ use aedile_log::Answer;
 use super::TickResult;
 use crate::backend::{Backend, BackendError};
 use crate::control::health::Marker;
-use crate::control::rollback::{AUTOMATIC_AUTHOR, back_to, rollback_target};
-use crate::control::{self, Action, Record, Revision, WriteOutcome};
 use crate::guard::Guards;
 use crate::model::schedule::Failure;
 use crate::source::LoadedPlugin;
@@ -20,7 +18,7 @@ use crate::source::LoadedPlugin;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Undecided,
-    /// The tick succeeded, but had nothing to do.
+    /// The tick ended normally, but completed no work.
     Idle,
     /// The tick completed work.
     Healthy,
@@ -45,7 +43,7 @@ impl Probation {
     pub(crate) fn judge(&mut self, ticked: &TickResult, after: u32) -> Verdict {
         match ticked.end.failure {
             None if ticked.end.lost => Verdict::Undecided,
-            None if !ticked.did_work() => {
+            None if !ticked.did_work() || ticked.items().all_failed() => {
                 self.failures = 0;
                 Verdict::Idle
             }
@@ -97,69 +95,6 @@ pub(crate) async fn mark_healthy<B: Backend>(
         Ok(_) | Err(BackendError::LeaseLost) => {}
         Err(BackendError::Unavailable(reason)) => {
             tracing::warn!(plugin = name, revision = number, %reason, "failed to mark revision as healthy");
-        }
-    }
-}
-
-/// Writes automatic rollbacks and promotions in this node's name.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct RevisionWriter<'a> {
-    pub(crate) log: &'a aedile_log::Log,
-    pub(crate) node: &'a str,
-    pub(crate) name: &'a str,
-    /// The grants of the built-in module of this name, if there is one.
-    pub(crate) builtin: Option<&'a [String]>,
-}
-
-impl RevisionWriter<'_> {
-    /// Revision `number`, unless a newer one has superseded it.
-    fn newest(&self, number: u64) -> Option<Revision> {
-        let state = &self.log.view().state;
-        let newest = control::latest(state, self.name)?.ok()?;
-        (newest.number == number).then_some(newest)
-    }
-
-    pub(crate) async fn roll_back(&self, number: u64, why: &str) {
-        let Some(bad) = self.newest(number) else {
-            return;
-        };
-        let state = self.log.view().state.clone();
-        let Some(record) = rollback_target(&state, self.name, &bad, self.builtin) else {
-            tracing::error!(
-                plugin = self.name,
-                revision = number,
-                error = why,
-                "new revision is failing and cannot be rolled back: no earlier revision is safe \
-                 to restore; deploy a fix or disable the plugin"
-            );
-            return;
-        };
-        self.write(number, record, Action::Rollback, why).await;
-    }
-
-    /// Promotes a canary.
-    pub(crate) async fn promote(&self, number: u64, why: &str) {
-        let Some(canary) = self.newest(number) else {
-            return;
-        };
-        self.write(number, back_to(&canary), Action::Promote, why)
-            .await;
-    }
-
-    async fn write(&self, number: u64, record: Record, action: Action, why: &str) {
-        let who = format!("{AUTOMATIC_AUTHOR}{}", self.node);
-        let record = record.by(action, &who, why);
-        let plugin = self.name;
-        let of = record.of;
-        match control::write(self.log, self.name, number, record).await {
-            Ok(WriteOutcome::Written { number: next }) => {
-                tracing::warn!(plugin, revision = number, %action, of, next, why, "wrote an automatic revision");
-            }
-            Ok(WriteOutcome::Lost { .. } | WriteOutcome::Unchanged { .. }) => {}
-            Err(error) => {
-                let error = crate::model::error::chain(&error);
-                tracing::warn!(plugin, revision = number, %action, %error, "failed to write an automatic revision");
-            }
         }
     }
 }

@@ -6,14 +6,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_clock::{BootInstant, SharedClock, UnixMillis};
+use aedile_clock::{BootInstant, Mutant, SharedClock, UnixMillis, mutant};
 use aedile_log::{Answer, Log};
 use aedile_state::{Command, State};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
+use super::TickResult;
+use super::policy::{Queue, Trigger};
 use super::request_sweep::FILE_REMOVED;
-use super::{TermContext, TickResult};
+use super::status::Settlement;
 use crate::backend::{Backend as _, Live};
 use crate::control::requested::finish::{KeyWriter, decide};
 use crate::control::requested::lookup::Tables;
@@ -23,7 +25,6 @@ use crate::control::{self, ControlError, SHARED_LEASE};
 use crate::guard::Guards;
 use crate::model::elapsed;
 use crate::model::runs::Run;
-use crate::model::schedule::Failure;
 use crate::model::status::WantedState;
 use crate::source::{LoadedPlugin, PluginSet};
 
@@ -36,21 +37,13 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The longest delay that a plugin can ask for.
 const MAX_DELAY: Duration = Duration::from_secs(300);
 
+/// How often the delay doubles while ticks cannot start.
+const MAX_OUTAGE_DOUBLINGS: u32 = 3;
+
 /// How long a failing write is repeated.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// What the queue asks of the plugin's task.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Admission {
-    /// Nothing: keep to the schedule, or continue the current run.
-    Unchanged,
-    /// Tick now.
-    Started,
-    /// Do not tick before this time.
-    Paused(BootInstant),
-    /// The current run has ended without another tick.
-    Ended,
-}
+/// How long a term that has ended tries to report its interrupted requests.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The requests that one plugin's task is running.
 #[derive(Debug)]
@@ -61,6 +54,8 @@ pub(super) struct Requests {
     serving: Vec<Pending>,
     /// The last retry time that was waited for, by the database's clock and by this node's.
     backoff: Option<(i64, BootInstant)>,
+    /// The ticks in a row that could not start.
+    not_started: u32,
 }
 
 /// The term of a node or of a single pass, as far as the queues need it.
@@ -73,18 +68,6 @@ pub(super) struct QueueOwner {
     pub(super) epoch: u64,
     /// Cancelled when the term is to end.
     pub(super) stop: CancellationToken,
-}
-
-impl QueueOwner {
-    pub(super) fn of(term: &TermContext) -> Self {
-        Self {
-            guards: term.guards.clone(),
-            clock: term.clock.clone(),
-            lease: term.lease.clone(),
-            epoch: term.identity.epoch,
-            stop: term.soft.clone(),
-        }
-    }
 }
 
 #[async_trait]
@@ -106,6 +89,7 @@ impl Requests {
             plugin,
             serving: Vec::new(),
             backoff: None,
+            not_started: 0,
         }
     }
 
@@ -116,7 +100,11 @@ impl Requests {
 
     /// The current run's input.
     pub(super) fn input(&self) -> Option<String> {
-        self.serving.first()?.stored.input.clone()
+        let request = self.serving.first()?;
+        if mutant(Mutant::DropsInput) && request.progress.items.done > 0 {
+            return None;
+        }
+        request.stored.input.clone()
     }
 
     /// Names the current run's requests and their authors in a tick's result.
@@ -128,32 +116,42 @@ impl Requests {
         }
     }
 
-    /// Claims the requests that are due, and ends those of the current run that cannot go on.
-    pub(super) async fn admit(&mut self, loaded: &LoadedPlugin, set: &PluginSet) -> Admission {
+    /// The state of the first request.
+    pub(super) async fn queue(&mut self, loaded: &LoadedPlugin, set: &PluginSet) -> Queue {
+        if let Some(request) = self.serving.first() {
+            return Queue::Running(trigger(request));
+        }
+        let next = self.next(loaded, set);
+        let Some(first) = next.first() else {
+            return Queue::Empty;
+        };
+        match self.pause(&next).await {
+            Some(until) => Queue::Delayed(until),
+            None => Queue::Ready(trigger(first)),
+        }
+    }
+
+    /// Claims the requests that are ready, and ends those that cannot go on. Returns the trigger of
+    /// the remaining ones.
+    pub(super) async fn claim(
+        &mut self,
+        loaded: &LoadedPlugin,
+        set: &PluginSet,
+    ) -> Option<Trigger> {
         let mut next = self.next(loaded, set);
-        let mut admission = Admission::Unchanged;
-        if !next.is_empty() {
-            if self.serving.is_empty()
-                && let Some(until) = self.pause(&next).await
-            {
-                return Admission::Paused(until);
-            }
-            let exhausted = next.extract_if(.., |request| is_exhausted(request));
-            self.decide(exhausted.map(|request| give_up(&request)).collect())
-                .await;
-            for request in &mut next {
-                request.progress.attempts = request.progress.attempts.saturating_add(1);
-                request.progress.unsuccessful += 1;
-                request.progress.retry_at = None;
-                request.progress.claim = Some(self.claim());
-            }
-            if !self.save(&next).await {
-                return Admission::Paused(self.owner.clock.boot() + RETRY_DELAY);
-            }
-            self.serving.append(&mut next);
-            admission = Admission::Started;
-        } else if self.serving.is_empty() {
-            return admission;
+        if self.serving.is_empty() && self.pause(&next).await.is_some() {
+            return None;
+        }
+        let exhausted = next.extract_if(.., |request| is_exhausted(request));
+        self.decide(exhausted.map(|request| give_up(&request)).collect())
+            .await;
+        for request in &mut next {
+            request.progress.begin_attempt(self.own_claim());
+        }
+        let is_claimed = self.save(&next).await;
+        self.serving.append(&mut next);
+        if !is_claimed {
+            return None;
         }
         // This view includes the claims, so it has every cancellation that did not see them.
         let view = self.owner.log().view();
@@ -163,11 +161,7 @@ impl Requests {
         self.serving.retain(|request| {
             if let Some(reason) = cancellation(request, &view.state, set) {
                 outcomes.push(request.record(RunState::Cancelled, Some(reason)));
-            } else if request.stored.input.is_some() && !reads_input(loaded) {
-                let version = &loaded.manifest().version;
-                let reason = format!(
-                    "version {version} would ignore the input: it does not request run.input"
-                );
+            } else if let Some(reason) = refusal(request, loaded) {
                 outcomes.push(request.record(RunState::Failed, Some(reason)));
             } else {
                 return true;
@@ -175,27 +169,22 @@ impl Requests {
             false
         });
         self.decide(outcomes).await;
-        if self.serving.is_empty() {
-            Admission::Ended
-        } else {
-            admission
-        }
+        self.serving.first().map(trigger)
     }
 
     /// The waiting requests that can start a run, or join the current one.
     fn next(&self, loaded: &LoadedPlugin, set: &PluginSet) -> Vec<Pending> {
         let state = &self.owner.log().view().state;
         let mut next: Vec<Pending> = Vec::new();
-        for request in queue::pending(state, &self.plugin) {
+        for request in queue::active(state, &self.plugin) {
             // Nobody else ends a request that an earlier task of this term has claimed.
-            let is_cancelled = request.progress.claim != Some(self.claim())
+            let is_cancelled = request.progress.claim != Some(self.own_claim())
                 && cancellation(&request, state, set).is_some();
             if is_cancelled || self.serving.iter().any(|served| served.key == request.key) {
                 continue;
             }
             let first = self.serving.first().or(next.first());
-            let combines =
-                first.is_none_or(|it| it.stored.input.is_none() && request.stored.input.is_none());
+            let combines = first.is_none_or(|first| first.is_plain() && request.is_plain());
             if !combines || self.serving.len() + next.len() >= MAX_COMBINED {
                 break;
             }
@@ -211,7 +200,7 @@ impl Requests {
     /// previous lease.
     async fn pause(&mut self, next: &[Pending]) -> Option<BootInstant> {
         let clock = &self.owner.clock;
-        let own = self.claim().lease;
+        let own = self.own_claim().lease;
         let mut claims = next
             .iter()
             .filter_map(|request| request.progress.claim.as_ref());
@@ -235,43 +224,67 @@ impl Requests {
             .filter(|until| *until > clock.boot())
     }
 
-    /// Applies a tick to the current run. `run` is the history entry that the tick completed.
-    pub(super) async fn ticked(&mut self, ticked: &TickResult, run: Option<Run>) {
-        if self.serving.is_empty() {
-            return;
-        }
-        if run.is_some() {
-            for request in &mut self.serving {
-                request.progress.last_run.clone_from(&run);
+    /// Applies a tick to the current run, and returns the requests that have ended. `run` is the
+    /// history entry that the tick completed.
+    pub(super) async fn settle(
+        &mut self,
+        ticked: &TickResult,
+        run: Option<Run>,
+    ) -> Vec<RequestedRun> {
+        let settlement = ticked.status().settlement();
+        // The next leader needs the attempts, and whether any item was done or has failed.
+        let mut has_news = run.is_some() || ticked.failed > 0;
+        for Pending { progress, .. } in &mut self.serving {
+            has_news |= progress.unsuccessful > 0 || (progress.items.done == 0 && ticked.done > 0);
+            progress.items.add(ticked.items());
+            if run.is_some() {
+                progress.last_run.clone_from(&run);
             }
         }
-        match ticked.end.failure {
-            Some(Failure::Retry(after)) => self.postpone(after).await,
-            Some(Failure::Reject | Failure::Fault) => self.end(RunState::Failed).await,
-            None if !ticked.is_under_way() => self.end(RunState::Succeeded).await,
-            None if self
-                .serving
-                .iter()
-                .any(|request| request.progress.unsuccessful > 0) =>
-            {
+        self.not_started = match settlement {
+            Settlement::Postpone => self.not_started.saturating_add(1),
+            _ => 0,
+        };
+        match settlement {
+            _ if self.serving.is_empty() => {}
+            Settlement::Continue if has_news => {
                 for request in &mut self.serving {
                     request.progress.unsuccessful = 0;
                 }
                 self.save(&self.serving).await;
             }
-            None => {}
+            Settlement::Continue => {}
+            Settlement::Complete => return self.end(completed).await,
+            Settlement::Fail => {
+                let failed = |request: &Pending| request.record(RunState::Failed, None);
+                return self.end(failed).await;
+            }
+            Settlement::Retry(after) => self.retry(after).await,
+            Settlement::Postpone => {
+                let delay = RETRY_DELAY * (1 << (self.not_started - 1).min(MAX_OUTAGE_DOUBLINGS));
+                let retry_at = self.now().await.0 + delay.as_millis() as i64;
+                for request in &mut self.serving {
+                    request.progress.retry_at = Some(retry_at);
+                }
+                self.release().await;
+            }
+            Settlement::Requeue => self.release().await,
         }
+        Vec::new()
     }
 
     /// Ends the current run.
-    async fn end(&mut self, state: RunState) {
+    async fn end(&mut self, outcome: impl Fn(&Pending) -> RequestedRun) -> Vec<RequestedRun> {
         let served = std::mem::take(&mut self.serving);
-        let outcomes = served.iter().map(|it| it.record(state, None));
-        self.decide(outcomes.collect()).await;
+        let outcomes: Vec<_> = served.iter().map(outcome).collect();
+        if !self.decide(outcomes.clone()).await {
+            self.report_interruption(&served).await;
+        }
+        outcomes
     }
 
     /// Ends the current attempt. The next one, if any is left, waits at least `after`.
-    pub(super) async fn postpone(&mut self, after: Duration) {
+    async fn retry(&mut self, after: Duration) {
         let mut served = std::mem::take(&mut self.serving);
         let exhausted = served.extract_if(.., |request| is_exhausted(request));
         self.decide(exhausted.map(|request| give_up(&request)).collect())
@@ -286,17 +299,39 @@ impl Requests {
         self.save(&served).await;
     }
 
-    /// Returns the current run to the queue, for another version or leader to continue.
+    /// Returns the current run to the queue, for another version or leader to continue. It keeps
+    /// its attempts.
     pub(super) async fn release(&mut self) {
         let mut served = std::mem::take(&mut self.serving);
         for request in &mut served {
-            request.progress.unsuccessful = request.progress.unsuccessful.saturating_sub(1);
+            request.progress.refund_attempt();
             request.progress.claim = None;
         }
-        self.save(&served).await;
+        if !self.save(&served).await {
+            self.report_interruption(&served).await;
+        }
     }
 
-    fn claim(&self) -> Claim {
+    /// Tells the next leader that the claims of this term, which can no longer write under its
+    /// fence, were not left by a crash.
+    async fn report_interruption(&self, requests: &[Pending]) {
+        let log = self.owner.log();
+        let view = log.view();
+        let reports = requests
+            .iter()
+            .map(|request| request.report_interruption(&view.state, self.own_claim()));
+        let write = log.write(reports.collect());
+        let written = self.owner.clock.timeout(REPORT_TIMEOUT, write).await;
+        if !matches!(written, Ok(Ok(()))) {
+            let plugin = &self.plugin;
+            tracing::warn!(
+                plugin,
+                "failed to release a requested run; it loses an attempt"
+            );
+        }
+    }
+
+    fn own_claim(&self) -> Claim {
         Claim {
             lease: self
                 .owner
@@ -314,12 +349,13 @@ impl Requests {
         time.map_or_else(|_| self.owner.clock.unix(), |time| time.now)
     }
 
-    async fn decide(&self, outcomes: Vec<RequestedRun>) {
-        if !outcomes.is_empty() {
-            let now = self.now().await;
-            self.persist(outcomes.into_iter().map(|it| decide(it, now)).collect())
-                .await;
+    async fn decide(&self, outcomes: Vec<RequestedRun>) -> bool {
+        if outcomes.is_empty() {
+            return true;
         }
+        let now = self.now().await;
+        self.persist(outcomes.into_iter().map(|it| decide(it, now)).collect())
+            .await
     }
 
     async fn save(&self, requests: &[Pending]) -> bool {
@@ -351,6 +387,34 @@ impl Requests {
     }
 }
 
+fn trigger(request: &Pending) -> Trigger {
+    if request.is_plain() {
+        Trigger::Request
+    } else {
+        Trigger::RequestWithInput
+    }
+}
+
+/// The outcome of a request whose last tick ended normally.
+fn completed(request: &Pending) -> RequestedRun {
+    match request.progress.items.failure() {
+        Some(reason) if !mutant(Mutant::HidesFailedItems) => {
+            request.record(RunState::Failed, Some(reason))
+        }
+        _ => request.record(RunState::Succeeded, None),
+    }
+}
+
+/// Why a tick would not do what the request asks.
+fn refusal(request: &Pending, loaded: &LoadedPlugin) -> Option<String> {
+    if request.is_damaged {
+        return Some("its record cannot be read, so its input is unknown".to_owned());
+    }
+    let version = &loaded.manifest().version;
+    (request.stored.input.is_some() && !reads_input(loaded))
+        .then(|| format!("version {version} would ignore the input: it does not request run.input"))
+}
+
 fn is_exhausted(request: &Pending) -> bool {
     request.progress.unsuccessful >= MAX_ATTEMPTS
 }
@@ -369,13 +433,13 @@ fn cancellation(request: &Pending, state: &State, set: &PluginSet) -> Option<Str
 
 /// Whether an input has any effect. The host itself reads the approval of an orphan sweep.
 fn reads_input(loaded: &LoadedPlugin) -> bool {
-    let mut grants = loaded.manifest().grants.iter().map(ToString::to_string);
-    grants.any(|grant| grant == "run.input" || grant == "storage.find-orphans")
+    let manifest = loaded.manifest();
+    manifest.requests("run.input") || manifest.requests("storage.find-orphans")
 }
 
 /// Whether this node has yet to try the latest revision. A run that is requested after a change
 /// is meant for the changed plugin.
-fn is_being_replaced(loaded: &LoadedPlugin, set: &PluginSet, state: &State) -> bool {
+pub(super) fn is_being_replaced(loaded: &LoadedPlugin, set: &PluginSet, state: &State) -> bool {
     let Some(Ok(latest)) = control::latest(state, loaded.name()) else {
         return false;
     };

@@ -16,6 +16,7 @@ use crate::host::notes::TickRecord;
 use crate::model::error::chain;
 use crate::model::reclaimed::Reclaimed;
 use crate::model::runs::Run;
+use crate::model::trigger::{Items, RunTrigger};
 use crate::source::{Canary, LoadedPlugin};
 
 /// Longest streak that one record covers.
@@ -30,8 +31,7 @@ struct Streak {
     began: BootInstant,
     started: UnixMillis,
     ticks: u64,
-    done: u64,
-    failed: u64,
+    items: Items,
     effects: u64,
     reclaimed: Reclaimed,
     cpu_ms: u64,
@@ -39,6 +39,7 @@ struct Streak {
     noted: TickRecord,
     /// The last tick's text, unless it was idle and had none.
     summary: String,
+    trigger: Option<RunTrigger>,
     /// Who requested any of the ticks.
     asked: Vec<String>,
     /// The requests that all of the ticks served.
@@ -55,8 +56,6 @@ impl Streak {
         for (sum, more) in [
             (&mut self.ticks, 1),
             (&mut self.log_dropped, ticked.usage.log_dropped),
-            (&mut self.done, ticked.done),
-            (&mut self.failed, ticked.failed),
             (&mut self.effects, ticked.effects),
             (&mut self.cpu_ms, cpu_ms),
             (&mut self.requests, ticked.usage.storage_operations),
@@ -66,6 +65,7 @@ impl Streak {
         if ticked.should_record() || !ticked.end.text.is_empty() {
             self.summary.clone_from(&ticked.end.text);
         }
+        self.items.add(ticked.items());
         self.peak_memory = self.peak_memory.max(ticked.peak_memory);
         self.reclaimed += ticked.reclaimed;
         self.noted.add(&ticked.noted);
@@ -82,7 +82,7 @@ impl Streak {
 
 /// Writes the runs of one plugin.
 #[derive(Debug)]
-pub(crate) struct RunRecorder {
+pub(super) struct RunRecorder {
     log: Log,
     clock: SharedClock,
     identity: Arc<LeaderIdentity>,
@@ -125,6 +125,7 @@ impl RunRecorder {
                 began: self.clock.boot(),
                 started: ticked.started,
                 revision: loaded.revision,
+                trigger: ticked.trigger,
                 request_ids: ticked.requests.clone(),
                 ..Streak::default()
             },
@@ -137,7 +138,7 @@ impl RunRecorder {
             ..self.record(loaded)
         };
         self.streak = Some((streak, record));
-        if ticked.is_under_way() && !is_long {
+        if ticked.status().is_under_way() && !is_long {
             return None;
         }
         self.flush().await
@@ -159,8 +160,9 @@ impl RunRecorder {
         let (streak, record) = self.streak.take()?;
         let mut detail = serde_json::json!({
             "ticks": streak.ticks,
-            "done": streak.done,
-            "failed": streak.failed,
+            "trigger": streak.trigger,
+            "done": streak.items.done,
+            "failed": streak.items.failed,
             "effects": streak.effects,
             "reclaimed": streak.reclaimed,
             "cpu_ms": streak.cpu_ms,
@@ -193,7 +195,7 @@ impl RunRecorder {
         let record = RunRecord {
             outcome: outcome.to_owned(),
             summary,
-            detail: serde_json::json!({ "revision": canary.revision }),
+            detail: serde_json::json!({ "revision": canary.revision, "trigger": RunTrigger::Canary }),
             ..self.record(loaded)
         };
         self.write(record).await;
@@ -256,7 +258,10 @@ mod tests {
         for _ in 0..2 {
             streak.add(&ticked);
         }
-        assert_eq!((streak.done, streak.failed), (u64::MAX, u64::MAX));
+        assert_eq!(
+            (streak.items.done, streak.items.failed),
+            (u64::MAX, u64::MAX)
+        );
         assert_eq!((streak.ticks, streak.effects), (2, 2));
     }
 

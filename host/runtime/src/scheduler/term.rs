@@ -1,18 +1,19 @@
 //! One term of leadership: starts a task per plugin and joins them all when the term ends.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, watch};
+use aedile_engine::Control;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::plugin_task::run_plugin;
 use super::request_sweep::sweep_requests;
-use super::requests::QueueOwner;
 use super::step_down::step_down;
-use super::{LeaderIdentity, PluginHealthRegistry, cron};
+use super::{Leader, LeaderIdentity, PluginHealthRegistry, backups, cron};
 use crate::backend::{Backend as _, BackendError, Live};
 use crate::capability::Capabilities;
 use crate::control::StepDown;
@@ -46,14 +47,43 @@ pub(crate) struct TermContext {
     pub(crate) stops: watch::Receiver<Arc<StopList>>,
     /// The built-in plugins and their grants.
     pub(crate) builtins: Arc<BTreeMap<String, Vec<String>>>,
+    /// Tries the target of an automatic rollback.
+    pub(crate) loader: Option<Arc<crate::source::RevisionLoader>>,
     /// Roll back a new revision after this many failed ticks; 0 disables rollback.
     pub(crate) roll_back_after: u32,
     /// Asks the ticks to return.
     pub(crate) soft: CancellationToken,
     /// Interrupts them; also cancelled once an append was fenced out.
     pub(crate) hard: CancellationToken,
+    /// Whether the term ends because the node stops.
+    pub(crate) is_stopping: AtomicBool,
     /// The step-down request that ended the term, if any.
     pub(crate) step_down: OnceLock<StepDown>,
+}
+
+impl TermContext {
+    pub(super) fn leader(&self) -> Leader {
+        Leader {
+            capabilities: self.capabilities.clone(),
+            identity: self.identity.clone(),
+            health: self.health.clone(),
+            lease: self.lease.clone(),
+            stop: self.soft.clone(),
+        }
+    }
+
+    /// The stop signal and authority check for a tick.
+    pub(super) fn control(&self, stop: &CancellationToken, halt: &CancellationToken) -> Control {
+        let authority = self.guards.backend.authority.clone();
+        let hard = self.hard.clone();
+        let halt = halt.clone();
+        Control {
+            authority: Arc::new(move || {
+                !hard.is_cancelled() && !halt.is_cancelled() && authority.holds()
+            }),
+            stop: stop.clone(),
+        }
+    }
 }
 
 /// Runs the term until the authority ends or `soft` is cancelled. On return, every tick has
@@ -109,8 +139,16 @@ async fn caught_up(term: &TermContext) -> bool {
     false
 }
 
+/// How many of the leases in use sort before this one. The shared lease is the first.
+fn leases_before(lease: Option<&str>, set: &PluginSet) -> u16 {
+    let enabled = set.plugins.values().filter(|it| it.settings.enabled);
+    let leases = enabled.map(|it| it.settings.lease.as_deref()).chain([None]);
+    let count = BTreeSet::from_iter(leases).range(..lease).count();
+    u16::try_from(count).unwrap_or(u16::MAX)
+}
+
 /// Periodically handles step-down requests, updates holds and the undelete window, and
-/// retries unreadable composites. Under the shared lease it also records clock jumps, updates
+/// retries unreadable composites. Under the shared lease it also records clock jumps and forks, updates
 /// parked objects and suspends the schedules of disabled plugins. It reads the cached view, so an idle round makes no queries.
 async fn housekeeping(term: &TermContext, set: watch::Receiver<Arc<PluginSet>>) {
     let mut before = cron::local_plugins(&set.borrow());
@@ -127,9 +165,11 @@ async fn housekeeping(term: &TermContext, set: watch::Receiver<Arc<PluginSet>>) 
             return;
         }
         term.capabilities.orphans.abandon_if_idle(term.clock.boot());
-        let mut kept = term.guards.refresh_retention().await;
+        let turn = leases_before(lease, &set.borrow());
+        let mut kept = term.guards.refresh_retention(turn).await;
         if lease.is_none() {
             kept = kept.and(record_clock_jump(&term.guards).await);
+            kept = kept.and(term.guards.record_fork().await);
             kept = kept.and(update_parked(&term.guards).await);
             let now = set.borrow().clone();
             if cron::suspend_inactive(&term.guards, &before, &now).await {
@@ -186,7 +226,7 @@ async fn run(term: &Arc<TermContext>, set: &mut watch::Receiver<Arc<PluginSet>>)
         let set = set.clone();
         async move {
             let watched = term.watchdog.register("housekeeping");
-            let owner = QueueOwner::of(&term);
+            let owner = term.leader().queue_owner();
             let sweep = Box::pin(sweep_requests(&owner, set.clone()));
             tokio::join!(watched.run(housekeeping(&term, set)), sweep);
         }
@@ -246,7 +286,10 @@ async fn run(term: &Arc<TermContext>, set: &mut watch::Receiver<Arc<PluginSet>>)
     };
     tokio::pin!(joined);
     // A lost lease interrupts at once: the engine reads the authority itself.
-    if term.clock.timeout(GRACE, &mut joined).await.is_err() {
+    let has_joined = term.clock.timeout(GRACE, &mut joined).await.is_ok();
+    let last_set = set.borrow().clone();
+    backups::before_stop(term, &last_set).await;
+    if !has_joined {
         term.hard.cancel();
         joined.await;
     }

@@ -11,6 +11,7 @@ use aedile_log::{Answer, View};
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span};
 
+use super::status::{TickStatus, Work};
 use crate::backend::http::HTTP_REQUEST;
 use crate::backend::{Backend, BackendError};
 use crate::capability::Capabilities;
@@ -24,6 +25,7 @@ use crate::model::entropy::tick_seed;
 use crate::model::reclaimed::Reclaimed;
 use crate::model::schedule::Failure;
 use crate::model::tick::{TickOutcome, describe};
+use crate::model::trigger::{Items, RunTrigger};
 use crate::source::LoadedPlugin;
 
 /// The node and epoch of the current term.
@@ -41,6 +43,8 @@ pub(crate) struct TickResult {
     pub(crate) started: UnixMillis,
     /// The database time given to the plugin; `None` if it was unavailable.
     pub(crate) now: Option<UnixMillis>,
+    /// Why it ran; `None` for a dry run.
+    pub(crate) trigger: Option<RunTrigger>,
     /// Who requested the tick; empty for a scheduled tick.
     pub(crate) asked: Vec<String>,
     /// The ids of those requests.
@@ -50,6 +54,8 @@ pub(crate) struct TickResult {
     pub(crate) took: Duration,
     pub(crate) end: TickOutcome,
     pub(crate) more: bool,
+    /// Whether it had been asked to stop by the time it ended.
+    pub(crate) was_stopped: bool,
     pub(crate) done: u64,
     pub(crate) failed: u64,
     /// Objects deleted plus commands that changed the state.
@@ -67,20 +73,27 @@ pub(crate) struct TickResult {
 }
 
 impl TickResult {
-    /// Whether the run goes on with another tick.
-    pub(crate) fn continues(&self) -> bool {
-        self.more && self.end.failure.is_none() && !self.end.lost
+    /// How it ended, as far as scheduling is concerned.
+    pub(crate) fn status(&self) -> TickStatus {
+        match self.end.failure {
+            Some(Failure::Retry(_)) if self.now.is_none() => TickStatus::NotStarted,
+            Some(Failure::Retry(after)) => TickStatus::Retry(after),
+            Some(Failure::Reject | Failure::Fault) => TickStatus::Failed,
+            None if self.end.lost => TickStatus::Interrupted,
+            None if !self.more => TickStatus::Finished,
+            None if self.was_stopped => TickStatus::Interrupted,
+            None if self.effects > 0 || self.advanced => TickStatus::More(Work::Seen),
+            None if self.done > 0 => TickStatus::More(Work::Reported),
+            None => TickStatus::More(Work::None),
+        }
     }
 
-    /// Whether it goes on, and the host has seen this tick make progress. Only then does the next
-    /// tick follow without a pause.
-    pub(crate) fn should_continue(&self) -> bool {
-        self.continues() && (self.effects > 0 || self.advanced)
-    }
-
-    /// Whether it goes on, and the host or the plugin says that this tick did work.
-    pub(crate) fn is_under_way(&self) -> bool {
-        self.should_continue() || self.continues() && self.done > 0
+    /// The items that the plugin reported.
+    pub(crate) fn items(&self) -> Items {
+        Items {
+            done: self.done,
+            failed: self.failed,
+        }
     }
 
     /// Whether it rejected a request's input. That fails the request, but is no fault of the plugin.
@@ -93,12 +106,14 @@ impl TickResult {
         Self {
             started,
             now: None,
+            trigger: None,
             asked: Vec::new(),
             requests: Vec::new(),
             had_input: false,
             took: Duration::ZERO,
             end: describe(end),
             more: false,
+            was_stopped: false,
             done: 0,
             failed: 0,
             effects: 0,
@@ -165,18 +180,8 @@ impl TickResult {
     }
 }
 
-/// Runs one traced tick on a view that has caught up with the log.
+/// Runs one traced tick on a view that has caught up with the log. `prepare` can adjust its host.
 pub(crate) async fn tick<B: Backend + std::fmt::Debug>(
-    capabilities: &Arc<Capabilities<B>>,
-    loaded: &LoadedPlugin,
-    identity: &LeaderIdentity,
-    control: Control,
-) -> TickResult {
-    tick_with(capabilities, loaded, identity, control, |_| {}).await
-}
-
-/// [`tick`] with a host that `prepare` has adjusted.
-pub(super) async fn tick_with<B: Backend + std::fmt::Debug>(
     capabilities: &Arc<Capabilities<B>>,
     loaded: &LoadedPlugin,
     identity: &LeaderIdentity,
@@ -198,59 +203,36 @@ pub(super) async fn tick_with<B: Backend + std::fmt::Debug>(
         storage_operations = Empty,
         otel.status_code = Empty,
     );
-    let ticked = untraced(capabilities, loaded, identity, control, prepare)
-        .instrument(span.clone())
-        .await;
-    ticked.record_in_span(&span);
-    ticked
-}
-
-async fn untraced<B: Backend + std::fmt::Debug>(
-    capabilities: &Arc<Capabilities<B>>,
-    loaded: &LoadedPlugin,
-    identity: &LeaderIdentity,
-    control: Control,
-    prepare: impl FnOnce(&mut PluginHost<B>),
-) -> TickResult {
     let guards = &capabilities.guards;
-    let clock = guards.backend.clock().clone();
-    let began = clock.boot();
-    let started = clock.unix();
+    let clock = guards.backend.clock();
+    let (began, started) = (clock.boot(), clock.unix());
     let view = async {
         let view = guards.backend.fresh().await?;
         guards.load_held_streams(&view.state).await?;
         Ok(view)
     };
-    match view.await {
+    let ticked = match view.instrument(span.clone()).await {
         Ok(view) => {
-            tick_on(capabilities, loaded, identity, control, view, |mut host| {
+            let seed = tick_seed(loaded.plugin.digest(), view.index);
+            let wrap = |mut host| -> Box<dyn Host> {
                 prepare(&mut host);
                 Box::new(host)
-            })
-            .await
+            };
+            tick_on(capabilities, loaded, identity, control, (view, seed), wrap)
+                .instrument(span.clone())
+                .await
         }
         Err(error) => TickResult {
             took: clock.boot().since(began),
             ..TickResult::not_started(started, error)
         },
-    }
+    };
+    ticked.record_in_span(&span);
+    ticked
 }
 
-/// Runs one tick on `view`. `wrap` can intercept its host calls.
+/// Runs one tick on a view, with this seed. `wrap` can intercept its host calls.
 pub(crate) async fn tick_on<B: Backend + std::fmt::Debug>(
-    capabilities: &Arc<Capabilities<B>>,
-    loaded: &LoadedPlugin,
-    identity: &LeaderIdentity,
-    control: Control,
-    view: Arc<View>,
-    wrap: impl FnOnce(PluginHost<B>) -> Box<dyn Host>,
-) -> TickResult {
-    let seed = tick_seed(loaded.plugin.digest(), view.index);
-    tick_seeded(capabilities, loaded, identity, control, (view, seed), wrap).await
-}
-
-/// Run one tick on a view, with this seed.
-pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
     capabilities: &Arc<Capabilities<B>>,
     loaded: &LoadedPlugin,
     identity: &LeaderIdentity,
@@ -296,7 +278,8 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
         seed,
     };
     let mut host = PluginHost::new(capabilities, name, &loaded.settings, view, now.0);
-    host.stop = control.stop.clone();
+    let stop = control.stop.clone();
+    host.stop = stop.clone();
     host.file_bytes = file_bytes(guards.services.file_bytes, &loaded.manifest().grants);
     let effects = host.effects.clone();
     let advanced = host.advanced.clone();
@@ -310,6 +293,7 @@ pub(crate) async fn tick_seeded<B: Backend + std::fmt::Debug>(
     }
     let mut ticked = TickResult {
         now: Some(now),
+        was_stopped: stop.is_cancelled(),
         effects: effects.load(Ordering::Relaxed),
         reclaimed: guards.ledger.take_tick(name),
         advanced: advanced.load(Ordering::Relaxed),

@@ -7,6 +7,7 @@ mod settings;
 mod settings_file;
 mod watch;
 
+pub(crate) use deployed::RevisionLoader;
 pub(crate) use load::{Canary, GrantSource, LoadedPlugin, load};
 pub use settings::{SettingsError, parse_settings, settings_warnings};
 pub use settings_file::SettingsFile;

@@ -58,8 +58,10 @@ pub(crate) struct PluginSet {
     pub(crate) problems: Vec<Problem>,
     /// Rollout status of the deployed plugins.
     pub(crate) deployed: BTreeMap<String, Deployed>,
-    /// The built-in plugins and their grants.
+    /// The built-in plugins, with their grants and key prefixes as `plugin grant` takes them.
     pub(crate) builtins: Arc<BTreeMap<String, Vec<String>>>,
+    /// Loads revisions that are not in the set.
+    pub(crate) loader: Option<Arc<RevisionLoader>>,
     /// The keys of the requests that were queued when this node saw their plugin's file disappear.
     pub(crate) orphaned_requests: BTreeSet<String>,
 }
@@ -189,8 +191,10 @@ impl Sources {
         }
         let grants = |loaded: &Arc<LoadedPlugin>| {
             let grants = loaded.manifest().grants.iter();
-            let grants = grants.map(ToString::to_string).collect();
-            (loaded.name().to_owned(), grants)
+            let prefixes = loaded.settings.kv_prefixes.iter();
+            let prefixes = prefixes.map(|prefix| format!("kv-prefix={prefix}"));
+            let rights = grants.map(ToString::to_string).chain(prefixes);
+            (loaded.name().to_owned(), rights.collect())
         };
         let mut sources = Self {
             engine,
@@ -248,6 +252,7 @@ impl Sources {
             problems,
             deployed: self.deployed.status(),
             builtins: self.builtin_grants.clone(),
+            loader: Some(self.deployed.loader()),
             orphaned_requests: BTreeSet::new(),
         }
     }

@@ -75,6 +75,7 @@ async fn retention_fuel(engine: &Engine, streams: usize) -> u64 {
         &loaded,
         &identity,
         Control { authority, stop },
+        |_| {},
     )
     .await;
     log.close().await;

@@ -18,7 +18,8 @@ use crate::backend::{Backend as _, Dry, World};
 use crate::capability::Capabilities;
 use crate::control::check_input;
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust};
-use crate::model::entropy::Entropy;
+use crate::model::entropy::{Entropy, tick_seed};
+use crate::scheduler::status::{TickStatus, Work};
 use crate::scheduler::{LeaderIdentity, TickResult, left_over, tick_on};
 use crate::source::{GrantSource, LoadedPlugin, load};
 
@@ -168,12 +169,13 @@ impl<'a> Runner<'a> {
             stop: CancellationToken::new(),
         };
         let journal = journal.clone();
+        let seed = tick_seed(self.loaded.plugin.digest(), view.index);
         tick_on(
             capabilities,
             &self.loaded,
             &self.identity,
             control,
-            view,
+            (view, seed),
             |mut host| {
                 host.input.clone_from(&self.input);
                 Box::new(RecordingHost { host, journal })
@@ -228,7 +230,7 @@ impl<'a> Runner<'a> {
                 ended.failure = Some(format!("{}: {}", ticked.end.outcome, ticked.end.text));
                 return ended;
             }
-            if ticked.should_continue() {
+            if ticked.status() == TickStatus::More(Work::Seen) {
                 continue;
             }
             let world = ended.capabilities.guards.backend.world();

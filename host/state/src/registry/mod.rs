@@ -10,6 +10,7 @@
 //! | `idx/sid/<stream id>` | the key that names the stream |
 
 pub(crate) mod description;
+pub(crate) mod name_record;
 pub mod records;
 
 use std::collections::{BTreeMap, BTreeSet};

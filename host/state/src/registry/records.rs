@@ -21,7 +21,7 @@ pub const PARTITION_PREFIX: &str = "log/partition/";
 /// The start of the name that a restore gives to a stream whose own is unknown.
 pub const RECOVERED_PREFIX: &str = "/recovered/";
 
-fn text(text: &str) -> Vec<u8> {
+pub(super) fn text(text: &str) -> Vec<u8> {
     [&(text.len() as u32).to_be_bytes(), text.as_bytes()].concat()
 }
 
@@ -171,7 +171,7 @@ pub fn with_stream(record: &[u8], stream: StreamId) -> Result<Vec<u8>, String> {
 }
 
 /// Where the content type ends in a name record, if its version is known.
-fn after_content_type(record: &[u8]) -> Option<usize> {
+pub(super) fn after_content_type(record: &[u8]) -> Option<usize> {
     let (_, end) = text_at(record, 9)?;
     (record[0] == STREAM_VERSION).then_some(end)
 }
@@ -261,11 +261,13 @@ pub fn restarted_ttls(state: &State, now: i64) -> Records {
 }
 
 /// The records that give a stream a new name, in the layout that the cluster uses.
+/// `has_kafka_batches` is what its stored records show, if anything.
 pub fn new_name(
     state: &State,
     name: &str,
     stream: StreamId,
     topic: u128,
+    has_kafka_batches: Option<bool>,
 ) -> Result<Records, String> {
     let dialect = state.dialect();
     let head = [&[STREAM_VERSION][..], &stream.0.to_be_bytes()].concat();
@@ -282,10 +284,16 @@ pub fn new_name(
         let mut types = state
             .kv_scan("/", None)
             .filter_map(|(_, record)| text_at(record, 9));
-        let content_type = match !has_plain_names || types.any(|(it, _)| it.starts_with(PICO_TYPE))
-        {
-            true => format!("{PICO_TYPE}; ct={CONTENT_TYPE}"),
-            false => CONTENT_TYPE.to_owned(),
+        let has_envelopes = match has_kafka_batches {
+            Some(true) => false,
+            _ if has_plain_names => types.any(|(it, _)| it.starts_with(PICO_TYPE)),
+            Some(false) => true,
+            None => dialect.is_prerelease(),
+        };
+        let content_type = if has_envelopes {
+            format!("{PICO_TYPE}; ct={CONTENT_TYPE}")
+        } else {
+            CONTENT_TYPE.to_owned()
         };
         // Not sealed, and without a deadline, a last sequence or producers.
         let mut record = [
@@ -337,7 +345,7 @@ mod tests {
     use super::*;
 
     fn record(dialect: Dialect) -> Vec<u8> {
-        let records = new_name(&State::in_dialect(dialect), "/a/b", StreamId(7), 9).unwrap();
+        let records = new_name(&State::in_dialect(dialect), "/a/b", StreamId(7), 9, None).unwrap();
         records.last().unwrap().1.clone()
     }
 
@@ -345,7 +353,7 @@ mod tests {
     fn new_name_is_found_in_every_dialect() {
         for &dialect in Dialect::ALL {
             let mut state = State::in_dialect(dialect);
-            for (key, value) in new_name(&state, "/recovered/7", StreamId(7), 9).unwrap() {
+            for (key, value) in new_name(&state, "/recovered/7", StreamId(7), 9, None).unwrap() {
                 state.apply(&Command::PutKv { key, value }).unwrap();
             }
             let registry = Registry::of(&state);

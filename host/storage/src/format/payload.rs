@@ -6,9 +6,23 @@ const HEADER_NAME: &[u8] = b"aedile-lost";
 const HEADER_VALUE: &[u8] = b"1";
 const CRC32C: crc::Crc<u32> = crc::Crc::<u32>::new(&crc::CRC_32_ISCSI);
 
+/// The attribute of a Kafka batch whose timestamps are the server's.
+const LOG_APPEND_TIME: i16 = 8;
+const KAFKA_MAGIC: u8 = 2;
+
+/// Whether a payload begins with a Kafka batch whose first record has this offset.
+pub fn is_kafka_batch(payload: &[u8], offset: u64) -> bool {
+    payload.get(16) == Some(&KAFKA_MAGIC) && number(payload, 0..8) == Some(offset)
+}
+
+/// Whether the server has set a Kafka batch's timestamps. Otherwise its producer has.
+pub fn has_server_time(payload: &[u8]) -> bool {
+    number(payload, 21..23).is_some_and(|attributes| attributes as i16 & LOG_APPEND_TIME != 0)
+}
+
 /// The time of the last record in a Kafka batch.
 pub fn kafka_timestamp(payload: &[u8]) -> Option<i64> {
-    if payload.get(16) != Some(&2) {
+    if payload.get(16) != Some(&KAFKA_MAGIC) {
         return None;
     }
     number(payload, 35..43).map(u64::cast_signed)
@@ -55,8 +69,6 @@ pub fn framed(record: &[u8], count: u64) -> Vec<u8> {
 /// A batch whose only record is at its last offset. PicoMQ rejects an empty batch, and its HTTP
 /// readers stall after an earlier record.
 pub fn kafka_batch(start: u64, count: u64, timestamp: i64) -> Vec<u8> {
-    const LOG_APPEND_TIME: i16 = 8;
-    const MAGIC: u8 = 2;
     let last = (count - 1) as i32;
     // No attributes, and then: the same time, the offset, no key, an empty value and one header.
     let mut record = vec![0];
@@ -75,7 +87,7 @@ pub fn kafka_batch(start: u64, count: u64, timestamp: i64) -> Vec<u8> {
     checked.extend(record);
 
     // No leader epoch.
-    let mut body = vec![0xFF, 0xFF, 0xFF, 0xFF, MAGIC];
+    let mut body = vec![0xFF, 0xFF, 0xFF, 0xFF, KAFKA_MAGIC];
     body.extend(CRC32C.checksum(&checked).to_be_bytes());
     body.extend(checked);
     [&start.to_be_bytes()[..], &sized(&body)].concat()

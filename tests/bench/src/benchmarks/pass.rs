@@ -12,6 +12,7 @@ use object_store::aws::AmazonS3;
 use object_store::{ObjectStore as _, ObjectStoreExt as _};
 
 use crate::cleaning::Queue;
+use crate::invocation::MINIO;
 use crate::measure::{alternate, rate};
 use crate::stores::{BYTES, Bucket, delete_all, plain};
 use crate::{Bar, Context, Measurement, Unit, database};
@@ -27,7 +28,7 @@ const AT_A_TIME: usize = 10_000;
 
 pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
     let own = Bucket::start().await?;
-    let uri = std::env::var("AEDILE_BENCH_STORAGE").unwrap_or_else(|_| own.uri());
+    let uri = std::env::var(MINIO.variable).unwrap_or_else(|_| own.uri());
     // Opening a store installs the TLS provider, which the plain client needs too.
     own.store(context)?.check().await?;
     let bucket = plain(&uri)?;

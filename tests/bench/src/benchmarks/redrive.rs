@@ -14,6 +14,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::invocation::PICOMQ;
 use crate::measure::{alternate, rate};
 use crate::{Bar, Context, Measurement, Unit};
 
@@ -43,7 +44,7 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
     let cluster = Cluster::new(&server.url, &server.meta_url, &server.storage, dir);
     let mut measurements = vec![cluster.measure(context, "a stand-in").await?];
 
-    if let Some(pico) = std::env::var_os("AEDILE_BENCH_PICOMQ") {
+    if let Some(pico) = std::env::var_os(PICOMQ.variable) {
         let ports = [Port::reserve()?, Port::reserve()?];
         let [listen, admin] = ports.each_ref().map(|port| port.address().to_string());
         let meta_url = format!("sqlite:{}/meta.db", dir.display());
@@ -58,7 +59,7 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
             cluster.create("ready").await.ok()
         })
         .await;
-        measurements.push(cluster.measure(context, "PicoMQ").await?);
+        measurements.push(cluster.measure(context, PICOMQ.name).await?);
     }
     Ok(measurements)
 }

@@ -1,5 +1,6 @@
-//! Model checks of the lease and of fenced appends.
+//! Model checks of the lease, fenced appends and the scheduler.
 
 mod fence;
 mod lease;
 mod mutants;
+mod scheduler;

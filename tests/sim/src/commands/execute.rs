@@ -5,19 +5,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
-use aedile_ops::runs;
+use aedile_ops::controls::StepDown;
 use aedile_ops::{Author, Change, Cluster, Deploy, Edit, Error, ErrorKind, Settings};
+use aedile_ops::{rollout, runs};
 use futures_util::future::join_all;
 
 use super::probe::GRANTS;
 use super::requests::Outcome;
 use super::revisions::Wanted;
-use super::{Command, Job, Model, Plugin, Setup, modules, setup};
+use super::rights::OTHER_STREAMS;
+use super::{Command, Job, Model, Plugin, Right, Setup, modules, setup};
 use crate::world::Port;
 use crate::{bucket, node};
 
 /// How long `plugin run --wait` waits.
 const WAIT: Duration = Duration::from_secs(15);
+/// How long a change waits for the nodes.
+const ROLLOUT_WAIT: Duration = Duration::from_secs(4);
+/// How long a leader that has stepped down stays out of the election.
+const COOL_DOWN: Duration = Duration::from_secs(1);
 /// The author of most commands, so that nothing can tell them apart by name.
 const WHO: &str = "operator";
 
@@ -87,6 +93,7 @@ impl Operator {
                 return Ok(());
             }
             Command::Unfreeze => return self.cluster.controls(&author).unfreeze().await.map(drop),
+            Command::StepDown => return self.step_down(&author).await,
             _ if plugin == Plugin::File => {
                 self.model(|model| {
                     let wanted = model.edit_files(number, command);
@@ -94,10 +101,23 @@ impl Operator {
                 });
                 return Ok(());
             }
-            Command::Deploy(version) | Command::Canary(version) => {
+            Command::Deploy(version)
+            | Command::DeployWith(version, _)
+            | Command::Canary(version)
+            | Command::CanaryWith(version) => {
                 let mut deploy = Deploy::new(modules()[&(plugin, version)].clone(), "probe");
                 deploy.grants.names = GRANTS.map(str::to_owned).into();
-                deploy.canary = matches!(command, Command::Canary(_)).then_some(3);
+                if plugin == Plugin::Deployed {
+                    deploy.grants.names.push(OTHER_STREAMS.to_owned());
+                }
+                deploy.canary =
+                    matches!(command, Command::Canary(_) | Command::CanaryWith(_)).then_some(3);
+                if let Command::CanaryWith(_) = command {
+                    deploy.settings.config = setup::config(plugin, number).as_object().cloned();
+                }
+                if let Command::DeployWith(_, timing) = command {
+                    deploy.settings = timing.settings(number);
+                }
                 Change::Deploy(deploy)
             }
             Command::Set => {
@@ -105,23 +125,62 @@ impl Operator {
                 settings.config = setup::config(plugin, number).as_object().cloned();
                 Change::Set(name, settings)
             }
+            Command::Reschedule(timing) => Change::Set(name, timing.settings(number)),
             Command::Promote => Change::Edit(name, Edit::Promote),
+            Command::Withdraw => Change::Edit(name, Edit::Withdraw),
+            Command::Grant(right) => Change::Edit(name, Edit::Grant(right.grants())),
+            Command::Revoke(right) => Change::Edit(name, Edit::Revoke(right.grants())),
+            Command::NearlyRevoke(right) => return self.nearly_revoke(right, &author).await,
             Command::RollBack => Change::Edit(name, Edit::Rollback(None)),
             Command::ForceRollBack => Change::Edit(name, Edit::ForceRollback(None)),
             Command::Enable => Change::Edit(name, Edit::Enable),
             Command::Disable => Change::Edit(name, Edit::Disable),
             Command::Remove => Change::Edit(name, Edit::Remove),
         };
+        let issued = self.model(|model| model.now);
         let result = self.cluster.apply(change, &author).await;
         match &result {
             Ok(report) if report.outcome == aedile_ops::Outcome::Written => {
                 self.model(|model| model.reported_revision(number, report.revision));
+                self.model(|model| model.reported_change(number, report));
+                if matches!(
+                    command,
+                    Command::Set | Command::Revoke(_) | Command::Disable | Command::Remove
+                ) {
+                    let rollout = rollout::wait(&self.cluster, report, ROLLOUT_WAIT).await?;
+                    self.model(|model| model.waited(number, issued, report, &rollout));
+                }
             }
             // The write may have landed.
             Err(error) if matches!(error.kind(), ErrorKind::Database | ErrorKind::Internal) => {}
             _ => self.model(|model| model.reported_revision(number, None)),
         }
         result.map(drop)
+    }
+
+    async fn nearly_revoke(&self, right: Right, author: &Author) -> Result<(), Error> {
+        let name = Plugin::Deployed.name().to_owned();
+        let issued = self.model(|model| model.now);
+        let change = Change::Edit(name, Edit::Revoke(right.near_miss()));
+        let result = self.cluster.apply(change, author).await;
+        if let Ok(_) | Err(Error::StillGranted(_)) = &result {
+            self.model(|model| model.missed_by_a_slash(right, issued, result.is_err()));
+        }
+        result.map(drop)
+    }
+
+    async fn step_down(&self, author: &Author) -> Result<(), Error> {
+        let mut request = StepDown::default();
+        request.cool_down = COOL_DOWN;
+        let issued = self.model(|model| model.now);
+        let result = self.cluster.controls(author).step_down(&request).await;
+        self.model(|model| model.step_down_returned(issued));
+        result?;
+        self.port
+            .shared
+            .lock()
+            .fired("a leader was asked to step down");
+        Ok(())
     }
 
     async fn request(&self, number: usize, plugin: Plugin, job: Job) -> Result<(), Error> {

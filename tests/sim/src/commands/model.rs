@@ -14,12 +14,14 @@ use tempfile::TempDir;
 
 use super::requests::Request;
 use super::revisions::{History, Variant, Wanted};
-use super::{Command, Plugin, Setup};
+use super::rights::Rights;
+use super::timed::Trace;
+use super::{Command, Plugin, Right, Setup};
 use crate::plan::{Fault, Plan};
 use crate::world::{LOST, Nanos, Server, World, nanos};
 
 /// How long an undisturbed node may take to act on a row.
-const LOG_DELAY: Duration = Duration::from_millis(500);
+pub(super) const LOG_DELAY: Duration = Duration::from_millis(500);
 /// How long it may take to act on a changed file, which must first stop changing.
 pub(super) const FILE_DELAY: Duration = Duration::from_secs(4);
 
@@ -40,6 +42,10 @@ pub(crate) struct Model {
     /// The variant of each probe's latest tick.
     ticked: BTreeMap<Plugin, Variant>,
     pub(super) faults: Vec<(Duration, Fault)>,
+    pub(super) fault_period: Duration,
+    /// The number of Aedile nodes.
+    pub(super) nodes: usize,
+    pub(super) trace: Trace,
     directory: TempDir,
     pub(super) events: Vec<&'static str>,
     pub(super) violations: Vec<String>,
@@ -52,10 +58,12 @@ impl World {
         let model = self.model.as_mut()?;
         model.now = self.now;
         let value = act(model);
-        for violation in model.violations.drain(..) {
+        let events = std::mem::take(&mut model.events);
+        for violation in std::mem::take(&mut model.violations) {
+            self.note("violation", &violation);
             self.truth.fail(|| violation);
         }
-        for event in std::mem::take(&mut model.events) {
+        for event in events {
             self.fired(event);
         }
         Some(value)
@@ -87,7 +95,7 @@ impl World {
 impl Model {
     pub(crate) fn new(plan: &Plan, setup: &Setup) -> Self {
         let history = |plugin| {
-            let is_builtin = !matches!(plugin, Plugin::Deployed | Plugin::File);
+            let is_builtin = !matches!(plugin, Plugin::Deployed | Plugin::File | Plugin::Timed);
             let initial = Wanted {
                 enabled: setup.enabled.contains(&plugin),
                 ..Wanted::INITIAL
@@ -108,6 +116,9 @@ impl Model {
             written: BTreeMap::new(),
             ticked: BTreeMap::new(),
             faults: plan.faults.clone(),
+            fault_period: plan.fault_period,
+            nodes: plan.nodes,
+            trace: Trace::default(),
             directory: TempDir::new().expect("a temporary directory"),
             events: Vec::new(),
             violations: Vec::new(),
@@ -119,7 +130,7 @@ impl Model {
         self.directory.path()
     }
 
-    fn history(&mut self, plugin: Plugin) -> &mut History {
+    pub(super) fn history(&mut self, plugin: Plugin) -> &mut History {
         self.plugins.entry(plugin).or_default()
     }
 
@@ -136,38 +147,48 @@ impl Model {
                 self.revision(plugin, rest.parse().expect("a number"), &json(value));
             }
             ("plugin", "run", _) => self.accepted(&json(value)),
-            ("kv", "tick", [version, _, config @ ..]) => {
+            ("kv", "tick", [version, _, rights, config @ ..]) => {
                 let variant = Variant {
                     version: *version,
                     config: json(config)["command"].as_u64(),
+                    rights: Rights::observed(*rights),
                 };
                 self.probe_ticked(machine, plugin, variant);
                 self.request_ticked(machine, rest);
+                if plugin == Plugin::Timed {
+                    self.trace.tick_wrote(machine, variant, rest);
+                }
             }
             _ => {}
         }
     }
 
     fn revision(&mut self, plugin: Plugin, revision: u64, record: &Value) {
-        let history = &self.plugins[&plugin];
         let title = format!("revision {revision} of {}", plugin.name());
         let wanted = match record["why"].as_str().and_then(|why| why.parse().ok()) {
             Some(number) => {
                 let (_, _, command) = self.commands[&number];
-                let mut wanted = history.after(number, command, record["of"].as_u64());
-                // A rollback of a removal also restores whether the plugin was enabled.
-                if let Some(wanted) = &mut wanted
-                    && record["action"] == "rollback"
-                    && history.is_removed
-                {
-                    wanted.enabled = record["enabled"] == true;
-                }
-                if self.written.insert(number, Some(revision)).is_some() {
+                let history = self.history(plugin);
+                let (is_second_half, was_removed) =
+                    (history.is_half_written(number), history.is_removed);
+                let wanted = history.after_revision(number, command, record);
+                let earlier = self.written.insert(number, Some(revision));
+                if earlier.is_some() && !is_second_half {
                     self.violations
                         .push(format!("command {number} had ended, and wrote {title}"));
                 }
                 self.events.extend(match command {
-                    Command::Deploy(_) if history.is_removed => Some("a plugin was redeployed"),
+                    Command::Set if is_second_half => {
+                        Some("a change of settings reached both versions")
+                    }
+                    Command::Revoke(_) if is_second_half => {
+                        Some("a revocation reached both versions")
+                    }
+                    Command::Deploy(_) if was_removed => Some("a plugin was redeployed"),
+                    Command::Deploy(_) if wanted.is_some_and(|it| it.live_beside.is_some()) => {
+                        Some("a deploy waited for a grant")
+                    }
+                    Command::Withdraw => Some("the operator withdrew a candidate"),
                     Command::Promote => Some("the operator promoted a canary"),
                     Command::RollBack => Some("the operator rolled back"),
                     _ => None,
@@ -182,7 +203,7 @@ impl Model {
                     Some("promote") => "a leader promoted a canary",
                     _ => "a leader rolled back",
                 });
-                match history.after_automatic(record) {
+                match self.plugins[&plugin].after_automatic(record) {
                     Ok(wanted) => wanted,
                     Err(reason) => return self.violations.push(format!("{title} {reason}")),
                 }
@@ -191,6 +212,10 @@ impl Model {
         let now = self.now;
         self.history(plugin).change(wanted, now);
         self.history(plugin).add_revision(revision, record);
+        self.changed(plugin);
+        if plugin == Plugin::Timed {
+            self.probe_revised();
+        }
     }
 
     /// Checks a command's claim to have written this revision, or none.
@@ -212,6 +237,7 @@ impl Model {
         let wanted = history.after(number, command, None);
         if wanted != before {
             history.change(wanted, now);
+            self.changed(Plugin::File);
         }
         match (before, wanted) {
             (Some(_), None) => self.file_removed(),
@@ -244,7 +270,7 @@ impl Model {
     }
 
     /// Whether a machine may have failed to fetch a module. Its backoff outlasts the fault.
-    fn may_lack_module(&self, machine: usize) -> bool {
+    pub(super) fn may_lack_module(&self, machine: usize) -> bool {
         self.is_during(|fault| match fault {
             Fault::Freeze(on, length)
             | Fault::Cut(on, Server::Bucket, length)
@@ -288,15 +314,21 @@ impl Model {
         let ended = history.allowed_until.get(&variant);
         let is_loading =
             self.may_lack_module(machine) || self.may_lag(machine, plugin, history.changed);
+        // That a tick ran says nothing about a function which its module does not request.
+        let mut prefixes = variant;
+        prefixes.rights.set(Right::Function, false);
+        let is_unrestricted =
+            history.has_revoked_right(prefixes) && !self.may_lag(machine, plugin, history.changed);
         let is_allowed = wanted == Some(variant)
             || ended.is_some_and(|end| self.may_lag(machine, plugin, *end))
-            || (is_loading && history.is_fallback(variant));
+            || (is_loading && history.is_fallback(variant) && !is_unrestricted);
         if !is_allowed {
             self.violations.push(format!(
                 "machine {machine} runs {variant:?} of {}, but the operator wants {wanted:?}",
                 plugin.name()
             ));
         }
+        self.check_confirmed(machine, plugin, variant);
         self.ticked.insert(plugin, variant);
     }
 
@@ -319,10 +351,11 @@ impl Model {
         if plugin.is_probe() && wanted.is_some() && self.ticked.get(&plugin) != wanted.as_ref() {
             return Some(format!("{wanted:?} of {name} is wanted, and does not run"));
         }
-        if history
-            .wanted
-            .is_some_and(|it| it.enabled && it.before_canary.is_some_and(|live| live != it.newest))
-        {
+        let has_canary = history.wanted.is_some_and(|it| {
+            it.enabled && it.is_canary && it.newest.can_run() && it.live().can_run()
+        });
+        // A canary follows the schedule, which for the timed probe may never be due.
+        if has_canary && plugin != Plugin::Timed {
             return Some(format!("the canary of {name} is undecided"));
         }
         let account = |plugins: &Vec<PluginStatus>| {

@@ -1,21 +1,25 @@
 //! Plugins that show in the log what runs.
 //!
 //! Each tick writes the key `tick/INPUT`. Its value is the version, the number of ticks with that
-//! input, and the configuration. Dry runs write nothing, so the model sees only live ticks.
+//! input, the rights that worked, and the configuration. Dry runs write nothing, so the model sees only live ticks.
 //!
 //! | Version | Behaviour |
 //! |---|---|
-//! | 0, 2 | Works |
+//! | 0, 2 | Works. The deployed probe's version 2 requests one more function |
 //! | 1 | Traps once version 3 has run, as if it could not read the newer state |
 //! | 3 | Works |
 //! | 4 | Passes the preflight, and traps on a node |
+//! | 5 | Traps on any input |
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use super::{Plugin, VERSIONS};
+use super::rights::{FUNCTION, KEY_PREFIX, NEEDS_FUNCTION, STREAM_PREFIX};
+use super::{Plugin, VERSIONS, timed};
 
 pub(super) const GRANTS: [&str; 3] = ["state", "run.input", "commands.put-kv"];
+/// The version that traps on any input.
+pub(super) const FAILS_INPUTS: u8 = 5;
 /// The ticks that [`Job::Long`](super::Job::Long) needs.
 pub(super) const LONG_TICKS: u8 = 20;
 /// The ticks that [`Job::Retries`](super::Job::Retries) needs.
@@ -29,12 +33,41 @@ pub(crate) fn modules() -> &'static BTreeMap<(Plugin, u8), Vec<u8>> {
         probes
             .flat_map(|plugin| (1..=VERSIONS).map(move |version| (plugin, version)))
             .chain([(Plugin::Builtin, 0)])
-            .map(|(plugin, version)| ((plugin, version), build(plugin.name(), version)))
+            .map(|(plugin, version)| ((plugin, version), build(plugin, version)))
+            .chain(timed::VERSIONS.map(|version| ((Plugin::Timed, version), timed::build(version))))
             .collect()
     })
 }
 
-fn build(name: &str, version: u8) -> Vec<u8> {
+/// The import and the code with which a probe tries its prefixes, and notes at 514 those that are
+/// not denied. Its content type is invalid, so nothing is sent to PicoMQ's API.
+fn try_rights() -> (&'static str, String) {
+    const REJECTED: u8 = 2;
+    const DENIED: u8 = 3;
+    let import = r#"(import "aedile:maintenance/records@0.1.0" "create" (func $create (param i32 i32 i32 i32 i32)))"#;
+    let code = format!(
+        "(call $write (i32.const 320) (i32.const {key}) (i32.const 2))
+         (i32.store8 (i32.const 514) (if (result i32) (i32.load8_u (i32.const 2112))
+             (then (i32.const 1))
+             (else (i32.ne (i32.load8_u (i32.load (i32.const 2116))) (i32.const {REJECTED})))))
+         (call $create (i32.const 384) (i32.const {stream}) (i32.const 448) (i32.const 3) (i32.const 2144))
+         (if (i32.ne (i32.load8_u (i32.const 2152)) (i32.const {DENIED})) (then
+             (i32.store8 (i32.const 514) (i32.or (i32.load8_u (i32.const 514)) (i32.const 2)))))",
+        key = KEY_PREFIX.len() + 1,
+        stream = STREAM_PREFIX.len() + 1,
+    );
+    (import, code)
+}
+
+fn build(plugin: Plugin, version: u8) -> Vec<u8> {
+    let name = plugin.name();
+    let mut grants = GRANTS.to_vec();
+    let (mut import, mut rights) = ("", String::new());
+    if plugin == Plugin::Deployed {
+        grants.push("records.append");
+        grants.extend((version == NEEDS_FUNCTION).then_some(FUNCTION));
+        (import, rights) = try_rights();
+    }
     let tick = format!("aedile/kv/{name}/tick/");
     let tick_length = tick.len();
     let format = format!("aedile/kv/{name}/format");
@@ -46,18 +79,22 @@ fn build(name: &str, version: u8) -> Vec<u8> {
         ),
         3 => format!("(call $write {format_key} (i32.const 1))"),
         4 => "(if (i64.ne (call $epoch) (i64.const 0)) (then unreachable))".to_owned(),
+        FAILS_INPUTS => "(if (i32.load8_u (i32.const 2048)) (then unreachable))".to_owned(),
         _ => String::new(),
     };
     let text = format!(
-        r#";; manifest: {{"name":"{name}","version":"0.{version}.0","grants":{GRANTS:?},"schedule":{{"interval":"2s"}}}}
+        r#";; manifest: {{"name":"{name}","version":"0.{version}.0","grants":{grants:?},"schedule":{{"interval":"2s"}}}}
 (import "aedile:maintenance/run@0.1.0" "input" (func $input (param i32)))
 (import "aedile:maintenance/job@0.1.0" "config" (func $config (param i32)))
 (import "aedile:maintenance/job@0.1.0" "epoch" (func $epoch (result i64)))
 (import "aedile:maintenance/state@0.1.0" "kv-get" (func $get (param i32 i32 i32)))
 (import "aedile:maintenance/commands@0.1.0" "put-kv" (func $put (param i32 i32 i32)))
+{import}
 (memory (export "memory") 4)
 (data (i32.const 0) "{tick}")
 (data (i32.const 256) "{format}")
+(data (i32.const 320) "{KEY_PREFIX}x")
+(data (i32.const 384) "{STREAM_PREFIX}x")
 ;; Writes the value at 512 to a key.
 (func $write (param $key i32) (param $key_length i32) (param $length i32)
     (i32.store (i32.const 768) (local.get $key))
@@ -80,9 +117,10 @@ fn build(name: &str, version: u8) -> Vec<u8> {
     (local.set $ticks (i32.add (local.get $ticks) (i32.const 1)))
     (i32.store8 (i32.const 512) (i32.const {version}))
     (i32.store8 (i32.const 513) (local.get $ticks))
+    {rights}
     (call $config (i32.const 2080))
-    (memory.copy (i32.const 514) (i32.load (i32.const 2080)) (i32.load (i32.const 2084)))
-    (call $write (i32.const 0) (local.get $key_length) (i32.add (i32.load (i32.const 2084)) (i32.const 2)))
+    (memory.copy (i32.const 515) (i32.load (i32.const 2080)) (i32.load (i32.const 2084)))
+    (call $write (i32.const 0) (local.get $key_length) (i32.add (i32.load (i32.const 2084)) (i32.const 3)))
     ;; A failed call, or an answer other than `applied`, causes a retry.
     (local.set $failed (if (result i32) (i32.load8_u (i32.const 2112))
         (then (i32.const 1))

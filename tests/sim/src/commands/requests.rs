@@ -7,12 +7,13 @@ use serde_json::Value;
 
 use super::model::FILE_DELAY;
 use super::probe::{LONG_TICKS, RETRY_TICKS};
+use super::revisions::Wanted;
 use super::{Job, Model, Plugin};
 use crate::plan::Fault;
 use crate::world::{Nanos, nanos};
 
 /// The documented number of attempts.
-const ATTEMPTS: u64 = 7;
+pub(super) const ATTEMPTS: u64 = 7;
 /// How long heartbeats may take to show that a plugin is enabled.
 const REPORT_DELAY: Duration = Duration::from_secs(8);
 
@@ -54,20 +55,24 @@ impl Outcome {
 /// What the model knows of a request.
 #[derive(Debug)]
 pub(super) struct Request {
-    plugin: Plugin,
-    job: Job,
+    pub(super) plugin: Plugin,
+    pub(super) job: Job,
     issued: Nanos,
     /// When it reached the log.
-    accepted: Option<Nanos>,
+    pub(super) accepted: Option<Nanos>,
     /// The live ticks with its input.
     ticks: u64,
+    /// The changes to its plugin that may have interrupted a tick.
+    changes: u64,
     /// Whether the operator has tried to cancel it, or has removed its plugin.
     may_be_cancelled: bool,
+    /// When the operator first issued `runs cancel` for it.
+    pub(super) cancel_tried: Option<Nanos>,
     /// When it was certainly cancelled.
     withdrawn: Option<Nanos>,
     outcome: Option<Outcome>,
-    /// Whether the history has its outcome.
-    recorded: bool,
+    /// When the history got its outcome, and that outcome.
+    pub(super) recorded: Option<(Nanos, Value)>,
 }
 
 impl Request {
@@ -77,10 +82,12 @@ impl Request {
             Job::Plain | Job::Succeeds => 1,
             Job::Retries => RETRY_TICKS.into(),
             Job::Long => LONG_TICKS.into(),
-            Job::Rejects | Job::NeverSucceeds => u64::MAX,
+            _ => u64::MAX,
         };
         match (&*outcome.state, &*outcome.tick) {
             ("cancelled", _) => self.may_be_cancelled && (outcome.attempts > 0 || self.ticks == 0),
+            // `timed` compares these with the ticks.
+            ("succeeded" | "failed", _) if self.plugin == Plugin::Timed => true,
             ("succeeded", _) if is_observed => outcome.summary == label && self.ticks >= needed,
             ("succeeded", _) => outcome.attempts > 0,
             ("failed", "reject") if self.plugin.is_probe() => {
@@ -122,12 +129,14 @@ impl Model {
             issued: self.now,
             accepted: None,
             ticks: 0,
+            changes: u64::from(self.now < history.changed + nanos(FILE_DELAY)),
             // The nodes may not have noticed yet that a file was removed.
             may_be_cancelled: plugin == Plugin::File
                 && (history.wanted.is_none() || self.now < history.changed + nanos(FILE_DELAY)),
+            cancel_tried: None,
             withdrawn: None,
             outcome: None,
-            recorded: false,
+            recorded: None,
         };
         self.requests.insert(label.to_owned(), request);
     }
@@ -151,6 +160,12 @@ impl Model {
         if is_known_to_run || request.accepted.is_some() {
             self.violations
                 .push(format!("the valid request {label} was refused: {error}"));
+        }
+    }
+
+    pub(super) fn changed(&mut self, plugin: Plugin) {
+        for request in self.requests_of(plugin) {
+            request.changes += 1;
         }
     }
 
@@ -189,7 +204,10 @@ impl Model {
     }
 
     pub(super) fn cancelling(&mut self, label: &str) {
-        self.request(label).may_be_cancelled = true;
+        let now = self.now;
+        let request = self.request(label);
+        request.may_be_cancelled = true;
+        request.cancel_tried.get_or_insert(now);
     }
 
     pub(super) fn cancelled(&mut self, label: &str, outcome: Option<Outcome>) {
@@ -215,13 +233,25 @@ impl Model {
             "it was cancelled or its plugin was removed"
         } else if request.outcome.is_some() {
             "it had ended"
-        } else if request.job == Job::NeverSucceeds && request.ticks > ATTEMPTS {
-            "its last attempt"
+        } else if self.has_too_many_ticks(request) {
+            return self
+                .violations
+                .push(format!("T7: request {input} ran after its last attempt"));
         } else {
             return;
         };
         self.violations
             .push(format!("request {input} ran after {reason}"));
+    }
+
+    /// Whether a request that always retries has had more ticks than its attempts and the
+    /// interruptions, which use none, allow.
+    fn has_too_many_ticks(&self, request: &Request) -> bool {
+        let lifetime = request.issued..self.now;
+        let interruptions = request.changes + self.trace.terms_in(lifetime.clone()) as u64;
+        matches!(request.job, Job::NeverSucceeds | Job::Stalls)
+            && request.ticks > ATTEMPTS + interruptions
+            && self.is_faultless(lifetime)
     }
 
     /// Checks an outcome against the ticks, and against all earlier reports.
@@ -245,6 +275,9 @@ impl Model {
 
     /// Observes a row of the history.
     pub(crate) fn recorded(&mut self, row: &RunRecord) {
+        if row.plugin == Plugin::Timed.name() {
+            self.trace.row_added(row);
+        }
         if !row.plugin.starts_with("request:") {
             return;
         }
@@ -259,14 +292,15 @@ impl Model {
             _ if reason.contains("removed") => "a removal cancelled a request",
             _ => "a request was cancelled",
         });
-        self.request(label).recorded = true;
+        let recorded = (self.now, row.detail.clone());
+        self.request(label).recorded.get_or_insert(recorded);
         self.reported_outcome(label, Some(outcome));
     }
 
     fn unfinished(&self) -> impl Iterator<Item = (&String, &Request)> {
         self.requests
             .iter()
-            .filter(|(_, request)| request.accepted.is_some() && !request.recorded)
+            .filter(|(_, request)| request.accepted.is_some() && request.recorded.is_none())
     }
 
     pub(super) fn unfinished_request(&self) -> Option<String> {
@@ -276,16 +310,18 @@ impl Model {
         ))
     }
 
-    /// The disabled plugins that have unfinished requests.
+    /// The plugins that have unfinished requests, and are disabled or may remain a mere canary.
     pub(super) fn stopped_with_requests(&self) -> Vec<Plugin> {
         let mut plugins = Plugin::ALL.to_vec();
         plugins.retain(|plugin| {
-            self.plugins[plugin]
-                .wanted
-                .is_some_and(|wanted| !wanted.enabled)
-                && self
-                    .unfinished()
-                    .any(|(_, request)| request.plugin == *plugin)
+            self.plugins[plugin].wanted.is_some_and(|wanted| {
+                let has_only_canary = wanted.live_beside == Some(Wanted::INITIAL.newest);
+                !wanted.enabled
+                    || !wanted.live().can_run()
+                    || (*plugin == Plugin::Timed && has_only_canary)
+            }) && self
+                .unfinished()
+                .any(|(_, request)| request.plugin == *plugin)
         });
         plugins
     }

@@ -4,6 +4,7 @@
 pub(crate) mod disaster;
 mod picomq;
 mod programs;
+mod prune;
 mod recovery;
 mod servers;
 pub(crate) mod trash;

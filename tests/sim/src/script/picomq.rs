@@ -4,25 +4,21 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_state::{
-    Command, CommitRequest, CommitStreamObject, CompactRequest, Entry, NOOP, ObjectId, Operation,
-    Sender, StreamId, codec,
-};
+use aedile_state::{Command, Entry, NOOP, ObjectId, ObjectRef, Operation, Stream, StreamId, codec};
 
 use super::Sim;
 use crate::native::NODE;
-use crate::objects::Content;
-use crate::work;
+use crate::picomq::{Batch, Content, Process, Upload};
 
 /// What PicoMQ does. Each step takes no time.
 impl Sim {
-    /// Appends the commands that `build` makes for PicoMQ's current epoch. They must be accepted.
+    /// Appends the commands that `build` makes for PicoMQ's current process. They must be accepted.
     #[track_caller]
-    pub(super) fn append(&mut self, build: impl FnOnce(i64) -> Vec<Command>) {
+    pub(super) fn append(&mut self, build: impl FnOnce(Process) -> Vec<Command>) {
         let mut state = self.state();
-        let epoch = state.node(NODE).expect("PicoMQ has registered").epoch;
-        let entry = |command| Entry::new(command, Some(Sender { node: NODE, epoch }));
-        let entries: Vec<_> = build(epoch).into_iter().map(entry).collect();
+        let process = Process::of(&state, NODE);
+        let entry = |command| Entry::new(command, Some(process.sender()));
+        let entries: Vec<_> = build(process).into_iter().map(entry).collect();
         let row = codec::encode_row(state.dialect(), &entries).expect("a valid row");
         let outcomes = state.apply_row(&row).expect("a valid row");
         assert!(outcomes.iter().all(Result::is_ok), "{outcomes:?}");
@@ -46,108 +42,75 @@ impl Sim {
     #[track_caller]
     pub fn commit(&mut self, count: u32) -> (StreamId, Vec<ObjectId>) {
         let (state, now_ms) = (self.state(), self.now().0);
-        let (stream, first) = (state.next_stream_id(), state.next_object_id().0);
-        let upload = |offset: u64| {
-            let content = Content::of(stream.0, offset..offset + 1);
-            let object_size = content.size();
-            self.0.shared.lock().upload(first + offset, content);
-            CommitStreamObject {
-                object: ObjectId(first + offset),
-                object_size,
-                stream,
-                start_offset: offset,
-                end_offset: offset + 1,
-                attributes: 0,
-            }
-        };
-        let stream_objects: Vec<_> = (0..count.into()).map(upload).collect();
-        let ids = stream_objects.iter().map(|it| it.object).collect();
-        let node = NODE;
-        self.append(|node_epoch| {
-            let request = CommitRequest {
-                stream_objects,
-                ..work::nothing()
-            };
+        let (stream, first) = (state.next_stream_id(), state.next_object_id());
+        let lists = (0..count.into()).map(|offset| vec![Batch::of(stream, offset..offset + 1)]);
+        let upload = Upload::stream_objects(lists, Vec::new());
+        let ids = Vec::from_iter((first.0..first.0 + u64::from(count)).map(ObjectId));
+        for (id, content) in ids.iter().zip(&upload.contents) {
+            self.0.shared.lock().upload(id.0, content.clone());
+        }
+        self.append(|process| {
             vec![
-                Command::CreateStream { node, node_epoch },
-                Command::OpenStream {
-                    node,
-                    node_epoch,
-                    stream,
-                    epoch: 0,
-                },
-                Command::PrepareObject {
-                    node,
-                    node_epoch,
-                    count,
-                    ttl_ms: 1000,
-                    now_ms,
-                },
-                Command::CommitStreamSetObject {
-                    node,
-                    node_epoch,
-                    now_ms,
-                    request,
-                },
+                process.create(),
+                process.open(stream, 0),
+                process.prepare(ids.len(), 1000, now_ms),
+                upload.commit(process, first, now_ms),
             ]
         });
         (stream, ids)
     }
 
+    #[track_caller]
+    fn row(&self, stream: StreamId) -> Stream {
+        self.state().stream(stream).expect("a stream")
+    }
+
+    #[track_caller]
+    fn objects(&self, ids: &[ObjectId]) -> Vec<ObjectRef> {
+        let state = self.state();
+        Vec::from_iter(
+            ids.iter()
+                .map(|&id| state.object(id).expect("a live object")),
+        )
+    }
+
     /// Moves a stream's start offset.
     #[track_caller]
     pub fn trim(&mut self, stream: StreamId, new_start_offset: u64) {
-        self.append(|node_epoch| {
-            vec![Command::TrimStream {
-                node: NODE,
-                node_epoch,
-                stream,
-                epoch: 0,
-                new_start_offset,
-            }]
-        });
+        let row = self.row(stream);
+        self.append(|process| vec![process.trim(&row, new_start_offset)]);
     }
 
     /// Closes and deletes a stream.
     #[track_caller]
     pub fn delete(&mut self, stream: StreamId) {
-        let (node, epoch) = (NODE, 0);
-        self.append(|node_epoch| {
-            vec![
-                Command::CloseStream {
-                    node,
-                    node_epoch,
-                    stream,
-                    epoch,
-                },
-                Command::DeleteStream {
-                    node,
-                    node_epoch,
-                    stream,
-                    epoch,
-                },
-            ]
-        });
+        let row = self.row(stream);
+        self.append(|process| vec![process.close(&row), process.delete(&row)]);
     }
 
     /// Marks objects of an untrimmed stream for deletion, with their parts.
     #[track_caller]
     pub fn destroy(&mut self, stream: StreamId, ids: &[ObjectId]) {
-        let is_composite =
-            |id: &ObjectId| self.0.shared.lock().truth.composites.contains_key(&id.0);
-        let operations = ids.iter().map(|id| match is_composite(id) {
-            true => Operation::DeepDelete,
-            false => Operation::Delete,
-        });
-        let mut request = replacement(stream, ids);
-        request.operations = operations.collect();
-        self.compact(request);
+        self.mark(stream, ids, Operation::DeepDelete);
+    }
+
+    /// Marks a composite as a trim does, whatever its offsets are.
+    #[track_caller]
+    pub fn destroy_without_parts(&mut self, stream: StreamId, composite: ObjectId) {
+        self.mark(stream, &[composite], Operation::Delete);
+    }
+
+    #[track_caller]
+    fn mark(&mut self, stream: StreamId, ids: &[ObjectId], of_composites: Operation) {
+        let removal = Upload::removal(self.row(stream), &self.objects(ids), of_composites);
+        let now_ms = self.now().0;
+        self.append(|process| vec![removal.commit(process, NOOP, now_ms)]);
     }
 
     /// Replaces all objects of a stream with a composite that links them.
     #[track_caller]
     pub fn link(&mut self, stream: StreamId, ids: &[ObjectId]) -> ObjectId {
-        self.replace_with_composite(replacement(stream, ids), ids)
+        self.replace_with_composite(stream, ids, ids)
     }
 
     /// Replaces a composite with another that links these parts, as a merge does.
@@ -158,57 +121,33 @@ impl Sim {
         composite: ObjectId,
         parts: &[ObjectId],
     ) -> ObjectId {
-        self.replace_with_composite(removal(stream, composite), parts)
-    }
-
-    /// Marks a composite as a trim does, whatever its offsets are.
-    #[track_caller]
-    pub fn destroy_without_parts(&mut self, stream: StreamId, composite: ObjectId) {
-        self.compact(removal(stream, composite));
+        self.replace_with_composite(stream, &[composite], parts)
     }
 
     #[track_caller]
-    fn replace_with_composite(&mut self, request: CompactRequest, ids: &[ObjectId]) -> ObjectId {
-        let stream = request.stream;
-        let (object, now_ms) = (self.state().next_object_id(), self.now().0);
-        self.append(|node_epoch| {
-            vec![Command::PrepareObject {
-                node: NODE,
-                node_epoch,
-                count: 1,
-                ttl_ms: 1000,
-                now_ms,
-            }]
-        });
+    fn replace_with_composite(
+        &mut self,
+        stream: StreamId,
+        sources: &[ObjectId],
+        parts: &[ObjectId],
+    ) -> ObjectId {
+        let (id, now_ms) = (self.state().next_object_id(), self.now().0);
         let content = Content {
-            links: ids.iter().map(|id| id.0).collect(),
-            ..Content::of(stream.0, 0..ids.len() as u64)
+            batches: vec![Batch::of(stream, 0..parts.len() as u64)],
+            links: parts.iter().map(|part| part.0).collect(),
         };
-        let request = CompactRequest {
-            object,
-            object_size: content.size(),
-            end_offset: ids.len() as u64,
-            attributes: work::COMPOSITE,
-            ..request
-        };
-        self.0.shared.lock().upload(object.0, content);
-        self.compact(request);
-        object
+        let upload = Upload::link(self.row(stream), &self.objects(sources), content.clone());
+        self.append(|process| vec![process.prepare(1, 1000, now_ms)]);
+        self.0.shared.lock().upload(id.0, content);
+        self.append(|process| vec![upload.commit(process, id, now_ms)]);
+        id
     }
 
     /// Reserves an id whose reservation lapses at once.
     #[track_caller]
     pub fn reserve(&mut self) -> ObjectId {
         let (id, now_ms) = (self.state().next_object_id(), self.now().0 - 2);
-        self.append(|node_epoch| {
-            vec![Command::PrepareObject {
-                node: NODE,
-                node_epoch,
-                count: 1,
-                ttl_ms: 1,
-                now_ms,
-            }]
-        });
+        self.append(|process| vec![process.prepare(1, 1, now_ms)]);
         id
     }
 
@@ -219,7 +158,7 @@ impl Sim {
         self.0
             .shared
             .lock()
-            .upload(id.0, Content::of(stream.0, offsets));
+            .upload(id.0, Content::of(vec![Batch::of(stream, offsets)]));
         self.append(|_| vec![Command::ExpirePreparedObjects { now_ms }]);
         id
     }
@@ -256,47 +195,5 @@ impl Sim {
     /// Deletes a marked object as PicoMQ's cleaner does, without its parts, and leaves its mark.
     pub fn remove(&mut self, id: ObjectId) {
         assert!(self.0.shared.lock().native_delete(id.0));
-    }
-
-    #[track_caller]
-    fn compact(&mut self, mut request: CompactRequest) {
-        let now_ms = self.now().0;
-        let start = self
-            .state()
-            .stream(request.stream)
-            .map(|it| it.start_offset);
-        request.start_offset = start.expect("a stream");
-        request.end_offset = request.end_offset.max(request.start_offset);
-        self.append(|node_epoch| {
-            vec![Command::CompactStreamObject {
-                node: NODE,
-                node_epoch,
-                now_ms,
-                request,
-            }]
-        });
-    }
-}
-
-/// A compaction that replaces objects with nothing and keeps their data.
-fn replacement(stream: StreamId, sources: &[ObjectId]) -> CompactRequest {
-    CompactRequest {
-        object: NOOP,
-        object_size: 0,
-        stream,
-        stream_epoch: 0,
-        start_offset: 0,
-        end_offset: 0,
-        attributes: 0,
-        sources: sources.to_vec(),
-        operations: vec![Operation::KeepData; sources.len()],
-    }
-}
-
-/// A compaction that marks a composite for a plain delete.
-fn removal(stream: StreamId, composite: ObjectId) -> CompactRequest {
-    CompactRequest {
-        operations: vec![Operation::Delete],
-        ..replacement(stream, &[composite])
     }
 }

@@ -116,7 +116,12 @@ fn long_intervals_survive_a_leader_crash() {
 
 #[test]
 fn more_is_honoured_without_a_busy_loop() {
-    for (done, expected) in [(1, 400..=600), (0, 5..=12)] {
+    for (done, on_demand, expected) in [
+        (1, true, 400..=600),
+        (1, false, 400..=600),
+        (0, true, 1..=1),
+        (0, false, 5..=12),
+    ] {
         let tick = format!(
             r#"(func (export "aedile:maintenance/maintenance@0.1.0#tick") (result i32)
                 (i64.store (i32.const 1040) (i64.const {done}))
@@ -124,9 +129,14 @@ fn more_is_honoured_without_a_busy_loop() {
                 (i32.const 1024))"#
         );
         let (mut sim, module) = (cluster(), Module::of("noter", "0.1.0", &[], &tick));
-        sim.deploy(&module, |record| record.schedule.on_demand = true);
+        sim.deploy(&module, |record| {
+            record.schedule.on_demand = on_demand;
+            record.schedule.interval_ms = (!on_demand).then_some(3_600_000);
+        });
         sim.wait_for_module(&module);
-        request_tick(&mut sim);
+        if on_demand {
+            request_tick(&mut sim);
+        }
         sim.advance(secs(60));
         assert!(expected.contains(&ticks(&sim)), "{done}: {}", ticks(&sim));
     }

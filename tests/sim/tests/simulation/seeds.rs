@@ -31,7 +31,11 @@ fn campaign(suite: Suite, claim: &str) -> Option<(Ended, Found)> {
     };
     let found = Found::today(
         claim,
-        format!("{from}AEDILE_SIM_SEEDS={} make simulation", ended.seeds),
+        format!(
+            "{from}AEDILE_SIM_SEEDS={} make simulation SUITE={}",
+            ended.seeds,
+            suite.name()
+        ),
         format!(
             "{} seeds, 0 violations, {} s",
             ended.seeds,
@@ -144,4 +148,10 @@ fn lost_read_of_the_dialect_verification_does_not_stop_reclamation() {
 fn undecided_node_continues_an_archive_of_one_dialect() {
     let plan = Suite::Disasters.plan(482);
     assert_eq!(Suite::Disasters.run(&plan, false).violation, None);
+}
+
+#[test]
+#[ignore = "slow without optimisation"]
+fn lost_read_of_a_snapshot_does_not_stall_the_next_leader() {
+    assert_eq!(run(&Plan::with_commands(1950), false).violation, None);
 }

@@ -7,7 +7,6 @@ use aedile_ops::follow::{Event, Follower};
 use aedile_ops::format;
 use aedile_ops::runs::{POLL_INTERVAL, RunFeed};
 use aedile_runtime::activity::LogExcerpt;
-use aedile_runtime::runs::failed;
 use clap::ArgMatches;
 use serde_json::{Value, json};
 
@@ -127,11 +126,7 @@ pub(super) fn as_text(run: &RunRecord) -> String {
 }
 
 fn result(run: &RunRecord) -> String {
-    let style = Style::stdout();
-    let outcome = match failed(run) {
-        true => style.bad(&run.outcome),
-        false => style.good(&run.outcome),
-    };
+    let outcome = commands::runs::styled_outcome(run, Style::stdout());
     let separator = if run.summary.is_empty() { "" } else { ": " };
     format!(
         "{} run {} of {} {} on {}: {outcome}{separator}{}",

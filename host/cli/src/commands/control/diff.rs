@@ -1,8 +1,7 @@
 //! `aedile plugin diff`: compares two revisions.
 
-use std::collections::BTreeMap;
-
-use aedile_ops::format;
+use aedile_ops::internal::differences;
+use aedile_ops::{Difference, format};
 use aedile_runtime::control::{self, Record, Revision, unreadable};
 use aedile_state::State;
 use clap::ArgMatches;
@@ -16,9 +15,6 @@ use crate::output;
 use crate::output::style::Style;
 use crate::output::table::{Align, Table};
 use crate::settings;
-
-/// Fields that describe the change rather than the settings.
-const AUDIT_FIELDS: [&str; 5] = ["action", "who", "why", "at_ms", "of"];
 
 /// Prints the differences between two revisions.
 pub(crate) async fn diff(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
@@ -44,15 +40,11 @@ pub(crate) async fn diff(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
     let other = find(state, name, other, newest)?;
     let before = one.as_ref().map(|revision| &revision.record);
     if config.switch(settings::JSON)? {
-        let changes: Vec<Value> = changes(before, &other.record)
-            .into_iter()
-            .map(|(key, before, after)| json!({"key": key, "before": before, "after": after}))
-            .collect();
         output::json(&json!({
             "plugin": name,
             "a": one.as_ref().map(|revision| revision.number),
             "b": other.number,
-            "changes": changes,
+            "changes": differences(before, &other.record),
         }))?;
         return Ok(Exit::Ok);
     }
@@ -86,7 +78,7 @@ fn find(state: &State, name: &str, number: u64, newest: u64) -> anyhow::Result<R
 
 /// Prints the changed settings as a table.
 pub(super) fn print(before: Option<&Record>, after: &Record) {
-    let changes = changes(before, after);
+    let changes = differences(before, after);
     if changes.is_empty() {
         output::line("  no differences");
         return;
@@ -96,7 +88,10 @@ pub(super) fn print(before: Option<&Record>, after: &Record) {
         ("before", Align::Left),
         ("after", Align::Left),
     ]);
-    for (key, before, after) in changes {
+    for Difference {
+        key, before, after, ..
+    } in changes
+    {
         table.row([key, cell(&before), cell(&after)]);
     }
     commands::plugin::print_indented(&table);
@@ -105,79 +100,25 @@ pub(super) fn print(before: Option<&Record>, after: &Record) {
 fn cell(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
+        Value::String(text) if text.is_empty() => "\"\"".to_owned(),
         Value::String(text) if text.len() == 64 => format::short(text).to_owned(),
         Value::String(text) => text.escape_debug().to_string(),
         other => other.to_string(),
     }
 }
 
-/// Every setting that differs, by its path, with both values.
-pub(super) fn changes(before: Option<&Record>, after: &Record) -> Vec<(String, Value, Value)> {
-    let before = before.map(flat).unwrap_or_default();
-    let after = flat(after);
-    let mut keys: Vec<&String> = before.keys().chain(after.keys()).collect();
-    keys.sort();
-    keys.dedup();
-    let of =
-        |map: &BTreeMap<String, Value>, key: &String| map.get(key).cloned().unwrap_or(Value::Null);
-    keys.into_iter()
-        .map(|key| (key.clone(), of(&before, key), of(&after, key)))
-        .filter(|(_, before, after)| before != after)
-        .collect()
-}
-
-/// A record's settings by path; a list is one value.
-fn flat(record: &Record) -> BTreeMap<String, Value> {
-    let mut map = BTreeMap::new();
-    if let Ok(Value::Object(fields)) = serde_json::to_value(record) {
-        for (key, value) in fields {
-            if !AUDIT_FIELDS.contains(&key.as_str()) {
-                walk(key, value, &mut map);
-            }
-        }
-    }
-    map
-}
-
-fn walk(path: String, value: Value, map: &mut BTreeMap<String, Value>) {
-    match value {
-        Value::Object(fields) => {
-            for (key, value) in fields {
-                walk(format!("{path}.{key}"), value, map);
-            }
-        }
-        Value::Null => {}
-        other => {
-            map.insert(path, other);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use aedile_runtime::control::{Action, ModuleRef};
-
-    use super::*;
-
-    #[test]
-    fn only_changed_settings_are_listed() {
-        let one = Record::new(Action::Deploy, ModuleRef::Embedded, "1.0.0".to_owned());
-        let mut other = one.clone().by(Action::Set, "bob", "why");
-        assert_eq!(changes(Some(&one), &other), []);
-        other
-            .config
-            .insert("rules".to_owned(), json!({"deep": [1]}));
-        other.limits.memory = Some(5);
-        other.grants.push("storage.head".to_owned());
-        let keys: Vec<String> = changes(Some(&one), &other)
-            .into_iter()
-            .map(|(key, ..)| key)
-            .collect();
-        assert_eq!(keys, ["config.rules.deep", "grants", "limits.memory"]);
-        assert!(
-            changes(None, &one)
-                .iter()
-                .all(|(_, before, _)| before.is_null())
-        );
+/// Prints one line for each changed setting, after a label. A module is named by its digest alone.
+pub(super) fn print_lines(label: &str, changes: &[Difference]) {
+    let is_detail = |key: &str| key.starts_with("module.") && key != "module.digest";
+    for Difference {
+        key, before, after, ..
+    } in changes.iter().filter(|it| !is_detail(&it.key))
+    {
+        let key = key.escape_debug();
+        output::line(&format!(
+            "{label}{key}: {} -> {}",
+            cell(before),
+            cell(after)
+        ));
     }
 }

@@ -3,6 +3,7 @@
 use std::num::NonZeroU64;
 
 use aedile_ops::format;
+use aedile_ops::internal::{PrunedModules, prune_with_modules};
 use aedile_ops::removal::Purge;
 use clap::ArgMatches;
 use serde_json::json;
@@ -27,7 +28,7 @@ pub(crate) async fn prune(config: &Config, leaf: &ArgMatches) -> anyhow::Result<
         .transpose()?;
     let mut cluster = cluster(config, None)?;
     let limit = (!config.switch(settings::EVERY)?).then_some(LISTED);
-    let mut preview = None;
+    let (mut preview, mut modules) = (None, None);
     let (pruned, purged) = if config.switch(settings::PURGE)? {
         if keep.is_some() {
             let reason = "cannot be used with --purge, which keeps only the removal";
@@ -46,6 +47,11 @@ pub(crate) async fn prune(config: &Config, leaf: &ArgMatches) -> anyhow::Result<
             let (pruned, purged) = cluster.purge(name, dry_run).await?;
             (pruned, Some(purged))
         }
+    } else if config.switch(settings::MODULES)? {
+        cluster.storage = Some(config.storage()?);
+        let (pruned, counts) = prune_with_modules(&cluster, name, keep, dry_run).await?;
+        modules = Some(counts);
+        (pruned, None)
     } else {
         (cluster.prune(name, keep, dry_run).await?, None)
     };
@@ -54,6 +60,9 @@ pub(crate) async fn prune(config: &Config, leaf: &ArgMatches) -> anyhow::Result<
         document["dry_run"] = dry_run.into();
         if let Some(purged) = purged {
             document["purged"] = json!(purged);
+        }
+        if let Some(modules) = modules {
+            document["modules"] = json!(modules);
         }
         if let Some(purge) = &preview {
             document["keys"] = json!(purge.keys);
@@ -80,7 +89,22 @@ pub(crate) async fn prune(config: &Config, leaf: &ArgMatches) -> anyhow::Result<
     if pruned.limited {
         output::line("  that revision is kept because a running node or a rollback needs it");
     }
+    if let Some(modules) = modules {
+        print_modules(&modules, dry_run);
+    }
     Ok(Exit::Ok)
+}
+
+fn print_modules(modules: &PrunedModules, dry_run: bool) {
+    output::line(&format!(
+        "{} {} ({}); {} in use, {} named only by backups, {} stored within the last hour",
+        if dry_run { "would delete" } else { "deleted" },
+        format::count(modules.deleted, "module"),
+        format::bytes(modules.bytes),
+        modules.in_use,
+        modules.in_backups,
+        modules.recent,
+    ));
 }
 
 /// Lists the plugin's own keys and files.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use aedile_clock::UnixMillis;
 use aedile_engine::Grant;
+use aedile_ops::internal::differences;
 use aedile_ops::rollout::{NodeProgress, Progress, Rollout, Verdict};
 use aedile_ops::{Conflict, Outcome, Report, format};
 use aedile_runtime::control::{Action, DEFAULT_GRANTS, Record, grant_command, missing_grants};
@@ -39,6 +40,12 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
     );
     if let Some(previous) = &report.previous {
         diff::print(previous.as_ref(), record);
+    }
+    // The table of a dry run is about the live version too, unless a candidate is involved.
+    let is_in_table = (report.previous.as_ref())
+        .is_some_and(|previous| differences(previous.as_ref(), record) == report.live_changes);
+    if report.had_live_version && report.outcome != Outcome::Unchanged && !is_in_table {
+        live_changes(report);
     }
     if let Some(file) = &report.settings_file {
         line(&format!("  settings  {file}"));
@@ -90,6 +97,19 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
     if report.revision.is_none() {
         line("nothing was written");
     }
+}
+
+/// Prints what a change alters for the live version.
+fn live_changes(report: &Report) {
+    if let Some(number) = report.live_revision {
+        line(&format!(
+            "  live      revision {number}; the revision above is its candidate"
+        ));
+    }
+    if report.live_changes.is_empty() {
+        line("  live      unchanged");
+    }
+    diff::print_lines("  live      ", &report.live_changes);
 }
 
 /// Prints a new module's grants, and anything that keeps it from running.

@@ -1,9 +1,12 @@
 //! `aedile plugin run`, and the `aedile runs` commands for requested runs.
 
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use aedile_ops::format;
-use aedile_ops::runs::{self, Requested, RequestedRun, RunState};
+use aedile_ops::internal::{RunTarget, follow_request};
+use aedile_ops::runs::{self, Requested, RequestedRun, RunState, WaitKind, WaitReason};
+use aedile_ops::{Cluster, format};
+use aedile_runtime::internal::Items;
 use clap::ArgMatches;
 use serde_json::json;
 
@@ -12,7 +15,7 @@ use crate::commands::{self, LISTED};
 use crate::config::{Config, Source};
 use crate::exit::Exit;
 use crate::output::table::{Align, Table};
-use crate::output::{self, progress};
+use crate::output::{self, progress, stderr};
 use crate::settings;
 
 const WAITING: &str = "waiting for the run";
@@ -29,38 +32,65 @@ fn timeout(config: &Config) -> anyhow::Result<Duration> {
 
 /// `aedile plugin run`.
 pub(crate) async fn run(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
-    let timeout = timeout(config)?;
-    let name = name(leaf)?;
-    let author = flags::author(config)?;
-    let cluster = cluster(config, None)?;
-    let input = config.text(settings::INPUT);
-    report(
-        config,
-        runs::request_with_input(&cluster, name, &author, input, timeout),
-    )
-    .await
+    let target = RunTarget::New {
+        plugin: name(leaf)?,
+        input: config.text(settings::INPUT),
+        author: &flags::author(config)?,
+    };
+    report(config, &cluster(config, None)?, target).await
 }
 
 /// `aedile runs repeat`.
 pub(crate) async fn repeat(config: &Config, id: &str) -> anyhow::Result<Exit> {
-    let author = flags::author(config)?;
-    report(
-        config,
-        runs::repeat(&cluster(config, None)?, id, &author, timeout(config)?),
-    )
-    .await
+    let target = RunTarget::Repeat(id, &flags::author(config)?);
+    report(config, &cluster(config, None)?, target).await
 }
 
-/// Awaits a request, and prints its result or that it is queued.
-async fn report(
-    config: &Config,
-    request: impl Future<Output = Result<Requested, aedile_ops::Error>>,
-) -> anyhow::Result<Exit> {
+/// `aedile runs resume`.
+pub(crate) async fn resume(config: &Config, id: &str) -> anyhow::Result<Exit> {
+    report(config, &commands::database(config)?, RunTarget::Resume(id)).await
+}
+
+/// What a run waits for, unless that ends by itself in the normal course of events.
+fn obstacle(request: &RequestedRun) -> Option<&WaitReason> {
+    let reason = request.waits_for.as_ref()?;
+    (!matches!(reason.kind, WaitKind::Queue | WaitKind::Retry)).then_some(reason)
+}
+
+fn failed_items(request: &RequestedRun) -> Option<String> {
+    let items = Items {
+        done: request.done_items,
+        failed: request.failed_items,
+    };
+    items.describe_failed()
+}
+
+/// Awaits a run. Each new kind of obstacle is reported on standard error.
+async fn follow(
+    cluster: &Cluster,
+    target: RunTarget<'_>,
+    timeout: Duration,
+) -> Result<Requested, aedile_ops::Error> {
+    let reported = Mutex::new(None);
+    let report_obstacle = |request: &RequestedRun| {
+        let mut reported = reported.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(reason) = obstacle(request)
+            && reported.replace(reason.kind) != Some(reason.kind)
+        {
+            stderr::line(&format!("run {} waits for {}", request.id, reason.text));
+        }
+    };
+    let request = follow_request(cluster, target, timeout, &report_obstacle);
+    progress::during(&commands::clock(), WAITING, request, || None).await
+}
+
+/// Awaits a run, and prints its result or that it is queued.
+async fn report(config: &Config, cluster: &Cluster, target: RunTarget<'_>) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     let timeout = timeout(config)?;
     let Requested {
         at, run, request, ..
-    } = progress::during(&commands::clock(), WAITING, request, || None).await?;
+    } = follow(cluster, target, timeout).await?;
     let RequestedRun {
         id, plugin, who, ..
     } = &request;
@@ -84,20 +114,36 @@ async fn report(
         output::line(&activity::as_text(run));
     }
     match (request.state, &request.reason) {
-        (RunState::Succeeded, _) => {}
+        (RunState::Succeeded, _) => {
+            if let Some(failed) = failed_items(&request) {
+                output::line(&format!("run {id} succeeded, but {failed}"));
+            }
+        }
         (RunState::Failed | RunState::Cancelled, Some(reason)) => {
             output::line(&format!("run {id} {state} ({reason})"))
         }
         (RunState::Failed, None) => output::line(&format!("to try again: aedile runs repeat {id}")),
-        _ if timeout.is_zero() => output::line(&format!(
-            "requested run {id}; for its result: aedile runs show {id} --wait"
-        )),
+        _ if timeout.is_zero() => {
+            let verb = match target {
+                RunTarget::Resume(_) => "resumed",
+                _ => "requested",
+            };
+            output::line(&format!(
+                "{verb} run {id}; for its result: aedile runs show {id} --wait"
+            ));
+            if let Some(reason) = obstacle(&request) {
+                output::line(&format!("it waits for {}", reason.text));
+            }
+        }
         _ => {
             output::line(&format!(
-                "timed out after {}; run {id} is {state} and is not withdrawn. Check the leader with \
-                 `aedile status` and the plugin with `aedile plugin show {plugin}`",
+                "timed out after {}; run {id} is {state} and is not withdrawn",
                 format::span(timeout)
             ));
+            output::line(&match &request.waits_for {
+                Some(reason) => format!("it waits for {}", reason.text),
+                None => format!("for its progress: aedile plugin logs {plugin} --follow"),
+            });
             if let Some(last) = &request.last_run {
                 output::line(&format!("last tick: {}: {}", last.outcome, last.summary));
             }
@@ -111,7 +157,7 @@ pub(crate) async fn show(config: &Config, id: &str) -> anyhow::Result<Exit> {
     let cluster = commands::database(config)?;
     let timeout = timeout(config)?;
     if !timeout.is_zero() {
-        return report(config, runs::wait(&cluster, id, timeout)).await;
+        return report(config, &cluster, RunTarget::Existing(id)).await;
     }
     let request = runs::find(&cluster, id).await?;
     if config.switch(settings::JSON)? {
@@ -120,6 +166,7 @@ pub(crate) async fn show(config: &Config, id: &str) -> anyhow::Result<Exit> {
     }
     output::line(&format!("run {id}: {}", request.state.as_str()));
     let last = request.last_run.as_ref();
+    let items = failed_items(&request);
     for (label, value) in [
         (
             "requested",
@@ -127,8 +174,13 @@ pub(crate) async fn show(config: &Config, id: &str) -> anyhow::Result<Exit> {
         ),
         ("input", request.input),
         ("attempts", Some(request.attempts.to_string())),
+        ("waits for", request.waits_for.map(|reason| reason.text)),
         ("retry at", request.retry_at.map(format::time)),
         ("ended", request.ended.map(format::time)),
+        (
+            "items",
+            items.filter(|items| Some(items) != request.reason.as_ref()),
+        ),
         ("reason", request.reason),
         (
             "last tick",
@@ -202,6 +254,7 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     ];
     let mut table = Table::new(&columns.map(|name| (name, Align::Left)));
     for request in requests {
+        let result = result(&request);
         table.row([
             request.id,
             request.state.as_str().to_owned(),
@@ -209,10 +262,7 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
             format::time(request.at),
             request.who,
             abbreviate(request.input.as_deref().unwrap_or("-")),
-            request
-                .reason
-                .or(request.last_run.map(|run| run.summary))
-                .unwrap_or_default(),
+            result,
         ]);
     }
     table.print(0);
@@ -220,6 +270,19 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
         output::line("… more requested runs exist; --all lists them");
     }
     Ok(Exit::Ok)
+}
+
+/// What has become of a run, or what it waits for.
+fn result(request: &RequestedRun) -> String {
+    if let Some(reason) = obstacle(request) {
+        return format!("waits for {}", reason.text);
+    }
+    if let Some(reason) = &request.reason {
+        return reason.clone();
+    }
+    let summary = request.last_run.as_ref().map(|run| run.summary.clone());
+    let parts = failed_items(request).into_iter().chain(summary);
+    Vec::from_iter(parts.filter(|part| !part.is_empty())).join(": ")
 }
 
 /// The beginning of an input, on one line.

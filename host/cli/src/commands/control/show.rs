@@ -1,15 +1,15 @@
 //! `aedile plugin show` and `history`, and the deployed part of `list`.
 
 use aedile_log::NodeRecord;
-use aedile_ops::{format, rollout};
+use aedile_ops::internal::{Account, Candidate, PluginVersions};
+use aedile_ops::{Cluster, format, rollout};
 use aedile_runtime::control::{self, Damaged, ModuleRef, Record, Revision};
-use aedile_runtime::internal::{Heartbeat, cluster_plugins, state_version};
-use aedile_runtime::{LeaseStatus, PluginStatus, Wanted, WantedState};
-use aedile_state::State;
+use aedile_runtime::internal::{Heartbeat, state_version};
+use aedile_runtime::{PluginStatus, Wanted, WantedState};
 use clap::ArgMatches;
 use serde_json::{Value, json};
 
-use super::{cluster, name, refused, render};
+use super::{cluster, diff, name, refused, render};
 use crate::commands::status::word;
 use crate::commands::{self, LISTED};
 use crate::config::Config;
@@ -23,23 +23,28 @@ use crate::settings;
 pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
     let name = name(leaf)?;
     let reader = commands::reader(config, &commands::clock()).await?;
-    let view = reader.view().await?;
-    let now = reader.database_now().await?.0;
-    let nodes = reader.nodes().await?;
-    let rows = reader.lease_rows().await?.into_iter();
+    let account = Account::read(&reader).await;
     reader.close().await;
-    let leases: Vec<_> = rows.map(|row| LeaseStatus::new(row, now)).collect();
-    let mut plugins = cluster_plugins(None, &nodes, &leases, now).into_iter();
-    let in_cluster = plugins.find(|plugin| plugin.status.name == name);
-    let on_probation = in_cluster
-        .as_ref()
-        .is_some_and(|it| it.is_on_probation(&view.state));
+    let account = account?;
+    let (view, now) = (&account.view, account.now);
+    let in_cluster = account.plugin(name);
+    let on_probation = in_cluster.is_some_and(|it| it.is_on_probation(&view.state));
     let state_version = state_version(&view.state, name);
     let newest = control::latest(&view.state, name);
     let defaults = cluster(config, None)?.builtin_defaults(name)?;
-    let local = matches!(&newest, Some(Ok(revision))
+    let PluginVersions {
+        live, candidate, ..
+    } = account.versions(name, defaults.as_ref());
+    let shown = match (&live, &candidate) {
+        (Some(live), Some(_)) => (live.revision > 0).then(|| {
+            let (number, record) = (live.revision, live.record.clone());
+            Ok(Revision { number, record })
+        }),
+        _ => newest.clone(),
+    };
+    let local = matches!(&shown, Some(Ok(revision))
         if control::uses_local_settings(&view.state, name, revision.number));
-    let on_nodes: Vec<(&NodeRecord, PluginStatus)> = rollout::live(&nodes, now)
+    let on_nodes: Vec<(&NodeRecord, PluginStatus)> = rollout::live(&account.nodes, now)
         .filter_map(|record| Some((record, Heartbeat::of(record).plugin(name)?.clone())))
         .collect();
     if newest.is_none() && defaults.is_none() && on_nodes.is_empty() {
@@ -56,6 +61,8 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
             "plugin": name,
             "now": now,
             "newest": newest.as_ref().map(entry),
+            "live": live,
+            "candidate": candidate,
             "built_in": defaults.is_some(),
             "local_settings": local,
             "nodes": on_nodes,
@@ -64,7 +71,7 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
             "state_version": state_version,
         }))?;
     } else {
-        print(name, newest.as_ref(), defaults.as_ref(), local, now);
+        print(name, shown.as_ref(), defaults.as_ref(), local, now);
         if state_version > 0 {
             output::line(&format!("state     version {state_version}"));
         }
@@ -72,8 +79,15 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
             let state = word(&plugin.status.state);
             output::line(&format!("status    {state} on the leader, {}", plugin.node));
         }
+        if let Some(plugin) = in_cluster {
+            let next = commands::plugin::next_run(plugin, now);
+            output::line(&format!("next run  {next}"));
+        }
         if on_probation {
             output::line("probation until a tick completes work");
+        }
+        if let Some(candidate) = &candidate {
+            print_candidate(name, candidate, live.is_some(), now);
         }
         print_nodes(&on_nodes, now);
     }
@@ -192,13 +206,6 @@ fn print_settings(record: &Record, style: Style) {
         output::line(&format!("keys      {}", record.kv_prefixes.join(", ")));
     }
     output::line(&format!("schedule  {}", schedule(record)));
-    if record.canary > 0 {
-        let ticks = format::count(u64::from(record.canary), "tick");
-        output::line(&format!("canary    for {ticks}"));
-        output::line(
-            "          the leader runs one at once, then one per scheduled or requested tick",
-        );
-    }
     if let Ok(Value::Object(limits)) = serde_json::to_value(&record.limits) {
         for (limit, value) in limits {
             output::line(&format!("limit     {limit} = {value}"));
@@ -206,6 +213,33 @@ fn print_settings(record: &Record, style: Style) {
     }
     let config = Value::Object(record.config.clone());
     output::line(&format!("config    {config}"));
+}
+
+fn print_candidate(name: &str, candidate: &Candidate, has_live_version: bool, now: i64) {
+    let (style, record) = (Style::stdout(), &candidate.record);
+    output::line("");
+    output::line(&style.bold(&format!("candidate {}", render::title(name, record))));
+    let (number, ago) = (candidate.revision, format::ago(record.at_ms, now));
+    output::line(&format!(
+        "revision  {number}: {} by {}, {ago}",
+        record.action, record.who
+    ));
+    if let Some(canary) = &candidate.canary {
+        let ticks = format::count(canary.of.into(), "tick");
+        output::line(&format!(
+            "canary    {} of {ticks}, {} differ",
+            canary.done, canary.differing
+        ));
+        output::line(
+            "          the leader runs one at once, then one per scheduled or requested tick",
+        );
+    }
+    if let Some(obstacle) = &candidate.obstacle {
+        output::line(&style.warn(&format!("obstacle  {obstacle}")));
+    }
+    if has_live_version {
+        diff::print_lines("changes   ", &candidate.differences);
+    }
 }
 
 fn schedule(record: &Record) -> String {
@@ -358,17 +392,42 @@ fn digest(record: &Record) -> String {
     }
 }
 
+/// What the operator wants of a plugin's latest revision.
+fn desired_state(latest: &Record, versions: &PluginVersions) -> String {
+    match (&versions.candidate, &versions.live) {
+        _ if latest.removed => "removed".to_owned(),
+        _ if !latest.enabled => "disabled".to_owned(),
+        (None, _) => "enabled".to_owned(),
+        (Some(_), None) => "candidate".to_owned(),
+        (Some(_), Some(live)) if live.revision == 0 => {
+            "candidate; the built-in module is live".to_owned()
+        }
+        (Some(_), Some(live)) => format!("candidate; revision {} is live", live.revision),
+    }
+}
+
 /// The newest revision of every plugin that has one: as a table and as JSON.
-pub(crate) fn deployed(state: &State, now: i64) -> (Option<Table>, Value) {
-    let all: Vec<(String, Result<Revision, Damaged>)> = control::names(state)
+pub(crate) fn deployed(account: &Account, cluster: &Cluster) -> (Option<Table>, Value) {
+    let (state, now) = (&account.view.state, account.now);
+    let all: Vec<(String, Result<Revision, Damaged>, PluginVersions)> = control::names(state)
         .into_iter()
-        .filter_map(|name| control::latest(state, &name).map(|newest| (name, newest)))
+        .filter_map(|name| {
+            let newest = control::latest(state, &name)?;
+            let builtin = cluster.builtin_defaults(&name).unwrap_or_default();
+            let versions = account.versions(&name, builtin.as_ref());
+            Some((name, newest, versions))
+        })
         .collect();
     let json = all
         .iter()
-        .map(|(name, newest)| {
+        .map(|(name, newest, versions)| {
             let mut value = entry(newest);
             value["plugin"] = json!(name);
+            let PluginVersions {
+                live, candidate, ..
+            } = versions;
+            value["live_revision"] = json!(live.as_ref().map(|it| it.revision));
+            value["candidate_revision"] = json!(candidate.as_ref().map(|it| it.revision));
             value
         })
         .collect();
@@ -385,19 +444,14 @@ pub(crate) fn deployed(state: &State, now: i64) -> (Option<Table>, Value) {
         ("author", Align::Left),
         ("when", Align::Left),
     ]);
-    for (name, newest) in &all {
+    for (name, newest, versions) in &all {
         table.row(match newest {
             Ok(Revision { number, record }) => [
                 name.clone(),
                 number.to_string(),
                 record.version.clone(),
                 digest(record),
-                match (record.removed, record.enabled) {
-                    (true, _) => "removed",
-                    (_, true) => "enabled",
-                    (_, false) => "disabled",
-                }
-                .to_owned(),
+                desired_state(record, versions),
                 record.action.to_string(),
                 record.who.clone(),
                 format::ago(record.at_ms, now),

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use aedile_ops::internal::split_grants;
 use aedile_ops::rollout;
 use aedile_ops::{Change, Edit, Error, Grants};
 use anyhow::Context as _;
@@ -32,7 +33,12 @@ pub(crate) async fn change(
     } else {
         cluster.apply(change, &author).await
     };
+    let mut unmet = None;
     let report = match result {
+        Err(ref error @ Error::StillGranted(ref report)) => {
+            unmet = Some(error.to_string());
+            (**report).clone()
+        }
         Err(Error::Conflict(conflict)) if json => {
             output::json(&render::conflict(&conflict))?;
             return Ok(Exit::Conflict);
@@ -44,9 +50,6 @@ pub(crate) async fn change(
     let mut exit = Exit::Ok;
     if action == "deploy" {
         settings_file::warn_if_overlooked(config, path(leaf, "file"), &report.plugin);
-    }
-    if !report.notes.is_empty() {
-        document["notes"] = json!(report.notes);
     }
     if let Some(file) = &report.settings_file {
         document["settings_file"] = json!(file);
@@ -70,6 +73,10 @@ pub(crate) async fn change(
     if json {
         output::json(&document)?;
     }
+    if let Some(reason) = unmet {
+        output::stderr::line(&format!("error: {reason}"));
+        exit = Exit::Plugin;
+    }
     Ok(exit)
 }
 
@@ -77,7 +84,10 @@ async fn parse(config: &Config, leaf: &ArgMatches, action: &str) -> anyhow::Resu
     let name = || name(leaf).map(str::to_owned);
     let grants = || {
         let names = leaf.get_many::<String>("grants").into_iter().flatten();
-        Grants::new(names.cloned().collect(), Vec::new())
+        Grants::new(
+            names.flat_map(|list| split_grants(list)).collect(),
+            Vec::new(),
+        )
     };
     Ok(match action {
         "deploy" => {
@@ -96,6 +106,7 @@ async fn parse(config: &Config, leaf: &ArgMatches, action: &str) -> anyhow::Resu
         "grant" => Change::Edit(name()?, Edit::Grant(grants())),
         "revoke" => Change::Edit(name()?, Edit::Revoke(grants())),
         "promote" => Change::Edit(name()?, Edit::Promote),
+        "withdraw" => Change::Edit(name()?, Edit::Withdraw),
         "remove" => Change::Edit(name()?, Edit::Remove),
         "rollback" => {
             let to = flags::number(config, settings::REVISION)?;

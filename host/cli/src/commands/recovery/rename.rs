@@ -16,7 +16,10 @@ pub(crate) async fn run(config: &Config, from: &str, to: &str) -> anyhow::Result
     let change = format!("{} to {}", renamed.from.escape_debug(), renamed.to);
     if json {
         output::json(&renamed)?;
-    } else if renamed.written {
+        return Ok(Exit::Ok);
+    }
+    super::print_warnings(&renamed.warnings);
+    if renamed.written {
         output::line(&format!(
             "renamed {change}; restart any PicoMQ node that has served either name, because nodes cache names"
         ));

@@ -29,7 +29,7 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     let mut table = Table::new(&[
         ("name", Left),
         ("id", Left),
-        ("deleted", Left),
+        ("deleted after", Left),
         ("records", Right),
         ("recoverable", Right),
         ("size", Right),
@@ -43,7 +43,9 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
         table.row([
             stream.name.escape_debug().to_string(),
             id.unwrap_or_default(),
-            stream.deleted_at.map_or("unknown".to_owned(), format::time),
+            stream
+                .deleted_after
+                .map_or("unknown".to_owned(), format::time),
             format::grouped(stream.records),
             format::grouped(stream.recoverable),
             format::bytes(stream.bytes),

@@ -34,7 +34,7 @@ fn label(category: Category) -> (&'static str, &'static str) {
         Category::Held => ("held", "kept only by a hold"),
         Category::Parked => ("parked", "deletes keep failing"),
         Category::Reserved => ("reserved", "uploaded, not committed"),
-        Category::Orphaned => ("orphaned", "leaked; nothing needs them"),
+        Category::Orphaned => ("orphaned", "not in the catalog; includes the trash"),
         Category::WalAndIndex => ("WAL and index", "PicoMQ's, in this store only"),
         Category::Aedile => ("Aedile's own", "backups, plugin modules and files"),
         Category::Foreign => ("foreign", "unknown to this cluster"),

@@ -2,20 +2,57 @@
 
 use std::collections::BTreeMap;
 
+use aedile_clock::{Mutant, mutant};
 use aedile_log::internal::StoredLog;
-use aedile_log::{Reader, View};
+use aedile_log::{LogError, Reader, View};
 use aedile_runtime::internal::{
-    Chain, History, Lineage, Relation, Replay, STALE_RESTORE, Unusable, find_fork, generation,
-    is_pending, node_epochs, replay, supersedes,
+    ArchiveError, Chain, History, Lineage, Relation, Replay, RestoreRecord, STALE_RESTORE,
+    Unusable, find_fork, generation, is_pending, node_epochs, recorded_fork, replay, supersedes,
 };
 use aedile_state::{Dialect, State, Stream, StreamId};
-use aedile_storage::Store;
+use aedile_storage::{StorageError, Store};
 
+use super::inventory::Inventory;
 use super::report::{Base, Restore};
-use super::survey::Survey;
+use super::succession::{Descent, Successor, descent, repeated};
 use super::wal::Wal;
 use crate::recovery::{Progress, history};
 use crate::{Error, format};
+
+/// Why no restore was planned.
+#[derive(Debug)]
+pub(super) enum Refusal {
+    /// The operator must choose between the database's history and that of this chain.
+    Fork {
+        chain: u64,
+        evidence: String,
+    },
+    Other(Error),
+}
+
+macro_rules! from_error {
+    ($($error:ty),*) => {$(
+        impl From<$error> for Refusal {
+            fn from(error: $error) -> Self {
+                Self::Other(error.into())
+            }
+        }
+    )*};
+}
+from_error!(Error, ArchiveError, LogError, StorageError);
+
+impl From<Refusal> for Error {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Other(error) => error,
+            Refusal::Fork { chain, evidence } => Self::Unsafe(format!(
+                "the database has forked from the archive: {evidence}. To go back to the archived \
+                 history, add --chain {chain}; the database's state is then saved in the store. To \
+                 give the archived history up instead, run `aedile store confirm`"
+            )),
+        }
+    }
+}
 
 /// What the archive and the database say about the history that is restored.
 #[derive(Debug)]
@@ -25,7 +62,18 @@ pub(super) struct Origin {
     pub(super) source: Base,
     /// The last known state of that history. It is `base`, unless the restore goes back in time.
     pub(super) latest: State,
-    /// The last rows of the streams that were deleted between the two.
+    /// Whether that is the database's.
+    pub(super) is_database: bool,
+    /// A still newer state of it, which a named chain leaves out or which was read later.
+    pub(super) successor: Option<Successor>,
+    /// The number of its newest chain.
+    pub(super) chain: Option<u64>,
+    /// The request's `--at` and `--until`, unless it is a repeat.
+    pub(super) at: Option<i64>,
+    pub(super) until: Option<i64>,
+    /// The earlier restore that the request repeats.
+    pub(super) repeats: Option<RestoreRecord>,
+    /// The last rows of the streams that were deleted between `base` and `latest`.
     pub(super) deleted: BTreeMap<StreamId, Stream>,
     /// The end of the archive, if it belongs to that history.
     pub(super) archived: Option<Replay>,
@@ -42,6 +90,12 @@ impl Origin {
     fn new(state: State, source: Base, archived: Option<Replay>) -> Self {
         Self {
             base: state.clone(),
+            is_database: matches!(source, Base::Database { .. }),
+            successor: None,
+            chain: None,
+            at: None,
+            until: None,
+            repeats: None,
             source,
             latest: state,
             archived,
@@ -62,11 +116,10 @@ impl Origin {
             index: replay.history.index,
             time: replay.header.time,
         };
-        Ok(Self::new(
-            replay.history.state.clone(),
-            source,
-            Some(replay),
-        ))
+        Ok(Self {
+            chain: Some(chain.number),
+            ..Self::new(replay.history.state.clone(), source, Some(replay))
+        })
     }
 
     /// The end of the archive as an origin, if the database has seen a node start since.
@@ -94,9 +147,11 @@ impl Origin {
 }
 
 /// The sources from which a history is chosen.
-pub(super) struct Sources<'a> {
+pub(super) struct Histories<'a> {
     pub(super) store: &'a Store,
-    pub(super) survey: &'a Survey,
+    pub(super) inventory: &'a Inventory,
+    /// The archive's chains, followed by the result of a restore that is in use but not archived.
+    pub(super) chains: &'a [Chain],
     pub(super) wal: &'a Wal,
     /// The database, if PicoMQ has used it.
     pub(super) database: Option<(&'a Reader, &'a View)>,
@@ -105,20 +160,29 @@ pub(super) struct Sources<'a> {
     pub(super) warnings: Vec<String>,
 }
 
-impl<'a> Sources<'a> {
-    pub(super) async fn choose(mut self, request: &Restore) -> Result<Origin, Error> {
-        let mut chains = &self.survey.chains[..];
+impl<'a> Histories<'a> {
+    pub(super) async fn choose(mut self, request: &Restore) -> Result<Origin, Refusal> {
+        let mut chains = self.chains;
         let mut origin = match &request.chain {
             Some(name) => {
-                let (until, after) = chains.split_at(position(chains, name)? + 1);
-                chains = until;
-                self.named(&until[until.len() - 1], after).await?
+                let at = position(chains, name)?;
+                chains = &chains[..=at];
+                self.named_or_repeated(at, request).await?
             }
-            None => self.newest().await?,
+            None => {
+                let origin = self.newest().await?;
+                Origin {
+                    repeats: repeated(&restores(&origin.latest), request, None)?,
+                    ..origin
+                }
+            }
         };
+        if origin.repeats.is_none() {
+            (origin.at, origin.until) = (request.at, request.until);
+        }
         // The metadata cannot be newer than the records.
-        let until = request.until.filter(|time| *time < origin.known_until());
-        if let Some(time) = request.at.or(until) {
+        let until = origin.until.filter(|time| *time < origin.known_until());
+        if let Some(time) = origin.at.or(until) {
             self.go_back(&mut origin, chains, time).await?;
         }
         if !matches!(origin.source, Base::Database { .. }) {
@@ -159,7 +223,7 @@ impl<'a> Sources<'a> {
 
     fn foreign(&self, chain: &Chain, replay: &Replay) -> Option<String> {
         let reason = self
-            .survey
+            .inventory
             .contradiction(&replay.history.state, Some(replay))?;
         Some(format!(
             "the chain {} belongs to another cluster: {reason}",
@@ -167,23 +231,30 @@ impl<'a> Sources<'a> {
         ))
     }
 
-    async fn relation(&self, replay: &Replay) -> Result<Option<(&'a View, Relation)>, Error> {
+    async fn relation(
+        &self,
+        at: usize,
+        replay: &Replay,
+    ) -> Result<Option<(&'a View, Relation)>, Error> {
         let Some((reader, view)) = self.database else {
             return Ok(None);
         };
+        if let Some(evidence) = recorded_fork(&view.state, &self.chains[..=at]) {
+            return Ok(Some((view, Relation::Forks(evidence))));
+        }
         let database = History::of_reader(reader, view, &replay.history).await?;
         Ok(Some((view, database.relation_to(&replay.history))))
     }
 
     /// The database or the newest usable chain, whichever continues the other, or an empty state.
-    async fn newest(&mut self) -> Result<Origin, Error> {
-        let chains = &self.survey.chains;
+    async fn newest(&mut self) -> Result<Origin, Refusal> {
+        let chains = self.chains;
         let mut foreign = None;
         for (at, chain) in chains.iter().enumerate().rev() {
             let Some(replay) = self.replay(chain).await? else {
                 continue;
             };
-            let relation = self.relation(&replay).await?;
+            let relation = self.relation(at, &replay).await?;
             let is_fork = matches!(relation, Some((_, Relation::Forks(_))));
             if !is_fork && let Some(reason) = self.foreign(chain, &replay) {
                 self.warnings.push(reason.clone());
@@ -191,14 +262,13 @@ impl<'a> Sources<'a> {
                 continue;
             }
             let origin = match relation {
-                Some((view, _))
-                    if chains
-                        .last()
-                        .is_some_and(|last| supersedes(&view.state, last)) =>
-                {
-                    return self.of_database(view, None);
+                Some((view, _)) if self.is_chosen_over_archive(&view.state) => {
+                    return Ok(self.of_database(view, None)?);
                 }
-                Some((view, Relation::Continues)) => self.of_database(view, Some(replay))?,
+                Some((view, Relation::Continues)) => Origin {
+                    chain: Some(chain.number),
+                    ..self.of_database(view, Some(replay))?
+                },
                 Some((view, Relation::Forks(evidence))) => {
                     return Err(self.forked(view, chain, &evidence));
                 }
@@ -209,17 +279,17 @@ impl<'a> Sources<'a> {
                 Some(fork) => Err(Error::Unsafe(format!(
                     "the archive has two histories: {fork}. Preview both, with --chain {} and with --chain {}",
                     fork.earlier.number, chain.number
-                ))),
+                )).into()),
                 None => Ok(origin),
             };
         }
-        match (self.database, foreign, self.dialect) {
+        let origin = match (self.database, foreign, self.dialect) {
             (Some((_, view)), ..) => self.of_database(view, None),
             (None, Some(reason), _) => Err(Error::Unsafe(format!(
                 "{reason}. Correct --storage. If the store is right, PicoMQ has overwritten its \
                  objects: name the chain with --chain"
             ))),
-            (None, None, _) if self.survey.objects.is_empty() && self.wal.objects.is_empty() => {
+            (None, None, _) if self.inventory.objects.is_empty() && self.wal.objects.is_empty() => {
                 Err(Error::Unsafe(
                     "the store has no archive and no data; mount it, or correct --storage"
                         .to_owned(),
@@ -232,16 +302,90 @@ impl<'a> Sources<'a> {
                 "there is no usable archive, so pass --dialect: base before PicoMQ 0.1.0, kafka for 0.1.0 and 0.1.1, retention for later releases{}",
                 String::from_iter(self.warnings.iter().map(|warning| format!("; {warning}")))
             ))),
+        };
+        Ok(origin?)
+    }
+
+    /// Whether a restore or a confirmation has made this state replace every known history.
+    fn is_chosen_over_archive(&self, state: &State) -> bool {
+        let unarchived = &self.chains[self.inventory.chains.len()..];
+        let is_newest = unarchived
+            .iter()
+            .all(|chain| generation(state) >= chain.generation);
+        is_newest
+            && (self.inventory.chains.last())
+                .map_or(!unarchived.is_empty(), |last| supersedes(state, last))
+    }
+
+    /// The chain at this position, or what has become of it if this request has restored it before.
+    async fn named_or_repeated(&mut self, at: usize, request: &Restore) -> Result<Origin, Refusal> {
+        let chosen = self.replay_named(at).await?;
+        let successor = self.successor(at, &chosen.history).await?;
+        let restored = successor.as_ref().filter(|it| it.is_restored);
+        let newest = restored.map_or(&chosen.history.state, |it| &it.state);
+        let number = restored.map(|_| self.chains[at].number);
+        let repeats = repeated(&restores(newest), request, number)?;
+        let origin = match restored.filter(|_| repeats.is_some()).map(|it| it.chain) {
+            Some(None) => self.newest().await?,
+            Some(Some(later)) => {
+                let chosen = self.replay_named(later).await?;
+                self.named(later, chosen).await?
+            }
+            None => Origin {
+                successor,
+                ..self.named(at, chosen).await?
+            },
+        };
+        Ok(Origin { repeats, ..origin })
+    }
+
+    async fn replay_named(&mut self, at: usize) -> Result<Replay, Error> {
+        let replayed = self.replay(&self.chains[at]).await?;
+        replayed.ok_or_else(|| Error::Unsafe(self.warnings.join("; ")))
+    }
+
+    /// The newest state that has come from the chain at this position, which leads to `history`.
+    async fn successor(
+        &self,
+        mut at: usize,
+        history: &History,
+    ) -> Result<Option<Successor>, Error> {
+        let mut history = history.clone();
+        let mut successor = None;
+        let mut is_restored = false;
+        for later in at + 1..self.chains.len() {
+            if let Ok(replay) =
+                replay(self.store, &self.chains[later], self.dialect, &mut |_| {}).await?
+                && let Some(descent) = descent(&replay.history, &self.chains[at], &history)
+            {
+                is_restored |= descent == Descent::Restored;
+                (at, history) = (later, replay.history);
+                successor = Some(Some(later));
+            }
         }
+        if let Some((reader, view)) = self.database {
+            let database = History::of_reader(reader, view, &history).await?;
+            let descent = descent(&database, &self.chains[at], &history);
+            let is_restore =
+                descent == Some(Descent::Restored) && self.is_chosen_over_archive(&view.state);
+            if is_restore || descent == Some(Descent::Continued) {
+                is_restored |= is_restore;
+                history = database;
+                successor = Some(None);
+            }
+        }
+        Ok(successor.map(|chain| Successor {
+            state: history.state,
+            chain,
+            is_restored,
+        }))
     }
 
     /// The end of a chain that the operator has chosen over the database and over later chains.
-    async fn named(&mut self, chain: &Chain, later: &[Chain]) -> Result<Origin, Error> {
-        let Some(chosen) = self.replay(chain).await? else {
-            return Err(Error::Unsafe(self.warnings.join("; ")));
-        };
+    async fn named(&mut self, at: usize, chosen: Replay) -> Result<Origin, Refusal> {
+        let (chain, later) = (&self.chains[at], &self.chains[at + 1..]);
         let mut rivals = Vec::new();
-        if let Some((view, Relation::Forks(evidence))) = self.relation(&chosen).await? {
+        if let Some((view, Relation::Forks(evidence))) = self.relation(at, &chosen).await? {
             if !self.has_used_store(view) {
                 return Err(self.forked(view, chain, &evidence));
             }
@@ -350,7 +494,7 @@ impl<'a> Sources<'a> {
     }
 
     fn of_database(&self, view: &View, archived: Option<Replay>) -> Result<Origin, Error> {
-        if let Some(reason) = self.survey.contradiction(&view.state, archived.as_ref()) {
+        if let Some(reason) = self.inventory.contradiction(&view.state, archived.as_ref()) {
             return Err(Error::Unsafe(format!(
                 "the database belongs to another cluster or store: {reason}"
             )));
@@ -359,11 +503,10 @@ impl<'a> Sources<'a> {
             true => view.state.under(self.dialect.ok_or_else(ambiguous)?),
             false => view.state.clone(),
         };
-        Ok(Origin::new(
-            state,
-            Base::Database { index: view.index },
-            archived,
-        ))
+        Ok(Origin {
+            chain: Lineage::of(&state).restores.last().and_then(|it| it.chain),
+            ..Origin::new(state, Base::Database { index: view.index }, archived)
+        })
     }
 
     /// Whether the database is known to be this cluster's: one of its nodes has written to the
@@ -376,34 +519,35 @@ impl<'a> Sources<'a> {
             .keys()
             .any(|it| epochs.get(&it.node.0) == Some(&it.epoch))
             || self
-                .survey
+                .inventory
                 .chains
                 .iter()
                 .any(|chain| Some(&chain.name) == restored_from.as_ref())
     }
 
-    fn forked(&self, view: &View, chain: &Chain, evidence: &str) -> Error {
+    fn forked(&self, view: &View, chain: &Chain, evidence: &str) -> Refusal {
         if is_pending(&view.state) {
-            Error::Unsafe(STALE_RESTORE.to_owned())
+            Error::Unsafe(STALE_RESTORE.to_owned()).into()
         } else if self.has_used_store(view) {
-            choice(chain, evidence)
+            Refusal::Fork {
+                chain: chain.number,
+                evidence: evidence.to_owned(),
+            }
         } else {
-            Error::Unsafe(format!(
+            Refusal::Other(Error::Unsafe(format!(
                 "the database has forked from the archive: {evidence}. It is another cluster's, or \
                  PicoMQ has written to it since; restore into an empty database"
-            ))
+            )))
         }
     }
 }
 
-/// Asks the operator to choose between a chain's history and the database's.
-pub(super) fn choice(chain: &Chain, evidence: &str) -> Error {
-    Error::Unsafe(format!(
-        "the database has forked from the archive: {evidence}. To go back to the archived history, \
-         add --chain {}; the database's state is then saved in the store. To give the archived \
-         history up instead, run `aedile store confirm`",
-        chain.number
-    ))
+/// The restores that have led to a state.
+fn restores(state: &State) -> Vec<RestoreRecord> {
+    if mutant(Mutant::RepeatsRestore) {
+        return Vec::new();
+    }
+    Lineage::of(state).restores
 }
 
 /// Finds a chain by its name or its number.

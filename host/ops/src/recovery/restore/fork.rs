@@ -13,15 +13,15 @@ use aedile_storage::internal::{IndexEntry, Layout, layout};
 use aedile_storage::{StorageError, Store};
 
 use super::base::Origin;
+use super::inventory::{Differences, Inventory, is_newer, layouts};
 use super::select::is_deleted;
 use super::streams::format_of;
-use super::survey::{Differences, Survey, is_newer, layouts};
-use super::wal::{Process, Record, Wal};
+use super::wal::{Process, Record, Recoverability, Wal};
 use crate::recovery::Progress;
 
 /// Evidence of another history.
 #[derive(Debug)]
-struct Sign {
+struct ForkEvidence {
     /// When the evidence was written, by the store's clock.
     time: i64,
     subject: Subject,
@@ -30,7 +30,7 @@ struct Sign {
     text: String,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug)]
 enum Subject {
     Process(Process),
     /// The current version of this object.
@@ -44,62 +44,97 @@ pub(super) struct Fork {
     pub(super) cut: i64,
     /// The first evidence.
     pub(super) evidence: String,
-    foreign: BTreeSet<Subject>,
+    /// The processes that have run on the other database.
+    pub(super) processes: BTreeSet<Process>,
+    /// The objects whose current versions they have written.
+    pub(super) objects: BTreeSet<ObjectId>,
 }
 
-impl Fork {
-    /// Whether the other history has written this object's current version.
-    pub(super) fn has_written(&self, id: ObjectId) -> bool {
-        self.foreign.contains(&Subject::Object(id))
+/// The evidence that counts.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Certainty {
+    Proven,
+    /// Timestamps too, except up to a time until which the operator vouches for the store.
+    SuspectedAfter(Option<i64>),
+}
+
+/// The processes whose logs may end with records that were refused after a takeover.
+#[derive(Debug)]
+pub(super) enum Takeovers {
+    /// The store has no versions that would tell.
+    Any,
+    Only(BTreeSet<Process>),
+}
+
+impl Takeovers {
+    /// The stalled node's object and the takeover's trim marker have the same key.
+    pub(super) fn of(state: &State, inventory: &Inventory, wal: &Wal) -> Self {
+        if !state.dialect().has_senders() {
+            Self::Only(BTreeSet::new())
+        } else if inventory.has_wal_versions {
+            Self::Only(wal.rewritten.clone())
+        } else {
+            Self::Any
+        }
     }
 
-    /// Whether a record belongs to the restored history.
-    pub(super) fn trusts(&self, record: &Record, origin: &Origin) -> bool {
-        !record.process.is_newer_than(&origin.latest)
-            || record.written <= self.cut
-                && !self.foreign.contains(&Subject::Process(record.process))
+    /// Whether a range's records from this offset on may have been refused.
+    fn explains(&self, range: &EpochRange, offset: u64) -> bool {
+        let is_candidate = match self {
+            Self::Any => true,
+            Self::Only(processes) => processes.contains(&range.process),
+        };
+        is_candidate && offset >= range.uploaded_end
     }
 }
 
 /// The records that one process appended to a stream in one stream epoch.
 #[derive(Debug)]
-struct Tenure {
+struct EpochRange {
     process: Process,
     epoch: i64,
     began: i64,
     offsets: Range<u64>,
+    /// The end of those that the process itself has uploaded, and had therefore acknowledged.
+    uploaded_end: u64,
 }
 
-impl Tenure {
-    /// Whether one history cannot have both this and a tenure of a process that started earlier.
-    fn contradicts(&self, other: &Self) -> bool {
+impl EpochRange {
+    /// Whether one history cannot have both this and a range of a process that started earlier.
+    fn contradicts(&self, other: &Self, takeovers: &Takeovers) -> bool {
+        let overlap = |lower: &Self, higher: &Self| {
+            higher.offsets.start < lower.offsets.end
+                && !takeovers.explains(lower, higher.offsets.start)
+        };
         match self.epoch.cmp(&other.epoch) {
             Ordering::Equal => true,
-            Ordering::Greater => self.offsets.start < other.offsets.end,
+            Ordering::Greater => overlap(other, self),
             // The stream may have moved to the older process, if that was still running.
-            Ordering::Less => {
-                self.process.node == other.process.node || other.offsets.start < self.offsets.end
-            }
+            Ordering::Less => self.process.node == other.process.node || overlap(self, other),
         }
     }
 }
 
-fn tenures(wal: &Wal) -> BTreeMap<StreamId, Vec<Tenure>> {
-    let mut streams: BTreeMap<StreamId, Vec<Tenure>> = BTreeMap::new();
-    for record in &wal.records {
+fn epoch_ranges(records: &[Record]) -> BTreeMap<StreamId, Vec<EpochRange>> {
+    let mut streams: BTreeMap<StreamId, Vec<EpochRange>> = BTreeMap::new();
+    for record in records {
         let IndexEntry {
             stream, offsets, ..
         } = &record.block.entry;
-        let tenures = streams.entry(StreamId(*stream)).or_default();
-        match tenures.last_mut() {
+        let is_uploaded = record.recoverability == Recoverability::Uploaded;
+        let uploaded_end = if is_uploaded { offsets.end } else { 0 };
+        let ranges = streams.entry(StreamId(*stream)).or_default();
+        match ranges.last_mut() {
             Some(last) if (last.process, last.epoch) == (record.process, record.epoch) => {
-                last.offsets.end = offsets.end
+                last.offsets.end = offsets.end;
+                last.uploaded_end = last.uploaded_end.max(uploaded_end);
             }
-            _ => tenures.push(Tenure {
+            _ => ranges.push(EpochRange {
                 process: record.process,
                 epoch: record.epoch,
                 began: record.written,
                 offsets: offsets.clone(),
+                uploaded_end,
             }),
         }
     }
@@ -108,21 +143,25 @@ fn tenures(wal: &Wal) -> BTreeMap<StreamId, Vec<Tenure>> {
 
 /// The processes that a later one has contradicted, in a history that went on without them. The
 /// database had lost their rows before those were archived.
-pub(super) fn forgotten(wal: &Wal, state: &State) -> BTreeSet<Process> {
+pub(super) fn lost_processes(
+    records: &[Record],
+    state: &State,
+    takeovers: &Takeovers,
+) -> BTreeSet<Process> {
     let has_ended = |it: Process| {
         state
             .node(it.node)
             .is_some_and(|node| node.epoch > it.epoch)
     };
     let mut processes = BTreeSet::new();
-    for tenures in tenures(wal).values() {
-        for known in tenures.iter().filter(|it| !it.process.is_newer_than(state)) {
-            let earlier = tenures
+    for ranges in epoch_ranges(records).values() {
+        for known in ranges.iter().filter(|it| !it.process.is_newer_than(state)) {
+            let earlier = ranges
                 .iter()
                 .filter(|it| it.process.epoch < known.process.epoch && has_ended(it.process));
             processes.extend(
                 earlier
-                    .filter(|it| known.contradicts(it))
+                    .filter(|it| known.contradicts(it, takeovers))
                     .map(|it| it.process),
             );
         }
@@ -131,23 +170,28 @@ pub(super) fn forgotten(wal: &Wal, state: &State) -> BTreeSet<Process> {
 }
 
 /// What is examined for signs of a fork.
-pub(super) struct Inquiry<'a> {
+#[derive(Clone, Copy)]
+pub(super) struct ForkDetector<'a> {
     pub(super) store: &'a Store,
     pub(super) origin: &'a Origin,
-    pub(super) survey: &'a Survey,
+    pub(super) inventory: &'a Inventory,
     pub(super) wal: &'a Wal,
+    pub(super) takeovers: &'a Takeovers,
     /// How the store differs from the origin's base.
     pub(super) differences: &'a Differences,
     pub(super) progress: &'a Progress,
 }
 
-impl Inquiry<'_> {
-    /// `until` is the time up to which the operator vouches for the store.
-    pub(super) async fn find(&self, until: Option<i64>) -> Result<Option<Fork>, StorageError> {
+impl ForkDetector<'_> {
+    pub(super) async fn find(&self, certainty: Certainty) -> Result<Option<Fork>, StorageError> {
         let mut signs = self.in_wal();
         signs.extend(self.in_versions().await?);
         signs.extend(self.in_old_objects().await?);
         signs.extend(self.in_new_objects());
+        let until = match certainty {
+            Certainty::Proven => Some(i64::MAX),
+            Certainty::SuspectedAfter(until) => until,
+        };
         signs.retain(|sign| !sign.is_suspicion || Some(sign.time) > until);
         let Some(first) = signs
             .iter()
@@ -155,7 +199,13 @@ impl Inquiry<'_> {
         else {
             return Ok(None);
         };
-        let foreign = BTreeSet::from_iter(signs.iter().map(|sign| sign.subject));
+        let (mut processes, mut objects) = (BTreeSet::new(), BTreeSet::new());
+        for sign in &signs {
+            match sign.subject {
+                Subject::Process(process) => processes.insert(process),
+                Subject::Object(id) => objects.insert(id),
+            };
+        }
         let has_own_times =
             self.is_original() || self.wal.objects.iter().any(|it| !it.version.is_current());
         let mut cut = self.origin.known_until();
@@ -165,7 +215,7 @@ impl Inquiry<'_> {
                 .wal
                 .objects
                 .iter()
-                .filter(|it| !foreign.contains(&Subject::Process(it.process)));
+                .filter(|it| !processes.contains(&it.process));
             let writes = own
                 .map(|it| it.version.written)
                 .filter(|time| *time <= first.time);
@@ -177,7 +227,8 @@ impl Inquiry<'_> {
         Ok(Some(Fork {
             cut,
             evidence: first.text.clone(),
-            foreign,
+            processes,
+            objects,
         }))
     }
 
@@ -209,10 +260,10 @@ impl Inquiry<'_> {
     }
 
     /// Processes that have reused a stream's offsets or epochs.
-    fn in_wal(&self) -> Vec<Sign> {
+    fn in_wal(&self) -> Vec<ForkEvidence> {
         let latest = &self.origin.latest;
         let starts = self.wal.processes();
-        let sign = |process: Process, is_suspicion, what: &str| Sign {
+        let sign = |process: Process, is_suspicion, what: &str| ForkEvidence {
             time: starts.get(&process).copied().unwrap_or(process.epoch),
             subject: Subject::Process(process),
             is_suspicion,
@@ -223,23 +274,25 @@ impl Inquiry<'_> {
                 .map(|it| sign(it, false, "has registered in the other database")),
         );
         let uploads = self.uploads();
-        for (stream, tenures) in tenures(self.wal) {
-            for tenure in tenures.iter().filter(|it| it.process.is_newer_than(latest)) {
-                let repeats = |row: Stream| {
-                    tenure.epoch <= row.epoch || tenure.offsets.start < row.end_offset
-                };
-                let mut earlier = tenures
+        for (stream, ranges) in epoch_ranges(&self.wal.records) {
+            for range in ranges.iter().filter(|it| it.process.is_newer_than(latest)) {
+                let repeats =
+                    |row: Stream| range.epoch <= row.epoch || range.offsets.start < row.end_offset;
+                let mut earlier = ranges
                     .iter()
-                    .filter(|it| it.process.epoch < tenure.process.epoch);
+                    .filter(|it| it.process.epoch < range.process.epoch);
                 let is_proven = is_deleted(latest, stream) && !self.origin.was_restored
                     || latest.stream(stream).is_some_and(repeats)
-                    || earlier.any(|it| tenure.contradicts(it));
+                    || earlier.any(|it| range.contradicts(it, self.takeovers));
                 let mut uploads = uploads.get(&stream).into_iter().flatten();
-                if is_proven
-                    || uploads.any(|&(time, end)| time < tenure.began && end > tenure.offsets.start)
-                {
+                let last_upload = self.differences.last_upload(stream);
+                let may_be_refused = last_upload.is_some_and(|(epoch, _)| epoch > range.epoch)
+                    && self.takeovers.explains(range, range.offsets.start);
+                let is_suspect = !may_be_refused
+                    && uploads.any(|&(time, end)| time < range.began && end > range.offsets.start);
+                if is_proven || is_suspect {
                     let what = format!("has reused the offsets or the epoch of stream {stream}");
-                    signs.push(sign(tenure.process, !is_proven, &what));
+                    signs.push(sign(range.process, !is_proven, &what));
                 }
             }
         }
@@ -250,7 +303,7 @@ impl Inquiry<'_> {
     fn uploads(&self) -> BTreeMap<StreamId, Vec<(i64, u64)>> {
         let mut streams: BTreeMap<_, Vec<_>> = BTreeMap::new();
         if self.is_original() {
-            for (object, entry) in self.differences.blocks(self.survey) {
+            for (object, entry) in self.differences.blocks(self.inventory) {
                 streams
                     .entry(StreamId(entry.stream))
                     .or_default()
@@ -261,11 +314,11 @@ impl Inquiry<'_> {
     }
 
     /// Ids under which two different objects were uploaded.
-    async fn in_versions(&self) -> Result<Vec<Sign>, StorageError> {
+    async fn in_versions(&self) -> Result<Vec<ForkEvidence>, StorageError> {
         let known_until = self.origin.known_until();
         let mut signs = Vec::new();
-        for &id in self.survey.versions.keys() {
-            let versions = self.survey.versions_since(id, known_until);
+        for &id in self.inventory.versions.keys() {
+            let versions = self.inventory.versions_since(id, known_until);
             for later in versions.iter().skip(1) {
                 if !later.equals(self.store, &versions[0]).await?
                     && !matches!(layout(self.store, &later.source).await?, Layout::Invalid(_))
@@ -279,14 +332,14 @@ impl Inquiry<'_> {
     }
 
     /// Objects that were written under ids which the restored history had used.
-    async fn in_old_objects(&self) -> Result<Vec<Sign>, StorageError> {
+    async fn in_old_objects(&self) -> Result<Vec<ForkEvidence>, StorageError> {
         let Origin {
             latest, archived, ..
         } = self.origin;
         let is_original = self.is_original();
         let mut signs = Vec::new();
         let mut doubtful = Vec::new();
-        for object in &self.survey.objects {
+        for object in &self.inventory.objects {
             let id = object.id;
             let is_late = archived
                 .as_ref()
@@ -301,7 +354,7 @@ impl Inquiry<'_> {
                 let text = format!(
                     "object {id} was written after the last backup, although its id is older"
                 );
-                signs.push(Sign {
+                signs.push(ForkEvidence {
                     is_suspicion: true,
                     text,
                     ..overwritten(id, object.modified)
@@ -322,7 +375,7 @@ impl Inquiry<'_> {
     }
 
     /// Uploads whose records were appended in a stream epoch that had ended.
-    fn in_new_objects(&self) -> Vec<Sign> {
+    fn in_new_objects(&self) -> Vec<ForkEvidence> {
         let latest = &self.origin.latest;
         let restarts = self.restarts();
         if restarts.is_empty() {
@@ -335,7 +388,7 @@ impl Inquiry<'_> {
                 .iter()
                 .filter_map(|(&stream, (object, batch))| {
                     let row = latest.stream(stream)?;
-                    let appended = format_of(latest, &registry, stream).timestamp(batch);
+                    let appended = format_of(latest, &registry, stream).server_time(batch);
                     let follows_restart = |process: &Process| {
                         // Listings may give whole seconds.
                         let since_start = process.epoch..object.modified + 1000;
@@ -344,7 +397,7 @@ impl Inquiry<'_> {
                     };
                     let is_stale = batch.epoch < row.epoch && batch.offsets.end > row.end_offset
                         || batch.epoch <= row.epoch && restarts.iter().any(follows_restart);
-                    is_stale.then(|| Sign {
+                    is_stale.then(|| ForkEvidence {
                         is_suspicion: true,
                         text: format!(
                             "object {} has new records of stream {stream} from an old epoch",
@@ -357,8 +410,8 @@ impl Inquiry<'_> {
     }
 }
 
-fn overwritten(id: ObjectId, time: i64) -> Sign {
-    Sign {
+fn overwritten(id: ObjectId, time: i64) -> ForkEvidence {
+    ForkEvidence {
         time,
         subject: Subject::Object(id),
         is_suspicion: false,

@@ -15,12 +15,15 @@ use aedile_storage::internal::{Layout, clock, wal_prefix};
 use aedile_storage::{StorageError, Store};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
+use super::boundary::{Boundary, Owner};
 use super::defect::Defect;
+use super::inventory::{Object, layouts};
 use super::rebuild::STREAM_MARGIN;
-use super::survey::{Object, layouts};
 use super::versions::Version;
-use super::wal::{Fate, Wal, list};
+use super::wal::{Recoverability, Wal, list};
+use super::{logs, refused};
 use crate::Error;
+use crate::recovery::patch::Stores;
 use crate::recovery::{CONCURRENCY, Progress};
 
 /// While the cluster runs, only this many of each log's newest objects are read.
@@ -38,12 +41,21 @@ const SETTLING_TIME: Duration = Duration::from_secs(2);
 pub(crate) struct WalComparison {
     /// The nodes that have a log.
     pub(crate) nodes: Vec<NodeId>,
+    /// Why the logs of other nodes were not read.
+    pub(crate) unread: Vec<String>,
     /// How many objects were not read, because the cluster is running.
     pub(crate) skipped: u64,
     /// Why nodes cannot recover their logs in full.
     pub(crate) defects: Vec<Defect>,
     /// The streams that would lose records, and when the last was written, by the store's clock.
     pub(crate) at_risk: BTreeMap<StreamId, i64>,
+}
+
+impl WalComparison {
+    /// Whether any node is known to have a log.
+    pub(crate) fn has_logs(&self) -> bool {
+        !self.nodes.is_empty() || !self.unread.is_empty()
+    }
 }
 
 /// Some stored records of a stream.
@@ -80,10 +92,30 @@ pub(crate) async fn compare_wal(
     for listing in listings {
         logs.extend(NodeLog::read(wal, &listing, limit, state).await?);
     }
+    let mut stores = BTreeMap::new();
+    let mut unread = Vec::new();
+    let is_found = |node, epoch| {
+        logs.iter()
+            .any(|log| log.node == node && log.epoch >= epoch)
+    };
+    for registered in logs::registered(state, wal, &is_found).await {
+        match &registered.store {
+            Ok(store) => {
+                let listing = list(store, wal_prefix(registered.node.0)).await?;
+                if let Some(log) = NodeLog::read(store, &listing, limit, state).await? {
+                    logs.retain(|earlier| earlier.node != log.node);
+                    stores.insert(log.node, store.clone());
+                    logs.push(log);
+                }
+            }
+            Err(reason) => unread.push(registered.unread(reason)),
+        }
+    }
     let mut defects = Vec::new();
     for log in logs.iter().filter(|log| !log.defects.is_empty()) {
         clock(wal).sleep(SETTLING_TIME).await;
-        defects.extend(log.lasting_defect(wal, limit, state).await?);
+        let store = stores.get(&log.node).unwrap_or(wal);
+        defects.extend(log.lasting_defect(store, limit, state).await?);
     }
 
     let mut at_risk = streams_at_risk(&logs, &uploads, state);
@@ -101,6 +133,7 @@ pub(crate) async fn compare_wal(
     }
     Ok(WalComparison {
         nodes: logs.iter().map(|log| log.node).collect(),
+        unread,
         skipped: logs.iter().map(|log| log.skipped as u64).sum(),
         defects,
         at_risk,
@@ -179,7 +212,8 @@ impl NodeLog {
         state: &State,
     ) -> Result<Option<Self>, Error> {
         let mut wal = Wal::new(listing)?;
-        wal.exclude_other_histories(state);
+        let boundary = Boundary::recorded_in(state);
+        wal.remove_excluded(&boundary);
         let Some(process) = wal.objects.last().map(|object| object.process) else {
             return Ok(None);
         };
@@ -188,16 +222,20 @@ impl NodeLog {
         let mut first_offsets = BTreeMap::new();
         let mut last_records = BTreeMap::new();
         let mut has_unreachable = false;
-        wal.scan(store, None, &mut |record| {
+        wal.scan(Stores::single(store), None, &mut |record| {
+            let is_excluded = boundary.classify(record.write()) == Owner::Excluded;
+            if is_excluded || refused::earlier_end(state, &record).is_some() {
+                return;
+            }
             let entry = record.block.entry;
             let stream = StreamId(entry.stream);
             first_offsets.entry(stream).or_insert(entry.offsets.start);
-            if record.fate == Fate::Unreachable {
+            if record.recoverability == Recoverability::Unreachable {
                 has_unreachable |= match state.stream(stream) {
                     Some(row) => entry.offsets.end > row.end_offset,
                     None => stream >= state.next_stream_id(),
                 };
-            } else if record.fate == Fate::Recoverable {
+            } else if record.recoverability == Recoverability::Recoverable {
                 let records = Records {
                     written: record.written,
                     stream,
@@ -259,7 +297,9 @@ impl NodeLog {
         let is_restored = is_pending(state);
         let skipped_ids = if is_restored { STREAM_MARGIN } else { 0 };
         let first_unissued = StreamId(state.next_stream_id().0.saturating_sub(skipped_ids));
-        let is_unnamed = |id| registry.problem().is_none() && registry.name(id).is_none();
+        // Later versions name a stream before they open it, so there its topic was deleted.
+        let may_lose_names = !state.dialect().has_senders() && registry.problem().is_none();
+        let is_unnamed = |id| may_lose_names && registry.name(id).is_none();
         let is_unknown = |&(epoch, records): &(i64, Records)| match state.stream(records.stream) {
             None => records.stream >= first_unissued,
             Some(row) if records.end <= row.end_offset => false,

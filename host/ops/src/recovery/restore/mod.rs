@@ -1,43 +1,108 @@
 //! Rebuilds a stopped cluster's database from the archive and the stored objects.
 //!
-//! `survey`, `versions` and `wal` read the store, and `base` chooses the history. `fork` detects
-//! another history's writes, which `evidence` sets aside. `select` and `streams` find each stream's
-//! records, and `rebuild` turns them into a catalog. `write` adds only new keys to the store, and
-//! the only change to the database is one snapshot, so an interrupted restore can be repeated.
+//! - **Read.** `inventory`, `versions`, `wal`, `logs` and `saved_log` read the store. `base` chooses the history
+//!   with `succession` and `recorded`, and `evidence` reads the rest.
+//! - **Decide.** `fork` detects another history, and `boundary` says whose each write is. `sources`,
+//!   `refused`, `select` and `streams` find each stream's records. `rebuild` and `keys` turn them into
+//!   a state, which `changes` and `consent` describe.
+//! - **Write.** `write` adds only new keys to the store, and the only change to the database is one
+//!   snapshot, so an interrupted restore can be repeated.
 
 mod base;
+mod boundary;
+mod changes;
+mod consent;
 mod defect;
 mod evidence;
 mod fork;
+mod inventory;
+mod keys;
+mod logs;
 mod lost_rows;
 mod rebuild;
+mod recorded;
+mod refused;
 mod report;
 mod running;
+mod saved_log;
 mod select;
+mod sources;
 mod streams;
-mod survey;
+mod succession;
+mod unused;
 mod versions;
 mod wal;
 mod write;
 
-use aedile_log::internal::replace_log;
-use aedile_log::{Reader, View};
-use aedile_runtime::internal::nonce;
-use aedile_state::Dialect;
+use std::collections::BTreeMap;
+
+use aedile_log::Reader;
+use aedile_runtime::Builtin;
+use aedile_runtime::internal::{Lineage, REHEARSAL, nonce};
+use aedile_state::internal::contradiction;
+use aedile_state::{Dialect, NodeId};
 use aedile_storage::{Store, StoreOptions, internal as storage};
 use futures_util::future::BoxFuture;
 
-use self::base::Sources;
+use self::base::{Histories, Refusal};
+pub use self::changes::{Changes, NameChange, ProducerReset, StreamRecords};
 use self::evidence::Evidence;
+use self::inventory::Inventory;
 pub(crate) use self::lost_rows::{WalComparison, compare_wal};
 pub use self::rebuild::RESTORE_HOLDER;
 use self::rebuild::{Context, Plan, check_skipped_ids, rebuild};
-pub use self::report::{Base, LeftOut, Restore, RestoreOutcome, RestoreReport, RestoredStream};
-use self::survey::Survey;
+pub use self::report::{
+    Base, Consent, Diagnosis, LeftOut, Restore, RestoreOutcome, RestoreReport, RestoredStream,
+};
+use self::running::Database;
+use self::succession::Successor;
+pub(super) use self::unused::check_store_is_unused;
 use self::wal::Wal;
 use super::Progress;
 use super::patch::Stores;
 use crate::{Cluster, Error};
+
+/// How often the store is read beside a running cluster, whose writes can look like damage.
+const READS_WHILE_RUNNING: usize = 3;
+
+/// The result of [`restore_or_diagnose`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Diagnosed {
+    /// The request that the report is for.
+    pub request: Restore,
+    /// Its report.
+    pub report: RestoreReport,
+    /// Why the original request was refused, if it was.
+    pub refusal: Option<Error>,
+}
+
+/// [`Cluster::restore_with`]. If a preview is refused because the database is a fork, this previews
+/// the archived history instead.
+///
+/// # Errors
+/// As [`Cluster::restore_with`].
+pub async fn restore_or_diagnose(
+    cluster: &Cluster,
+    mut request: Restore,
+    progress: &Progress,
+) -> Result<Diagnosed, Error> {
+    let (report, refusal) = match cluster.try_restore(&request, progress).await {
+        Err(fork @ Refusal::Fork { chain, .. }) if !request.write => {
+            request.chain = Some(chain.to_string());
+            match cluster.try_restore(&request, progress).await {
+                Ok(report) => (report, Some(fork.into())),
+                Err(_) => return Err(fork.into()),
+            }
+        }
+        result => (result?, None),
+    };
+    Ok(Diagnosed {
+        request,
+        report,
+        refusal,
+    })
+}
 
 impl Cluster {
     /// [`Cluster::restore_with`] for the newest state, without accepting any loss.
@@ -56,7 +121,8 @@ impl Cluster {
     }
 
     /// Restores the database of a stopped cluster, or only reports the result. No stored object is
-    /// deleted or replaced, and the replaced state is saved in the archive.
+    /// deleted or replaced, and the replaced state is saved in the archive. A preview and a rehearsal
+    /// also work beside a running cluster.
     ///
     /// # Errors
     /// The cluster is running; the archive, the database and the store do not belong together; the
@@ -66,10 +132,17 @@ impl Cluster {
         request: &Restore,
         progress: &Progress,
     ) -> Result<RestoreReport, Error> {
+        Ok(self.try_restore(request, progress).await?)
+    }
+
+    async fn try_restore(
+        &self,
+        request: &Restore,
+        progress: &Progress,
+    ) -> Result<RestoreReport, Refusal> {
         if request.until.is_some() && request.at > request.until {
-            return Err(Error::setting("until")(
-                "it must not be earlier than --at".to_owned(),
-            ));
+            let reason = "it must not be earlier than --at".to_owned();
+            return Err(Error::setting("until")(reason).into());
         }
         let reader = match self.url.path() {
             Some(path) if !path.exists() => None,
@@ -88,7 +161,7 @@ impl Cluster {
         reader: Option<&'a Reader>,
         request: &'a Restore,
         progress: &'a Progress,
-    ) -> BoxFuture<'a, Result<RestoreReport, Error>> {
+    ) -> BoxFuture<'a, Result<RestoreReport, Refusal>> {
         Box::pin(async move {
             let data = self.store()?;
             let open = |uri| Store::open(uri, StoreOptions::default(), self.clock.clone());
@@ -97,104 +170,198 @@ impl Cluster {
             if let Some(wal) = &wal {
                 checked = wal.check().await?;
             }
-            let stores = Stores {
+            let offset_ms = checked.clock_offset_ms.unwrap_or(0);
+            let mut planner = Planner {
                 data: &data,
                 wal: wal.as_ref().unwrap_or(&data),
+                node_wals: BTreeMap::new(),
+                dialect: self.dialect.dialect,
+                builtins: &self.builtins,
+                request,
+                progress,
             };
-            let view = match reader {
-                Some(reader) => running::stopped_view(reader, &self.clock, progress).await?,
-                None => None,
+            let mut suspicions = Vec::new();
+            let (database, evidence, mut plan) = loop {
+                let database = match reader {
+                    Some(reader) => Database::read(reader, &self.clock, progress).await?,
+                    None => None,
+                };
+                check_target(database.as_ref(), request)?;
+                let (evidence, mut plan) = planner.plan(database.as_ref()).await?;
+                progress.set("checking whether a node is writing");
+                let report = &mut plan.report;
+                report.running = match database.as_ref().and_then(|it| it.running.clone()) {
+                    None => {
+                        running::in_wal(
+                            planner.stores(),
+                            &evidence.inventory,
+                            offset_ms,
+                            &self.clock,
+                        )
+                        .await?
+                    }
+                    running => running,
+                };
+                check_stopped(report.running.as_deref(), request)?;
+                let Some(suspicion) = report.running.as_ref().and(report.suspicion()) else {
+                    break (database, evidence, plan);
+                };
+                if suspicions.contains(&suspicion) {
+                    break (database, evidence, plan);
+                }
+                suspicions.push(suspicion);
+                if suspicions.len() == READS_WHILE_RUNNING {
+                    let text = "the store kept changing while it was read, which may explain the gaps and the damage";
+                    report.warnings.push(text.to_owned());
+                    break (database, evidence, plan);
+                }
             };
-            let database = reader.zip(view.as_ref());
-            let (evidence, mut plan) =
-                plan(stores, database, self.dialect.dialect, request, progress).await?;
-            progress.set("checking that no node is writing");
-            let offset_ms = checked.clock_offset_ms.unwrap_or(0);
-            running::check_wal(stores.wal, &evidence.survey, offset_ms, &self.clock).await?;
-            if request.write && plan.report.outcome != RestoreOutcome::Unchanged {
-                plan.check_consent(request)?;
+            if !request.write || plan.report.outcome == RestoreOutcome::Unchanged {
+                return Ok(plan.report);
+            }
+            let stores = planner.stores();
+            if !request.rehearsal {
+                plan.effects.check(request)?;
                 write::save_wal(stores, &evidence, progress).await?;
                 write::upload(stores, &evidence, &mut plan, progress).await?;
-                if plan.report.needs_accept_loss {
-                    running::check_wal(stores.wal, &evidence.survey, offset_ms, &self.clock)
-                        .await?;
+                if plan.report.consent.is_some() {
+                    let running =
+                        running::in_wal(stores, &evidence.inventory, offset_ms, &self.clock)
+                            .await?;
+                    check_stopped(running.as_deref(), request)?;
                 }
-                progress.set("writing the database");
-                self.replace_database(&data, &evidence.survey, view, &mut plan)
-                    .await?;
             }
+            progress.set("writing the database");
+            write::replace_database(self, &data, &evidence, database.as_ref(), &mut plan).await?;
             Ok(plan.report)
         })
     }
+}
 
-    async fn replace_database(
-        &self,
-        store: &Store,
-        survey: &Survey,
-        view: Option<View>,
-        plan: &mut Plan,
-    ) -> Result<(), Error> {
-        let last = view.as_ref().map_or(0, |view| view.index);
-        if let Some(view) = view.filter(|view| view.index > 0) {
-            plan.report.saved = Some(write::save_state(store, &survey.chains, &view).await?);
-        }
-        let index = survey
-            .chains
-            .iter()
-            .map(|chain| chain.end().row)
-            .fold(last, u64::max);
-        let snapshot = (
-            index.saturating_add(1),
-            plan.repair.state().encode_snapshot(),
-        );
-        if !replace_log(&self.url, last, snapshot, &self.clock).await? {
+/// Fails if the request would write to a database that it must leave alone.
+fn check_target(database: Option<&Database<'_>>, request: &Restore) -> Result<(), Error> {
+    let Some(database) = database.filter(|_| request.write) else {
+        return Ok(());
+    };
+    match (
+        Lineage::of(&database.view.state).rehearsal,
+        request.rehearsal,
+    ) {
+        (true, false) => return Err(Error::Unsafe(REHEARSAL.to_owned())),
+        (false, true) if database.last > 0 => {
             return Err(Error::Precondition(
-                "the database was not replaced, because its log has grown: another restore has \
-                 just finished, or a PicoMQ or Aedile node is still running"
+                "a rehearsal needs an empty database, or that of an earlier rehearsal, so that it \
+                 cannot replace the cluster's; pass one with --meta-url"
                     .to_owned(),
             ));
         }
-        plan.report.outcome = RestoreOutcome::Restored;
-        Ok(())
+        _ => {}
+    }
+    database.running.as_deref().map_or(Ok(()), |evidence| {
+        Err(Error::Precondition(format!(
+            "nothing was restored, because nodes are still running on this database: {evidence}. \
+             Without --yes, the command shows whether it needs a restore"
+        )))
+    })
+}
+
+/// Fails if the request would replace the database of a cluster that still writes to the store.
+fn check_stopped(evidence: Option<&str>, request: &Restore) -> Result<(), Error> {
+    match evidence {
+        Some(evidence) if request.write && !request.rehearsal => Err(Error::Precondition(format!(
+            "nothing was restored, because the cluster is still running: {evidence}. To rehearse \
+             beside it, add --rehearsal and an empty database's --meta-url. Only if it has lost its database, stop its nodes and try again"
+        ))),
+        _ => Ok(()),
     }
 }
 
-async fn plan(
-    stores: Stores<'_>,
-    database: Option<(&Reader, &View)>,
+/// Reads and decides.
+struct Planner<'a> {
+    data: &'a Store,
+    wal: &'a Store,
+    node_wals: BTreeMap<NodeId, Store>,
     dialect: Option<Dialect>,
-    request: &Restore,
-    progress: &Progress,
-) -> Result<(Evidence, Plan), Error> {
-    let survey = Survey::read(stores, progress).await?;
-    let wal = Wal::new(&survey.wal)?;
-    // Without nodes, it has nothing of PicoMQ's.
-    let database = database.filter(|(_, view)| view.state.counts().nodes > 0);
-    let known = database.filter(|(_, view)| !view.state.is_ambiguous());
-    let sources = Sources {
-        store: stores.data,
-        survey: &survey,
-        wal: &wal,
-        database,
-        dialect: dialect.or(known.map(|(_, view)| view.state.dialect())),
-        unreadable: None,
-        warnings: Vec::new(),
-    };
-    progress.set("replaying the archive");
-    let origin = Box::pin(sources.choose(request)).await?;
-    let evidence = Box::pin(Evidence::read(
-        stores, origin, survey, wal, request, progress,
-    ))
-    .await?;
-    let clock = storage::clock(stores.data);
-    let context = Context {
-        bucket: stores.data.uri().bucket(),
-        now: clock.unix().0,
-        nonce: nonce(clock),
-    };
-    check_skipped_ids(&evidence)?;
-    let plan = rebuild(&evidence, request, context);
-    Ok((evidence, plan))
+    builtins: &'a [Builtin],
+    request: &'a Restore,
+    progress: &'a Progress,
+}
+
+impl Planner<'_> {
+    fn stores(&self) -> Stores<'_> {
+        Stores {
+            data: self.data,
+            wal: self.wal,
+            node_wals: &self.node_wals,
+        }
+    }
+
+    async fn plan(&mut self, database: Option<&Database<'_>>) -> Result<(Evidence, Plan), Refusal> {
+        let progress = self.progress;
+        self.node_wals.clear();
+        let mut inventory = Inventory::read(self.stores(), progress).await?;
+        // Without nodes, it has nothing of PicoMQ's. A rehearsal is no history of the cluster's.
+        let database = database.filter(|it| {
+            it.view.state.counts().nodes > 0 && !Lineage::of(&it.view.state).rehearsal
+        });
+        let state = database.map(|it| &it.view.state);
+        if let Some(state) = state {
+            (inventory.add_registered_logs(state, self.wal, &mut self.node_wals, progress)).await?;
+        }
+        progress.set("replaying the archive");
+        let wal = Wal::new(&inventory.wal)?;
+        let mut chains = inventory.chains.clone();
+        chains.extend(recorded::in_use(self.data, &inventory, &wal).await?);
+        let known = state.filter(|state| !state.is_ambiguous());
+        let histories = Histories {
+            store: self.data,
+            inventory: &inventory,
+            chains: &chains,
+            wal: &wal,
+            database: database.map(|it| (it.reader, &it.view)),
+            dialect: self.dialect.or(known.map(|state| state.dialect())),
+            unreadable: None,
+            warnings: Vec::new(),
+        };
+        let mut origin = Box::pin(histories.choose(self.request)).await?;
+        let latest = &origin.latest;
+        (inventory.add_registered_logs(latest, self.wal, &mut self.node_wals, progress)).await?;
+        if inventory.wal.is_empty() {
+            origin.warnings.push(wal::NOT_FOUND.to_owned());
+        }
+        let wal = Wal::new(&inventory.wal)?;
+        let reading = Evidence::read(self.stores(), origin, inventory, wal, progress);
+        let mut evidence = Box::pin(reading).await?;
+        check_skipped_ids(&evidence)?;
+
+        // A running cluster is ahead of the view that was read before the store.
+        let mut current = state.cloned();
+        if let Some(database) = database.filter(|it| it.running.is_some()) {
+            let state = aedile_log::internal::view_before_hole(database.reader)
+                .await?
+                .state;
+            let is_rival = !evidence.origin.rivals.is_empty();
+            if !is_rival && contradiction(evidence.newest().0, &state).is_none() {
+                evidence.origin.successor = Some(Successor {
+                    state: state.clone(),
+                    chain: None,
+                    is_restored: false,
+                });
+            }
+            current = Some(state);
+        }
+        let clock = storage::clock(self.data);
+        let context = Context {
+            bucket: self.data.uri().bucket(),
+            now: clock.unix().0,
+            nonce: nonce(clock),
+            database: current.as_ref(),
+            has_hole: database.is_some_and(Database::has_hole),
+            builtins: self.builtins,
+        };
+        let plan = rebuild(&evidence, self.request, context);
+        Ok((evidence, plan))
+    }
 }
 
 /// The snapshot that a restore into an empty database would write, without any new objects.
@@ -205,17 +372,15 @@ pub async fn rebuild_snapshot(
     store: &Store,
     dialect: Option<Dialect>,
 ) -> Result<(Vec<u8>, RestoreReport), Error> {
-    let stores = Stores {
+    let mut planner = Planner {
         data: store,
         wal: store,
-    };
-    let (_, plan) = plan(
-        stores,
-        None,
+        node_wals: BTreeMap::new(),
         dialect,
-        &Restore::default(),
-        &Progress::default(),
-    )
-    .await?;
+        builtins: &[],
+        request: &Restore::default(),
+        progress: &Progress::default(),
+    };
+    let (_, plan) = planner.plan(None).await?;
     Ok((plan.repair.state().encode_snapshot(), plan.report))
 }

@@ -1,7 +1,10 @@
 //! The request to restore a database, and the report.
 
+use std::time::Duration;
+
 use serde::Serialize;
 
+use super::changes::Changes;
 use crate::recovery::Offsets;
 
 /// A request to restore a database. The default previews the newest state. Times are Unix
@@ -11,8 +14,13 @@ use crate::recovery::Offsets;
 pub struct Restore {
     /// Write the database. Otherwise only report the result.
     pub write: bool,
-    /// Allow what [`RestoreReport::needs_accept_loss`] describes.
+    /// Allow [`RestoreReport::losses`], and what [`Self::copy_records`] allows.
     pub accept_loss: bool,
+    /// Allow copies of records to be written to the store.
+    pub copy_records: bool,
+    /// Write a scratch database, also beside a running cluster. Neither this restore nor any later
+    /// operation on that database writes to the store.
+    pub rehearsal: bool,
     /// Trim a stream past a gap that is too long to fill.
     pub trim_gaps: bool,
     /// Start from the last backup up to this time, which undoes later trims and deletions.
@@ -21,6 +29,15 @@ pub struct Restore {
     pub until: Option<i64>,
     /// Restore the history of the chain with this name or number.
     pub chain: Option<String>,
+    /// How long ago [`Self::until`] was, if the operator gave a duration. The next restore is refused
+    /// if it has the same one.
+    pub until_ago: Option<Duration>,
+}
+
+impl Restore {
+    pub(super) fn until_ago_ms(&self) -> Option<i64> {
+        i64::try_from(self.until_ago?.as_millis()).ok()
+    }
 }
 
 /// The result of a restore or of its preview.
@@ -29,6 +46,17 @@ pub struct Restore {
 pub struct RestoreReport {
     /// Whether the database was written.
     pub outcome: RestoreOutcome,
+    /// What was found.
+    pub diagnosis: Diagnosis,
+    /// The evidence that the cluster is running.
+    pub running: Option<String>,
+    /// The time of PicoMQ's last write that was read, in Unix milliseconds by the store's clock.
+    pub reached: Option<i64>,
+    /// When the same request was carried out before, in Unix milliseconds. It then chooses no time
+    /// or history again.
+    pub repeats: Option<i64>,
+    /// Whether it is a declared rehearsal.
+    pub rehearsal: bool,
     /// The state that was rolled forward.
     pub base: Base,
     /// The log's dialect.
@@ -45,9 +73,16 @@ pub struct RestoreReport {
     pub fork: Option<String>,
     /// The time after which writes are set aside, in Unix milliseconds.
     pub cut: Option<i64>,
-    /// Whether the restore writes data objects, sets stored records aside or skips an unreadable
-    /// backup. It must then not be rehearsed on the store of a cluster that stays in use.
+    /// Whether it needs any [consent](Self::consent). [`Restore::accept_loss`] gives either.
     pub needs_accept_loss: bool,
+    /// The consent that it needs.
+    pub consent: Option<Consent>,
+    /// Whether it also needs [`Restore::trim_gaps`].
+    pub needs_trim_gaps: bool,
+    /// The ways in which records are, or may be, dropped or filled.
+    pub losses: Vec<String>,
+    /// How the result differs from the current state.
+    pub changes: Changes,
     /// The objects that the catalog does not use. Each has a hold.
     pub left_out: Vec<LeftOut>,
     /// Every stream.
@@ -62,6 +97,46 @@ pub struct RestoreReport {
     pub damaged_wal: Vec<String>,
     /// Damage and anything else that needs attention.
     pub warnings: Vec<String>,
+}
+
+impl RestoreReport {
+    /// The findings that a running cluster's writes can cause, if there are any.
+    pub(super) fn suspicion(&self) -> Option<(Vec<Offsets>, Vec<String>, Option<String>)> {
+        let gaps = Vec::from_iter(self.streams.iter().flat_map(|stream| stream.gaps.clone()));
+        let is_sound = gaps.is_empty()
+            && self.damaged_wal.is_empty()
+            && self.fork.is_none()
+            && self.objects_written == 0;
+        (!is_sound).then(|| (gaps, self.damaged_wal.clone(), self.fork.clone()))
+    }
+}
+
+/// The situation that a restore has found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Diagnosis {
+    /// The database has everything that the archive and the store show.
+    Current,
+    /// So it has, but the store lacks records or has a damaged write-ahead log.
+    Damaged,
+    /// The database has nothing of the cluster's.
+    Empty,
+    /// The database lacks rows.
+    Outdated,
+    /// PicoMQ has used the store with an empty or outdated database.
+    Forked,
+}
+
+/// What an operator must allow, besides writing the database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Consent {
+    /// [`Restore::copy_records`]: the restore writes to the store, but drops no record.
+    CopyRecords,
+    /// [`Restore::accept_loss`].
+    AcceptLoss,
 }
 
 /// Whether a restore wrote the database.

@@ -1,17 +1,18 @@
-//! Evidence that a cluster is still running: a renewed lease, new rows, or new objects.
+//! Evidence that a cluster is running: a renewed lease, new rows, or new objects.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
+use aedile_log::internal::view_before_hole;
 use aedile_log::{LogError, Reader, View};
 use aedile_runtime::LeaseStatus;
-use aedile_storage::Store;
 
-use super::survey::Survey;
+use super::inventory::Inventory;
 use super::wal;
 use crate::Error;
 use crate::recovery::Progress;
+use crate::recovery::patch::Stores;
 
 const POLL: Duration = Duration::from_millis(250);
 /// Longer than any lease lasts.
@@ -19,43 +20,52 @@ const LONGEST_LEASE: Duration = Duration::from_secs(310);
 /// How long a write-ahead log must have been unchanged.
 const QUIET: Duration = Duration::from_secs(5);
 
-fn refusal(evidence: &str) -> Error {
-    Error::Precondition(format!(
-        "the cluster is still running: {evidence}. Stop every PicoMQ and Aedile node first"
-    ))
+/// The database that is to be replaced.
+pub(super) struct Database<'a> {
+    pub(super) reader: &'a Reader,
+    pub(super) view: View,
+    /// The index of its last row.
+    pub(super) last: u64,
+    /// The evidence that nodes are using it.
+    pub(super) running: Option<String>,
 }
 
-/// The database's state once its leases have expired; `None` if it has no log.
-pub(super) async fn stopped_view(
-    reader: &Reader,
-    clock: &SharedClock,
-    progress: &Progress,
-) -> Result<Option<View>, Error> {
-    let hole = |after: u64| {
-        Error::Unsafe(format!(
-            "the log has a hole after row {after}, because a PicoMQ node went on writing after the \
-             database had lost rows; restore into an empty database"
-        ))
-    };
-    progress.set("reading the database");
-    let view = match reader.view().await {
-        Err(LogError::MissingTable { .. }) => return Ok(None),
-        Err(LogError::Gap { expected, .. }) => return Err(hole(expected - 1)),
-        view => view?,
-    };
-    progress.set("waiting for the leases to expire");
-    await_leases(reader, clock).await?;
-    if reader.tip().await? == view.index {
-        Ok(Some(view))
-    } else if reader.view().await?.index == view.index {
-        Err(hole(view.index))
-    } else {
-        Err(refusal("the log is growing"))
+impl<'a> Database<'a> {
+    /// Reads it, and waits until the leases of stopped nodes have expired. `None` if it has no log.
+    pub(super) async fn read(
+        reader: &'a Reader,
+        clock: &SharedClock,
+        progress: &Progress,
+    ) -> Result<Option<Self>, Error> {
+        progress.set("reading the database");
+        let before = match reader.tables().await? {
+            tables if tables.iter().all(|it| it.present || !it.of_log) => reader.tip().await?,
+            _ => return Ok(None),
+        };
+        let view = match view_before_hole(reader).await {
+            Err(LogError::MissingTable { .. }) => return Ok(None),
+            view => view?,
+        };
+        progress.set("waiting for the leases to expire");
+        let holder = await_leases(reader, clock).await?;
+        let last = reader.tip().await?;
+        let running = holder.or_else(|| (last != before).then(|| "the log is growing".to_owned()));
+        Ok(Some(Self {
+            reader,
+            view,
+            last,
+            running,
+        }))
+    }
+
+    /// Whether rows follow a missing one. A node that outlives its database's rows appends those.
+    pub(super) fn has_hole(&self) -> bool {
+        self.running.is_none() && self.last > self.view.index
     }
 }
 
-/// Waits until the leases of stopped nodes have expired.
-async fn await_leases(reader: &Reader, clock: &SharedClock) -> Result<(), Error> {
+/// Waits until the leases have expired. Names the holder of one that is being renewed.
+async fn await_leases(reader: &Reader, clock: &SharedClock) -> Result<Option<String>, Error> {
     let first = reader.lease_rows().await?;
     let began = clock.boot();
     loop {
@@ -66,50 +76,47 @@ async fn await_leases(reader: &Reader, clock: &SharedClock) -> Result<(), Error>
             .filter_map(|row| Some((LeaseStatus::new(row.clone(), now).holder?, row)))
             .peekable();
         if held.peek().is_none() {
-            return Ok(());
+            return Ok(None);
         }
         let overdue = clock.boot().since(began) > LONGEST_LEASE;
         if let Some((holder, _)) = held.find(|(_, row)| overdue || !first.contains(row)) {
-            return Err(refusal(&format!("{} holds a lease", holder.escape_debug())));
+            return Ok(Some(format!("{} holds a lease", holder.escape_debug())));
         }
         clock.sleep(POLL).await;
     }
 }
 
-/// Checks that no node has written to its write-ahead log since the survey, or just before it.
-/// `offset_ms` is how far the store's clock is ahead.
-pub(super) async fn check_wal(
-    store: &Store,
-    survey: &Survey,
+/// Finds a write to a write-ahead log since the inventory, or just before it. `offset_ms` is how
+/// far the store's clock is ahead.
+pub(super) async fn in_wal(
+    stores: Stores<'_>,
+    inventory: &Inventory,
     offset_ms: i64,
     clock: &SharedClock,
-) -> Result<(), Error> {
-    let Some(newest) = survey.wal.iter().map(|object| object.written).max() else {
-        return Ok(());
+) -> Result<Option<String>, Error> {
+    let Some(newest) = inventory.wal.iter().map(|object| object.written).max() else {
+        return Ok(None);
     };
     let age = u64::try_from(clock.unix().0 + offset_ms - newest).unwrap_or(0);
     clock
         .sleep(QUIET.saturating_sub(Duration::from_millis(age)))
         .await;
-    let known: BTreeSet<&str> = survey
-        .wal
-        .iter()
+    let known: BTreeSet<&str> = (inventory.wal.iter())
         .map(|object| object.source.key.as_str())
         .collect();
     // The first segment of a key identifies its node.
-    let prefixes: BTreeSet<&str> = known
-        .iter()
-        .filter_map(|key| key.split_inclusive('/').next())
-        .collect();
-    for prefix in prefixes {
-        let listing = wal::list(store, prefix.to_owned()).await?;
+    let mut nodes = Vec::from_iter(&known);
+    nodes.dedup_by_key(|key| key.split('/').next());
+    for key in nodes {
+        let prefix = key.split_inclusive('/').next().unwrap_or_default();
+        let listing = wal::list(stores.of(key), prefix.to_owned()).await?;
         let mut keys = listing.iter().map(|object| object.source.key.as_str());
         if let Some(new) = keys.find(|key| !known.contains(key)) {
-            return Err(refusal(&format!(
+            return Ok(Some(format!(
                 "a node has just written {}",
                 new.escape_debug()
             )));
         }
     }
-    Ok(())
+    Ok(None)
 }

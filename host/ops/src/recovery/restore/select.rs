@@ -6,7 +6,7 @@ use std::ops::Range;
 use aedile_state::{ObjectId, State, StreamId};
 use aedile_storage::internal::Layout;
 
-use super::survey::Differences;
+use super::inventory::Differences;
 use crate::recovery::offsets::cover;
 
 /// Consecutive records of one stream in one object.

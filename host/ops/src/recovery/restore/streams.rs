@@ -4,9 +4,10 @@ use std::ops::Range;
 
 use aedile_state::{NodeId, Registry, State, Stream, StreamId, StreamState};
 
-use super::evidence::{Evidence, Remains};
+use super::evidence::Evidence;
 use super::report::RestoredStream;
-use super::wal::{Fate, Record};
+use super::sources::StreamSources;
+use super::wal::{Record, Recoverability};
 use crate::recovery::blocks::Block;
 use crate::recovery::filler::Format;
 use crate::recovery::offsets;
@@ -46,8 +47,8 @@ pub(super) fn restore(
     format: Format,
     leading: LeadingVersions,
 ) -> Restored {
-    let nothing = Remains::default();
-    let remains = evidence.streams.get(&id).unwrap_or(&nothing);
+    let nothing = StreamSources::default();
+    let sources = evidence.streams.get(id).unwrap_or(&nothing);
     let pieces = evidence
         .pieces
         .get(&id)
@@ -69,36 +70,39 @@ pub(super) fn restore(
             ..latest
         };
     }
+    let has_taken_over = sources.epoch > Some(row.epoch);
     let committed = stored
         .iter()
         .map(|it| it.end)
         .fold(row.end_offset, u64::max);
     // No offset that was ever stored is issued again, even if its records are unusable.
-    let end = committed.max(remains.end);
+    let end = committed.max(sources.end);
     row.end_offset = end;
-    row.epoch = row.epoch.max(remains.epoch.unwrap_or(row.epoch));
+    row.epoch = row.epoch.max(sources.epoch.unwrap_or(row.epoch));
     if end > 0 {
         row.epoch = row.epoch.max(0);
     }
     let mut wal_node = None;
-    if evidence.cut.is_some() {
+    if evidence.boundary.cut().is_some() {
         // A node discards the log of every stream that is not open on it.
         row.state = StreamState::Closed;
-    } else if let Some((node, start)) = recoverable_tail(&remains.wal, committed..end) {
+    } else if let Some((node, start)) = recoverable_tail(&sources.wal, committed..end) {
         row.end_offset = start;
         row.state = StreamState::Opened;
         row.node = node;
         wal_node = Some(node.0);
+    } else if sources.refused_on.contains(&row.node) && has_taken_over {
+        row.state = StreamState::Closed;
     }
 
     let whole = row.start_offset..row.end_offset;
-    let mut blocks = salvage(remains, whole.clone(), &stored);
+    let mut blocks = salvage(sources, whole.clone(), &stored);
     let count = blocks.len();
     if leading == LeadingVersions::Ignored {
         let first = stored
             .iter()
             .map(|it| it.start)
-            .chain(first_discarded(remains, evidence, id))
+            .chain(first_discarded(sources, evidence, id))
             .min();
         blocks.retain(|block| first.is_some_and(|first| block.entry.offsets.end > first));
     }
@@ -131,7 +135,7 @@ fn recoverable_tail(records: &[Record], uncommitted: Range<u64>) -> Option<(Node
     for record in records
         .iter()
         .rev()
-        .filter(|it| it.process.node == node && it.fate == Fate::Recoverable)
+        .filter(|it| it.process.node == node && it.recoverability == Recoverability::Recoverable)
     {
         let offsets = &record.block.entry.offsets;
         if offsets.end != start || offsets.start < uncommitted.start {
@@ -143,21 +147,21 @@ fn recoverable_tail(records: &[Record], uncommitted: Range<u64>) -> Option<(Node
 }
 
 /// The first offset in the write-ahead log that, as far as the store shows, was never uploaded.
-fn first_discarded(remains: &Remains, evidence: &Evidence, id: StreamId) -> Option<u64> {
+fn first_discarded(sources: &StreamSources, evidence: &Evidence, id: StreamId) -> Option<u64> {
     let committed = evidence
         .origin
         .latest
         .stream(id)
         .map_or(0, |row| row.end_offset);
-    let uploaded = remains
+    let uploaded = sources
         .versions
         .iter()
         .map(|it| it.entry.offsets.end)
         .fold(committed, u64::max);
-    let records = remains
+    let records = sources
         .wal
         .iter()
-        .filter(|record| record.fate != Fate::Uploaded);
+        .filter(|record| record.recoverability != Recoverability::Uploaded);
     records
         .map(|it| it.block.entry.offsets.start)
         .filter(|start| *start >= uploaded)
@@ -165,19 +169,19 @@ fn first_discarded(remains: &Remains, evidence: &Evidence, id: StreamId) -> Opti
 }
 
 /// The blocks in versions and in the write-ahead log that best fill the gaps between `stored`.
-fn salvage(remains: &Remains, whole: Range<u64>, stored: &[Range<u64>]) -> Vec<Block> {
+fn salvage(sources: &StreamSources, whole: Range<u64>, stored: &[Range<u64>]) -> Vec<Block> {
     let gaps = offsets::gaps(whole.clone(), stored.iter().cloned());
     let fits = |offsets: &Range<u64>| {
         let gap = gaps.get(gaps.partition_point(|gap| gap.end < offsets.end));
         gap.is_some_and(|gap| gap.start <= offsets.start.max(whole.start))
     };
     // Of two records with one offset, only that of the later epoch was acknowledged.
-    let newest = remains.epoch.unwrap_or(0);
-    let logged = remains
+    let newest = sources.epoch.unwrap_or(0);
+    let logged = sources
         .wal
         .iter()
         .map(|it| (&it.block, newest.abs_diff(it.epoch).saturating_add(1)));
-    let all = remains
+    let all = sources
         .versions
         .iter()
         .map(|block| (block, 0))

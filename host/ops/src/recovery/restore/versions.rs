@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use aedile_state::ObjectId;
 use aedile_storage::internal::{Source, read};
 use aedile_storage::{KeyKind, Leftover, LeftoverKind, StorageError, Store, Stored, key_kind};
+
+use super::boundary::Write;
 
 const PAGE: usize = 10_000;
 /// How much of two versions is compared at a time.
@@ -13,6 +16,8 @@ const COMPARED_BYTES: u64 = 8 << 20;
 #[derive(Clone, Debug)]
 pub(super) struct Version {
     pub(super) source: Source,
+    /// Its own key, if the source is a copy that a restore has saved.
+    pub(super) copy_of: Option<String>,
     pub(super) written: i64,
     /// When it was deleted or overwritten; `i64::MAX` if it is current.
     pub(super) replaced: i64,
@@ -22,6 +27,7 @@ impl From<&Stored> for Version {
     fn from(stored: &Stored) -> Self {
         Self {
             source: stored.into(),
+            copy_of: None,
             written: stored.modified.0,
             replaced: i64::MAX,
         }
@@ -29,8 +35,21 @@ impl From<&Stored> for Version {
 }
 
 impl Version {
+    /// This as a noncurrent version of a data object.
+    pub(super) fn write(&self, id: ObjectId) -> Write {
+        Write::Version {
+            id,
+            written: self.written,
+            replaced: self.replaced,
+        }
+    }
+
     pub(super) fn is_current(&self) -> bool {
-        self.source.version.is_none()
+        self.source.version.is_none() && self.copy_of.is_none()
+    }
+
+    pub(super) fn key(&self) -> &str {
+        self.copy_of.as_deref().unwrap_or(&self.source.key)
     }
 
     /// Whether both have the same bytes, as they do after a retried upload.
@@ -91,6 +110,7 @@ fn noncurrent(mut entries: Vec<Leftover>) -> Vec<Version> {
             version: Some(pair[0].id.clone()),
             size: pair[0].size,
         },
+        copy_of: None,
         written: pair[0].created.0,
         replaced: pair[1].created.0,
     };

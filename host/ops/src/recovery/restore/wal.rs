@@ -3,17 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use aedile_runtime::internal::Lineage;
+use aedile_runtime::internal::RecordPosition;
 use aedile_state::{NodeId, State};
 use aedile_storage::internal::read;
 use aedile_storage::internal::wal::{self, HEADER_BYTES, split_header};
 use aedile_storage::{KeyKind, StorageError, Store, key_kind};
 use futures_util::{StreamExt as _, stream};
 
+use super::boundary::{Boundary, Owner, Write};
 use super::defect::Defect;
 use super::versions::Version;
 use crate::Error;
 use crate::recovery::blocks::Block;
+use crate::recovery::patch::Stores;
+
+pub(super) const NOT_FOUND: &str = "no write-ahead log was found. If PicoMQ has --wal, pass the \
+    same value, or its newest records can be lost";
 
 /// Objects have up to 8 MiB by default.
 const CONCURRENCY: usize = 8;
@@ -55,14 +60,32 @@ pub(super) struct Record {
     /// The stream's epoch.
     pub(super) epoch: i64,
     pub(super) block: Block,
-    pub(super) fate: Fate,
+    pub(super) recoverability: Recoverability,
+}
+
+impl Record {
+    pub(super) fn write(&self) -> Write {
+        Write::Log {
+            process: self.process,
+            written: self.written,
+            record: Some(self.position()),
+        }
+    }
+
+    pub(super) fn position(&self) -> RecordPosition {
+        RecordPosition {
+            stream: self.block.entry.stream,
+            epoch: self.epoch,
+            offset: self.block.entry.offsets.start,
+        }
+    }
 }
 
 type Visit<'a> = dyn FnMut(Record) + Send + 'a;
 
 /// What becomes of a record without a restore's help.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum Recoverability {
     /// Its own process has uploaded it.
     Uploaded,
     /// Its node finds it at the next start.
@@ -79,13 +102,17 @@ pub(super) struct Wal {
     /// In the same order, once they have been read.
     pub(super) records: Vec<Record>,
     pub(super) defects: Vec<Defect>,
+    /// The processes that have a key with two different versions, as a takeover leaves.
+    pub(super) rewritten: BTreeSet<Process>,
+    /// Where each node's last excluded object ends.
+    excluded_ends: BTreeMap<NodeId, u64>,
 }
 
 impl Object {
     /// The object and its cluster.
     fn parse(version: &Version) -> Option<(Self, &str)> {
         let source = &version.source;
-        let [_, cluster, node, epoch, _, span] = source.key.split('/').collect::<Vec<_>>()[..]
+        let [_, cluster, node, epoch, _, span] = version.key().split('/').collect::<Vec<_>>()[..]
         else {
             return None;
         };
@@ -111,9 +138,14 @@ impl Object {
     }
 
     /// The position up to which the log had been trimmed when it was written.
-    async fn trimmed(&self, store: &Store) -> Result<i64, Error> {
+    async fn trimmed(&self, stores: Stores<'_>) -> Result<i64, Error> {
         let source = &self.version.source;
-        let head = read(store, source, 0..source.size.min(HEADER_BYTES)).await?;
+        let head = read(
+            stores.of(&source.key),
+            source,
+            0..source.size.min(HEADER_BYTES),
+        )
+        .await?;
         Ok(head.and_then(|it| self.trim_position(&it)).unwrap_or(-1))
     }
 
@@ -125,7 +157,7 @@ impl Object {
 
     /// The key of an object that would fill the log between this one and `next`.
     fn key_up_to(&self, next: &Self) -> String {
-        let folder = self.version.source.key.trim_end_matches(|it| it != '/');
+        let folder = self.version.key().trim_end_matches(|it| it != '/');
         format!("{folder}{}-{}", self.span.end, next.span.start)
     }
 
@@ -159,27 +191,32 @@ impl Wal {
         let mut objects = Vec::from_iter(parsed.into_iter().map(|(object, _)| object));
         // A retried upload leaves two versions of one key.
         objects.sort_by_key(|it| (it.process, it.span.start, !it.version.is_current()));
-        objects.dedup_by_key(|it| (it.process, it.span.start));
+        let mut rewritten = BTreeSet::new();
+        objects.dedup_by(|other, kept| {
+            let is_same_key = (other.process, other.span.start) == (kept.process, kept.span.start);
+            if is_same_key && other.version.source.size != kept.version.source.size {
+                rewritten.insert(kept.process);
+            }
+            is_same_key
+        });
         Ok(Self {
             objects,
+            rewritten,
             ..Self::default()
         })
     }
 
-    /// Forgets the objects that a restore or a confirmation of this state has set aside.
-    pub(super) fn exclude_other_histories(&mut self, state: &State) {
-        let excluded = Lineage::of(state).excluded;
-        self.objects.retain(|object| {
-            let process = object.process;
-            let is_running = state
-                .node(process.node)
-                .is_some_and(|it| it.epoch == process.epoch);
-            let is_abandoned = excluded
-                .abandoned
-                .is_some_and(|it| object.version.written <= it.until);
-            Some(&process.epoch) > excluded.wal_epochs.get(&process.node.0)
-                && (is_running || !is_abandoned)
+    /// Forgets the objects of the histories that have been given up.
+    pub(super) fn remove_excluded(&mut self, boundary: &Boundary) {
+        let excluded = self.objects.extract_if(.., |object| {
+            let (process, written) = (object.process, object.version.written);
+            boundary.classify(Write::Log {
+                process,
+                written,
+                record: None,
+            }) == Owner::Excluded
         });
+        (self.excluded_ends).extend(excluded.map(|object| (object.process.node, object.span.end)));
     }
 
     /// The processes, with the time of the oldest object that is left of each.
@@ -207,17 +244,22 @@ impl Wal {
             let before = previous
                 .replace(object)
                 .filter(|it| it.process.node == object.process.node);
+            let excluded_end = self.excluded_ends.get(&object.process.node).copied();
             before.is_some_and(|it| it.process == object.process)
                 || !object.process.is_newer_than(state)
-                || object.span.start <= before.map_or(0, |it| it.span.end)
+                || object.span.start <= before.map(|it| it.span.end).or(excluded_end).unwrap_or(0)
         })
     }
 
     /// Reads the records that a starting node would find. With `since`, it also reads those that
     /// were still stored at that time.
-    pub(super) async fn read(&mut self, store: &Store, since: Option<i64>) -> Result<(), Error> {
+    pub(super) async fn read(
+        &mut self,
+        stores: Stores<'_>,
+        since: Option<i64>,
+    ) -> Result<(), Error> {
         let mut records = Vec::new();
-        self.scan(store, since, &mut |record| records.push(record))
+        self.scan(stores, since, &mut |record| records.push(record))
             .await?;
         self.records = records;
         Ok(())
@@ -226,21 +268,25 @@ impl Wal {
     /// As [`Self::read`], but passes the records to `visit` instead of keeping them.
     pub(super) async fn scan(
         &mut self,
-        store: &Store,
+        stores: Stores<'_>,
         since: Option<i64>,
         visit: &mut Visit<'_>,
     ) -> Result<(), Error> {
         let objects = std::mem::take(&mut self.objects);
+        let mut result = Ok(());
         for log in objects.chunk_by(|one, next| one.process.node == next.process.node) {
-            self.read_node(store, log, since, visit).await?;
+            result = self.read_node(stores, log, since, visit).await;
+            if result.is_err() {
+                break;
+            }
         }
         self.objects = objects;
-        Ok(())
+        result
     }
 
     async fn read_node(
         &mut self,
-        store: &Store,
+        stores: Stores<'_>,
         log: &[Object],
         since: Option<i64>,
         visit: &mut Visit<'_>,
@@ -249,10 +295,10 @@ impl Wal {
         let Some(newest) = objects.last() else {
             return Ok(());
         };
-        let trimmed = newest.trimmed(store).await?;
+        let trimmed = newest.trimmed(stores).await?;
         let mut wanted = Vec::new();
         for log in Vec::from_iter(objects.chunk_by(|one, next| one.process == next.process)) {
-            let uploaded = log[log.len() - 1].trimmed(store).await?;
+            let uploaded = log[log.len() - 1].trimmed(stores).await?;
             for object in self.acknowledged(log, uploaded) {
                 if since.is_some() || object.ends_after(trimmed) {
                     wanted.push(Wanted { object, uploaded });
@@ -261,7 +307,7 @@ impl Wal {
         }
         let reads = stream::iter(0..wanted.len()).map(|at| {
             let source = &wanted[at].object.version.source;
-            read(store, source, 0..source.size)
+            read(stores.of(&source.key), source, 0..source.size)
         });
         let mut reads = reads.buffered(CONCURRENCY);
         // A node's recovery ends at the first missing object. A damaged one must be removed whole.
@@ -294,12 +340,12 @@ impl Wal {
                 is_reachable &= follows && object.version.is_current() && is_intact;
             }
             for (position, epoch, entry) in batches {
-                let fate = if position <= uploaded {
-                    Fate::Uploaded
+                let recoverability = if position <= uploaded {
+                    Recoverability::Uploaded
                 } else if position > trimmed && is_reachable {
-                    Fate::Recoverable
+                    Recoverability::Recoverable
                 } else {
-                    Fate::Unreachable
+                    Recoverability::Unreachable
                 };
                 visit(Record {
                     process: object.process,
@@ -309,7 +355,7 @@ impl Wal {
                         source: object.version.source.clone(),
                         entry,
                     },
-                    fate,
+                    recoverability,
                 });
             }
         }

@@ -1,18 +1,24 @@
-//! What a restore writes to the store. Nothing there is replaced or deleted.
+//! What a restore writes. Nothing in the store is replaced or deleted.
 
 use std::time::Duration;
 
-use aedile_log::View;
+use aedile_log::internal::{replace_log, rows_of_reader};
 use aedile_runtime::internal::{self as archive, Chain, Header};
-use aedile_state::{ObjectId, ObjectKind, ObjectRef, Range, Ranges};
+use aedile_state::{ObjectId, ObjectKind, ObjectRef, Range, Ranges, State};
 use aedile_storage::{Store, internal as storage};
 use bytes::Bytes;
 
 use super::evidence::Evidence;
 use super::rebuild::{Plan, attributes};
-use crate::Error;
+use super::report::RestoreOutcome;
+use super::running::Database;
+use super::{recorded, saved_log};
 use crate::recovery::Progress;
 use crate::recovery::patch::{Predecessor, Stores};
+use crate::{Cluster, Error};
+
+/// Where the replaced state is saved, below the archive's own prefix.
+const REPLACED: &str = "replaced/";
 
 /// Uploads the copies and fillers, and adds them to the catalog.
 pub(super) async fn upload(
@@ -75,45 +81,111 @@ pub(super) async fn save_wal(
     evidence: &Evidence,
     progress: &Progress,
 ) -> Result<(), Error> {
-    for (at, source) in evidence.quarantined_wal.iter().enumerate() {
+    for (at, (source, written)) in evidence.set_aside.wal.iter().enumerate() {
         progress.set(format!(
             "saving the write-ahead log: {at} of {}",
-            evidence.quarantined_wal.len()
+            evidence.set_aside.wal.len()
         ));
-        if let Some(bytes) = storage::read(stores.wal, source, 0..source.size).await? {
-            save(
-                stores.data,
-                &format!("write-ahead-log/{}", source.key.replace('/', "-")),
-                bytes,
-            )
-            .await?;
+        if let Some(bytes) = storage::read(stores.of(&source.key), source, 0..source.size).await? {
+            save(stores.data, &saved_log::name(&source.key, *written), bytes).await?;
         }
     }
     Ok(())
 }
 
-/// Saves a state as a chain that no restore chooses until it is moved up one folder.
-pub(super) async fn save_state(
+/// Saves the database's state, and replaces it with the restored one.
+pub(super) async fn replace_database(
+    cluster: &Cluster,
     store: &Store,
-    chains: &[Chain],
-    view: &View,
-) -> Result<String, Error> {
-    let clock = storage::clock(store);
-    let header = Header::new(&view.state, 0, view.index, clock.unix().0);
-    let file = archive::encode_snapshot(&header, &view.state)
-        .map_err(|error| Error::Backend(error.into()))?;
-    let number = chains
-        .last()
-        .map_or(0, |chain| chain.number)
+    evidence: &Evidence,
+    database: Option<&Database<'_>>,
+    plan: &mut Plan,
+) -> Result<(), Error> {
+    let inventory = &evidence.inventory;
+    let last = database.map_or(0, |database| database.last);
+    let chains = inventory
+        .chains
+        .iter()
+        .chain(inventory.unarchived_restores());
+    let index = chains
+        .map(|chain| chain.end().row)
+        .fold(last, u64::max)
         .saturating_add(1);
+    let number = inventory.next_chain();
+    if !plan.report.rehearsal {
+        if let Some(database) = database.filter(|_| last > 0) {
+            plan.report.saved = Some(save_database(store, number, database).await?);
+        }
+        if plan.is_recorded {
+            save_state(
+                store,
+                recorded::FOLDER,
+                number,
+                (plan.repair.state(), index),
+            )
+            .await?;
+        }
+    }
+    let snapshot = (index, plan.repair.state().encode_snapshot());
+    if !replace_log(&cluster.url, last, snapshot, &cluster.clock).await? {
+        return Err(Error::Precondition(
+            "the database was not replaced, because its log has grown: another restore has just \
+             finished, or a PicoMQ or Aedile node is still running"
+                .to_owned(),
+        ));
+    }
+    plan.report.outcome = RestoreOutcome::Restored;
+    Ok(())
+}
+
+/// Saves a database as a chain that no restore chooses until it is moved up one folder. The rows
+/// after a hole become its segments. Returns the key of the snapshot.
+async fn save_database(
+    store: &Store,
+    number: u64,
+    database: &Database<'_>,
+) -> Result<String, Error> {
+    let Database {
+        reader, view, last, ..
+    } = database;
+    let (chain, key) = save_state(store, REPLACED, number, (&view.state, view.index)).await?;
+    let clock = storage::clock(store);
+    let rows = rows_of_reader(reader, view.index + 1, *last).await?;
+    for rows in rows.chunk_by(|(one, _), (next, _)| one + 1 == *next) {
+        let header = Header::new(
+            &view.state,
+            rows[0].0,
+            rows[rows.len() - 1].0,
+            clock.unix().0,
+        );
+        let file = archive::encode(&header, rows.iter().map(|(_, row)| row));
+        let file = file.map_err(|error| Error::Backend(error.into()))?;
+        let name = chain.name_for(&header, archive::nonce(clock));
+        save(store, &format!("{REPLACED}{name}"), file.into()).await?;
+    }
+    Ok(key)
+}
+
+/// Saves a state, with the index of its last row, as a chain in a folder of the archive.
+async fn save_state(
+    store: &Store,
+    folder: &str,
+    number: u64,
+    (state, index): (&State, u64),
+) -> Result<(Chain, String), Error> {
+    let clock = storage::clock(store);
+    let header = Header::new(state, 0, index, clock.unix().0);
+    let file =
+        archive::encode_snapshot(&header, state).map_err(|error| Error::Backend(error.into()))?;
     let nonce = archive::nonce(clock);
-    let name = Chain::new(number, header.generation, nonce).name_for(&header, nonce);
-    save(store, &name, file.into()).await
+    let chain = Chain::new(number, header.generation, nonce);
+    let name = format!("{folder}{}", chain.name_for(&header, nonce));
+    Ok((chain, save(store, &name, file.into()).await?))
 }
 
 async fn save(store: &Store, name: &str, bytes: Bytes) -> Result<String, Error> {
     let failed = |error| storage::storage_error(store, error);
-    let key = storage::archive_key(&format!("replaced/{name}")).map_err(failed)?;
+    let key = storage::archive_key(name).map_err(failed)?;
     store
         .put_file(&key, bytes, &|| Some(Duration::MAX))
         .await

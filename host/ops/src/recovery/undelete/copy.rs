@@ -3,6 +3,7 @@
 //! 1. Create a stream, reserve its objects, and note both under a key for the deleted stream.
 //! 2. Upload the objects.
 //! 3. In one row, commit them and open, trim and close the stream.
+//! 4. Claim it as the copy, or delete it if a concurrent command has been faster.
 //!
 //! A stream that has been opened is therefore complete. A later attempt discards any other.
 
@@ -14,6 +15,7 @@ use aedile_state::{
 use aedile_storage::Store;
 use serde::{Deserialize, Serialize};
 
+use super::claims;
 use crate::Error;
 use crate::recovery::blocks::Block;
 use crate::recovery::filler::Format;
@@ -43,6 +45,9 @@ fn attempt(state: &State, deleted: StreamId) -> Option<Attempt> {
 
 /// The complete copy of a deleted stream, if one exists.
 pub(super) fn completed(state: &State, deleted: StreamId) -> Option<StreamId> {
+    if let Some(chosen) = claims::chosen_copy(state, deleted) {
+        return Some(chosen);
+    }
     let stream = state.stream(StreamId(attempt(state, deleted)?.stream))?;
     (stream.epoch >= 0).then_some(stream.id)
 }
@@ -95,18 +100,42 @@ pub(super) struct Copy<'a> {
 impl Copy<'_> {
     /// Returns the new stream.
     pub(super) async fn run(&self, progress: &Progress) -> Result<StreamId, Error> {
-        self.discard().await?;
-        if let Some(stream) = completed(&self.log.view().state, self.partition.stream.id) {
-            return Ok(stream);
+        let deleted = self.partition.stream.id;
+        if let Some(earlier) = attempt(&self.log.view().state, deleted) {
+            self.discard(earlier).await?;
+        }
+        if let Some(stream) = completed(&self.log.view().state, deleted) {
+            return claims::copy(self.log, deleted, stream).await;
         }
         let attempt = self.begin(self.patch.objects.len()).await?;
-        let result = self.complete(attempt, progress).await;
-        if result.is_err()
-            && let Err(error) = self.discard().await
-        {
-            tracing::warn!(%error, "the incomplete copy remains until the command is repeated");
+        if let Err(failure) = self.complete(attempt, progress).await {
+            if let Err(error) = self.discard(attempt).await {
+                tracing::warn!(%error, "the incomplete copy remains until the command is repeated");
+            }
+            return Err(failure);
         }
-        result.map(|()| StreamId(attempt.stream))
+        let own = StreamId(attempt.stream);
+        let chosen = claims::copy(self.log, deleted, own).await?;
+        if chosen != own {
+            self.delete(own).await?;
+        }
+        Ok(chosen)
+    }
+
+    /// Deletes a complete copy that no name can ever lead to.
+    async fn delete(&self, stream: StreamId) -> Result<(), Error> {
+        let (node, node_epoch) = sender(&self.log.view().state)?;
+        let epoch = self.partition.stream.epoch.max(0);
+        let key = names::index_key(stream);
+        let delete = Command::DeleteStream {
+            node,
+            node_epoch,
+            stream,
+            epoch,
+        };
+        propose(self.log, vec![Command::DeleteKv { key }, delete])
+            .await
+            .map(drop)
     }
 
     async fn begin(&self, objects: usize) -> Result<Attempt, Error> {
@@ -147,10 +176,7 @@ impl Copy<'_> {
         let stream = StreamId(attempt.stream);
         let deleted = self.partition.stream;
         let mut objects: Vec<CommitStreamObject> = Vec::new();
-        let stores = Stores {
-            data: self.store,
-            wal: self.store,
-        };
+        let stores = Stores::single(self.store);
         let row = Stream {
             id: stream,
             ..deleted
@@ -235,16 +261,12 @@ impl Copy<'_> {
     }
 
     /// Deletes an incomplete copy, which leaves its objects to the cleaner.
-    async fn discard(&self) -> Result<(), Error> {
+    async fn discard(&self, attempt: Attempt) -> Result<(), Error> {
         let state = self.log.view().state.clone();
-        let is_incomplete = |attempt: &Attempt| {
-            state
-                .stream(StreamId(attempt.stream))
-                .is_some_and(|stream| stream.epoch < 0)
-        };
-        let Some(attempt) = attempt(&state, self.partition.stream.id).filter(is_incomplete) else {
+        let row = state.stream(StreamId(attempt.stream));
+        if row.is_none_or(|stream| stream.epoch >= 0) {
             return Ok(());
-        };
+        }
         // Both commands are rejected if a concurrent attempt has completed the stream meanwhile.
         let (stream, (node, node_epoch)) = (StreamId(attempt.stream), sender(&state)?);
         let ids = (attempt.first_object..).take(attempt.objects as usize);

@@ -3,12 +3,11 @@
 use aedile_clock::SharedClock;
 use aedile_log::Log;
 use aedile_runtime::hold::{self, Hold, Target};
+use aedile_runtime::internal::UNDELETE_HOLDER;
 
 use crate::Error;
 use crate::recovery::history::Deletion;
 
-/// Who holds the streams.
-const HOLDER: &str = "undelete";
 /// When the holds end if the command is interrupted.
 const HOLD_MS: i64 = 24 * 3_600_000;
 
@@ -28,7 +27,7 @@ impl<'a> SourceHolds<'a> {
     /// Those of this and earlier attempts.
     pub(super) fn existing(&self) -> Vec<Hold> {
         let mut holds = hold::holds(&self.log.view().state);
-        holds.retain(|hold| hold.who == HOLDER && self.targets.contains(&hold.target));
+        holds.retain(|hold| hold.who == UNDELETE_HOLDER && self.targets.contains(&hold.target));
         holds
     }
 
@@ -36,7 +35,14 @@ impl<'a> SourceHolds<'a> {
     pub(super) async fn add(&self, clock: &SharedClock, name: &str) -> Result<(), Error> {
         let until = self.log.database_now().await?.0 + HOLD_MS;
         for &target in &self.targets {
-            hold::add(self.log, clock, target, (HOLDER, name), Some(until)).await?;
+            hold::add(
+                self.log,
+                clock,
+                target,
+                (UNDELETE_HOLDER, name),
+                Some(until),
+            )
+            .await?;
         }
         Ok(())
     }

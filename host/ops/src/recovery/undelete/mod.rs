@@ -1,8 +1,10 @@
 //! Restores a deleted stream on a running cluster, by copying its records into a new stream.
 //!
 //! `history` finds the deletion, `holds` protects its records, `sources` finds them, and `copy` makes
-//! the new streams. The name is written last, and only if it is free.
+//! the new streams. `claims` lets concurrent commands agree on one copy and one name. The name is
+//! written last, and only if it is free.
 
+mod claims;
 mod copy;
 mod holds;
 mod report;
@@ -11,8 +13,8 @@ mod sources;
 use aedile_clock::SharedClock;
 use aedile_log::Log;
 use aedile_log::internal::StoredLog;
-use aedile_runtime::internal::verify_objects;
-use aedile_runtime::{RuntimeOptions, verify_store};
+use aedile_runtime::RuntimeOptions;
+use aedile_runtime::internal::{is_pending, verify_history, verify_objects};
 use aedile_state::{Command, Registry, State, StreamId, Value};
 use aedile_storage::Store;
 
@@ -26,8 +28,12 @@ use super::blocks::Block;
 use super::history::{self, Deletion};
 use super::online::{CATCH_UP, check_name, propose};
 use super::patch::too_long;
+use super::restore::check_store_is_unused;
 use super::{Progress, names};
 use crate::{Cluster, Error};
+
+const BEFORE_START: &str = "no PicoMQ node has started on this database since it was restored. An \
+    undelete writes to the store, so do not continue if this is a rehearsal";
 
 impl Cluster {
     /// Lists the latest `limit` deletions, and how much of each can be recovered. Writes nothing.
@@ -115,7 +121,7 @@ pub async fn undelete(
     }
     let options = RuntimeOptions::default();
     let verdict = match request.write {
-        true => verify_store(log, store, &options).await?,
+        true => verify_history(log, store, &options).await?,
         false => verify_objects(log, store, &options).await?,
     };
     if let Some(reason) = verdict.refusal() {
@@ -123,16 +129,22 @@ pub async fn undelete(
             "the store fails verification: {reason}"
         )));
     }
+    let is_pending = is_pending(&state);
+    if is_pending && request.write {
+        check_store_is_unused(store, &state, progress).await?;
+    }
     let stored = StoredLog::of_log(log).await?;
     let wanted = |deletion: &Deletion| is_wanted(deletion, &request.name);
     let found = history::back_to(store, &stored, state.dialect(), wanted, progress);
-    let (deletions, warnings) = found.await?;
+    let (deletions, mut warnings) = found.await?;
+    warnings.extend(is_pending.then(|| BEFORE_START.to_owned()));
     drop(stored);
     let deletion = deletions.iter().find(|deletion| wanted(deletion));
     let deletion = deletion.ok_or_else(|| unknown_deletion(&request.name, &state))?;
     let name = match &request.new_name {
-        Some(name) => check_name(name).map_err(Error::setting("as"))?,
-        None => deletion.name.clone(),
+        // PicoMQ accepts more names than Aedile creates.
+        Some(name) if *name != deletion.name => check_name(name).map_err(Error::setting("as"))?,
+        _ => deletion.name.clone(),
     };
 
     // Finding the blocks takes a request for each, and their protection may be about to end.
@@ -174,6 +186,16 @@ pub async fn undelete(
         streams.push(copy.run(progress).await?);
     }
     let is_restored = report.outcome == UndeleteOutcome::Unchanged;
+    if !is_restored {
+        let chosen = claims::name(log, streams[0], &report.name).await?;
+        if !is_same_name(deletion, &chosen, &report.name) {
+            return Err(Error::Precondition(format!(
+                "another command has restored it as `{0}`, or is about to. If that one has failed, \
+                 repeat this one with --as {0}",
+                chosen.escape_debug()
+            )));
+        }
+    }
     publish(log, deletion, &report.name, &streams, is_restored).await?;
     holds.release().await?;
     report.streams = streams.iter().map(|stream| stream.0).collect();
@@ -356,6 +378,7 @@ fn describe(
     DeletedStream {
         name: deletion.name.clone(),
         deleted_at: deletion.time,
+        deleted_after: deletion.time,
         records,
         recoverable: records - lost,
         bytes: blocks.iter().flatten().map(Block::size).sum(),
@@ -426,7 +449,8 @@ async fn publish(
             key,
             value: value.clone(),
         });
-        if propose(log, commands).await?.pop() != Some(Value::Bytes(Some(value))) {
+        let is_written = propose(log, commands).await?.pop() == Some(Value::Bytes(Some(value)));
+        if !is_written && !claims::leads_to(&log.view().state, name, streams[0]) {
             return Err(Error::Precondition(format!(
                 "the records were copied, but {}",
                 in_use(name)

@@ -57,9 +57,12 @@ pub struct DeletedStreams {
 pub struct DeletedStream {
     /// The name that it had.
     pub name: String,
-    /// About when it was deleted, in Unix milliseconds.
+    /// The same as `deleted_after`.
     #[schema(required)]
     pub deleted_at: Option<i64>,
+    /// The last known time before its deletion, in Unix milliseconds. The log has no time for that.
+    #[schema(required)]
+    pub deleted_after: Option<i64>,
     /// The number of offsets that it had.
     pub records: u64,
     /// The number of those that the store still has.

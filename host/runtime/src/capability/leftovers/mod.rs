@@ -22,7 +22,7 @@ use super::orphans::OrphanSweeper;
 use crate::backend::{Backend, BackendError, Effect, Mode};
 use crate::control::hold::Holds;
 use crate::guard::leftover::{Observed, Retained, Rules, data_object};
-use crate::guard::{Guards, Item, READ_CONCURRENCY};
+use crate::guard::{Action, Guards, Item, READ_CONCURRENCY};
 use crate::model::reclaimed::Reclaimed;
 
 /// How long a call keeps starting removals, so that a low delete rate cannot time out a tick.
@@ -214,7 +214,7 @@ impl<'a, B: Backend> Leftovers<'a, B> {
         let guards = self.guards;
         let backend = &self.guards.backend;
         let view = backend.fresh().await?;
-        guards.trust.verify_for_sweep(backend, &view.state).await?;
+        guards.require(Action::InspectUnmarked, &view.state).await?;
         self.read_marked_composites().await?;
         let deadline = guards.boot() + CALL_BUDGET;
         let mut removal = Removal::default();

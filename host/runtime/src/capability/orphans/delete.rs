@@ -1,7 +1,6 @@
 //! Deletes a sweep's eligible orphans, after checking each against a fresh view.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aedile_state::{ObjectId, State};
@@ -11,11 +10,12 @@ use super::found::Stage;
 use super::trash::possible_trash;
 use super::{OrphanSweeper, SweepState};
 use crate::backend::{Backend, BackendError};
-use crate::guard::delete::Recheck;
+use crate::guard::delete::{Sent, Targets, report_progress};
 use crate::guard::holds::{check_no_new_stream_hold, read_streams};
-use crate::guard::{Basis, CHUNK, Deletion, Guards, Protection, Protections, Refusal, Streams};
+use crate::guard::{
+    Action, Basis, CHUNK, Deletion, Guards, Protection, Protections, Refusal, Streams,
+};
 use crate::model::orphan::Orphan;
-use crate::model::reclaimed::Reclaimed;
 use crate::model::{elapsed, lock};
 
 impl OrphanSweeper {
@@ -54,10 +54,16 @@ impl OrphanSweeper {
                 past_grace
             })
             .collect();
+        let mut end = Ok(());
         for chunk in asked.chunks(CHUNK) {
-            self.delete_orphan_chunk(guards, plugin, chunk, &mut answers)
-                .await?;
+            end = self
+                .delete_orphan_chunk(guards, plugin, chunk, &mut answers)
+                .await;
+            if end.is_err() {
+                break;
+            }
         }
+        report_progress(plugin, end, answers.values().any(Deletion::is_gone))?;
         let unanswered = || Deletion::Outcome(DeleteOutcome::Retry("no delete result".to_owned()));
         Ok(ids
             .iter()
@@ -100,10 +106,7 @@ impl OrphanSweeper {
         let read = possible_trash(guards.backend.store(), &holds.state, &unknown, self.grace());
         let mut trash = guards.until_term_ends(read).await?;
         trash.extend(recorded);
-        guards
-            .trust
-            .verify_for_sweep(&guards.backend, &holds.state)
-            .await?;
+        guards.require(Action::DeleteUnmarked, &holds.state).await?;
         let mut judge = |state: &State, ids: &[ObjectId]| {
             check_no_new_stream_hold(&holds.state, state)?;
             let links = guards.links.lock();
@@ -149,37 +152,15 @@ impl OrphanSweeper {
             .iter()
             .filter_map(|&id| lock(&self.last).at(Stage::Eligible, id))
             .collect();
-        guards.authority()?;
-        let mut unsent = false;
-        let mut check = Recheck::new(guards, None, judge);
-        let outcomes = guards
-            .backend
-            .delete_orphans(plugin, &send, &mut check)
-            .await;
-        let checked = check.finish();
-        let deleted = outcomes
-            .iter()
-            .filter(|(_, outcome)| *outcome == DeleteOutcome::Deleted)
-            .map(|(id, _)| lock(&self.last).at(Stage::Eligible, *id))
-            .map(|orphan| Reclaimed::object(orphan.map(|orphan| orphan.size)))
-            .sum();
-        let freed = guards.freed_by(deleted).await;
-        guards.account_unmarked(plugin, freed).await;
+        let sending = guards.send_deletes(plugin, Targets::Orphans(&send), None, judge);
+        let Sent { outcomes, end } = sending.await;
         for (id, outcome) in outcomes {
-            match &outcome {
-                DeleteOutcome::Deleted | DeleteOutcome::Absent => {
-                    lock(&self.last).mark_gone(id);
-                    guards.counters.deleted.fetch_add(1, Ordering::Relaxed);
-                }
-                DeleteOutcome::NotSent => unsent = true,
-                _ => {}
+            let deletion = Deletion::Outcome(outcome);
+            if deletion.is_gone() {
+                lock(&self.last).mark_gone(id);
             }
-            answers.insert(id, Deletion::Outcome(outcome));
+            answers.insert(id, deletion);
         }
-        if unsent {
-            // A slow store can reach the deadline even though the lease was renewed since.
-            guards.authority()?;
-        }
-        checked
+        end
     }
 }

@@ -9,10 +9,9 @@ use humantime::format_duration;
 
 use super::ages;
 use super::trash::{OrphanDelays, possible_trash};
-use crate::control::compat::require_confirmed;
-use crate::guard::LinkIndex;
 use crate::guard::usage::classify::{Class, Classifier, Object};
 use crate::guard::usage::trash;
+use crate::guard::{Action, LinkIndex};
 
 /// Says what an issued object is that is neither live, reserved nor marked, and what its deletion
 /// waits for. `now` is the database's time, and `blocked` the leader's reason to delete no orphan.
@@ -102,7 +101,7 @@ fn trash_wait(state: &State, id: ObjectId, now: i64, delays: OrphanDelays) -> Op
 }
 
 fn waits_for(state: &State, id: ObjectId, now: i64, grace: Duration) -> String {
-    if let Err(reason) = require_confirmed(state) {
+    if let Err(reason) = Action::DeleteUnmarked.check_dialect(state) {
         return reason;
     }
     let age = ages::age_of(state, id, now, grace).map(|age| age.counted);

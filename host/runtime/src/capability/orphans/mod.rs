@@ -27,9 +27,8 @@ use aedile_storage::{Composite, Stored};
 use self::found::{Found, Stage};
 use self::inspection::{Candidate, Inspection};
 use crate::backend::{Backend, BackendError};
-use crate::control::compat::require_confirmed;
 use crate::control::uncommitted::Uncommitted;
-use crate::guard::{CHUNK, Guards, LinkPin, OrphanOptions, READ_CONCURRENCY, known};
+use crate::guard::{Action, CHUNK, Guards, LinkPin, OrphanOptions, READ_CONCURRENCY, known};
 use crate::model::lock;
 use crate::model::orphan::Orphan;
 
@@ -269,8 +268,7 @@ impl OrphanSweeper {
             {
                 guards.trust.set_suspects(vec![highest, newest]);
                 if let Err(error) = guards
-                    .trust
-                    .verify_for_sweep(&guards.backend, &guards.backend.latest().state)
+                    .require(Action::InspectUnmarked, &guards.backend.latest().state)
                     .await
                 {
                     // Once these two are gone, only a new listing shows whether there are others.
@@ -318,8 +316,7 @@ impl OrphanSweeper {
         let pin = guards.links.pin();
         let before = self.known_composites(guards).await?;
         guards
-            .trust
-            .verify_for_sweep(&guards.backend, &before.state)
+            .require(Action::InspectUnmarked, &before.state)
             .await?;
         Ok(Listing {
             _pin: pin,
@@ -447,7 +444,9 @@ impl OrphanSweeper {
         }
         .breaker(found.candidates - recorded, found.objects);
         // Only a dry run sweeps while the dialect is not confirmed.
-        found.held = breaker.clone().or(require_confirmed(&after.state).err());
+        found.held = breaker
+            .clone()
+            .or(Action::DeleteUnmarked.check_dialect(&after.state).err());
         let last = Found::new(orphans, |orphan| {
             found.held.is_none() && is_past_grace(orphan)
         });

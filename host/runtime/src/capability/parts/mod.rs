@@ -11,7 +11,6 @@ mod writer;
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
@@ -23,11 +22,9 @@ use self::queue::{Part, Queue};
 use self::streams::{drop_trash, learn_stream};
 use self::writer::Writer;
 use crate::backend::{Backend, BackendError, DeleteCandidate};
-use crate::control::compat::require_confirmed;
-use crate::guard::delete::Recheck;
-use crate::guard::{CHUNK, Deletion, Guards, Protection, READ_CONCURRENCY};
+use crate::guard::delete::{Sent, Targets, report_progress};
+use crate::guard::{Action, CHUNK, Deletion, Guards, Protection, READ_CONCURRENCY};
 use crate::model::lock;
-use crate::model::reclaimed::Reclaimed;
 
 /// The composites that one step reads, so that a new leader's first ticks stay short.
 const READS_PER_STEP: usize = 2048;
@@ -37,7 +34,7 @@ const MARKS_PER_STEP: usize = 10_000;
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// How the report of blocked parts begins, in a pass and in a node's notes on the store.
-pub const PARTS_BLOCKED: &str = "leaked parts cannot be deleted";
+const PARTS_BLOCKED: &str = "leaked parts cannot be deleted";
 
 /// What one step did.
 #[derive(Debug, Default)]
@@ -141,7 +138,7 @@ impl LeakedParts {
         step: &mut Step,
     ) -> Result<(), BackendError> {
         let mut due = self.due(guards, state, now, step);
-        if require_confirmed(state).is_err() {
+        if Action::DeleteUnmarked.check_dialect(state).is_err() {
             drop_trash(guards, state, now, &mut due).await?;
         }
         if !due.is_empty() {
@@ -205,10 +202,7 @@ impl LeakedParts {
         guards: &Guards<impl Backend>,
         state: &State,
     ) -> Result<Result<(), String>, BackendError> {
-        if let Err(reason) = require_confirmed(state) {
-            return Ok(Err(reason));
-        }
-        match guards.trust.verify_for_sweep(&guards.backend, state).await {
+        match guards.require(Action::DeleteUnmarked, state).await {
             Ok(()) => Ok(Ok(())),
             Err(BackendError::Unavailable(reason)) => Ok(Err(reason)),
             Err(lost) => Err(lost),
@@ -278,15 +272,14 @@ impl LeakedParts {
         if parts.is_empty() {
             return Ok(());
         }
-        guards.authority()?;
         let candidate = |Inspected { part, .. }: &Inspected| DeleteCandidate {
             id: part.id,
             operation: Operation::Delete,
             part_of: Some(part.composite),
         };
         let candidates: Vec<_> = parts.values().map(candidate).collect();
-        let mut check = Recheck::new(guards, None, |state: &State, ids: &[ObjectId]| {
-            require_confirmed(state).map_err(BackendError::Unavailable)?;
+        let sizes = parts.iter().map(|(&id, it)| (id, it.size)).collect();
+        let judge = |state: &State, ids: &[ObjectId]| {
             let holds = guards.holds(state);
             let links = guards.links.lock();
             let judge = Judge::new(state, &links, &holds, (now, guards.delays()));
@@ -297,17 +290,15 @@ impl LeakedParts {
                 verdict == Some(Verdict::Delete)
             };
             Ok(ids.iter().copied().filter(is_deletable).collect())
-        });
-        let outcomes = guards.backend.delete(plugin, &candidates, &mut check).await;
-        let checked = check.finish();
-        let mut reclaimed = Reclaimed::default();
+        };
+        let targets = Targets::LeakedParts(&candidates, &sizes);
+        let Sent { outcomes, end } = guards.send_deletes(plugin, targets, None, judge).await;
         for (id, outcome) in outcomes {
             let Some(&Inspected { part, size, .. }) = parts.get(&id) else {
                 continue;
             };
             match &outcome {
                 DeleteOutcome::Deleted => {
-                    reclaimed += Reclaimed::object(Some(size));
                     (step.deleted, step.bytes) = (step.deleted + 1, step.bytes + size);
                     lock(&self.queue).remove(part);
                 }
@@ -320,15 +311,6 @@ impl LeakedParts {
             }
             step.deletions.push((id.0, Deletion::Outcome(outcome)));
         }
-        for counter in [&guards.counters.deleted, &guards.counters.parts] {
-            counter.fetch_add(step.deleted, Ordering::Relaxed);
-        }
-        // A plan adds up its deletes itself.
-        if !guards.backend.is_dry_run() {
-            guards
-                .account_unmarked(plugin, guards.freed_by(reclaimed).await)
-                .await;
-        }
-        checked.or_else(|error| if step.deleted > 0 { Ok(()) } else { Err(error) })
+        report_progress(plugin, end, step.deleted > 0)
     }
 }

@@ -8,7 +8,7 @@ use aedile_storage::ObjectIndex;
 use super::judge::{Blocks, Judge};
 use super::queue::Part;
 use crate::backend::{Backend, BackendError};
-use crate::guard::{Guards, LinkIndex, READ_CONCURRENCY};
+use crate::guard::{Action, Guards, LinkIndex, READ_CONCURRENCY};
 
 /// Records a composite's stream from the index of one of its parts, unless it is known.
 pub(super) fn learn_stream(links: &mut LinkIndex, composite: ObjectId, blocks: &Blocks) {
@@ -35,8 +35,7 @@ pub(super) async fn drop_trash(
     // Another cluster's object would give a wrong stream.
     if samples.is_empty()
         || guards
-            .trust
-            .verify_for_sweep(&guards.backend, state)
+            .require(Action::InspectUnmarked, state)
             .await
             .is_err()
     {

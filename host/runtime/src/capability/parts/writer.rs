@@ -7,9 +7,9 @@ use aedile_clock::BootInstant;
 use aedile_storage::internal::{ARCHIVE_PREFIX, archive_key};
 
 use crate::backend::{Backend, BackendError};
-use crate::guard::Guards;
 use crate::guard::composites::file;
 use crate::guard::composites::manifest::{self, FOLDER, Kind, Manifest};
+use crate::guard::{Action, Guards};
 use crate::model::entropy::nonce;
 use crate::model::{elapsed, lock};
 
@@ -149,7 +149,10 @@ fn is_changed(guards: &Guards<impl Backend>) -> bool {
 async fn write(guards: &Guards<impl Backend>, needs_base: bool) -> Result<(), BackendError> {
     let backend = &guards.backend;
     let view = backend.latest();
-    if let Some(reason) = guards.trust.refusal_of_writes(backend, &view.state).await? {
+    if let Err(reason) = guards
+        .permit(Action::WriteOwnFiles, &view.state, &[])
+        .await?
+    {
         return Err(unavailable(reason));
     }
     let is_damaged = guards.links.lock().composites.is_damaged();

@@ -12,6 +12,9 @@ use aedile_storage::{LeftoverKind, StorageError, Store};
 
 use super::{Target, holds};
 
+/// Who holds a stream while it is undeleted. Its deletion is known, so those holds raise no alarm.
+pub const UNDELETE_HOLDER: &str = "undelete";
+
 /// How often the holds are compared with the view.
 const POLL: Duration = Duration::from_secs(1);
 /// How often a held object that has left the catalog is looked up again.
@@ -92,7 +95,10 @@ impl LostHolds {
         let mut tracked: BTreeMap<Target, Tracked> = BTreeMap::new();
         loop {
             let state = log.view().state.clone();
-            let mut targets: Vec<_> = holds(&state).iter().map(|hold| hold.target).collect();
+            let watched = holds(&state)
+                .into_iter()
+                .filter(|it| it.who != UNDELETE_HOLDER);
+            let mut targets: Vec<_> = watched.map(|hold| hold.target).collect();
             targets.dedup();
             tracked.retain(|target, _| targets.binary_search(target).is_ok());
             let mut requests = 0;

@@ -12,7 +12,7 @@
 //! A hold applies even if its value cannot be parsed.
 
 mod index;
-mod lost;
+pub(crate) mod lost;
 
 use std::collections::BTreeMap;
 use std::fmt;

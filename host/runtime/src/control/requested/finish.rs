@@ -9,7 +9,7 @@ use aedile_state::{Command, State};
 use async_trait::async_trait;
 
 use super::lookup::Tables;
-use super::queue::{self, CANCEL, OUTCOME, PROGRESS};
+use super::queue::{self, BY_ID, OUTCOME};
 use super::{RequestedRun, RunState, plugin_of};
 use crate::control::ControlError;
 
@@ -113,10 +113,11 @@ pub(crate) async fn end_cancelled(
         .await
 }
 
-/// The ids of a plugin that have left its queue but still have keys.
-pub(crate) fn ended_ids(state: &State, plugin: &str) -> BTreeSet<String> {
+/// The ids of a plugin that have left its queue but still have keys, in the order in which
+/// they ended.
+pub(crate) fn ended_ids(state: &State, plugin: &str) -> Vec<String> {
     let mut ids = BTreeSet::new();
-    for prefix in [PROGRESS, CANCEL, OUTCOME] {
+    for prefix in BY_ID {
         let all = state
             .kv_scan(prefix, None)
             .map(|(key, _)| &key[prefix.len()..]);
@@ -128,6 +129,8 @@ pub(crate) fn ended_ids(state: &State, plugin: &str) -> BTreeSet<String> {
     for key in queue::keys(state, plugin) {
         ids.remove(&queue::id(plugin, &key));
     }
+    let mut ids = Vec::from_iter(ids);
+    ids.sort_by_cached_key(|id| outcome(state, id).and_then(|outcome| outcome.ended));
     ids
 }
 
@@ -163,7 +166,7 @@ pub(crate) async fn archive(log: &Log, state: &State, id: &str) -> Result<(), Lo
 
 /// The commands that delete what remains of an ended request.
 pub(crate) fn forget(state: &State, id: &str) -> Vec<Command> {
-    [PROGRESS, CANCEL, OUTCOME]
+    BY_ID
         .into_iter()
         .map(|prefix| format!("{prefix}{id}"))
         .filter(|key| state.kv_get(key).is_some())

@@ -9,7 +9,26 @@ use aedile_state::State;
 
 use super::queue::{self, OUTCOME, Pending};
 use super::{RequestedRun, RunState, finish, plugin_of};
+use crate::control::cluster_plugins::cluster_plugins;
+use crate::control::waiting;
 use crate::model::status::{LeaseStatus, lease_statuses};
+
+/// Rows to read beyond a page, because the outcomes of different plugins can reach the history out
+/// of order.
+const ORDER_MARGIN: usize = 100;
+
+/// Selects requested runs.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RequestFilter<'a> {
+    /// Only those of this plugin.
+    pub plugin: Option<&'a str>,
+    /// Only those in this state.
+    pub state: Option<RunState>,
+    /// The number of matches to skip.
+    pub offset: usize,
+    /// The maximum number to return.
+    pub limit: usize,
+}
 
 /// Access to the leases and the history. They must be read after the state, from which outcomes
 /// move to the history.
@@ -37,28 +56,32 @@ impl Tables<'_> {
             .or_else(|| finish::outcome(state, id)))
     }
 
-    /// Up to `limit` requested runs: the unfinished ones in their order, then the latest others.
+    /// The matching requested runs: the unfinished ones in their order, then the latest others.
     ///
     /// # Errors
     /// The database fails.
     pub async fn list(
         self,
         state: &State,
-        plugin: Option<&str>,
-        limit: usize,
+        filter: RequestFilter<'_>,
     ) -> Result<Vec<RequestedRun>, LogError> {
+        let plugin = filter.plugin;
         let is_wanted = |name: &str| plugin.is_none_or(|plugin| plugin == name);
         let mut pending = Vec::new();
         for name in queue::plugins(state) {
             if is_wanted(name) {
-                pending.extend(queue::pending(state, name).take(limit));
+                pending.extend(queue::pending(state, name));
             }
         }
         let leases = self.leases_for(&pending).await?;
+        let rows = match filter.state {
+            Some(wanted) if wanted.is_final() => usize::MAX,
+            _ => (filter.offset.saturating_add(filter.limit)).saturating_add(ORDER_MARGIN),
+        };
         let rows = RequestRows {
             plugin,
             id: None,
-            limit: u32::try_from(limit).unwrap_or(u32::MAX),
+            limit: u32::try_from(rows).unwrap_or(u32::MAX),
         };
         let archived = self.read(rows).await?;
         let decided = state
@@ -76,10 +99,44 @@ impl Tables<'_> {
                 .chain(archived)
                 .map(|run| (run.id.clone(), run)),
         );
+        // After a restore, the history can have an outcome from another history.
+        let suspended = pending.iter().filter(|request| request.is_suspended);
+        by_id.extend(suspended.map(|it| (it.id.clone(), describe(it, state, &leases))));
         let mut runs: Vec<_> = by_id.into_values().collect();
+        runs.retain(|run| filter.state.is_none_or(|wanted| run.state == wanted));
         runs.sort_by_key(|run| (run.ended.map(Reverse), run.at));
-        runs.truncate(limit);
+        runs.drain(..filter.offset.min(runs.len()));
+        runs.truncate(filter.limit);
+        self.explain(state, &mut runs).await?;
         Ok(runs)
+    }
+
+    /// Sets [`RequestedRun::waits_for`]. Makes no query unless one of the runs waits.
+    ///
+    /// # Errors
+    /// The database fails.
+    pub async fn explain(self, state: &State, runs: &mut [RequestedRun]) -> Result<(), LogError> {
+        let waits =
+            |run: &RequestedRun| matches!(run.state, RunState::Waiting | RunState::Retrying);
+        if !runs.iter().any(waits) {
+            return Ok(());
+        }
+        let (now, nodes) = match self {
+            Self::Log(log) => (log.database_now().await?, log.records().nodes().await?),
+            Self::Reader(reader) => (reader.database_now().await?, reader.nodes().await?),
+        };
+        let leases = self.leases().await?;
+        let plugins = cluster_plugins(None, &nodes, &leases, now.0);
+        let mut first_in_queue = BTreeMap::new();
+        for run in runs.iter_mut().filter(|run| waits(run)) {
+            let first = first_in_queue
+                .entry(run.plugin.clone())
+                .or_insert_with(|| queue::active(state, &run.plugin).next());
+            let ahead = first.as_ref().map(|first| first.id.as_str());
+            let plugin = plugins.iter().find(|it| it.status.name == run.plugin);
+            run.waits_for = waiting::of_request(run, ahead, plugin, &leases);
+        }
+        Ok(())
     }
 
     /// The history's first outcome for an id.
@@ -117,6 +174,10 @@ impl Tables<'_> {
         {
             return Ok(Vec::new());
         }
+        self.leases().await
+    }
+
+    async fn leases(self) -> Result<Vec<LeaseStatus>, LogError> {
         match self {
             Self::Log(log) => lease_statuses(log).await,
             Self::Reader(reader) => {

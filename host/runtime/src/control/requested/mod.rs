@@ -5,7 +5,9 @@
 //! |---|---|---|
 //! | `aedile/plugin/NAME/run/…` | The operator, once | The request |
 //! | `aedile/plugin-run/progress/ID` | The leader | Its attempts, and the term that is running it |
+//! | `aedile/plugin-run/interrupted/ID` | A former leader | The terms whose claims were not left by a crash |
 //! | `aedile/plugin-run/cancel/ID` | The operator | Why it is to be cancelled |
+//! | `aedile/plugin-run/suspended/ID` | A restore | Nothing. An operator deletes it to resume the run |
 //! | `aedile/plugin-run/outcome/ID` | Whoever ends it first | The finished [`RequestedRun`] |
 //!
 //! 1. A leader writes its claim and then looks for a cancellation; an operator does the reverse.
@@ -16,9 +18,11 @@
 pub(crate) mod finish;
 pub(crate) mod lookup;
 pub(crate) mod queue;
+pub(crate) mod suspension;
 
 use serde::{Deserialize, Serialize};
 
+use super::waiting::WaitReason;
 use crate::model::runs::Run;
 
 /// The state of a requested run.
@@ -27,17 +31,17 @@ use crate::model::runs::Run;
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum RunState {
-    /// It waits for a leader, for earlier requests, or for its plugin to be enabled.
+    /// It has yet to start, or to resume.
     Waiting,
     /// A leader is running it.
     Running,
-    /// It waits for its next attempt, after a `retry`.
+    /// It waits for its next attempt, after a `retry` or a tick that could not start.
     Retrying,
     /// It is to be cancelled. A tick in progress can still complete it.
     Cancelling,
-    /// Its last tick succeeded.
+    /// Its last tick succeeded. Some of its items may have failed.
     Succeeded,
-    /// Its last tick failed, or it has no attempts left.
+    /// Its last tick or all of its items failed, or it has no attempts left.
     Failed,
     /// An operator cancelled it, or removed its plugin.
     Cancelled,
@@ -86,10 +90,23 @@ pub struct RequestedRun {
     pub retry_at: Option<i64>,
     /// When it ended.
     pub ended: Option<i64>,
-    /// Why it was cancelled or given up.
+    /// Why it was cancelled, or failed without a failing tick.
     pub reason: Option<String>,
     /// Its latest entry in the run history, with the plugin's summary or error.
     pub last_run: Option<Run>,
+    /// The items that its ticks reported as done. A leader's crash can leave some uncounted.
+    #[serde(default)]
+    pub done_items: u64,
+    /// The items that its ticks reported as failed.
+    #[serde(default)]
+    pub failed_items: u64,
+    /// Whether a restore has suspended it, because it may already have run or been cancelled. It
+    /// waits until an operator resumes or cancels it.
+    #[serde(default)]
+    pub suspended: bool,
+    /// What it waits for, if that is known.
+    #[serde(default)]
+    pub waits_for: Option<WaitReason>,
 }
 
 /// The plugin that an id belongs to; `None` if the text is not an id.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use aedile_clock::{Mutant, mutant};
 use aedile_state::{Command, State};
 use serde::{Deserialize, Serialize};
 
@@ -10,10 +11,18 @@ use crate::control::read::read;
 use crate::control::{Action, ChangeError, PREFIX, is_name, revision_key};
 use crate::model::runs::Run;
 use crate::model::status::LeaseStatus;
+use crate::model::trigger::Items;
 
 pub(super) const PROGRESS: &str = "aedile/plugin-run/progress/";
-pub(super) const CANCEL: &str = "aedile/plugin-run/cancel/";
+pub(crate) const CANCEL: &str = "aedile/plugin-run/cancel/";
 pub(super) const OUTCOME: &str = "aedile/plugin-run/outcome/";
+const INTERRUPTED: &str = "aedile/plugin-run/interrupted/";
+pub(crate) const SUSPENDED: &str = "aedile/plugin-run/suspended/";
+/// The prefixes of the keys that end in a request's id.
+pub(super) const BY_ID: [&str; 5] = [PROGRESS, CANCEL, OUTCOME, INTERRUPTED, SUSPENDED];
+
+/// The interrupted terms that are remembered for a request. The latest may not have got its claim.
+const MAX_INTERRUPTIONS: usize = 4;
 
 /// The size of one plugin's queue. Every snapshot contains it.
 const MAX_REQUESTS: usize = 1000;
@@ -39,6 +48,15 @@ pub(crate) struct Claim {
     pub(crate) epoch: u64,
 }
 
+/// A term that ended without a crash while it was running a request.
+#[derive(Debug, Serialize, Deserialize)]
+struct Interruption {
+    #[serde(flatten)]
+    claim: Claim,
+    /// The request's items by then, which that term could no longer save.
+    items: Items,
+}
+
 /// What leaders have done with a request.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -49,6 +67,24 @@ pub(crate) struct Progress {
     pub(crate) claim: Option<Claim>,
     pub(crate) retry_at: Option<i64>,
     pub(crate) last_run: Option<Run>,
+    pub(crate) items: Items,
+}
+
+impl Progress {
+    /// The attempt counts from now, because a crash leaves no other trace.
+    pub(crate) fn begin_attempt(&mut self, claim: Claim) {
+        self.attempts = self.attempts.saturating_add(1);
+        self.unsuccessful = self.unsuccessful.saturating_add(1);
+        self.retry_at = None;
+        self.claim = Some(claim);
+    }
+
+    /// Takes back the current attempt, which was interrupted.
+    pub(crate) fn refund_attempt(&mut self) {
+        if !mutant(Mutant::HandoverSpendsAttempt) {
+            self.unsuccessful = self.unsuccessful.saturating_sub(1);
+        }
+    }
 }
 
 /// A request without an outcome.
@@ -59,6 +95,10 @@ pub(crate) struct Pending {
     pub(crate) plugin: String,
     pub(crate) stored: StoredRequest,
     pub(crate) progress: Progress,
+    /// Whether its value cannot be read. It must not run, because it may have had an input.
+    pub(crate) is_damaged: bool,
+    /// Whether it waits for an operator after a restore.
+    pub(crate) is_suspended: bool,
 }
 
 pub(crate) fn prefix(plugin: &str) -> String {
@@ -84,7 +124,7 @@ pub(crate) fn plugins(state: &State) -> BTreeSet<&str> {
         (rest.starts_with("run/") && is_name(plugin)).then_some(plugin)
     });
     let mut plugins: BTreeSet<&str> = queued.collect();
-    for prefix in [PROGRESS, CANCEL, OUTCOME] {
+    for prefix in BY_ID {
         let keys = state.kv_scan(prefix, None);
         plugins.extend(keys.filter_map(|(key, _)| super::plugin_of(&key[prefix.len()..])));
     }
@@ -94,6 +134,11 @@ pub(crate) fn plugins(state: &State) -> BTreeSet<&str> {
 /// A plugin's queue, oldest first.
 pub(crate) fn pending<'a>(state: &'a State, plugin: &'a str) -> impl Iterator<Item = Pending> + 'a {
     keys(state, plugin).filter_map(move |key| Pending::read(state, plugin, &key))
+}
+
+/// The part of a plugin's queue that a leader serves.
+pub(crate) fn active<'a>(state: &'a State, plugin: &'a str) -> impl Iterator<Item = Pending> + 'a {
+    pending(state, plugin).filter(|request| !request.is_suspended || mutant(Mutant::RunsSuspended))
 }
 
 /// The keys of a plugin's requests, oldest first.
@@ -117,6 +162,13 @@ pub fn waiting_runs(state: &State, plugin: &str) -> usize {
         .count()
 }
 
+/// The number of those that are not suspended.
+pub(crate) fn runnable_runs(state: &State, plugin: &str) -> usize {
+    active(state, plugin)
+        .filter(|request| request.cancellation(state).is_none())
+        .count()
+}
+
 /// Fails if a plugin's queue is full.
 pub(crate) fn check_room(state: &State, plugin: &str) -> Result<(), ChangeError> {
     let sizes: Vec<usize> = state
@@ -134,12 +186,23 @@ pub(crate) fn check_room(state: &State, plugin: &str) -> Result<(), ChangeError>
 }
 
 impl Pending {
-    /// An unreadable value counts as a request without an input, because an extra tick is harmless.
     pub(crate) fn read(state: &State, plugin: &str, key: &str) -> Option<Self> {
-        let stored = serde_json::from_slice(state.kv_get(key)?).unwrap_or_default();
-        let mut request = Self::new(plugin, key.to_owned(), stored);
+        let stored = serde_json::from_slice(state.kv_get(key)?);
+        let mut request = Self {
+            is_damaged: stored.is_err(),
+            ..Self::new(plugin, key.to_owned(), stored.unwrap_or_default())
+        };
         if let Some(progress) = state.kv_get(&format!("{PROGRESS}{}", request.id)) {
             request.progress = serde_json::from_slice(progress).unwrap_or_default();
+        }
+        request.is_suspended = state
+            .kv_get(&format!("{SUSPENDED}{}", request.id))
+            .is_some();
+        let mut interruptions = request.interruptions(state).into_iter();
+        let claim = request.progress.claim.as_ref();
+        if let Some(interruption) = interruptions.find(|it| Some(&it.claim) == claim) {
+            request.progress.refund_attempt();
+            request.progress.items = interruption.items;
         }
         request.is_queued(state).then_some(request)
     }
@@ -151,6 +214,34 @@ impl Pending {
             plugin: plugin.to_owned(),
             stored,
             progress: Progress::default(),
+            is_damaged: false,
+            is_suspended: false,
+        }
+    }
+
+    /// Whether it is known to have no input.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.stored.input.is_none() && !self.is_damaged
+    }
+
+    /// Its interruptions, latest first.
+    fn interruptions(&self, state: &State) -> Vec<Interruption> {
+        let value = state.kv_get(&format!("{INTERRUPTED}{}", self.id));
+        value
+            .and_then(|value| serde_json::from_slice(value).ok())
+            .unwrap_or_default()
+    }
+
+    /// The command that adds a term to the interruptions. It needs no fence, because it only concerns
+    /// that term's own claim.
+    pub(crate) fn report_interruption(&self, state: &State, claim: Claim) -> Command {
+        let items = self.progress.items;
+        let mut interruptions = self.interruptions(state);
+        interruptions.insert(0, Interruption { claim, items });
+        interruptions.truncate(MAX_INTERRUPTIONS);
+        Command::PutKv {
+            key: format!("{INTERRUPTED}{}", self.id),
+            value: serde_json::to_vec(&interruptions).unwrap_or_default(),
         }
     }
 
@@ -228,6 +319,10 @@ impl Pending {
             ended: None,
             reason,
             last_run: self.progress.last_run.clone(),
+            done_items: self.progress.items.done,
+            failed_items: self.progress.items.failed,
+            suspended: self.is_suspended && !state.is_final(),
+            waits_for: None,
         }
     }
 }

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use aedile_state::{ObjectId, Operation, State};
 use aedile_storage::DeleteOutcome;
 
-use super::{CallLimit, Deletion, NOT_SENT, Recheck, Refusal, failure_reason, is_deep};
+use super::{CallLimit, Deletion, NOT_SENT, Refusal, Sent, Targets, failure_reason, is_deep};
 use crate::backend::{Backend, BackendError, DeleteCandidate};
 use crate::guard::judge::{PartVerdict, judge_part};
 use crate::guard::links::{LinkState, UnreadableComposite};
@@ -264,9 +264,8 @@ impl<B: Backend> Guards<B> {
             if selected.is_empty() {
                 continue;
             }
-            self.authority()?;
             let composites: HashMap<ObjectId, ObjectId> = chunk.iter().copied().collect();
-            let mut check = Recheck::new(self, None, |state, ids| {
+            let judge = |state: &State, ids: &[ObjectId]| {
                 self.filter_batch(state, batch, answers);
                 let parts: Vec<Part> = ids
                     .iter()
@@ -274,25 +273,23 @@ impl<B: Backend> Guards<B> {
                     .collect();
                 let approved = self.deletable_parts(state, batch, &parts);
                 Ok(approved.iter().map(|part| part.id).collect())
-            });
-            let outcomes = self.backend.delete(plugin, &selected, &mut check).await;
-            let checked = check.finish();
-            self.account_deletes(&selected, &outcomes, &HashSet::new());
+            };
+            let targets = Targets::Marked(&selected, &HashSet::new());
+            let Sent { outcomes, end } = self.send_deletes(plugin, targets, None, judge).await;
             for (part, outcome) in outcomes {
                 match outcome {
                     DeleteOutcome::Deleted | DeleteOutcome::Absent => {
-                        self.record_deleted_part(&view.state, part, &outcome);
+                        self.record_deleted_part(&view.state, part);
                         batch.gone.insert(part);
                     }
                     DeleteOutcome::NotSent => {
-                        self.authority()?;
                         let late = DeleteOutcome::Retry(NOT_SENT.to_owned());
                         batch.failed.insert(part, late);
                     }
                     failed => drop(batch.failed.insert(part, of_part(part, failed))),
                 }
             }
-            checked?;
+            end?;
         }
         Ok(())
     }
@@ -324,11 +321,7 @@ impl<B: Backend> Guards<B> {
     }
 
     /// Records a deleted part, so that its own mark, if any, can be cleaned.
-    fn record_deleted_part(&self, state: &State, part: ObjectId, outcome: &DeleteOutcome) {
-        if *outcome == DeleteOutcome::Deleted {
-            self.counters.deleted.fetch_add(1, Ordering::Relaxed);
-            self.counters.parts.fetch_add(1, Ordering::Relaxed);
-        }
+    fn record_deleted_part(&self, state: &State, part: ObjectId) {
         if state.mark(part).is_some() {
             lock(&self.deletes.deleted).insert(part);
             self.deferred.forget([part.0]);

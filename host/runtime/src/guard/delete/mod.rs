@@ -9,19 +9,20 @@ mod deep;
 pub(super) mod deferred;
 mod limit;
 mod recheck;
+mod send;
 #[cfg(test)]
 mod tests;
 
 use std::collections::HashSet;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 
 use aedile_state::{ObjectId, Operation, State};
 use aedile_storage::DeleteOutcome;
 
 pub(crate) use self::limit::CallLimit;
-pub(crate) use self::recheck::Recheck;
-use super::{CHUNK, Conflict, DeferReason, Guards, IdMap, IdSet, Verdict, judge};
+pub(crate) use self::send::{Sent, Targets, report_progress};
+use super::{Action, CHUNK, Conflict, DeferReason, Guards, IdMap, IdSet, Verdict, judge};
 use crate::backend::{Backend, BackendError, DeleteCandidate};
 use crate::model::lock;
 
@@ -96,15 +97,7 @@ impl<B: Backend> Guards<B> {
         if end.is_ok() && !deep.is_empty() {
             end = self.delete_deep(plugin, &deep, limit, &mut answers).await;
         }
-        match end {
-            // Completed deletes must be reported, so that they are recorded and cleaned. A
-            // lasting error fails the next call.
-            Err(error) if !answers.values().any(Deletion::is_gone) => return Err(error),
-            Err(BackendError::Unavailable(reason)) => {
-                tracing::warn!(plugin, %reason, "a delete call ended early");
-            }
-            Ok(()) | Err(BackendError::LeaseLost) => {}
-        }
+        report_progress(plugin, end, answers.values().any(Deletion::is_gone))?;
         let answer = |id| answers.get(id).cloned().unwrap_or(Deletion::Postponed);
         Ok(ids.iter().map(answer).collect())
     }
@@ -172,13 +165,12 @@ impl<B: Backend> Guards<B> {
         if selected.is_empty() {
             return Ok(());
         }
-        self.authority()?;
         let parts_gone: HashSet<ObjectId> = selected
             .iter()
             .filter(|selected| selected.operation == Operation::DeepDelete)
             .map(|selected| selected.id)
             .collect();
-        let mut check = Recheck::new(self, limit, |state, ids| {
+        let judge = |state: &State, ids: &[ObjectId]| {
             let mut approved = self.filter_deletable(state, ids, answers);
             for id in approved.extract_if(.., |id| is_deep(state, *id) && !parts_gone.contains(id))
             {
@@ -186,36 +178,21 @@ impl<B: Backend> Guards<B> {
                 answers.insert(id, Deletion::Outcome(DeleteOutcome::Retry(text.to_owned())));
             }
             Ok(approved)
-        });
-        let outcomes = self.backend.delete(plugin, selected, &mut check).await;
-        let checked = check.finish();
-        self.account_deletes(selected, &outcomes, absent);
-        let unsent = outcomes
-            .iter()
-            .any(|(_, outcome)| *outcome == DeleteOutcome::NotSent);
-        self.record_outcomes(outcomes, absent, answers);
-        if unsent {
-            // A slow store can reach the deadline even though the lease was renewed since.
-            self.authority()?;
-        }
-        checked
+        };
+        let targets = Targets::Marked(selected, absent);
+        let Sent { outcomes, end } = self.send_deletes(plugin, targets, limit, judge).await;
+        self.record_outcomes(outcomes, answers);
+        end
     }
 
     /// Records the store's outcomes and adds them to `answers`.
     fn record_outcomes(
         &self,
         outcomes: Vec<(ObjectId, DeleteOutcome)>,
-        absent: &HashSet<ObjectId>,
         answers: &mut IdMap<Deletion>,
     ) {
         let mut gone = Vec::with_capacity(outcomes.len());
-        let mut deleted = 0;
-        for (id, mut outcome) in outcomes {
-            // Bulk deletes report absent objects as deleted; an earlier HEAD can tell.
-            if outcome == DeleteOutcome::Deleted && absent.contains(&id) {
-                outcome = DeleteOutcome::Absent;
-            }
-            deleted += u64::from(outcome == DeleteOutcome::Deleted);
+        for (id, outcome) in outcomes {
             match &outcome {
                 DeleteOutcome::Deleted | DeleteOutcome::Absent => gone.push(id),
                 DeleteOutcome::NotSent => {}
@@ -226,7 +203,6 @@ impl<B: Backend> Guards<B> {
         if gone.is_empty() {
             return;
         }
-        self.counters.deleted.fetch_add(deleted, Ordering::Relaxed);
         // Record successes last. A success after a failure shows that the store works,
         // which makes the failed object eligible for parking.
         self.deferred
@@ -339,11 +315,7 @@ impl<B: Backend> Guards<B> {
         if candidates.is_empty() {
             return Ok(None);
         }
-        match self
-            .trust
-            .verify_for_delete(&self.backend, state, candidates)
-            .await?
-        {
+        match self.permit(Action::DeleteMarked, state, candidates).await? {
             Ok(absent) => Ok(Some(absent)),
             Err(reason) => {
                 for &id in candidates {

@@ -10,7 +10,7 @@ use crate::guard::Guards;
 
 /// Catches up with the log and judges objects again just before their requests are sent.
 /// Requests that leave together share one check.
-pub(crate) struct Recheck<'a, B, J> {
+pub(super) struct Recheck<'a, B, J> {
     guards: &'a Guards<B>,
     judge: J,
     limit: Option<&'a CallLimit>,
@@ -27,7 +27,7 @@ where
 {
     /// `judge` returns the objects that may still be deleted. The caller must have verified
     /// the store for them.
-    pub(crate) fn new(guards: &'a Guards<B>, limit: Option<&'a CallLimit>, judge: J) -> Self {
+    pub(super) fn new(guards: &'a Guards<B>, limit: Option<&'a CallLimit>, judge: J) -> Self {
         Self {
             guards,
             judge,
@@ -38,7 +38,7 @@ where
     }
 
     /// Returns the error that ended the call, if any.
-    pub(crate) fn finish(self) -> Result<(), BackendError> {
+    pub(super) fn finish(self) -> Result<(), BackendError> {
         self.result
     }
 

@@ -17,7 +17,7 @@ use crate::archive::head::Head;
 use crate::backend::{Tailed, stored_size};
 use crate::guard::decision::record_decision;
 use crate::model::error::RuntimeError;
-use crate::model::lineage::{Abandoned, Lineage, STALE_RESTORE, is_pending};
+use crate::model::lineage::{Abandoned, Lineage, REHEARSAL, STALE_RESTORE, is_pending};
 use crate::model::store_record::{Confirmation, Record};
 
 /// Keys listed per request.
@@ -73,6 +73,9 @@ pub async fn confirm_store(
     let location = store.identity().await;
     let location = location.map_err(|error| storage_error(&error))?;
     let before = log.catch_up(CATCH_UP).await.map_err(RuntimeError::Log)?;
+    if Lineage::of(&before.state).rehearsal {
+        return Err(RuntimeError::Storage(REHEARSAL.to_owned()));
+    }
     let mut inventory = Inventory::take(store, &before.state).await?;
     if sizes_contradict(&inventory.compared) {
         let evidence = Evidence {

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use aedile_state::State;
+use aedile_state::{Command, State};
 use tokio::sync::OnceCell;
 
 use crate::archive::ArchiveError;
@@ -48,6 +48,11 @@ impl Continuity {
             .get()
             .or(replays.previous.as_ref())?
             .refusal(state)
+    }
+
+    /// See [`Head::fork_record`].
+    pub(crate) fn fork_record(&self, state: &State) -> Option<Command> {
+        lock(&self.0).current.get()?.fork_record(state)
     }
 
     /// Replays the archive if that has not been done, or if it has changed since it caused a refusal.

@@ -10,7 +10,7 @@ use super::verdict::{Evidence, Finding, OLDEST, Recorded, judge_store};
 use crate::backend::{Catalog, stored_size};
 use crate::guard::READ_CONCURRENCY;
 use crate::model::error::RuntimeError;
-use crate::model::lineage::is_pending;
+use crate::model::lineage::why_pending;
 use crate::model::store_record::{Confirmation, Record};
 
 /// Objects sampled across the catalog, or across the destroyed queue.
@@ -100,7 +100,7 @@ impl Inspector<'_> {
             recorded,
             attested,
             concurrent_cleaner: !state.dialect().is_prerelease(),
-            pending: self.catalog.is_some() && is_pending(state),
+            pending: self.catalog.and(why_pending(state)),
             present: live.found.len(),
             missing: live.absent,
             unreadable: live.failed.iter().map(|(id, _)| *id).collect(),

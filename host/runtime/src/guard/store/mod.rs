@@ -59,9 +59,9 @@ impl StoreVerdict {
         }
     }
 
-    fn of_objects(evidence: Evidence) -> Self {
+    fn despite_pending(evidence: Evidence) -> Self {
         Self::of(&Evidence {
-            pending: false,
+            pending: None,
             ..evidence
         })
     }
@@ -91,7 +91,22 @@ pub async fn verify_store(
     options: &RuntimeOptions,
 ) -> Result<StoreVerdict, RuntimeError> {
     let catalog = Tailed(log.clone(), options.catch_up);
-    verify(&catalog, &log.view(), store, options.confirm_empty_store).await
+    let evidence = with_archive(&catalog, &log.view(), store, options.confirm_empty_store).await?;
+    Ok(StoreVerdict::of(&evidence))
+}
+
+/// [`verify_store`], except that it accepts a restored database on which PicoMQ has yet to start.
+///
+/// # Errors
+/// As [`verify_store`].
+pub async fn verify_history(
+    log: &Log,
+    store: &Store,
+    options: &RuntimeOptions,
+) -> Result<StoreVerdict, RuntimeError> {
+    let catalog = Tailed(log.clone(), options.catch_up);
+    let evidence = with_archive(&catalog, &log.view(), store, options.confirm_empty_store).await?;
+    Ok(StoreVerdict::despite_pending(evidence))
 }
 
 /// [`verify_store`] by the objects alone, with a bounded number of requests. It says whether this
@@ -106,7 +121,7 @@ pub async fn verify_objects(
 ) -> Result<StoreVerdict, RuntimeError> {
     let catalog = Tailed(log.clone(), options.catch_up);
     let evidence = gather(&catalog, &log.view(), store, options.confirm_empty_store).await?;
-    Ok(StoreVerdict::of_objects(evidence))
+    Ok(StoreVerdict::despite_pending(evidence))
 }
 
 /// [`verify_objects`] over a read-only connection, starting from a `view` of it.
@@ -120,7 +135,7 @@ pub async fn verify_objects_with_reader(
     options: &RuntimeOptions,
 ) -> Result<StoreVerdict, RuntimeError> {
     let evidence = gather(reader, view, store, options.confirm_empty_store).await?;
-    Ok(StoreVerdict::of_objects(evidence))
+    Ok(StoreVerdict::despite_pending(evidence))
 }
 
 /// [`verify_store`] over a read-only connection, starting from a `view` of it.
@@ -133,20 +148,21 @@ pub async fn verify_store_with_reader(
     store: &Store,
     options: &RuntimeOptions,
 ) -> Result<StoreVerdict, RuntimeError> {
-    verify(reader, view, store, options.confirm_empty_store).await
+    let evidence = with_archive(reader, view, store, options.confirm_empty_store).await?;
+    Ok(StoreVerdict::of(&evidence))
 }
 
-async fn verify(
+async fn with_archive(
     catalog: &dyn Catalog,
     view: &View,
     store: &Store,
     attested: bool,
-) -> Result<StoreVerdict, RuntimeError> {
+) -> Result<Evidence, RuntimeError> {
     let mut evidence = gather(catalog, view, store, attested).await?;
     // An archive that cannot be read is no evidence against the database.
     let head = Head::read(store, catalog).await.unwrap_or_default();
     evidence.divergence = head.refusal(&view.state);
-    Ok(StoreVerdict::of(&evidence))
+    Ok(evidence)
 }
 
 #[inline(never)]

@@ -140,7 +140,7 @@ impl StoreTrust {
 
     /// Why Aedile's own files may not be written to the store, if they may not. This leaves the
     /// verdict for deletes unchanged.
-    pub(crate) async fn refusal_of_writes(
+    pub(in crate::guard) async fn refusal_of_writes(
         &self,
         backend: &impl Backend,
         state: &State,
@@ -219,7 +219,7 @@ impl StoreTrust {
     /// Verify the store for the orphan sweep, which deletes what the catalog does
     /// not mention. It never reuses a verdict, needs every sampled live object,
     /// and without one needs the operator's confirmation.
-    pub(crate) async fn verify_for_sweep(
+    pub(in crate::guard) async fn verify_for_sweep(
         &self,
         backend: &impl Backend,
         state: &State,

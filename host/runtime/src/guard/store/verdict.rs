@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use aedile_state::{ObjectId, State};
 use aedile_storage::object_key;
 
-use crate::model::lineage::PENDING;
 pub(super) use crate::model::store_record::Recorded;
 
 /// If this many of the oldest objects all differ, a second cluster that also
@@ -40,8 +39,8 @@ pub(super) struct Evidence {
     pub(super) concurrent_cleaner: bool,
     /// Why the database does not continue the store's archive.
     pub(super) divergence: Option<String>,
-    /// Whether the database was restored and is not known to be in use.
-    pub(super) pending: bool,
+    /// Why a restored database is not known to be in use.
+    pub(super) pending: Option<&'static str>,
 }
 
 /// What the evidence shows.
@@ -75,7 +74,7 @@ pub(super) fn judge_store(evidence: &Evidence) -> Finding {
     if evidence.missing.len() > evidence.present {
         return Finding::MostlyMissing;
     }
-    if evidence.pending {
+    if evidence.pending.is_some() {
         return Finding::Pending;
     }
     let recorded = match evidence.recorded {
@@ -170,7 +169,7 @@ impl Finding {
                  once with --confirm-empty-store"
                 .to_owned(),
             Self::Diverged => evidence.divergence.clone().unwrap_or_default(),
-            Self::Pending => PENDING.to_owned(),
+            Self::Pending => evidence.pending.unwrap_or_default().to_owned(),
             Self::WrongSizes => {
                 let differing = evidence.differing();
                 format!(
@@ -192,7 +191,8 @@ impl Finding {
             Self::MostlyMissing => format!(
                 "{} of {} sampled live objects are missing ({}): this is the wrong bucket or \
                  directory, it is not mounted, or the database is an older backup; correct \
-                 --storage. If the objects are known to be lost, run `aedile store confirm`",
+                 --storage. `aedile restore` shows whether their records can be recovered; if they \
+                 are lost, run `aedile store confirm`",
                 evidence.missing.len(),
                 evidence.missing.len() + evidence.present,
                 examples(&evidence.missing)

@@ -17,10 +17,9 @@ use super::streams::Streams;
 use super::tally::Tally;
 use super::trash::Trash;
 use super::{BackupUsage, PAGE, Usage};
-use crate::control::compat::require_confirmed;
 use crate::guard::composites::manifest;
 use crate::guard::store::StoreAudit;
-use crate::guard::{OrphanOptions, StoreVerdict};
+use crate::guard::{Action, OrphanOptions, StoreVerdict};
 use crate::model::error::{RuntimeError, chain};
 
 /// The categories of an ordinary listing.
@@ -275,7 +274,7 @@ impl Census {
         let candidates = orphaned + self.tally(Reserved).reclaimable_objects;
         let breaker = orphans.breaker(candidates, self.data_objects);
         let undecided = if state.is_ambiguous() {
-            require_confirmed(state).err()
+            Action::DeleteUnmarked.check_dialect(state).err()
         } else {
             None
         };

@@ -12,8 +12,7 @@ use reqwest::Url;
 
 use crate::backend::picomq::{Refusal, Route};
 use crate::backend::{Backend, Effect};
-use crate::control::compat::require_confirmed;
-use crate::guard::{Guards, Item};
+use crate::guard::{Action, Guards, Item};
 use crate::host::streams::api::{ApiSession, Stop, TIMED_OUT};
 use crate::host::{PluginHost, destructive};
 
@@ -236,7 +235,7 @@ impl<B: Backend> Attempt<B> {
 
     /// Returns the partitions in order. There is at least one.
     fn check(&self, state: &State) -> Result<Vec<Partition>, String> {
-        require_confirmed(state)?;
+        Action::RemoveRecords.check_dialect(state)?;
         let name = &self.name;
         let mut partitions = Vec::new();
         for &id in &self.streams {

@@ -10,8 +10,7 @@ use aedile_state::{Command, Registry, Stream, StreamId, StreamState};
 use crate::backend::Backend;
 use crate::backend::picomq::{Refusal, Route};
 use crate::backend::services::LOG_TRIM_WARNING;
-use crate::control::compat::require_confirmed;
-use crate::guard::{Guards, Item, item};
+use crate::guard::{Action, Guards, Item, item};
 use crate::host::streams::api::{ApiSession, Stop};
 use crate::host::{PluginHost, destructive};
 
@@ -160,7 +159,7 @@ impl<B: Backend> Attempt<B> {
     fn check(&self, view: Arc<View>) -> Result<Approved, String> {
         let state = &view.state;
         let id = StreamId(self.trim.id);
-        require_confirmed(state)?;
+        Action::RemoveRecords.check_dialect(state)?;
         destructive::not_internal(state, &self.names, id)?;
         let command = destructive::trim_by_owner(&view, self.trim)?;
         let name = self

@@ -8,15 +8,16 @@ use aedile_state::State;
 
 use super::Deployed;
 use super::fetch::Job;
-use super::select::{Base, Choice, Entry, LoadState, choose};
+use super::select::{Base, Choice, Entry, LoadState, choose, versions};
 use crate::control::rollback::AUTOMATIC_AUTHOR;
+use crate::control::versions::{Versions, recent};
 use crate::control::{self, Action, ModuleRef, StoredModule, grant_command, revision_key};
 use crate::model::report::Problem;
 use crate::model::status::{RolledBack, Wanted, WantedState};
 use crate::source::load::{Canary, LoadedPlugin};
 
 /// How many revisions to search for one that can run.
-const DEPTH: u64 = 64;
+const DEPTH: usize = 64;
 
 /// The running plugin and the inputs it was built from.
 #[derive(Clone, Debug)]
@@ -24,7 +25,6 @@ struct Chosen {
     /// The live version; `None` if there is only a canary.
     base: Option<Arc<LoadedPlugin>>,
     canary: Option<u64>,
-    enabled: bool,
     loaded: Arc<LoadedPlugin>,
 }
 
@@ -35,7 +35,10 @@ pub(super) struct Deployment {
     pub(super) head: u64,
     /// The newest first.
     entries: Vec<Entry>,
+    versions: Versions,
     chosen: Option<Chosen>,
+    /// Whether a load must end before it is known which version runs.
+    is_undecided: bool,
     /// When a failed revision is due to be tried again.
     pub(super) retry_at: Option<BootInstant>,
 }
@@ -46,11 +49,7 @@ pub(super) fn head(state: &State, name: &str, known: Option<u64>) -> u64 {
     let there = |number: u64| state.kv_get(&revision_key(name, number)).is_some();
     // On the first read, or after the log was restored or pruned, scan for the latest revision.
     if head < control::first_number(state, name) || !there(head) {
-        return match control::latest(state, name) {
-            Some(Ok(revision)) => revision.number,
-            Some(Err(damaged)) => damaged.number.unwrap_or(0),
-            None => 0,
-        };
+        return control::latest_number(state, name);
     }
     while there(head + 1) {
         head += 1;
@@ -63,37 +62,31 @@ impl Deployment {
     pub(super) fn read(&mut self, state: &State, name: &str, head: u64) {
         let mut known = std::mem::take(&mut self.entries);
         self.head = head;
-        self.entries = (head.saturating_sub(DEPTH) + 1..=head)
-            .rev()
-            .filter_map(|number| {
-                let record = match control::revision(state, name, number)? {
-                    Ok(revision) => Ok(revision.record),
-                    Err(damaged) => Err(damaged.to_string()),
-                };
-                let load_state = known
-                    .iter_mut()
-                    .find(|entry| entry.number == number && entry.record == record)
-                    .map_or(LoadState::Unknown, |entry| {
-                        std::mem::replace(&mut entry.load_state, LoadState::Unknown)
-                    });
-                Some(Entry {
-                    number,
-                    record,
-                    local: control::uses_local_settings(state, name, number),
-                    load_state,
-                })
-            })
-            .collect();
+        let entries = recent(state, name, DEPTH).into_iter().map(|recent| {
+            let number = recent.number;
+            let record = recent.record.map_err(|damaged| damaged.to_string());
+            let load_state = known
+                .iter_mut()
+                .find(|entry| entry.number == number && entry.record == record)
+                .map_or(LoadState::Unknown, |entry| {
+                    std::mem::replace(&mut entry.load_state, LoadState::Unknown)
+                });
+            Entry {
+                number,
+                record,
+                local: control::uses_local_settings(state, name, number),
+                is_approved: recent.is_approved,
+                load_state,
+            }
+        });
+        self.entries = entries.collect();
+        self.versions = versions(&self.entries);
     }
 
     /// Whether revisions that are held here have been pruned.
     pub(super) fn is_pruned(&self, state: &State, name: &str) -> bool {
         let oldest = self.entries.last();
         oldest.is_some_and(|entry| entry.number < control::first_number(state, name))
-    }
-
-    fn complete(&self) -> bool {
-        self.entries.last().is_none_or(|entry| entry.number == 1)
     }
 
     /// Selects the revision to run and returns the loads to start.
@@ -104,16 +97,25 @@ impl Deployment {
         now: BootInstant,
     ) -> Vec<Job> {
         let wants = builtin.map(|loaded| loaded.manifest().grants.as_slice());
-        let choice = choose(&self.entries, now, wants, self.complete());
+        let choice = choose(&self.entries, &self.versions, now, wants);
         self.retry_at = choice.retry_at;
-        for (index, beyond) in &choice.ruled_out {
-            self.entries[*index].load_state = LoadState::NeedsApproval(beyond.clone());
+        self.is_undecided = choice.base == Base::Wait;
+        if let Some((index, grants)) = choice.revoked.clone() {
+            self.entries[index].load_state = LoadState::Revoked(grants);
         }
+        let may_continue = |base: &Arc<LoadedPlugin>| {
+            let number = base.revision.unwrap_or(0);
+            self.versions
+                .revoked(number, &base.manifest().grants)
+                .is_empty()
+        };
         let base = match choice.base {
             Base::Entry(index) => self.ready(index),
             Base::Embedded => builtin.cloned(),
             Base::Nothing => None,
-            Base::Wait => self.chosen.as_ref().and_then(|chosen| chosen.base.clone()),
+            Base::Wait => (self.chosen.as_ref())
+                .and_then(|chosen| chosen.base.clone())
+                .filter(may_continue),
         };
         self.run(&choice, base);
         self.forget();
@@ -166,30 +168,35 @@ impl Deployment {
             // The built-in module is the live version until its canary is decided.
             (Some(enabled), Base::Embedded, _) if canary.is_some() => enabled,
             (Some(false), ..) => false,
-            (_, Base::Wait, _) => self.chosen.as_ref().is_none_or(|chosen| chosen.enabled),
+            (_, Base::Wait, _) => self.chosen().is_none_or(|loaded| loaded.settings.enabled),
             (.., base) => base.is_none_or(|base| base.settings.enabled),
         };
         let number = canary.as_ref().and_then(|canary| canary.revision);
+        let Some(stem) = base.clone().or_else(|| canary.clone()) else {
+            self.chosen = None;
+            return;
+        };
+        let mut settings = stem.settings.clone();
+        settings.enabled = enabled;
+        let (grants, prefixes) = (&mut settings.grants, &mut settings.kv_prefixes);
+        self.versions
+            .restrict(stem.revision.unwrap_or(0), grants, prefixes);
         let same = |chosen: &Chosen| {
             let base_is = match (&chosen.base, &base) {
                 (None, None) => true,
                 (Some(before), Some(base)) => Arc::ptr_eq(before, base),
                 _ => false,
             };
-            base_is && chosen.canary == number && chosen.enabled == enabled
+            base_is && chosen.canary == number && chosen.loaded.settings == settings
         };
         if self.chosen.as_ref().is_some_and(same) {
             return;
         }
-        let Some(stem) = base.clone().or_else(|| canary.clone()) else {
-            self.chosen = None;
-            return;
-        };
-        let loaded = if canary.is_none() && enabled == stem.settings.enabled {
+        let loaded = if canary.is_none() && settings == stem.settings {
             stem
         } else {
             let mut loaded = LoadedPlugin::clone(&stem);
-            loaded.settings.enabled = enabled;
+            loaded.settings = settings;
             loaded.canary_only = base.is_none();
             loaded.canary = canary.map(|canary| {
                 Arc::new(Canary {
@@ -203,7 +210,6 @@ impl Deployment {
         self.chosen = Some(Chosen {
             base,
             canary: number,
-            enabled,
             loaded,
         });
     }
@@ -288,10 +294,24 @@ impl Deployment {
                 number: newest.number,
                 digest,
                 version,
-                state: wanted(name, newest),
+                state: match wanted(name, newest) {
+                    // A candidate is not in place before the live version beside it is.
+                    _ if self.is_undecided && self.is_ready_candidate(newest) => {
+                        WantedState::Fetching
+                    }
+                    state => state,
+                },
             },
             rolled_back: self.rolled_back(),
         }
+    }
+
+    fn is_ready_candidate(&self, newest: &Entry) -> bool {
+        self.versions.candidate.is_some()
+            && matches!(
+                newest.load_state,
+                LoadState::Ready(_) | LoadState::NeedsApproval(_)
+            )
     }
 
     fn rolled_back(&self) -> Option<RolledBack> {
@@ -311,10 +331,16 @@ impl Deployment {
         })
     }
 
-    /// Why the newest revision does not run; none if it does or soon will.
+    /// Why the newest revision, or else the live one, does not run; none if they do or soon will.
     pub(super) fn problem(&self, name: &str) -> Option<Problem> {
-        let newest = self.entries.first()?;
-        let text = match wanted(name, newest) {
+        let live = self.versions.live.as_ref().map(|live| live.number);
+        let live = self.entries.iter().find(|entry| Some(entry.number) == live);
+        let mut entries = self.entries.first().into_iter().chain(live);
+        entries.find_map(|entry| self.problem_of(name, entry))
+    }
+
+    fn problem_of(&self, name: &str, entry: &Entry) -> Option<Problem> {
+        let text = match wanted(name, entry) {
             WantedState::Refused { reason } | WantedState::Retrying { reason, .. } => reason,
             WantedState::NeedsApproval { missing, command } => format!(
                 "the plugin is missing grants ({}); grant them with `{command}`",
@@ -323,7 +349,7 @@ impl Deployment {
             _ => return None,
         };
         Some(Problem {
-            origin: format!("revision {}", newest.number),
+            origin: format!("revision {}", entry.number),
             plugin: Some(name.to_owned()),
             text,
             keeps_running: self
@@ -354,10 +380,12 @@ fn wanted(name: &str, newest: &Entry) -> WantedState {
             last: None,
         },
         LoadState::Ready(_) => WantedState::Running,
-        LoadState::NeedsApproval(missing) => WantedState::NeedsApproval {
-            missing: missing.iter().map(ToString::to_string).collect(),
-            command: grant_command(name, missing),
-        },
+        LoadState::NeedsApproval(missing) | LoadState::Revoked(missing) => {
+            WantedState::NeedsApproval {
+                missing: missing.iter().map(ToString::to_string).collect(),
+                command: grant_command(name, missing),
+            }
+        }
         LoadState::Refused(reason) => WantedState::Refused {
             reason: reason.clone(),
         },

@@ -66,6 +66,45 @@ impl RevisionLoader {
         job: &Job,
         compiling: &mpsc::UnboundedSender<(String, u64)>,
     ) -> Result<Arc<LoadedPlugin>, FetchError> {
+        let loaded = self.prepare(job, compiling).await?;
+        tracing::info!(
+            plugin = job.name,
+            revision = job.number,
+            version = loaded.manifest().version,
+            digest = loaded.plugin.digest(),
+            "revision ready"
+        );
+        Ok(Arc::new(loaded))
+    }
+
+    /// Whether these settings could run in place of `running`, at the latest after an outage. `local`
+    /// leaves them to this node's configuration.
+    pub(crate) async fn can_run(
+        &self,
+        running: &LoadedPlugin,
+        record: &Record,
+        local: bool,
+    ) -> bool {
+        let is_same = record.module.digest() == Some(running.plugin.digest());
+        let job = Job {
+            name: running.name().to_owned(),
+            number: record.of.unwrap_or(0),
+            record: record.clone(),
+            local,
+            compiled: is_same.then(|| running.plugin.clone()),
+        };
+        match self.prepare(&job, &mpsc::unbounded_channel().0).await {
+            Ok(_) => true,
+            Err(FetchError::Failed { transient, .. }) => transient,
+            Err(FetchError::Permanent(_)) => false,
+        }
+    }
+
+    async fn prepare(
+        &self,
+        job: &Job,
+        compiling: &mpsc::UnboundedSender<(String, u64)>,
+    ) -> Result<LoadedPlugin, FetchError> {
         let Job {
             name,
             number,
@@ -100,17 +139,7 @@ impl RevisionLoader {
                 (plugin, format!("revision {number}"))
             }
         };
-        let loaded = ready(plugin, settings, origin, Some(*number))
-            .await
-            .map_err(refused)?;
-        tracing::info!(
-            plugin = name,
-            revision = number,
-            version = loaded.manifest().version,
-            digest = loaded.plugin.digest(),
-            "revision ready"
-        );
-        Ok(Arc::new(loaded))
+        (ready(plugin, settings, origin, Some(*number)).await).map_err(refused)
     }
 
     async fn embedded(

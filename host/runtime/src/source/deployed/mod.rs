@@ -88,6 +88,10 @@ impl Deployments {
         }
     }
 
+    pub(crate) fn loader(&self) -> Arc<RevisionLoader> {
+        self.loader.clone()
+    }
+
     /// Reads new revisions and starts loading them. Cheap if there are none.
     pub(crate) fn refresh(&mut self, state: &State) {
         let names = control::names(state);

@@ -1,12 +1,12 @@
 //! Selects the revision to run from the load states of a plugin's revisions.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aedile_clock::BootInstant;
 use aedile_engine::Grant;
 
-use crate::control::{Action, Record};
+use crate::control::Record;
+use crate::control::versions::{Listed, Versions};
 use crate::source::load::LoadedPlugin;
 
 /// The load state of a revision on this node.
@@ -19,6 +19,8 @@ pub(super) enum LoadState {
     Ready(Arc<LoadedPlugin>),
     /// The module requires these additional grants.
     NeedsApproval(Vec<Grant>),
+    /// It would run, had these grants not been revoked since.
+    Revoked(Vec<Grant>),
     /// A permanent failure.
     Refused(String),
     /// A failure that will be retried.
@@ -35,12 +37,6 @@ pub(super) struct Failed {
     pub(super) retry_at: BootInstant,
 }
 
-impl LoadState {
-    pub(super) fn loading(&self) -> bool {
-        matches!(self, Self::Fetching | Self::Compiling)
-    }
-}
-
 /// A revision's record, or the reason it is unreadable, and its load state.
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
@@ -48,6 +44,7 @@ pub(super) struct Entry {
     pub(super) record: Result<Record, String>,
     /// Whether the revision leaves the settings to this node's configuration.
     pub(super) local: bool,
+    pub(super) is_approved: bool,
     pub(super) load_state: LoadState,
 }
 
@@ -82,112 +79,83 @@ pub(super) struct Choice {
     pub(super) load: Vec<usize>,
     /// When to retry the next failed revision that is still a candidate.
     pub(super) retry_at: Option<BootInstant>,
-    /// Entries that an operator's revocation rules out.
-    pub(super) ruled_out: Vec<(usize, Vec<Grant>)>,
+    /// The entry that would run, and its grants that have been revoked.
+    pub(super) revoked: Option<(usize, Vec<Grant>)>,
 }
 
-/// Selects the latest revision that can run. A fallback to an older revision never restores
-/// a revoked grant and never goes back past a removal or a rollback.
+/// The versions that these entries, newest first, stand for.
+pub(super) fn versions(entries: &[Entry]) -> Versions {
+    let listed = entries.iter().map(|entry| Listed {
+        number: entry.number,
+        record: entry.record.as_ref().ok(),
+        is_approved: entry.is_approved,
+    });
+    Versions::resolve(&listed.collect::<Vec<_>>(), None)
+}
+
+/// Selects the first of the live version and its fallbacks that this node can run.
 ///
-/// `builtin` lists the grants of the built-in module of this name, if any. `complete` is
-/// true if `entries` reach back to the first revision.
+/// `builtin` lists the grants of the built-in module of this name, if any.
 pub(super) fn choose(
     entries: &[Entry],
+    versions: &Versions,
     now: BootInstant,
     builtin: Option<&[Grant]>,
-    complete: bool,
 ) -> Choice {
     let mut choice = Choice {
         base: Base::Nothing,
         canary: false,
         load: Vec::new(),
         retry_at: None,
-        ruled_out: Vec::new(),
+        revoked: None,
     };
-    let mut ceiling: Option<BTreeSet<String>> = None;
+    if let (Some(_), Some(candidate)) = (&versions.candidate, entries.first()) {
+        choice.request(0, &candidate.load_state, now);
+        choice.canary =
+            candidate.canary() > 0 && matches!(candidate.load_state, LoadState::Ready(_));
+    }
+    let live = versions.live.as_ref().map(|live| live.number);
     for (index, entry) in entries.iter().enumerate() {
-        let Ok(record) = &entry.record else {
-            continue;
-        };
-        if record.removed {
-            // A removal makes the built-in module live, and a canary does not replace it.
-            let is_canary = |later: &Entry| later.record.as_ref().is_ok_and(|it| it.canary > 0);
-            if entries[..index].iter().all(is_canary)
-                && builtin.is_some_and(|wants| beyond(wants, ceiling.as_ref()).is_empty())
-            {
-                choice.base = Base::Embedded;
-            }
-            return choice;
-        }
-        if record.action == Action::Revoke {
-            let granted = record.grants.iter().cloned();
-            ceiling = Some(match ceiling {
-                None => granted.collect(),
-                Some(ceiling) => granted.filter(|grant| ceiling.contains(grant)).collect(),
-            });
-        }
-        let is_canary = entry.canary() > 0;
-        if record.canary > 0 && index > 0 {
-            // This canary was superseded without being promoted.
+        if live != Some(entry.number) && !versions.fallbacks.contains(&entry.number) {
             continue;
         }
+        choice.request(index, &entry.load_state, now);
         match &entry.load_state {
             LoadState::Ready(loaded) => {
-                let mut beyond = beyond(&loaded.manifest().grants, ceiling.as_ref());
-                // A grant with name prefixes is within the ceiling if all of them are.
-                let is_revoked = |text: &String| {
-                    Grant::scope(text).is_some()
-                        && ceiling.as_ref().is_some_and(|it| !it.contains(text))
-                };
-                beyond.retain(|grant| !grant.needs_scope() || record.grants.iter().any(is_revoked));
-                if !beyond.is_empty() {
-                    choice.ruled_out.push((index, beyond));
-                } else if is_canary {
-                    choice.canary = true;
-                } else {
+                let revoked = versions.revoked(entry.number, &loaded.manifest().grants);
+                if revoked.is_empty() {
                     choice.base = Base::Entry(index);
-                    return choice;
+                } else {
+                    choice.revoked = Some((index, revoked));
                 }
             }
-            LoadState::Unknown if is_canary => choice.load.push(index),
-            LoadState::Unknown => {
-                choice.load.push(index);
+            LoadState::Unknown | LoadState::Fetching | LoadState::Compiling => {
                 choice.base = Base::Wait;
-                return choice;
             }
-            loading if loading.loading() && !is_canary => {
-                choice.base = Base::Wait;
-                return choice;
-            }
-            LoadState::Failed(failed) if now >= failed.retry_at => choice.load.push(index),
-            LoadState::Failed(failed) => {
-                let sooner = choice
-                    .retry_at
-                    .map_or(failed.retry_at, |at| at.min(failed.retry_at));
-                choice.retry_at = Some(sooner);
-            }
-            _ => {}
+            // A revocation stops a module. It does not bring back the one before.
+            LoadState::Revoked(_) => {}
+            LoadState::NeedsApproval(_) | LoadState::Refused(_) | LoadState::Failed(_) => continue,
         }
-        if record.action == Action::Rollback {
-            return choice;
-        }
+        return choice;
     }
-    if let Some(wants) = builtin
-        && complete
-        && beyond(wants, ceiling.as_ref()).is_empty()
+    if versions.ends_in_builtin
+        && builtin.is_some_and(|wants| versions.revoked(0, wants).is_empty())
     {
         choice.base = Base::Embedded;
     }
     choice
 }
 
-fn beyond(wants: &[Grant], ceiling: Option<&BTreeSet<String>>) -> Vec<Grant> {
-    let Some(ceiling) = ceiling else {
-        return Vec::new();
-    };
-    wants
-        .iter()
-        .filter(|grant| !ceiling.contains(&grant.to_string()))
-        .copied()
-        .collect()
+impl Choice {
+    /// Has an entry loaded, now or when its retry is due.
+    fn request(&mut self, index: usize, state: &LoadState, now: BootInstant) {
+        match state {
+            LoadState::Unknown => self.load.push(index),
+            LoadState::Failed(failed) if now >= failed.retry_at => self.load.push(index),
+            LoadState::Failed(Failed { retry_at, .. }) => {
+                self.retry_at = Some(self.retry_at.map_or(*retry_at, |at| at.min(*retry_at)));
+            }
+            _ => {}
+        }
+    }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use aedile_clock::BootInstant;
 use aedile_engine::Grant;
 
-use super::select::{Base, Choice, Entry, Failed, LoadState, choose};
+use super::select::{Base, Choice, Entry, Failed, LoadState, choose, versions};
 use crate::control::{Action, ModuleRef, Record, StoredModule};
 use crate::source::LoadedPlugin;
 use crate::tests::cluster::kv_ttl;
@@ -46,9 +46,10 @@ impl Rules {
         record.grants = self.wants().iter().map(ToString::to_string).collect();
         change(&mut record);
         let entry = Entry {
-            number: self.entries.len() as u64 + 1,
+            number: self.entries.first().map_or(0, |newest| newest.number) + 1,
             record: Ok(record),
             local: false,
+            is_approved: true,
             load_state,
         };
         self.entries.insert(0, entry);
@@ -60,11 +61,12 @@ impl Rules {
 
     fn choose(&self, builtin: bool) -> Choice {
         let wants = self.wants();
+        let versions = versions(&self.entries);
         choose(
             &self.entries,
+            &versions,
             NOW,
             builtin.then_some(wants.as_slice()),
-            true,
         )
     }
 
@@ -157,8 +159,7 @@ async fn fallback_never_restores_revoked_grants() {
     });
     let choice = rules.choose(true);
     assert_eq!(choice.base, Base::Nothing, "the binary's own wants it too");
-    let ruled_out: Vec<usize> = choice.ruled_out.iter().map(|(index, _)| *index).collect();
-    assert_eq!(ruled_out, [1]);
+    assert_eq!(choice.revoked.map(|(index, _)| index), Some(1));
     // Also through a later deploy that cannot run.
     rules.add(refused(), |_| {});
     assert_eq!(rules.base(), Base::Nothing);

@@ -6,7 +6,10 @@ use aedile_ops::recovery::RestoreReport;
 use aedile_state::{Registry, Stream, StreamId};
 use aedile_tests_support::records::Batch;
 
-use super::picomq::Picomq;
+use super::nodes::Picomq;
+
+/// Ends the payload of a batch that was logged after a takeover.
+pub(super) const REFUSED: &[u8] = b"refused";
 
 /// One stream as its clients know it.
 #[derive(Clone, Debug, Default)]
@@ -101,7 +104,10 @@ pub(super) fn check(
                 .gaps
                 .iter()
                 .any(|it| it.start <= lost.offsets.start && lost.offsets.end <= it.end);
-            let is_tail = lost.offsets.start >= row.end_offset;
+            // Without the next owner's log, nothing shows that a stalled node refused its records.
+            let mut refused = batches.iter().filter(|it| it.payload.ends_with(REFUSED));
+            let is_tail = lost.offsets.start >= row.end_offset
+                || refused.any(|it| it.offsets.start <= lost.offsets.start);
             assert!(
                 loss > Loss::Nothing && is_gap || may_lack_tail && is_tail || is_undecidable,
                 "stream {id} has lost {:?}",

@@ -2,25 +2,28 @@
 //!
 //! The other invariants assume a single history, so they are suspended here.
 
+mod decisions;
 mod failover;
-mod formats;
+mod health;
 mod ledger;
 mod log_damage;
-mod picomq;
+mod nodes;
+mod procedure;
 
 use std::sync::mpsc;
 use std::time::Duration;
 
 use aedile_log::DialectOptions;
-use aedile_ops::recovery::{Progress, Restore, RestoreOutcome, RestoreReport};
+use aedile_ops::recovery::{Progress, Restore, RestoreReport};
 use aedile_ops::{Cluster, Error};
 use aedile_state::{Command, Dialect, NodeId, Registry, StreamId};
 use aedile_storage::object_key;
 use aedile_tests_s3::Versioned;
 use tempfile::NamedTempFile;
 
+use self::decisions::Decisions;
 use self::ledger::{Entry, Ledger, Loss};
-use self::picomq::{NODES, Picomq};
+use self::nodes::Picomq;
 use super::Sim;
 use crate::bucket;
 use crate::database::{Database, Tables};
@@ -32,7 +35,22 @@ const ROUNDS: usize = 3;
 const CHAINS: &str = "aedile/backup/0";
 
 /// The events that a long campaign must include.
-pub(crate) const KINDS: [&str; 16] = [
+pub(crate) const KINDS: [&str; 31] = [
+    "a decision was archived early",
+    "the health that was shown covered a change",
+    "PicoMQ repeated a write",
+    "a composite was made",
+    "a rehearsal was declared",
+    "a request was suspended",
+    "a restore was interrupted",
+    "a restore was repeated after new writes",
+    "a stalled node logged refused records",
+    "a stalled node was taken over",
+    "a suspended request was resumed",
+    "an upload was abandoned",
+    "objects were merged",
+    "records were copied without a loss",
+    "the database was lost again before a backup",
     "Aedile ran on a fork",
     "Aedile was reinstalled",
     "PicoMQ took writes on the wrong database",
@@ -76,6 +94,8 @@ struct Scenario {
     forked_ledger: Ledger,
     /// The last row at the last backup.
     archived_row: u64,
+    /// The decisions then.
+    archived_decisions: Decisions,
     /// Stands for the simulated database, because a restore checks that its file exists.
     file: NamedTempFile,
 }
@@ -90,12 +110,13 @@ pub(crate) fn run(plan: &Plan) -> Outcome {
     let shared = sim.0.shared.clone();
     shared.lock().dated_bucket = Some(Versioned::new(is_versioned));
     let mut scenario = Scenario {
-        picomq: Picomq::new(sim),
+        picomq: Picomq::new(sim, random.fork()),
         random,
         is_versioned,
         ledger: Ledger::new(),
         forked_ledger: Ledger::new(),
         archived_row: 0,
+        archived_decisions: Decisions::default(),
         file: NamedTempFile::new().expect("a file"),
     };
     super::outcome(&shared, || {
@@ -109,21 +130,23 @@ fn is_failing(sim: &Sim) -> Option<bool> {
     Some(*sim.plugin("backup").first()?.metrics.get("failing")? > 0.0)
 }
 
-/// The chain that the refusal of a fork offers.
-fn advised_chain(refusal: Error) -> String {
-    let text = refusal.to_string();
-    let (_, advice) = text.split_once("--chain ").expect(&text);
-    advice.chars().take_while(char::is_ascii_digit).collect()
+/// Where the decisions in a restored database must come from.
+enum Source {
+    /// The database, which was current and had these.
+    Database(Decisions),
+    Backup,
+    /// The backup is damaged, or nothing shows whether the database is current.
+    Unknown,
 }
 
 /// Clients and PicoMQ.
 impl Scenario {
     fn fired(&self, what: &'static str) {
-        self.picomq.sim.0.shared.lock().fired(what);
+        self.picomq.fired(what);
     }
 
     fn node(&mut self) -> NodeId {
-        NODES[self.random.below(2) as usize]
+        self.picomq.live(self.random.below(2) as usize)
     }
 
     fn append(&mut self, stream: StreamId) {
@@ -148,25 +171,37 @@ impl Scenario {
         live.map(|(id, _)| *id).collect()
     }
 
+    /// Stalls a node until the other has taken over its streams.
+    fn stall(&mut self) {
+        let (ledger, random) = (&self.ledger, &mut self.random);
+        self.picomq.take_over(random.below(2) as usize, |streams| {
+            let stream = *random.pick(streams).filter(|_| random.in_thousand(800))?;
+            let tag = ledger.get(&stream.id)?.tag;
+            Some((stream, [&tag.to_be_bytes()[..], ledger::REFUSED].concat()))
+        });
+    }
+
     /// Takes up to `most` random steps.
     fn work(&mut self, most: u64) {
         for _ in 0..=self.random.below(most) {
             let node = self.node();
             let streams = self.streams();
-            match (self.random.pick(&streams).copied(), self.random.below(24)) {
+            match (self.random.pick(&streams).copied(), self.random.below(32)) {
                 (None, _) | (_, 0..=2) => {
                     let stream = self.picomq.create(node);
                     self.append(stream);
                 }
                 (_, 3..=6) => self.picomq.upload(node),
-                (_, 7 | 8) => self.picomq.compact(),
+                (_, 7 | 8 | 13 | 14) => self.picomq.split(node),
+                (Some(stream), 15..=17) => self.picomq.compact(stream, node),
+                (_, 18) => self.stall(),
                 (_, 9) => self.picomq.clean(),
-                (_, 10) => self.picomq.restart(node),
+                (_, 10) => self.picomq.restart(self.random.below(2) as usize),
                 (Some(stream), 11) => {
-                    self.ledger.entry(stream).or_default().start = self.picomq.trim(stream)
+                    self.ledger.entry(stream).or_default().start = self.picomq.trim(stream, node)
                 }
                 (Some(stream), 12) if streams.len() > 2 => {
-                    self.picomq.delete(stream);
+                    self.picomq.delete(stream, node);
                     self.ledger.entry(stream).or_default().is_deleted = true;
                 }
                 (Some(stream), _) => self.append(stream),
@@ -177,7 +212,11 @@ impl Scenario {
 
 /// Aedile and its operator.
 impl Scenario {
-    fn command<T: 'static>(&mut self, run: impl AsyncFnOnce(Cluster) -> T + 'static) -> T {
+    /// Starts a command, and returns the channel for its result.
+    fn launch<T: 'static>(
+        &mut self,
+        run: impl AsyncFnOnce(Cluster) -> T + 'static,
+    ) -> mpsc::Receiver<T> {
         let sim = &mut self.picomq.sim;
         let url = format!("sqlite:{}", self.file.path().display());
         let mut cluster = Cluster::new(url.parse().expect("a URL"));
@@ -187,8 +226,15 @@ impl Scenario {
         let operator = sim.operator();
         sim.launch(operator, &url, move |machine| {
             cluster.clock = machine.clock;
-            Box::pin(async move { result.send(run(cluster).await).expect("the script waits") })
+            Box::pin(async move { drop(result.send(run(cluster).await)) })
         });
+        received
+    }
+
+    fn command<T: 'static>(&mut self, run: impl AsyncFnOnce(Cluster) -> T + 'static) -> T {
+        let received = self.launch(run);
+        let sim = &mut self.picomq.sim;
+        let operator = sim.operator();
         sim.wait_until("the command ends", |sim| !sim.is_up(operator));
         received.try_recv().expect("a result")
     }
@@ -211,23 +257,26 @@ impl Scenario {
     }
 
     fn back_up(&mut self) {
-        self.archived_row = self.tables().last();
         if self.random.in_thousand(300) {
+            let request = self.request_if_enabled();
+            let before = self.decisions();
+            self.archived_row = self.tables().last();
             self.picomq.sim.boot(0);
             self.picomq
                 .sim
                 .wait_until("the node has tried to back up", |sim| {
                     is_failing(sim).is_some()
                 });
-            assert!(
-                self.stop_node(),
-                "a node could not back up a healthy cluster at row {}",
-                self.archived_row
-            );
+            if let Some(request) = request {
+                self.assert_served(request, &before);
+            }
+            self.assert_backups_keep_up();
         } else {
+            self.archived_row = self.tables().last();
             self.command(async |cluster| cluster.back_up(&Progress::default()).await)
                 .expect("a backup");
         }
+        self.archived_decisions = self.decisions();
         let registry = Registry::of(&self.picomq.state());
         for (id, entry) in &mut self.ledger {
             entry.archived_name = registry.name(*id).map(str::to_owned);
@@ -267,9 +316,16 @@ impl Scenario {
         self.load(Tables::default());
         let mut request = Restore::default();
         request.write = true;
+        request.rehearsal = self.random.in_thousand(500);
         match self.restore(&request) {
             Ok(_) => self.assert_harmless(&before),
-            Err(error) => assert!(error.to_string().contains("--accept-loss"), "{error}"),
+            Err(error) => assert!(
+                matches!(error, Error::Precondition(_)) && !request.rehearsal,
+                "{error}"
+            ),
+        }
+        if request.rehearsal {
+            self.fired("a rehearsal was declared");
         }
         self.load(production);
         self.fired("a restore was rehearsed");
@@ -283,7 +339,7 @@ impl Scenario {
             .map(|(key, _)| Command::DeleteKv {
                 key: key.to_owned(),
             });
-        self.picomq.send(NODES[0], |_| release.collect());
+        self.picomq.propose(release);
         let mut request = aedile_ops::removal::Uninstall::default();
         request.write = true;
         let error = self
@@ -319,9 +375,11 @@ impl Scenario {
         self.back_up();
         self.work(12);
         self.check_lagging_replica();
+        self.assert_current();
         let dump = (self.tables(), self.ledger.clone());
         for _ in 0..self.random.below(3) {
             self.work(8);
+            self.decide();
             match self.random.below(8) {
                 0 => self.rehearse(),
                 1 => self.reinstall(),
@@ -332,26 +390,17 @@ impl Scenario {
             self.back_up();
         }
         let mut request = Restore::default();
-        request.write = true;
-        let loss = match self.random.below(11) {
-            0 | 1 => self.mistake(&mut request),
-            2 => self.lose_object(),
-            3..=6 => self.lose_database(Default::default(), &mut request),
-            7 => self.lose_log_object(),
-            _ => self.lose_database(dump, &mut request),
+        let (loss, source) = match self.random.below(11) {
+            0 | 1 => (
+                self.mistake(&mut request),
+                Source::Database(self.decisions()),
+            ),
+            2 => (self.lose_object(), Source::Database(self.decisions())),
+            3..=6 => self.lose_database(Default::default()),
+            7 => (self.lose_log_object(), Source::Database(self.decisions())),
+            _ => self.lose_database(dump),
         };
-        let report = self.restore(&request).or_else(|error| {
-            assert!(error.to_string().contains("--accept-loss"), "{error}");
-            request.accept_loss = true;
-            self.restore(&request)
-        });
-        let report = report.expect("a restore");
-        self.picomq
-            .sim
-            .0
-            .shared
-            .lock()
-            .note("restored", &format!("{report:?}"));
+        let (request, report) = self.restore_as_advised(&request);
         let forked = std::mem::take(&mut self.forked_ledger);
         if report.fork.is_some() {
             self.fired("a fork was set aside");
@@ -364,23 +413,26 @@ impl Scenario {
                 }
             }
         }
-        let again = self.restore(&Restore::default()).expect("a preview");
-        assert_eq!(again.outcome, RestoreOutcome::Unchanged, "{again:?}");
-        self.assert_wal_agrees();
-        self.picomq.start();
-        self.ledger = ledger::check(&self.ledger, &mut self.picomq, &report, loss);
-        self.streams()
-            .into_iter()
-            .for_each(|stream| self.append(stream));
+        match source {
+            Source::Database(before) => self.assert_decisions_stand(&before),
+            Source::Backup => self.assert_decisions_of_backup(),
+            Source::Unknown => {}
+        }
+        self.resume_service(&report, loss);
+        if self.random.in_thousand(400) {
+            self.restore_again(&request);
+        }
     }
 
     /// Trims and deletes streams, and asks for the time before that.
     fn mistake(&mut self, request: &mut Restore) -> Loss {
+        self.decide();
         self.back_up();
         let before = self.ledger.clone();
         request.at = Some(self.picomq.sim.now().0);
         self.picomq.sim.advance(Duration::from_millis(10));
         self.work(30);
+        self.decide();
         if self.random.in_thousand(500) {
             self.back_up();
         }
@@ -423,12 +475,9 @@ impl Scenario {
     }
 
     /// Replaces the database with a dump, on which a supervisor may then start PicoMQ.
-    fn lose_database(
-        &mut self,
-        (dump, its_ledger): (Tables, Ledger),
-        request: &mut Restore,
-    ) -> Loss {
+    fn lose_database(&mut self, (dump, its_ledger): (Tables, Ledger)) -> (Loss, Source) {
         self.work(10);
+        self.decide();
         let mut is_behind = dump.last() < self.archived_row;
         let is_damaged = self.random.in_thousand(150) && self.damage_archive(1);
         if is_damaged {
@@ -438,6 +487,11 @@ impl Scenario {
             self.fired("a damaged chain was restored");
             is_behind = false;
         }
+        let source = if is_behind {
+            Source::Backup
+        } else {
+            Source::Unknown
+        };
         self.fired(if dump.last() == 0 {
             "the database was lost"
         } else {
@@ -447,7 +501,7 @@ impl Scenario {
         if self.random.in_thousand(300) {
             let preview = self.restore(&Restore::default()).expect("a preview");
             assert_eq!(preview.fork, None, "a false alarm");
-            return Loss::Nothing;
+            return (Loss::Nothing, source);
         }
         let ledger = std::mem::replace(&mut self.ledger, its_ledger);
         self.picomq.start();
@@ -459,23 +513,25 @@ impl Scenario {
         if is_behind && self.random.in_thousand(400) {
             let before = self.picomq.bucket(|bucket| bucket.clone());
             self.assert_harmless(&before);
+            if self.random.in_thousand(500) {
+                self.assert_fork_stays_refused();
+            }
             self.fired("Aedile ran on a fork");
         }
-        if is_behind && self.random.in_thousand(400) {
-            request.chain = Some(advised_chain(
-                self.restore(request).expect_err("a fork is refused"),
-            ));
-            self.fired("a forked database was replaced");
-        } else if !is_behind && !is_damaged && self.is_versioned && self.random.in_thousand(500) {
-            // The database continues the archive, so only the store can show a fork.
-            request.chain = self.restore(&Restore::default()).err().map(advised_chain);
-        } else {
+        // If the database continues the archive, only the store's versions can show a fork.
+        let shows_fork = is_behind || (!is_damaged && self.is_versioned);
+        if !shows_fork || self.random.in_thousand(550) {
             self.load(Tables::default());
+        } else if is_behind {
+            let refusal = self.restore(&Restore::default());
+            assert!(matches!(refusal, Err(Error::Unsafe(_))), "{refusal:?}");
+            self.fired("a forked database was replaced");
         }
-        if self.is_versioned {
+        let loss = if self.is_versioned {
             Loss::Nothing
         } else {
             Loss::Log
-        }
+        };
+        (loss, source)
     }
 }

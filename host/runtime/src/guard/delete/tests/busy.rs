@@ -1,6 +1,7 @@
 //! A cluster in which every fresh view has a composite that has not been read.
 
 use super::*;
+use crate::guard::delete::recheck::Recheck;
 
 /// Merges its composite and a new object into a new composite, once it is started.
 #[derive(Debug, Default)]
@@ -61,10 +62,9 @@ async fn garbage_is_deleted_and_parts_are_kept_while_composites_outpace_their_re
     assert!(!deep_parts.iter().any(|&id| bench.has(id)));
 
     // In the newest view, only an unread composite links the object.
-    let mut check =
-        crate::guard::delete::Recheck::new(&guards, None, |state: &State, ids: &[ObjectId]| {
-            Ok(guards.filter_deletable(state, ids, &mut Default::default()))
-        });
+    let mut check = Recheck::new(&guards, None, |state: &State, ids: &[ObjectId]| {
+        Ok(guards.filter_deletable(state, ids, &mut Default::default()))
+    });
     assert_eq!(check.approve(&[linked.0], false).await, Some(Vec::new()));
     let newest = bench.state();
     assert_eq!(

@@ -3,19 +3,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use aedile_runtime::internal::{self as archive, Abandoned, Chain, Excluded, Replay};
-use aedile_state::{ObjectId, Operation, State, StreamId};
+use aedile_runtime::internal::{self as archive, Chain, Replay};
+use aedile_state::{NodeId, ObjectId, Operation, State, StreamId};
 use aedile_storage::TRIAL_IDS;
-use aedile_storage::internal::{ARCHIVE_PREFIX, Batch, IndexEntry, Layout, Source, layout};
+use aedile_storage::internal::{
+    ARCHIVE_PREFIX, Batch, IndexEntry, Layout, Source, layout, wal_prefix,
+};
 use aedile_storage::{KeyKind, Listing, StorageError, Store, key_kind, object_key};
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
+use super::boundary::{Boundary, Owner, Write};
+use super::saved_log;
 use super::versions::{self, Version};
-use crate::format;
+use super::wal::Wal;
+use super::{logs, recorded};
 use crate::recovery::blocks::Block;
 use crate::recovery::patch::Stores;
 use crate::recovery::{CONCURRENCY, Progress};
+use crate::{Error, format};
 
 const PAGE: usize = 10_000;
 /// S3 refuses requests beyond this difference between clocks.
@@ -30,6 +36,14 @@ pub(super) struct Object {
 }
 
 impl Object {
+    /// This as an object that the base does not use.
+    pub(super) fn write(&self) -> Write {
+        Write::Object {
+            id: self.id,
+            written: self.modified,
+        }
+    }
+
     fn source(&self) -> Source {
         Source {
             key: object_key(self.id.0),
@@ -41,7 +55,7 @@ impl Object {
 
 /// The contents of a store.
 #[derive(Debug, Default)]
-pub(super) struct Survey {
+pub(super) struct Inventory {
     /// In the order of their ids.
     pub(super) objects: Vec<Object>,
     /// The noncurrent versions of data objects, oldest first.
@@ -49,7 +63,13 @@ pub(super) struct Survey {
     /// The write-ahead log, with its noncurrent versions.
     pub(super) wal: Vec<Version>,
     pub(super) has_wal_versions: bool,
+    /// The copies of log objects, until they are added to `wal`.
+    saved_log: Vec<Version>,
     pub(super) chains: Vec<Chain>,
+    /// The saved results of restores.
+    restores: Vec<Chain>,
+    /// When PicoMQ last wrote an object of any kind, before any were set aside.
+    pub(super) last_write: Option<i64>,
     /// One more than the highest id of any object or version.
     pub(super) next_id: u64,
     pub(super) warnings: Vec<String>,
@@ -69,17 +89,33 @@ pub(super) struct Differences {
 }
 
 impl Differences {
+    /// An object as a write, given the base that was compared.
+    pub(super) fn write(&self, base: &State, object: &Object) -> Write {
+        let (id, written) = (object.id, object.modified);
+        if base.is_live(id) || self.parts.contains(&id.0) {
+            Write::Catalogued { id, written }
+        } else {
+            object.write()
+        }
+    }
+
+    /// The epoch and the first offset of a stream's last batch in a new object.
+    pub(super) fn last_upload(&self, stream: StreamId) -> Option<(i64, u64)> {
+        let (_, batch) = self.last_batches.get(&stream)?;
+        Some((batch.epoch, batch.offsets.start))
+    }
+
     /// The blocks of the unknown objects, including fillers.
     pub(super) fn blocks<'a>(
         &'a self,
-        survey: &'a Survey,
+        inventory: &'a Inventory,
     ) -> impl Iterator<Item = (&'a Object, &'a IndexEntry)> {
         let objects = self
             .unknown
             .iter()
             .filter_map(|(&id, layout)| match layout {
                 Layout::Blocks(entries) | Layout::Filler(entries) => {
-                    Some((survey.get(id)?, entries))
+                    Some((inventory.get(id)?, entries))
                 }
                 Layout::Links(_) | Layout::Invalid(_) => None,
             });
@@ -89,11 +125,14 @@ impl Differences {
     async fn read_last_batches(
         &mut self,
         store: &Store,
-        survey: &Survey,
+        inventory: &Inventory,
         base: &State,
     ) -> Result<(), StorageError> {
         let mut last: BTreeMap<u64, (Object, Block)> = BTreeMap::new();
-        for (object, entry) in self.blocks(survey).filter(|(it, _)| is_newer(base, it.id)) {
+        for (object, entry) in self
+            .blocks(inventory)
+            .filter(|(it, _)| is_newer(base, it.id))
+        {
             if last
                 .get(&entry.stream)
                 .is_none_or(|(_, it)| it.entry.offsets.end <= entry.offsets.end)
@@ -130,25 +169,90 @@ impl Differences {
     }
 }
 
-impl Survey {
+impl Inventory {
     pub(super) async fn read(
         stores: Stores<'_>,
         progress: &Progress,
     ) -> Result<Self, StorageError> {
-        let mut survey = Self::list(stores.data, progress).await?;
+        let mut inventory = Self::list(stores.data, progress).await?;
         if !std::ptr::eq(stores.data, stores.wal) {
             let other = Self::list(stores.wal, progress).await?;
-            survey.wal = other.wal;
-            survey.has_wal_versions = other.has_wal_versions;
-            survey.warnings.extend(other.warnings);
+            inventory.wal = other.wal;
+            inventory.has_wal_versions = other.has_wal_versions;
+            inventory.warnings.extend(other.warnings);
         }
-        if survey.wal.is_empty() {
-            survey.warnings.push("no write-ahead log was found. If PicoMQ has --wal, pass the same value, or its newest records can be lost".to_owned());
-        }
-        Ok(survey)
+        inventory.wal.append(&mut inventory.saved_log);
+        let uploads = inventory.uploads().map(|(_, written)| written);
+        inventory.last_write = uploads
+            .chain(inventory.wal.iter().map(|it| it.written))
+            .max();
+        Ok(inventory)
     }
 
-    async fn list(store: &Store, progress: &Progress) -> Result<Self, StorageError> {
+    /// Adds the logs that the nodes of `state` keep outside `searched`, and notes their stores.
+    pub(super) async fn add_registered_logs(
+        &mut self,
+        state: &State,
+        searched: &Store,
+        stores: &mut BTreeMap<NodeId, Store>,
+        progress: &Progress,
+    ) -> Result<(), Error> {
+        let originals = self.wal.iter().filter(|it| it.copy_of.is_none());
+        let found = Wal::new(&Vec::from_iter(originals.cloned()))?.processes();
+        let is_found = |node, epoch| found.keys().any(|it| it.node == node && it.epoch >= epoch);
+        for log in logs::registered(state, searched, &is_found).await {
+            let (store, mut other) = match &log.store {
+                Ok(store) => (store, Self::list(store, progress).await?),
+                Err(reason) => {
+                    let warning = log.unread(reason);
+                    if !self.warnings.contains(&warning) {
+                        self.warnings.push(warning);
+                    }
+                    continue;
+                }
+            };
+            let prefix = wal_prefix(log.node.0);
+            other
+                .wal
+                .retain(|object| object.source.key.starts_with(&prefix));
+            let Some(last_write) = other.wal.iter().map(|object| object.written).max() else {
+                continue;
+            };
+            // Its earlier log was uploaded before the node moved to this store.
+            self.wal
+                .retain(|object| !object.source.key.starts_with(&prefix));
+            self.has_wal_versions =
+                other.has_wal_versions && (self.has_wal_versions || self.wal.is_empty());
+            self.last_write = self.last_write.max(Some(last_write));
+            self.wal.append(&mut other.wal);
+            self.warnings.append(&mut other.warnings);
+            stores.insert(log.node, store.clone());
+        }
+        Ok(())
+    }
+
+    /// Every upload of a data object that the store still has, with its time.
+    pub(super) fn uploads(&self) -> impl Iterator<Item = (ObjectId, i64)> {
+        let current = self
+            .objects
+            .iter()
+            .map(|object| (object.id, object.modified));
+        let versions = self.versions.iter();
+        current.chain(versions.flat_map(|(&id, all)| all.iter().map(move |it| (id, it.written))))
+    }
+
+    /// The number that the next chain gets.
+    pub(super) fn next_chain(&self) -> u64 {
+        let last = self.chains.last().map_or(0, |chain| chain.number);
+        last.saturating_add(1)
+    }
+
+    /// The saved results of the restores since the newest chain began.
+    pub(super) fn unarchived_restores(&self) -> impl Iterator<Item = &Chain> {
+        (self.restores.iter()).filter(|chain| chain.number == self.next_chain())
+    }
+
+    pub(super) async fn list(store: &Store, progress: &Progress) -> Result<Self, StorageError> {
         let count = AtomicU64::new(0);
         let list = async |mut listing: Listing| {
             let mut objects = Vec::new();
@@ -178,37 +282,40 @@ impl Survey {
             }
             Ok::<_, StorageError>((objects, others))
         };
-        let mut survey = Self::default();
+        let mut inventory = Self::default();
         let mut others = Vec::new();
         for part in try_join_all(Listing::default().split(store).into_iter().map(&list)).await? {
-            survey.objects.extend(part.0);
+            inventory.objects.extend(part.0);
             others.extend(part.1);
         }
-        survey.objects.sort_unstable_by_key(|object| object.id);
-        survey.chains = archive::group(&others);
+        inventory.objects.sort_unstable_by_key(|object| object.id);
+        inventory.chains = archive::group_below(ARCHIVE_PREFIX, &others);
+        let restored = format!("{ARCHIVE_PREFIX}{}", recorded::FOLDER);
+        inventory.restores = archive::group_below(&restored, &others);
+        inventory.saved_log = others.iter().filter_map(saved_log::version).collect();
         others.retain(|stored| !stored.key.starts_with(ARCHIVE_PREFIX));
-        survey.wal = others.iter().map(Version::from).collect();
+        inventory.wal = others.iter().map(Version::from).collect();
         if store.may_have_versions().await != Some(false) {
             progress.set("listing versions");
             match versions::list(store).await {
-                Ok(versions) => survey.add_versions(versions),
+                Ok(versions) => inventory.add_versions(versions),
                 Err(
                     error @ (StorageError::Throttled { .. }
                     | StorageError::Unreachable { .. }
                     | StorageError::Unavailable { .. }),
                 ) => return Err(error),
-                Err(error) => survey.warnings.push(format!(
+                Err(error) => inventory.warnings.push(format!(
                     "noncurrent versions cannot be used, and their ids may be issued again: {error}"
                 )),
             }
         }
-        let highest = survey
+        let highest = inventory
             .objects
             .last()
             .map(|it| &it.id)
-            .max(survey.versions.keys().next_back());
-        survey.next_id = highest.map_or(0, |id| id.0.saturating_add(1));
-        Ok(survey)
+            .max(inventory.versions.keys().next_back());
+        inventory.next_id = highest.map_or(0, |id| id.0.saturating_add(1));
+        Ok(inventory)
     }
 
     fn add_versions(&mut self, versions: Vec<Version>) {
@@ -224,18 +331,12 @@ impl Survey {
         }
     }
 
-    /// Forgets the data objects of other histories.
-    pub(super) fn exclude(&mut self, excluded: &Excluded) {
-        let is_own = |id: ObjectId, written: i64, replaced: i64| {
-            let is_abandoned = |it: Abandoned| {
-                replaced <= it.until || written <= it.until && id.0 >= it.first_object
-            };
-            !excluded.contains(id) && !excluded.abandoned.is_some_and(is_abandoned)
-        };
-        self.objects
-            .retain(|it| is_own(it.id, it.modified, i64::MAX));
+    /// Forgets the data objects of the histories that have been given up.
+    pub(super) fn remove_excluded(&mut self, boundary: &Boundary) {
+        let is_kept = |write| boundary.classify(write) != Owner::Excluded;
+        self.objects.retain(|object| is_kept(object.write()));
         self.versions.retain(|&id, versions| {
-            versions.retain(|it| is_own(id, it.written, it.replaced));
+            versions.retain(|version| is_kept(version.write(id)));
             !versions.is_empty()
         });
     }
@@ -250,6 +351,7 @@ impl Survey {
     pub(super) fn versions_since(&self, id: ObjectId, time: i64) -> Vec<Version> {
         let mut all = self.versions.get(&id).cloned().unwrap_or_default();
         all.extend(self.get(id).map(|it| Version {
+            copy_of: None,
             source: it.source(),
             written: it.modified,
             replaced: i64::MAX,

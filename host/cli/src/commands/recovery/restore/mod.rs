@@ -1,6 +1,13 @@
 //! `aedile restore`.
 
-use aedile_ops::recovery::{Base, RESTORE_HOLDER, Restore, RestoreOutcome, RestoreReport};
+mod changes;
+mod next;
+
+use aedile_ops::recovery::internal::{Diagnosed, restore_or_diagnose};
+use aedile_ops::recovery::{
+    Base, Diagnosis, RESTORE_HOLDER, Restore, RestoreOutcome, RestoreReport,
+};
+use serde::Serialize;
 
 use super::{cluster, limit, print_warnings, ranges, reporting};
 use crate::config::Config;
@@ -9,10 +16,17 @@ use crate::output::style::Style;
 use crate::output::table::Align::{Left, Right};
 use crate::output::table::Table;
 use crate::output::{self, format};
-use crate::settings;
+use crate::{builtins, settings};
 
 const NEXT_STEPS: &str = "start PicoMQ with the same node ids, then run `aedile backup now`, \
     rename any /recovered streams and start Aedile";
+
+#[derive(Serialize)]
+struct Document<'a> {
+    #[serde(flatten)]
+    report: &'a RestoreReport,
+    next_command: Option<String>,
+}
 
 /// Restores the database, or previews that.
 pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
@@ -20,7 +34,33 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let limit = limit(config)?;
     let mut cluster = cluster(config)?;
     cluster.wal = config.wal()?;
-    let now = cluster.clock.unix().0;
+    cluster.builtins = builtins::configured_leniently(config);
+    let request = request(config, cluster.clock.unix().0)?;
+    let Diagnosed {
+        request,
+        report,
+        refusal,
+        ..
+    } = reporting(async |progress| restore_or_diagnose(&cluster, request, progress).await).await?;
+    let next_command = next::command(config, &request, &report);
+    if json {
+        output::json(&Document {
+            report: &report,
+            next_command,
+        })?;
+    } else {
+        summary(config, &request, &report);
+        streams(&report, limit);
+        changes::print(&report.changes, limit);
+        left_out(&report, limit);
+        output::line("");
+        print_warnings(&report.warnings);
+        conclusion(&request, &report, next_command.as_deref());
+    }
+    refusal.map_or(Ok(Exit::Ok), |error| Err(error.into()))
+}
+
+fn request(config: &Config, now: i64) -> anyhow::Result<Restore> {
     let past = |setting| match config.since(setting, now)? {
         Some(time) if time > now => {
             let reason = format!(
@@ -34,25 +74,50 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let mut request = Restore::default();
     request.write = config.switch(settings::YES)?;
     request.accept_loss = config.switch(settings::ACCEPT_LOSS)?;
+    request.copy_records = config.switch(settings::COPY_RECORDS)?;
+    request.rehearsal = config.switch(settings::REHEARSAL)?;
     request.trim_gaps = config.switch(settings::TRIM_GAPS)?;
     request.at = past(settings::AT)?;
     request.until = past(settings::UNTIL)?;
+    request.until_ago = config.distance(settings::UNTIL);
     request.chain = config.text(settings::CHAIN).map(str::to_owned);
-    let report = reporting(async |progress| cluster.restore_with(&request, progress).await).await?;
-    if json {
-        output::json(&report)?;
-    } else {
-        summary(&report);
-        streams(&report, limit);
-        left_out(&report, limit);
-        output::line("");
-        print_warnings(&report.warnings);
-        conclusion(&report);
-    }
-    Ok(Exit::Ok)
+    Ok(request)
 }
 
-fn summary(report: &RestoreReport) {
+fn summary(config: &Config, request: &Restore, report: &RestoreReport) {
+    let found = match report.diagnosis {
+        Diagnosis::Empty => "the database has nothing of this cluster's",
+        Diagnosis::Outdated => "the database lacks rows that the archive or the store shows",
+        Diagnosis::Forked => "PicoMQ or Aedile has written to an empty or outdated database",
+        Diagnosis::Damaged => "the database is current, but the store is damaged",
+        _ => "the database is current",
+    };
+    output::line(&format!("found     {found}"));
+    if let Some(evidence) = &report.running {
+        let reached = report
+            .reached
+            .map(|time| format!("; read up to its write of {}", format::time(time)));
+        output::line(&format!(
+            "running   {evidence}{}",
+            reached.unwrap_or_default()
+        ));
+    }
+    for (setting, time) in [(settings::AT, request.at), (settings::UNTIL, request.until)] {
+        let note = if config.lacks_offset(setting) {
+            " (it has no offset, so it was read as UTC)"
+        } else {
+            ""
+        };
+        time.inspect(|&time| {
+            output::line(&format!("{:<10}{}{note}", setting.name, next::exact(time)))
+        });
+    }
+    if let Some(time) = report.repeats {
+        output::line(&format!(
+            "repeat    this restore was carried out at {}; everything written since is kept. To go back again, choose another time",
+            format::time(time)
+        ));
+    }
     let base = match &report.base {
         Base::Archive {
             chain, index, time, ..
@@ -67,9 +132,7 @@ fn summary(report: &RestoreReport) {
     output::line(&format!("base      {base}"));
     output::line(&format!("dialect   {}", report.dialect));
     if let Some(evidence) = &report.fork {
-        output::line(&format!(
-            "fork      PicoMQ has run on another database: {evidence}"
-        ));
+        output::line(&format!("fork      {evidence}"));
     }
     if let Some(cut) = report.cut {
         output::line(&format!(
@@ -138,7 +201,7 @@ fn left_out(report: &RestoreReport, limit: Option<usize>) {
     more.inspect(|more| output::line(&format!("  {more}")));
 }
 
-fn conclusion(report: &RestoreReport) {
+fn conclusion(request: &Restore, report: &RestoreReport, next_command: Option<&str>) {
     let style = Style::stdout();
     let with_gaps = report
         .streams
@@ -156,10 +219,13 @@ fn conclusion(report: &RestoreReport) {
         let text = "the damage may have destroyed a stream's newest records, which leaves no gap";
         output::line(&style.bad(text));
     }
-    if report.outcome == RestoreOutcome::Unchanged {
+    if report.outcome == RestoreOutcome::Unchanged && report.generation > 0 {
         output::line("gaps that an earlier restore has filled are not listed again");
     }
     output::line(&match report.outcome {
+        RestoreOutcome::Restored if report.rehearsal => style.good(
+            "rehearsed; the store is unchanged. Examine the database with `aedile check`, and never start PicoMQ on it",
+        ),
         RestoreOutcome::Restored | RestoreOutcome::Unchanged if !damaged.is_empty() => {
             style.warn(&format!(
                 "the intact records are restored; unless this is a rehearsal, move {} out of the \
@@ -173,9 +239,18 @@ fn conclusion(report: &RestoreReport) {
         RestoreOutcome::Unchanged => {
             style.good("the database already matches the store; nothing was written")
         }
-        _ if report.needs_accept_loss => {
-            "nothing was written; pass --yes --accept-loss to restore".to_owned()
+        _ if next_command.is_none() => style.good("the cluster is running, and needs no restore"),
+        _ if next::is_rehearsal(request, report) => "nothing was written. To rehearse, run:".to_owned(),
+        _ => {
+            let steps = match report.running {
+                Some(_) => "stop every PicoMQ and Aedile node, and run",
+                None => "run",
+            };
+            match report.losses.join(", and ") {
+                losses if losses.is_empty() => format!("nothing was written. To restore, {steps}:"),
+                losses => format!("nothing was written. To restore although {losses}, {steps}:"),
+            }
         }
-        _ => "nothing was written; pass --yes to restore".to_owned(),
     });
+    next_command.inspect(|command| output::line(&format!("  {command}")));
 }

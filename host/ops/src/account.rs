@@ -1,0 +1,247 @@
+//! One account of the cluster's nodes and plugins, for text, JSON and the dashboard.
+
+use aedile_log::{LogError, NodeRecord, Reader, View};
+use aedile_runtime::control::{Record, Revision, SHARED_LEASE};
+use aedile_runtime::internal::{ClusterPlugin, Versions, cluster_plugins};
+use aedile_runtime::{LeaseStatus, PluginStatus, Role, Status, WantedState};
+use aedile_state::State;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::difference::{Difference, differences};
+
+/// What the database says about the nodes and their plugins.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Account {
+    /// The database's time in Unix milliseconds.
+    pub now: i64,
+    /// The replicated state.
+    pub view: View,
+    /// The heartbeats.
+    pub nodes: Vec<NodeRecord>,
+    /// Each plugin's status on the holder of its lease.
+    pub plugins: Vec<ClusterPlugin>,
+}
+
+impl Account {
+    /// Reads it.
+    ///
+    /// # Errors
+    /// The database fails or its log is unreadable.
+    pub async fn read(reader: &Reader) -> Result<Self, LogError> {
+        let (nodes, leases, now) = heartbeats(reader).await?;
+        Ok(Self {
+            now,
+            // Read last, so that it has every revision that a heartbeat mentions.
+            view: reader.view().await?,
+            plugins: cluster_plugins(None, &nodes, &leases, now),
+            nodes,
+        })
+    }
+
+    /// A plugin's status, if a running node has it.
+    pub fn plugin(&self, name: &str) -> Option<&ClusterPlugin> {
+        self.plugins
+            .iter()
+            .find(|plugin| plugin.status.name == name)
+    }
+
+    /// A plugin's versions. `builtin` has the local settings of a built-in plugin.
+    pub fn versions(&self, name: &str, builtin: Option<&Record>) -> PluginVersions {
+        PluginVersions::of(&self.view.state, name, builtin, self.plugin(name))
+    }
+}
+
+/// The heartbeats, the leases and the database's time. The leases are read later, so that they
+/// reveal an outdated role.
+pub(crate) async fn heartbeats(
+    reader: &Reader,
+) -> Result<(Vec<NodeRecord>, Vec<LeaseStatus>, i64), LogError> {
+    let nodes = reader.nodes().await?;
+    let now = reader.database_now().await?.0;
+    let rows = reader.lease_rows().await?.into_iter();
+    Ok((
+        nodes,
+        rows.map(|row| LeaseStatus::new(row, now)).collect(),
+        now,
+    ))
+}
+
+/// A node's role, as far as the leases and the age of its heartbeat confirm it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum NodeRole {
+    /// It has not read the lease yet.
+    Starting,
+    /// It does not contend for the lease.
+    Ineligible,
+    /// It contends for the lease.
+    Follower,
+    /// It holds the lease.
+    Holder,
+    /// It held the lease when it last reported, and has lost it since.
+    FormerHolder,
+    /// It cannot reach the database.
+    Unreachable,
+    /// Its database refuses writes.
+    WrongRole,
+    /// It has stopped.
+    Stopped,
+    /// It has stopped reporting.
+    Gone,
+    /// Another version wrote its status in an unknown format.
+    Unknown,
+}
+
+impl NodeRole {
+    /// The role of a node that last reported `status`. Takes out of that status the leases that
+    /// the node no longer holds, because a crashed node cannot.
+    pub(crate) fn settle(status: Option<&mut Status>, gone: bool, leases: &[LeaseStatus]) -> Self {
+        let Some(status) = status else {
+            return if gone { Self::Gone } else { Self::Unknown };
+        };
+        let has_lost = |role: Role, lease: &str, holder: &String| {
+            let confirms =
+                |row: &LeaseStatus| row.name == lease && row.holder.as_ref() == Some(holder);
+            role == Role::Holder && !leases.iter().any(confirms)
+        };
+        for named in &mut status.named_leases {
+            if has_lost(named.role, &named.name, &named.holder) {
+                (named.role, named.authority_ms) = (Role::Follower, None);
+            }
+        }
+        let is_former = has_lost(status.role, SHARED_LEASE, &status.holder);
+        if is_former {
+            (status.role, status.authority_ms) = (Role::Follower, None);
+        }
+        match status.role {
+            Role::Stopped => Self::Stopped,
+            _ if gone => Self::Gone,
+            _ if is_former => Self::FormerHolder,
+            Role::Starting => Self::Starting,
+            Role::Ineligible => Self::Ineligible,
+            Role::Follower => Self::Follower,
+            Role::Holder => Self::Holder,
+            Role::Unreachable => Self::Unreachable,
+            Role::WrongRole => Self::WrongRole,
+        }
+    }
+}
+
+/// A plugin's live version, and the candidate that is to replace it.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct PluginVersions {
+    /// The version that ticks; `None` for a removed plugin or a plugin file.
+    pub live: Option<Version>,
+    /// The candidate, if there is one.
+    pub candidate: Option<Candidate>,
+}
+
+/// A module with its settings.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct Version {
+    /// Its revision; 0 for a built-in plugin that follows each node's configuration.
+    pub revision: u64,
+    /// Its settings, without what has been revoked since.
+    pub record: Record,
+}
+
+/// A version that is not live yet.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct Candidate {
+    /// Its revision.
+    pub revision: u64,
+    /// Its settings.
+    pub record: Record,
+    /// Its progress; null if it is no canary, but waits for a grant.
+    #[schema(required, inline)]
+    pub canary: Option<CanaryProgress>,
+    /// Why it does not advance, if the leader says.
+    #[schema(required)]
+    pub obstacle: Option<String>,
+    /// What it would change for the live version.
+    #[schema(inline)]
+    pub differences: Vec<Difference>,
+}
+
+/// The dry runs of a canary under the current leader.
+#[derive(Clone, Debug, Default, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct CanaryProgress {
+    /// Those that are done.
+    pub done: u32,
+    /// Those that it needs.
+    pub of: u32,
+    /// Those whose result differed from the live version's.
+    pub differing: u32,
+    /// How the last of those differed.
+    #[schema(required)]
+    pub last: Option<String>,
+}
+
+impl PluginVersions {
+    /// `builtin` has the local settings of a built-in plugin, and `reported` its leader's status.
+    pub fn of(
+        state: &State,
+        name: &str,
+        builtin: Option<&Record>,
+        reported: Option<&ClusterPlugin>,
+    ) -> Self {
+        let Versions {
+            live, candidate, ..
+        } = Versions::of(state, name, builtin);
+        let status = reported.map(|plugin| &plugin.status);
+        Self {
+            candidate: candidate.map(|candidate| Candidate::new(candidate, live.as_ref(), status)),
+            live: live.map(|Revision { number, record }| Version {
+                revision: number,
+                record,
+            }),
+        }
+    }
+}
+
+impl Candidate {
+    fn new(revision: Revision, live: Option<&Revision>, status: Option<&PluginStatus>) -> Self {
+        let Revision { number, record } = revision;
+        let mut progress = CanaryProgress {
+            of: record.canary,
+            ..CanaryProgress::default()
+        };
+        let wanted = status.and_then(|status| status.wanted.as_ref());
+        let obstacle = match wanted
+            .filter(|it| it.number == number)
+            .map(|it| it.state.clone())
+        {
+            Some(WantedState::Canary {
+                done,
+                differing,
+                last,
+                ..
+            }) => {
+                (progress.done, progress.differing, progress.last) = (done, differing, last);
+                let error = status.and_then(|status| status.error.clone());
+                error.filter(|error| crate::rollout::is_canary_error(error))
+            }
+            Some(WantedState::NeedsApproval { command, .. }) => {
+                Some(format!("it needs approval: {command}"))
+            }
+            Some(WantedState::Refused { reason } | WantedState::Retrying { reason, .. }) => {
+                Some(reason)
+            }
+            _ => None,
+        };
+        Self {
+            revision: number,
+            canary: (record.canary > 0).then_some(progress),
+            obstacle,
+            differences: differences(live.map(|live| &live.record), &record.promoted()),
+            record,
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Drafts a change of settings, and has the modules of the live version and the candidate validate it.
+
+use aedile_runtime::control::{Action, ModuleRef, Record};
+
+use crate::report::{Refusal, VersionRole};
+use crate::{Cluster, Editor, Error, ErrorKind, Outcome, Report, Settings, deploy, standby};
+
+impl Cluster {
+    pub(crate) async fn draft_settings(
+        &self,
+        editor: &Editor<'_>,
+        settings: &Settings,
+    ) -> Result<Report, Error> {
+        let mut report = editor.draft(Action::Set, |record| settings.apply(editor.name, record))?;
+        if *settings == Settings::default() {
+            let text = "nothing to set: give a schedule, limit, fencing, lease or configuration";
+            return Err(Error::Invalid(text.to_owned()));
+        }
+        let before = report.previous.clone().flatten();
+        let latest = self
+            .validate(editor, settings, before.as_ref(), &mut report.record)
+            .await;
+        let latest_outcome = Outcome::of_draft(before.as_ref(), &report.record);
+        if latest_outcome == Outcome::Valid {
+            report.outcome = Outcome::Valid;
+        }
+        let Some(mut live) = report.live_draft.take() else {
+            return Ok(report.with_review(latest?));
+        };
+        let live_before = editor.versions().live.map(|live| live.record);
+        let verdict = self
+            .validate(editor, settings, live_before.as_ref(), &mut live)
+            .await;
+        match (verdict, latest) {
+            (Err(error), _) | (_, Err(error)) if !is_refusal(&error) => Err(error),
+            (Ok(review), Ok(_)) => {
+                report.live_draft = Some(live);
+                Ok(report.with_review(review))
+            }
+            (Err(error), Ok(review)) => {
+                report.outcome = latest_outcome;
+                Ok(report
+                    .with_refusal(VersionRole::Live, &error)
+                    .with_review(review))
+            }
+            // The candidate's promotion would undo the change.
+            (Ok(review), Err(error)) => {
+                report.record = live;
+                Ok(report
+                    .with_refusal(VersionRole::Candidate, &error)
+                    .with_review(review))
+            }
+            (Err(live), Err(candidate)) => {
+                let (live, candidate) = (crate::describe(&live), crate::describe(&candidate));
+                Err(Error::refused("the change")(format!(
+                    "neither version accepts it. Live version: {live}. Candidate: {candidate}"
+                )))
+            }
+        }
+    }
+
+    /// Asks a version's module about its new settings, if they concern it.
+    async fn validate(
+        &self,
+        editor: &Editor<'_>,
+        settings: &Settings,
+        before: Option<&Record>,
+        record: &mut Record,
+    ) -> Result<standby::Review, Error> {
+        let names_lease =
+            settings.lease.is_some() && record.lease.is_some() && self.storage.is_some();
+        let has_new_limits = before.is_some_and(|before| before.limits != record.limits);
+        let module = match &record.module {
+            _ if !(settings.config.is_some() || has_new_limits || names_lease) => None,
+            ModuleRef::Embedded => self.builtin_module(editor.name).map(Vec::from),
+            ModuleRef::Stored(stored) => Some(self.fetch(stored).await?),
+        };
+        if let Some(module) = module {
+            deploy::revalidate(self, module, record).await?;
+        }
+        if settings.config.is_none() {
+            return Ok(standby::Review::default());
+        }
+        standby::configure(self, editor, record).await
+    }
+}
+
+/// Whether a version has rejected its settings, as opposed to not having been asked.
+fn is_refusal(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::Plugin | ErrorKind::Invalid)
+        && !matches!(error, Error::NoStorage)
+}
+
+impl Report {
+    fn with_review(mut self, review: standby::Review) -> Self {
+        self.notes.extend(review.notes);
+        self.destructive.extend(review.destructive);
+        self
+    }
+
+    fn with_refusal(mut self, version: VersionRole, error: &Error) -> Self {
+        let reason = crate::describe(error);
+        self.notes.push(match version {
+            VersionRole::Live => format!(
+                "only the candidate changes; the live version keeps its settings until the canary \
+                 is promoted, because {reason}"
+            ),
+            VersionRole::Candidate => {
+                format!("only the live version changes, because for the candidate {reason}")
+            }
+        });
+        self.refused_by = Some(Refusal { version, reason });
+        self
+    }
+}

@@ -1,0 +1,34 @@
+//! The grants that a stored module requests. They are stored with each of its revisions, so that the
+//! log alone shows whether one can run. Releases up to 0.1.2 neither write nor read them.
+
+use aedile_engine::Grant;
+use aedile_state::State;
+use serde::Deserialize;
+
+use super::read::numbers;
+use super::{Record, missing_grants, revision, revision_key};
+
+fn stored(state: &State, name: &str, number: u64) -> Option<Vec<Grant>> {
+    #[derive(Deserialize)]
+    struct Stored {
+        requests: Vec<String>,
+    }
+    let stored: Stored = serde_json::from_slice(state.kv_get(&revision_key(name, number))?).ok()?;
+    let names = stored.requests.iter();
+    Some(names.filter_map(|name| name.parse().ok()).collect())
+}
+
+/// Whether revision `number` has the grants that its module is known to request.
+pub(super) fn is_approved(state: &State, name: &str, number: u64, record: &Record) -> bool {
+    stored(state, name, number).is_none_or(|wanted| missing_grants(&wanted, record).is_empty())
+}
+
+/// The grants that the module of `record` requests, if any of the plugin's revisions says.
+pub fn requested_grants(state: &State, name: &str, record: &Record) -> Option<Vec<Grant>> {
+    let digest = record.module.digest()?;
+    numbers(state, name).find_map(|number| {
+        let found = revision(state, name, number)?.ok()?;
+        let has_module = found.record.module.digest() == Some(digest);
+        has_module.then(|| stored(state, name, number))?
+    })
+}

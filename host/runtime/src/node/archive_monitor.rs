@@ -1,0 +1,151 @@
+//! Finds out how current the archive is whenever this node has not just brought it up to date.
+//!
+//! It takes the word of a node that has. Without one, it reads the archive itself.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use aedile_clock::BootInstant;
+use aedile_log::LogError;
+
+use super::archive_health::{self, Writer};
+use super::context::NodeContext;
+use super::status::StatusBuilder;
+use crate::archive::ArchiveError;
+use crate::archive::chain::Chain;
+use crate::archive::coverage::Coverage;
+use crate::archive::head::Head;
+use crate::backend::{Catalog as _, Tailed};
+use crate::model::heartbeat::{ArchiveHealth, Heartbeat};
+use crate::model::status::is_gone;
+use crate::model::{elapsed, lock};
+
+/// Gives a starting cluster the time for its first backup.
+const FIRST_POLL: Duration = Duration::from_secs(15);
+const POLL: Duration = Duration::from_secs(60);
+/// How long a writer's success is relied on.
+pub(super) const RECENT: Duration = Duration::from_secs(120);
+/// How often an unchanged archive is replayed, because it can become unreadable.
+const REPLAY_INTERVAL: Duration = Duration::from_secs(3600);
+const TIMEOUT: Duration = Duration::from_secs(600);
+
+#[derive(Debug)]
+struct Replayed {
+    head: Head,
+    at: BootInstant,
+    /// The database's last row then.
+    index: u64,
+    coverage: Option<Coverage>,
+}
+
+#[derive(Debug)]
+struct Monitor<'a> {
+    context: &'a NodeContext,
+    replayed: Option<Replayed>,
+    /// The last report, which was a writer's or this monitor's.
+    last: ArchiveHealth,
+}
+
+/// Keeps the node's observation of the archive current for as long as it is polled.
+pub(crate) async fn follow(context: &NodeContext) -> Infallible {
+    let clock = &context.deps.clock;
+    let mut monitor = Monitor {
+        context,
+        replayed: None,
+        last: ArchiveHealth::default(),
+    };
+    clock.sleep(FIRST_POLL).await;
+    loop {
+        // Without the database, the last observation stands and grows older.
+        if let Ok(Ok(observed)) = clock.timeout(TIMEOUT, Box::pin(monitor.observe())).await {
+            *lock(&context.observed_archive) = observed;
+        }
+        clock.sleep(POLL).await;
+    }
+}
+
+impl Monitor<'_> {
+    /// `None` if there is nothing to observe, or this node's own backups are current.
+    async fn observe(&mut self) -> Result<Option<ArchiveHealth>, LogError> {
+        let context = self.context;
+        let log = &context.deps.log;
+        let is_off = Writer::of(context, &StatusBuilder::new(context).build()) == Writer::Off;
+        if is_off || log.view().state.counts().nodes == 0 {
+            return Ok(None);
+        }
+        if let Some(written) = archive_health::recently_written(context) {
+            (self.replayed, self.last) = (None, written);
+            return Ok(None);
+        }
+        let now = log.database_now().await?.0;
+        let peers = log.records().nodes().await?;
+        let running = peers.iter().filter(|peer| !is_gone(peer, now));
+        let mut reports = running.filter_map(|peer| Heartbeat::of(peer).archive);
+        let is_recent = |report: &ArchiveHealth| {
+            let is_written = !report.observed && report.problem.is_none();
+            is_written && (report.current_at).is_some_and(|at| elapsed(at, now) < RECENT)
+        };
+        self.last = match reports.find(is_recent) {
+            Some(written) => {
+                self.replayed = None;
+                written
+            }
+            None => match self.inspect(now).await {
+                Ok(found) => found,
+                Err(ArchiveError::Log(error)) => return Err(error),
+                Err(error) => ArchiveHealth {
+                    problem: Some(format!("the backups cannot be read: {error}")),
+                    ..self.last.clone()
+                },
+            },
+        };
+        self.last.observed = true;
+        let absent_since = self.last.absent_since.unwrap_or(now);
+        self.last.absent_since = self.last.current_at.is_none().then_some(absent_since);
+        Ok(Some(self.last.clone()))
+    }
+
+    async fn inspect(&mut self, now: i64) -> Result<ArchiveHealth, ArchiveError> {
+        let deps = &self.context.deps;
+        let catalog = Tailed(deps.log.clone(), deps.options.catch_up);
+        let view = catalog.current().await?;
+        let mut known = self.replayed.take().filter(|it| {
+            // A database that was only outdated forks with its next row.
+            let may_have_forked = it.head.is_outdated(&view.state) && it.index != view.index;
+            deps.clock.boot().since(it.at) < REPLAY_INTERVAL && !may_have_forked
+        });
+        if let Some(replayed) = &mut known
+            && !replayed.head.is_unchanged(&deps.store).await?
+        {
+            known = None;
+        }
+        let replayed = match known {
+            Some(replayed) => replayed,
+            None => {
+                let head = Head::diagnose(&deps.store, &catalog).await?;
+                Replayed {
+                    coverage: Coverage::of(&head, self.last.current_at),
+                    head,
+                    at: deps.clock.boot(),
+                    index: view.index,
+                }
+            }
+        };
+        let Replayed { head, coverage, .. } = self.replayed.insert(replayed);
+        if let Some(command) = head.fork_record(&view.state) {
+            // The next poll tries again.
+            let _ = deps.log.propose(vec![command]).await;
+        }
+        if let Some(coverage) = coverage {
+            *coverage = coverage.advance(&catalog, &view, now).await?;
+        }
+        let refusal = head.refusal(&view.state);
+        Ok(ArchiveHealth {
+            current_at: coverage.map(|it| it.time),
+            bytes: head.chains.iter().map(Chain::bytes).sum(),
+            diverged: refusal.is_some(),
+            problem: refusal,
+            ..self.last.clone()
+        })
+    }
+}

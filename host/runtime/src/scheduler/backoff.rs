@@ -1,0 +1,92 @@
+//! Ends a backoff early once an operator has repaired the plugin's stored state.
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::sync::Arc;
+use std::time::Duration;
+
+use aedile_clock::BootInstant;
+
+use super::status::TickStatus;
+use super::{TermContext, TickResult};
+use crate::backend::Backend as _;
+use crate::control::state_version;
+use crate::guard::keys::PLUGINS;
+use crate::model::trigger::RunTrigger;
+
+/// How often the stored state is compared. Views change too often to do it for each.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The delay after a failed scheduled tick. It carries over to this node's next term.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Backoff {
+    pub(super) until: BootInstant,
+    /// A hash of the stored state as the plugin left it, if the failure may need an operator.
+    pub(super) stored_state: Option<u64>,
+}
+
+/// Follows one plugin's backoff.
+#[derive(Debug)]
+pub(super) struct BackoffWatch {
+    term: Arc<TermContext>,
+    plugin: String,
+    next_check: BootInstant,
+}
+
+impl BackoffWatch {
+    pub(super) fn new(term: Arc<TermContext>, plugin: String) -> Self {
+        Self {
+            term,
+            plugin,
+            next_check: BootInstant::default(),
+        }
+    }
+
+    /// The end of the backoff, if there is one.
+    pub(super) fn end(&mut self) -> Option<BootInstant> {
+        if self.next_check <= self.term.clock.boot() {
+            self.check();
+        }
+        Some(self.term.health.backoff(&self.plugin)?.until)
+    }
+
+    /// When [`Self::end`] may next give an earlier answer.
+    pub(super) fn next_check(&self) -> Option<BootInstant> {
+        let backoff = self.term.health.backoff(&self.plugin)?;
+        backoff.stored_state.map(|_| self.next_check)
+    }
+
+    /// Ends the backoff if the stored state has changed.
+    pub(super) fn check(&mut self) {
+        self.next_check = self.term.clock.boot() + CHECK_INTERVAL;
+        let backoff = self.term.health.backoff(&self.plugin);
+        if let Some(before) = backoff.and_then(|backoff| backoff.stored_state)
+            && before != self.stored_state()
+        {
+            self.term.health.end_backoff(&self.plugin);
+        }
+    }
+
+    /// Notes the state that a tick has left, because the plugin's own writes are no repair. Returns
+    /// the end of the backoff.
+    pub(super) fn ticked(&self, ticked: &TickResult) -> Option<BootInstant> {
+        let health = &self.term.health;
+        let backoff = health.backoff(&self.plugin)?;
+        let needs_operator =
+            ticked.trigger == Some(RunTrigger::Schedule) && ticked.status() == TickStatus::Failed;
+        if needs_operator || backoff.stored_state.is_some() {
+            let stored_state = Some(self.stored_state());
+            health.change_backoff(&self.plugin, |backoff| backoff.stored_state = stored_state);
+        }
+        Some(backoff.until)
+    }
+
+    fn stored_state(&self) -> u64 {
+        let state = &self.term.guards.backend.latest().state;
+        let mut hasher = DefaultHasher::new();
+        state_version::read(state, &self.plugin).hash(&mut hasher);
+        for entry in state.kv_scan(&format!("{PLUGINS}{}/", self.plugin), None) {
+            entry.hash(&mut hasher);
+        }
+        hasher.finish()
+    }
+}

@@ -1,0 +1,132 @@
+//! The live ticks of a single pass: the requested runs, then every plugin until it is idle.
+
+use std::collections::BTreeMap;
+
+use aedile_engine::Control;
+
+use super::TickResult;
+use super::drain::{MAX_UNSEEN_TICKS, Ticker, drain};
+use super::policy::Queue;
+use super::request_sweep::Sweep;
+use super::runner::{Leader, Runner};
+use crate::backend::BackendError;
+use crate::control::requested::queue::runnable_runs;
+use crate::model::trigger::{Items, RunTrigger};
+use crate::source::{LoadedPlugin, PluginSet};
+
+/// One pass over a set of plugins.
+pub(crate) struct Pass<'a, C> {
+    leader: Leader,
+    set: &'a PluginSet,
+    control: C,
+    runners: BTreeMap<String, Runner>,
+    /// What each plugin has reported, apart from its requested runs.
+    items: BTreeMap<String, Items>,
+    pub(crate) ticks: u64,
+    /// The plugins whose runs failed or remain, with the reason.
+    pub(crate) failures: Vec<(String, String)>,
+}
+
+impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
+    pub(crate) fn new(leader: Leader, set: &'a PluginSet, control: C) -> Self {
+        Self {
+            leader,
+            set,
+            control,
+            runners: BTreeMap::new(),
+            items: BTreeMap::new(),
+            ticks: 0,
+            failures: Vec::new(),
+        }
+    }
+
+    /// Serves each plugin's queue until it is empty, or until its next run must wait for a retry.
+    pub(crate) async fn serve_requests(&mut self) -> Result<(), BackendError> {
+        let guards = self.leader.capabilities.guards.clone();
+        for (name, loaded) in &self.set.plugins {
+            let waiting = || runnable_runs(&guards.backend.log.view().state, name);
+            if !loaded.settings.enabled || waiting() == 0 {
+                continue;
+            }
+            if !loaded.canary_only && !matches!(guards.is_store_refused().await, Ok(true)) {
+                let served = self.serve_queue(loaded).await;
+                self.runner(name).interrupt().await;
+                served?;
+            }
+            if let left @ 1.. = waiting() {
+                let reason = format!("requested runs left for the next pass: {left}");
+                self.failures.push((name.clone(), reason));
+            }
+        }
+        Sweep::new(&self.leader.queue_owner()).round(self.set).await;
+        Ok(())
+    }
+
+    async fn serve_queue(&mut self, loaded: &LoadedPlugin) -> Result<(), BackendError> {
+        let (name, set) = (loaded.name(), self.set);
+        let last_tick = self.ticks + MAX_UNSEEN_TICKS;
+        while self.ticks < last_tick {
+            self.leader.capabilities.guards.authority()?;
+            let runner = self.runner(name);
+            if let Queue::Empty | Queue::Delayed(_) = runner.queue(loaded, set).await {
+                break;
+            }
+            if runner.claim(loaded, set).await.is_some() {
+                let ticked = self.run_tick(loaded, RunTrigger::Request).await;
+                if ticked.end.lost {
+                    return Err(BackendError::LeaseLost);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Ticks every plugin until nothing is left to do.
+    pub(crate) async fn drain(&mut self) -> Result<(), BackendError> {
+        let guards = self.leader.capabilities.guards.clone();
+        let drained = drain(&guards, self.set, self).await;
+        for runner in self.runners.values_mut() {
+            runner.interrupt().await;
+        }
+        for plugin in drained? {
+            let name = plugin.loaded.name();
+            let items = self.items.get(name).copied().unwrap_or_default();
+            if let Some(failed) = items.describe_failed() {
+                tracing::warn!(plugin = name, "{failed}");
+            }
+            (self.failures).extend(plugin.failure.map(|reason| (name.to_owned(), reason)));
+        }
+        Ok(())
+    }
+
+    async fn run_tick(&mut self, loaded: &LoadedPlugin, trigger: RunTrigger) -> TickResult {
+        let control = (self.control)();
+        let runner = self.runner(loaded.name());
+        let ticked = runner.tick(loaded, trigger, control, |_| {}).await;
+        let ended = runner.settle(loaded, &ticked).await;
+        self.ticks += 1;
+        let reason = match ticked.end.failure {
+            Some(_) if trigger == RunTrigger::Request => Some(ticked.end.text.clone()),
+            _ => ended.into_iter().find_map(|request| request.reason),
+        };
+        if let Some(reason) = reason {
+            let failure = format!("run {}: {reason}", ticked.requests.join(", "));
+            self.failures.push((loaded.name().to_owned(), failure));
+        }
+        ticked
+    }
+
+    fn runner(&mut self, plugin: &str) -> &mut Runner {
+        let runner = self.runners.entry(plugin.to_owned());
+        runner.or_insert_with(|| Runner::new(&self.leader, plugin))
+    }
+}
+
+impl<C: Fn() -> Control + Send> Ticker for Pass<'_, C> {
+    async fn tick(&mut self, loaded: &LoadedPlugin) -> TickResult {
+        let ticked = self.run_tick(loaded, RunTrigger::Pass).await;
+        let items = self.items.entry(loaded.name().to_owned()).or_default();
+        items.add(ticked.items());
+        ticked
+    }
+}

@@ -1,0 +1,113 @@
+//! Writes automatic rollbacks and promotions in this node's name.
+
+use std::time::Duration;
+
+use aedile_clock::{Mutant, mutant};
+use tokio_util::sync::CancellationToken;
+
+use super::TermContext;
+use crate::control::rollback::{AUTOMATIC_AUTHOR, back_to, rollback_target};
+use crate::control::{self, Action, Record, Revision, WriteOutcome};
+use crate::source::LoadedPlugin;
+
+/// How long the search for a version that can run may take. The last one tried then counts as such.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(45);
+
+/// Writes the revisions of one plugin.
+pub(super) struct RevisionWriter<'a> {
+    pub(super) term: &'a TermContext,
+    pub(super) running: &'a LoadedPlugin,
+    /// Cancelled when the plugin's task is to end.
+    pub(super) stop: &'a CancellationToken,
+}
+
+impl RevisionWriter<'_> {
+    /// Revision `number`, unless a newer one has superseded it.
+    fn newest(&self, number: u64) -> Option<Revision> {
+        let state = &self.term.guards.backend.log.view().state;
+        let newest = control::latest(state, self.running.name())?.ok()?;
+        (newest.number == number).then_some(newest)
+    }
+
+    /// Replaces a failing revision with an earlier one that can run.
+    pub(super) async fn roll_back(&self, number: u64, why: &str) {
+        let Some(bad) = self.newest(number) else {
+            return;
+        };
+        let search = Box::pin(self.runnable_target(&bad));
+        let target = tokio::select! {
+            biased;
+            target = search => target,
+            () = self.stop.cancelled() => return,
+            () = self.term.guards.backend.authority.ended() => return,
+        };
+        match target {
+            Some(record) => self.write(number, record, Action::Rollback, why).await,
+            None => tracing::error!(
+                plugin = self.running.name(),
+                revision = number,
+                error = why,
+                "new revision is failing and cannot be rolled back: no earlier revision is safe \
+                 to restore; deploy a fix or disable the plugin"
+            ),
+        }
+    }
+
+    async fn runnable_target(&self, bad: &Revision) -> Option<Record> {
+        let (term, name) = (self.term, self.running.name());
+        let state = term.guards.backend.log.view().state.clone();
+        let builtin = term.builtins.get(name).map(Vec::as_slice);
+        let deadline = term.clock.boot() + SEARCH_TIMEOUT;
+        let mut unrunnable = Vec::new();
+        loop {
+            let target = rollback_target(&state, name, bad, builtin, &unrunnable)?;
+            // The built-in module is always loaded.
+            let (Some(number), Some(loader)) = (target.of, &term.loader) else {
+                return Some(target);
+            };
+            let local = control::uses_local_settings(&state, name, number);
+            let trial = loader.can_run(self.running, &target, local);
+            let left = deadline.since(term.clock.boot());
+            if term.clock.timeout(left, trial).await.unwrap_or(true)
+                || mutant(Mutant::RollsBackBlindly)
+            {
+                return Some(target);
+            }
+            tracing::warn!(
+                plugin = name,
+                revision = number,
+                "not rolling back to a revision that cannot run"
+            );
+            // Withdrawing a canary must not start a version that is not running.
+            if self.running.canary_only {
+                return None;
+            }
+            unrunnable.push(number);
+        }
+    }
+
+    /// Promotes a canary.
+    pub(super) async fn promote(&self, number: u64, why: &str) {
+        if let Some(canary) = self.newest(number) {
+            self.write(number, back_to(&canary), Action::Promote, why)
+                .await;
+        }
+    }
+
+    async fn write(&self, number: u64, record: Record, action: Action, why: &str) {
+        let who = format!("{AUTOMATIC_AUTHOR}{}", self.term.identity.node);
+        let record = record.by(action, &who, why);
+        let plugin = self.running.name();
+        let of = record.of;
+        match control::write(&self.term.guards.backend.log, plugin, number, record).await {
+            Ok(WriteOutcome::Written { number: next }) => {
+                tracing::warn!(plugin, revision = number, %action, of, next, why, "wrote an automatic revision");
+            }
+            Ok(WriteOutcome::Lost { .. } | WriteOutcome::Unchanged { .. }) => {}
+            Err(error) => {
+                let error = crate::model::error::chain(&error);
+                tracing::warn!(plugin, revision = number, %action, %error, "failed to write an automatic revision");
+            }
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Promotes or rolls back a new revision, by its canary ticks and its first live ticks.
+
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
+
+use super::canary::{self, Step};
+use super::policy::CanaryStatus;
+use super::probation::{self, Verdict};
+use super::revisions::RevisionWriter;
+use super::runs::RunRecorder;
+use super::status::TickStatus;
+use super::{TermContext, TickResult};
+use crate::backend::Backend as _;
+use crate::control::health::has_passed_probation;
+use crate::model::trigger::RunTrigger;
+use crate::source::LoadedPlugin;
+
+/// Longest backoff of a revision that further failures would roll back.
+const PROBATION_BACKOFF: Duration = Duration::from_secs(2);
+
+/// Runs a canary tick with the input of the live tick that it mirrors, then promotes or rolls back the canary if that decides it.
+pub(super) async fn canary_tick(
+    term: &TermContext,
+    history: &RunRecorder,
+    loaded: &LoadedPlugin,
+    input: Option<String>,
+    stop: &CancellationToken,
+) -> CanaryStatus {
+    let Some(canary) = &loaded.canary else {
+        return CanaryStatus::Ended;
+    };
+    let halt = CancellationToken::new();
+    let step = canary::step(
+        &term.capabilities,
+        loaded,
+        (canary, input),
+        &term.identity,
+        || term.control(stop, &halt),
+        &term.health,
+    )
+    .await;
+    let status = match step {
+        Step::Inconclusive { after, .. } => CanaryStatus::Retry(after),
+        Step::Failed(_) => CanaryStatus::Failed,
+        Step::Continue { .. } | Step::Passed { .. } | Step::Interrupted => CanaryStatus::Ended,
+    };
+    let writer = RevisionWriter {
+        term,
+        running: loaded,
+        stop,
+    };
+    match step {
+        Step::Interrupted => {}
+        Step::Inconclusive { news, .. } | Step::Continue { difference: news } => {
+            if let Some(news) = news {
+                history.canary(canary, "canary", news).await;
+            }
+        }
+        Step::Passed { summary, .. } => {
+            history.canary(canary, "promoted", summary.clone()).await;
+            writer.promote(canary.revision, &summary).await;
+        }
+        Step::Failed(error) => {
+            history.canary(canary, "canary-failed", error.clone()).await;
+            let why = format!("canary failed: {error}");
+            writer.roll_back(canary.revision, &why).await;
+        }
+    }
+    status
+}
+
+/// Marks a new revision as healthy or rolls it back, based on its first live ticks. While that is
+/// undecided, a failed scheduled tick is retried sooner.
+pub(super) async fn judge(
+    term: &TermContext,
+    loaded: &LoadedPlugin,
+    ticked: &TickResult,
+    stop: &CancellationToken,
+) {
+    let Some(revision) = loaded.revision else {
+        return;
+    };
+    let name = loaded.name();
+    let is_on_probation =
+        || !has_passed_probation(&term.guards.backend.latest().state, name, revision);
+    match term.health.judge(loaded, ticked, term.roll_back_after) {
+        verdict @ (Verdict::Idle | Verdict::Healthy) => {
+            probation::mark_healthy(&term.guards, loaded, verdict).await;
+        }
+        Verdict::Failed(error) if is_on_probation() => {
+            let writer = RevisionWriter {
+                term,
+                running: loaded,
+                stop,
+            };
+            writer.roll_back(revision, &error).await;
+        }
+        Verdict::Undecided
+            if ticked.trigger == Some(RunTrigger::Schedule)
+                && ticked.status() == TickStatus::Failed
+                && is_on_probation() =>
+        {
+            (term.health).shorten_backoff(name, PROBATION_BACKOFF, term.roll_back_after);
+        }
+        Verdict::Failed(_) | Verdict::Undecided => {}
+    }
+}
