@@ -6,7 +6,7 @@
 export * from './index.js';
 export { getJson, setJson } from './json.js';
 export * as kv from './kv.js';
-export { newRecords } from './records.js';
+export { newRecords, newRecordsWith } from './records.js';
 
 export * as backup from 'aedile:maintenance/backup@0.1.0';
 export * as bucket from 'aedile:maintenance/bucket@0.1.0';

@@ -26,11 +26,16 @@ export function getJson(name) {
  * @param {unknown} value
  */
 export function setJson(name, value) {
-  const text = JSON.stringify(value, exactNumber);
-  if (text === undefined) throw new TypeError(`${typeof value} cannot be stored as JSON`);
-  const answers = putKv([{ key: ownKey(name), value: new TextEncoder().encode(text) }]);
+  const answers = putKv([{ key: ownKey(name), value: new TextEncoder().encode(toJson(value)) }]);
   accepted(answers);
   if (answers[0].tag === 'unknown') throw new Retry(`it is unknown whether ${ownKey(name)} was written`);
+}
+
+/** The text that a value is stored as. @param {unknown} value */
+export function toJson(value) {
+  const text = JSON.stringify(value, exactNumber);
+  if (text === undefined) throw new TypeError(`${typeof value} cannot be stored as JSON`);
+  return text;
 }
 
 /** @param {string} _key @param {unknown} value */

@@ -6,15 +6,21 @@ import { read } from 'aedile:maintenance/records@0.1.0';
 import { describe } from 'aedile:maintenance/streams@0.1.0';
 
 import { PAGE, Reject, ownKey } from './index.js';
-import { getJson, setJson } from './json.js';
+import { getJson, setJson, toJson } from './json.js';
 import { checkpoints } from './tick.js';
 
-/** The next offset in each partition of a stream. */
+/** The next offset in each partition of a stream, and the author's value. */
 export class Checkpoint {
   /** @type {Map<bigint, bigint>} */
   offsets = new Map();
   moved = false;
   left = PAGE;
+  /** @type {any} */
+  value;
+  /** @type {string | undefined} The value's JSON when the tick began, if there is a value. */
+  #original;
+  /** Whether a record has been returned, but does not count as handled yet. */
+  #inRecord = false;
 
   /** @param {string} stream @param {bigint[]} partitions */
   constructor(stream, partitions) {
@@ -22,18 +28,32 @@ export class Checkpoint {
     this.partitions = partitions;
     this.unfinished = new Set(partitions);
     this.name = `checkpoints${stream}`;
-    const stored = getJson(this.name);
+    let stored = getJson(this.name);
     if (stored === undefined) return;
+    if (stored?.value !== undefined) {
+      this.carry(stored.value);
+      stored = stored.offsets;
+    }
     const isOffset = (/** @type {number} */ value) => Number.isSafeInteger(value) && value >= 0;
     if (stored?.constructor !== Object || !Object.values(stored).every(isOffset)) {
       throw new Reject(`the key ${ownKey(this.name)} must map stream ids to offsets`);
     }
-    for (const id of partitions) {
+    // A name that is missing now may come back with the same streams.
+    for (const id of partitions.length > 0 ? partitions : Object.keys(stored).map(BigInt)) {
       if (`${id}` in stored) this.offsets.set(id, BigInt(stored[`${id}`]));
     }
   }
 
+  /** Starts with this value, unless there already is one. @param {unknown} value */
+  carry(value) {
+    if (this.#original !== undefined) return;
+    // Decoding it gives the first tick the same types as later ones.
+    this.#original = toJson(value);
+    this.value = JSON.parse(this.#original);
+  }
+
   *records() {
+    if (this.partitions.length === 0) return;
     // The first partition varies, so that a busy one cannot starve the others.
     const first = Number(BigInt.asUintN(64, seed()) % BigInt(this.partitions.length));
     for (const id of [...this.partitions.slice(first), ...this.partitions.slice(0, first)]) {
@@ -44,9 +64,11 @@ export class Checkpoint {
         log('warn', `offsets ${offset} to ${page.startOffset - 1n} of ${this.stream} were trimmed before they were read`);
       }
       for (const record of page.items) {
-        if (shouldStop()) return;
+        if (this.left <= 0 || shouldStop()) return;
         const next = record.offset + 1n;
+        this.#inRecord = true;
         yield record;
+        this.#inRecord = false;
         this.#advance(id, next);
         this.left -= 1;
       }
@@ -61,9 +83,24 @@ export class Checkpoint {
     this.moved = true;
   }
 
-  save() {
-    setJson(this.name, Object.fromEntries(this.offsets));
+  needsSaving() {
+    if (this.#original === undefined || toJson(this.value) === this.#original) return this.moved;
+    // Whether the value includes that record is unknown, so saving could count it twice or never.
+    if (this.#inRecord) throw new Reject(`the loop over ${this.stream} was left early and its value has changed; call stop() and let the loop end`);
+    return true;
   }
+
+  save() {
+    const offsets = Object.fromEntries(this.offsets);
+    setJson(this.name, this.#original === undefined ? offsets : { offsets, value: this.value });
+  }
+}
+
+/** @param {{name: string, partitions: Iterable<bigint>}} stream */
+function open({ name, partitions }) {
+  const checkpoint = checkpoints.get(name) ?? new Checkpoint(name, [...partitions]);
+  checkpoints.set(name, checkpoint);
+  return checkpoint;
 }
 
 /**
@@ -78,8 +115,30 @@ export class Checkpoint {
  */
 export function* newRecords(name) {
   const stream = describe(name);
-  if (!stream) return;
-  const checkpoint = checkpoints.get(stream.name) ?? new Checkpoint(stream.name, [...stream.partitions]);
-  checkpoints.set(stream.name, checkpoint);
-  yield* checkpoint.records();
+  if (stream) yield* open(stream).records();
+}
+
+/**
+ * Like `newRecords`, with a JSON `value` that is saved in the same write as the checkpoint, and so
+ * reflects each record exactly once. It starts as `initial`, and outlives the stream.
+ *
+ * `stop()` ends the loop after the current record. A tick that changes the value and leaves the
+ * loop in another way, such as `break`, is rejected.
+ * @template T
+ * @param {string} name
+ * @param {T} initial
+ * @returns {ReturnType<Checkpoint['records']> & {value: T, stop(): void}}
+ */
+export function newRecordsWith(name, initial) {
+  const checkpoint = open(describe(name) ?? { name: name.replace(/^\/?/, '/'), partitions: [] });
+  checkpoint.carry(initial);
+  const stop = () => {
+    checkpoint.left = 0;
+  };
+  return Object.defineProperty(Object.assign(checkpoint.records(), { value: initial, stop }), 'value', {
+    get: () => checkpoint.value,
+    set(value) {
+      checkpoint.value = value;
+    },
+  });
 }

@@ -17,13 +17,13 @@ export function inTick(body) {
 }
 
 /**
- * Stores the checkpoints that have moved, and asks for another tick if records remain.
+ * Stores the checkpoints that have changed, and asks for another tick if records remain.
  * @template {{more: boolean}} R
  * @param {R} report
  * @returns {R}
  */
 export function saveCheckpoints(report) {
-  const moved = [...checkpoints.values()].filter((checkpoint) => checkpoint.moved);
-  for (const checkpoint of moved) checkpoint.save();
-  return moved.some(({ unfinished }) => unfinished.size > 0) ? { ...report, more: true } : report;
+  const changed = [...checkpoints.values()].filter((checkpoint) => checkpoint.needsSaving());
+  for (const checkpoint of changed) checkpoint.save();
+  return changed.some(({ moved, unfinished }) => moved && unfinished.size > 0) ? { ...report, more: true } : report;
 }

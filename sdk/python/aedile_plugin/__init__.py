@@ -31,7 +31,7 @@ from wit_world.imports import job as job, logging as logging, types as types
 
 from . import _runtime  # First, because it provides `ssl`.
 from . import _checkpoints, _host, _http
-from ._checkpoints import new_records
+from ._checkpoints import NewRecordsWith, new_records, new_records_with
 from ._keys import get_json, set_json
 
 if TYPE_CHECKING:
@@ -57,6 +57,7 @@ __all__ = [
     "IDLE",
     "Bool",
     "Err",
+    "NewRecordsWith",
     "Number",
     "PAGE",
     "Plugin",
@@ -69,6 +70,7 @@ __all__ = [
     "fields",
     "get_json",
     "new_records",
+    "new_records_with",
     "own_key",
     "set_json",
 ]

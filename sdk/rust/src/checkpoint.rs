@@ -4,7 +4,10 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use serde_json::{Value, json};
+
 use crate::imports::Imports;
+use crate::json::own_key;
 use crate::{Failure, Host, Report, StreamId};
 
 /// The next offset of each partition.
@@ -24,6 +27,11 @@ thread_local! {
 pub(crate) struct Checkpoint {
     offsets: Offsets,
     moved: bool,
+    /// The author's value, which is kept even if this tick does not use it.
+    value: Option<Value>,
+    value_changed: bool,
+    /// Why `value` may not match `offsets`, so that neither can be saved.
+    pub(crate) obstacle: Option<Failure>,
     /// The number of partitions that have not been handled to their end.
     pub(crate) unfinished: usize,
 }
@@ -36,16 +44,49 @@ impl Checkpoint {
         partitions: &[StreamId],
     ) -> Result<Rc<RefCell<Self>>, Failure> {
         let key = format!("checkpoints{name}");
-        let mut offsets: Offsets = host.get_json(&key)?.unwrap_or_default();
-        offsets.retain(|id, _| partitions.contains(id));
-        let stored = Rc::new(RefCell::new(Self {
-            offsets,
-            ..Self::default()
-        }));
+        let mut stored = Self::load(host, &key)?;
+        // A name that is missing now may come back with the same streams.
+        if !partitions.is_empty() {
+            stored.offsets.retain(|id, _| partitions.contains(id));
+        }
+        let stored = Rc::new(RefCell::new(stored));
         let checkpoint = OPEN.with_borrow_mut(|open| open.entry(key).or_insert(stored).clone());
         checkpoint.borrow_mut().unfinished = partitions.len();
         SAVE.set(Some(save));
         Ok(checkpoint)
+    }
+
+    /// The stored form is the offsets, or `{"offsets": …, "value": …}`.
+    fn load(host: &impl Host, key: &str) -> Result<Self, Failure> {
+        let Some(mut stored) = host.get_json::<Value>(key)? else {
+            return Ok(Self::default());
+        };
+        let value = stored.get_mut("value").map(Value::take);
+        if value.is_some() {
+            stored = stored["offsets"].take();
+        }
+        let offsets = serde_json::from_value(stored).map_err(|error| {
+            let key = own_key(host, key);
+            Failure::Reject(format!("cannot decode the key `{key}`: {error}"))
+        })?;
+        Ok(Self {
+            offsets,
+            value,
+            ..Self::default()
+        })
+    }
+
+    pub(crate) fn check(&self) -> Result<(), Failure> {
+        self.obstacle.clone().map_or(Ok(()), Err)
+    }
+
+    pub(crate) fn value(&self) -> Option<&Value> {
+        self.value.as_ref()
+    }
+
+    pub(crate) fn set_value(&mut self, value: Value, original: &Value) {
+        self.value_changed |= value != *original;
+        self.value = Some(value);
     }
 
     pub(crate) fn offset(&self, id: StreamId) -> u64 {
@@ -60,14 +101,21 @@ impl Checkpoint {
     }
 }
 
-/// Stores the checkpoints that have moved, and asks for another tick if records remain.
+/// Stores the checkpoints that have changed, and asks for another tick if records remain.
 pub(crate) fn save(host: &mut impl Host, mut report: Report) -> Result<Report, Failure> {
-    for (key, checkpoint) in OPEN.take() {
+    let open = OPEN.take();
+    open.values().try_for_each(|it| it.borrow().check())?;
+    for (key, checkpoint) in open {
         let checkpoint = checkpoint.borrow();
-        if checkpoint.moved {
-            host.set_json(&key, &checkpoint.offsets)?;
-            report.more |= checkpoint.unfinished > 0;
+        if !checkpoint.moved && !checkpoint.value_changed {
+            continue;
         }
+        let offsets = &checkpoint.offsets;
+        match &checkpoint.value {
+            Some(value) => host.set_json(&key, &json!({"offsets": offsets, "value": value}))?,
+            None => host.set_json(&key, offsets)?,
+        }
+        report.more |= checkpoint.moved && checkpoint.unfinished > 0;
     }
     Ok(report)
 }

@@ -56,6 +56,7 @@ pub mod host;
 pub mod imports;
 mod json;
 mod new_records;
+mod new_records_with;
 mod plugin;
 mod record;
 mod streams;
@@ -65,6 +66,7 @@ pub mod value;
 pub use crate::error::Error;
 pub use crate::host::{Commands, Host, Job, Logging, Metrics, State, Storage};
 pub use crate::new_records::NewRecords;
+pub use crate::new_records_with::NewRecordsWith;
 pub use crate::plugin::Plugin;
 pub use crate::streams::Streams;
 

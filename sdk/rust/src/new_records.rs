@@ -27,10 +27,11 @@ const RECORDS_PER_TICK: usize = 2000;
 ///
 /// A record counts as handled once the next one is asked for. The checkpoint is the plugin's key
 /// `checkpoints/<name>`, and is saved only if the tick returns a report. If records remain, the SDK
-/// sets [`Report::more`](crate::Report::more).
+/// sets [`Report::more`](crate::Report::more). For a total or other state that must reflect each
+/// record exactly once, use [`NewRecordsWith`](crate::NewRecordsWith).
 #[derive(Debug, Default)]
 pub struct NewRecords {
-    checkpoint: Rc<RefCell<Checkpoint>>,
+    pub(crate) checkpoint: Rc<RefCell<Checkpoint>>,
     /// The partitions that this tick has not read yet.
     partitions: VecDeque<StreamId>,
     page: Option<Page>,
@@ -53,16 +54,24 @@ impl NewRecords {
             return Ok(Self::default());
         };
         let checkpoint = Checkpoint::open(host, &stream.name, &stream.partitions)?;
+        Ok(Self::over(host, checkpoint, stream.partitions))
+    }
+
+    pub(crate) fn over(
+        host: &impl Host,
+        checkpoint: Rc<RefCell<Checkpoint>>,
+        partitions: Vec<StreamId>,
+    ) -> Self {
         // Vary the first partition, so that a busy one cannot starve the others.
-        let first = host.seed() % stream.partitions.len() as u64;
-        let mut partitions = VecDeque::from(stream.partitions);
+        let first = host.seed() % partitions.len().max(1) as u64;
+        let mut partitions = VecDeque::from(partitions);
         partitions.rotate_left(first as usize);
-        Ok(Self {
+        Self {
             checkpoint,
             partitions,
             page: None,
             count: 0,
-        })
+        }
     }
 
     /// Marks the previous record as handled and returns the next. Returns `None` after at most
@@ -87,7 +96,7 @@ impl NewRecords {
     }
 
     /// Moves the checkpoint past the records returned so far, and drops an exhausted page.
-    fn mark_handled(&mut self) {
+    pub(crate) fn mark_handled(&mut self) {
         let Some(page) = &self.page else { return };
         let mut checkpoint = self.checkpoint.borrow_mut();
         if let Some(record) = page.records.front() {

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use aedile_plugin::{
-    Answer, AppendError, CallError, Error, ErrorKind, Failure, Host, HostError, NewRecord, Plugin,
-    Report, StreamId, testing,
+    Answer, AppendError, CallError, Error, ErrorKind, Failure, Host, HostError, NewRecord,
+    NewRecordsWith, Plugin, Report, StreamId, testing,
 };
 use serde::de::IgnoredAny;
 
@@ -120,6 +120,82 @@ fn a_trimmed_stream_continues_and_a_new_one_starts_over() {
     add_partition(&mut host, &["d"]);
     assert_eq!(consume(&mut host).summary, "d");
     assert_eq!(host.state.kv[CHECKPOINT], br#"{"1":1}"#);
+}
+
+/// Reports the number of records so far. The input says how it leaves the loop.
+struct Counter;
+
+impl Plugin for Counter {
+    type Config = IgnoredAny;
+    const MANIFEST: &'static str = "";
+
+    fn run(host: &mut impl Host, _: &IgnoredAny) -> Result<Report, Error> {
+        let mut records = NewRecordsWith::open(host, "in", 0)?;
+        while records.next(host)?.is_some() {
+            records.value += 1;
+            match host.input().as_deref() {
+                Some("stop") => records.stop(),
+                Some("break") => break,
+                Some("fail") => return Err("failed".into()),
+                Some("reopen") => drop(NewRecordsWith::open(host, "/in", 0)?),
+                _ => {}
+            }
+        }
+        Ok(Report {
+            done: records.value,
+            ..Report::idle()
+        })
+    }
+}
+
+fn count(host: &mut testing::Host, input: &str) -> Result<(u64, bool), Failure> {
+    host.input = Some(input.to_owned());
+    let report = host.tick::<Counter>("{}");
+    host.input = None;
+    report.map(|report| (report.done, report.more))
+}
+
+#[test]
+fn a_value_joins_an_existing_checkpoint_and_outlives_the_stream() {
+    let mut host = testing::Host::new("job");
+    assert_eq!(count(&mut host, ""), Ok((0, false)));
+    let id = add_partition(&mut host, &["a"]);
+    consume(&mut host);
+    host.add_records(id, ["b", "c"].map(NewRecord::new));
+    assert_eq!(count(&mut host, ""), Ok((2, false)));
+    assert_eq!(count(&mut host, ""), Ok((2, false)));
+    assert_eq!(host.calls.len(), 2);
+    host.add_records(id, [NewRecord::new("d")]);
+    consume(&mut host);
+    assert_eq!(
+        host.state.kv[CHECKPOINT],
+        br#"{"offsets":{"0":4},"value":2}"#
+    );
+    host.state.streams.remove(&id);
+    assert_eq!(count(&mut host, ""), Ok((2, false)));
+    add_partition(&mut host, &["e"]);
+    assert_eq!(count(&mut host, ""), Ok((3, false)));
+}
+
+#[test]
+fn a_value_stays_exact_however_the_loop_ends() {
+    let mut host = testing::Host::new("job");
+    add_partition(&mut host, &["a", "b", "c"]);
+    assert_eq!(count(&mut host, "stop"), Ok((1, true)));
+    for input in ["break", "fail", "reopen"] {
+        assert!(
+            matches!(count(&mut host, input), Err(Failure::Reject(_))),
+            "{input}"
+        );
+    }
+    assert_eq!(count(&mut host, ""), Ok((3, false)));
+    for damaged in [r#"{"value":1}"#, r#"{"offsets":{},"value":"x"}"#, "[]"] {
+        host.state.kv.insert(CHECKPOINT.into(), damaged.into());
+        assert!(
+            matches!(count(&mut host, ""), Err(Failure::Reject(_))),
+            "{damaged}"
+        );
+    }
 }
 
 #[test]

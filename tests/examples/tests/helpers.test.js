@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { beforeEach, test } from 'node:test';
 import { inspect } from 'node:util';
 
-import { Retry, getJson, idle, newRecords, plugin, records, setJson, streams } from './vendor/aedile-plugin/aedile.js';
+import { Retry, getJson, idle, newRecords, newRecordsWith, plugin, records, setJson, streams } from './vendor/aedile-plugin/aedile.js';
 import { FakeHost } from './vendor/aedile-plugin/testing.mjs';
 
 const CHECKPOINT = 'aedile/kv/job/checkpoints/in';
@@ -74,9 +74,49 @@ test('trimmed and recreated streams', async () => {
   assert.equal(host.kv.get(CHECKPOINT), '{"1":1}');
 });
 
+/** Counts the new records, and leaves the loop in the given way. @param {string} [leave] */
+async function total(leave) {
+  let found;
+  const { more } = await tick(() => {
+    found = newRecordsWith('in', { count: 0 });
+    for (const { body } of found) {
+      found.value.count += body.length;
+      if (leave === 'stop') found.stop();
+      if (leave === 'break') break;
+      if (leave === 'fail') throw new Retry('later');
+    }
+  });
+  return [found.value.count, more];
+}
+
+test('a value joins an existing checkpoint and outlives the stream', async () => {
+  assert.deepEqual(await total(), [0, false]);
+  add([1]);
+  await consume();
+  add([2, 3]);
+  assert.deepEqual([await total(), await total()], [[2, false], [2, false]]);
+  assert.equal(host.commands, 2);
+  add([4]);
+  await consume();
+  assert.equal(host.kv.get(CHECKPOINT), '{"offsets":{"0":4},"value":{"count":2}}');
+  streams.delete(['/in']);
+  assert.deepEqual(await total(), [2, false]);
+  await tick(() => (newRecordsWith('/in', {}).value = { count: 10 }));
+  add([5]);
+  assert.deepEqual(await total(), [11, false]);
+});
+
+test('a value stays exact however the loop ends', async () => {
+  add([1, 2, 3]);
+  assert.deepEqual(await total('stop'), [1, true]);
+  await assert.rejects(total('break'), { tag: 'reject' });
+  await assert.rejects(total('fail'), { tag: 'retry' });
+  assert.deepEqual(await total(), [3, false]);
+});
+
 test('errors become failures', async () => {
   add([1]);
-  for (const damaged of ['{', '[]', 'null', '{"0":-1}']) {
+  for (const damaged of ['{', '[]', 'null', '{"0":-1}', '{"value":1}']) {
     host.kv.set(CHECKPOINT, damaged);
     await assertFails(() => [...newRecords('/in')], /reject.*checkpoints\/in/s);
   }

@@ -15,6 +15,7 @@ from aedile_plugin import (
     Retry,
     get_json,
     new_records,
+    new_records_with,
     records,
     set_json,
     streams,
@@ -35,6 +36,27 @@ class Job(Plugin):
 
 def consume() -> tuple[list[int], bool]:
     job = Job(lambda: [int(record.body) for record in new_records("/in")])
+    more = job.tick().more
+    return job.result, more
+
+
+def count(leave: str = "") -> int:
+    """Count the new records, and leave the loop in the given way."""
+    found = new_records_with("in", {"count": 0})
+    for _ in found:
+        found.value["count"] += 1
+        match leave:
+            case "stop":
+                found.stop()
+            case "break":
+                break
+            case "fail":
+                raise Retry("later")
+    return found.value["count"]
+
+
+def total(leave: str = "") -> tuple[int, bool]:
+    job = Job(lambda: count(leave))
     more = job.tick().more
     return job.result, more
 
@@ -91,9 +113,33 @@ class HelpersTest(unittest.TestCase):
         self.assertEqual(consume(), ([4], False))
         self.assertEqual(self.host.kv[CHECKPOINT], b'{"1":1}')
 
+    def test_a_value_joins_an_existing_checkpoint_and_outlives_the_stream(self) -> None:
+        self.assertEqual(total(), (0, False))
+        self.add(1)
+        consume()
+        self.add(2, 3)
+        self.assertEqual([total(), total()], [(2, False)] * 2)
+        self.assertEqual(self.host.commands, 2)
+        self.add(4)
+        consume()
+        self.assertEqual(self.host.kv[CHECKPOINT], b'{"offsets":{"0":4},"value":{"count":2}}')
+        streams.delete(["/in"])
+        self.assertEqual(total(), (2, False))
+        Job(lambda: setattr(new_records_with("/in", {}), "value", {"count": 10})).tick()
+        self.add(5)
+        self.assertEqual(total(), (11, False))
+
+    def test_a_value_stays_exact_however_the_loop_ends(self) -> None:
+        self.add(1, 2, 3)
+        self.assertEqual(total("stop"), (1, True))
+        self.assert_fails(lambda: count("break"), "Reject.*left early")
+        self.assert_fails(lambda: count("fail"), "Retry")
+        self.assert_fails(lambda: new_records_with("/in", {}).value.update({1: 1}), "strings")
+        self.assertEqual(total(), (3, False))
+
     def test_errors_become_failures(self) -> None:
         self.add(1)
-        for damaged in (b"{", b"[]", b"null", b'{"0":-1}'):
+        for damaged in (b"{", b"[]", b"null", b'{"0":-1}', b'{"value":1}'):
             self.host.kv[CHECKPOINT] = damaged
             self.assert_fails(lambda: list(new_records("/in")), f"Reject.*{CHECKPOINT}")
         item = records.NewRecord(None, [], b"")

@@ -145,13 +145,18 @@ impl Host {
         if let Some(refusal) = self.refuse_held("stream", trim.id) {
             return refusal;
         }
+        // Records that a test adds do not move the catalog's end offset.
+        let appended = self
+            .read_page(trim.id, 0, 0)
+            .map_or(0, |page| page.end_offset);
         let Some(stream) = self.state.streams.get_mut(&trim.id) else {
             return Answer::Rejected(format!("stream {} does not exist", trim.id));
         };
         if stream.epoch != trim.epoch || !stream.opened {
             return Answer::Rejected(format!("stream {} is at another epoch, or closed", trim.id));
         }
-        if trim.start_offset < stream.start_offset || trim.start_offset > stream.end_offset {
+        let end_offset = stream.end_offset.max(appended);
+        if trim.start_offset < stream.start_offset || trim.start_offset > end_offset {
             return Answer::Rejected(format!(
                 "offset {} is outside the stream",
                 trim.start_offset
@@ -161,6 +166,7 @@ impl Host {
             return Answer::Redundant;
         }
         stream.start_offset = trim.start_offset;
+        stream.end_offset = end_offset;
         Answer::Applied
     }
 
