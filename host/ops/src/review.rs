@@ -136,7 +136,8 @@ pub(crate) fn guess_warning(state: &State) -> Option<&'static str> {
         && state.dialect().is_prerelease())
     .then_some(
         "no PicoMQ node has started on this log, so any change is written in dialect `base`, which \
-         PicoMQ 0.1.2 and later cannot read; start PicoMQ first or set --dialect. \
+         PicoMQ 0.1.2 and later cannot read; set --dialect, or start PicoMQ once `aedile check` \
+         passes. \
          `aedile log convert --dialect NAME` converts what was written",
     )
 }

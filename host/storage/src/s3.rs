@@ -287,8 +287,8 @@ impl S3Store {
         if !self.versioned.swap(true, Ordering::Relaxed) {
             tracing::warn!(
                 bucket = self.bucket(),
-                "the bucket keeps versions: deleted objects use space until a lifecycle rule \
-                 removes them"
+                "the bucket keeps versions: deletes free no space. Recovery needs recent \
+                 versions; `aedile usage` shows how to purge old ones"
             );
         }
     }

@@ -166,8 +166,8 @@ impl Store {
         };
         if store.versioned() {
             notes.push(
-                "the bucket keeps versions: deleted objects use space until a lifecycle rule \
-                 removes noncurrent versions"
+                "the bucket keeps versions: deletes free no space. Recovery needs recent \
+                 versions; `aedile usage` shows how to purge old ones"
                     .to_owned(),
             );
         }

@@ -153,10 +153,10 @@ async fn versions_and_uploads_are_counted_or_reported_as_denied() {
 
     let fixture = Fixture(bucket.env.url().to_owned(), bucket.server.uri());
     bucket.count.assert_equals(&fixture.usage(0));
-    fixture.reclaim("awaiting_deletion", "aedile run --until-idle");
+    fixture.reclaim("awaiting_deletion", "aedile run --until-idle --only cleaner,backup");
     fixture.reclaim(
         "incomplete_uploads",
-        "aedile run --until-idle --enable multipart",
+        "aedile run --until-idle --enable multipart --only multipart,backup",
     );
     // The store reports its time in whole seconds.
     let end = clock().unix().0 + 2000;
@@ -166,7 +166,7 @@ async fn versions_and_uploads_are_counted_or_reported_as_denied() {
     .await;
     fixture.reclaim(
         "noncurrent_versions",
-        "aedile run --until-idle --enable versions --version-grace 1s",
+        "aedile run --until-idle --enable versions --version-grace 1s --only versions,backup",
     );
 }
 

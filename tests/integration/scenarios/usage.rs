@@ -54,12 +54,12 @@ fn printed_commands_work_without_a_node() {
     reclaim(
         &mut cluster,
         "parked",
-        "aedile parked retry --all && aedile run --until-idle",
+        "aedile parked retry --all && aedile run --until-idle --only cleaner,backup",
     );
     reclaim(
         &mut cluster,
         "live",
-        "aedile run --until-idle --enable trimmed",
+        "aedile run --until-idle --enable trimmed --only trimmed,cleaner,backup",
     );
     reclaim(&mut cluster, "orphaned", "aedile run --enable orphans");
     assert_eq!(cluster.stored_below(6), [2]);
@@ -76,7 +76,7 @@ fn printed_command_enables_the_cleaner_and_takes_over() {
     );
     cluster.mark([1]);
     cluster.aedile(0, "plugin disable cleaner");
-    let command = "aedile plugin enable cleaner && aedile run --until-idle --take-over";
+    let command = "aedile plugin enable cleaner && aedile run --until-idle --take-over --only cleaner,backup";
     reclaim(&mut cluster, "awaiting_deletion", command);
     assert_eq!(cluster.stored_below(2), [0]);
 }
@@ -256,4 +256,14 @@ fn expired_trash_does_not_trip_the_breaker_in_usage() {
     assert_eq!(orphaned["objects"], 2);
     assert_eq!(orphaned["reclaimable_bytes"], orphaned["bytes"]);
     assert_contains(&usage["notes"].to_string(), "leaked parts make up 2 of");
+}
+
+#[test]
+fn a_printed_command_keeps_the_undelete_window() {
+    let mut cluster = Cluster::new(Base, 2);
+    cluster.mark([1]);
+    let usage = cluster.json(0, "usage --min-age 7d");
+    let command = usage["categories"]["awaiting_deletion"]["command"].as_str().unwrap();
+    cluster.aedile(0, command.strip_prefix("aedile ").unwrap());
+    assert_eq!(cluster.stored_below(2), [0, 1]);
 }

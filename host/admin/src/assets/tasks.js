@@ -209,7 +209,8 @@ export function createTasks(api) {
     }, (by) => api.post('parked/retry', { ...by, ...(id === undefined ? { all: true } : { objects: [id] }) })),
     /** @param {Deleted} stream */
     async undelete(stream) {
-      const lost = count(stream.records - stream.recoverable, 'record');
+      const missing = stream.records - stream.recoverable;
+      const lost = missing > 0 ? count(missing, 'record') : 'any later records';
       const restored = await change({
         title: `Restore ${stream.name}?`,
         text: `${number(stream.recoverable)} of ${count(stream.records, 'record')} will be copied to a new stream.`,

@@ -31,16 +31,17 @@ pub(super) fn commands() -> [Command; 2] {
 
 fn confirm() -> Command {
     named("confirm", &[s::META_URL, s::STORAGE, s::WAL, s::ALIAS, s::WHO, s::WHY, s::JSON])
-        .about("Confirm the store after a database restore or a storage migration")
+        .about("Accept a moved store, or give up data that the database lacks")
         .long_about(
             "Record that --storage belongs to this database, so that deletes resume. Run `aedile \
              check` first to see why the store is refused. The command lists the whole store and \
              accepts the missing objects and unissued ids that it has now; later ones stop \
              deletes again. A store whose objects have other sizes than the catalog's cannot be \
              confirmed. If the database does not continue the backups, their history is given up.\n\n\
+             If the database was lost or set back, run `aedile restore` instead. \
              Never confirm a store that another database still uses: its live data would be deleted.",
         )
-        .after_long_help("Example:\n  aedile store confirm --why \"restored Monday's backup\"")
+        .after_long_help("Example:\n  aedile store confirm --why \"moved to the new bucket\"")
 }
 
 fn accept() -> Command {

@@ -16,8 +16,9 @@ use crate::{ErrorKind, format, rollout};
 
 const BACKUP: &str = "backup";
 const UNDELETE: &str = "undelete";
-pub(super) const RESTORE_FIRST: &str = "do not start PicoMQ: it would discard its write-ahead log and \
-    overwrite objects. Correct --meta-url, or run `aedile restore`";
+pub(super) const RESTORE_FIRST: &str = "check --meta-url. If this is the cluster's database, stop every \
+    node, and do not start PicoMQ before `aedile restore`: it would discard its write-ahead log and \
+    overwrite objects";
 const BACK_UP: &str = "run `aedile backup now`";
 const RESUME: &str = "run `aedile backup now`. Only a leader takes backups by itself; `aedile status` \
     shows whether there is one";
@@ -224,8 +225,8 @@ fn reach(
         _ => false,
     };
     let fix = match policy {
-        LeasePolicy::Shared => "set --min-age, or enable bucket versioning",
-        LeasePolicy::OnRequest => "set --min-age with --take-over, or enable bucket versioning",
+        LeasePolicy::Shared => "set --min-age to 24h or more, or enable bucket versioning",
+        LeasePolicy::OnRequest => "set --min-age to 24h or more with --take-over, or enable bucket versioning",
         _ => "enable bucket versioning, because PicoMQ's own cleaner deletes the rest at once",
     };
     let shared = "reaches only records in objects that a live stream shares, or in the trash";

@@ -108,8 +108,9 @@ fn ownership(verdict: StoreVerdict, findings: &mut Findings) {
         }
         verdict => {
             let text = verdict.refusal().unwrap_or_default();
-            let fix = "nothing is deleted from this store until that is resolved. If the database \
-                       was lost or restored, do not start PicoMQ: run `aedile restore` first";
+            let fix = "Aedile deletes nothing until that is resolved, but PicoMQ can. If the \
+                       database was lost or set back, stop every node, and do not start PicoMQ \
+                       before `aedile restore`";
             findings.fail(TOPIC, ErrorKind::Storage, text, fix);
         }
     }
@@ -157,7 +158,7 @@ fn bucket(probe: StoreProbe, findings: &mut Findings) {
         Found::No => {}
         Found::Yes => {
             let text = "object lock is on: deleting a locked object fails and is retried later";
-            let fix = "make sure that retention ends before objects are due for deletion";
+            let fix = "keep the lock, and make --version-grace longer than its retention";
             findings.warn(TOPIC, text, fix);
         }
         Found::Unknown(reason) => findings.ok(TOPIC, unknown("object lock status", reason)),

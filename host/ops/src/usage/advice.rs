@@ -6,7 +6,7 @@ use aedile_log::{LogError, NodeRecord, Reader};
 use aedile_runtime::compat::{LeasePolicy, picomq_lease};
 use aedile_runtime::internal::{Heartbeat, OrphanDelays};
 use aedile_runtime::{LeaseStatus, control};
-use aedile_runtime::{PluginState, Role};
+use aedile_runtime::{OrphanOptions, PluginState, Role};
 use aedile_state::State;
 
 use super::{Category, Usage};
@@ -160,12 +160,30 @@ impl<'a> Advisor<'a> {
         Some((self.command(plugin), note))
     }
 
+    /// A revision overrides the nodes' flags and files.
+    fn enabled_by_revision(&self, plugin: &str) -> Option<bool> {
+        let revision = control::latest(self.state, plugin)?.ok()?;
+        Some(revision.record.enabled)
+    }
+
+    /// Whether a default plugin is still enabled.
+    fn is_enabled(&self, plugin: &str) -> bool {
+        let configured = self.cluster.builtins.iter().find(|it| it.name == plugin);
+        (self.enabled_by_revision(plugin)).unwrap_or(configured.is_none_or(|builtin| builtin.settings.enabled))
+    }
+
+    /// The plugins of a pass for this one. An unlimited pass would ignore the others' schedules.
+    fn pass_of(&self, plugin: &str) -> String {
+        let cleaner = (plugin == "trimmed").then_some("cleaner");
+        let helpers = cleaner.into_iter().chain(["backup"]);
+        let mut plugins = vec![plugin];
+        plugins.extend(helpers.filter(|helper| self.is_enabled(helper)));
+        plugins.join(",")
+    }
+
     /// The command that makes a built-in plugin run.
     fn command(&self, plugin: &str) -> String {
-        // A revision overrides the nodes' flags and files.
-        let enabled = control::latest(self.state, plugin)
-            .and_then(Result::ok)
-            .map(|revision| revision.record.enabled);
+        let enabled = self.enabled_by_revision(plugin);
         if !self.nodes.is_empty() {
             let enabled =
                 enabled.unwrap_or_else(|| self.nodes.iter().all(|node| runs(node, plugin)));
@@ -173,17 +191,14 @@ impl<'a> Advisor<'a> {
             return format!("aedile plugin {action} {plugin}");
         }
         let optional = plugin != "cleaner";
-        let configured_off = self
-            .cluster
-            .builtins
-            .iter()
-            .any(|builtin| builtin.name == plugin && !builtin.settings.enabled);
         // Only a node that keeps running can outlast the grace period or verify the dialect.
         let waits = plugin == "orphans" || (optional && !self.state.is_dialect_confirmed());
         let grace = duration_argument(self.cluster.version_grace.unwrap_or(VERSION_GRACE));
+        let min_age = self.cluster.min_age.map(duration_argument);
+        let orphan_grace = self.cluster.orphans.grace;
         let words = [
             (
-                !enabled.unwrap_or(optional || !configured_off),
+                !enabled.unwrap_or(optional || self.is_enabled(plugin)),
                 &*format!("aedile plugin enable {plugin} && "),
             ),
             (true, "aedile run"),
@@ -194,6 +209,12 @@ impl<'a> Advisor<'a> {
                 &*format!(" --enable {plugin}"),
             ),
             (plugin == "versions", &*format!(" --version-grace {grace}")),
+            (
+                plugin == "orphans" && orphan_grace > OrphanOptions::default().grace,
+                &*format!(" --orphan-grace {}", duration_argument(orphan_grace)),
+            ),
+            (min_age.is_some(), &*format!(" --min-age {}", min_age.unwrap_or_default())),
+            (!waits, &*format!(" --only {}", self.pass_of(plugin))),
         ];
         words
             .iter()

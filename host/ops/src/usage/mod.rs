@@ -60,7 +60,7 @@ impl Cluster {
         // A row in a guessed dialect could stop PicoMQ when it starts.
         let saved = match log.view().index {
             0 => Err(Error::Invalid(
-                "the breakdown was not saved, because the log is empty; start PicoMQ first"
+                "the breakdown was not saved, because the log is empty; see `aedile check`"
                     .to_owned(),
             )),
             _ => save(&log, usage).await.map_err(Error::from),

@@ -75,7 +75,7 @@ pub fn unenforced_holds(dialect: Dialect, leases: &[LeaseStatus]) -> Option<Stri
             "it cannot be stopped on this version of PicoMQ; use a versioned bucket or copy the objects"
         }
         _ if ours => return None,
-        _ => "it runs whenever a PicoMQ node holds the lease; use `aedile run --take-over`",
+        _ => "it runs whenever a PicoMQ node holds the lease; give your Aedile nodes --take-over",
     };
     Some(format!(
         "PicoMQ's own cleaner ignores holds, --min-age and --delete-rate and may delete held \

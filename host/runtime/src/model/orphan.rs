@@ -72,9 +72,9 @@ impl OrphanOptions {
             format!(
                 "{candidates} of the {objects} data objects in the store are not in the \
                  catalog: more than {} and more than {} %. The catalog may have been restored \
-                 from an older copy, or another cluster may use this store. If they are \
-                 orphans, approve one sweep with `aedile plugin run orphans --input \
-                 '{{\"approve\": {candidates}}}'`, or raise --orphan-breaker-count",
+                 from an older copy, or another cluster may use this store. Rule out both, \
+                 starting with `aedile check`. Then approve one sweep with `aedile plugin run orphans --input \
+                 '{{\"approve\": {candidates}}}'`",
                 self.breaker_count, self.breaker_percent
             )
         })

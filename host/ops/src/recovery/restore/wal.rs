@@ -183,7 +183,8 @@ impl Wal {
         let clusters = Vec::from_iter(BTreeSet::from_iter(current.map(|(_, cluster)| *cluster)));
         if clusters.len() > 1 {
             return Err(Error::Unsafe(format!(
-                "the store has write-ahead logs of several clusters ({}); move those of the others away",
+                "the store has write-ahead logs of several clusters ({}); check --storage and \
+                 --wal. Move a log away only if its cluster is permanently retired",
                 clusters.join(", ").escape_debug()
             )));
         }

@@ -115,7 +115,8 @@ impl Evidence {
         if let Some(id) = self.missing.first().or(self.unreadable.first()) {
             return Err(format!(
                 "the live object {id} ({}) is missing or unreadable; no orphan is deleted, and \
-                 no upload or version removed, until it is restored, or its loss is accepted with \
+                 no upload or version removed, until it is back. Preview `aedile restore`, which \
+                 may recover its records, before you accept the loss with \
                  `aedile store confirm`",
                 object_key(id.0)
             ));

@@ -240,7 +240,9 @@ fn conclusion(request: &Restore, report: &RestoreReport, next_command: Option<&s
             style.good("the database already matches the store; nothing was written")
         }
         _ if next_command.is_none() => style.good("the cluster is running, and needs no restore"),
-        _ if next::is_rehearsal(request, report) => "nothing was written. To rehearse, run:".to_owned(),
+        _ if request.rehearsal => "nothing was written. To rehearse, run:".to_owned(),
+        _ if next::is_rehearsal(request, report) => "nothing was written. If the cluster has lost its \
+             database, stop every node and preview again. To rehearse, run:".to_owned(),
         _ => {
             let steps = match report.running {
                 Some(_) => "stop every PicoMQ and Aedile node, and run",
