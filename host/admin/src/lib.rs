@@ -42,6 +42,7 @@ mod monitor;
 mod openapi;
 mod options;
 mod program;
+mod rate_limit;
 mod ready;
 mod response;
 mod server;

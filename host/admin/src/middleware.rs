@@ -109,7 +109,7 @@ fn admit(app: &AppState, request: &Request) -> Result<(), Refused> {
         Some(true) => &app.trusted,
         _ => &app.others,
     };
-    if !is_unlimited(request.uri().path()) && rate.check().is_err() {
+    if !is_unlimited(request.uri().path()) && !rate.admits() {
         return Err(("rate", Problem::rate_limited()));
     }
     check_host_and_origin(&app.options, headers, request.uri())?;

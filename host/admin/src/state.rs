@@ -1,6 +1,5 @@
 //! State shared by the HTTP handlers.
 
-use std::num::NonZeroU32;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -8,13 +7,13 @@ use aedile_clock::{SharedClock, watch};
 use aedile_runtime::internal::{ClusterPlugin, cluster_plugins};
 use aedile_runtime::{Observer, Status};
 use bytes::Bytes;
-use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster_cache::ClusterCache;
 use crate::history::History;
 use crate::options::AdminOptions;
+use crate::rate_limit::RateLimit;
 
 /// Maximum number of concurrent requests.
 const REQUESTS: usize = 64;
@@ -24,8 +23,6 @@ const TASKS: usize = 8;
 /// Maximum number of event streams. It is below the per-peer connection limit, because all
 /// clients may share one proxy.
 const STREAMS: usize = 128;
-/// Requests per second and burst size, for authenticated and other clients separately.
-const RATE: u32 = 1000;
 
 /// The state of this node's measurement of the store.
 #[derive(Clone, Debug, Default)]
@@ -55,18 +52,17 @@ pub(crate) struct AppState {
     /// The single permit to run a child process.
     pub(crate) program: Semaphore,
     /// Rate limiter for authenticated requests.
-    pub(crate) trusted: DefaultDirectRateLimiter,
+    pub(crate) trusted: RateLimit,
     /// Rate limiter for all other requests.
-    pub(crate) others: DefaultDirectRateLimiter,
+    pub(crate) others: RateLimit,
     /// Cancelled on shutdown.
     pub(crate) stop: CancellationToken,
 }
 
 impl AppState {
     pub(crate) fn new(observer: Observer, options: AdminOptions, stop: CancellationToken) -> Self {
-        let rate = Quota::per_second(NonZeroU32::new(RATE).unwrap_or(NonZeroU32::MIN));
+        let clock = observer.clock().clone();
         Self {
-            clock: observer.clock().clone(),
             observer,
             options,
             cache: watch::Sender::default(),
@@ -77,8 +73,9 @@ impl AppState {
             streams: Arc::new(Semaphore::new(STREAMS)),
             tasks: Semaphore::new(TASKS),
             program: Semaphore::new(1),
-            trusted: RateLimiter::direct(rate),
-            others: RateLimiter::direct(rate),
+            trusted: RateLimit::new(&clock),
+            others: RateLimit::new(&clock),
+            clock,
             stop,
         }
     }

@@ -142,43 +142,6 @@ async fn oversized_and_malformed_requests_are_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rate_limiting_spares_probes_and_authenticated_clients() {
-    let env = Environment::new(Kind::Sqlite, 1, 0).await;
-    let (_node, client) = Embedded::start(&env, "anna").await;
-    let ask = |path, more| {
-        format!(
-            "GET {path} HTTP/1.1\r\nHost: {}\r\n{more}\r\n",
-            client.address
-        )
-    };
-    let part = ask("/nothing", "").repeat(9) + &ask("/livez", "");
-    let flood = part.repeat(50) + &ask("/livez", "Connection: close\r\n");
-    let refused = async || {
-        let mut floods = tokio::task::JoinSet::new();
-        for _ in 0..16 {
-            let (client, flood) = (client.clone(), flood.clone());
-            floods.spawn(async move { client.raw(&flood).await.body });
-        }
-        // Authenticated requests succeed throughout the flood.
-        let prometheus = client.with(TOKEN);
-        let mut answers = Vec::new();
-        while !floods.is_empty() {
-            let page = prometheus.ask("GET", "/metrics", &[], None).await;
-            assert_eq!(page.status, 200, "{}", page.body);
-            while let Some(ended) = floods.try_join_next() {
-                answers.push(ended.unwrap());
-            }
-        }
-        for all in &answers {
-            assert_eq!(all.matches(r#"{"alive":true}"#).count(), 51);
-        }
-        let refused = answers.iter().any(|all| all.contains("HTTP/1.1 429 "));
-        refused.then_some(())
-    };
-    until("a refusal", BOUND, refused).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_stops_reading_is_disconnected() {
     let env = Environment::new(Kind::Sqlite, 1, 0).await;
     let (_node, client) = Embedded::start(&env, "anna").await;

@@ -122,3 +122,31 @@ fn restore_and_uninstall_refuse_a_running_cluster() {
     assert_contains(&cluster.aedile(2, "restore --yes"), "still running");
     assert_contains(&cluster.aedile(2, "uninstall --yes"), "anna");
 }
+
+#[test]
+fn rate_limiting_spares_probes_and_authenticated_clients() {
+    let mut cluster = Cluster::new(aedile_state::Dialect::Base, 1);
+    let (node, api) = crate::alerts::serve(&mut cluster, "anna", "");
+    let get = async move |path: &'static str, token: Option<&'static str>| {
+        let mut request = http::Request::get(path).header("host", "localhost");
+        if let Some(token) = token {
+            request = request.header("authorization", format!("Bearer {token}"));
+        }
+        let response = api.clone().call(request.body(String::new()).unwrap()).await;
+        response.status().as_u16()
+    };
+    let (flood, spared) = cluster.within(node.machine, async move |_| {
+        let mut flood = Vec::new();
+        for _ in 0..1100 {
+            flood.push(get("/nothing", None).await);
+        }
+        let token = Some(aedile_tests_admin::TOKEN);
+        (
+            flood,
+            [get("/livez", None).await, get("/metrics", token).await],
+        )
+    });
+    assert!(!flood[..1000].contains(&429));
+    assert!(flood.contains(&429));
+    assert_eq!(spared, [200, 200]);
+}
