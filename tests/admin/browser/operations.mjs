@@ -38,8 +38,8 @@ export async function checkOperations({ page, has, shoot, happen }) {
   await happen('delete a stream');
   await press('#undelete', 'List deleted streams');
   await press('#undelete', 'Restore…');
-  await confirm({ '#as': '/found' });
-  await has('#undelete li', /\/lost.*restored as \/found/);
+  await confirm({});
+  await has('#undelete li', /\/lost%20one.*restored as \/lost%20one/);
 
   await page.getByLabel('Module').setInputFiles(process.env.MODULE);
   await page.getByLabel('Configuration').fill('{oops');

@@ -34,6 +34,7 @@ export async function checkStorage(session) {
   await checkChart(session);
   await shoot('storage');
   await page.emulateMedia({ colorScheme: 'dark' });
+  await checkBackup(session);
   await checkFailures(session);
   await page.emulateMedia({ colorScheme: 'light' });
 }
@@ -96,4 +97,18 @@ async function checkFailures({ page, has, shoot }) {
   await has('#breakdown dt', MARKUP);
   await shoot('incomplete');
   await page.unrouteAll({ behavior: 'wait' });
+}
+
+/** @param {Session} session */
+async function checkBackup({ page, has }) {
+  const healthy = { current_at: null, bytes: 0, failing: false, stale: false, off: false };
+  for (const [field, text] of [['off', 'Off'], ['stale', 'Stale'], ['failing', 'Failing']]) {
+    await page.route('**/api/v1/nodes', async (route) => {
+      const json = await (await route.fetch()).json();
+      await route.fulfill({ json: { ...json, backup: { ...healthy, [field]: true } } });
+    });
+    await page.reload();
+    await has('#backup', text);
+    await page.unrouteAll({ behavior: 'wait' });
+  }
 }

@@ -30,11 +30,11 @@ fn written(answer: &Value) -> (&Value, &Value) {
     (&answer["outcome"], &answer["revision"])
 }
 
-/// Creates and deletes the empty stream `/lost`.
+/// Creates and deletes the empty stream `/lost%20one`.
 pub(crate) async fn delete_a_stream(env: &Environment) {
     let mut raw = env.raw().await;
     let stream = inspect::state(&mut raw).await.next_stream_id();
-    let (node, node_epoch, key) = (NODE.node, NODE.epoch, "/lost".to_owned());
+    let (node, node_epoch, key) = (NODE.node, NODE.epoch, "/lost%20one".to_owned());
     let value = [&[1][..], &stream.0.to_be_bytes(), &[0; 40]].concat();
     let row = aedile_state::codec::encode_batch(&[
         Command::CreateStream { node, node_epoch },
@@ -75,11 +75,11 @@ pub(crate) async fn recovery(client: &Client, env: &Environment) {
     delete_a_stream(env).await;
     let mut raw = env.raw().await;
     let deleted = done(client, "/api/v1/undelete/list", &json!({"limit": 5})).await;
-    assert_eq!(deleted["streams"][0]["name"], "/lost");
+    assert_eq!(deleted["streams"][0]["name"], "/lost%20one");
     let path = "/api/v1/undelete";
     refused(client, path, &json!({"name": "/never"}), 400, "/never").await;
     for (write, outcome) in [(false, "preview"), (true, "restored")] {
-        let request = json!({"name": "lost", "as": "/found", "write": write});
+        let request = json!({"name": "lost%20one", "as": "/found", "write": write});
         assert_eq!(done(client, path, &request).await["outcome"], outcome);
         assert_eq!(
             inspect::state(&mut raw).await.kv_get("/found").is_some(),

@@ -1,6 +1,7 @@
 //! Scripted scenarios in virtual time. PicoMQ has no workload unless it is asked to, and the
 //! invariants are checked throughout.
 
+mod alarms;
 pub(crate) mod disaster;
 mod picomq;
 mod programs;

@@ -12,6 +12,7 @@ use aedile_runtime::hold::{self, Target};
 use aedile_state::{Dialect, ObjectId, StreamId};
 use aedile_tests_support::records::payload;
 
+use super::alarms::Alarm;
 use super::{OPERATOR, Sim};
 use crate::plan::{Fault, Plan, TRASH};
 use crate::random::Random;
@@ -23,7 +24,7 @@ const ACTIONS: usize = 30;
 const MARGIN_MS: i64 = 500;
 
 /// The events that a long campaign must include.
-pub(crate) const KINDS: [&str; 8] = [
+pub(crate) const KINDS: [&str; 9] = [
     "PicoMQ's cleaner deleted a composite",
     "a composite was merged",
     "a deleted stream's parts were reclaimed",
@@ -31,6 +32,7 @@ pub(crate) const KINDS: [&str; 8] = [
     "a stream was undeleted under a hold",
     "a trimmed stream's parts were reclaimed",
     "every node restarted",
+    "lost held data raised its alarm",
     "the record was damaged",
 ];
 
@@ -98,6 +100,10 @@ struct Scenario {
     streams: Vec<Stream>,
     /// When the last fault of the store ends.
     store_works_at: i64,
+    /// The streams of which the operator has held anything.
+    held: BTreeSet<StreamId>,
+    /// The alarms that have had a cause.
+    caused: BTreeSet<Alarm>,
 }
 
 /// Runs the scenario of [`plan`].
@@ -107,6 +113,8 @@ pub(crate) fn run(plan: &Plan) -> Outcome {
         random: Random::new(!plan.seed),
         streams: Vec::new(),
         store_works_at: 0,
+        held: BTreeSet::new(),
+        caused: BTreeSet::new(),
     };
     let shared = scenario.sim.0.shared.clone();
     super::outcome(&shared, || scenario.play())
@@ -124,9 +132,26 @@ impl Scenario {
             let pause = if self.random.in_thousand(600) { 1 } else { 9 };
             let pause = self.random.between(Duration::ZERO, secs(pause));
             self.sim.advance(pause);
+            self.check_alarms();
             self.act();
+            self.check_alarms();
         }
         self.wait_for_reclamation();
+    }
+
+    fn check_alarms(&mut self) {
+        // PicoMQ ignores holds when it merges, trims or deletes.
+        let has_lost_objects =
+            |stream: &Stream| stream.fate != Fate::Live || stream.composites.len() > 1;
+        if (self.streams.iter())
+            .any(|stream| self.held.contains(&stream.id) && has_lost_objects(stream))
+        {
+            self.caused.insert(Alarm::HeldDataLost);
+        }
+        self.sim.assert_only_alarms(&self.caused);
+        if self.sim.alarms().contains(&Alarm::HeldDataLost) {
+            self.fired("lost held data raised its alarm");
+        }
     }
 
     fn act(&mut self) {
@@ -221,6 +246,7 @@ impl Scenario {
             1 => Target::Object(*self.random.pick(&stream.composites).expect("a composite")),
             _ => Target::Stream(stream.id),
         };
+        self.held.insert(stream.id);
         let covers_all = target != Target::Object(stream.parts[0]);
         let until = self.now() + self.random.between(secs(10), secs(70)).as_millis() as i64;
         let add = async move |log: aedile_log::Log, clock| {
@@ -282,6 +308,8 @@ impl Scenario {
             let end = self.now() + time.as_millis() as i64 + 1;
             self.store_works_at = self.store_works_at.max(end);
         }
+        self.caused
+            .extend([Alarm::BackupStale, Alarm::PartsBlocked]);
         self.sim.inject(fault);
     }
 

@@ -1,5 +1,6 @@
 //! The backup health that a node shows is what a restore would recover, and its alarms have a cause.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aedile_ops::recovery::internal::backup_status;
@@ -52,6 +53,7 @@ impl Scenario {
             !shown.failing && !shown.stale && !shown.off,
             "an alarm without a cause: {shown:?}"
         );
+        self.picomq.sim.assert_only_alarms(&BTreeSet::new());
         if shown.current_at >= Some(changed) {
             assert!(self.is_recoverable(&key), "{shown:?}, but a change is lost");
             self.fired("the health that was shown covered a change");
