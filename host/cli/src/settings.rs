@@ -368,6 +368,14 @@ settings! {
         "Each line is like {\"stream\": \"/orders\", \"body\": \"text\"}, and may add key, headers, \
          timestamp, offset, partition and content_type. Streams that the state lacks are created. \
          At most 64 MiB.";
+    RESPONSES = "responses", "AEDILE_RESPONSES", Some("FILE"), file: false, secret: false,
+        "JSON Lines file with the responses to the plugin's HTTP requests",
+        "Each line is like {\"url\": \"https://example.com/feed\", \"body\": [1]}, and may add method, \
+         status and headers, or have an error instead. A request without a response fails the test. \
+         At most 64 MiB.";
+    TICKS = "ticks", "AEDILE_TICKS", Some("COUNT"), file: false, secret: false,
+        "Stop after this many scheduled ticks, for a job that always has new work",
+        "1 to 64. After a fault, the job must reach a state that it also reaches without one.";
     EXPECT = "expect", "AEDILE_EXPECT", Some("FILE"), file: false, secret: false,
         "JSON file with the expected result, a subset of the --json output",
         "Objects may omit keys. Arrays must be complete and in order.";
@@ -471,8 +479,12 @@ settings! {
         "Revision to restore [default: the latest one that differs from the current one]",
         "A revision number from `aedile plugin history`.";
     FORCE = "force", "AEDILE_FORCE", None, file: false, secret: false,
-        "Roll back without the preflight",
-        "A module still never runs on state with a newer version than it knows.";
+        "Skip the preflight's dry run of the first tick",
+        "A deploy still validates the module, its grants and its configuration. A rollback skips its \
+         whole preflight. A module still never runs on state with a newer version than it knows.";
+    INSTANCE = "instance", "AEDILE_INSTANCE", Some("SUFFIX"), file: false, secret: false,
+        "Use the module as the separate plugin NAME.SUFFIX",
+        "An instance has its own settings, grants, keys and files, and needs its own --http-allow.";
     KEEP_LAST = "keep-last", "AEDILE_KEEP_LAST", Some("COUNT"), file: false, secret: false,
         "Number of revisions to keep [default: 10, or 1 of a removed plugin]",
         "At least 1. Older revisions are also kept while a node or a rollback needs them.";

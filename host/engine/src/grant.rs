@@ -42,6 +42,13 @@ fn all_grants() -> String {
 }
 
 impl Grant {
+    /// `run.input`.
+    pub const RUN_INPUT: Self = Self::Commands("run.input");
+    /// `records.read`.
+    pub const RECORDS_READ: Self = Self::Commands("records.read");
+    /// `storage.find-orphans`.
+    pub const FIND_ORPHANS: Self = Self::Storage("find-orphans");
+
     /// Iterates over all grants.
     pub fn all() -> impl Iterator<Item = Self> {
         let mut previous = None;

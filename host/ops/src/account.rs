@@ -3,7 +3,7 @@
 use aedile_log::{LogError, NodeRecord, Reader, View};
 use aedile_runtime::control::{Record, Revision, SHARED_LEASE};
 use aedile_runtime::internal::{ClusterPlugin, Versions, cluster_plugins};
-use aedile_runtime::{LeaseStatus, PluginStatus, Role, Status, WantedState};
+use aedile_runtime::{LeaseStatus, Role, Status, WantedState};
 use aedile_state::State;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -195,9 +195,9 @@ impl PluginVersions {
         let Versions {
             live, candidate, ..
         } = Versions::of(state, name, builtin);
-        let status = reported.map(|plugin| &plugin.status);
         Self {
-            candidate: candidate.map(|candidate| Candidate::new(candidate, live.as_ref(), status)),
+            candidate: candidate
+                .map(|candidate| Candidate::new(candidate, live.as_ref(), reported)),
             live: live.map(|Revision { number, record }| Version {
                 revision: number,
                 record,
@@ -207,13 +207,13 @@ impl PluginVersions {
 }
 
 impl Candidate {
-    fn new(revision: Revision, live: Option<&Revision>, status: Option<&PluginStatus>) -> Self {
+    fn new(revision: Revision, live: Option<&Revision>, reported: Option<&ClusterPlugin>) -> Self {
         let Revision { number, record } = revision;
         let mut progress = CanaryProgress {
             of: record.canary,
             ..CanaryProgress::default()
         };
-        let wanted = status.and_then(|status| status.wanted.as_ref());
+        let wanted = reported.and_then(|plugin| plugin.status.wanted.as_ref());
         let obstacle = match wanted
             .filter(|it| it.number == number)
             .map(|it| it.state.clone())
@@ -225,8 +225,7 @@ impl Candidate {
                 ..
             }) => {
                 (progress.done, progress.differing, progress.last) = (done, differing, last);
-                let error = status.and_then(|status| status.error.clone());
-                error.filter(|error| crate::rollout::is_canary_error(error))
+                reported.and_then(|plugin| plugin.canary_error.clone())
             }
             Some(WantedState::NeedsApproval { command, .. }) => {
                 Some(format!("it needs approval: {command}"))

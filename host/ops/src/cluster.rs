@@ -7,7 +7,7 @@ use aedile_clock::{SharedClock, SystemClock};
 use aedile_engine::{Engine, EngineOptions};
 use aedile_log::{DialectOptions, Log, LogError, LogErrorKind, LogOptions, MetaUrl, Reader};
 use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule};
-use aedile_runtime::internal::Versions;
+use aedile_runtime::internal::{Versions, instance_of};
 use aedile_runtime::{Builtin, OrphanOptions};
 use aedile_storage::{StorageUri, Store, StoreOptions};
 use aedile_supply::{Bundle, Trust};
@@ -209,8 +209,12 @@ impl Cluster {
                  other cluster with `aedile plugin set {name}`"
             )));
         };
+        let mut exported = serde_json::json!(record);
+        if let Some(suffix) = instance_of(name) {
+            exported[deploy::EXPORTED_INSTANCE] = suffix.into();
+        }
         let bundle = Bundle {
-            record: serde_json::json!(record),
+            record: exported,
             module: self.fetch(stored).await?,
             signature: stored.signature.clone(),
         };

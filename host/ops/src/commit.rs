@@ -1,10 +1,11 @@
 //! Says what a draft changes for the live version, and writes it.
 
 use aedile_clock::{Mutant, mutant};
+use aedile_engine::Grant;
 use aedile_log::NodeRecord;
 use aedile_runtime::control::{self, Action, ControlError, Record, WriteOutcome, missing_grants};
 use aedile_runtime::internal::{
-    Versions, WriteOptions, record_cancellations, requested_grants, write_revision,
+    Versions, WriteOptions, instance_of, record_cancellations, requested_grants, write_revision,
 };
 
 use crate::difference::differences;
@@ -177,14 +178,11 @@ fn conflict(attempt: Report, winner: Result<control::Revision, control::Damaged>
 
 /// The part of a change that nodes up to 0.1.2 do not honour.
 fn limit_of_older_nodes(report: &Report) -> Option<&'static str> {
-    let reads_input = || {
-        report
-            .record
-            .grants
-            .iter()
-            .any(|grant| grant == "run.input")
-    };
+    let reads_input = || report.requested.contains(&Grant::RUN_INPUT);
     Some(match report.record.action {
+        _ if instance_of(&report.plugin).is_some() && !report.record.removed => {
+            "does not know instances, so this one does not run while that node leads"
+        }
         Action::Revoke => {
             "can fall back to an earlier revision that still has a revoked prefix, and does not \
              report a tick in progress to --wait"

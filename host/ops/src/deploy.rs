@@ -7,8 +7,10 @@ use aedile_clock::Workers;
 use aedile_engine::{Engine, EngineOptions, Grant, Inspection, Plugin};
 use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule};
 use aedile_runtime::internal::{
-    Lineage, REHEARSAL, check_declared_lease, preflight_with, state_version, waiting_runs,
+    Lineage, REHEARSAL, check_declared_lease, instance_name, instance_of, preflight_with,
+    state_version, waiting_runs,
 };
+use aedile_runtime::plan::NotExercised;
 use aedile_runtime::{Candidate, Plan, PlanParts, PluginSettings, PreflightError, RuntimeOptions};
 use aedile_storage::Store;
 use aedile_supply::{Bundle, SupplyError, Trust, Verdict, check_signature_text, sha256_hex};
@@ -18,8 +20,12 @@ use crate::module_use::await_deletions;
 use crate::report::{VersionRole, added_destructive};
 use crate::{Cluster, Deploy, Editor, Error, Import, Outcome, Report, format, rollout, schema};
 
+/// The field of an exported record that has an instance's suffix.
+pub(crate) const EXPORTED_INSTANCE: &str = "instance";
+
 /// A module whose interface and signature have been checked.
 pub(crate) struct Upload {
+    name: String,
     request: Deploy,
     imported: Option<Record>,
     inspection: Inspection,
@@ -44,6 +50,7 @@ impl Upload {
             path: path.to_owned(),
             reason,
         };
+        let exported = bundle.record[EXPORTED_INSTANCE].as_str().map(str::to_owned);
         let record: Record = serde_json::from_value(bundle.record)
             .map_err(|error| bad(format!("record.json is not a plugin revision: {error}")))?;
         let digest = sha256_hex(&bundle.module);
@@ -55,6 +62,8 @@ impl Upload {
         let mut deploy = Deploy::new(bundle.module, request.source);
         deploy.signature = bundle.signature;
         deploy.grants = request.grants;
+        deploy.instance = request.instance.or(exported);
+        deploy.force = request.force;
         Self::new(cluster, deploy, Some(record))
     }
 
@@ -63,9 +72,18 @@ impl Upload {
         let origin = origin(&request.source);
         let engine = Arc::new(cluster.engine()?);
         let verdict = cluster.trust.check(module, request.signature.as_deref());
+        let verdict = verdict.map_err(Error::refused(origin))?;
+        let inspection = engine.inspect(module).map_err(Error::refused(origin))?;
+        let name = &inspection.manifest.name;
         Ok(Self {
-            verdict: verdict.map_err(Error::refused(origin))?,
-            inspection: engine.inspect(module).map_err(Error::refused(origin))?,
+            name: match &request.instance {
+                Some(instance) => {
+                    instance_name(name, instance).map_err(Error::setting("instance"))?
+                }
+                None => name.clone(),
+            },
+            verdict,
+            inspection,
             store: cluster.store()?,
             engine,
             request,
@@ -81,6 +99,7 @@ impl Upload {
     ) -> Result<Self, Error> {
         let mut cluster = cluster.clone();
         let mut request = Deploy::new([], format!("`{name}`"));
+        request.instance = instance_of(name).map(str::to_owned);
         match module {
             ModuleRef::Stored(stored) => {
                 request.module = cluster.fetch(stored).await?;
@@ -102,7 +121,7 @@ impl Upload {
     }
 
     pub(crate) fn name(&self) -> &str {
-        &self.inspection.manifest.name
+        &self.name
     }
 
     /// Drafts the revision and runs every check that is possible without writing.
@@ -125,19 +144,37 @@ impl Upload {
         let file = self.request.settings_file.as_ref();
         let file = file.filter(|file| file.applies(editor, before));
         let record = self.record(editor, before, file)?;
-        let plan = self.first_tick(cluster, &record).await?;
         let previous = current.record.filter(|_| current.previous > 0);
         let mut report = Report::draft(name, current.previous, previous, record);
         let missing = control::missing_grants(requested, &report.record);
         report.needs_approval = Some(missing.iter().map(ToString::to_string).collect());
         report.settings_file = file.map(|file| file.path.display().to_string());
-        report.set_first_tick(plan);
+        if self.request.force {
+            Box::pin(revalidate(
+                cluster,
+                self.request.module.clone(),
+                &report.record,
+            ))
+            .await?;
+            report
+                .notes
+                .push("--force has skipped the dry run of the first tick".to_owned());
+        } else {
+            let preflight = self.first_tick(cluster, &report.record).await?;
+            report.set_first_tick(preflight);
+        }
         report.waiting_runs = Some(waiting_runs(&editor.log.view().state, name) as u64);
         report.requested.clone_from(requested);
         report.destructive = added_destructive(before, &report.record);
         report.destructive.retain(|grant| requested.contains(grant));
         let stored = state_version(&editor.log.view().state, name);
         let version = self.engine.state_version(&self.request.module)?;
+        if version < stored {
+            report.notes.push(format!(
+                "the stored state has version {stored}, but the module knows only {version}, so its \
+                 ticks fail until you convert the state and run `aedile plugin keys set-version`"
+            ));
+        }
         if version > stored && before.is_some() {
             report.notes.push(format!(
                 "its first live tick raises the state version from {stored} to {version}; after \
@@ -199,7 +236,7 @@ impl Upload {
         &self,
         cluster: &Cluster,
         record: &Record,
-    ) -> Result<Plan, Error> {
+    ) -> Result<(Plan, Vec<NotExercised>), Error> {
         let candidate = Candidate {
             bytes: self.request.module[..].into(),
             settings: check_manifest(&self.inspection, record, cluster.clock.workers()).await?,
@@ -214,7 +251,14 @@ impl Upload {
             reader: cluster.reader().await?,
             store: self.store.clone(),
         };
-        let plan = preflight_with(candidate, &options, parts, cluster.picomq.clone()).await;
+        let plan = preflight_with(
+            candidate,
+            Some(&self.name),
+            &options,
+            parts,
+            cluster.picomq.clone(),
+        )
+        .await;
         plan.map_err(|error| match error {
             PreflightError::Runtime(error) => error.into(),
             error => Error::refused(&format!("`{}`", self.name()))(error),

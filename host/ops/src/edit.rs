@@ -6,7 +6,7 @@ use aedile_runtime::PluginSettings;
 use aedile_runtime::control::{
     self, Action, ChangeError, ControlError, Current, Record, RequestedRun, Revision,
 };
-use aedile_runtime::internal::{requested_grants, submit_run, waiting_runs};
+use aedile_runtime::internal::{is_plugin_name, requested_grants, submit_run, waiting_runs};
 
 use crate::report::{VersionRole, added_destructive};
 use crate::{Author, Edit, Error, Grants, Outcome, Report, local, rollback};
@@ -17,7 +17,7 @@ use crate::{Author, Edit, Error, Grants, Outcome, Report, local, rollback};
 /// No plugin can have this name.
 pub fn check_name(name: &str) -> Result<&str, Error> {
     let invalid = || ControlError::Name(name.escape_debug().to_string()).into();
-    control::is_name(name).then_some(name).ok_or_else(invalid)
+    is_plugin_name(name).then_some(name).ok_or_else(invalid)
 }
 
 /// Edits one plugin through an open log. It loads no module, so a node can use it in its

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use aedile_engine::Grant;
 use aedile_runtime::PluginSettings;
 use aedile_runtime::control::{self, Action, ModuleRef, Record};
+use aedile_runtime::internal::instance_of;
 use aedile_state::PICOMQ_PREFIXES;
 use serde::{Deserialize, Serialize};
 
@@ -39,13 +40,19 @@ impl FileSettings {
 
     /// Whether the file may replace the settings in `before`. Logs a warning if not.
     pub(crate) fn applies(&self, editor: &Editor<'_>, before: Option<&Record>) -> bool {
-        let applies = self.explicit || before.is_none_or(|before| from_file(editor, before));
+        // All instances find the same file beside their module.
+        let follows_file = |before| instance_of(editor.name).is_none() && from_file(editor, before);
+        let applies = self.explicit || before.is_none_or(follows_file);
         if !applies {
             let path = self.path.display();
             let name = editor.name;
+            let reason = match instance_of(name) {
+                Some(_) => "belong to that instance",
+                None => "did not come from a settings file",
+            };
             tracing::warn!(
-                "{path} is not used, because the current settings of `{name}` did not come from \
-                 a settings file; to replace them, pass --settings {path}"
+                "{path} is not used, because the current settings of `{name}` {reason}; to replace \
+                 them, pass --settings {path}"
             );
         }
         applies

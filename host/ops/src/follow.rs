@@ -8,6 +8,7 @@ use std::mem;
 
 use aedile_log::RunRecord;
 use aedile_runtime::activity::{Activity, LogExcerpt, LogLine, Running};
+use aedile_runtime::internal::RunDetail;
 
 use crate::Error;
 use crate::runs::RunFeed;
@@ -84,11 +85,7 @@ impl Follower {
         let pending = mem::take(&mut self.pending);
         for run in &pending {
             if let Some(excerpt) = LogExcerpt::of_run(run) {
-                self.add(
-                    &run.node,
-                    excerpt,
-                    run.detail["log_left_out"].as_u64().unwrap_or(0),
-                );
+                self.add(&run.node, excerpt, RunDetail::of(run).log_left_out);
             }
         }
         self.pending = pending;

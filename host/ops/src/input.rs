@@ -1,5 +1,6 @@
 //! Checks that a run's input will be read: by the plugin, or by the host as an approval.
 
+use aedile_engine::Grant;
 use aedile_runtime::internal::Heartbeat;
 use serde_json::{Map, Value};
 
@@ -11,11 +12,11 @@ pub(crate) async fn check(editor: &Editor<'_>, input: &str) -> Result<(), Error>
     let Some(grants) = grants(editor).await? else {
         return Ok(());
     };
-    let has = |wanted: &str| grants.iter().any(|grant| grant == wanted);
+    let has = |wanted: Grant| grants.iter().any(|grant| grant.parse() == Ok(wanted));
     // The built-in module reads no input, whatever it is granted.
     let is_builtin =
         (editor.versions().live).is_some_and(|live| live.record.module.digest().is_none());
-    if has("storage.find-orphans") && (is_builtin || !has("run.input")) {
+    if has(Grant::FIND_ORPHANS) && (is_builtin || !has(Grant::RUN_INPUT)) {
         return check_approval(input).map_err(|reason| {
             Error::Invalid(format!(
                 "the input of `{name}` must be an approval such as {{\"approve\": 1500}}, but \
@@ -23,7 +24,7 @@ pub(crate) async fn check(editor: &Editor<'_>, input: &str) -> Result<(), Error>
             ))
         });
     }
-    if !has("run.input") {
+    if !has(Grant::RUN_INPUT) {
         return Err(Error::Invalid(format!(
             "`{name}` would ignore the input, because it lacks the grant run.input"
         )));

@@ -3,6 +3,7 @@
 use aedile_engine::Grant;
 use aedile_runtime::Plan;
 use aedile_runtime::control::Record;
+use aedile_runtime::plan::NotExercised;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -102,6 +103,10 @@ pub struct Report {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub first_tick: Option<Plan>,
+    /// Deploy, import and rollback: what the dry run of the first tick could not exercise.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(inline)]
+    pub not_exercised: Vec<NotExercised>,
     /// Deploy and import: the unfinished requested runs, which the new module will serve.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -133,11 +138,12 @@ pub struct Report {
 }
 
 impl Report {
-    /// Adds the result of a preflight. Its warning is also a note, which a written change keeps.
-    pub(crate) fn set_first_tick(&mut self, plan: Plan) {
-        let warning = plan.commands.iter().find_map(|command| command.warning());
+    /// Adds the result of a preflight.
+    pub(crate) fn set_first_tick(&mut self, (plan, gaps): (Plan, Vec<NotExercised>)) {
+        let notable = gaps.iter().filter(|gap| gap.is_notable());
         self.notes
-            .extend(warning.map(|text| format!("in the preflight, {text}")));
+            .extend(notable.map(|gap| format!("in the preflight, {gap}")));
+        self.not_exercised = gaps;
         self.first_tick = Some(plan);
     }
 
@@ -165,6 +171,7 @@ impl Report {
             follows: Some(follows),
             previous: Some(previous),
             first_tick: None,
+            not_exercised: Vec::new(),
             waiting_runs: None,
             requested: Vec::new(),
             destructive: Vec::new(),

@@ -88,6 +88,12 @@ pub struct Deploy {
     pub settings_file: Option<FileSettings>,
     /// Dry-run the module alongside the current version for 1 to 10,000 ticks first.
     pub canary: Option<u32>,
+    /// Deploy a separate plugin, whose name is the manifest's, a dot and this suffix.
+    #[serde(default)]
+    pub instance: Option<String>,
+    /// Skip the dry run of the first tick. The module, grants and configuration are still validated.
+    #[serde(default)]
+    pub force: bool,
 }
 
 impl Deploy {
@@ -112,6 +118,12 @@ pub struct Import {
     pub source: String,
     /// Permissions to add. Destructive grants are never taken from the bundle.
     pub grants: Grants,
+    /// As [`Deploy::instance`]. An exported instance has its own suffix by default.
+    #[serde(default)]
+    pub instance: Option<String>,
+    /// As [`Deploy::force`].
+    #[serde(default)]
+    pub force: bool,
 }
 
 impl Import {
@@ -121,6 +133,8 @@ impl Import {
             bundle,
             source: source.into(),
             grants,
+            instance: None,
+            force: false,
         }
     }
 }

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use aedile_log::{Log, NodeRecord};
 use aedile_runtime::control::{self, Action, Record, Revision};
-use aedile_runtime::internal::{Heartbeat, INPUT_NOT_EXERCISED, NOT_EXERCISED, Versions};
+use aedile_runtime::internal::{Heartbeat, Versions, not_exercised_by_canary};
+use aedile_runtime::plan::NotExercised;
 use aedile_runtime::status::is_gone;
 use aedile_runtime::{PluginState, PluginStatus, Role, WantedState};
 use aedile_state::State;
@@ -71,6 +72,9 @@ pub struct Rollout {
     pub nodes: Vec<NodeProgress>,
     /// What the revision's first ticks have shown.
     pub verdict: Verdict,
+    /// What its canary could not exercise before it was promoted.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub not_exercised: Vec<NotExercised>,
 }
 
 impl Rollout {
@@ -307,18 +311,14 @@ fn undoes(rollback: &Record, change: &Record) -> bool {
     }
 }
 
-/// Whether a plugin's error is that of its canary, and not of its live version.
-pub(crate) fn is_canary_error(error: &str) -> bool {
-    error.starts_with("canary ")
-}
-
 /// The error of the changed version in a node's plugin status.
-fn failure(plugin: &PluginStatus, goal: Goal) -> Option<&str> {
+fn failure<'a>(node: &Heartbeat, plugin: &'a PluginStatus, goal: Goal) -> Option<&'a str> {
     let error = plugin.error.as_deref()?;
+    let is_canary_error = node.canary_error(plugin) == Some(error);
     let concerns_change = match (&plugin.wanted.as_ref()?.state, goal) {
-        (_, Goal::ReplacesLive(_)) => !is_canary_error(error),
+        (_, Goal::ReplacesLive(_)) => !is_canary_error,
         (WantedState::Running, _) => true,
-        (WantedState::Canary { .. }, _) => is_canary_error(error),
+        (WantedState::Canary { .. }, _) => is_canary_error,
         _ => false,
     };
     concerns_change.then_some(error)
@@ -366,7 +366,7 @@ fn assess(
         match (&progress, &verdict, plugin) {
             (Progress::Waiting(_), ..) => pending = true,
             (Progress::Done(_), Verdict::Undecided, Some(plugin)) => {
-                if let Some(error) = failure(plugin, goal) {
+                if let Some(error) = failure(&heartbeat, plugin, goal) {
                     verdict =
                         Verdict::Failing(format!("revision {number} fails on {node}: {error}"));
                     pending = true;
@@ -378,7 +378,14 @@ fn assess(
         let node = node.clone();
         nodes.push(NodeProgress { node, progress });
     }
-    (Rollout { nodes, verdict }, pending)
+    (
+        Rollout {
+            nodes,
+            verdict,
+            not_exercised: Vec::new(),
+        },
+        pending,
+    )
 }
 
 /// Waits up to `timeout` for every live node to apply or refuse a change, and for its first
@@ -390,7 +397,11 @@ pub async fn wait(cluster: &Cluster, report: &Report, timeout: Duration) -> Resu
     let Some(number @ 1..) = report.revision else {
         let nodes = Vec::new();
         let verdict = Verdict::Undecided;
-        return Ok(Rollout { nodes, verdict });
+        return Ok(Rollout {
+            nodes,
+            verdict,
+            not_exercised: Vec::new(),
+        });
     };
     let started = cluster.clock.boot();
     let log = cluster.open_log().await?;
@@ -404,12 +415,13 @@ pub async fn wait(cluster: &Cluster, report: &Report, timeout: Duration) -> Resu
             let nodes: Vec<_> = live(&log.records().nodes().await?, now).cloned().collect();
             let course = follow(&log.catch_up(CATCH_UP_TIMEOUT).await?.state, report, number);
             let carrier = course.carrier;
-            let (rollout, pending) = assess(course, report, &nodes, deadline);
+            let (mut rollout, pending) = assess(course, report, &nodes, deadline);
             let waited = cluster.clock.boot().since(started);
             if !pending || waited >= timeout {
-                if let Some(Ok(promotion)) =
-                    control::revision(&log.view().state, &report.plugin, carrier)
-                    && [NOT_EXERCISED, INPUT_NOT_EXERCISED].iter().any(|text| promotion.record.why.contains(text))
+                let state = &log.view().state;
+                rollout.not_exercised = not_exercised_by_canary(state, &report.plugin, carrier);
+                if !rollout.not_exercised.is_empty()
+                    && let Some(Ok(promotion)) = control::revision(state, &report.plugin, carrier)
                 {
                     tracing::warn!("promoted after {}", promotion.record.why);
                 }

@@ -116,8 +116,10 @@ pub mod internal {
     pub use crate::control::decisions::carried_decisions;
     pub use crate::control::health::knows_state;
     pub use crate::control::hold::lost::UNDELETE_HOLDER;
+    pub use crate::control::instance::{instance_name, instance_of, is_plugin_name};
     pub use crate::control::lease_history::last_pass_warnings;
     pub use crate::control::prune::delete_keys;
+    pub use crate::control::read::not_exercised_by_canary;
     pub use crate::control::requested::finish::{cancel_run, record_cancellations};
     pub use crate::control::requested::lookup::{RequestFilter, Tables};
     pub use crate::control::requested::plugin_of;
@@ -140,7 +142,7 @@ pub mod internal {
         Abandoned, Excluded, Lineage, Position, REHEARSAL, RecordPosition, RestoreRecord,
         STALE_RESTORE, is_pending, node_epochs, why_pending,
     };
-    pub use crate::model::plan::{INPUT_NOT_EXERCISED, NOT_EXERCISED};
+    pub use crate::model::run_detail::{IdRange, RunDetail};
     pub use crate::model::store_record::{KEY as STORE_KEY, confirmed_at};
     pub use crate::model::trigger::{Items, RunTrigger};
     pub use crate::node::observer::{archive_health, are_parts_blocked, own_heartbeat};
@@ -152,7 +154,9 @@ pub mod internal {
     };
     pub use crate::scheduler::status::{Settlement, TickStatus, Work};
     pub use crate::trial::records::TestRecords;
-    pub use crate::trial::runner::trial_with_records;
+    pub use crate::trial::responses::TestResponses;
+    pub use crate::trial::runner::test_scenario;
+    pub use crate::trial::scenario::{PrintedLine, Scenario, TestReport};
 }
 
 // Released names.

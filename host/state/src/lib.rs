@@ -100,5 +100,5 @@ pub mod internal {
     pub use crate::registry::description::Description;
     pub use crate::registry::name_record::NameRecord;
     pub use crate::registry::records as names;
-    pub use crate::succession::contradiction;
+    pub use crate::succession::{contradiction, is_deleted};
 }

@@ -104,3 +104,8 @@ fn stream(earlier: &State, later: Stream) -> bool {
 fn node_regressed(later: &State, id: NodeId, node: &Node) -> bool {
     later.node(id).is_none_or(|now| now.epoch < node.epoch)
 }
+
+/// Whether `state` knows that a stream was deleted.
+pub fn is_deleted(state: &State, stream: crate::StreamId) -> bool {
+    stream < state.next_stream_id() && state.stream(stream).is_none()
+}

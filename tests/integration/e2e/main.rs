@@ -25,6 +25,7 @@ mod hold;
 mod inspect;
 mod install;
 mod interface;
+mod jobs;
 mod lease;
 mod leftovers;
 mod log_output;

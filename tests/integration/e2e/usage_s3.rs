@@ -153,7 +153,10 @@ async fn versions_and_uploads_are_counted_or_reported_as_denied() {
 
     let fixture = Fixture(bucket.env.url().to_owned(), bucket.server.uri());
     bucket.count.assert_equals(&fixture.usage(0));
-    fixture.reclaim("awaiting_deletion", "aedile run --until-idle --only cleaner,backup");
+    fixture.reclaim(
+        "awaiting_deletion",
+        "aedile run --until-idle --only cleaner,backup",
+    );
     fixture.reclaim(
         "incomplete_uploads",
         "aedile run --until-idle --enable multipart --only multipart,backup",

@@ -76,7 +76,8 @@ fn printed_command_enables_the_cleaner_and_takes_over() {
     );
     cluster.mark([1]);
     cluster.aedile(0, "plugin disable cleaner");
-    let command = "aedile plugin enable cleaner && aedile run --until-idle --take-over --only cleaner,backup";
+    let command =
+        "aedile plugin enable cleaner && aedile run --until-idle --take-over --only cleaner,backup";
     reclaim(&mut cluster, "awaiting_deletion", command);
     assert_eq!(cluster.stored_below(2), [0]);
 }
@@ -263,7 +264,9 @@ fn a_printed_command_keeps_the_undelete_window() {
     let mut cluster = Cluster::new(Base, 2);
     cluster.mark([1]);
     let usage = cluster.json(0, "usage --min-age 7d");
-    let command = usage["categories"]["awaiting_deletion"]["command"].as_str().unwrap();
+    let command = usage["categories"]["awaiting_deletion"]["command"]
+        .as_str()
+        .unwrap();
     cluster.aedile(0, command.strip_prefix("aedile ").unwrap());
     assert_eq!(cluster.stored_below(2), [0, 1]);
 }

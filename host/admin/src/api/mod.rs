@@ -16,7 +16,6 @@ mod read;
 mod recovery;
 mod requested;
 mod routes;
-mod run_detail;
 mod runs;
 mod tasks;
 mod usage;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use aedile_log::RunRecord;
 use aedile_runtime::Reclaimed;
-use aedile_runtime::internal::{Items, RunTrigger};
+use aedile_runtime::internal::{RunDetail, RunTrigger};
 use aedile_runtime::runs::{Choice, Run, name};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
@@ -15,7 +15,6 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::name::Name;
 use super::read::{Freshness, freshness};
-use super::run_detail::Detail;
 use crate::response::{Json, Problem};
 use crate::state::AppState;
 
@@ -81,17 +80,16 @@ struct ListedRun {
 
 impl ListedRun {
     fn new(record: &RunRecord) -> Self {
-        let detail = &record.detail;
-        let mut log = detail["log"].as_array().into_iter().flatten();
+        let detail = RunDetail::of(record);
         Self {
             run: Run::new(record),
             trigger: RunTrigger::of(record),
             reclaimed: Reclaimed::of_run(record),
-            failed_items: Items::of(record).failed,
+            failed_items: detail.failed,
             routine: matches!(record.outcome.as_str(), "done" | "more")
-                && detail["failed"] == 0
-                && detail["asked_by"].is_null()
-                && log.all(|line| line["level"] == "info"),
+                && detail.failed == 0
+                && detail.asked_by.is_empty()
+                && detail.log.iter().all(|line| line.level == "info"),
         }
     }
 }
@@ -137,7 +135,7 @@ pub(super) struct DetailedRun {
     /// Why it ran. Null if an older version did not record that.
     #[schema(required, inline)]
     trigger: Option<RunTrigger>,
-    #[schema(value_type = Detail)]
+    #[schema(value_type = RunDetail)]
     detail: Value,
 }
 

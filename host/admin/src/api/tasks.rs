@@ -108,6 +108,12 @@ pub(super) struct Deploy {
     /// Dry-run the module alongside the current version for this many ticks first.
     #[schema(nullable = false)]
     canary: Option<u32>,
+    /// Deploy a separate plugin, whose name is the manifest's, a dot and this suffix.
+    #[schema(nullable = false)]
+    instance: Option<String>,
+    /// Skip the dry run of the first tick. The module, grants and configuration are still validated.
+    #[serde(default)]
+    force: bool,
     /// Grant names, such as `commands.put-kv`.
     #[serde(default)]
     grants: Vec<String>,
@@ -137,6 +143,12 @@ pub(super) struct Import {
     /// The exported bundle in base64.
     #[schema(content_encoding = "base64")]
     bundle: String,
+    /// Deploy a separate plugin, whose name is the manifest's, a dot and this suffix.
+    #[schema(nullable = false)]
+    instance: Option<String>,
+    /// Skip the dry run of the first tick. The module, grants and configuration are still validated.
+    #[serde(default)]
+    force: bool,
     /// Grant names, such as `commands.put-kv`.
     #[serde(default)]
     grants: Vec<String>,
@@ -240,6 +252,8 @@ pub(super) async fn deploy(State(app): App, Json(body): Json<Deploy>) -> ApiResu
     deploy.grants = Grants::new(trimmed(&body.grants), trimmed(&body.kv_prefixes));
     deploy.settings = body.settings;
     deploy.canary = body.canary;
+    deploy.instance = body.instance;
+    deploy.force = body.force;
     apply(&app, Change::Deploy(deploy), author, body.dry_run).await
 }
 
@@ -247,7 +261,9 @@ pub(super) async fn deploy(State(app): App, Json(body): Json<Deploy>) -> ApiResu
 pub(super) async fn import(State(app): App, Json(body): Json<Import>) -> ApiResult {
     let author = author(body.who, body.why, body.revision)?;
     let grants = Grants::new(trimmed(&body.grants), trimmed(&body.kv_prefixes));
-    let import = aedile_ops::Import::new(decode(body.bundle, "bundle")?, SOURCE, grants);
+    let mut import = aedile_ops::Import::new(decode(body.bundle, "bundle")?, SOURCE, grants);
+    import.instance = body.instance;
+    import.force = body.force;
     run(&app, Task::Apply(Change::Import(import), author)).await
 }
 

@@ -158,12 +158,14 @@ const deploy = ({ tasks }) =>
     form(tasks.review, { class: 'fields', oninput: tasks.discardReview },
       h('label', null, 'Module', h('input', { type: 'file', name: 'module', accept: '.wasm', required: true })),
       h('label', null, 'Signature (optional)', h('input', { type: 'file', name: 'signature' })),
+      h('label', null, 'Instance (optional)', h('input', { name: 'instance', placeholder: 'eu' })),
       h('label', null, 'Grants', h('input', { name: 'grants', placeholder: 'commands.put-kv' })),
       h('label', null, 'Configuration as JSON (optional)', h('textarea', { name: 'config', rows: 2, spellcheck: 'false' })),
       h('button', { disabled: tasks.slots.review.busy }, 'Review')),
     result(tasks.slots.review, (review) => [
       h('p', null, h('strong', null, `${review.plugin} ${review.record.version}`), ` with grants: ${review.record.grants.join(', ') || 'none'}`),
       review.waiting_runs ? warning(`This module will serve ${count(review.waiting_runs, 'waiting requested run')}.`) : null,
+      review.notes?.map(warning),
       review.first_tick && [h('h3', null, 'First tick'), planned(review.first_tick)],
       review.needs_approval?.length
         ? warning(`The module also needs ${review.needs_approval.join(', ')}. If you trust it, add these grants and review it again.`)

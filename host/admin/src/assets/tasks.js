@@ -44,6 +44,7 @@ import { count, number } from './text.js';
  * @property {string[]} [needs_approval]
  * @property {{version: string, grants: string[]}} record
  * @property {Plan} [first_tick]
+ * @property {string[]} [notes]
  * @property {object} request
  */
 
@@ -102,6 +103,7 @@ function base64(file) {
 async function deployRequest(form) {
   const config = String(form.get('config')).trim();
   const signature = await /** @type {File} */ (form.get('signature')).text();
+  const instance = String(form.get('instance')).trim();
   const settings = {};
   try {
     if (config) Object.assign(settings, { config: JSON.parse(config) });
@@ -113,6 +115,7 @@ async function deployRequest(form) {
     grants: String(form.get('grants')).split(/[\s,]+/),
     settings,
     ...(signature && { signature }),
+    ...(instance && { instance }),
   };
 }
 

@@ -73,6 +73,9 @@ pub(super) fn several(setting: &Setting) -> Arg {
     s::arg(setting).action(ArgAction::Append)
 }
 
+/// The settings of every command that has a preflight.
+pub(super) const PREFLIGHT: [Setting; 4] = [s::FORCE, s::PICOMQ_URL, s::PICOMQ_TOKEN, s::PICOMQ_CA];
+
 const SCHEDULE: [Setting; 4] = [s::INTERVAL, s::CRON, s::ON_DEMAND, s::JITTER];
 
 fn deploy() -> Command {
@@ -87,9 +90,7 @@ fn deploy() -> Command {
             s::COMPILE_TIMEOUT,
             s::CACHE_DIR,
             s::CANARY,
-            s::PICOMQ_URL,
-            s::PICOMQ_TOKEN,
-            s::PICOMQ_CA,
+            s::INSTANCE,
             s::TRUSTED_KEYS,
             s::REQUIRE_SIGNATURE,
             s::SIGN_FILE,
@@ -99,6 +100,7 @@ fn deploy() -> Command {
             s::DRY_RUN,
         ],
     )
+    .args(s::args(&PREFLIGHT))
     .args(s::args(&SCHEDULE))
     .arg(several(&s::GRANT))
     .arg(several(&s::KV_PREFIX))
@@ -257,7 +259,6 @@ fn rollback() -> Command {
         "rollback",
         &[
             s::REVISION,
-            s::FORCE,
             s::DRY_RUN,
             s::STORAGE,
             s::COMPILE_TIMEOUT,
@@ -266,6 +267,7 @@ fn rollback() -> Command {
             s::REQUIRE_SIGNATURE,
         ],
     )
+    .args(s::args(&PREFLIGHT))
     .arg(plugin())
     .arg(wait())
     .about("Restore an earlier revision of a plugin")

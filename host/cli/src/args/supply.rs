@@ -62,6 +62,8 @@ pub(super) fn commands() -> [Command; 5] {
                 s::JSON,
             ],
         )
+        .arg(s::arg(&s::INSTANCE))
+        .args(s::args(&super::control::PREFLIGHT))
         .arg(s::arg(&s::GRANT).action(ArgAction::Append))
         .arg(s::arg(&s::KV_PREFIX).action(ArgAction::Append))
         .arg(super::control::wait())

@@ -7,9 +7,8 @@ use aedile_log::{LogError, Reader, RunRecord};
 use aedile_ops::runs::each;
 use aedile_runtime::Reclaimed;
 use aedile_runtime::activity::{self, LogLine, Running};
-use aedile_runtime::internal::{Items, RunTrigger};
+use aedile_runtime::internal::{Items, RunDetail, RunTrigger};
 use aedile_runtime::runs::{Choice, Run};
-use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use crate::commands::{self, LISTED};
@@ -236,8 +235,7 @@ async fn find(reader: &Reader, wanted: &str) -> Result<Option<RunRecord>, LogErr
 
 fn print_one(run: &RunRecord, now: i64) {
     let style = Style::stdout();
-    let detail = &run.detail;
-    let number = |name: &str| detail[name].as_u64();
+    let detail = &RunDetail::of(run);
     output::line(&style.bold(&format!(
         "run {}: {} {} on {}, epoch {}",
         run.id, run.plugin, run.version, run.node, run.epoch
@@ -250,52 +248,52 @@ fn print_one(run: &RunRecord, now: i64) {
         format::time(run.started.0),
         format::ago(run.started.0, now),
         took(run),
-        match number("ticks") {
-            Some(ticks) => format!(" in {}", format::count(ticks, "tick")),
-            None => String::new(),
+        match detail.ticks {
+            0 => String::new(),
+            ticks => format!(" in {}", format::count(ticks, "tick")),
         }
     ));
     if let Some(reclaimed) = Reclaimed::of_run(run) {
         output::line(&format!("reclaimed {}", format::reclaimed(&reclaimed)));
     }
-    let revision =
-        number("revision").map_or(String::new(), |number| format!(", revision {number}"));
+    let revision = detail
+        .revision
+        .map_or(String::new(), |number| format!(", revision {number}"));
     output::line(&format!(
         "module    {}{revision}",
         format::short(&run.digest)
     ));
-    if let (Some(cpu), Some(memory)) = (number("cpu_ms"), number("peak_memory")) {
-        let cpu = format::span(Duration::from_millis(cpu));
+    if detail.ticks > 0 {
+        let cpu = format::span(Duration::from_millis(detail.cpu_ms));
         output::line(&format!(
             "used      {cpu} of CPU, {}",
-            format::bytes(memory)
+            format::bytes(detail.peak_memory)
         ));
     }
-    for who in detail["asked_by"].as_array().into_iter().flatten() {
-        output::line(&format!("asked by  {}", who.as_str().unwrap_or_default()));
+    for who in &detail.asked_by {
+        output::line(&format!("asked by  {who}"));
     }
-    for id in detail["requests"].as_array().into_iter().flatten() {
-        output::line(&format!("request   {}", id.as_str().unwrap_or_default()));
+    for id in detail.requests.iter().flatten() {
+        output::line(&format!("request   {id}"));
     }
     print_commands(detail, style);
     print_storage(detail, style);
     print_log(detail, style);
 }
 
-fn print_commands(detail: &Value, style: Style) {
+fn print_commands(detail: &RunDetail, style: Style) {
     const ANSWERS: [&str; 4] = ["applied", "redundant", "rejected", "unknown"];
     output::heading(&style.bold("command results"));
-    let commands = detail["commands"].as_object();
-    let Some(commands) = commands.filter(|commands| !commands.is_empty()) else {
+    if detail.commands.is_empty() {
         output::line("  none");
         return;
-    };
+    }
     let mut columns = vec![("command", Align::Left)];
     columns.extend(ANSWERS.map(|answer| (answer, Align::Right)));
     let mut table = Table::new(&columns);
-    for (command, answers) in commands {
-        let counts = ANSWERS.map(|answer| match answers[answer].as_u64() {
-            Some(count) => format::grouped(count),
+    for (command, answers) in &detail.commands {
+        let counts = ANSWERS.map(|answer| match answers.get(answer) {
+            Some(&count) => format::grouped(count),
             None => "-".to_owned(),
         });
         table.row([command.clone()].into_iter().chain(counts));
@@ -303,36 +301,26 @@ fn print_commands(detail: &Value, style: Style) {
     table.print(2);
 }
 
-fn print_storage(detail: &Value, style: Style) {
+fn print_storage(detail: &RunDetail, style: Style) {
     output::heading(&style.bold("storage results"));
-    let deletions = detail["deletions"].as_object();
-    for (outcome, count) in deletions.into_iter().flatten() {
-        let ranges = detail["objects"][outcome].as_array().into_iter().flatten();
-        let ranges: Vec<String> = ranges.map(range).collect();
+    for (outcome, &count) in &detail.deletions {
+        let ranges = detail.objects.get(outcome).into_iter().flatten();
+        let ranges: Vec<String> = ranges.map(ToString::to_string).collect();
         let (shown, more) = output::cut(&ranges, Some(LISTED));
         let rest = if more.is_some() { " …" } else { "" };
         output::line(&format!(
             "  {outcome}  {}: {}{rest}",
-            format::count(count.as_u64().unwrap_or(0), "object"),
+            format::count(count, "object"),
             shown.join(" ")
         ));
     }
-    let requests = detail["storage_requests"].as_u64().unwrap_or(0);
     output::line(&format!(
         "  {} in total",
-        format::count(requests, "operation")
+        format::count(detail.storage_requests, "operation")
     ));
 }
 
-fn range(range: &Value) -> String {
-    match (range[0].as_u64(), range[1].as_u64()) {
-        (Some(first), Some(last)) if first == last => first.to_string(),
-        (Some(first), Some(last)) => format!("{first}-{last}"),
-        _ => "?".to_owned(),
-    }
-}
-
-fn print_log(detail: &Value, style: Style) {
+fn print_log(detail: &RunDetail, style: Style) {
     output::heading(&style.bold("last log lines"));
     let lines = log_lines(detail, style);
     if lines.is_empty() {
@@ -344,13 +332,12 @@ fn print_log(detail: &Value, style: Style) {
 }
 
 /// The log lines in a run's details, with their times and levels.
-pub(super) fn log_lines(detail: &Value, style: Style) -> Vec<String> {
+pub(super) fn log_lines(detail: &RunDetail, style: Style) -> Vec<String> {
     let mut lines = Vec::new();
-    if let Some(left_out) = detail["log_left_out"].as_u64().filter(|&count| count > 0) {
-        lines.push(omitted(left_out));
+    if detail.log_left_out > 0 {
+        lines.push(omitted(detail.log_left_out));
     }
-    let logged = Vec::<LogLine>::deserialize(&detail["log"]).unwrap_or_default();
-    lines.extend(logged.iter().map(|line| log_line(line, style)));
+    lines.extend(detail.log.iter().map(|line| log_line(line, style)));
     lines
 }
 

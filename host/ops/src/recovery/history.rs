@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use aedile_log::internal::StoredLog;
 use aedile_runtime::internal::{self as archive, Chain, Step, generation, replay};
-use aedile_state::internal::contradiction;
+use aedile_state::internal::{contradiction, is_deleted};
 use aedile_state::{
     Action, Command, Dialect, Entry, ObjectId, ObjectKind, ObjectRef, State, Stream, StreamId,
     codec,
@@ -298,11 +298,9 @@ impl History {
             Vec::new(),
             BTreeMap::<u128, BTreeMap<u32, Partition>>::new(),
         );
-        let is_gone =
-            |id: &StreamId| self.state.stream(*id).is_none() && *id < self.state.next_stream_id();
         for (id, mut partition) in std::mem::take(&mut self.deleted)
             .into_iter()
-            .filter(|(id, _)| is_gone(id))
+            .filter(|(id, _)| is_deleted(&self.state, *id))
         {
             let Some(record) = self.records.get(&id) else {
                 continue;
@@ -334,10 +332,9 @@ impl History {
                 in_progress: false,
             }
         });
-        let unnamed = self
-            .records
-            .iter()
-            .filter(|(id, (key, _))| !is_gone(id) && self.state.kv_get(key).is_none());
+        let unnamed = self.records.iter().filter(|(id, (key, _))| {
+            !is_deleted(&self.state, **id) && self.state.kv_get(key).is_none()
+        });
         let unfinished: Vec<u128> = unnamed
             .filter_map(|(_, (key, _))| Some(names::partition_of(key)?.0))
             .collect();

@@ -151,8 +151,10 @@ async fn verify_store(reader: &Reader, view: &View, store: &Store) -> Result<(),
               store confirm` first"
             .to_owned(),
     };
-    Err(Error::Unsafe(format!("nothing was removed: {reason}. If the database was lost or set back, do not confirm the \
-         store: a restore needs these files")))
+    Err(Error::Unsafe(format!(
+        "nothing was removed: {reason}. If the database was lost or set back, do not confirm the \
+         store: a restore needs these files"
+    )))
 }
 
 fn file_error(error: FileError) -> Error {

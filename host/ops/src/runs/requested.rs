@@ -5,7 +5,9 @@ use std::time::Duration;
 use aedile_clock::{SharedClock, UnixMillis};
 use aedile_log::{Log, RUNS_KEPT, RunRecord};
 use aedile_runtime::control::{self, RequestedRun, RunState};
-use aedile_runtime::internal::{Items, RequestFilter, Tables, cancel_run, plugin_of, resume_run};
+use aedile_runtime::internal::{
+    Items, RequestFilter, RunDetail, Tables, cancel_run, plugin_of, resume_run,
+};
 use aedile_runtime::runs::{self, Run};
 use aedile_state::State;
 
@@ -214,10 +216,11 @@ impl<'a> RunQueue<'a> {
     ) -> Result<RequestedRun, Error> {
         let mut candidates = self.log.records().runs(RUNS_KEPT).await?;
         candidates.retain(|run| {
+            let detail = RunDetail::of(run);
             run.plugin == request.plugin
                 && run.ended.0 >= request.at
-                && run.detail["requests"].is_null()
-                && lists(run, "asked_by", &request.who)
+                && detail.requests.is_none()
+                && detail.asked_by.contains(&request.who)
                 && !matches!(run.outcome.as_str(), "more" | "lease-lost")
         });
         let [run] = &candidates[..] else {
@@ -260,7 +263,9 @@ impl<'a> RunQueue<'a> {
         }
         let is_own = |run: &RunRecord| {
             Run::new(run) == last
-                && (run.detail["requests"].is_null() || lists(run, "requests", &request.id))
+                && RunDetail::of(run)
+                    .requests
+                    .is_none_or(|ids| ids.contains(&request.id))
         };
         for limit in [PAGE, RUNS_KEPT] {
             let recent = self.log.records().runs(limit).await.unwrap_or_default();
@@ -282,12 +287,6 @@ impl<'a> RunQueue<'a> {
             detail: serde_json::json!({}),
         })
     }
-}
-
-fn lists(run: &RunRecord, field: &str, text: &str) -> bool {
-    run.detail[field]
-        .as_array()
-        .is_some_and(|list| list.iter().any(|item| item == text))
 }
 
 /// The run with this id, and what it waits for.

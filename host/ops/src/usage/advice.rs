@@ -169,7 +169,8 @@ impl<'a> Advisor<'a> {
     /// Whether a default plugin is still enabled.
     fn is_enabled(&self, plugin: &str) -> bool {
         let configured = self.cluster.builtins.iter().find(|it| it.name == plugin);
-        (self.enabled_by_revision(plugin)).unwrap_or(configured.is_none_or(|builtin| builtin.settings.enabled))
+        (self.enabled_by_revision(plugin))
+            .unwrap_or(configured.is_none_or(|builtin| builtin.settings.enabled))
     }
 
     /// The plugins of a pass for this one. An unlimited pass would ignore the others' schedules.
@@ -213,7 +214,10 @@ impl<'a> Advisor<'a> {
                 plugin == "orphans" && orphan_grace > OrphanOptions::default().grace,
                 &*format!(" --orphan-grace {}", duration_argument(orphan_grace)),
             ),
-            (min_age.is_some(), &*format!(" --min-age {}", min_age.unwrap_or_default())),
+            (
+                min_age.is_some(),
+                &*format!(" --min-age {}", min_age.unwrap_or_default()),
+            ),
             (!waits, &*format!(" --only {}", self.pass_of(plugin))),
         ];
         words

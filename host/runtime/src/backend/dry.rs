@@ -1,7 +1,7 @@
 //! The dry-run backend. Commands change a scratch copy of the state; deletes are only
 //! recorded.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -12,11 +12,14 @@ use aedile_storage::{DeleteCheck, DeleteOutcome, Store, Stored, object_key};
 use async_trait::async_trait;
 
 use super::effect::Overlay;
+use super::http::Responses;
 use super::{
-    Backend, BackendError, Catalog, DeleteCandidate, Effect, Mode, Simulated, SimulatedStream,
+    Answers, Backend, BackendError, Catalog, DeleteCandidate, Effect, Mode, Simulated,
+    SimulatedStream,
 };
 use crate::backend::{ClockJump, DatabaseTime};
 use crate::model::error::chain;
+use crate::model::not_exercised::NotExercised;
 use crate::model::orphan::{Orphan, is_note};
 use crate::model::plan::{PlannedClean, PlannedCommand, PlannedDelete, PlannedExpiry};
 use crate::model::report::operation_name;
@@ -38,17 +41,9 @@ pub(crate) struct Effects {
     /// The identity of each [`Effect`]. They are also listed in `commands`.
     pub(crate) external: Vec<String>,
     /// By plugin.
-    pub(crate) records: BTreeMap<String, RecordsSeen>,
-}
-
-/// What a dry run could show a plugin of the records that it asked for.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct RecordsSeen {
-    pub(crate) count: u64,
-    /// Why some were skipped. A failure of the plugin then proves nothing.
-    pub(crate) skipped: Option<String>,
-    /// The failure of PicoMQ that caused a skip, if one did.
-    pub(crate) outage: Option<String>,
+    pub(crate) answers: BTreeMap<String, Answers>,
+    /// The requests of a plugin test that had no scripted response.
+    pub(crate) unscripted: BTreeSet<String>,
 }
 
 /// The simulated state of a dry run.
@@ -59,6 +54,10 @@ pub(crate) struct World {
     pub(crate) gone: HashSet<ObjectId>,
     pub(crate) overlay: Overlay,
     pub(crate) streams: BTreeMap<StreamId, SimulatedStream>,
+    /// The names of the streams that the dry run has created, including deleted ones.
+    pub(crate) created: BTreeMap<StreamId, String>,
+    /// The scripted HTTP responses of a plugin test.
+    pub(crate) responses: Option<Responses>,
 }
 
 #[derive(Debug)]
@@ -137,19 +136,27 @@ impl Dry {
         change(&mut self.scratch().world)
     }
 
-    /// Reads or changes what a plugin has seen of records.
-    pub(crate) fn records_seen<T>(
-        &self,
-        plugin: &str,
-        change: impl FnOnce(&mut RecordsSeen) -> T,
-    ) -> T {
-        change(
-            self.scratch()
-                .effects
-                .records
-                .entry(plugin.to_owned())
-                .or_default(),
-        )
+    /// Whether this is a plugin test, which has no cluster behind it.
+    pub(crate) fn is_test(&self) -> bool {
+        self.catalog.is_none()
+    }
+
+    /// Changes what is known about a plugin's answers.
+    pub(crate) fn note_answers(&self, plugin: &str, change: impl FnOnce(&mut Answers)) {
+        let answers = &mut self.scratch().effects.answers;
+        change(answers.entry(plugin.to_owned()).or_default());
+    }
+
+    /// Notes that the answer to the last effect, about `subject`, was invented.
+    pub(crate) fn note_invented(&self, plugin: &str, gap: NotExercised, subject: u64) {
+        let effects = &mut self.scratch().effects;
+        let answers = effects.answers.entry(plugin.to_owned()).or_default();
+        answers.invent(gap, subject, &mut effects.commands);
+    }
+
+    /// Notes a request that had no scripted response.
+    pub(crate) fn note_unscripted(&self, request: String) {
+        self.scratch().effects.unscripted.insert(request);
     }
 
     /// Takes the recorded effects.

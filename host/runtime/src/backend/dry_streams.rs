@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use aedile_engine::wit::StreamRecord;
 use aedile_log::View;
-use aedile_state::internal::names;
-use aedile_state::{Command, NodeId, State, StreamId};
+use aedile_state::internal::{Repair, names};
+use aedile_state::{Command, NodeId, State, Stream, StreamId, StreamState};
 
 use super::World;
 
@@ -51,11 +51,6 @@ impl World {
         content_type: &str,
     ) -> Result<StreamId, String> {
         let mut state = self.view.state.clone();
-        let apply = |state: &mut State, command| {
-            state
-                .apply(&command)
-                .map_err(|rejection| rejection.to_string())
-        };
         if state.live_nodes().next().is_none() {
             let register = Command::RegisterNode {
                 node: NodeId(1),
@@ -65,8 +60,7 @@ impl World {
             };
             apply(&mut state, register)?;
         }
-        let owner = state.live_nodes().next().map(|(id, node)| (id, node.epoch));
-        let (node, node_epoch) = owner.ok_or("no PicoMQ node is live")?;
+        let (node, node_epoch) = live_node(&state)?;
         let stream = state.next_stream_id();
         apply(&mut state, Command::CreateStream { node, node_epoch })?;
         apply(
@@ -84,11 +78,77 @@ impl World {
         for (key, value) in records {
             apply(&mut state, Command::PutKv { key, value })?;
         }
-        self.view = Arc::new(View {
-            index: self.view.index + 1,
-            state,
-        });
+        self.advance(state);
+        self.created.insert(stream, name.to_owned());
         self.streams.insert(stream, SimulatedStream::default());
         Ok(stream)
     }
+
+    /// Moves a stream's end in the catalog past all its known records, as PicoMQ's next upload would.
+    pub(crate) fn commit_records(&mut self, id: StreamId) {
+        if let (Some(stream), Some(known)) = (self.view.state.stream(id), self.streams.get(&id))
+            && stream.end_offset < known.end()
+        {
+            let mut repair = Repair::new(&self.view.state);
+            repair.set_stream(Stream {
+                end_offset: known.end(),
+                ..stream
+            });
+            self.advance(repair.state().clone());
+        }
+    }
+
+    /// Frees a name, if it is in use.
+    pub(crate) fn remove_name(&mut self, name: &str) {
+        let mut repair = Repair::new(&self.view.state);
+        for (key, _) in names::records_of(&self.view.state, name) {
+            repair.set_key(&key, None);
+        }
+        self.advance(repair.state().clone());
+    }
+
+    /// Closes and deletes a stream, as its owner would.
+    pub(crate) fn delete_stream(&mut self, id: StreamId) -> Result<(), String> {
+        let Some(stream) = self.view.state.stream(id) else {
+            return Ok(());
+        };
+        let (node, node_epoch) = live_node(&self.view.state)?;
+        let mut repair = Repair::new(&self.view.state);
+        repair.set_stream(Stream {
+            state: StreamState::Closed,
+            node,
+            ..stream
+        });
+        let mut state = repair.state().clone();
+        apply(
+            &mut state,
+            Command::DeleteStream {
+                node,
+                node_epoch,
+                stream: id,
+                epoch: stream.epoch,
+            },
+        )?;
+        self.streams.remove(&id);
+        self.advance(state);
+        Ok(())
+    }
+
+    fn advance(&mut self, state: State) {
+        let index = self.view.index + 1;
+        self.view = Arc::new(View { index, state });
+    }
+}
+
+fn apply(state: &mut State, command: Command) -> Result<(), String> {
+    state
+        .apply(&command)
+        .map(drop)
+        .map_err(|rejection| rejection.to_string())
+}
+
+/// A live node and its epoch.
+fn live_node(state: &State) -> Result<(NodeId, i64), &'static str> {
+    let (id, node) = state.live_nodes().next().ok_or("no PicoMQ node is live")?;
+    Ok((id, node.epoch))
 }

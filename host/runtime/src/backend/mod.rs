@@ -6,6 +6,7 @@
 mod catalog;
 mod clock;
 mod dry;
+mod dry_answers;
 mod dry_streams;
 pub(crate) mod effect;
 pub(crate) mod http;
@@ -29,7 +30,8 @@ use crate::model::orphan::Orphan;
 pub(crate) use catalog::{Catalog, Sizes, Tailed, stored_size};
 pub use clock::ClockJump;
 pub(crate) use clock::{ClockGuard, DatabaseTime, clock_acceptance};
-pub(crate) use dry::{Dry, Effects, RecordsSeen, World};
+pub(crate) use dry::{Dry, Effects, World};
+pub(crate) use dry_answers::Answers;
 pub(crate) use dry_streams::SimulatedStream;
 pub(crate) use effect::{Effect, Mode, Simulated, fingerprint};
 pub(crate) use live::{Live, PluginLookup, fence};

@@ -8,9 +8,7 @@ use crate::backend::http::{HttpAccess, Outbound};
 use crate::backend::picomq::PicomqApi;
 use crate::control::{NodeConfig, builtin_record};
 use crate::model::options::{Builtin, RuntimeOptions};
-
-/// How long the leaked parts of a deleted stream are kept by default.
-pub(crate) const DEFAULT_TRASH: Duration = Duration::from_hours(24);
+use crate::model::trash::Delays;
 
 /// Optional outside services. The default has none.
 #[derive(Clone, Debug, Default)]
@@ -94,7 +92,7 @@ impl Services {
         NodeConfig {
             contends: options.contends,
             values: values.map(|(name, value)| (name.to_owned(), value)).into(),
-            has_trash: options.min_age.is_zero() && !self.trash(options.min_age).is_zero(),
+            has_trash: Delays::new(options.min_age, self.trash).trash > options.min_age,
             plugins: standby.chain(loaded).collect(),
         }
     }
@@ -102,14 +100,6 @@ impl Services {
     /// The default is far longer than the one hour for which PicoMQ reserves an object id.
     pub(crate) fn upload_grace(&self) -> Duration {
         self.upload_grace.unwrap_or(Duration::from_hours(24))
-    }
-
-    /// An undelete `window` replaces the trash.
-    pub(crate) fn trash(&self, window: Duration) -> Duration {
-        if !window.is_zero() {
-            return window;
-        }
-        self.trash.unwrap_or(DEFAULT_TRASH)
     }
 
     pub(crate) fn outbound(&self, state: &State) -> Outbound {

@@ -34,6 +34,9 @@ pub struct ClusterPlugin {
     /// What its next run waits for, other than the time in `status.next`.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub waits_for: Option<WaitReason>,
+    /// Why its canary fails or waits, as of that node's last heartbeat.
+    #[serde(skip)]
+    pub canary_error: Option<String>,
 }
 
 /// The settings that a plugin runs with.
@@ -70,14 +73,14 @@ pub fn cluster_plugins(
     now: i64,
 ) -> Vec<ClusterPlugin> {
     let mut reports = Vec::new();
-    for node in nodes {
-        let status = Heartbeat::of(node).status;
+    let heartbeats = Vec::from_iter(nodes.iter().map(Heartbeat::of));
+    for (node, Heartbeat { status, .. }) in nodes.iter().zip(&heartbeats) {
         let is_own = own.is_some_and(|own| own.holder == status.holder);
         if !is_own && !is_gone(node, now) && status.role != Role::Stopped {
             reports.push((status, Some(node.seen.0)));
         }
     }
-    reports.extend(own.map(|own| (own.clone(), None)));
+    reports.extend(own.map(|own| (own, None)));
 
     let mut leaders = BTreeMap::new();
     for (status, seen) in &reports {
@@ -93,6 +96,9 @@ pub fn cluster_plugins(
 
     let mut plugins = Vec::new();
     for (status, seen) in &reports {
+        let heartbeat = heartbeats
+            .iter()
+            .find(|it| it.status.holder == status.holder);
         for plugin in &status.plugins {
             let leader = leaders.get(plugin.lease.as_deref().unwrap_or(SHARED_LEASE));
             let leads = leader == Some(&&status.holder);
@@ -102,6 +108,9 @@ pub fn cluster_plugins(
                     node: status.node.clone(),
                     leads,
                     seen: *seen,
+                    canary_error: heartbeat
+                        .and_then(|it| it.canary_error(plugin))
+                        .map(str::to_owned),
                     status: plugin.clone(),
                     waits_for: waiting::of_plugin(plugin, &status.problems, leads, leases),
                 });

@@ -3,7 +3,8 @@
 use aedile_state::State;
 
 use super::approval::is_approved;
-use super::{Action, PREFIX, Record, VERSION, is_name, revision_key};
+use super::{Action, PREFIX, Record, VERSION, is_plugin_name, revision_key};
+use crate::model::not_exercised::NotExercised;
 
 /// Key prefix of the markers `<name>/NNNNNNNNNN`, below which revisions have been pruned.
 pub(super) const PRUNED_PREFIX: &str = "aedile/plugin-pruned/";
@@ -48,6 +49,18 @@ pub struct Damaged {
     pub damage: Damage,
 }
 
+/// What the canary that revision `number` promoted could not exercise.
+pub fn not_exercised_by_canary(state: &State, name: &str, number: u64) -> Vec<NotExercised> {
+    #[derive(serde::Deserialize)]
+    struct Stored {
+        not_exercised: Vec<NotExercised>,
+    }
+    let value = state
+        .kv_get(&revision_key(name, number))
+        .unwrap_or_default();
+    serde_json::from_slice(value).map_or(Vec::new(), |stored: Stored| stored.not_exercised)
+}
+
 /// The sorted names of all plugins that have revisions, including removed plugins.
 pub fn names(state: &State) -> Vec<String> {
     let mut names = Vec::new();
@@ -64,7 +77,7 @@ pub fn names(state: &State) -> Vec<String> {
             continue;
         };
         let revisions = format!("{PREFIX}{name}/rev/");
-        if is_name(name) && state.kv_scan(&revisions, None).next().is_some() {
+        if is_plugin_name(name) && state.kv_scan(&revisions, None).next().is_some() {
             names.push(name.to_owned());
         }
         // `0` follows `/` in ASCII, so this skips the plugin's remaining keys.

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::local::Source;
 use super::{MAX_RECORD_BYTES, VERSION};
+use crate::model::not_exercised::NotExercised;
 
 /// The action that created a revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -384,11 +385,13 @@ impl Record {
         &self,
         settings: Source,
         requests: Option<&[Grant]>,
+        not_exercised: &[NotExercised],
     ) -> Result<Vec<u8>, usize> {
         let bytes = serde_json::to_vec(&StoredRecord {
             v: VERSION,
             settings,
             requests: requests.map(|grants| grants.iter().map(ToString::to_string).collect()),
+            not_exercised: not_exercised.to_vec(),
             record: self.clone(),
         })
         .unwrap_or_default();
@@ -422,6 +425,9 @@ struct StoredRecord {
     /// The grants that the module requests.
     #[serde(skip_serializing_if = "Option::is_none")]
     requests: Option<Vec<String>>,
+    /// What a promoted canary could not exercise.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    not_exercised: Vec<NotExercised>,
     #[serde(flatten)]
     record: Record,
 }

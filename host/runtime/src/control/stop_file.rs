@@ -62,7 +62,7 @@ impl StopList {
                 .split([' ', '\t', ',', '\r'])
                 .filter(|name| !name.is_empty())
             {
-                if name == ALL || crate::control::is_name(name) {
+                if name == ALL || crate::control::is_plugin_name(name) {
                     stops.names.insert(name.to_owned());
                 } else {
                     stops.problem = Some(format!(

@@ -8,9 +8,10 @@ use super::approval::requested_grants;
 use super::local::Source;
 use super::read::{first_number, read};
 use super::{
-    ChangeError, Damaged, MAX_RECORD_BYTES, MAX_REVISION, Record, Revision, is_name, latest,
+    ChangeError, Damaged, MAX_RECORD_BYTES, MAX_REVISION, Record, Revision, is_plugin_name, latest,
     latest_number, revision, revision_key, uses_local_settings,
 };
+use crate::model::not_exercised::NotExercised;
 
 /// The result of writing a revision.
 #[derive(Clone, Debug, PartialEq)]
@@ -42,7 +43,7 @@ pub enum ControlError {
     /// The plugin name is invalid.
     #[error(
         "`{0}` is not a valid plugin name: use 1 to 64 characters of a-z, 0-9 and `-`, \
-         beginning with a letter"
+         beginning with a letter. An instance adds a dot and more of those characters"
     )]
     Name(String),
     /// The settings are too large to store in the metadata.
@@ -99,6 +100,8 @@ pub struct WriteOptions<'a> {
     pub requests: Option<&'a [Grant]>,
     /// Whether to write even unchanged settings, so that the nodes load the module again.
     pub reloads: bool,
+    /// For a promotion: what the canary could not exercise.
+    pub not_exercised: &'a [NotExercised],
 }
 
 /// [`write()`] with options.
@@ -112,7 +115,7 @@ pub async fn write_revision(
     mut record: Record,
     options: WriteOptions<'_>,
 ) -> Result<WriteOutcome, ControlError> {
-    if !is_name(name) {
+    if !is_plugin_name(name) {
         return Err(ControlError::Name(name.escape_debug().to_string()));
     }
     let state = &log.view().state;
@@ -150,7 +153,7 @@ pub async fn write_revision(
     let requests = options.requests.map(<[Grant]>::to_vec);
     let requests = requests.or_else(|| requested_grants(state, name, &record));
     let value = record
-        .encode(source, requests.as_deref())
+        .encode(source, requests.as_deref(), options.not_exercised)
         .map_err(|found| ControlError::TooLarge { found })?;
     check_readable(&value).map_err(|reason| {
         ChangeError::Refused(format!(

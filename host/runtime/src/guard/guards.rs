@@ -223,9 +223,7 @@ impl<B: Backend> Guards<B> {
 
     /// How long this node keeps bytes that nothing refers to.
     pub(crate) fn delays(&self) -> Delays {
-        let window = self.window.length();
-        let trash = self.services.trash(window);
-        Delays { window, trash }
+        Delays::new(self.window.length(), self.services.trash)
     }
 
     /// The holds in `state` and the current cutoff of the undelete window.

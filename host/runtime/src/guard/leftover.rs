@@ -11,6 +11,7 @@ use crate::control::hold::Holds;
 use crate::guard::composites::Delays;
 use crate::guard::{Action, Basis, LinkIndex, NotOrphan, Protection, Protections, Streams};
 use crate::model::elapsed;
+use crate::model::trash::Unreferenced;
 
 /// Why an upload or a version is kept.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -155,13 +156,14 @@ impl Rules<'_> {
 
     fn protection(&self, entry: &Leftover, age: Duration) -> Option<Protection> {
         let streams = || Streams::Unknown("old versions are not read".to_owned());
-        let now = self.database_time.0;
-        let delays = self.delays;
+        let basis = Basis::Unreferenced(Unreferenced {
+            age,
+            ..Unreferenced::at(self.database_time.0, self.delays)
+        });
         match (data_object(&entry.key), entry.kind) {
             (Some(id), LeftoverKind::Upload) => self.upload_in_use(id).map(Protection::Referenced),
             (Some(id), LeftoverKind::Version) => {
                 [self.state, self.linked].iter().find_map(|state| {
-                    let basis = Basis::Unreferenced { age, now, delays };
                     Protections::new(state, self.links, self.holds).of(id, basis, streams)
                 })
             }

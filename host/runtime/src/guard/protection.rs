@@ -3,13 +3,12 @@
 
 use std::cell::OnceCell;
 use std::fmt;
-use std::time::Duration;
 
 use aedile_state::{ObjectId, Operation, State, StreamId};
 
-use super::composites::Delays;
 use super::{LinkIndex, LinkState, NotOrphan, known};
 use crate::control::hold::Holds;
+use crate::model::trash::Unreferenced;
 
 /// Why an object's bytes must be kept.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,12 +49,8 @@ pub(crate) enum Basis {
     Mark { cutoff: u64 },
     /// The same for a composite marked DeepDelete that links it.
     DeepPart { cutoff: u64 },
-    /// Nothing has referred to it for at least `age`, at database time `now`.
-    Unreferenced {
-        age: Duration,
-        now: i64,
-        delays: Delays,
-    },
+    /// Nothing refers to it.
+    Unreferenced(Unreferenced),
 }
 
 /// The streams that have records in an object.
@@ -133,8 +128,9 @@ impl<'a> Protections<'a> {
                 held.or_else(stream_hold)
                     .or(is_within_window.then_some(Protection::MarkWithinWindow))
             }
-            Basis::Unreferenced { age, now, delays } => {
-                let is_within_window = || self.is_within_window(id, age, now, delays);
+            Basis::Unreferenced(object) => {
+                let recorded = self.links.recorded(id, object.delays, object.now);
+                let is_within_window = || !object.time_left(self.state, recorded).is_zero();
                 self.reference(id)
                     .or_else(stream_hold)
                     .or_else(|| is_within_window().then_some(Protection::Trash))
@@ -159,23 +155,6 @@ impl<'a> Protections<'a> {
         let newest = || self.holds.objects.keys().copied().rfind(is_unknown);
         let held = self.unknown_hold.get_or_init(newest);
         held.filter(|held| id < *held).map(Protection::MaybeHeld)
-    }
-
-    /// Whether an unreferenced object is still in the trash or the undelete window. Its own `age`
-    /// and the record are each enough to show that it is not.
-    fn is_within_window(&self, id: ObjectId, age: Duration, now: i64, delays: Delays) -> bool {
-        match self.links.origin(id) {
-            Some((_, entry)) => age.max(entry.age(now)) < entry.delay(self.state, delays),
-            None if self
-                .links
-                .composites
-                .protection_after_damage(delays, now)
-                .is_zero() =>
-            {
-                age < delays.window
-            }
-            None => age < delays.trash,
-        }
     }
 
     /// The reason for a hold on the object, on a composite that links it, or on an unreadable

@@ -131,7 +131,8 @@ pub(crate) fn trim_by_owner(view: &View, trim: Trim) -> Checked {
     objects_unheld(&view.state, stream.id, trim.start_offset)?;
     if trim.start_offset < stream.start_offset || trim.start_offset > stream.end_offset {
         return Err(format!(
-            "offset {} is outside stream {}, which has {} to {}",
+            "offset {} is outside stream {}, which has {} to {}, not counting any records in \
+             PicoMQ's write-ahead log",
             trim.start_offset, trim.id, stream.start_offset, stream.end_offset
         ));
     }

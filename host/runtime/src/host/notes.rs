@@ -6,10 +6,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use serde_json::{Value, json};
-
 use super::log_buffer::LogBuffer;
 use crate::model::activity::{LogLine, LogPosition};
+use crate::model::run_detail::{IdRange, RunDetail};
 
 /// Maximum log lines per run.
 const LINES: usize = 20;
@@ -114,19 +113,32 @@ impl TickRecord {
         reads.map(|(&(call, outcome), &count)| (call, outcome, count))
     }
 
-    /// Adds the record to a run's detail JSON.
-    pub(crate) fn write_detail(&self, detail: &mut Value) {
-        detail["answers"] = json!(self.answers);
-        detail["commands"] = json!(self.commands);
-        detail["deletions"] = json!(self.deletions);
-        detail["objects"] = json!(self.objects);
-        detail["objects_left_out"] = self.unlisted.into();
-        detail["log"] = json!(self.lines);
-        if let Some(end) = self.log_end {
-            detail["log_end"] = json!(end);
+    /// The part of a run's detail that this record supplies.
+    pub(crate) fn into_detail(self) -> RunDetail {
+        let counts = |counts| owned(counts, std::convert::identity);
+        RunDetail {
+            answers: counts(self.answers),
+            commands: owned(self.commands, counts),
+            deletions: counts(self.deletions),
+            objects: owned(self.objects, |ranges| {
+                ranges
+                    .into_iter()
+                    .map(|ends| IdRange(ends.into()))
+                    .collect()
+            }),
+            objects_left_out: self.unlisted,
+            log: self.lines.into(),
+            log_end: self.log_end,
+            log_left_out: self.left_out,
+            ..RunDetail::default()
         }
-        detail["log_left_out"] = self.left_out.into();
     }
+}
+
+fn owned<V, W>(map: BTreeMap<&str, V>, convert: impl Fn(V) -> W) -> BTreeMap<String, W> {
+    map.into_iter()
+        .map(|(key, value)| (key.to_owned(), convert(value)))
+        .collect()
 }
 
 /// Collects the record of a running tick.
@@ -203,6 +215,8 @@ impl TickRecorder {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -223,8 +237,7 @@ mod tests {
         sum.add(&notes.take());
         let reads: Vec<_> = sum.reads().collect();
         assert_eq!(reads, [("head", "failed", 2), ("head", "found", 1)]);
-        let mut detail = json!({});
-        sum.write_detail(&mut detail);
+        let detail = json!(sum.into_detail());
         let log = detail["log"].as_array().expect("a list");
         assert_eq!(log.len(), LINES);
         assert_eq!(
@@ -247,8 +260,7 @@ mod tests {
         notes.deletions(&[(5000, "deleted")]);
         notes.deletions(&(0..500).map(|id| (2 * id, "absent")).collect::<Vec<_>>());
         sum.add(&notes.take());
-        let mut detail = json!({});
-        sum.write_detail(&mut detail);
+        let detail = json!(sum.into_detail());
         assert_eq!(detail["objects"]["deleted"], json!([[10, 5000]]));
         let absent = detail["objects"]["absent"].as_array().expect("a list");
         assert_eq!(absent.len(), RANGES - 1);

@@ -9,17 +9,20 @@ use aedile_log::{NodeRecord, RunRecord};
 use serde::{Deserialize, Serialize};
 
 use crate::model::heartbeat::Heartbeat;
+use crate::model::run_detail::RunDetail;
 
 /// A node reports a run in progress every few seconds. After this long, it has probably crashed.
 const STALE_AFTER_MS: i64 = 15_000;
 
 /// A line that a plugin logged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct LogLine {
     /// Unix milliseconds by the node's clock.
     pub at: i64,
     /// `info`, `warn` or `error`.
+    #[cfg_attr(feature = "openapi", schema(schema_with = crate::model::schema::log_levels))]
     pub level: String,
     /// The text. A long one is shortened, and then ends in an ellipsis.
     pub text: String,
@@ -49,9 +52,10 @@ pub struct LogExcerpt {
 impl LogExcerpt {
     /// The lines in a run's record. `None` if its version did not number them.
     pub fn of_run(run: &RunRecord) -> Option<Self> {
+        let detail = RunDetail::of(run);
         Some(Self {
-            lines: Vec::deserialize(&run.detail["log"]).ok()?,
-            end: LogPosition::deserialize(&run.detail["log_end"]).ok()?,
+            lines: detail.log,
+            end: detail.log_end?,
         })
     }
 }

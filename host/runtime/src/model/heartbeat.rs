@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use aedile_log::NodeRecord;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::model::activity::Activity;
-use crate::model::elapsed;
 use crate::model::status::{PluginStatus, Role, Status};
+use crate::model::{elapsed, readable_fields};
 
 /// What a node reports about itself.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -30,6 +29,9 @@ pub struct Heartbeat {
     /// What it knows about the archive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive: Option<ArchiveHealth>,
+    /// Why canaries fail or wait, by plugin. Releases up to 0.1.2 omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) canary_errors: Option<BTreeMap<String, String>>,
 }
 
 /// What a node knows about the archive.
@@ -90,6 +92,18 @@ impl Heartbeat {
         })
     }
 
+    /// The error of a plugin's canary, as opposed to that of its live version.
+    pub fn canary_error<'a>(&'a self, plugin: &'a PluginStatus) -> Option<&'a str> {
+        match &self.canary_errors {
+            Some(errors) => errors.get(&plugin.name).map(String::as_str),
+            // Those releases mark it only by its first word.
+            None => plugin
+                .error
+                .as_deref()
+                .filter(|error| error.starts_with("canary ")),
+        }
+    }
+
     /// The status of a plugin, if the node knows it.
     pub fn plugin(&self, name: &str) -> Option<&PluginStatus> {
         self.status
@@ -106,21 +120,10 @@ pub fn latest_leader<'a>(nodes: impl IntoIterator<Item = &'a Status>) -> Option<
     holders.max_by_key(|node| node.epoch)
 }
 
-fn readable_fields<T: Default + Serialize + DeserializeOwned>(document: &Value) -> T {
-    let mut readable = json!(T::default());
-    for (field, value) in document.as_object().into_iter().flatten() {
-        let mut candidate = json!(T::default());
-        candidate[field] = value.clone();
-        if T::deserialize(candidate).is_ok() {
-            readable[field] = value.clone();
-        }
-    }
-    T::deserialize(readable).unwrap_or_default()
-}
-
 #[cfg(test)]
 mod tests {
     use aedile_clock::UnixMillis;
+    use serde_json::json;
 
     use super::*;
 

@@ -6,12 +6,14 @@ pub(crate) mod entropy;
 pub(crate) mod error;
 pub(crate) mod heartbeat;
 pub(crate) mod lineage;
+pub(crate) mod not_exercised;
 pub(crate) mod options;
 pub(crate) mod orphan;
 pub(crate) mod plan;
 pub(crate) mod ranges;
 pub(crate) mod reclaimed;
 pub(crate) mod report;
+pub(crate) mod run_detail;
 pub mod runs;
 pub(crate) mod schedule;
 #[cfg(feature = "openapi")]
@@ -21,12 +23,17 @@ pub mod status;
 pub(crate) mod store_record;
 pub(crate) mod tick;
 pub(crate) mod timetable;
+pub(crate) mod trash;
 pub(crate) mod trigger;
 pub(crate) mod usage;
 pub(crate) mod watchdog;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 
 /// The time between two Unix times in milliseconds, or zero if `to` is the earlier one.
 pub(crate) fn elapsed(from: i64, to: i64) -> Duration {
@@ -36,4 +43,17 @@ pub(crate) fn elapsed(from: i64, to: i64) -> Duration {
 /// Locks `mutex`, ignoring poisoning so that a panic in one task does not spread.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The fields of a document that this version can read. The others have their defaults.
+fn readable_fields<T: Default + Serialize + DeserializeOwned>(document: &Value) -> T {
+    let mut readable = json!(T::default());
+    for (field, value) in document.as_object().into_iter().flatten() {
+        let mut candidate = json!(T::default());
+        candidate[field] = value.clone();
+        if T::deserialize(candidate).is_ok() {
+            readable[field] = value.clone();
+        }
+    }
+    T::deserialize(readable).unwrap_or_default()
 }

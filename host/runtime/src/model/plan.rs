@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::not_exercised::INTRODUCTION;
 use super::report::{LeftObject, Problem};
 
 /// An object that a pass would delete from the store.
@@ -61,16 +62,10 @@ pub struct PlannedCommand {
     pub detail: String,
 }
 
-/// Precedes the reason in the detail of a read whose records a dry run has skipped.
-pub const NOT_EXERCISED: &str = "the code that handles records was not exercised: ";
-
-/// Says that a canary which reads an input has had none.
-pub const INPUT_NOT_EXERCISED: &str = "the code that handles an input was not exercised";
-
 impl PlannedCommand {
-    /// A warning, if this is a read whose records the dry run has skipped.
+    /// The part of `detail` that warns of an answer which the dry run had to invent.
     pub fn warning(&self) -> Option<&str> {
-        self.detail.find(NOT_EXERCISED).map(|at| &self.detail[at..])
+        self.detail.find(INTRODUCTION).map(|at| &self.detail[at..])
     }
 }
 

@@ -67,7 +67,7 @@ impl Reclaimed {
 
     /// What a run reclaimed. `None` if the run's record has no such figure.
     pub fn of_run(run: &RunRecord) -> Option<Self> {
-        Self::deserialize(&run.detail["reclaimed"]).ok()
+        super::run_detail::RunDetail::of(run).reclaimed
     }
 
     /// A plugin's stored total. An unreadable one counts as empty.

@@ -4,6 +4,7 @@ use aedile_log::RunRecord;
 use aedile_state::ObjectId;
 use serde::{Deserialize, Serialize};
 
+use crate::model::run_detail::RunDetail;
 use crate::model::trigger::Items;
 
 /// One entry in a plugin's run history.
@@ -105,16 +106,10 @@ pub struct Deletion {
 pub fn deletions<'a>(runs: impl IntoIterator<Item = &'a RunRecord>, id: ObjectId) -> Vec<Deletion> {
     let mut found = Vec::new();
     for run in runs {
-        let objects = run.detail["objects"].as_object();
-        for (outcome, ranges) in objects.into_iter().flatten() {
-            let mut ranges = ranges.as_array().into_iter().flatten();
-            let within = ranges.any(|range| {
-                let ends = (range[0].as_u64(), range[1].as_u64());
-                matches!(ends, (Some(first), Some(last)) if (first..=last).contains(&id.0))
-            });
-            if within {
+        for (outcome, ranges) in RunDetail::of(run).objects {
+            if ranges.iter().any(|range| range.contains(id.0)) {
                 found.push(Deletion {
-                    outcome: outcome.clone(),
+                    outcome,
                     run: Run::new(run),
                 });
             }

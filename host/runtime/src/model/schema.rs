@@ -79,3 +79,10 @@ pub(crate) fn module_ref() -> OneOfBuilder {
         .property("source", String::schema());
     OneOfBuilder::new().item(embedded).item(stored)
 }
+
+/// The levels of the lines in a run's history.
+pub(crate) fn log_levels() -> ObjectBuilder {
+    ObjectBuilder::new()
+        .schema_type(Type::String)
+        .enum_values(Some(["info", "warn", "error"]))
+}

@@ -17,6 +17,15 @@ pub(crate) struct TickOutcome {
     pub(crate) lost: bool,
 }
 
+const LIMIT: &str = "limit";
+
+impl TickOutcome {
+    /// Whether the tick was stopped at one of its limits.
+    pub(crate) fn exceeded_limit(&self) -> bool {
+        self.outcome == LIMIT
+    }
+}
+
 /// Classifies the engine's result.
 pub(crate) fn describe(end: &TickEnd) -> TickOutcome {
     let (outcome, text, failure) = match end {
@@ -26,7 +35,7 @@ pub(crate) fn describe(end: &TickEnd) -> TickOutcome {
         TickEnd::Reject { reason } => ("reject", reason.clone(), Some(Failure::Reject)),
         TickEnd::Trap { message } => ("trap", message.clone(), Some(Failure::Fault)),
         TickEnd::Limit { which, detail } => (
-            "limit",
+            LIMIT,
             format!("limit `{}`: {detail}", which.as_str()),
             Some(Failure::Fault),
         ),

@@ -3,6 +3,8 @@
 use aedile_log::RunRecord;
 use serde::{Deserialize, Serialize};
 
+use crate::model::run_detail::RunDetail;
+
 /// Why a run took place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -21,9 +23,9 @@ pub enum RunTrigger {
 impl RunTrigger {
     /// The trigger of a recorded run. Releases up to 0.1.2 recorded only who requested one.
     pub fn of(run: &RunRecord) -> Option<Self> {
-        let was_requested = run.detail["asked_by"].is_array();
-        let recorded = Self::deserialize(&run.detail["trigger"]).ok();
-        recorded.or(was_requested.then_some(Self::Request))
+        let detail = RunDetail::of(run);
+        let was_requested = !detail.asked_by.is_empty();
+        detail.trigger.or(was_requested.then_some(Self::Request))
     }
 
     /// The trigger's name in JSON.

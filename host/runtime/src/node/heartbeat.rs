@@ -249,6 +249,7 @@ pub(super) fn compose(context: &NodeContext, status: Status) -> Heartbeat {
         config: deps.services.node_config(&deps.options).report(),
         activity: context.plugins.health.activities.report(),
         permissions: permissions.collect(),
+        canary_errors: Some(context.plugins.health.canary_errors()),
     }
 }
 

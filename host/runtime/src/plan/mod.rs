@@ -15,3 +15,5 @@ pub use crate::model::plan::{
     PlannedOrphans, PlannedTicks,
 };
 pub use crate::model::report::LeftObject;
+
+pub use crate::model::not_exercised::{DataSource, NotExercised};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::Plan;
 use super::run::{DryRun, PlanParts, close};
+use super::{NotExercised, Plan};
 use crate::backend::picomq::PicomqApi;
 use crate::backend::services::Services;
 use crate::model::error::RuntimeError;
@@ -48,19 +48,22 @@ pub async fn preflight(
     options: &RuntimeOptions,
     parts: PlanParts,
 ) -> Result<Plan, PreflightError> {
-    preflight_with(candidate, options, parts, None).await
+    let (plan, _) = preflight_with(candidate, None, options, parts, None).await?;
+    Ok(plan)
 }
 
-/// [`preflight`] that reads real records from `picomq`.
+/// [`preflight`] under an instance's `name`, with real records from `picomq`. Also returns what it could
+/// not exercise.
 ///
 /// # Errors
 /// As [`preflight`].
 pub async fn preflight_with(
     candidate: Candidate,
+    name: Option<&str>,
     options: &RuntimeOptions,
     parts: PlanParts,
     picomq: Option<PicomqApi>,
-) -> Result<Plan, PreflightError> {
+) -> Result<(Plan, Vec<NotExercised>), PreflightError> {
     let PlanParts {
         clock,
         engine,
@@ -75,7 +78,7 @@ pub async fn preflight_with(
             ..candidate.settings
         };
         let origin = "preflight".to_owned();
-        let loaded = load(
+        let mut loaded = load(
             &engine,
             candidate.bytes,
             settings,
@@ -84,6 +87,9 @@ pub async fn preflight_with(
         )
         .await
         .map_err(|failure| PreflightError::Refused(failure.text))?;
+        if let Some(name) = name {
+            name.clone_into(&mut Arc::make_mut(&mut loaded).name);
+        }
         let view = reader.view().await.map_err(RuntimeError::Log)?;
         let services = Services {
             picomq,
@@ -96,10 +102,10 @@ pub async fn preflight_with(
             ticks: 1,
             failure: ticked.end.failure.map(|_| ticked.end.text),
         };
-        let plan = run.end(&[result]);
+        let (plan, gaps) = run.end(&[result]);
         match plan.plugins.iter().find_map(|ticks| ticks.failure.clone()) {
             Some(failure) => Err(PreflightError::Tick(failure)),
-            None => Ok(plan),
+            None => Ok((plan, gaps)),
         }
     }
     .await;

@@ -9,7 +9,7 @@ use aedile_storage::{Store, object_key};
 use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
-use super::{Plan, PlanTotals, PlannedOrphan, PlannedOrphans, PlannedTicks};
+use super::{NotExercised, Plan, PlanTotals, PlannedOrphan, PlannedOrphans, PlannedTicks};
 use crate::backend::services::Services;
 use crate::backend::{Backend as _, ClockGuard, DatabaseTime, Dry, Effects};
 use crate::capability::Capabilities;
@@ -129,7 +129,7 @@ fn dry_run<'a>(
         let result = drain(&guards, &set, &mut run)
             .await
             .map_err(|_| RuntimeError::LeaseLost)?;
-        let mut report = run.end(&result);
+        let (mut report, _) = run.end(&result);
         report.problems = set.problems;
         // The ledger of a dry run has only the removals that need no mark.
         let mut reclaimed = guards.ledger.take_report();
@@ -216,14 +216,15 @@ impl DryRun {
         })
     }
 
-    pub(super) fn end(self, result: &[PluginPass]) -> Plan {
+    pub(super) fn end(self, result: &[PluginPass]) -> (Plan, Vec<NotExercised>) {
+        let mut gaps = Vec::new();
         let guards = &self.capabilities.guards;
         let end = guards.backend.latest();
         let left = left_over(guards, &end.state, self.until);
         let mut noted = guards.backend.take_effects();
         let plugins = result
             .iter()
-            .map(|pass| planned_ticks(pass, &mut noted))
+            .map(|pass| planned_ticks(pass, &mut noted, &mut gaps))
             .collect();
         let mut plan = Plan {
             index: self.index,
@@ -245,20 +246,23 @@ impl DryRun {
         plan.refused.extend(left.failed);
         plan.totals = totals(&plan);
         plan.totals.waiting = left.waiting;
-        plan
+        (plan, gaps)
     }
 }
 
-/// Reports a plugin's ticks. If records were skipped, a failure is only added to that warning,
-/// because a correct plugin may fail without them.
-fn planned_ticks(pass: &PluginPass, effects: &mut Effects) -> PlannedTicks {
+/// Reports a plugin's ticks. After an invented answer, a failure is only a warning, because a correct
+/// plugin may fail on one.
+fn planned_ticks(
+    pass: &PluginPass,
+    effects: &mut Effects,
+    gaps: &mut Vec<NotExercised>,
+) -> PlannedTicks {
     let name = pass.loaded.name();
     let mut failure = pass.failure.clone();
-    let mut commands = effects.commands.iter_mut();
-    if let Some(read) = commands.find(|it| it.plugin == name && it.warning().is_some())
-        && let Some(failure) = failure.take()
-    {
-        read.detail = format!("{}; without them, its tick failed: {failure}", read.detail);
+    let answers = effects.answers.remove(name).unwrap_or_default();
+    gaps.extend(answers.not_exercised(failure.as_deref()));
+    if let Some(excused) = failure.take_if(|_| answers.has_invented()) {
+        answers.annotate(&excused, &mut effects.commands);
     }
     PlannedTicks {
         plugin: name.to_owned(),

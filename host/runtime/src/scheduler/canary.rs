@@ -9,16 +9,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::{Mutant, UnixMillis, mutant};
-use aedile_engine::Control;
+use aedile_engine::{Control, Grant};
 use aedile_log::View;
 use aedile_state::Command;
 
 use super::{LeaderIdentity, PluginHealthRegistry, tick_on};
-use crate::backend::{Backend as _, BackendError, Dry, Effects, Live, RecordsSeen, fingerprint};
+use crate::backend::{Answers, Backend as _, BackendError, Dry, Effects, Live, fingerprint};
 use crate::capability::Capabilities;
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy};
-use crate::model::plan::{INPUT_NOT_EXERCISED, NOT_EXERCISED};
+use crate::model::not_exercised::{DataSource, NotExercised};
 use crate::model::schedule::Failure;
+use crate::model::tick::TickOutcome;
 use crate::source::{Canary, LoadedPlugin};
 
 /// Maximum number of differences listed in a summary.
@@ -40,8 +41,10 @@ pub(crate) struct Progress {
     retries: u32,
     /// Why the last tick did not advance the count.
     obstacle: Option<String>,
-    /// What its ticks have read, if it reads records.
-    records: Option<RecordsSeen>,
+    /// How many records its ticks have read, if it reads any.
+    records: Option<u64>,
+    /// What the invented answers of its ticks have left untested.
+    gaps: BTreeMap<DataSource, NotExercised>,
     /// Whether it reads an input, and no tick that counts has had one.
     lacks_input: bool,
     /// The input with which only the canary asked for a retry.
@@ -60,8 +63,8 @@ pub(crate) enum Step {
     Passed {
         /// A summary of all canary ticks.
         summary: String,
-        /// How the canary's plan differed, if it did.
-        difference: Option<String>,
+        /// What they could not exercise.
+        gaps: Vec<NotExercised>,
     },
     /// The new version failed.
     Failed(String),
@@ -81,10 +84,13 @@ impl Progress {
     pub(crate) fn track(&mut self, canary: Option<&Canary>) {
         let revision = canary.map_or(0, |canary| canary.revision);
         if self.revision != revision {
+            let requests =
+                |grant| canary.is_some_and(|it| it.loaded.manifest().grants.contains(&grant));
             *self = Self {
                 revision,
                 of: canary.map_or(0, |canary| canary.ticks),
-                lacks_input: canary.is_some_and(|it| it.loaded.manifest().requests("run.input")),
+                lacks_input: requests(Grant::RUN_INPUT),
+                records: requests(Grant::RECORDS_READ).then_some(0),
                 ..Self::default()
             };
         }
@@ -133,13 +139,29 @@ impl Progress {
         Step::Inconclusive { news, after }
     }
 
-    /// Adds what one tick has read.
-    fn saw(&mut self, tick: &RecordsSeen) {
-        let records = self.records.get_or_insert_default();
-        records.count += tick.count;
-        if tick.skipped.is_some() {
-            records.skipped.clone_from(&tick.skipped);
+    /// Adds the answers of a tick that counts.
+    fn saw(&mut self, tick: &DryTick) {
+        self.records = self.records.map(|count| count + tick.answers.records);
+        let failure = tick.end.failure.map(|_| &*tick.end.text);
+        for gap in tick.answers.not_exercised(failure) {
+            if failure.is_some() || !self.gaps.contains_key(&gap.source) {
+                self.gaps.insert(gap.source, gap);
+            }
         }
+    }
+
+    fn not_exercised(&self) -> Vec<NotExercised> {
+        let mut gaps = self.gaps.clone();
+        for (applies, source, reason) in [
+            (self.records == Some(0), DataSource::Records, "it read none"),
+            (self.lacks_input, DataSource::Input, "no run had one"),
+        ] {
+            if applies {
+                gaps.entry(source)
+                    .or_insert(NotExercised::new(source, reason));
+            }
+        }
+        gaps.into_values().collect()
     }
 
     /// Records one comparison.
@@ -154,34 +176,24 @@ impl Progress {
         if self.done < self.of {
             return Step::Continue { difference };
         }
-        let ticks = match self.done {
+        let mut ticks = match self.done {
             1 => "1 canary tick".to_owned(),
             done => format!("{done} canary ticks"),
         };
-        let ticks = match &self.records {
-            None => ticks,
-            Some(RecordsSeen {
-                skipped: Some(reason),
-                ..
-            }) => format!("{ticks} ({NOT_EXERCISED}{reason})"),
-            Some(RecordsSeen { count: 0, .. }) => format!("{ticks} ({NOT_EXERCISED}it read none)"),
-            Some(RecordsSeen { count, .. }) => format!("{ticks} (records read: {count})"),
-        };
-        let ticks = if self.lacks_input {
-            format!("{ticks} ({INPUT_NOT_EXERCISED})")
-        } else {
-            ticks
-        };
+        if let Some(count @ 1..) = self.records {
+            ticks += &format!(" (records read: {count})");
+        }
+        let gaps = self.not_exercised();
+        for gap in &gaps {
+            ticks += &format!(" ({gap})");
+        }
         let summary = match (&self.last, self.differing) {
             (Some(last), differing) => {
                 format!("{ticks}, {differing} with differences; the last: {last}")
             }
             (None, _) => format!("{ticks}, no differences"),
         };
-        Step::Passed {
-            summary,
-            difference,
-        }
+        Step::Passed { summary, gaps }
     }
 }
 
@@ -299,59 +311,88 @@ pub(crate) async fn step(
         })
         .await;
         let mut effects = scratch.guards.backend.take_effects();
-        let records = effects.records.remove(loaded.name()).unwrap_or_default();
-        (ticked, Actions::of(effects), records)
+        DryTick {
+            end: ticked.end,
+            answers: effects.answers.remove(loaded.name()).unwrap_or_default(),
+            actions: Actions::of(effects),
+        }
     };
-    let (ticked, new, mut records) = plan(&canary.loaded).await;
-    let text = &ticked.end.text;
-    if let Some(reason) = &records.outage
-        && records.count == 0
-    {
+    let new = plan(&canary.loaded).await;
+    if new.end.lost {
+        return Step::Interrupted;
+    }
+    if let (Some(reason), 0) = (&new.answers.outage, new.answers.records) {
         return update(&|progress| progress.postponed(reason, Duration::ZERO));
     }
-    let mut failure = ticked.end.failure;
-    // A correct version may fail without the records that it asked for.
-    if let Some(reason) = &mut records.skipped
-        && failure.take().is_some()
-    {
-        *reason = format!("{reason}; without them, its tick failed: {text}");
-    }
-    match failure {
-        Some(Failure::Reject | Failure::Fault) => {
-            // An input that both versions fail says nothing about the canary.
-            if input.is_some()
-                && let Some(Failure::Reject | Failure::Fault) = plan(loaded).await.0.end.failure
-            {
-                return Step::Continue { difference: None };
-            }
-            return update(&|progress| progress.failed(text.clone()));
-        }
-        Some(Failure::Retry(after)) => {
-            let alone = !loaded.canary_only && plan(loaded).await.0.end.failure.is_none();
-            if alone {
-                return update(&|progress| {
-                    progress.retried_input.clone_from(&input);
-                    progress.retried(text, after)
-                });
-            }
-            return update(&|progress| progress.postponed(text, after));
-        }
-        None if ticked.end.lost => return Step::Interrupted,
-        None => {}
-    }
-    let old = if loaded.canary_only {
-        Actions::default()
+    let live = if loaded.canary_only {
+        None
     } else {
-        plan(loaded).await.1
+        Some(plan(loaded).await)
     };
-    let difference = Actions::difference(&old, &new);
-    update(&|progress| {
-        if canary.loaded.manifest().requests("records.read") {
-            progress.saw(&records);
-        }
-        progress.lacks_input &= input.is_none();
-        progress.compared(difference.clone())
-    })
+    if live.as_ref().is_some_and(|live| live.end.lost) {
+        return Step::Interrupted;
+    }
+    let text = &new.end.text;
+    update(
+        &|progress| match assess(&new, live.as_ref(), input.as_deref()) {
+            Assessment::Counts => {
+                progress.saw(&new);
+                progress.lacks_input &= input.is_none();
+                let none = Actions::default();
+                let old = live.as_ref().map_or(&none, |live| &live.actions);
+                progress.compared(Actions::difference(old, &new.actions))
+            }
+            Assessment::BadInput => Step::Continue { difference: None },
+            Assessment::Fails => progress.failed(text.clone()),
+            Assessment::RetriesAlone(after) => {
+                progress.retried_input.clone_from(&input);
+                progress.retried(text, after)
+            }
+            Assessment::Waits(after) => progress.postponed(text, after),
+        },
+    )
+}
+
+/// A dry run of one version.
+struct DryTick {
+    end: TickOutcome,
+    answers: Answers,
+    actions: Actions,
+}
+
+/// What a tick says about a canary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Assessment {
+    /// It brings the promotion closer.
+    Counts,
+    /// Nothing, because both versions fail this input.
+    BadInput,
+    Fails,
+    /// It asked for a retry that the live version did not need.
+    RetriesAlone(Duration),
+    /// It asked for a retry that is not known to be its own fault.
+    Waits(Duration),
+}
+
+/// A correct version may fail on an invented answer. That excuses no exceeded limit, and no failure on
+/// answers with which the live version succeeds.
+fn assess(new: &DryTick, live: Option<&DryTick>, input: Option<&str>) -> Assessment {
+    let successful = live.filter(|live| live.end.failure.is_none());
+    let is_excused = new.answers.has_invented()
+        && !new.end.exceeded_limit()
+        && !successful.is_some_and(|live| new.answers.were_shared_by(&live.answers));
+    let live_fails = live.is_none_or(|live| {
+        let has_failed = matches!(live.end.failure, Some(Failure::Reject | Failure::Fault));
+        has_failed && !live.answers.has_invented()
+    });
+    match new.end.failure {
+        None => Assessment::Counts,
+        Some(_) if is_excused => Assessment::Counts,
+        Some(Failure::Retry(after)) if successful.is_some() => Assessment::RetriesAlone(after),
+        Some(Failure::Retry(after)) => Assessment::Waits(after),
+        Some(_) if input.is_some() && live_fails => Assessment::BadInput,
+        Some(_) => Assessment::Fails,
+    }
 }
 
 /// Capabilities for a dry run on `view`, configured like those of the term.
@@ -397,6 +438,114 @@ mod tests {
             Actions::difference(&old, &new).as_deref(),
             Some("4 more (c, d, e, …), 1 fewer (b)")
         );
+    }
+
+    #[test]
+    fn only_an_invented_answer_of_its_own_excuses_a_canary() {
+        use crate::model::plan::PlannedCommand;
+        use crate::model::tick::describe;
+        use aedile_engine::{LimitName, TickEnd};
+
+        let trap = describe(&TickEnd::Trap {
+            message: String::new(),
+        });
+        let limit = describe(&TickEnd::Limit {
+            which: LimitName::Cpu,
+            detail: String::new(),
+        });
+        let ending = |failure| TickOutcome {
+            failure,
+            ..trap.clone()
+        };
+        let (done, retry) = (ending(None), ending(Some(Failure::Retry(Duration::ZERO))));
+        let tick = |end: &TickOutcome, urls: &[u64]| {
+            let mut answers = Answers::default();
+            for &url in urls {
+                let command = PlannedCommand {
+                    plugin: String::new(),
+                    command: String::new(),
+                    detail: String::new(),
+                };
+                answers.invent(NotExercised::new(DataSource::Http, ""), url, &mut [command]);
+            }
+            DryTick {
+                end: end.clone(),
+                answers,
+                actions: Actions::default(),
+            }
+        };
+        let input = Some("{}");
+        let cases = [
+            (
+                tick(&trap, &[1]),
+                tick(&trap, &[1]),
+                None,
+                Assessment::Counts,
+            ),
+            (
+                tick(&retry, &[1]),
+                tick(&retry, &[1]),
+                None,
+                Assessment::Counts,
+            ),
+            (
+                tick(&trap, &[1]),
+                tick(&done, &[]),
+                None,
+                Assessment::Counts,
+            ),
+            (
+                tick(&trap, &[1, 2]),
+                tick(&done, &[1]),
+                None,
+                Assessment::Counts,
+            ),
+            (
+                tick(&trap, &[1]),
+                tick(&done, &[1, 2]),
+                None,
+                Assessment::Fails,
+            ),
+            (
+                tick(&trap, &[]),
+                tick(&trap, &[1]),
+                input,
+                Assessment::Fails,
+            ),
+            (
+                tick(&limit, &[1]),
+                tick(&trap, &[1]),
+                None,
+                Assessment::Fails,
+            ),
+            (
+                tick(&limit, &[1]),
+                tick(&trap, &[1]),
+                input,
+                Assessment::Fails,
+            ),
+            (
+                tick(&trap, &[]),
+                tick(&trap, &[]),
+                input,
+                Assessment::BadInput,
+            ),
+            (
+                tick(&retry, &[1]),
+                tick(&done, &[1]),
+                None,
+                Assessment::RetriesAlone(Duration::ZERO),
+            ),
+            (
+                tick(&retry, &[]),
+                tick(&retry, &[]),
+                None,
+                Assessment::Waits(Duration::ZERO),
+            ),
+        ];
+        for (index, (new, live, input, expected)) in cases.into_iter().enumerate() {
+            assert_eq!(assess(&new, Some(&live), input), expected, "case {index}");
+        }
     }
 
     #[test]

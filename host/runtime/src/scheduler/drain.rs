@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use aedile_engine::Grant;
 use aedile_state::State;
 
 use super::status::{TickStatus, Work};
@@ -45,8 +46,8 @@ fn takes_part(loaded: &LoadedPlugin) -> bool {
         return false;
     }
     // Without its input, such a plugin may act on everything.
-    let needs_request =
-        matches!(loaded.timetable, Timetable::OnDemand) && loaded.manifest().requests("run.input");
+    let needs_request = matches!(loaded.timetable, Timetable::OnDemand)
+        && loaded.manifest().grants.contains(&Grant::RUN_INPUT);
     if needs_request {
         tracing::info!(
             plugin = loaded.name(),

@@ -234,6 +234,13 @@ impl PluginHealthRegistry {
         changed
     }
 
+    /// Why canaries fail or wait, by plugin.
+    pub(crate) fn canary_errors(&self) -> BTreeMap<String, String> {
+        (self.entries().iter())
+            .filter_map(|(name, entry)| Some((name.clone(), entry.canary.obstacle()?)))
+            .collect()
+    }
+
     /// Clears the scheduling state of the plugins under `lease` when its term ends.
     pub(crate) fn term_ended(&self, set: &PluginSet, lease: Option<&str>) {
         let others = |name: &str| {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, Mutant, SharedClock, UnixMillis, mutant};
+use aedile_engine::Grant;
 use aedile_log::{Answer, Log};
 use aedile_state::{Command, State};
 use async_trait::async_trait;
@@ -434,7 +435,7 @@ fn cancellation(request: &Pending, state: &State, set: &PluginSet) -> Option<Str
 /// Whether an input has any effect. The host itself reads the approval of an orphan sweep.
 fn reads_input(loaded: &LoadedPlugin) -> bool {
     let manifest = loaded.manifest();
-    manifest.requests("run.input") || manifest.requests("storage.find-orphans")
+    manifest.grants.contains(&Grant::RUN_INPUT) || manifest.grants.contains(&Grant::FIND_ORPHANS)
 }
 
 /// Whether this node has yet to try the latest revision. A run that is requested after a change

@@ -7,7 +7,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::TermContext;
 use crate::control::rollback::{AUTOMATIC_AUTHOR, back_to, rollback_target};
+use crate::control::write::{WriteOptions, write_revision};
 use crate::control::{self, Action, Record, Revision, WriteOutcome};
+use crate::model::not_exercised::NotExercised;
 use crate::source::LoadedPlugin;
 
 /// How long the search for a version that can run may take. The last one tried then counts as such.
@@ -42,7 +44,7 @@ impl RevisionWriter<'_> {
             () = self.term.guards.backend.authority.ended() => return,
         };
         match target {
-            Some(record) => self.write(number, record, Action::Rollback, why).await,
+            Some(record) => self.write(number, record, Action::Rollback, why, &[]).await,
             None => tracing::error!(
                 plugin = self.running.name(),
                 revision = number,
@@ -87,19 +89,38 @@ impl RevisionWriter<'_> {
     }
 
     /// Promotes a canary.
-    pub(super) async fn promote(&self, number: u64, why: &str) {
+    pub(super) async fn promote(&self, number: u64, why: &str, gaps: &[NotExercised]) {
         if let Some(canary) = self.newest(number) {
-            self.write(number, back_to(&canary), Action::Promote, why)
+            self.write(number, back_to(&canary), Action::Promote, why, gaps)
                 .await;
         }
     }
 
-    async fn write(&self, number: u64, record: Record, action: Action, why: &str) {
+    async fn write(
+        &self,
+        number: u64,
+        record: Record,
+        action: Action,
+        why: &str,
+        not_exercised: &[NotExercised],
+    ) {
         let who = format!("{AUTOMATIC_AUTHOR}{}", self.term.identity.node);
         let record = record.by(action, &who, why);
         let plugin = self.running.name();
         let of = record.of;
-        match control::write(&self.term.guards.backend.log, plugin, number, record).await {
+        let options = WriteOptions {
+            not_exercised,
+            ..WriteOptions::default()
+        };
+        match write_revision(
+            &self.term.guards.backend.log,
+            plugin,
+            number,
+            record,
+            options,
+        )
+        .await
+        {
             Ok(WriteOutcome::Written { number: next }) => {
                 tracing::warn!(plugin, revision = number, %action, of, next, why, "wrote an automatic revision");
             }

@@ -54,15 +54,19 @@ pub(super) async fn canary_tick(
         Step::Interrupted => {}
         Step::Inconclusive { news, .. } | Step::Continue { difference: news } => {
             if let Some(news) = news {
-                history.canary(canary, "canary", news).await;
+                history.canary(canary, "canary", news, &[]).await;
             }
         }
-        Step::Passed { summary, .. } => {
-            history.canary(canary, "promoted", summary.clone()).await;
-            writer.promote(canary.revision, &summary).await;
+        Step::Passed { summary, gaps } => {
+            history
+                .canary(canary, "promoted", summary.clone(), &gaps)
+                .await;
+            writer.promote(canary.revision, &summary, &gaps).await;
         }
         Step::Failed(error) => {
-            history.canary(canary, "canary-failed", error.clone()).await;
+            history
+                .canary(canary, "canary-failed", error.clone(), &[])
+                .await;
             let why = format!("canary failed: {error}");
             writer.roll_back(canary.revision, &why).await;
         }

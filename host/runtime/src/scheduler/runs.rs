@@ -14,7 +14,9 @@ use aedile_log::{Log, RunRecord};
 use super::{LeaderIdentity, PluginHealthRegistry, TickResult};
 use crate::host::notes::TickRecord;
 use crate::model::error::chain;
+use crate::model::not_exercised::NotExercised;
 use crate::model::reclaimed::Reclaimed;
+use crate::model::run_detail::RunDetail;
 use crate::model::runs::Run;
 use crate::model::trigger::{Items, RunTrigger};
 use crate::source::{Canary, LoadedPlugin};
@@ -158,30 +160,26 @@ impl RunRecorder {
     /// Writes and returns the streak, if there is one.
     pub(super) async fn flush(&mut self) -> Option<Run> {
         let (streak, record) = self.streak.take()?;
-        let mut detail = serde_json::json!({
-            "ticks": streak.ticks,
-            "trigger": streak.trigger,
-            "done": streak.items.done,
-            "failed": streak.items.failed,
-            "effects": streak.effects,
-            "reclaimed": streak.reclaimed,
-            "cpu_ms": streak.cpu_ms,
-            "storage_requests": streak.requests,
-            "peak_memory": streak.peak_memory,
-            "log_dropped": streak.log_dropped,
-        });
-        streak.noted.write_detail(&mut detail);
-        if !streak.asked.is_empty() {
-            detail["asked_by"] = streak.asked.into();
-            detail["requests"] = streak.request_ids.into();
-        }
-        if let Some(revision) = streak.revision {
-            detail["revision"] = revision.into();
-        }
+        let detail = RunDetail {
+            ticks: streak.ticks,
+            trigger: streak.trigger,
+            done: streak.items.done,
+            failed: streak.items.failed,
+            effects: streak.effects,
+            reclaimed: Some(streak.reclaimed),
+            cpu_ms: streak.cpu_ms,
+            storage_requests: streak.requests,
+            peak_memory: streak.peak_memory as u64,
+            log_dropped: streak.log_dropped,
+            requests: (!streak.asked.is_empty()).then_some(streak.request_ids),
+            asked_by: streak.asked,
+            revision: streak.revision,
+            ..streak.noted.into_detail()
+        };
         let record = RunRecord {
             started: streak.started,
             summary: streak.summary,
-            detail,
+            detail: serde_json::json!(detail),
             ..record
         };
         let run = Run::new(&record);
@@ -190,12 +188,24 @@ impl RunRecorder {
     }
 
     /// Records a canary's differences or its final result.
-    pub(crate) async fn canary(&self, canary: &Canary, outcome: &str, summary: String) {
+    pub(crate) async fn canary(
+        &self,
+        canary: &Canary,
+        outcome: &str,
+        summary: String,
+        not_exercised: &[NotExercised],
+    ) {
         let loaded = &canary.loaded;
+        let detail = RunDetail {
+            revision: Some(canary.revision),
+            trigger: Some(RunTrigger::Canary),
+            not_exercised: not_exercised.to_vec(),
+            ..RunDetail::default()
+        };
         let record = RunRecord {
             outcome: outcome.to_owned(),
             summary,
-            detail: serde_json::json!({ "revision": canary.revision, "trigger": RunTrigger::Canary }),
+            detail: serde_json::json!(detail),
             ..self.record(loaded)
         };
         self.write(record).await;

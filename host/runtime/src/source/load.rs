@@ -19,6 +19,8 @@ const MIN_INTERVAL: Duration = Duration::from_millis(100);
 /// A plugin that is ready to run.
 #[derive(Clone, Debug)]
 pub(crate) struct LoadedPlugin {
+    /// The name in the manifest, with a suffix for an instance.
+    pub(crate) name: String,
     pub(crate) plugin: Plugin,
     pub(crate) settings: PluginSettings,
     /// The configuration as JSON text.
@@ -49,7 +51,7 @@ impl LoadedPlugin {
     }
 
     pub(crate) fn name(&self) -> &str {
-        &self.manifest().name
+        &self.name
     }
 
     /// Whether `settings` would disable the plugin or remove one of its grants or prefixes.
@@ -226,6 +228,7 @@ pub(crate) async fn ready(
         }
     }
     Ok(LoadedPlugin {
+        name: plugin.manifest().name.clone(),
         plugin,
         settings,
         config,

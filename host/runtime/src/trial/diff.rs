@@ -1,11 +1,13 @@
 //! Describes the difference between two final states.
 
 use std::cmp::Ordering;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use aedile_engine::wit::StreamRecord;
-use aedile_state::State;
+use aedile_state::internal::Description;
+use aedile_state::internal::names::records_of;
+use aedile_state::{State, StreamId};
 
 use crate::backend::{Simulated, SimulatedStream, World, fingerprint};
 use crate::model::report::operation_name;
@@ -13,12 +15,13 @@ use crate::model::report::operation_name;
 /// Longest value that is shown, in bytes.
 const SHOWN: usize = 64;
 
-/// Returns the first difference, if any. Ignores the order of marks in the destroyed queue.
+/// Returns the first difference, if any. Ignores the order of marks in the destroyed queue, and the ids
+/// of the streams that a run has created: a fault can make a plugin create one again.
 pub(super) fn difference(one: &World, other: &World) -> Option<String> {
     let a = &one.view.state;
     let b = &other.view.state;
     appended(one, other)
-        .or_else(|| first("key", keys(a), keys(b)))
+        .or_else(|| first("key", keys(one), keys(other)))
         .or_else(|| first("the mark of object", marks(a), marks(b)))
         .or_else(|| {
             let objects = |state: &State| {
@@ -29,15 +32,7 @@ pub(super) fn difference(one: &World, other: &World) -> Option<String> {
             };
             first("object", objects(a), objects(b))
         })
-        .or_else(|| {
-            let streams = |state: &State| {
-                state
-                    .streams_after(None)
-                    .map(|s| (s.id.0, format!("{s:?}")))
-                    .collect()
-            };
-            first("stream", streams(a), streams(b))
-        })
+        .or_else(|| first("stream", streams(one), streams(other)))
         .or_else(|| first("reservation", reservations(a), reservations(b)))
         .or_else(|| {
             let nodes = |state: &State| {
@@ -64,10 +59,18 @@ pub(super) fn difference(one: &World, other: &World) -> Option<String> {
 /// The first simulated record that differs.
 fn appended(one: &World, other: &World) -> Option<String> {
     let none = SimulatedStream::default();
-    let ids = BTreeSet::from_iter(one.streams.keys().chain(other.streams.keys()));
-    ids.into_iter().find_map(|id| {
-        let [mut expected, mut found] =
-            [one, other].map(|world| world.streams.get(id).unwrap_or(&none).records_from(0));
+    let [one, other] = [one, other].map(|world| {
+        BTreeMap::from_iter(
+            world
+                .streams
+                .iter()
+                .map(|(&id, stream)| (Label::of(world, id), stream)),
+        )
+    });
+    let labels = BTreeSet::from_iter(one.keys().chain(other.keys()));
+    labels.into_iter().find_map(|label| {
+        let [mut expected, mut found] = [&one, &other]
+            .map(|streams| streams.get(label).copied().unwrap_or(&none).records_from(0));
         let mut pairs = std::iter::repeat_with(|| (expected.next(), found.next()));
         let (expected, found) =
             pairs.find(|(expected, found)| expected != found || expected.is_none())?;
@@ -79,7 +82,7 @@ fn appended(one: &World, other: &World) -> Option<String> {
             }))
         };
         first(
-            &format!("the record of stream {id} at offset"),
+            &format!("the record of stream {label:?} at offset"),
             listed(expected),
             listed(found),
         )
@@ -89,9 +92,59 @@ fn appended(one: &World, other: &World) -> Option<String> {
 /// Sorted keys with their display values.
 type Listed<K> = Vec<(K, String)>;
 
-fn keys(state: &State) -> Listed<String> {
+/// How a stream is recognised in another run.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Label<'a> {
+    Captured(StreamId),
+    Created(&'a str),
+}
+
+impl<'a> Label<'a> {
+    fn of(world: &'a World, id: StreamId) -> Self {
+        (world.created.get(&id)).map_or(Self::Captured(id), |name| Self::Created(name))
+    }
+}
+
+impl Debug for Label<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Captured(id) => write!(f, "{id}"),
+            Self::Created(name) => write!(f, "{name:?}"),
+        }
+    }
+}
+
+fn streams(world: &World) -> Listed<Label<'_>> {
+    let state = &world.view.state;
+    let mut streams = Vec::from_iter(state.streams_after(None).map(|stream| {
+        let label = Label::of(world, stream.id);
+        let text = match label {
+            Label::Captured(_) => format!("{stream:?}"),
+            Label::Created(name) => {
+                let settings = Description::of(state, name).ok().flatten();
+                let content_type = settings.map(|it| it.content_type).unwrap_or_default();
+                format!(
+                    "{content_type} with offsets {} to {}",
+                    stream.start_offset, stream.end_offset
+                )
+            }
+        };
+        (label, text)
+    }));
+    streams.sort();
+    streams
+}
+
+fn keys(world: &World) -> Listed<String> {
+    let state = &world.view.state;
+    let names = world
+        .created
+        .values()
+        .flat_map(|name| records_of(state, name));
+    let names = BTreeMap::from_iter(names);
     let entries = state.kv_scan("", None);
     entries
+        .filter(|(key, _)| !names.contains_key(*key))
         .map(|(key, value)| (key.to_owned(), shown(value)))
         .collect()
 }
@@ -127,7 +180,8 @@ fn resources(world: &World) -> Listed<String> {
         Simulated::Written(bytes) => shown(bytes),
         Simulated::Copied { source, .. } => format!("a copy of {}", source.key()),
     };
-    let all = world.overlay.resources.iter();
+    let created = BTreeSet::from_iter(world.created.keys().map(|id| format!("stream {id}")));
+    let all = (world.overlay.resources.iter()).filter(|(name, _)| !created.contains(*name));
     all.map(|(name, state)| (name.clone(), describe(state)))
         .collect()
 }

@@ -9,14 +9,20 @@
 //!   leader continues.
 //! - The response to each mutating call is lost.
 //!
+//! A plugin that always has new work is stopped after a given number of ticks. A fault can then add
+//! ticks, so the final state may be any later state of the baseline run.
+//!
 //! Nothing is written. Commands change a scratch copy of the state, and deleted objects
 //! only appear absent within that run.
 
 mod diff;
+mod json_lines;
 mod measure;
 mod recording;
 pub(crate) mod records;
+pub(crate) mod responses;
 pub(crate) mod runner;
+pub(crate) mod scenario;
 mod wire;
 
 use std::collections::BTreeMap;
@@ -201,7 +207,12 @@ pub async fn trial_with_input(
     services: &Services,
     input: Option<&str>,
 ) -> Result<Trial, TrialError> {
-    runner::trial_with_records(environment, subject, attacks, services, input, None).await
+    let scenario = scenario::Scenario {
+        input: input.map(str::to_owned),
+        ..Default::default()
+    };
+    let report = runner::test_scenario(environment, subject, attacks, services, scenario).await?;
+    Ok(report.trial)
 }
 
 // Released names.

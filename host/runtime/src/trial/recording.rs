@@ -1,5 +1,6 @@
 //! Wraps the production host to record calls and inject faults.
 
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -14,7 +15,11 @@ use aedile_engine::{Call, Fatal, Host, Reply};
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
+use super::scenario::PrintedLine;
 use super::wire::{Wire, answered};
+
+/// How many of the plugin's last lines are kept.
+const MAX_LINES: usize = 10_000;
 
 /// How a call is interrupted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -68,6 +73,9 @@ pub(super) struct Journal {
     pub(super) stopped: bool,
     /// Suppresses log lines, which the baseline run has already emitted.
     pub(super) quiet: bool,
+    /// The number of the current tick, from 1.
+    pub(super) tick: usize,
+    pub(super) output: VecDeque<PrintedLine>,
 }
 
 impl Journal {
@@ -83,6 +91,22 @@ impl Journal {
             stop: Some((at, how)),
             ..Self::quiet()
         }
+    }
+
+    fn print(&mut self, level: Level, text: &str) {
+        if self.output.len() == MAX_LINES {
+            self.output.pop_front();
+        }
+        self.output.push_back(PrintedLine {
+            tick: self.tick,
+            level: match level {
+                Level::Debug => "debug",
+                Level::Info => "info",
+                Level::Warn => "warn",
+                Level::Error => "error",
+            },
+            text: text.to_owned(),
+        });
     }
 
     fn crossed(&mut self, function: &str, to_host: usize, to_plugin: usize) {
@@ -265,6 +289,7 @@ impl<H: Host> Host for RecordingHost<H> {
         let mut journal = lock(&self.journal);
         journal.boundary.log += line.len() as u64;
         if !journal.quiet {
+            journal.print(level, line);
             self.host.log(level, line);
         }
     }

@@ -2,15 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use aedile_engine::wit::{RecordHeader, StreamRecord};
+use aedile_engine::wit::StreamRecord;
 use aedile_state::internal::Description;
 use aedile_state::{Registry, StreamId};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::TestEnvironment;
+use super::json_lines::{bytes, even_if_null, for_each_line, headers};
 use crate::backend::{SimulatedStream, World};
 
 /// A test's state, with the streams and records of a file added.
@@ -38,19 +37,6 @@ struct Line {
     body_b64: Option<String>,
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct ListedHeader {
-    name: String,
-    value: Option<Box<RawValue>>,
-    #[serde(alias = "value_base64")]
-    value_b64: Option<String>,
-}
-
-fn even_if_null<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Box<RawValue>>, D::Error> {
-    Deserialize::deserialize(from).map(Some)
-}
-
 impl TestRecords {
     /// Parses one record per line. Streams that the state lacks are created.
     ///
@@ -68,42 +54,25 @@ impl TestRecords {
 fn add_lines(mut world: World, file: &[u8], now: i64) -> Result<World, String> {
     let registry = Registry::of(&world.view.state);
     let mut streams: BTreeMap<StreamId, Vec<StreamRecord>> = BTreeMap::new();
-    let mut add = |text: &[u8]| {
-        let text = str::from_utf8(text).map_err(|_| "it is not UTF-8; save the file as UTF-8")?;
-        let text = text.trim_start_matches('\u{feff}');
-        if text.trim().is_empty() {
-            return Ok(());
-        }
-        let line = Line::parse(text)?;
+    let example = r#"{"stream": "/orders", "body": "text"}"#;
+    for_each_line(file, example, |line: Line| {
         let id = line.stream(&mut world, &registry.canonical(&line.stream))?;
         let records = streams.entry(id).or_default();
         let start = world.view.state.stream(id).map_or(0, |it| it.start_offset);
         let next = records.last().map_or(start, |last| last.offset + 1);
         records.push(line.record(next, now)?);
-        Ok::<_, String>(())
-    };
-    for (index, text) in file.split(|byte| *byte == b'\n').enumerate() {
-        add(text).map_err(|reason| format!("line {}: {reason}", index + 1))?;
-    }
+        Ok(())
+    })?;
     for (id, records) in streams {
         let mut stream = SimulatedStream::default();
         stream.push(records);
         world.streams.insert(id, stream);
+        world.commit_records(id);
     }
     Ok(world)
 }
 
 impl Line {
-    fn parse(text: &str) -> Result<Self, String> {
-        if !text.trim_start().starts_with('{') {
-            return Err(
-                r#"expected one object such as {"stream": "/orders", "body": "text"}"#.to_owned(),
-            );
-        }
-        serde_json::from_str(text)
-            .map_err(|error| error.to_string().replace(" at line 1 column", " at column"))
-    }
-
     fn stream(&self, world: &mut World, name: &str) -> Result<StreamId, String> {
         if name == "/" {
             return Err("`stream` is empty".to_owned());
@@ -137,50 +106,6 @@ impl Line {
             headers: headers(self.headers.as_deref().map_or("{}", RawValue::get))?,
             body: bytes("body", self.body, self.body_b64)?,
         })
-    }
-}
-
-fn headers(json: &str) -> Result<Vec<RecordHeader>, String> {
-    let listed: Vec<ListedHeader> = match serde_json::from_str::<BTreeMap<_, _>>(json) {
-        Ok(by_name) => by_name
-            .into_iter()
-            .map(|(name, value)| ListedHeader {
-                name,
-                value,
-                value_b64: None,
-            })
-            .collect(),
-        Err(_) => serde_json::from_str(json).map_err(
-            |_| "`headers` must be an object, or a list of objects with `name` and `value`",
-        )?,
-    };
-    let decode = |header: ListedHeader| {
-        Ok(RecordHeader {
-            name: header.name,
-            value: bytes("value", header.value, header.value_b64)?,
-        })
-    };
-    listed.into_iter().map(decode).collect()
-}
-
-/// A string gives its contents, null nothing, and any other value its JSON text as it was written.
-fn bytes(
-    field: &str,
-    json: Option<Box<RawValue>>,
-    base64: Option<String>,
-) -> Result<Option<Vec<u8>>, String> {
-    match (json.as_deref().map_or("null", RawValue::get), base64) {
-        ("null", None) => Ok(None),
-        ("null", Some(text)) => STANDARD
-            .decode(text)
-            .map(Some)
-            .map_err(|_| format!("`{field}_b64` is not Base64")),
-        (_, Some(_)) => Err(format!("give `{field}` or `{field}_b64`, not both")),
-        (json, None) if json.starts_with('"') => match serde_json::from_str::<String>(json) {
-            Ok(text) => Ok(Some(text.into_bytes())),
-            Err(_) => Err(format!("`{field}` has an invalid escape")),
-        },
-        (json, None) => Ok(Some(json.into())),
     }
 }
 

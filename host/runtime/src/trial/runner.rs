@@ -10,9 +10,11 @@ use tokio_util::sync::CancellationToken;
 use super::diff::difference;
 use super::recording::{Journal, RecordingHost, SharedJournal, Stop, lock};
 use super::records::TestRecords;
+use super::scenario::{Scenario, TestReport};
 use super::{
     CONVERGENCE_TICKS, Divergence, Subject, TestEnvironment, Trial, TrialError, TrialTick,
 };
+use crate::backend::http::Responses;
 use crate::backend::services::Services;
 use crate::backend::{Backend as _, Dry, World};
 use crate::capability::Capabilities;
@@ -30,29 +32,33 @@ const RETRIES: usize = 3;
 /// Maximum ticks searched to find the one that is unsafe to repeat.
 const DOUBLED: usize = 32;
 
-/// Tests a plugin with an input and records, if they are given.
+/// Tests a plugin in a scenario.
 ///
 /// # Errors
 /// Fails if the plugin cannot be loaded, or a node would refuse the input.
 #[inline(never)]
-pub fn trial_with_records<'a>(
+pub fn test_scenario<'a>(
     environment: &'a TestEnvironment,
     subject: &'a Subject,
     attacks: usize,
     services: &'a Services,
-    input: Option<&'a str>,
-    records: Option<TestRecords>,
-) -> BoxFuture<'a, Result<Trial, TrialError>> {
+    scenario: Scenario,
+) -> BoxFuture<'a, Result<TestReport, TrialError>> {
     Box::pin(async move {
-        input
+        (scenario.input.as_deref())
             .map(check_input)
             .transpose()
             .map_err(TrialError::Unfit)?;
         let mut runner = Runner::prepare(environment, subject).await?;
-        runner.input = input.map(str::to_owned);
-        if let Some(TestRecords(world)) = records {
+        runner.input = scenario.input;
+        runner.ticks = scenario.ticks;
+        if let Some(name) = scenario.name {
+            Arc::make_mut(&mut runner.loaded).name = name;
+        }
+        if let Some(TestRecords(world)) = scenario.records {
             runner.start = world;
         }
+        runner.start.responses = scenario.responses.map(|responses| responses.0);
         Ok(runner.with_services(services.clone()).run(attacks).await)
     })
 }
@@ -60,7 +66,7 @@ pub fn trial_with_records<'a>(
 /// How a run ended.
 #[derive(Debug)]
 struct RunResult {
-    /// The final cycle of states, usually just one.
+    /// The final cycle of states, usually just one; or those from the last required tick on.
     rest: Vec<World>,
     ticks: Vec<TickResult>,
     journal: SharedJournal,
@@ -73,6 +79,8 @@ struct RunResult {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
     Nothing,
+    /// No fault, but as many ticks as one could add to a limited run.
+    ExtraTicks,
     /// Run each tick twice on the view that it began with.
     Double,
     /// Run only this tick twice.
@@ -90,6 +98,8 @@ pub(super) struct Runner<'a> {
     start: World,
     services: Services,
     pub(super) input: Option<String>,
+    /// The number of scheduled ticks, if the plugin need not converge.
+    ticks: Option<usize>,
 }
 
 impl<'a> Runner<'a> {
@@ -115,6 +125,7 @@ impl<'a> Runner<'a> {
             loaded,
             services: Services::default(),
             input: None,
+            ticks: None,
             identity: LeaderIdentity {
                 node: "trial".to_owned(),
                 epoch: 1,
@@ -188,7 +199,7 @@ impl<'a> Runner<'a> {
     async fn converge(&self, fault: Fault) -> RunResult {
         let journal = match fault {
             Fault::Nothing => Journal::default(),
-            Fault::Double | Fault::DoubleOne(_) => Journal::quiet(),
+            Fault::ExtraTicks | Fault::Double | Fault::DoubleOne(_) => Journal::quiet(),
             Fault::At(at, how) => Journal::stopping(at, how),
         };
         let mut ended = RunResult {
@@ -198,32 +209,57 @@ impl<'a> Runner<'a> {
             capabilities: self.holder(self.start()),
             failure: None,
         };
+        let last_tick = self.ticks.map(|ticks| match fault {
+            Fault::ExtraTicks => 2 * ticks + 1,
+            _ => ticks,
+        });
+        // The state after each scheduled tick, which includes those that continue it.
         let mut seen = vec![self.start()];
         let mut retries = 0;
         let mut disturbed = false;
         while ended.ticks.len() < TICKS {
             let number = ended.ticks.len();
-            let view = ended.capabilities.guards.backend.latest();
+            lock(&ended.journal).tick = number + 1;
+            let backend = &ended.capabilities.guards.backend;
+            let (view, responses) =
+                backend.with_world(|world| (world.view.clone(), world.responses.clone()));
+            // A tick that is repeated gets the same responses again.
+            let repeating = |before: &Capabilities<Dry>| {
+                self.holder(World {
+                    responses: responses.clone(),
+                    ..before.guards.backend.world()
+                })
+            };
             let mut ticked = self
                 .tick(&ended.capabilities, &ended.journal, view.clone())
                 .await;
             if fault == Fault::Double || fault == Fault::DoubleOne(number) {
-                let twin = self.holder(ended.capabilities.guards.backend.world());
-                ticked = self.tick(&twin, &ended.journal, view).await;
-                ended.capabilities = twin;
+                ended.capabilities = repeating(&ended.capabilities);
+                let twin = self.tick(&ended.capabilities, &ended.journal, view).await;
+                // It is right for the slower of two leaders to give way.
+                if !matches!(twin.status(), TickStatus::Retry(_)) {
+                    ticked = twin;
+                }
             }
             ended.ticks.push(ticked.clone());
             if lock(&ended.journal).stopped && !disturbed {
                 // Continue as a new leader. This applies after a lost response too, since
                 // the old leader may have deferred an object.
                 disturbed = true;
-                ended.capabilities = self.holder(ended.capabilities.guards.backend.world());
+                ended.capabilities = repeating(&ended.capabilities);
                 continue;
             }
-            if ticked.end.outcome == "retry" && fault != Fault::Nothing && retries < RETRIES {
-                retries += 1;
-                ended.capabilities = self.holder(ended.capabilities.guards.backend.world());
-                continue;
+            if let TickStatus::Retry(_) = ticked.status() {
+                let world = ended.capabilities.guards.backend.world();
+                if consumed(&world) > responses.as_ref().map(Responses::consumed) {
+                    // The script has other responses for the next attempt.
+                    continue;
+                }
+                if fault != Fault::Nothing && retries < RETRIES {
+                    retries += 1;
+                    ended.capabilities = self.holder(world);
+                    continue;
+                }
             }
             retries = 0;
             if ticked.end.failure.is_some() || ticked.end.lost {
@@ -234,18 +270,26 @@ impl<'a> Runner<'a> {
                 continue;
             }
             let world = ended.capabilities.guards.backend.world();
-            if let Some(at) = seen
-                .iter()
-                .position(|past| difference(past, &world).is_none())
-            {
-                ended.rest = seen.split_off(at);
+            let is_same = |past: &World| {
+                consumed(past) == consumed(&world) && difference(past, &world).is_none()
+            };
+            if let Some(at) = seen.iter().position(is_same) {
+                ended.rest.extend(seen.split_off(at));
                 return ended;
             }
-            if seen.len() > CONVERGENCE_TICKS {
+            if self.ticks.is_some_and(|ticks| seen.len() >= ticks) {
+                ended.rest.push(world.clone());
+            }
+            if last_tick == Some(seen.len()) {
+                return ended;
+            }
+            if last_tick.is_none() && seen.len() > CONVERGENCE_TICKS + consumed(&world).unwrap_or(0)
+            {
                 let last = seen.last().and_then(|last| difference(last, &world));
                 ended.failure = Some(format!(
                     "the plugin does not converge: {CONVERGENCE_TICKS} ticks with the same timestamp \
-                     each changed the state; last change: {}",
+                     each changed the state; last change: {}. If every tick is meant to do new work, \
+                     add --ticks 3",
                     last.unwrap_or_default()
                 ));
                 return ended;
@@ -258,26 +302,25 @@ impl<'a> Runner<'a> {
         ended
     }
 
-    pub(super) async fn run(&self, most: usize) -> Trial {
-        let manifest = self.loaded.manifest();
-        let mut trial = Trial {
-            plugin: manifest.name.clone(),
-            version: manifest.version.to_string(),
-            digest: self.loaded.plugin.digest().to_owned(),
-            index: self.environment.view.index,
-            now: self.environment.now.0,
-            ..Trial::default()
-        };
-        let until = self.start.view.state.next_mark_seq();
+    async fn run(&self, most: usize) -> TestReport {
         let baseline = self.converge(Fault::Nothing).await;
-        self.report(&baseline, until, &mut trial);
-        if trial.failure.is_some() {
-            return trial;
+        let mut report = self.report(&baseline);
+        if report.trial.failure.is_none() {
+            self.inject_faults(baseline, most, &mut report.trial).await;
         }
-        let points = points(&trial);
+        report
+    }
+
+    /// Compares up to `most` runs that have a fault with the baseline.
+    async fn inject_faults(&self, mut baseline: RunResult, most: usize, trial: &mut Trial) {
+        let points = points(trial);
         trial.attacks = points.len() + 1;
         if most == 0 {
-            return trial;
+            return;
+        }
+        if self.ticks.is_some() {
+            let longer = self.converge(Fault::ExtraTicks).await;
+            baseline.rest.extend(longer.rest);
         }
         let doubled = self.converge(Fault::Double).await;
         trial.tried = 1;
@@ -301,27 +344,45 @@ impl<'a> Runner<'a> {
                 });
             }
         }
-        trial
     }
 
-    /// Adds the baseline run's results to the report.
-    fn report(&self, baseline: &RunResult, until: u64, trial: &mut Trial) {
+    /// Reports the baseline run.
+    fn report(&self, baseline: &RunResult) -> TestReport {
         let guards = &baseline.capabilities.guards;
-        let noted = guards.backend.take_effects();
+        let mut noted = guards.backend.take_effects();
         let state = guards.backend.latest().state.clone();
-        let left = left_over(guards, &state, until);
-        trial.ticks = baseline.ticks.iter().map(tick_report).collect();
-        trial.commands = noted.commands;
-        trial.deletes = noted.deletes;
-        trial.cleans = noted.cleans;
-        trial.expires = noted.expires;
-        trial.refused = left.refused;
-        trial.refused.extend(left.conflicts);
-        trial.store_suspect = guards.store_problem(&state);
-        trial.failure = baseline.failure.clone();
+        let left = left_over(guards, &state, self.start.view.state.next_mark_seq());
+        let answers = noted.answers.remove(self.loaded.name()).unwrap_or_default();
+        let unscripted = (noted.unscripted.first())
+            .map(|request| format!("--responses has no response for {request}"));
+        let failed_tick = baseline
+            .ticks
+            .last()
+            .filter(|tick| tick.end.failure.is_some());
         let journal = lock(&baseline.journal);
-        trial.sent = journal.sent.clone();
-        trial.boundary = journal.boundary.clone();
+        TestReport {
+            trial: Trial {
+                plugin: self.loaded.name().to_owned(),
+                version: self.loaded.manifest().version.clone(),
+                digest: self.loaded.plugin.digest().to_owned(),
+                index: self.environment.view.index,
+                now: self.environment.now.0,
+                ticks: baseline.ticks.iter().map(tick_report).collect(),
+                sent: journal.sent.clone(),
+                commands: noted.commands,
+                deletes: noted.deletes,
+                cleans: noted.cleans,
+                expires: noted.expires,
+                refused: [left.refused, left.conflicts].concat(),
+                store_suspect: guards.store_problem(&state),
+                failure: unscripted.or(baseline.failure.clone()),
+                boundary: journal.boundary.clone(),
+                ..Trial::default()
+            },
+            output: journal.output.iter().cloned().collect(),
+            not_exercised: answers.not_exercised(failed_tick.map(|tick| &*tick.end.text)),
+            unscripted_requests: noted.unscripted.into_iter().collect(),
+        }
     }
 
     /// Finds the tick that is unsafe to repeat.
@@ -343,6 +404,11 @@ impl<'a> Runner<'a> {
         }
         divergence
     }
+}
+
+/// How far a run has got in its scripted responses.
+fn consumed(world: &World) -> Option<usize> {
+    world.responses.as_ref().map(Responses::consumed)
 }
 
 /// Every call with every way to stop it.

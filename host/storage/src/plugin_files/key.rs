@@ -83,7 +83,9 @@ impl FileKey {
     pub fn prefix_of(plugin: &str) -> Result<String, FileError> {
         let prefix = format!("{FILES_PREFIX}{plugin}/");
         let allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
-        if plugin.is_empty() || !plugin.bytes().all(allowed) {
+        // An instance's name has two words.
+        let is_word = |word: &str| !word.is_empty() && word.bytes().all(allowed);
+        if !plugin.splitn(2, '.').all(is_word) {
             return Err(FileError::OutsidePrefix {
                 key: prefix,
                 reason: "the plugin name is invalid",

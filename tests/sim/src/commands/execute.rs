@@ -109,6 +109,7 @@ impl Operator {
                 deploy.grants.names = GRANTS.map(str::to_owned).into();
                 if plugin == Plugin::Deployed {
                     deploy.grants.names.push(OTHER_STREAMS.to_owned());
+                    deploy.instance = Some(name.clone());
                 }
                 deploy.canary =
                     matches!(command, Command::Canary(_) | Command::CanaryWith(_)).then_some(3);

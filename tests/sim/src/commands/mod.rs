@@ -32,7 +32,7 @@ const VERSIONS: u8 = 5;
 /// A plugin that the operator manages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Plugin {
-    /// A probe that exists only while it is deployed.
+    /// An instance of a probe, which exists only while it is deployed.
     Deployed,
     /// A probe that is built into the nodes, as version 0.
     Builtin,
@@ -58,7 +58,7 @@ impl Plugin {
 
     fn name(self) -> &'static str {
         match self {
-            Self::Deployed => "probe-deployed",
+            Self::Deployed => "probe.deployed",
             Self::Builtin => "probe-builtin",
             Self::File => "probe-file",
             Self::Orphans => "orphans",

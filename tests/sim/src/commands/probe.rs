@@ -61,6 +61,7 @@ fn try_rights() -> (&'static str, String) {
 
 fn build(plugin: Plugin, version: u8) -> Vec<u8> {
     let name = plugin.name();
+    let module = name.split_once('.').map_or(name, |(module, _)| module);
     let mut grants = GRANTS.to_vec();
     let (mut import, mut rights) = ("", String::new());
     if plugin == Plugin::Deployed {
@@ -83,7 +84,7 @@ fn build(plugin: Plugin, version: u8) -> Vec<u8> {
         _ => String::new(),
     };
     let text = format!(
-        r#";; manifest: {{"name":"{name}","version":"0.{version}.0","grants":{grants:?},"schedule":{{"interval":"2s"}}}}
+        r#";; manifest: {{"name":"{module}","version":"0.{version}.0","grants":{grants:?},"schedule":{{"interval":"2s"}}}}
 (import "aedile:maintenance/run@0.1.0" "input" (func $input (param i32)))
 (import "aedile:maintenance/job@0.1.0" "config" (func $config (param i32)))
 (import "aedile:maintenance/job@0.1.0" "epoch" (func $epoch (result i64)))

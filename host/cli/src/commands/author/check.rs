@@ -4,7 +4,8 @@ use std::path::Path;
 
 use aedile_engine::Grant;
 use aedile_ops::schema;
-use aedile_runtime::trial;
+use aedile_runtime::Services;
+use aedile_runtime::internal::{Scenario, TestReport, test_scenario};
 use clap::ArgMatches;
 use serde::Serialize;
 use serde_json::json;
@@ -68,7 +69,10 @@ pub(crate) async fn check(config: &Config, leaf: &ArgMatches, file: &Path) -> an
         });
     }
     let prepared = environment::empty(&clock, engine)?;
-    let tried = trial::trial(&prepared.environment, subject, 0).await;
+    let mut scenario = Scenario::default();
+    scenario.ticks = Some(1);
+    let services = Services::default();
+    let tried = test_scenario(&prepared.environment, subject, 0, &services, scenario).await;
     let location = match &plugin.settings_file {
         Some(path) => format!("the configuration in {path}"),
         None => "an empty configuration".to_owned(),
@@ -79,21 +83,27 @@ pub(crate) async fn check(config: &Config, leaf: &ArgMatches, file: &Path) -> an
             ok: false,
             text: error.to_string(),
         }),
-        Ok(trial) => {
+        Ok(TestReport {
+            trial,
+            not_exercised,
+            ..
+        }) => {
             all.push(CheckResult {
                 what: "configuration",
                 ok: true,
                 text: format!("accepts {location}"),
             });
             let first = trial.ticks.first();
+            let excuse = not_exercised.iter().find(|gap| gap.failure.is_some());
+            let result = match (excuse, &trial.failure) {
+                (Some(gap), _) => gap.to_string(),
+                (None, Some(failure)) => failure.clone(),
+                (None, None) => first.map_or("no tick ran", |tick| &tick.outcome).to_owned(),
+            };
             all.push(CheckResult {
                 what: "tick",
-                ok: trial.failure.is_none(),
-                text: match (&trial.failure, first) {
-                    (Some(failure), _) => format!("on an empty state: {failure}"),
-                    (None, Some(tick)) => format!("on an empty state: {}", tick.outcome),
-                    (None, None) => "on an empty state: no tick ran".to_owned(),
-                },
+                ok: trial.failure.is_none() || excuse.is_some(),
+                text: format!("on an empty state: {result}"),
             });
         }
     }

@@ -4,8 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use aedile_engine::Engine;
-use aedile_runtime::internal::{TestRecords, trial_with_records};
-use aedile_runtime::trial::{TestEnvironment, Trial};
+use aedile_runtime::internal::{
+    PrintedLine, Scenario, TestRecords, TestReport, TestResponses, instance_name, test_scenario,
+};
+use aedile_runtime::trial::TestEnvironment;
 use clap::ArgMatches;
 use serde_json::Value;
 
@@ -15,15 +17,20 @@ use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
 use crate::output::{self, format};
-use crate::settings;
+use crate::settings::{self, Setting};
 
 /// Default limit on the number of idempotency checks.
 const ATTACKS: usize = 400;
 /// Maximum value of `--attacks`.
 const MAX_COUNT: usize = 1_000_000;
 
-/// Maximum size of the `--records` file.
-const MAX_RECORDS_BYTES: u64 = 64 << 20;
+/// Maximum value of `--ticks`.
+const MAX_TICKS: usize = 64;
+/// How many of the plugin's last lines are shown without `--all`.
+const SHOWN_LINES: usize = 100;
+
+/// Maximum size of the `--records` and `--responses` files.
+const MAX_FILE_BYTES: u64 = 64 << 20;
 
 /// Tests a plugin and prints the report.
 pub(crate) async fn test(config: &Config, leaf: &ArgMatches, file: &Path) -> anyhow::Result<Exit> {
@@ -43,18 +50,18 @@ pub(crate) async fn test(config: &Config, leaf: &ArgMatches, file: &Path) -> any
 
 /// The result of a test.
 pub(super) struct Tested {
-    trial: Trial,
+    report: TestReport,
     unmet: Vec<String>,
     settings_file: Option<String>,
 }
 
 impl Tested {
     pub(super) fn passed(&self) -> bool {
-        self.trial.passed() && self.unmet.is_empty()
+        self.report.trial.passed() && self.unmet.is_empty()
     }
 
     pub(super) fn json(&self) -> Value {
-        let mut report = serde_json::json!(self.trial);
+        let mut report = serde_json::json!(self.report);
         report["passed"] = self.passed().into();
         report["unmet"] = self.unmet.clone().into();
         report["settings_file"] = self.settings_file.clone().into();
@@ -69,44 +76,69 @@ pub(super) async fn run(
     engine: Arc<Engine>,
     file: &Path,
 ) -> anyhow::Result<Tested> {
+    let plugin = environment::plugin(config, leaf, &engine, file)?;
+    run_plugin(config, engine, plugin, file).await
+}
+
+/// Tests a plugin that has been read from `file`.
+pub(super) async fn run_plugin(
+    config: &Config,
+    engine: Arc<Engine>,
+    plugin: environment::Plugin,
+    file: &Path,
+) -> anyhow::Result<Tested> {
     let expected = expected(config)?;
     let attacks = config
         .count(settings::ATTACKS, 0, MAX_COUNT)?
         .unwrap_or(ATTACKS);
     let clock = commands::clock();
-    let plugin = environment::plugin(config, leaf, &engine, file)?;
     let prepared = environment::prepare(config, &clock, engine, &plugin.inspection).await?;
     let services = config.services()?;
-    let input = config.text(settings::INPUT);
-    let trial = trial_with_records(
-        &prepared.environment,
-        &plugin.subject,
-        attacks,
-        &services,
-        input,
-        records(config, &prepared.environment)?,
-    )
-    .await
-    .map_err(|error| plugin.refused(file, error))?;
-    let report = serde_json::to_value(&trial)?;
-    let unmet = expected.map_or_else(Vec::new, |expected| expect::unmet(&expected, &report));
+    let environment = &prepared.environment;
+    let scenario = scenario(config, environment, &plugin.inspection.manifest.name)?;
+    let report = test_scenario(environment, &plugin.subject, attacks, &services, scenario)
+        .await
+        .map_err(|error| plugin.refused(file, error))?;
+    let document = serde_json::to_value(&report)?;
+    let unmet = expected.map_or_else(Vec::new, |expected| expect::unmet(&expected, &document));
     Ok(Tested {
-        trial,
+        report,
         unmet,
         settings_file: plugin.settings_file,
     })
 }
 
-fn records(config: &Config, environment: &TestEnvironment) -> anyhow::Result<Option<TestRecords>> {
-    let Some(path) = config.text(settings::RECORDS) else {
+fn scenario(
+    config: &Config,
+    environment: &TestEnvironment,
+    module: &str,
+) -> anyhow::Result<Scenario> {
+    let mut scenario = Scenario::default();
+    scenario.input = config.text(settings::INPUT).map(str::to_owned);
+    scenario.ticks = config.count(settings::TICKS, 1, MAX_TICKS)?;
+    scenario.records = parse_file(config, settings::RECORDS, |file| {
+        TestRecords::parse(environment, file)
+    })?;
+    scenario.responses = parse_file(config, settings::RESPONSES, TestResponses::parse)?;
+    if let Some(instance) = config.text(settings::INSTANCE) {
+        let name = instance_name(module, instance);
+        scenario.name = Some(name.map_err(|reason| config.invalid(settings::INSTANCE, reason))?);
+    }
+    Ok(scenario)
+}
+
+fn parse_file<T>(
+    config: &Config,
+    setting: Setting,
+    parse: impl FnOnce(&[u8]) -> Result<T, String>,
+) -> anyhow::Result<Option<T>> {
+    let Some(path) = config.text(setting) else {
         return Ok(None);
     };
-    let invalid = |reason: String| config.invalid(settings::RECORDS, format!("`{path}`: {reason}"));
-    let file = aedile_supply::file::read(path.as_ref(), MAX_RECORDS_BYTES)
+    let invalid = |reason: String| config.invalid(setting, format!("`{path}`: {reason}"));
+    let file = aedile_supply::file::read(path.as_ref(), MAX_FILE_BYTES)
         .map_err(|error| invalid(format!("the file cannot be read: {error}")))?;
-    Ok(Some(
-        TestRecords::parse(environment, &file).map_err(invalid)?,
-    ))
+    Ok(Some(parse(&file).map_err(invalid)?))
 }
 
 fn expected(config: &Config) -> anyhow::Result<Option<Value>> {
@@ -128,10 +160,11 @@ fn expected(config: &Config) -> anyhow::Result<Option<Value>> {
 
 pub(super) fn print(config: &Config, tested: &Tested) -> anyhow::Result<()> {
     let Tested {
-        trial,
+        report,
         unmet,
         settings_file,
     } = tested;
+    let trial = &report.trial;
     let limit = (!config.switch(settings::EVERY)?).then_some(LISTED);
     let style = Style::stdout();
     output::line(&style.bold(&format!("{} {}", trial.plugin, trial.version)));
@@ -151,6 +184,7 @@ pub(super) fn print(config: &Config, tested: &Tested) -> anyhow::Result<()> {
         limit,
         |tick| format!("{:<6} {}", tick.outcome, tick.text),
     );
+    print_output(style, &report.output, limit.map(|_| SHOWN_LINES));
     section(style, "commands", &trial.commands, limit, |command| {
         format!("{}  {}", command.command, command.detail)
     });
@@ -170,8 +204,17 @@ pub(super) fn print(config: &Config, tested: &Tested) -> anyhow::Result<()> {
         limit,
         |left| format!("{}  {}", left.id, left.reason),
     );
+    section(
+        style,
+        "requests without a response",
+        &report.unscripted_requests,
+        limit,
+        Clone::clone,
+    );
     output::line("");
-    commands::print_warnings(&trial.commands);
+    for gap in report.not_exercised.iter().filter(|gap| gap.is_notable()) {
+        output::line(&style.warn(&format!("{}: {gap}", trial.plugin)));
+    }
     if let Some(failure) = &trial.failure {
         output::line(&style.bad(&format!("failed: {failure}")));
     }
@@ -202,6 +245,18 @@ pub(super) fn print(config: &Config, tested: &Tested) -> anyhow::Result<()> {
     }
     output::line("nothing was written");
     Ok(())
+}
+
+/// The last lines usually explain how the test ended.
+fn print_output(style: Style, lines: &[PrintedLine], limit: Option<usize>) {
+    let omitted = limit.map_or(0, |limit| lines.len().saturating_sub(limit));
+    let title = match omitted {
+        0 => "output".to_owned(),
+        _ => format!("output (--all shows {omitted} earlier lines)"),
+    };
+    section(style, &title, &lines[omitted..], None, |line| {
+        format!("tick {}  {:<5} {}", line.tick, line.level, line.text)
+    });
 }
 
 fn section<T>(

@@ -7,6 +7,7 @@ use aedile_ops::follow::{Event, Follower};
 use aedile_ops::format;
 use aedile_ops::runs::{POLL_INTERVAL, RunFeed};
 use aedile_runtime::activity::LogExcerpt;
+use aedile_runtime::internal::RunDetail;
 use clap::ArgMatches;
 use serde_json::{Value, json};
 
@@ -94,8 +95,9 @@ async fn print_logs(config: &Config, name: &str, feed: &mut RunFeed) -> anyhow::
 
 pub(super) fn as_json(run: &RunRecord) -> Value {
     let mut value = commands::runs::as_json(run);
-    value["log"] = json!(run.detail["log"].as_array().unwrap_or(&Vec::new()));
-    value["log_left_out"] = run.detail["log_left_out"].as_u64().unwrap_or(0).into();
+    let detail = RunDetail::of(run);
+    value["log"] = json!(detail.log);
+    value["log_left_out"] = detail.log_left_out.into();
     value
 }
 
@@ -120,7 +122,7 @@ fn describe(event: &Event) -> Option<String> {
 
 /// A run's log lines, followed by its result.
 pub(super) fn as_text(run: &RunRecord) -> String {
-    let mut lines = commands::runs::log_lines(&run.detail, Style::stdout());
+    let mut lines = commands::runs::log_lines(&RunDetail::of(run), Style::stdout());
     lines.push(result(run));
     lines.join("\n")
 }

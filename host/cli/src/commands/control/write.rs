@@ -66,6 +66,9 @@ pub(crate) async fn change(
         }
         document["nodes"] = json!(rollout.nodes);
         document["verdict"] = json!(rollout.verdict);
+        if !rollout.not_exercised.is_empty() {
+            document["canary_not_exercised"] = json!(rollout.not_exercised);
+        }
         if !json {
             render::waited(&rollout, clock.boot().since(started));
         }
@@ -89,6 +92,7 @@ async fn parse(config: &Config, leaf: &ArgMatches, action: &str) -> anyhow::Resu
             Vec::new(),
         )
     };
+    let instance = config.text(settings::INSTANCE).map(str::to_owned);
     Ok(match action {
         "deploy" => {
             let plugin_settings = flags::plugin_settings(config, leaf)?;
@@ -96,9 +100,14 @@ async fn parse(config: &Config, leaf: &ArgMatches, action: &str) -> anyhow::Resu
             (deploy.settings, deploy.grants) = (plugin_settings, flags::grants(leaf)?);
             deploy.canary = flags::number(config, settings::CANARY)?;
             deploy.settings_file = settings_file::for_deploy(config, path(leaf, "file"), &deploy)?;
+            (deploy.instance, deploy.force) = (instance, config.switch(settings::FORCE)?);
             Change::Deploy(deploy)
         }
-        "import" => Change::Import(input::bundle(path(leaf, "bundle"), flags::grants(leaf)?)?),
+        "import" => {
+            let mut import = input::bundle(path(leaf, "bundle"), flags::grants(leaf)?)?;
+            (import.instance, import.force) = (instance, config.switch(settings::FORCE)?);
+            Change::Import(import)
+        }
         "set" => Change::Set(name()?, flags::plugin_settings(config, leaf)?),
         "reset" => Change::Reset(name()?),
         "enable" => Change::Edit(name()?, Edit::Enable),

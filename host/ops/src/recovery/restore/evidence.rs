@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use aedile_runtime::internal::{Excluded, Lineage, RestoreRecord, is_pending};
+use aedile_state::internal::is_deleted;
 use aedile_state::{ObjectId, State, StreamId};
 use aedile_storage::internal::{Layout, layout};
 use aedile_storage::{StorageError, Store};
@@ -18,7 +19,7 @@ use super::inventory::{CLOCK_SKEW_MS, Differences, Inventory, Object, layouts};
 use super::rebuild::OBJECT_MARGIN;
 use super::refused;
 use super::report::Base;
-use super::select::{Pieces, is_deleted, overlapped, select};
+use super::select::{Pieces, overlapped, select};
 use super::sources::{SetAside, Sources};
 use super::versions::Version;
 use super::wal::{Record, Wal};

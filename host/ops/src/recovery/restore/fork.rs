@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use aedile_runtime::internal::node_epochs;
+use aedile_state::internal::is_deleted;
 use aedile_state::{NodeId, ObjectId, ObjectRef, Registry, State, Stream, StreamId, is_composite};
 use aedile_storage::internal::{IndexEntry, Layout, layout};
 use aedile_storage::{StorageError, Store};
 
 use super::base::Origin;
 use super::inventory::{Differences, Inventory, is_newer, layouts};
-use super::select::is_deleted;
 use super::streams::format_of;
 use super::wal::{Process, Record, Recoverability, Wal};
 use crate::recovery::Progress;

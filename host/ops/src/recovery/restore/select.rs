@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use aedile_state::internal::is_deleted;
 use aedile_state::{ObjectId, State, StreamId};
 use aedile_storage::internal::Layout;
 
@@ -49,11 +50,6 @@ impl Pieces {
         self.all.iter_mut().for_each(|piece| piece.chosen = false);
         chosen.into_iter().for_each(|at| self.all[at].chosen = true);
     }
-}
-
-/// Whether the base knows that a stream was deleted.
-pub(super) fn is_deleted(base: &State, stream: StreamId) -> bool {
-    stream < base.next_stream_id() && base.stream(stream).is_none()
 }
 
 /// The pieces of every stream that has any.

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use reqwest::{Client, Url};
 
 use super::secret::Secret;
-use crate::control::is_name;
+use crate::control::is_plugin_name;
 use crate::model::error::{RuntimeError, chain};
 
 /// The origins that each plugin may call, with their secret headers. The default lists none.
@@ -87,7 +87,7 @@ impl Rule {
         let (plugin, origin) = words
             .next()
             .and_then(|word| word.split_once('='))
-            .filter(|(plugin, _)| is_name(plugin))
+            .filter(|(plugin, _)| is_plugin_name(plugin))
             .ok_or("expected PLUGIN=ORIGIN, such as backlog-webhook=https://hooks.example.com")?;
         let (origin, listed) = Url::parse(origin)
             .ok()

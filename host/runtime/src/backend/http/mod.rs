@@ -7,6 +7,7 @@ mod access;
 mod exchange;
 mod protected;
 mod request;
+pub(crate) mod scripted;
 mod secret;
 #[cfg(test)]
 mod tests;
@@ -14,6 +15,7 @@ mod tests;
 pub use self::access::HttpAccess;
 pub(crate) use self::exchange::Outbound;
 pub(crate) use self::request::CheckedRequest;
+pub(crate) use self::scripted::Responses;
 
 /// The name of a request in plans, metrics and the run history.
 pub(crate) const HTTP_REQUEST: &str = "HttpRequest";

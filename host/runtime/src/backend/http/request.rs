@@ -7,7 +7,7 @@ use reqwest::{Method, StatusCode, Url};
 
 use super::HTTP_REQUEST;
 use super::access::Origin;
-use crate::backend::Effect;
+use crate::backend::{Effect, fingerprint};
 
 const MAX_HEADERS: usize = 64;
 const MAX_URL_BYTES: usize = 8192;
@@ -80,6 +80,11 @@ impl CheckedRequest {
         );
         let head = format!("{} {:?}", self.url, self.headers);
         Effect::new(HTTP_REQUEST, detail).content(&[head.as_bytes(), &self.body].concat())
+    }
+
+    /// Identifies what it asks for, apart from its query, headers and body.
+    pub(crate) fn subject(&self) -> u64 {
+        fingerprint(format!("{} {}{}", self.method, self.origin, self.url.path()).as_bytes())
     }
 
     /// Points the request at a redirect's target. The caller checks the new origin.

@@ -157,9 +157,14 @@ fn refused(response: &Response, operation: &str) -> CallError {
             text = format!("{text}; --picomq-token must allow the operation {operation}");
             ErrorKind::Denied
         }
-        StatusCode::CONFLICT => {
-            text.push_str("; the stream is sealed, or belongs to another protocol");
+        StatusCode::CONFLICT if header(response, "Pico-Closed") == Some(true) => {
+            text.push_str("; the stream is sealed");
             ErrorKind::Denied
+        }
+        // PicoMQ 0.1.2 answers 503 for a move.
+        StatusCode::CONFLICT => {
+            text.push_str("; the stream is moving to another node or, if this lasts, belongs to another protocol");
+            ErrorKind::Unavailable
         }
         StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY => ErrorKind::InvalidArgument,
         StatusCode::NOT_FOUND => ErrorKind::NotFound,

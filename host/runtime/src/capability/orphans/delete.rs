@@ -16,6 +16,7 @@ use crate::guard::{
     Action, Basis, CHUNK, Deletion, Guards, Protection, Protections, Refusal, Streams,
 };
 use crate::model::orphan::Orphan;
+use crate::model::trash::{IndexEvidence, Recorded, Unreferenced};
 use crate::model::{elapsed, lock};
 
 impl OrphanSweeper {
@@ -94,15 +95,24 @@ impl OrphanSweeper {
         let streams = guards.until_term_ends(read).await?;
         let now = guards.backend.now().await?.0;
         let delays = guards.delays();
-        let is_recorded_trash = |id| {
-            let origin = guards.links.lock().origin(id);
-            origin.is_some_and(|(_, entry)| entry.delay(&holds.state, delays) == delays.trash)
+        let object = |id, index| Unreferenced {
+            age: self.age(id, now),
+            now,
+            delays,
+            index,
         };
-        let recent = chunk
-            .iter()
-            .copied()
-            .filter(|&id| self.age(id, now) < delays.trash);
-        let (recorded, unknown): (Vec<_>, Vec<_>) = recent.partition(|&id| is_recorded_trash(id));
+        let is_kept = |id, recorded, index| {
+            !object(id, index)
+                .time_left(&holds.state, recorded)
+                .is_zero()
+        };
+        // An index is read only if it can decide.
+        let recent = (chunk.iter().copied())
+            .filter(|&id| is_kept(id, Recorded::Absent, IndexEvidence::DeletedStream));
+        let (recorded, unknown): (Vec<_>, Vec<_>) = recent.partition(|&id| {
+            let recorded = guards.links.lock().recorded(id, delays, now);
+            is_kept(id, recorded, IndexEvidence::Nothing)
+        });
         let read = possible_trash(guards.backend.store(), &holds.state, &unknown, self.grace());
         let mut trash = guards.until_term_ends(read).await?;
         trash.extend(recorded);
@@ -117,15 +127,14 @@ impl OrphanSweeper {
             let protections = Protections::new(state, &links, &held);
             let mut approved = Vec::with_capacity(ids.len());
             for &id in ids {
-                let age = self.age(id, now);
-                let delays = if trash.contains(&id) {
-                    delays.of_deleted_stream()
+                let index = if trash.contains(&id) {
+                    IndexEvidence::DeletedStream
                 } else {
-                    delays
+                    IndexEvidence::Nothing
                 };
                 let unread = || Streams::Unknown("it has not been read".to_owned());
                 let streams = || streams.get(&id).cloned().unwrap_or_else(unread);
-                let basis = Basis::Unreferenced { age, now, delays };
+                let basis = Basis::Unreferenced(object(id, index));
                 let refusal = match protections.of(id, basis, streams) {
                     None => {
                         approved.push(id);

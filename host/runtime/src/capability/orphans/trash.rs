@@ -3,11 +3,12 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use aedile_state::internal::is_deleted;
 use aedile_state::{ObjectId, State, StreamId};
 use aedile_storage::{Contents, Store};
 
-use crate::backend::services::DEFAULT_TRASH;
 use crate::guard::READ_CONCURRENCY;
+use crate::model::trash::Delays;
 
 /// How long orphans wait under a node's settings.
 #[derive(Clone, Copy, Debug)]
@@ -22,8 +23,8 @@ pub struct OrphanDelays {
 impl OrphanDelays {
     /// The delays for these values of `--orphan-grace` and `--min-age`.
     pub fn new(grace: Duration, min_age: Option<Duration>) -> Self {
-        let any = grace.max(min_age.unwrap_or_default());
-        let trash = min_age.unwrap_or(DEFAULT_TRASH);
+        let Delays { window, trash } = Delays::new(min_age.unwrap_or_default(), min_age);
+        let any = grace.max(window);
         let deleted_stream = (!grace.is_zero() && trash > any).then_some(trash);
         Self {
             any,
@@ -43,13 +44,14 @@ pub(super) async fn possible_trash(
     if grace.is_zero() {
         return HashSet::new();
     }
-    let is_deleted = |stream| stream < state.next_stream_id() && state.stream(stream).is_none();
     let ids: Vec<u64> = orphans.iter().map(|id| id.0).collect();
     let found = store.contents_many(&ids, READ_CONCURRENCY).await;
     found
         .into_iter()
         .filter(|(_, contents)| match contents {
-            Ok(Contents::Streams(streams)) => streams.iter().copied().map(StreamId).any(is_deleted),
+            Ok(Contents::Streams(streams)) => {
+                streams.iter().any(|&id| is_deleted(state, StreamId(id)))
+            }
             Ok(Contents::Absent | Contents::Unreadable(_)) => false,
             Err(_) => true,
         })

@@ -4,15 +4,15 @@
 //! records can be read, so its own index is checked and not just the composite's fate.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
+use aedile_state::internal::is_deleted;
 use aedile_state::{ObjectId, State, StreamId};
 use aedile_storage::Block;
 
 use super::queue::{Part, is_leaked};
 use crate::control::hold::Holds;
-use crate::guard::composites::Delays;
 use crate::guard::{Basis, LinkIndex, Protection, Protections, Streams};
+use crate::model::trash::{Delays, IndexEvidence, Recorded, Unreferenced};
 
 /// The last block of each stream in a part's index.
 pub(super) type Blocks = BTreeMap<u64, Block>;
@@ -55,51 +55,49 @@ impl<'a> Judge<'a> {
 
     /// Whether any part of a composite can be due. It spares judging each part in the trash.
     pub(super) fn may_be_due(&self, composite: ObjectId) -> bool {
-        let (delays, streams) = self.assumed(composite);
-        let entry = self.links.composites.get(composite);
-        entry.is_some_and(|entry| entry.age(self.now) >= entry.delay(self.state, delays))
-            && Streams::Known(streams).hold(self.holds).is_none()
+        let object = self.object(IndexEvidence::Pending);
+        self.links.composites.get(composite).is_some_and(|entry| {
+            let streams = Streams::Known(Vec::from_iter(entry.stream));
+            object
+                .time_left(self.state, Recorded::PartOf(entry))
+                .is_zero()
+                && streams.hold(self.holds).is_none()
+        })
     }
 
     /// Whether a part is worth reading.
     pub(super) fn before_reading(&self, part: Part) -> Verdict {
-        let (delays, streams) = self.assumed(part.composite);
-        self.judge(part, delays, streams)
+        let entry = self.links.composites.get(part.composite);
+        let stream = entry.and_then(|entry| entry.stream);
+        self.judge(part, IndexEvidence::Pending, Vec::from_iter(stream))
     }
 
-    /// The delays and streams of parts that have not been read. Only an index can show an unknown
-    /// stream, and with it whether the trash applies.
-    fn assumed(&self, composite: ObjectId) -> (Delays, Vec<StreamId>) {
-        let entry = self.links.composites.get(composite);
-        let mut delays = self.delays;
-        let stream = entry.and_then(|entry| entry.stream);
-        if stream.is_none() {
-            delays.trash = delays.window;
+    fn object(&self, index: IndexEvidence) -> Unreferenced {
+        Unreferenced {
+            index,
+            ..Unreferenced::at(self.now, self.delays)
         }
-        (delays, Vec::from_iter(stream))
     }
 
     /// Whether a part with this index can be deleted.
     pub(super) fn with_index(&self, part: Part, blocks: &Blocks) -> Verdict {
         let is_unreadable = |(&id, block): (&u64, &Block)| match self.state.stream(StreamId(id)) {
             Some(stream) => block.end_offset <= stream.start_offset,
-            None => StreamId(id) < self.state.next_stream_id(),
+            None => is_deleted(self.state, StreamId(id)),
         };
         if blocks.is_empty() || !blocks.iter().all(is_unreadable) {
             return Verdict::Forget;
         }
         let streams = blocks.keys().copied().map(StreamId).collect();
-        self.judge(part, self.delays, streams)
+        self.judge(part, IndexEvidence::Nothing, streams)
     }
 
-    fn judge(&self, part: Part, delays: Delays, streams: Vec<StreamId>) -> Verdict {
+    fn judge(&self, part: Part, index: IndexEvidence, streams: Vec<StreamId>) -> Verdict {
         let is_live = self.state.is_live(part.id) || self.state.is_live(part.composite);
         if is_live || !is_leaked(self.links, part) {
             return Verdict::Forget;
         }
-        let age = Duration::ZERO;
-        let now = self.now;
-        let basis = Basis::Unreferenced { age, now, delays };
+        let basis = Basis::Unreferenced(self.object(index));
         let protection = self
             .protections
             .of(part.id, basis, || Streams::Known(streams));

@@ -115,5 +115,5 @@ pub fn plugin_of(id: &str) -> Option<&str> {
     let is_hex = digits
         .bytes()
         .all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));
-    (super::is_name(plugin) && digits.len() == 16 && is_hex).then_some(plugin)
+    (super::is_plugin_name(plugin) && digits.len() == 16 && is_hex).then_some(plugin)
 }

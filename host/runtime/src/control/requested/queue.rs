@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{RequestedRun, RunState};
 use crate::control::read::read;
-use crate::control::{Action, ChangeError, PREFIX, is_name, revision_key};
+use crate::control::{Action, ChangeError, PREFIX, is_plugin_name, revision_key};
 use crate::model::runs::Run;
 use crate::model::status::LeaseStatus;
 use crate::model::trigger::Items;
@@ -121,7 +121,7 @@ pub(super) fn has_outcome(state: &State, id: &str) -> bool {
 pub(crate) fn plugins(state: &State) -> BTreeSet<&str> {
     let queued = state.kv_scan(PREFIX, None).filter_map(|(key, _)| {
         let (plugin, rest) = key[PREFIX.len()..].split_once('/')?;
-        (rest.starts_with("run/") && is_name(plugin)).then_some(plugin)
+        (rest.starts_with("run/") && is_plugin_name(plugin)).then_some(plugin)
     });
     let mut plugins: BTreeSet<&str> = queued.collect();
     for prefix in BY_ID {

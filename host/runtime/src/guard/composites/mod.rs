@@ -10,60 +10,16 @@ pub(super) mod marked;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use aedile_state::{ObjectId, State, StreamId};
 use aedile_storage::{StorageError, Store};
-use serde::{Deserialize, Serialize};
 
 use self::file::Contents;
 use self::manifest::{Kind, Manifest};
 use super::LinkIndex;
 use crate::model::elapsed;
-
-/// How long bytes are kept once nothing refers to them.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Delays {
-    /// The undelete window, which applies to every object.
-    pub(crate) window: Duration,
-    /// Applies to the parts of a deleted stream instead. It is never shorter.
-    pub(crate) trash: Duration,
-}
-
-impl Delays {
-    /// The delays of an object with records of a deleted stream, whether or not it is recorded.
-    pub(crate) fn of_deleted_stream(self) -> Self {
-        Self {
-            window: self.trash,
-            ..self
-        }
-    }
-}
-
-/// What is known about a composite besides its links.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Entry {
-    /// Unknown if the composite was never seen live, until a part has been read.
-    pub(crate) stream: Option<StreamId>,
-    /// A database time at which it had already been destroyed.
-    pub(crate) destroyed: Option<i64>,
-}
-
-impl Entry {
-    /// How long the parts are kept once the composite is destroyed. An unknown stream counts as
-    /// deleted.
-    pub(crate) fn delay(self, state: &State, delays: Delays) -> Duration {
-        match self.stream.and_then(|id| state.stream(id)) {
-            Some(_) => delays.window,
-            None => delays.trash,
-        }
-    }
-
-    /// How long the composite is known to have been destroyed, at database time `now`.
-    pub(crate) fn age(self, now: i64) -> Duration {
-        elapsed(self.destroyed.unwrap_or(now), now)
-    }
-}
+use crate::model::trash::Recorded;
+pub(crate) use crate::model::trash::{Delays, Entry};
 
 /// The record as a term or a command knows it.
 #[derive(Debug, Default)]
@@ -145,16 +101,11 @@ impl Record {
         self.is_damaged
     }
 
-    /// How much longer an object without an entry may be a part in the trash, because entries were
-    /// lost to damage.
-    pub(super) fn protection_after_damage(&self, delays: Delays, now: i64) -> Duration {
-        let lost_at = self
-            .is_damaged
-            .then_some(now)
-            .or(self.manifest.rebuilt_at());
-        lost_at.map_or(Duration::ZERO, |at| {
-            delays.trash.saturating_sub(elapsed(at, now))
-        })
+    /// When entries were last lost to damage, if their parts can still be in the trash at `now`.
+    pub(super) fn recent_loss(&self, delays: Delays, now: i64) -> Option<i64> {
+        let damaged_at = self.is_damaged.then_some(now);
+        let lost_at = damaged_at.or(self.manifest.rebuilt_at());
+        lost_at.filter(|&time| elapsed(time, now) < delays.trash)
     }
 }
 
@@ -199,6 +150,15 @@ impl LinkIndex {
     pub(crate) fn origin(&self, part: ObjectId) -> Option<(ObjectId, Entry)> {
         let mut newest_first = self.linking(part).rev();
         newest_first.find_map(|id| Some((id, self.composites.get(id)?)))
+    }
+
+    /// What the record says about an object, at database time `now`.
+    pub(crate) fn recorded(&self, id: ObjectId, delays: Delays, now: i64) -> Recorded {
+        match (self.origin(id), self.composites.recent_loss(delays, now)) {
+            (Some((_, entry)), _) => Recorded::PartOf(entry),
+            (None, Some(time)) => Recorded::PossiblyLost(time),
+            (None, None) => Recorded::Absent,
+        }
     }
 }
 

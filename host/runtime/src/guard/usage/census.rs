@@ -248,7 +248,7 @@ impl Census {
             usage.notes.extend(self.trash.notes());
             let record = &rules.links.composites;
             let delays = record.manifest().delays().unwrap_or_default();
-            if record.is_damaged() || !record.protection_after_damage(delays, rules.now).is_zero() {
+            if record.is_damaged() || record.recent_loss(delays, rules.now).is_some() {
                 let note = "the record of composites is unusable or was rebuilt recently, so any \
                             orphan may be in the trash";
                 usage.notes.push(note.to_owned());

@@ -13,6 +13,7 @@ use crate::guard::holds::{read_streams, unread_held_objects};
 use crate::guard::{
     LinkIndex, LinkState, NotOrphan, Protection, Protections, READ_CONCURRENCY, known,
 };
+use crate::model::trash::{Recorded, Unreferenced};
 
 /// Composites read per batch.
 const BATCH: usize = 512;
@@ -183,11 +184,10 @@ impl Classifier {
         }
         let record = &self.links.composites;
         let delays = record.manifest().delays()?;
-        let left = match self.links.origin(id) {
-            Some((_, entry)) => entry
-                .delay(&self.state, delays)
-                .saturating_sub(entry.age(self.now)),
-            None => record.protection_after_damage(delays, self.now),
+        let left = match self.links.recorded(id, delays, self.now) {
+            // Only a sweep knows the age of such an orphan.
+            Recorded::Absent => return None,
+            recorded => Unreferenced::at(self.now, delays).time_left(&self.state, recorded),
         };
         let left = i64::try_from(left.as_millis()).ok()?;
         let until = self.now.saturating_add(left);

@@ -28,7 +28,8 @@ const REQUEST: Duration = Duration::from_secs(5);
 const PER_TICK: Duration = Duration::from_secs(30);
 
 impl<B: Backend> PluginHost<B> {
-    /// Makes one attempt per item, in order, each as a task of the term.
+    /// Makes one attempt per item, in order, each as a task of the term. If one can succeed only later,
+    /// the others are still made, and the call then fails as unavailable.
     pub(crate) async fn attempt_each<T, F>(
         &self,
         command: &'static str,
@@ -44,18 +45,20 @@ impl<B: Backend> PluginHost<B> {
             return Ok(Err(HostError::Unavailable(POSTPONED.to_owned())));
         }
         let mut answers = Vec::with_capacity(items.len());
+        let mut postponed = None;
         for item in items {
             let item = if clock.boot() < deadline {
                 self.run_attempt(command, attempt(item)).await?
             } else {
-                Ok(Item::Rejected(POSTPONED.to_owned()))
+                Ok(Attempted::Answered(Item::Rejected(POSTPONED.to_owned())))
             };
             match item {
-                Ok(item) => answers.push(self.answer(command, item)),
+                Ok(Attempted::Answered(item)) => answers.push(self.answer(command, item)),
+                Ok(Attempted::Postponed(reason)) => postponed = postponed.or(Some(reason)),
                 Err(error) => return Ok(Err(error)),
             }
         }
-        Ok(Ok(answers))
+        Ok(postponed.map_or(Ok(answers), |reason| Err(HostError::Unavailable(reason))))
     }
 
     /// Counts the result inside the task, which finishes even if the tick is cancelled.
@@ -63,7 +66,7 @@ impl<B: Backend> PluginHost<B> {
         &self,
         command: &'static str,
         attempt: impl Future<Output = Result<(), Stop>> + Send + 'static,
-    ) -> Call<Item> {
+    ) -> Call<Attempted> {
         let guards = self.guards.clone();
         let plugin = self.plugin.clone();
         self.tracked(async move {
@@ -73,10 +76,11 @@ impl<B: Backend> PluginHost<B> {
                     Item::Applied
                 }
                 Err(Stop::Item(item)) => item,
+                Err(Stop::Later(reason)) => return Ok(Attempted::Postponed(reason)),
                 Err(Stop::Call(error)) => return Err(error),
             };
             guards.backend.count(&plugin, command, item.label());
-            Ok(item)
+            Ok(Attempted::Answered(item))
         })
         .await
     }
@@ -99,9 +103,16 @@ impl<B: Backend> PluginHost<B> {
     }
 }
 
+enum Attempted {
+    Answered(Item),
+    Postponed(String),
+}
+
 /// Why an attempt ends early.
 pub(crate) enum Stop {
     Item(Item),
+    /// It is valid, but cannot succeed yet for this reason.
+    Later(String),
     Call(BackendError),
 }
 

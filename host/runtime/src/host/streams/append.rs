@@ -38,7 +38,9 @@ impl<B: Backend> PluginHost<B> {
         let guards = self.guards.clone();
         let plugin = self.plugin.clone();
         let created = self.capability(async move {
-            if let Some(id) = create.existing(&guards.backend.fresh().await?.state)? {
+            if let Some(id) = create.existing(&guards.backend.fresh().await?.state)?
+                && !guards.backend.is_removed(&format!("stream {id}"))
+            {
                 return Ok((id, Item::Redundant));
             }
             let id = match session {

@@ -216,6 +216,14 @@ impl<B: Backend> Attempt<B> {
         let effect = Effect::new(COMMAND, format!("{} ({})", self.name, streams.join(", ")));
         let _simulated =
             backend.begin(plugin, streams.into_iter().fold(effect, Effect::removes))?;
+        // A plan lists only Aedile's own work, and not what follows from PicoMQ's.
+        if let Some(dry) = backend.dry().filter(|dry| dry.is_test()) {
+            let deleted = dry.with_world(|world| {
+                world.remove_name(&self.name);
+                (self.streams.iter()).try_for_each(|&id| world.delete_stream(id))
+            });
+            deleted.map_err(Refusal::Stream)?;
+        }
         Ok(())
     }
 

@@ -16,7 +16,7 @@ use crate::backend::picomq::records::{Batch, fit};
 use crate::backend::{Backend, Dry, Effect, SimulatedStream};
 use crate::guard::Guards;
 use crate::host::effects::CapabilityError;
-use crate::model::plan::NOT_EXERCISED;
+use crate::model::not_exercised::{DataSource, NotExercised};
 
 /// One plugin's access to records in a dry run.
 pub(super) struct DrySession<'a, B> {
@@ -47,9 +47,11 @@ impl<'a, B: Backend> DrySession<'a, B> {
     pub(super) fn create(&self, create: &Create) -> Result<StreamId, CapabilityError> {
         create.route.clone()?;
         let _simulated = self.dry.begin(self.plugin, create.effect())?;
-        let created = self
-            .dry
-            .with_world(|world| world.create_stream(&create.name, &create.content_type));
+        let created = self.dry.with_world(|world| {
+            // A plan keeps a deleted name until it is needed again.
+            world.remove_name(&create.name);
+            world.create_stream(&create.name, &create.content_type)
+        });
         Ok(created.map_err(|reason| CallError::new(ErrorKind::Unsupported, reason))?)
     }
 
@@ -97,15 +99,22 @@ impl<'a, B: Backend> DrySession<'a, B> {
             });
         simulated.push(records.collect());
         let end = simulated.end();
-        self.dry
-            .with_world(|world| world.streams.insert(stream.id, simulated));
+        self.dry.with_world(|world| {
+            world.streams.insert(stream.id, simulated);
+            if self.dry.is_test() {
+                world.commit_records(stream.id);
+            }
+        });
         Ok(Ok(end))
     }
 
     pub(super) async fn read(&self, read: &Read) -> Result<RecordPage, CapabilityError> {
         let stream = self.resolve(&read.stream)?;
         let from = read.offset.max(stream.start_offset);
-        let mut detail = format!("{} from offset {from}", read.stream);
+        let detail = format!("{} from offset {from}", read.stream);
+        let _simulated = self
+            .dry
+            .begin(self.plugin, Effect::new("ReadRecords", detail))?;
         let mut real = None;
         if self
             .simulated(stream.id)
@@ -114,9 +123,8 @@ impl<'a, B: Backend> DrySession<'a, B> {
             match self.read_real(read, from).await? {
                 Ok(batch) => real = Some(batch),
                 Err(reason) => {
-                    detail = format!("{detail}; {NOT_EXERCISED}{reason}");
-                    self.dry
-                        .records_seen(self.plugin, |seen| seen.skipped = Some(reason));
+                    let gap = NotExercised::new(DataSource::Records, reason);
+                    self.dry.note_invented(self.plugin, gap, stream.id.0);
                 }
             }
         }
@@ -136,11 +144,8 @@ impl<'a, B: Backend> DrySession<'a, B> {
                 )?
             }
         };
-        let _simulated = self
-            .dry
-            .begin(self.plugin, Effect::new("ReadRecords", detail))?;
         self.dry
-            .records_seen(self.plugin, |seen| seen.count += items.len() as u64);
+            .note_answers(self.plugin, |seen| seen.records += items.len() as u64);
         Ok(RecordPage {
             items,
             next_offset,
@@ -181,7 +186,7 @@ impl<'a, B: Backend> DrySession<'a, B> {
     /// Asks the owner for a stream's offsets, and fixes its real end at the first call. The cluster
     /// is not probed, because that creates a stream. The error says why the stream cannot be read.
     async fn locate(&self, named: &NamedStream) -> Result<Located<B>, String> {
-        if self.dry.catalog().is_none() {
+        if self.dry.is_test() {
             return Err(format!(
                 "a plugin test has only the records of {} that --records gives it",
                 named.name
@@ -225,7 +230,7 @@ impl<'a, B: Backend> DrySession<'a, B> {
 
     /// Notes that PicoMQ has failed, and returns the reason.
     fn outage(&self, error: CallError) -> String {
-        self.dry.records_seen(self.plugin, |seen| {
+        self.dry.note_answers(self.plugin, |seen| {
             seen.outage = Some(error.message.clone())
         });
         error.message

@@ -20,7 +20,7 @@ impl From<Stop> for CapabilityError {
     fn from(stop: Stop) -> Self {
         match stop {
             Stop::Call(error) => error.into(),
-            Stop::Item(Item::Rejected(reason)) => {
+            Stop::Item(Item::Rejected(reason)) | Stop::Later(reason) => {
                 CallError::new(ErrorKind::Unavailable, reason).into()
             }
             Stop::Item(_) => CallError::new(ErrorKind::Unavailable, TIMED_OUT).into(),

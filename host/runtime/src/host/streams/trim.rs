@@ -18,7 +18,14 @@ const COMMAND: &str = "TrimStream";
 
 impl<B: Backend> PluginHost<B> {
     pub(crate) async fn trim(&self, trims: Vec<Trim>) -> Call<Vec<Answer>> {
-        if self.guards.services.picomq.is_none() {
+        // Records exist only with the API, so a dry run that simulates them assumes it.
+        let has_simulated_records = |trim: &Trim| {
+            let dry = self.guards.backend.dry();
+            dry.is_some_and(|dry| {
+                dry.with_world(|world| world.streams.contains_key(&StreamId(trim.id)))
+            })
+        };
+        if self.guards.services.picomq.is_none() && !trims.iter().any(has_simulated_records) {
             return self.trim_through_log(trims).await;
         }
         let attempt = |trim| {
@@ -82,6 +89,7 @@ struct Approved {
 
 impl<B: Backend> Attempt<B> {
     async fn send(mut self, session: &ApiSession<B>) -> Result<(), Stop> {
+        self.check_uploaded(session).await?;
         let first = self.recheck().await?;
         let (url, _) = session
             .locate(&first.route, &first.stream, &first.view.state)
@@ -114,8 +122,42 @@ impl<B: Backend> Attempt<B> {
         Ok(())
     }
 
-    /// Applies the commands that the owner would append to a dry run's state.
+    /// Postpones a valid trim of records that only the owner's write-ahead log has. PicoMQ trims only
+    /// what it has uploaded.
+    async fn check_uploaded(&self, session: &ApiSession<B>) -> Result<(), Stop> {
+        let target = self.trim.start_offset;
+        let view = self.guards.backend.latest();
+        let stream = view.state.stream(StreamId(self.trim.id));
+        let Some(stream) = stream.filter(|stream| stream.end_offset < target) else {
+            return Ok(());
+        };
+        let uploaded = Trim {
+            start_offset: stream.end_offset,
+            ..self.trim
+        };
+        let Approved { route, view, .. } = self.check(view, uploaded).map_err(Refusal::Stream)?;
+        let (_, end) = session.locate(&route, &stream, &view.state).await?;
+        let id = stream.id;
+        if target > end {
+            let start = stream.start_offset;
+            return Err(Refusal::Stream(format!(
+                "offset {target} is outside stream {id}, which has {start} to {end}"
+            ))
+            .into());
+        }
+        Err(Stop::Later(format!(
+            "stream {id} cannot be trimmed to offset {target} yet: its records from offset {} are only \
+             in PicoMQ's write-ahead log; see its --wal-upload-interval-ms",
+            stream.end_offset
+        )))
+    }
+
+    /// Applies the commands that the owner would append to a dry run's state, once it has uploaded
+    /// the records.
     async fn simulate(self, plugin: &str) -> Result<(), Stop> {
+        if let Some(dry) = self.guards.backend.dry() {
+            dry.with_world(|world| world.commit_records(StreamId(self.trim.id)));
+        }
         let Approved {
             stream,
             mut command,
@@ -149,26 +191,26 @@ impl<B: Backend> Attempt<B> {
     /// Checks name, stream id, epoch and holds against a view that has caught up.
     async fn recheck(&self) -> Result<Approved, Stop> {
         let view = self.guards.backend.fresh().await?;
-        let approved = self.check(view).map_err(Refusal::Stream)?;
+        let approved = self.check(view, self.trim).map_err(Refusal::Stream)?;
         if approved.stream.start_offset == self.trim.start_offset {
             return Err(Stop::Item(Item::Redundant));
         }
         Ok(approved)
     }
 
-    fn check(&self, view: Arc<View>) -> Result<Approved, String> {
+    fn check(&self, view: Arc<View>, trim: Trim) -> Result<Approved, String> {
         let state = &view.state;
-        let id = StreamId(self.trim.id);
+        let id = StreamId(trim.id);
         Action::RemoveRecords.check_dialect(state)?;
         destructive::not_internal(state, &self.names, id)?;
-        let command = destructive::trim_by_owner(&view, self.trim)?;
+        let command = destructive::trim_by_owner(&view, trim)?;
         let name = self
             .names
             .name(id)
             .ok_or_else(|| format!("stream {id} has no name, and PicoMQ trims by name"))?;
         Ok(Approved {
             route: Route::of(state, name, id)?,
-            stream: destructive::at_epoch(state, id.0, self.trim.epoch)?,
+            stream: destructive::at_epoch(state, id.0, trim.epoch)?,
             command,
             view,
         })

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 
 use super::select::LoadState;
+use crate::control::instance::module_of;
 use crate::control::{ModuleRef, Record, StoredModule, missing_grants};
 use crate::model::error::chain;
 use crate::model::options::Builtin;
@@ -139,7 +140,11 @@ impl RevisionLoader {
                 (plugin, format!("revision {number}"))
             }
         };
-        (ready(plugin, settings, origin, Some(*number)).await).map_err(refused)
+        let loaded = ready(plugin, settings, origin, Some(*number)).await;
+        Ok(LoadedPlugin {
+            name: name.clone(),
+            ..loaded.map_err(refused)?
+        })
     }
 
     async fn embedded(
@@ -196,7 +201,7 @@ impl RevisionLoader {
             .engine
             .inspect(&bytes)
             .map_err(|error| refused(chain(&error)))?;
-        if inspection.manifest.name != job.name {
+        if inspection.manifest.name != module_of(&job.name) {
             return Err(refused(format!(
                 "its manifest names it `{}`; deploy it under that name",
                 inspection.manifest.name

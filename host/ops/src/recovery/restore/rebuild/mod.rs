@@ -9,7 +9,7 @@ use aedile_runtime::internal::{
     Chain, GENERATION_KEY, Lineage, RestoreRecord, STALE_RESTORE, STORE_KEY, generation,
     is_pending, node_epochs, supersedes,
 };
-use aedile_state::internal::Repair;
+use aedile_state::internal::{Repair, is_deleted};
 use aedile_state::{NodeId, Registry, State, Stream, StreamId};
 
 use super::changes::{Changes, States, removing_plugins};
@@ -17,7 +17,6 @@ use super::consent::{Effects, Loss};
 use super::evidence::Evidence;
 use super::keys;
 use super::report::{Base, Diagnosis, Restore, RestoreOutcome, RestoreReport};
-use super::select::is_deleted;
 use super::streams::{self, LeadingVersions, format_of};
 use crate::Error;
 use crate::recovery::filler::Format;

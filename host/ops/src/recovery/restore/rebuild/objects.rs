@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aedile_runtime::hold::{self, Target};
+use aedile_state::internal::is_deleted;
 use aedile_state::{NodeId, ObjectId, ObjectKind, ObjectRef, Operation, Range, Ranges, StreamId};
 use aedile_storage::internal::Layout;
 
@@ -10,7 +11,7 @@ use super::{Context, RESTORE_HOLDER, Rebuild, attributes};
 use crate::recovery::restore::evidence::Evidence;
 use crate::recovery::restore::inventory::is_newer;
 use crate::recovery::restore::report::LeftOut;
-use crate::recovery::restore::select::{is_deleted, partly_used};
+use crate::recovery::restore::select::partly_used;
 
 impl Rebuild<'_> {
     pub(super) fn objects(&mut self) {

@@ -1,0 +1,67 @@
+//! What a dry run could not show a plugin.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// How the text of every [`NotExercised`] begins.
+pub(super) const INTRODUCTION: &str = "the code that handles ";
+
+/// Something that a plugin gets from outside the metadata.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum DataSource {
+    /// The records of a stream.
+    Records,
+    /// The response to an HTTP request.
+    Http,
+    /// The input of a requested run.
+    Input,
+}
+
+/// Code of a plugin that a dry run could not run on real data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct NotExercised {
+    /// The data that the code handles.
+    #[cfg_attr(feature = "openapi", schema(inline))]
+    pub source: DataSource,
+    /// Why the dry run did not have it.
+    pub reason: String,
+    /// The error of a tick that failed without it.
+    #[cfg_attr(feature = "openapi", schema(required))]
+    pub failure: Option<String>,
+}
+
+impl NotExercised {
+    pub(crate) fn new(source: DataSource, reason: impl Into<String>) -> Self {
+        Self {
+            source,
+            reason: reason.into(),
+            failure: None,
+        }
+    }
+
+    /// Whether it deserves a warning. No dry run gets HTTP responses, and many jobs ignore them.
+    pub fn is_notable(&self) -> bool {
+        self.source != DataSource::Http || self.failure.is_some()
+    }
+}
+
+impl fmt::Display for NotExercised {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let data = match self.source {
+            DataSource::Records => "records",
+            DataSource::Http => "HTTP responses",
+            DataSource::Input => "an input",
+        };
+        write!(f, "{INTRODUCTION}{data} was not exercised: {}", self.reason)?;
+        match &self.failure {
+            Some(failure) => write!(f, "; without them, its tick failed: {failure}"),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! The `detail` of a run in the history.
+
+use std::collections::BTreeMap;
+
+use aedile_log::RunRecord;
+use serde::{Deserialize, Serialize};
+
+use super::activity::{LogLine, LogPosition};
+use super::not_exercised::NotExercised;
+use super::readable_fields;
+use super::reclaimed::Reclaimed;
+use super::trigger::RunTrigger;
+
+/// Details of a run. All fields are optional, and older versions record fewer.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Detail))]
+#[serde(default)]
+#[non_exhaustive]
+pub struct RunDetail {
+    /// Why it ran.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(inline, value_type = RunTrigger))]
+    pub trigger: Option<RunTrigger>,
+    /// The number of live ticks.
+    pub ticks: u64,
+    /// The items that the plugin processed.
+    pub done: u64,
+    /// The items that it could not process.
+    pub failed: u64,
+    /// Objects deleted plus commands that changed the state.
+    pub effects: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Reclaimed))]
+    pub(crate) reclaimed: Option<Reclaimed>,
+    /// CPU time in milliseconds.
+    pub cpu_ms: u64,
+    /// The most memory that a tick used, in bytes.
+    pub peak_memory: u64,
+    /// Operations on the object store.
+    pub storage_requests: u64,
+    /// The revision that ran.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub revision: Option<u64>,
+    /// Who requested the run.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub asked_by: Vec<String>,
+    /// The IDs of the requested runs that it served.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Vec<String>))]
+    pub requests: Option<Vec<String>>,
+    /// Command counts by result.
+    pub answers: BTreeMap<String, u64>,
+    /// Command counts by command type and result.
+    pub commands: BTreeMap<String, BTreeMap<String, u64>>,
+    /// Object counts by deletion outcome.
+    pub deletions: BTreeMap<String, u64>,
+    /// Object IDs by deletion outcome.
+    #[cfg_attr(feature = "openapi", schema(inline))]
+    pub objects: BTreeMap<String, Vec<IdRange>>,
+    /// Objects omitted from `objects` because of its size limit.
+    pub objects_left_out: u64,
+    /// The plugin's last log lines.
+    #[cfg_attr(feature = "openapi", schema(inline))]
+    pub log: Vec<LogLine>,
+    /// Earlier lines omitted from `log`.
+    pub log_left_out: u64,
+    /// The place after the last line of `log`; absent if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(inline, value_type = LogPosition))]
+    pub log_end: Option<LogPosition>,
+    /// Lines dropped because the plugin exceeded its log limit.
+    pub log_dropped: u64,
+    /// What the dry runs of a promoted canary could not exercise.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "openapi", schema(inline))]
+    pub not_exercised: Vec<NotExercised>,
+}
+
+impl RunDetail {
+    /// Reads a record. A field that another version omits or writes differently has its default.
+    pub fn of(run: &RunRecord) -> Self {
+        Self::deserialize(&run.detail).unwrap_or_else(|_| readable_fields(&run.detail))
+    }
+}
+
+/// The first and last ID of an inclusive range.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(
+    feature = "openapi",
+    derive(utoipa::ToSchema),
+    schema(min_items = 2, max_items = 2)
+)]
+pub struct IdRange(pub(crate) [u64; 2]);
+
+impl IdRange {
+    pub(crate) fn contains(self, id: u64) -> bool {
+        let [first, last] = self.0;
+        (first..=last).contains(&id)
+    }
+}
+
+impl std::fmt::Display for IdRange {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self.0 {
+            [first, last] if first == last => write!(f, "{first}"),
+            [first, last] => write!(f, "{first}-{last}"),
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! The inputs and the report of `plugin test`, beyond those of the released [`trial`](super::trial()).
+
+use serde::Serialize;
+
+use super::Trial;
+use super::records::TestRecords;
+use super::responses::TestResponses;
+use crate::model::not_exercised::NotExercised;
+
+/// What a test gives a plugin besides the captured state.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Scenario {
+    /// The run's input, as JSON text.
+    pub input: Option<String>,
+    /// The records of its streams.
+    pub records: Option<TestRecords>,
+    /// The responses to its HTTP requests.
+    pub responses: Option<TestResponses>,
+    /// The number of scheduled ticks after which it need not have converged.
+    pub ticks: Option<usize>,
+    /// The name of the instance that it runs as.
+    pub name: Option<String>,
+}
+
+/// The report of a test.
+#[derive(Clone, Debug, Default, Serialize)]
+#[non_exhaustive]
+pub struct TestReport {
+    /// Its ticks, their effects and the idempotency checks.
+    #[serde(flatten)]
+    pub trial: Trial,
+    /// The last lines that the plugin printed or logged in the baseline run.
+    pub output: Vec<PrintedLine>,
+    /// What the test had no data for.
+    pub not_exercised: Vec<NotExercised>,
+    /// The requests that had no scripted response.
+    pub unscripted_requests: Vec<String>,
+}
+
+/// A line that the plugin printed or logged.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct PrintedLine {
+    /// The number of its tick, from 1.
+    pub tick: usize,
+    /// `debug`, `info`, `warn` or `error`.
+    pub level: &'static str,
+    /// The text.
+    pub text: String,
+}
