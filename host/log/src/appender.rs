@@ -1,11 +1,60 @@
 //! Appends one batch of rows at most once, retrying until its outcome is known.
 //!
-//! While no other client writes, a batch names the index after the last known row. After a
-//! conflict or a lost reply, and for as long as the log is busy, the database chooses the
-//! index, because a distant client's guess is outdated before it arrives.
+//! # The append path
 //!
-//! Rows that register this client's sender id never follow an unread row, because another client
-//! with the same id may have used their epoch.
+//! 1. The proposer packs waiting commands into rows and adds a random nonce to each.
+//! 2. The appender sends them as one request that includes its commit. On a quiet log it names the
+//!    next index, and the reply gives the applier all it needs: one round trip.
+//! 3. After a conflict or a lost reply, and while other writers stay busy, the database chooses the
+//!    index, because a distant client's guess is outdated before it arrives. It retries lost races
+//!    within the request and checks the append conditions.
+//! 4. The applier fetches the rows up to that index, recognises its own by content and delivers the
+//!    results: a second round trip.
+//!
+//! A row that registers Aedile's own sender id never follows an unread row, because another client
+//! with the same id may have used its epoch. If one has, the row is encoded again.
+//!
+//! An uncommitted row blocks all later appends, so its transaction can search the log itself for
+//! the nonce.
+//!
+//! On PostgreSQL and MariaDB, step 3 puts an empty row before a row of more than 1900 bytes. A
+//! large row takes too long to insert to win a race for an index.
+//!
+//! # Append conditions
+//!
+//! When the database chooses the index, the transaction takes that index first, and then commits
+//! only if these conditions hold:
+//!
+//! - The row's nonce is in no row written since its first attempt. This prevents a duplicate,
+//!   whether the original or its resend arrives first.
+//! - No snapshot covers any of those rows. This prevents a duplicate of a truncated row, and a row
+//!   at or below the snapshot.
+//! - The client's last applied row is unchanged, or the same server has a snapshot at its index,
+//!   and the snapshot's index has not decreased. This prevents a write to a restored log.
+//! - At most 4096 rows follow that row, without a gap. This prevents a write behind a gap, or far
+//!   beyond what the client has read.
+//! - The proposal's 30 s timeout has not passed on the database clock, so a delayed request cannot
+//!   overtake later commands.
+//! - A fence, if any, names the current term. This stops a former leader.
+//!
+//! The result is `unknown` if a snapshot replaces the row before the client has read it, or passes
+//! a request that got no reply. Such a row is not sent again.
+//!
+//! # Concurrent rows
+//!
+//! Other writers' rows can land between the view that a command was checked against and the
+//! command:
+//!
+//! - PicoMQ's first row settles the row layout, so the append fails or waits. Until the layout is
+//!   known, a row never follows an unread one.
+//! - A row in an unknown format stops appends once the node has read it. One that was already sent
+//!   can land after it.
+//! - If the sender restarts or is fenced, the command is rejected, and resent under another sender.
+//! - If a stream changes owner or epoch, the command is applied to the new state, under PicoMQ's
+//!   rules.
+//! - A hold does not stop a trim or delete that has passed its check.
+//! - A new mark on an id that is being cleaned is removed by that clean. No data is deleted; the
+//!   remaining bytes become an orphan.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -3,6 +3,28 @@
 //! The bulk is in files in the store. The replicated state has a manifest with their checksums, so
 //! a file is believed only by the history that wrote it. In memory, the links are in the
 //! [`LinkIndex`], and the rest is in its [`Record`].
+//!
+//! If a destroyed composite's stream no longer exists, its parts are in the trash. A new leader,
+//! `usage`, `explain` and `undelete` take the links from this record, and read only the composites
+//! that it lacks. An entry is removed once its parts are gone and its composite is neither marked
+//! nor held.
+//!
+//! # Format
+//!
+//! - The store has numbered files of changes below `aedile/backup/composites/`. Every ninth has all
+//!   changes since the base file, so a reader needs at most 10. After 100, a new base file replaces
+//!   them, and those before the previous base are deleted.
+//! - The state has one key for each file below `aedile/composites/`, with its size, its SHA-256
+//!   checksum and the leader's `--min-age`. A leader creates the next key only if it is absent, so
+//!   two leaders cannot overwrite each other.
+//!
+//! # Damage
+//!
+//! The leader reads one file back every minute, and rewrites the record from memory if that file is
+//! damaged. A new leader that finds damage warns, and rebuilds the record from the live composites.
+//! For the length of the trash, `orphans` and `versions` then treat every object as if it were a
+//! deleted stream's part. A leader that cannot write warns, and works from memory. A refused read
+//! is not damage: `parts`, `orphans` and `versions` fail until the record can be read.
 
 pub(crate) mod file;
 pub(crate) mod manifest;

@@ -1,8 +1,55 @@
-//! Deletes marked objects: checks each against a fresh view, sends the requests, and
-//! records the outcomes.
+//! Deletes marked objects: checks each against a fresh view, sends the requests, and records the
+//! outcomes.
 //!
-//! Objects are judged twice. The first pass keeps refused ones from using up the delete
-//! rate. The store then overlaps the requests, and `recheck` judges each as it leaves.
+//! Objects are judged twice. The first pass keeps refused ones from using up the delete rate. The
+//! store then overlaps the requests, and `recheck` judges each as it leaves.
+//!
+//! # The delete path
+//!
+//! 1. `cleaner` reads up to 10,000 marks from its view and requests their deletes in one call.
+//! 2. The engine checks the term's authority and the tick's limits.
+//! 3. The guard catches up with the log, applies the pure function `guard::judge` and verifies the
+//!    store.
+//! 4. `storage` overlaps the requests. Whenever its limiter admits some, the guard catches up and
+//!    judges their objects again. Each request is bounded by the remaining authority.
+//! 5. The call returns each object's result. After three seconds it postpones the rest.
+//! 6. `cleaner` asks to remove the marks, and the guard allows confirmed ones. Cleans are batched
+//!    because each delays other log writers. A crash repeats the deletes of one call.
+//!
+//! # Deleting composites
+//!
+//! `Delete` follows no links. `DeepDelete` removes the parts, then the composite, then the mark.
+//! Each step is confirmed first, so after a crash the next leader can still read the links.
+//!
+//! A part is kept if it is live, reserved or linked by a live composite. A part shared by several
+//! destroyed composites is deleted with the last of them. Aedile reads 1000 such marks ahead;
+//! beyond that, the first composite may delete the shared part.
+//!
+//! Links are followed one level deep, as in PicoMQ. A composite counts as unreadable if it is
+//! truncated or links to an id that is not lower than its own. Deleting it as a plain object would
+//! leak its parts.
+//!
+//! Composites can appear faster than their links are read. An object must then pass the checks
+//! twice: in the newest view, and in the last one whose composites have all been read. A new
+//! composite links only objects that were in use in that view or did not exist yet.
+//!
+//! If a *live* composite is unreadable, its parts are unknown. PicoMQ reserves a composite's id
+//! after choosing the parts, and removes them from the catalog when it commits the composite.
+//! Aedile therefore defers only marks with a lower id whose objects were not live when it found the
+//! damage. Deletion resumes once the composite is restored.
+//!
+//! # Protection
+//!
+//! One function, `Protections::of`, applies holds, the undelete window and the trash just before
+//! every request that deletes a marked object, a part, an orphan or a version. Its callers say why
+//! the object is a candidate, and what they know of its streams.
+//!
+//! # Sampling the store
+//!
+//! Store verification lists 256 keys, if permitted, and sends at most 32 HEAD requests, plus 10
+//! after a confirmation or after a sweep saw unissued ids. With no live objects, it also looks up
+//! the next 1000 marks and 17 others. Directories with over 4096 objects are probed at about 60 ids
+//! instead of listed.
 
 mod clean;
 mod deep;
