@@ -94,7 +94,18 @@ fn named(name: &'static str, settings: &[Setting]) -> Command {
 }
 
 fn run() -> Command {
+    let essential = [
+        s::STANDALONE,
+        s::UNTIL_IDLE,
+        s::NODE,
+        s::ADMIN,
+        s::TAKE_OVER,
+        s::META_URL,
+        s::STORAGE,
+        s::CONFIG,
+    ];
     let run_only = [
+        s::STANDALONE,
         s::CONFIRM_EMPTY_STORE,
         s::UNTIL_IDLE,
         s::ONLY,
@@ -102,6 +113,11 @@ fn run() -> Command {
         s::JSON,
     ];
     named("run", &s::of_node(&run_only))
+        .mut_args(|arg| {
+            let is_essential = essential.iter().any(|setting| arg.get_id() == setting.name);
+            arg.hide_short_help(!is_essential)
+        })
+        .after_help("`aedile run --help` lists every setting.")
         .about("Start a node that runs maintenance while it holds the lease")
         .long_about(
             "Start a node that runs maintenance while it holds the lease. Run it on two or more \
@@ -112,6 +128,7 @@ fn run() -> Command {
         )
         .after_long_help(
             "Examples:\n  \
+         aedile run --standalone            jobs only, in ./aedile-data\n  \
          aedile run --meta-url sqlite:./pico.db --storage -2@file://./objects\n  \
          aedile run --meta-url postgres://pico@db/pico \\\n      \
          --storage='-2@s3://records?region=eu-central-1'\n  \
@@ -150,19 +167,22 @@ fn check() -> Command {
 }
 
 fn status() -> Command {
-    named("status", &[s::META_URL, s::WATCH, s::EVERY, s::JSON])
-        .about("Show the leader, backlog, plugins and recent runs")
-        .long_about(
-            "Show the lease (holder, epoch, time left), the log index, the backlog, each node's \
-             plugins with their digests, and recent ticks that did work or failed. Reads only \
+    named(
+        "status",
+        &[s::META_URL, s::STORAGE, s::WATCH, s::EVERY, s::JSON],
+    )
+    .about("Show the leader, backlog, plugins and recent runs")
+    .long_about(
+        "Show the lease (holder, epoch, time left), the log index, the backlog, each node's \
+             plugins with their digests, and recent ticks that did work or failed. Needs only \
              the database and contacts no node.",
-        )
-        .after_long_help(
-            "Examples:\n  \
+    )
+    .after_long_help(
+        "Examples:\n  \
              aedile status --meta-url postgres://pico@db/pico --json\n  \
              aedile status --watch              redrawn every second\n  \
              aedile status --watch >> changes   a line for each change",
-        )
+    )
 }
 
 fn lease() -> Command {

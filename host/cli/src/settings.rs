@@ -146,9 +146,14 @@ settings! {
         "How long the lease lasts without renewal [default: 10s]",
         "2s to 5m. Nodes try to acquire or renew the lease four times per TTL, so a crashed \
          leader is replaced within 1.25 times this duration.";
+    STANDALONE = "standalone", "AEDILE_STANDALONE", None, file: true, secret: false,
+        "Run jobs without PicoMQ, by default in ./aedile-data",
+        "The choice is stored in the database, so other nodes and commands need no flag. It is \
+         refused if PicoMQ has written to the database or the store. Only the flag itself, with \
+         neither --meta-url nor --storage, creates the local directory.";
     SNAPSHOT_EVERY = "snapshot-every", "AEDILE_SNAPSHOT_EVERY", Some("ROWS"), file: true, secret: false,
         scope: Node, heading: "PicoMQ",
-        "Number of log rows between metadata snapshots [default: never]",
+        "Number of log rows between metadata snapshots [default: never, or 1024 if standalone]",
         "Leave this unset when PicoMQ nodes are running, because they write the snapshots.";
     DELETE_RATE = "delete-rate", "AEDILE_DELETE_RATE", Some("KEYS"), file: true, secret: false,
         scope: Node, heading: "Deletion",

@@ -51,7 +51,7 @@ pub struct LogOptions {
     /// The maximum number of rows per fetch. Default 1024.
     pub fetch: u32,
     /// The number of rows between snapshots. Default `None`, which leaves snapshots to
-    /// PicoMQ.
+    /// PicoMQ, and means 1024 in a standalone database.
     pub snapshot_every: Option<u64>,
     /// The number of rows retained below this client's snapshots, so that a lagging writer
     /// gets a conflict and a lagging reader needs no snapshot. Default 1024.

@@ -1,4 +1,5 @@
-//! The optional background task that writes snapshots, one at a time.
+//! The background task that writes snapshots, one at a time, if they are enabled or the database
+//! is standalone.
 //!
 //! The rows just below a snapshot are retained, so that a lagging writer gets a conflict
 //! instead of a free index and a lagging reader needs no snapshot. No snapshot is written
@@ -9,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, Workers, watch};
+use aedile_state::internal::Mode;
 use tokio::task::JoinHandle;
 
 use crate::LogOptions;
@@ -18,23 +20,37 @@ use crate::view::View;
 /// How long shutdown waits for a snapshot in progress.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 
+/// The default number of rows between the snapshots of a standalone database.
+const STANDALONE_INTERVAL: u64 = 1024;
+
+/// The number of rows between snapshots, or `None` if they are left to PicoMQ.
+fn interval(configured: Option<u64>, mode: Mode) -> Option<u64> {
+    match mode {
+        Mode::Standalone => configured.or(Some(STANDALONE_INTERVAL)),
+        Mode::Undecided | Mode::Picomq => configured,
+        Mode::FormerlyStandalone => None,
+    }
+}
+
 /// A view, the server it was read from, and the index of the newest snapshot at the time.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 struct Offer {
     view: View,
     server: i64,
     stored: u64,
+    interval: u64,
 }
 
 /// The task that writes snapshots.
 pub(crate) struct Snapshots {
-    offers: watch::Sender<Offer>,
+    configured: Option<u64>,
+    offers: watch::Sender<Option<Offer>>,
     task: JoinHandle<()>,
     clock: SharedClock,
 }
 
 impl Snapshots {
-    /// Starts the task if snapshots are enabled. `from` is the stored snapshot's index, and
+    /// Starts the task. `from` is the stored snapshot's index, and
     /// `own` receives the index of each snapshot that this task stores.
     pub(crate) fn start(
         store: Arc<dyn Store>,
@@ -42,19 +58,22 @@ impl Snapshots {
         clock: SharedClock,
         from: u64,
         own: Arc<AtomicU64>,
-    ) -> Option<Self> {
-        let every = options.snapshot_every?.max(1);
+    ) -> Self {
         let tail = options.snapshot_tail;
-        let (offers, mut offered) = watch::channel(Offer::default());
+        let (offers, mut offered) = watch::channel(None::<Offer>);
         let workers = clock.workers();
         let task = tokio::spawn(async move {
             let mut last = from;
             while offered.changed().await.is_ok() {
-                let offer = offered.borrow_and_update().clone();
+                let Some(offer) = offered.borrow_and_update().clone() else {
+                    continue;
+                };
                 // Count from the newest snapshot, whichever node stored it.
                 last = last.max(offer.stored);
                 let index = offer.view.index;
-                if index < last.saturating_add(every) || !offer.view.state.is_dialect_confirmed() {
+                if index < last.saturating_add(offer.interval.max(1))
+                    || !offer.view.state.is_dialect_confirmed()
+                {
                     continue;
                 }
                 if write(store.as_ref(), workers, offer, tail, &own).await {
@@ -62,20 +81,33 @@ impl Snapshots {
                 }
             }
         });
-        Some(Self {
+        Self {
+            configured: options.snapshot_every,
             offers,
             task,
             clock,
-        })
+        }
     }
 
     /// Offers a newly published view as a snapshot candidate.
     pub(crate) fn offer(&self, view: &View, server: i64, stored: u64) {
-        self.offers.send_replace(Offer {
+        let mode = Mode::of(&view.state);
+        let offer = interval(self.configured, mode).map(|interval| Offer {
             view: view.clone(),
             server,
             stored,
+            interval,
         });
+        let was_writing = self.offers.borrow().is_some();
+        if was_writing && mode == Mode::FormerlyStandalone {
+            tracing::warn!(
+                "PicoMQ has started on this standalone database, so Aedile no longer truncates its \
+                 log; see `aedile check`"
+            );
+        }
+        if was_writing || offer.is_some() {
+            self.offers.send_replace(offer);
+        }
     }
 
     /// Stops the task, waiting briefly for a snapshot in progress.

@@ -35,7 +35,7 @@ pub(crate) struct Tailer {
     pub(crate) views: watch::Sender<Arc<View>>,
     pub(crate) observations: watch::Sender<Observation>,
     pub(crate) health: watch::Sender<LogHealth>,
-    pub(crate) snapshots: Option<Snapshots>,
+    pub(crate) snapshots: Snapshots,
     pub(crate) check: SelfCheck,
     pub(crate) catch_ups: Arc<CatchUps>,
     /// Incremented each time the log is reloaded.
@@ -177,9 +177,7 @@ impl Tailer {
         exit_guard.disarm();
         self.pending.abandon();
         self.check.close().await;
-        if let Some(snapshots) = self.snapshots.take() {
-            snapshots.close().await;
-        }
+        self.snapshots.close().await;
     }
 
     /// Records a divergence, waits until it is cleared, and reloads the log. Returns
@@ -417,9 +415,8 @@ impl Tailer {
         self.verified.send_replace(applier.verification);
         self.views.send_replace(Arc::new(applier.view.clone()));
         self.observe(applier);
-        if let Some(snapshots) = &self.snapshots {
-            snapshots.offer(&applier.view, applier.server(), applier.snapshot());
-        }
+        self.snapshots
+            .offer(&applier.view, applier.server(), applier.snapshot());
     }
 }
 

@@ -99,8 +99,8 @@ impl fmt::Display for LogHealth {
             Self::WentBack { applied, found } => write!(
                 f,
                 "the log went backwards: this node applied index {applied}, but {found}; \
-                 if the database was set back or lost rows, stop PicoMQ at once and run `aedile \
-                 restore`, then restart this node"
+                 if the database was set back or lost rows, stop PicoMQ at once if you run it, \
+                 and use `aedile restore`, then restart this node"
             ),
             Self::Diverged { reason, .. } => {
                 write!(f, "this node has diverged from the cluster: {reason}")

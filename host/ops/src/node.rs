@@ -1,19 +1,22 @@
 //! Starts a node, after the checks that keep it from damaging the wrong database or store.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use aedile_clock::{SharedClock, SystemClock};
 use aedile_engine::{Engine, EngineOptions};
 use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::View;
-use aedile_log::{DialectOptions, Log, LogOptions, MetaUrl, Reader};
+use aedile_log::{DialectOptions, Log, LogError, LogOptions, MetaUrl, Reader};
 use aedile_runtime::compat::DialectStatus;
 use aedile_runtime::plan::plan_from;
 use aedile_runtime::{Parts, Runtime, RuntimeHandle, RuntimeOptions, Services};
 use aedile_runtime::{Plan, PlanParts, WithReclaimed};
+use aedile_state::State;
 use aedile_storage::{StorageUri, Store, StoreOptions};
 
 use crate::check::{NodeSettings, log_store_properties};
+use crate::standalone::{self, StoreUse};
 use crate::{Error, review};
 
 /// A node's configuration.
@@ -42,6 +45,9 @@ pub struct Node {
     pub lease: LeaseOptions,
     /// The source of time.
     pub clock: SharedClock,
+    /// Whether to record in the database that no PicoMQ uses it, so that Aedile truncates its log
+    /// and backs it up. Later nodes do not need this.
+    pub standalone: bool,
 }
 
 impl Node {
@@ -68,6 +74,7 @@ impl Node {
             },
             dialect: DialectOptions::default(),
             clock: Arc::new(SystemClock),
+            standalone: false,
         }
     }
 
@@ -91,10 +98,19 @@ impl Node {
         let store = Store::open(&self.storage, self.store.clone(), clock.clone())?;
         log_store_properties(&store).await?;
         self.check_tables().await?;
+        if self.standalone {
+            Box::pin(self.check_standalone(&store)).await?;
+        }
         let log = Log::open_with(&self.url, self.log.clone(), self.dialect, clock.clone()).await?;
-        let keeper = review::before_start(&self.settings(), &log.view())
-            .and_then(|()| Ok(Keeper::start(self.lease.clone(), clock.clone())?));
-        match keeper {
+        let keeper = async {
+            if self.standalone {
+                let RuntimeOptions { node, builtins, .. } = &self.runtime;
+                Box::pin(standalone::declare(&log, &store, node, builtins)).await?;
+            }
+            review::before_start(&self.settings(), &log.view())?;
+            Ok(Keeper::start(self.lease.clone(), clock.clone())?)
+        };
+        match keeper.await {
             Ok(keeper) => Ok(Parts {
                 clock,
                 engine,
@@ -167,6 +183,25 @@ impl Node {
             limits_deletes: self.store.keys_per_second.is_some(),
             ..NodeSettings::default()
         }
+    }
+
+    /// Checks read-only that the database may be standalone.
+    async fn check_standalone(&self, store: &Store) -> Result<(), Error> {
+        let store_use = StoreUse::of(store).await?;
+        let mut state = State::detecting(self.dialect.dialect, false);
+        if self.url.path().is_none_or(Path::exists) {
+            let reader = Reader::open(&self.url, &self.clock)
+                .await?
+                .with_dialect(self.dialect);
+            let view = reader.view().await;
+            reader.close().await;
+            match view {
+                Ok(view) => state = view.state,
+                Err(LogError::MissingTable { .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        standalone::check(&state, &store_use)
     }
 
     /// Checks the tables read-only. Opening the log creates tables and switches SQLite to

@@ -5,6 +5,7 @@ use aedile_log::View;
 use aedile_runtime::compat::{DialectStatus, unenforced_holds};
 use aedile_runtime::control::{self, NodeConfig, Uncommitted};
 use aedile_runtime::{Builtin, LOG_TRIM_WARNING, LeaseStatus, Services, hold};
+use aedile_state::internal::Mode;
 use aedile_state::{PICOMQ_PREFIXES, Registry, State};
 use serde_json::Value;
 
@@ -38,19 +39,21 @@ pub(crate) fn node(node: &NodeSettings, view: &View, leases: Option<&[LeaseStatu
     {
         findings.warn("dialect", warning, "");
     }
+    let is_standalone = Mode::of(state) == Mode::Standalone;
     let delays_deletes = hold::any(state) || !node.runtime.min_age.is_zero() || node.limits_deletes;
     let will_take_over = leases.is_none() && node.take_over;
     let unenforced = unenforced_holds(state.dialect(), leases.unwrap_or_default());
     if let Some(warning) = unenforced
         && delays_deletes
         && !will_take_over
+        && !is_standalone
     {
         findings.warn("holds", warning, "");
     }
     for warning in node.services.http_warnings(state) {
         findings.warn("plugins", warning, "");
     }
-    if node.services.picomq.is_none() {
+    if node.services.picomq.is_none() && !is_standalone {
         for plugin in control::names(state)
             .iter()
             .filter(|name| needs_api(state, name))
@@ -96,6 +99,9 @@ fn needs_api(state: &State, plugin: &str) -> bool {
 /// The warnings about the replicated state.
 fn contents(state: &State, own: &NodeConfig) -> Findings {
     let mut findings = Findings::default();
+    if let Some(warning) = crate::standalone::picomq_arrival(state) {
+        findings.warn("database", warning, "");
+    }
     if let Some(problem) = Registry::of(state).problem() {
         let text = format!(
             "stream names cannot all be read, so rules, holds, trims and deletes by name may not \
@@ -132,7 +138,7 @@ pub(crate) fn running(state: &State, nodes: &Nodes) -> Findings {
 /// The warning for a log whose dialect is only the default.
 pub(crate) fn guess_warning(state: &State) -> Option<&'static str> {
     (state.configured_dialect().is_none()
-        && state.counts().nodes == 0
+        && Mode::of(state) == Mode::Undecided
         && state.dialect().is_prerelease())
     .then_some(
         "no PicoMQ node has started on this log, so any change is written in dialect `base`, which \

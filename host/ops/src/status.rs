@@ -3,9 +3,11 @@
 use aedile_log::{DivergenceRecord, LogError, NodeRecord, Reader, RunRecord};
 use aedile_runtime::compat::{DialectStatus, LeasePolicy};
 use aedile_runtime::control::{NodeConfig, SHARED_LEASE};
-use aedile_runtime::internal::{Items, last_pass_warnings};
+use aedile_runtime::internal::{Items, last_pass_warnings, why_pending};
 use aedile_runtime::status::is_gone;
 use aedile_runtime::{Counted, LeaseStatus, Reclaimed, ReclaimedTotals, Status};
+use aedile_state::internal::Mode;
+use aedile_storage::{StorageError, Store};
 use serde::{Deserialize as _, Serialize};
 
 pub use crate::account::NodeRole;
@@ -14,6 +16,7 @@ use crate::in_force::Nodes;
 use crate::recovery::BackupStatus;
 use crate::recovery::internal::backup_status;
 use crate::review;
+use crate::standalone::{self, StoreUse};
 
 /// How many records of the lease history are searched for the last pass.
 const RECENT_TERMS: u32 = 50;
@@ -46,6 +49,11 @@ pub struct ClusterStatus {
     pub divergences: Vec<Divergence>,
     /// Problems of the cluster as a whole.
     pub warnings: Vec<String>,
+    /// Whether the cluster runs without PicoMQ.
+    pub standalone: bool,
+    /// The position in `warnings` of the one about a database that only Aedile has used.
+    #[serde(skip)]
+    undecided: Option<usize>,
 }
 
 /// A node's last heartbeat.
@@ -131,11 +139,21 @@ impl ClusterStatus {
         if leases.iter().any(|row| picomq_leads(row, policy)) {
             warnings.push(PICOMQ_LEADS.to_owned());
         }
+        let mode = Mode::of(&view.state);
+        let is_used = view.index > 0 || !nodes.is_empty();
+        let undecided = (mode == Mode::Undecided && is_used).then_some(warnings.len());
+        warnings
+            .extend(undecided.map(|_| format!("{}; see `aedile check`", standalone::UNDECIDED)));
+        if mode == Mode::Standalone {
+            warnings.extend(why_pending(&view.state).map(str::to_owned));
+        }
         let backup = backup_status(&nodes, now);
         let nodes = node_reports(&nodes, &leases, now);
         Ok(Self {
             now,
             warnings,
+            standalone: mode == Mode::Standalone,
+            undecided,
             backup,
             leases,
             dialect: DialectStatus::new(&view, verification),
@@ -145,6 +163,26 @@ impl ClusterStatus {
             runs: runs.map(RunSummary::new).collect(),
             divergences: divergences.map(Divergence::new).collect(),
         })
+    }
+
+    /// Suggests `--standalone` for a database that only Aedile has used, unless the store shows that
+    /// it may have replaced a lost one. For any other database, the store is not opened.
+    ///
+    /// # Errors
+    /// The store fails.
+    #[doc(hidden)]
+    pub async fn advise(
+        &mut self,
+        open: impl FnOnce() -> Result<Store, StorageError>,
+    ) -> Result<(), StorageError> {
+        if let Some(warning) = self
+            .undecided
+            .and_then(|position| self.warnings.get_mut(position))
+            && StoreUse::of(&open()?).await? == StoreUse::Unused
+        {
+            *warning = format!("{}; {}", standalone::UNDECIDED, standalone::CHOOSE);
+        }
+        Ok(())
     }
 
     /// The statuses of running nodes.

@@ -64,6 +64,7 @@ mod dialect;
 mod entry;
 mod ids;
 mod map;
+mod mode;
 mod outcome;
 mod query;
 mod records;
@@ -97,6 +98,7 @@ pub use state::State;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::apply::repair::Repair;
+    pub use crate::mode::{Mode, STANDALONE_KEY};
     pub use crate::registry::description::Description;
     pub use crate::registry::name_record::NameRecord;
     pub use crate::registry::records as names;

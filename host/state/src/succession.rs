@@ -1,5 +1,6 @@
 //! Detection of diverged histories.
 
+use crate::mode::STANDALONE_KEY;
 use crate::records::Node;
 use crate::registry::records::RECOVERED_PREFIX;
 use crate::{NodeId, Registry, State, Stream};
@@ -55,6 +56,11 @@ pub fn contradiction(earlier: &State, later: &State) -> Option<String> {
     // Dialects destroy different objects, so only states of one dialect are comparable.
     if later.is_ambiguous() && later.candidates().contains(earlier.dialect) {
         return contradiction(earlier, &later.under(earlier.dialect));
+    }
+    if let [Some(one), Some(other)] = [earlier, later].map(|state| state.kv_get(STANDALONE_KEY))
+        && one != other
+    {
+        return Some("they belong to different standalone clusters".to_owned());
     }
     if let Some(section) = earlier.first_contradiction(later) {
         return Some(format!("they disagree about the {section}"));

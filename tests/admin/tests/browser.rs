@@ -5,9 +5,11 @@ use std::process::Stdio;
 
 use aedile_runtime::control::run_now;
 use aedile_tests_admin::{Client, TOKEN, root};
+use aedile_tests_support::binary::{self, Node};
 use aedile_tests_support::catalog::{self, faults};
 use aedile_tests_support::databases::Kind;
-use aedile_tests_support::environment::Environment;
+use aedile_tests_support::environment::{Environment, logged};
+use aedile_tests_support::mock_api::admin_url;
 use aedile_tests_support::operator::{Module, Operator};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
@@ -42,6 +44,59 @@ fn playwright() -> PathBuf {
     path
 }
 
+/// The command that runs a script in `browser/` against a dashboard.
+fn steps(script: &str, dashboard: &str) -> tokio::process::Command {
+    let shots = std::env::var_os(SCREENSHOTS)
+        .map_or_else(|| root().join("target/screenshots"), PathBuf::from);
+    std::fs::create_dir_all(&shots).unwrap();
+    let mut command = tokio::process::Command::new("node");
+    command
+        .arg(
+            Path::new(env!("CARGO_MANIFEST_DIR"))
+                .join("browser")
+                .join(script),
+        )
+        .env("PLAYWRIGHT", playwright())
+        .env("CHROMIUM", chromium())
+        .env("DASHBOARD", dashboard)
+        .env("SHOTS", &shots)
+        .kill_on_drop(true);
+    command
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standalone_dashboard_starts_with_the_jobs() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().display();
+    let (url, storage) = (format!("sqlite:{path}/meta.db"), format!("file://{path}"));
+    let variables = [("AEDILE_META_URL", &*url), ("AEDILE_STORAGE", &*storage)];
+    let node = Node::start_with("anna", dir.path(), &["--standalone"], &variables);
+    logged(&node, "leading").await;
+    for module in [
+        Module::noter("notes", "1.0.0", "k", "v"),
+        Module::trapping("broken", "1.0.0"),
+    ] {
+        let file = format!("{path}/job.wasm");
+        std::fs::write(&file, module.bytes).unwrap();
+        let deploy = [
+            "plugin",
+            "deploy",
+            &file,
+            "--force",
+            "--every=1m",
+            "--grant=commands.put-kv",
+            "--json",
+        ];
+        binary::json_with(0, &deploy, &variables);
+    }
+    let status = steps("standalone.mjs", &admin_url(&node)).status().await;
+    assert!(
+        status
+            .expect("node on PATH: run `.ci/setup test`")
+            .success()
+    );
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_dashboard_shows_what_happens_and_acts_with_the_token() {
     let env = Environment::new(Kind::Sqlite, 40, 60).await;
@@ -70,22 +125,12 @@ async fn the_dashboard_shows_what_happens_and_acts_with_the_token() {
     std::fs::write(&module, Module::noter("notes", "1.0.0", "k", "v").bytes).unwrap();
     let mut parked = None;
 
-    let shots = std::env::var_os(SCREENSHOTS)
-        .map_or_else(|| root().join("target/screenshots"), PathBuf::from);
-    std::fs::create_dir_all(&shots).unwrap();
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("browser/dashboard.mjs");
-    let mut browser = tokio::process::Command::new("node")
-        .arg(script)
-        .env("PLAYWRIGHT", playwright())
-        .env("CHROMIUM", chromium())
-        .env("DASHBOARD", format!("http://{}/", second.address))
+    let mut browser = steps("dashboard.mjs", &format!("http://{}/", second.address))
         .env("RECLAIMED", format!("{:.1} KiB", reclaimed as f64 / 1024.0))
         .env("TOKEN", TOKEN)
         .env("MODULE", &module)
-        .env("SHOTS", &shots)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
-        .kill_on_drop(true)
         .spawn()
         .expect("node on PATH: run `.ci/setup test`");
     let mut orders = browser.stdin.take().unwrap();

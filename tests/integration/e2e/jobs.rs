@@ -15,7 +15,7 @@ const GRANTS: &str = "state,commands.put-kv,commands.trim-stream,records.read,re
 /// Only dry runs and refused requests name it.
 const ORIGIN: &str = "http://127.0.0.1:1";
 
-static MODULE: LazyLock<Vec<u8>> = LazyLock::new(|| {
+pub(crate) static MODULE: LazyLock<Vec<u8>> = LazyLock::new(|| {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().to_str().unwrap();
     binary::run_for(0, &["plugin", "new", "job", "--lang", "c", "--dir", path]);

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::plan::Plan;
 use crate::run::{Outcome, run};
+use crate::script::disaster::standalone;
 use crate::script::{disaster, trash};
 
 /// Events that must occur in a long campaign, so that no invariant holds merely because it
@@ -119,11 +120,19 @@ pub enum Suite {
     Trash,
     /// Lost and outdated databases, forks, damaged backups, rehearsals and restores.
     Disasters,
+    /// Jobs, failovers, truncation and restores without PicoMQ.
+    Standalone,
 }
 
 impl Suite {
     /// All suites.
-    pub const ALL: [Self; 4] = [Self::Faults, Self::Commands, Self::Trash, Self::Disasters];
+    pub const ALL: [Self; 5] = [
+        Self::Faults,
+        Self::Commands,
+        Self::Trash,
+        Self::Disasters,
+        Self::Standalone,
+    ];
 
     /// The beginning of its test's name.
     pub fn name(self) -> &'static str {
@@ -132,6 +141,7 @@ impl Suite {
             Self::Commands => "random_commands",
             Self::Trash => "random_deletions",
             Self::Disasters => "random_disasters",
+            Self::Standalone => "random_standalone",
         }
     }
 
@@ -142,6 +152,7 @@ impl Suite {
             Self::Commands => Plan::with_commands(seed),
             Self::Trash => trash::plan(seed),
             Self::Disasters => disaster::plan(seed),
+            Self::Standalone => standalone::plan(seed),
         }
     }
 
@@ -151,6 +162,7 @@ impl Suite {
             Self::Faults | Self::Commands => run(plan, verbose),
             Self::Trash => trash::run(plan),
             Self::Disasters => disaster::run(plan),
+            Self::Standalone => standalone::run(plan),
         }
     }
 
@@ -160,6 +172,7 @@ impl Suite {
             Self::Commands => &COMMAND_KINDS,
             Self::Trash => &trash::KINDS,
             Self::Disasters => &disaster::KINDS,
+            Self::Standalone => &standalone::KINDS,
         }
     }
 }

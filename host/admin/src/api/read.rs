@@ -5,14 +5,16 @@ use std::sync::Arc;
 use aedile_clock::UnixMillis;
 use aedile_log::NodeRecord;
 use aedile_ops::internal::node_reports;
+use aedile_ops::internal::picomq_arrival;
 use aedile_ops::recovery::BackupStatus;
 use aedile_ops::recovery::internal::backup_status;
 use aedile_ops::status::NodeRole;
 use aedile_runtime::activity::{self, Running};
 use aedile_runtime::compat::DialectStatus;
 use aedile_runtime::control::SHARED_LEASE;
-use aedile_runtime::internal::ClusterPlugin;
+use aedile_runtime::internal::{ClusterPlugin, why_pending};
 use aedile_runtime::{Counted, LeaseStatus, ReclaimedTotals, Role, Status, runs};
+use aedile_state::internal::Mode;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use serde::{Deserialize, Serialize};
@@ -83,6 +85,11 @@ pub(crate) struct Overview {
     reclaimed: ReclaimedTotals,
     #[schema(inline)]
     dialect: DialectStatus,
+    /// Whether the cluster runs without PicoMQ.
+    standalone: bool,
+    /// Why a standalone database needs an operator: it was restored, or PicoMQ has started on it.
+    #[schema(required)]
+    standalone_warning: Option<String>,
     /// Held objects and streams whose data has disappeared.
     lost_holds: Vec<String>,
     ready: Ready,
@@ -117,11 +124,16 @@ pub(crate) fn overview(app: &AppState) -> Overview {
     let mut running = activity::running(&cache.nodes, cache.now);
     running.retain(|run| run.node != node.node && cache.error.is_none());
     running.extend(app.observer.running());
+    let state = &app.observer.log().view().state;
+    let standalone = Mode::of(state) == Mode::Standalone;
+    let unconfirmed = why_pending(state).filter(|_| standalone);
     Overview {
+        standalone,
+        standalone_warning: unconfirmed.map(str::to_owned).or(picomq_arrival(state)),
         now: app.clock.unix().0,
         plugins: app.plugins(&node),
         leader,
-        reclaimed: ReclaimedTotals::new(&app.observer.log().view().state),
+        reclaimed: ReclaimedTotals::new(state),
         dialect: app.observer.dialect(),
         lost_holds: app
             .observer

@@ -4,7 +4,7 @@ import { h } from './dom.js';
 import { bytes, count, moment, number } from './text.js';
 
 /** @typedef {import('./tasks.js').Tasks} Tasks */
-/** @typedef {{tasks: Tasks, writes: boolean, frozen: string | null}} Props */
+/** @typedef {{tasks: Tasks, writes: boolean, frozen: string | null, standalone: boolean}} Props */
 
 const MAX_ROWS = 20;
 
@@ -174,7 +174,8 @@ const deploy = ({ tasks }) =>
 
 /** @param {Props} props */
 export function operations(props) {
-  const cards = props.writes ? [freeze, holds, parked, explain, plan, undelete, deploy] : [freeze, holds, parked];
+  const all = props.writes ? [freeze, holds, parked, explain, plan, undelete, deploy] : [freeze, holds, parked];
+  const cards = props.standalone ? all.filter((view) => [freeze, plan, deploy].includes(view)) : all;
   return [
     !props.writes && warning('This node has no admin token, so it accepts no changes. Set --admin-token-file to act here.'),
     h('div', { class: 'cards', key: 'cards' }, cards.map((view) => view(props))),

@@ -128,8 +128,8 @@ function reclaimable({ totals, latest, now }) {
     h('p', { class: 'sub' }, `Marked for deletion now: ${pending}`));
 }
 
-/** @param {Props} props */
-function backup({ archive, now }) {
+/** @param {Pick<Props, 'archive' | 'now'>} props */
+export function backup({ archive, now }) {
   const at = archive?.current_at ?? null;
   const absent = archive?.off ? 'Off' : 'None yet';
   return h('article', { class: 'panel tile', id: 'backup' },

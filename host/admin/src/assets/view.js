@@ -6,7 +6,7 @@ import { groupRuns } from './groups.js';
 import { operations } from './operations.js';
 import { pluginCards } from './plugin.js';
 import { canaryNote, rolloutCard } from './rollout.js';
-import { freed, storage } from './storage.js';
+import { backup, freed, storage } from './storage.js';
 import { ago, bytes, clock, count, moment, number, span } from './text.js';
 
 const chip = (kind, text, title) => h('span', { class: `chip ${kind}`, title }, text);
@@ -141,6 +141,7 @@ function concerns(s) {
   if (node.log) add('bad', 'Metadata log', node.log);
   if (node.store_suspect) add('bad', 'Storage', node.store_suspect);
   for (const held of s.overview.lost_holds) add('bad', 'Hold', `${held} has disappeared from the store`);
+  if (s.overview.standalone_warning) add('warn', 'Database', s.overview.standalone_warning);
   if (s.overview.dialect.restriction) add('warn', 'Dialect', s.overview.dialect.restriction);
   for (const { node: where, status: plugin } of s.overview.plugins) {
     if (plugin.failures > 0) {
@@ -162,7 +163,7 @@ function concerns(s) {
   if (node.stop_file) {
     add('warn', 'Stop file', node.stop_file.problem ?? `${node.stop_file.path} stops ${node.stop_file.plugins.join(', ')}`);
   }
-  const leader = runner(s, 'cleaner');
+  const leader = runner(s, s.overview.standalone ? 'backup' : 'cleaner');
   if (leader !== node) {
     if (leader.store_suspect) add('bad', `Storage on ${leader.node}`, leader.store_suspect);
     for (const problem of leader.problems.filter(({ text }) => node.problems.every((own) => own.text !== text))) {
@@ -515,8 +516,21 @@ function pluginPage(s, act) {
   ];
 }
 
+// Without PicoMQ there is no storage to reclaim, so the jobs come first.
+function jobsPage(s, act) {
+  const isJob = ({ status }) => status.state !== 'disabled' || !status.origin.startsWith('built-in') || status.name === 'backup';
+  return [
+    plugins({ ...s, overview: { ...s.overview, plugins: s.overview.plugins.filter(isJob) } }, act),
+    h('div', { class: 'first' }, lease(s), concerns(s)),
+    runs(s, act),
+    s.leases && named(s),
+    s.nodes && nodes(s, act),
+    backup({ archive: s.nodes?.backup ?? null, now: now(s) + (s.overview.clock_offset_ms ?? 0) }),
+  ];
+}
+
 const PAGES = {
-  '': (s, act) => [
+  '': (s, act) => s.overview.standalone ? jobsPage(s, act) : [
     results(s, act),
     h('div', { class: 'first' }, lease(s), concerns(s)),
     backlog(s, act),
@@ -525,7 +539,7 @@ const PAGES = {
     s.leases && named(s),
     s.nodes && nodes(s, act),
   ],
-  operations: (s, act) => operations({ tasks: act.tasks, writes: s.overview.writes, frozen: s.overview.leader.frozen }),
+  operations: (s, act) => operations({ tasks: act.tasks, writes: s.overview.writes, frozen: s.overview.leader.frozen, standalone: s.overview.standalone }),
   requests: (s, act) => act.requested.page(s.overview),
   plugin: pluginPage,
 };

@@ -133,6 +133,18 @@ mod tests {
     }
 
     #[test]
+    fn the_short_help_of_run_fits_one_screen() {
+        let help = |flag| {
+            public()
+                .try_get_matches_from(["aedile", "run", flag])
+                .expect_err("help is printed")
+                .to_string()
+        };
+        assert!(help("-h").lines().count() <= 30, "{}", help("-h"));
+        assert!(help("--help").contains("--orphan-grace"));
+    }
+
+    #[test]
     fn help_shows_tasks_and_own_options_first() {
         let cases: [(&str, &[&str]); 5] = [
             (

@@ -140,6 +140,7 @@ async fn serve(
     let wait = config.wait()?;
     let json = config.switch(settings::JSON)?;
     let mut setup = node(config)?;
+    setup.standalone = config.switch(settings::STANDALONE)?;
     if until_idle && !setup.runtime.contends {
         let reason =
             "cannot be combined with --until-idle, because a pass needs the lease".to_owned();
@@ -162,6 +163,9 @@ async fn serve(
     if let Some(listener) = &listener {
         // With port 0, the address is known only after binding.
         setup.services.http.protect_admin(listener.address());
+    }
+    if let Some(directory) = config.prepare_local()? {
+        tracing::info!("the database and the store are in {}", directory.display());
     }
     tracing::info!(
         version = version::TEXT,

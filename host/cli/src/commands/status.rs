@@ -2,6 +2,7 @@
 
 use aedile_ops::status::{ClusterStatus, NodeRole};
 use aedile_runtime::{PluginState, PluginStatus, Status, Wanted, WantedState};
+use aedile_storage::Store;
 
 use crate::commands::lease;
 use crate::commands::{self, LISTED, SHARED_LEASE, in_force, watch};
@@ -22,6 +23,9 @@ const INDENT: usize = 2;
 /// Maximum number of runs listed by `--all`.
 const MAX_RUNS: u32 = 1000;
 
+/// How long the store may delay the report.
+const STORE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
+
 /// Show the status.
 pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
@@ -40,7 +44,12 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
         reader.close().await;
         anyhow::Ok(found?)
     };
-    let found = progress::during(&clock, "reading the database", reading, || None).await?;
+    let mut found = progress::during(&clock, "reading the database", reading, || None).await?;
+    if let Ok(uri) = config.storage() {
+        let advising = found.advise(|| Store::open(&uri, config.store(), clock.clone()));
+        // Without the store, the warning refers to `check`, which reports its failure.
+        let _ = clock.timeout(STORE_TIMEOUT, advising).await;
+    }
     if json {
         output::json(&found)?;
     } else {
@@ -83,30 +92,11 @@ pub(super) fn print(found: &ClusterStatus) {
     }
     let counts = &found.state;
     field("log", &format!("index {}", format::grouped(counts.index)));
-    field("dialect", &format::dialect(&found.dialect, found.now));
-    if found.dialect.restriction.is_some() {
-        field(
-            "",
-            "orphan deletion and destructive commands are paused; see `aedile check`",
-        );
+    if found.standalone {
+        field("mode", "standalone");
+    } else {
+        maintenance(found);
     }
-    let backlog = format!(
-        "{} in the destroyed queue, {} ({} expired)",
-        format::count(counts.destroyed as u64, "mark"),
-        format::count(counts.reservations as u64, "reservation"),
-        format::grouped(counts.lapsed_reservations as u64),
-    );
-    field("backlog", &backlog);
-    let totals = &found.reclaimed;
-    let known = totals.pending_bytes;
-    let unknown = totals.pending_unknown_size_objects;
-    if known > 0 || unknown > 0 {
-        let pending = format::bytes_at_least(known, unknown);
-        field("", &format!("{pending} is marked for deletion"));
-    }
-    retained(found);
-    let reclaimed = format::reclaimed(&totals.total);
-    field("storage", &format!("reclaimed {reclaimed}"));
     backup(found);
     for record in &found.divergences {
         let ago = format::ago(record.found, found.now);
@@ -137,6 +127,35 @@ pub(super) fn print(found: &ClusterStatus) {
         field("", &format!("swept {ago} by {}", status.node));
     }
     runs(found, style);
+}
+
+/// Prints the state of the work for PicoMQ.
+fn maintenance(found: &ClusterStatus) {
+    let counts = &found.state;
+    field("dialect", &format::dialect(&found.dialect, found.now));
+    if found.dialect.restriction.is_some() {
+        field(
+            "",
+            "orphan deletion and destructive commands are paused; see `aedile check`",
+        );
+    }
+    let backlog = format!(
+        "{} in the destroyed queue, {} ({} expired)",
+        format::count(counts.destroyed as u64, "mark"),
+        format::count(counts.reservations as u64, "reservation"),
+        format::grouped(counts.lapsed_reservations as u64),
+    );
+    field("backlog", &backlog);
+    let totals = &found.reclaimed;
+    let known = totals.pending_bytes;
+    let unknown = totals.pending_unknown_size_objects;
+    if known > 0 || unknown > 0 {
+        let pending = format::bytes_at_least(known, unknown);
+        field("", &format!("{pending} is marked for deletion"));
+    }
+    retained(found);
+    let reclaimed = format::reclaimed(&totals.total);
+    field("storage", &format!("reclaimed {reclaimed}"));
 }
 
 fn backup(found: &ClusterStatus) {

@@ -6,6 +6,7 @@
 mod admin;
 mod error;
 mod file;
+mod local;
 mod machine;
 mod path;
 mod picomq;
@@ -84,7 +85,10 @@ impl Config {
             let values = crate::simulation::settings(&*process, values);
             return Self::with_file(values, named, Path::new(""), ServiceFiles::default);
         }
-        Self::with_file(values, named, Path::new(file::DEFAULT), ServiceFiles::read)
+        let mut config =
+            Self::with_file(values, named, Path::new(file::DEFAULT), ServiceFiles::read)?;
+        config.fall_back_to_local()?;
+        Ok(config)
     }
 
     fn with_file(

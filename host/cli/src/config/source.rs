@@ -14,6 +14,8 @@ pub(crate) enum Source {
     Env,
     /// The named PicoMQ environment variable.
     Picomq(&'static str),
+    /// The directory of `run --standalone`.
+    Local,
     /// A line of the configuration file.
     File {
         /// The file.
@@ -29,6 +31,7 @@ impl fmt::Display for Source {
             Self::Flag => f.write_str("flag"),
             Self::Env => f.write_str("environment"),
             Self::Picomq(name) => f.write_str(name),
+            Self::Local => write!(f, "./{}", super::local::DIRECTORY),
             Self::File { path, line } => write!(f, "{}:{line}", path.display()),
         }
     }
@@ -40,7 +43,9 @@ pub(super) fn place(setting: Setting, source: Option<&Source>) -> String {
         Some(Source::Flag) => format!("--{}", setting.name),
         Some(Source::Env) => setting.env.to_owned(),
         Some(Source::Picomq(name)) => (*name).to_owned(),
-        Some(source @ Source::File { .. }) => format!("{source}: `{}`", setting.name),
+        Some(source @ (Source::File { .. } | Source::Local)) => {
+            format!("{source}: `{}`", setting.name)
+        }
         None => format!("`{}`", setting.name),
     }
 }

@@ -7,6 +7,7 @@ use aedile_log::{LogError, LogErrorKind, MetaUrl, Reader, Verification, View, wr
 use aedile_runtime::LeaseStatus;
 use aedile_runtime::compat::{DialectStatus, LeasePolicy, picomq_lease};
 use aedile_runtime::control::SHARED_LEASE;
+use aedile_state::internal::Mode;
 
 use super::{Findings, NodeSettings, privileges};
 use crate::in_force::{self, Nodes};
@@ -58,7 +59,8 @@ pub(super) async fn check(
         if !tables.iter().any(|table| table.present) {
             otherwise = Database::Uninitialized;
         }
-        privileges::check(node, url, &tables, policy, clock, findings).await;
+        let state = view.as_ref().map(|view| &view.state);
+        privileges::check(node, url, &tables, state, clock, findings).await;
     }
     divergences(&reader, findings).await;
     match (leases(node, &reader, policy, clock, findings).await, &view) {
@@ -66,7 +68,12 @@ pub(super) async fn check(
         (Ok(_), None) => {}
         (Ok((now, leases)), Some(view)) => {
             let status = DialectStatus::new(view, verification.flatten());
-            findings.ok("dialect", format::dialect(&status, now));
+            match Mode::of(&view.state) {
+                Mode::Standalone => {
+                    findings.ok(TOPIC, "it is standalone, so the nodes truncate its log")
+                }
+                _ => findings.ok("dialect", format::dialect(&status, now)),
+            }
             coexistence(node, view, &leases, findings);
             findings.0.extend(review::node(node, view, Some(&leases)).0);
             settings(node, &reader, view, findings).await;
@@ -161,8 +168,8 @@ async fn leases(
     let offset = clock.unix().0.saturating_sub(now);
     if offset.unsigned_abs() > MAX_CLOCK_OFFSET_MS {
         let text = format!("this machine's clock differs from the database's by {offset} ms");
-        let fix = "check time synchronisation: Aedile uses the database's clock, but PicoMQ nodes \
-                   use their own";
+        let fix = "check time synchronisation: ages and schedules follow the database's clock, but \
+                   other timestamps the machine's";
         findings.warn(LEASE, text, fix);
     }
     let rows = reader.lease_rows().await?.into_iter();

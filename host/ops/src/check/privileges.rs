@@ -7,6 +7,8 @@ use aedile_log::{Backend, MetaUrl, TableState};
 use aedile_runtime::compat::LeasePolicy;
 use aedile_sql::Privilege::{Create, Delete, Insert, Select, Update};
 use aedile_sql::{Privilege, Privileges};
+use aedile_state::State;
+use aedile_state::internal::Mode;
 use nix::unistd::{AccessFlags, access};
 
 use super::database::TOPIC;
@@ -84,7 +86,7 @@ pub(super) async fn check(
     node: &NodeSettings,
     url: &MetaUrl,
     tables: &[TableState],
-    policy: Option<LeasePolicy>,
+    state: Option<&State>,
     clock: &SharedClock,
     findings: &mut Findings,
 ) {
@@ -92,14 +94,14 @@ pub(super) async fn check(
         return check_sqlite_files(path, findings);
     }
     let usage = Usage {
-        lease_tables: match policy {
+        lease_tables: match state.map(|state| LeasePolicy::of(state.dialect())) {
             _ if !node.runtime.contends => &[],
             None => &[],
             Some(LeasePolicy::Shared) => &["meta_lease"],
             Some(LeasePolicy::OnRequest) if node.take_over => &["aedile_lease", "meta_lease"],
             Some(_) => &["aedile_lease"],
         },
-        writes_snapshots: node.writes_snapshots,
+        writes_snapshots: node.writes_snapshots || state.map(Mode::of) == Some(Mode::Standalone),
     };
     let checked = async {
         let Some(mut role) = Privileges::connect(url.address(), clock).await? else {

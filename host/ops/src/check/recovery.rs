@@ -6,12 +6,13 @@ use aedile_log::{Reader, View};
 use aedile_runtime::compat::LeasePolicy;
 use aedile_runtime::internal::{self as archive, ArchiveError, Chain, Head, Lineage};
 use aedile_runtime::internal::{ArchiveHealth, Coverage, Heartbeat};
-use aedile_storage::internal::ARCHIVE_PREFIX;
-use aedile_storage::{KeyKind, Listing, StorageError, Store, key_kind};
+use aedile_state::internal::Mode;
+use aedile_storage::{StorageError, Store};
 
 use super::{Findings, NodeSettings};
 use crate::in_force::{self, Nodes};
 use crate::recovery::reported_health;
+use crate::standalone::{self, StoreUse};
 use crate::{ErrorKind, format, rollout};
 
 const BACKUP: &str = "backup";
@@ -23,39 +24,23 @@ const BACK_UP: &str = "run `aedile backup now`";
 const RESUME: &str = "run `aedile backup now`. Only a leader takes backups by itself; `aedile status` \
     shows whether there is one";
 
-const PAGE: usize = 1000;
-/// The search for PicoMQ's keys ends after this many pages of other keys.
-const PAGES: usize = 100;
+/// The same where nothing shows that the cluster has PicoMQ nodes.
+pub(super) const RESTORE: &str = "check --meta-url and --storage. If the database was lost or set back, \
+    stop every node, and start none before `aedile restore`";
 
-/// Fails if a cluster has used the store, although the database has nothing of PicoMQ's.
+/// Fails if a cluster has used the store, although none has used the database.
 pub(super) async fn empty_database(
     store: &Store,
     findings: &mut Findings,
 ) -> Result<(), StorageError> {
-    let mut listing = Listing::default();
-    for _ in 0..PAGES {
-        let page = listing.next(store, PAGE).await?;
-        let is_used = |key: &&str| {
-            matches!(key_kind(key), KeyKind::Data(_) | KeyKind::Wal)
-                || key.starts_with(ARCHIVE_PREFIX)
-        };
-        if let Some(key) = page
-            .objects
-            .iter()
-            .map(|stored| stored.key.as_str())
-            .find(is_used)
-        {
-            let text = format!(
-                "the database is empty, but the store holds a cluster's data, such as {}",
-                key.escape_debug()
-            );
-            findings.fail("storage", ErrorKind::Storage, text, RESTORE_FIRST);
-            break;
-        }
-        if listing.is_complete() {
-            break;
-        }
-    }
+    let (key, fix) = match StoreUse::of(store).await? {
+        StoreUse::Unused => return Ok(()),
+        StoreUse::Backups(key) => (key, RESTORE),
+        StoreUse::Picomq(key) => (key, RESTORE_FIRST),
+    };
+    let text =
+        format!("the database is empty, but the store holds a cluster's data, such as {key}");
+    findings.fail("storage", ErrorKind::Storage, text, fix);
     Ok(())
 }
 
@@ -67,20 +52,27 @@ pub(super) async fn check(
     findings: &mut Findings,
 ) -> Result<(), StorageError> {
     let state = &view.state;
-    if state.counts().nodes == 0 {
+    let mode = Mode::of(state);
+    if mode == Mode::Undecided {
         // A node registers before it writes to the store, so it may have started just now.
         let mut empty = Findings::default();
         empty_database(store, &mut empty).await?;
+        let has_run = reader.nodes().await.is_ok_and(|nodes| !nodes.is_empty());
+        if empty.failure().is_none() && (view.index > 0 || has_run) {
+            empty.warn(BACKUP, standalone::UNDECIDED, standalone::CHOOSE);
+        }
         let still_empty = reader
             .view()
             .await
-            .is_ok_and(|view| view.state.counts().nodes == 0);
+            .is_ok_and(|view| Mode::of(&view.state) == Mode::Undecided);
         if still_empty {
             findings.0.extend(empty.0);
         }
         return Ok(());
     }
-    super::wal::check(node.wal.as_ref(), reader, state, store, findings).await;
+    if mode != Mode::Standalone {
+        super::wal::check(node.wal.as_ref(), reader, state, store, findings).await;
+    }
     let builtins = in_force::builtins(&node.runtime.builtins, &node.services.standby, state);
     let archives = super::any_requests(&builtins, archive::BACKUP_GRANT);
     match Box::pin(backups(store, reader, view, archives, findings)).await {
@@ -89,6 +81,9 @@ pub(super) async fn check(
             let fix = "allow listing, reading and writing the keys below aedile/backup/";
             findings.warn(BACKUP, format!("the backups are unknown: {error}"), fix);
         }
+    }
+    if mode == Mode::Standalone {
+        return Ok(());
     }
     let record = archive::recorded_parts(store, state).await;
     if let Err(reason) = record.map_err(|error| error.to_string()).flatten() {
@@ -128,15 +123,23 @@ async fn backups(
 ) -> Result<(), ArchiveError> {
     let state = &view.state;
     let head = Head::of_reader(store, reader).await?;
+    let mode = Mode::of(state);
     if let Some(reason) = head.refusal(state) {
-        findings.fail(BACKUP, ErrorKind::Storage, reason, RESTORE_FIRST);
+        let fix = match mode {
+            // The reason says what to do, and the cluster itself is healthy.
+            _ if archive::is_pending(state) => "",
+            Mode::Standalone => RESTORE,
+            _ => RESTORE_FIRST,
+        };
+        findings.fail(BACKUP, ErrorKind::Storage, reason, fix);
         return Ok(());
     }
     if let Some(reason) = archive::why_pending(state) {
-        let fix = if Lineage::of(state).rehearsal {
-            "discard it when you have finished, and never start PicoMQ on it"
-        } else {
-            "unless this is a rehearsal, start PicoMQ with the same node ids"
+        let fix = match (Lineage::of(state).rehearsal, mode) {
+            (true, Mode::Standalone) => "discard it when you have finished",
+            (true, _) => "discard it when you have finished, and never start PicoMQ on it",
+            (false, Mode::Standalone) => "confirm it only if no node uses the former database",
+            (false, _) => "unless this is a rehearsal, start PicoMQ with the same node ids",
         };
         findings.warn(BACKUP, reason, fix);
         return Ok(());
@@ -153,7 +156,7 @@ async fn backups(
     let stale_age = health.age(now).filter(|age| *age > ArchiveHealth::STALE);
     if let Some(fork) = archive::find_fork(store, &head.chains, &Lineage::of(state)).await? {
         let fix = format!(
-            "to go back to the earlier history, stop PicoMQ and run `aedile restore --chain {}`; to \
+            "to go back to the earlier history, stop every node and run `aedile restore --chain {}`; to \
              give it up, run `aedile store confirm`",
             fork.earlier.number
         );

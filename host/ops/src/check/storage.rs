@@ -1,6 +1,7 @@
 //! Checks the object store: access, bucket settings, and whether it belongs to the database.
 
 use aedile_clock::SharedClock;
+use aedile_state::internal::Mode;
 
 use aedile_runtime::guard::{StoreVerdict, check_clock};
 use aedile_runtime::internal::verify_objects_with_reader;
@@ -65,7 +66,7 @@ pub(super) async fn check(
         Database::Unreadable => return Ok(()),
     };
     match verify_objects_with_reader(reader, view, &store, &node.runtime).await {
-        Ok(verdict) => ownership(verdict, findings),
+        Ok(verdict) => ownership(verdict, Mode::of(&view.state), findings),
         Err(error) => findings.error(TOPIC, &error),
     }
     match check_clock(reader, &view.state, clock).await {
@@ -94,13 +95,18 @@ async fn uploads(store: &Store, findings: &mut Findings) {
 }
 
 /// Reports the verdict that a node would reach before it deletes.
-fn ownership(verdict: StoreVerdict, findings: &mut Findings) {
+fn ownership(verdict: StoreVerdict, mode: Mode, findings: &mut Findings) {
     match verdict {
         StoreVerdict::Verified(text) => findings.ok(TOPIC, text),
         StoreVerdict::Damaged(text) => {
             let fix =
                 "`aedile run --until-idle --enable scrub --only scrub` lists the affected objects";
             findings.warn(TOPIC, text, fix);
+        }
+        // Only a catalog or a first backup identifies a store.
+        StoreVerdict::Undetermined(_) if mode == Mode::Standalone => {}
+        StoreVerdict::Refused(text) if mode == Mode::Standalone => {
+            findings.fail(TOPIC, ErrorKind::Storage, text, recovery::RESTORE);
         }
         StoreVerdict::Undetermined(text) => {
             let fix = "expected on a new cluster: nodes verify the store before they delete";

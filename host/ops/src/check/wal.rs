@@ -3,6 +3,7 @@
 use aedile_log::Reader;
 use aedile_runtime::internal::confirmed_at;
 use aedile_state::State;
+use aedile_state::internal::Mode;
 use aedile_storage::{StorageError, StorageUri, Store, StoreOptions, internal as storage};
 
 use super::recovery::RESTORE_FIRST;
@@ -47,6 +48,9 @@ pub(super) async fn check(
 
 /// Logs what the check finds, unless it has read a log and passes.
 pub(crate) async fn log_problems(cluster: &Cluster, state: &State, data: &Store, wal: &Store) {
+    if Mode::of(state) == Mode::Standalone {
+        return;
+    }
     let comparing = async {
         let reader = cluster.reader().await?;
         let result = Box::pin(compare_wal(data, wal, &reader, state)).await;

@@ -8,6 +8,7 @@ use aedile_log::internal::rows_of_reader;
 use aedile_runtime::RuntimeOptions;
 use aedile_runtime::internal::{Addition, Head, verify_objects_with_reader, why_pending};
 use aedile_state::Command;
+use aedile_state::internal::Mode;
 use aedile_storage::Store;
 
 use super::{BackupChain, Progress};
@@ -61,10 +62,11 @@ async fn back_up(
     }
     let nothing = || {
         Error::Precondition(
-            "there is nothing to back up, because PicoMQ has not used this database".to_owned(),
+            "there is nothing to back up, because PicoMQ has not used this database, and it is not \
+             standalone; see `aedile check`".to_owned(),
         )
     };
-    if view.state.counts().nodes == 0 {
+    if Mode::of(&view.state) == Mode::Undecided {
         return Err(nothing());
     }
     let archived = head.continuable(&view.state, time);

@@ -16,7 +16,7 @@ mod blocks;
 mod filler;
 mod history;
 mod offsets;
-mod online;
+pub(crate) mod online;
 mod patch;
 mod rename;
 mod restore;

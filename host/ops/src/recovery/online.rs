@@ -12,7 +12,7 @@ pub(super) const CATCH_UP: Duration = Duration::from_secs(30);
 const NAME_BYTES: usize = 249;
 
 /// Appends commands that must all be accepted, and returns their values.
-pub(super) async fn propose(log: &Log, commands: Vec<Command>) -> Result<Vec<Value>, Error> {
+pub(crate) async fn propose(log: &Log, commands: Vec<Command>) -> Result<Vec<Value>, Error> {
     let names: Vec<_> = commands.iter().map(Command::name).collect();
     let answers = log.propose(commands).await?.into_iter().zip(names);
     let values = answers.map(|(answer, name)| match answer {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use aedile_log::{Reader, View};
+use aedile_state::internal::Mode;
 use aedile_state::{Command, State};
 use aedile_storage::internal::{self as storage, Source};
 use aedile_storage::{Gate, Store};
@@ -189,8 +190,12 @@ impl Head {
         if is_pending(state) {
             return Some(STALE_RESTORE.to_owned());
         }
+        let writers = match Mode::of(state) {
+            Mode::Standalone | Mode::Undecided => "every node",
+            Mode::Picomq | Mode::FormerlyStandalone => "PicoMQ",
+        };
         Some(format!(
-            "{divergence}. If this is the cluster's database, stop PicoMQ and run `aedile \
+            "{divergence}. If this is the cluster's database, stop {writers} and run `aedile \
              restore`, or give up the archived history with `aedile store confirm`"
         ))
     }
@@ -202,8 +207,12 @@ impl Head {
 
     /// The command that keeps a fork reported until an operator decides, if one is needed.
     pub fn fork_record(&self, state: &State) -> Option<Command> {
-        let Some(Divergence::Forked(evidence)) = &self.divergence else {
-            return None;
+        let evidence = match (self.divergence.as_ref()?, Mode::of(state)) {
+            (Divergence::Forked(evidence), _) => evidence,
+            // Its jobs go on writing, and without a catalog only rows would show the fork. Those
+            // can be truncated before the next comparison.
+            (Divergence::Shorter(evidence), Mode::Standalone) => evidence,
+            _ => return None,
         };
         let is_reported = self.refusal(state).is_some() && !is_pending(state);
         fork_record::command(state, &self.chains, evidence).filter(|_| is_reported)

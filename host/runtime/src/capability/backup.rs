@@ -6,6 +6,7 @@ use std::time::Duration;
 use aedile_clock::BootInstant;
 use aedile_engine::wit::Archive;
 use aedile_log::View;
+use aedile_state::internal::Mode;
 use aedile_storage::internal::{self as storage, ARCHIVE_PREFIX};
 use aedile_storage::{StorageError, Store};
 
@@ -188,8 +189,8 @@ impl Progress {
         if let Some(reason) = head.refusal(&view.state) {
             return Err(Failure::Other(reason));
         }
-        // Until PicoMQ has started, there is nothing to restore and the dialect is a guess.
-        if view.state.counts().nodes == 0 {
+        // Such a database may have replaced a lost one, and its dialect is a guess.
+        if Mode::of(&view.state) == Mode::Undecided {
             return Ok(false);
         }
         let addition = match head.continuable(&view.state, time) {

@@ -2,12 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use aedile_state::internal::Mode;
 use aedile_state::{ObjectId, State};
 use serde::{Deserialize, Serialize};
 
 /// Why a restored database does not act on the store yet.
 const PENDING: &str = "no PicoMQ node has started on this database since it was restored, so \
     it may be a rehearsal; Aedile changes nothing outside the database until one does";
+
+/// The same for a standalone database, which no start can put to use.
+const UNCONFIRMED: &str = "this database was restored, and is a rehearsal until you run `aedile store \
+    confirm`; until then, Aedile changes nothing outside it";
 
 /// Why a declared rehearsal never does.
 pub const REHEARSAL: &str = "this database is a rehearsal, so Aedile changes nothing outside it. \
@@ -153,7 +158,11 @@ pub fn why_pending(state: &State) -> Option<&'static str> {
     if lineage.rehearsal {
         return Some(REHEARSAL);
     }
-    (!has_started_since(&lineage.restored_epochs?, state)).then_some(PENDING)
+    let epochs = lineage.restored_epochs?;
+    if Mode::of(state) == Mode::Standalone {
+        return Some(UNCONFIRMED);
+    }
+    (!has_started_since(&epochs, state)).then_some(PENDING)
 }
 
 /// Whether [`why_pending`] has a reason.

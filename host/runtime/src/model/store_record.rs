@@ -111,3 +111,8 @@ impl Confirmation {
         Some(id)
     }
 }
+
+/// The command that records a store's `location`, unless one is recorded already.
+pub fn record_store(location: String) -> Command {
+    Record::first(location)
+}

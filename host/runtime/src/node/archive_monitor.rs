@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use aedile_clock::BootInstant;
 use aedile_log::LogError;
+use aedile_state::internal::Mode;
 
 use super::archive_health::{self, Writer};
 use super::context::NodeContext;
@@ -70,7 +71,7 @@ impl Monitor<'_> {
         let context = self.context;
         let log = &context.deps.log;
         let is_off = Writer::of(context, &StatusBuilder::new(context).build()) == Writer::Off;
-        if is_off || log.view().state.counts().nodes == 0 {
+        if is_off || Mode::of(&log.view().state) == Mode::Undecided {
             return Ok(None);
         }
         if let Some(written) = archive_health::recently_written(context) {

@@ -72,6 +72,14 @@ fn random_disasters_lose_no_acknowledged_record_unreported() {
 }
 
 #[test]
+fn random_standalone_clusters_keep_their_jobs_and_a_bounded_log() {
+    let claim = "Simulated standalone clusters keep their jobs and keys, with a bounded log";
+    if let Some((_, found)) = campaign(Suite::Standalone, claim) {
+        aedile_tests_support::evidence::write("standalone", &[found]).expect("written");
+    }
+}
+
+#[test]
 fn a_seed_with_commands_repeats() {
     let plan = Plan::with_commands(number("AEDILE_SIM_SEED").unwrap_or(1));
     assert_eq!(run(&plan, false), run(&plan, false));

@@ -9,6 +9,7 @@ use aedile_runtime::internal::{
     ArchiveError, Chain, History, Lineage, Relation, Replay, RestoreRecord, STALE_RESTORE,
     Unusable, find_fork, generation, is_pending, node_epochs, recorded_fork, replay, supersedes,
 };
+use aedile_state::internal::STANDALONE_KEY;
 use aedile_state::{Dialect, State, Stream, StreamId};
 use aedile_storage::{StorageError, Store};
 
@@ -270,7 +271,7 @@ impl<'a> Histories<'a> {
                     ..self.of_database(view, Some(replay))?
                 },
                 Some((view, Relation::Forks(evidence))) => {
-                    return Err(self.forked(view, chain, &evidence));
+                    return Err(self.forked(view, (chain, &replay), &evidence));
                 }
                 Some((_, Relation::Precedes)) | None => Origin::of_chain(chain, replay)?,
             };
@@ -386,8 +387,8 @@ impl<'a> Histories<'a> {
         let (chain, later) = (&self.chains[at], &self.chains[at + 1..]);
         let mut rivals = Vec::new();
         if let Some((view, Relation::Forks(evidence))) = self.relation(at, &chosen).await? {
-            if !self.has_used_store(view) {
-                return Err(self.forked(view, chain, &evidence));
+            if !self.has_used_store(view, &chosen) {
+                return Err(self.forked(view, (chain, &chosen), &evidence));
             }
             rivals.push(view.state.clone());
         }
@@ -510,8 +511,11 @@ impl<'a> Histories<'a> {
     }
 
     /// Whether the database is known to be this cluster's: one of its nodes has written to the
-    /// store, or it was restored from there.
-    fn has_used_store(&self, view: &View) -> bool {
+    /// store, it was restored from there, or it has the archived cluster's standalone mark.
+    fn has_used_store(&self, view: &View, archived: &Replay) -> bool {
+        if let Some(mark) = view.state.kv_get(STANDALONE_KEY) {
+            return archived.history.state.kv_get(STANDALONE_KEY) == Some(mark);
+        }
         let epochs = node_epochs(&view.state);
         let restored_from = Lineage::of(&view.state).supersedes.map(|it| it.chain);
         self.wal
@@ -525,10 +529,10 @@ impl<'a> Histories<'a> {
                 .any(|chain| Some(&chain.name) == restored_from.as_ref())
     }
 
-    fn forked(&self, view: &View, chain: &Chain, evidence: &str) -> Refusal {
+    fn forked(&self, view: &View, (chain, archived): (&Chain, &Replay), evidence: &str) -> Refusal {
         if is_pending(&view.state) {
             Error::Unsafe(STALE_RESTORE.to_owned()).into()
-        } else if self.has_used_store(view) {
+        } else if self.has_used_store(view, archived) {
             Refusal::Fork {
                 chain: chain.number,
                 evidence: evidence.to_owned(),
@@ -536,7 +540,7 @@ impl<'a> Histories<'a> {
         } else {
             Refusal::Other(Error::Unsafe(format!(
                 "the database has forked from the archive: {evidence}. It is another cluster's, or \
-                 PicoMQ has written to it since; restore into an empty database"
+                 a node has written to it since; restore into an empty database"
             )))
         }
     }

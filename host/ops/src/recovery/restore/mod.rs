@@ -39,7 +39,7 @@ use std::collections::BTreeMap;
 use aedile_log::Reader;
 use aedile_runtime::Builtin;
 use aedile_runtime::internal::{Lineage, REHEARSAL, nonce};
-use aedile_state::internal::contradiction;
+use aedile_state::internal::{Mode, contradiction};
 use aedile_state::{Dialect, NodeId};
 use aedile_storage::{Store, StoreOptions, internal as storage};
 use futures_util::future::BoxFuture;
@@ -300,9 +300,9 @@ impl Planner<'_> {
         let progress = self.progress;
         self.node_wals.clear();
         let mut inventory = Inventory::read(self.stores(), progress).await?;
-        // Without nodes, it has nothing of PicoMQ's. A rehearsal is no history of the cluster's.
+        // Neither an undecided database nor a rehearsal is a history of the cluster's.
         let database = database.filter(|it| {
-            it.view.state.counts().nodes > 0 && !Lineage::of(&it.view.state).rehearsal
+            Mode::of(&it.view.state) != Mode::Undecided && !Lineage::of(&it.view.state).rehearsal
         });
         let state = database.map(|it| &it.view.state);
         if let Some(state) = state {
@@ -326,7 +326,7 @@ impl Planner<'_> {
         let mut origin = Box::pin(histories.choose(self.request)).await?;
         let latest = &origin.latest;
         (inventory.add_registered_logs(latest, self.wal, &mut self.node_wals, progress)).await?;
-        if inventory.wal.is_empty() {
+        if inventory.wal.is_empty() && Mode::of(latest) != Mode::Standalone {
             origin.warnings.push(wal::NOT_FOUND.to_owned());
         }
         let wal = Wal::new(&inventory.wal)?;

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use aedile_engine::Call;
 use aedile_engine::wit::{Answer, CallError, ErrorKind, HostError};
+use aedile_state::internal::Mode;
 use aedile_state::{Registry, State, Stream};
 use reqwest::Url;
 
@@ -85,8 +86,20 @@ impl<B: Backend> PluginHost<B> {
         .await
     }
 
+    /// Fails in a cluster that can have no streams.
+    pub(super) fn require_streams(&self) -> Result<(), CallError> {
+        if Mode::of(&self.view.state) == Mode::Standalone {
+            return Err(CallError::new(
+                ErrorKind::Unsupported,
+                "a standalone cluster has no streams",
+            ));
+        }
+        Ok(())
+    }
+
     /// Fails if no API is configured. `task` describes what needs it.
     pub(super) fn require_api(&self, task: &str) -> Result<(), CallError> {
+        self.require_streams()?;
         let services = &self.guards.services;
         if services.picomq.is_some() || services.assume_configured {
             return Ok(());

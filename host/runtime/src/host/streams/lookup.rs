@@ -50,6 +50,7 @@ pub(super) fn describe(state: &State, name: &str) -> Result<Option<Description>,
 
 impl<B: Backend> PluginHost<B> {
     pub(crate) fn description(&self, name: &str) -> Result<Option<StreamDescription>, CallError> {
+        self.require_streams()?;
         let name = self.stream_names().registry.canonical(name);
         if is_internal(&name) {
             return Ok(None);

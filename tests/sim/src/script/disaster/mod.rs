@@ -9,6 +9,7 @@ mod ledger;
 mod log_damage;
 mod nodes;
 mod procedure;
+pub(crate) mod standalone;
 
 use std::sync::mpsc;
 use std::time::Duration;
@@ -102,6 +103,14 @@ struct Scenario {
 
 /// Runs the scenario of [`plan`].
 pub(crate) fn run(plan: &Plan) -> Outcome {
+    play(plan, |scenario| {
+        scenario.picomq.start();
+        (0..ROUNDS).for_each(|_| scenario.round());
+    })
+}
+
+/// Plays a script on a cluster in which nothing runs yet.
+fn play(plan: &Plan, script: impl FnOnce(&mut Scenario)) -> Outcome {
     let mut random = Random::new(!plan.seed);
     let is_versioned = random.in_thousand(650);
     let mut sim = Sim::stopped(plan.clone());
@@ -119,10 +128,7 @@ pub(crate) fn run(plan: &Plan) -> Outcome {
         archived_decisions: Decisions::default(),
         file: NamedTempFile::new().expect("a file"),
     };
-    super::outcome(&shared, || {
-        scenario.picomq.start();
-        (0..ROUNDS).for_each(|_| scenario.round());
-    })
+    super::outcome(&shared, || script(&mut scenario))
 }
 
 /// What the node reports about its last backup.

@@ -50,7 +50,10 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
         })?;
     } else {
         summary(config, &request, &report);
-        streams(&report, limit);
+        if !report.standalone {
+            catalog(&report);
+            streams(&report, limit);
+        }
         changes::print(&report.changes, limit);
         left_out(&report, limit);
         output::line("");
@@ -88,6 +91,7 @@ fn summary(config: &Config, request: &Restore, report: &RestoreReport) {
     let found = match report.diagnosis {
         Diagnosis::Empty => "the database has nothing of this cluster's",
         Diagnosis::Outdated => "the database lacks rows that the archive or the store shows",
+        Diagnosis::Forked if report.standalone => "a node has written to an outdated database",
         Diagnosis::Forked => "PicoMQ or Aedile has written to an empty or outdated database",
         Diagnosis::Damaged => "the database is current, but the store is damaged",
         _ => "the database is current",
@@ -130,6 +134,9 @@ fn summary(config: &Config, request: &Restore, report: &RestoreReport) {
         _ => "none: names, trims and deletions are unknown".to_owned(),
     };
     output::line(&format!("base      {base}"));
+}
+
+fn catalog(report: &RestoreReport) {
     output::line(&format!("dialect   {}", report.dialect));
     if let Some(evidence) = &report.fork {
         output::line(&format!("fork      {evidence}"));
@@ -219,10 +226,17 @@ fn conclusion(request: &Restore, report: &RestoreReport, next_command: Option<&s
         let text = "the damage may have destroyed a stream's newest records, which leaves no gap";
         output::line(&style.bad(text));
     }
-    if report.outcome == RestoreOutcome::Unchanged && report.generation > 0 {
+    if report.outcome == RestoreOutcome::Unchanged && report.generation > 0 && !report.standalone {
         output::line("gaps that an earlier restore has filled are not listed again");
     }
     output::line(&match report.outcome {
+        RestoreOutcome::Restored if report.standalone && report.rehearsal => {
+            style.good("rehearsed; the store is unchanged. Examine the database with `aedile check`")
+        }
+        RestoreOutcome::Restored if report.standalone => style.good(
+            "restored; the database is a rehearsal until you confirm it. Once no node uses the former \
+             database, run `aedile store confirm` and start the nodes",
+        ),
         RestoreOutcome::Restored if report.rehearsal => style.good(
             "rehearsed; the store is unchanged. Examine the database with `aedile check`, and never start PicoMQ on it",
         ),
@@ -245,6 +259,7 @@ fn conclusion(request: &Restore, report: &RestoreReport, next_command: Option<&s
              database, stop every node and preview again. To rehearse, run:".to_owned(),
         _ => {
             let steps = match report.running {
+                Some(_) if report.standalone => "stop every node, and run",
                 Some(_) => "stop every PicoMQ and Aedile node, and run",
                 None => "run",
             };

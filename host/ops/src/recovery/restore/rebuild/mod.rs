@@ -9,7 +9,7 @@ use aedile_runtime::internal::{
     Chain, GENERATION_KEY, Lineage, RestoreRecord, STALE_RESTORE, STORE_KEY, generation,
     is_pending, node_epochs, supersedes,
 };
-use aedile_state::internal::{Repair, is_deleted};
+use aedile_state::internal::{Mode, Repair, is_deleted};
 use aedile_state::{NodeId, Registry, State, Stream, StreamId};
 
 use super::changes::{Changes, States, removing_plugins};
@@ -140,6 +140,7 @@ fn rebuild_with(
         reached: inventory.last_write,
         repeats: origin.repeats.map(|record| record.time),
         rehearsal: request.rehearsal,
+        standalone: Mode::of(&origin.base) == Mode::Standalone,
         base: origin.source.clone(),
         dialect: origin.base.dialect().to_string(),
         generation: last_generation.unwrap_or(0).saturating_add(1),

@@ -1,0 +1,77 @@
+//! The database and the store that `run --standalone` keeps in the working directory.
+
+use std::fs::{self, DirBuilder};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+use super::{Config, ConfigError, Source, misspelt_variables};
+use crate::settings::{self, Setting};
+
+pub(super) const DIRECTORY: &str = "aedile-data";
+const STORE: &str = "store";
+const LOCATIONS: [Setting; 2] = [settings::META_URL, settings::STORAGE];
+
+impl Config {
+    /// Uses the local directory if nothing else is configured, and it exists or the command line asks
+    /// for it. A variable or a file cannot ask: its other settings may have failed to arrive.
+    pub(super) fn fall_back_to_local(&mut self) -> Result<(), ConfigError> {
+        let is_requested = self.source(settings::STANDALONE) == Some(&Source::Flag)
+            && self.switch(settings::STANDALONE)?;
+        let is_configured = LOCATIONS
+            .iter()
+            .any(|&setting| self.text(setting).is_some());
+        if is_configured || !(is_requested || Path::new(DIRECTORY).is_dir()) {
+            return Ok(());
+        }
+        if let Some(doubt) = self.doubt() {
+            self.file_warnings
+                .push(format!("./{DIRECTORY} is not used, because {doubt}"));
+            return Ok(());
+        }
+        let values = [
+            format!("sqlite:./{DIRECTORY}/meta.db"),
+            format!("file://./{DIRECTORY}/{STORE}"),
+        ];
+        for (setting, value) in LOCATIONS.into_iter().zip(values) {
+            self.values.insert(setting.name, (value, Source::Local));
+        }
+        Ok(())
+    }
+
+    /// A sign that the operator meant to configure another database or store.
+    fn doubt(&self) -> Option<String> {
+        let deciding = LOCATIONS.into_iter().chain([settings::CONFIG]);
+        let deciding = Vec::from_iter(deciding.map(|setting| setting.env));
+        let mut misspelt = misspelt_variables().into_iter();
+        let misspelt = misspelt.find(|(_, meant)| deciding.contains(meant));
+        let empty = deciding
+            .iter()
+            .find(|name| std::env::var_os(name).is_some_and(|value| value.is_empty()));
+        (misspelt.map(|(name, meant)| format!("{name} may stand for {meant}")))
+            .or(empty.map(|name| format!("{name} is set, but empty")))
+            .or(self.unread.first().cloned())
+    }
+
+    /// The absolute path of the local directory if it is in use. Only its owner can enter a new one.
+    pub(crate) fn prepare_local(&self) -> Result<Option<PathBuf>, ConfigError> {
+        if self.source(settings::META_URL) != Some(&Source::Local) {
+            return Ok(None);
+        }
+        let prepare = || {
+            let directory = std::path::absolute(DIRECTORY)?;
+            // A store that has vanished from beside its database must be reported, not replaced.
+            if !directory.join("meta.db").exists() {
+                DirBuilder::new()
+                    .recursive(true)
+                    .mode(0o700)
+                    .create(directory.join(STORE))?;
+                fs::write(directory.join(".gitignore"), "*\n")?;
+            }
+            Ok(Some(directory))
+        };
+        prepare().map_err(|error: std::io::Error| ConfigError::Argument {
+            what: format!("./{DIRECTORY}"),
+            reason: format!("it cannot be created: {error}"),
+        })
+    }
+}

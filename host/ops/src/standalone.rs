@@ -1,0 +1,133 @@
+//! Running without PicoMQ: who may make that choice, recording it, and what to say without it.
+
+use aedile_engine::Manifest;
+use aedile_log::Log;
+use aedile_runtime::Builtin;
+use aedile_runtime::control::{self, ModuleRef};
+use aedile_runtime::internal::{nonce, record_store};
+use aedile_state::internal::{Mode, STANDALONE_KEY};
+use aedile_state::{Command, State};
+use aedile_storage::internal::{ARCHIVE_PREFIX, clock};
+use aedile_storage::{KeyKind, Listing, StorageError, Store, key_kind};
+
+use crate::recovery::online::propose;
+use crate::{Author, Edit, Editor, Error};
+
+/// The default plugins that have no work without PicoMQ.
+const PICOMQ_PLUGINS: [&str; 3] = ["cleaner", "expiry", "parts"];
+
+/// What it means that a database is [`Mode::Undecided`].
+pub(crate) const UNDECIDED: &str = "only Aedile has used this database, so it gets no backup, and by \
+    default its log is never truncated";
+/// The advice for such a database, if its store is [`StoreUse::Unused`].
+pub(crate) const CHOOSE: &str =
+    "to run without PicoMQ, start a node with --standalone; plugins and keys are kept";
+
+const PAGE: usize = 1000;
+/// The search for PicoMQ's keys ends after this many pages of other keys.
+const PAGES: usize = 100;
+
+/// What a cluster has left in a store, with one key as evidence.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum StoreUse {
+    Unused,
+    Backups(String),
+    Picomq(String),
+}
+
+impl StoreUse {
+    pub(crate) async fn of(store: &Store) -> Result<Self, StorageError> {
+        let (mut found, mut listing) = (Self::Unused, Listing::default());
+        for _ in 0..PAGES {
+            for stored in listing.next(store, PAGE).await?.objects {
+                let key = || stored.key.escape_debug().to_string();
+                if matches!(key_kind(&stored.key), KeyKind::Data(_) | KeyKind::Wal) {
+                    return Ok(Self::Picomq(key()));
+                }
+                if found == Self::Unused && stored.key.starts_with(ARCHIVE_PREFIX) {
+                    found = Self::Backups(key());
+                }
+            }
+            if listing.is_complete() {
+                break;
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// Fails unless a database may be standalone. `state` must have been read after the store, because
+/// another node can make the choice and take its first backup at any time.
+pub(crate) fn check(state: &State, store: &StoreUse) -> Result<(), Error> {
+    let refusal =
+        |reason: &str| format!("--standalone is refused, and nothing was changed: {reason}");
+    match (Mode::of(state), store) {
+        (Mode::Picomq | Mode::FormerlyStandalone, _) => Err(Error::Invalid(refusal(
+            "PicoMQ has written to this database. Omit the flag, or use another database",
+        ))),
+        (_, StoreUse::Picomq(key)) => Err(Error::Unsafe(refusal(&format!(
+            "PicoMQ has written to this store, for example {key}. If its database was lost, run \
+             `aedile restore`; otherwise use another store"
+        )))),
+        (Mode::Undecided, StoreUse::Backups(key)) => Err(Error::Unsafe(refusal(&format!(
+            "the store has the backups of another database, such as {key}. If that was lost, run \
+             `aedile restore`; otherwise use another store"
+        )))),
+        _ if !state.dialect().is_prerelease() => Err(Error::Invalid(refusal(
+            "it needs the dialect `base`. Omit --dialect",
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Makes a database standalone that has passed [`check`]. The mark comes last, so that the next
+/// start completes an interrupted change. Several nodes may do this at once.
+pub(crate) async fn declare(
+    log: &Log,
+    store: &Store,
+    node: &str,
+    builtins: &[Builtin],
+) -> Result<(), Error> {
+    if Mode::of(&log.view().state) != Mode::Undecided {
+        return Ok(());
+    }
+    let author = Author::new(node, "a standalone cluster has no work for it");
+    for builtin in builtins {
+        let name = builtin.name.as_str();
+        let latest = control::latest(&log.view().state, name).and_then(Result::ok);
+        let runs_builtin = latest.map_or(builtin.settings.enabled, |it| {
+            it.record.module == ModuleRef::Embedded && !it.record.removed
+        });
+        if !PICOMQ_PLUGINS.contains(&name) || !runs_builtin {
+            continue;
+        }
+        let manifest = Manifest::of_module(&builtin.bytes).map_err(Error::refused(name))?;
+        let grants = manifest.grants.iter().map(ToString::to_string).collect();
+        let defaults = control::builtin_record(builtin.settings.clone(), grants);
+        let editor = Editor::new(log, name, &author, Some(defaults))?;
+        match Box::pin(editor.apply(&Edit::Disable)).await {
+            Ok(_) | Err(Error::Conflict(_)) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    let mark = Command::PutKvIfAbsent {
+        key: STANDALONE_KEY.to_owned(),
+        value: format!("{:016x}", nonce(clock(store))).into(),
+    };
+    propose(log, vec![record_store(store.identity().await?), mark]).await?;
+    tracing::info!("the database is now standalone; other nodes and commands need no flag");
+    Ok(())
+}
+
+/// Says that PicoMQ has started on a standalone database, until an operator has resumed cleaning.
+pub fn picomq_arrival(state: &State) -> Option<String> {
+    let is_off = |name: &&str| matches!(control::latest(state, name), Some(Ok(latest)) if !latest.record.enabled);
+    (Mode::of(state) == Mode::FormerlyStandalone && is_off(&PICOMQ_PLUGINS[0])).then(|| {
+        format!(
+            "PicoMQ has started on this standalone database, so Aedile no longer truncates its log. \
+             Jobs and backups continue. To maintain PicoMQ too, omit --standalone and run `aedile \
+             plugin enable` for each of {}",
+            Vec::from_iter(PICOMQ_PLUGINS.into_iter().filter(is_off)).join(", ")
+        )
+    })
+}

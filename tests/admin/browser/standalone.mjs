@@ -1,0 +1,22 @@
+// Browser steps for a cluster without PicoMQ, which runs the jobs `notes` and `broken`.
+
+import assert from 'node:assert/strict';
+
+/** @type {import('playwright-core')} */
+const { chromium } = await import(String(process.env.PLAYWRIGHT));
+const browser = await chromium.launch({ executablePath: process.env.CHROMIUM });
+try {
+  const page = await browser.newPage({ viewport: { width: 1280, height: 900 } });
+  page.setDefaultTimeout(60_000);
+  await page.goto(String(process.env.DASHBOARD));
+  const jobs = page.locator('.page > section').first();
+  for (const text of [/notes.*done/, /broken.*trap/]) {
+    await jobs.locator('li', { hasText: text }).first().waitFor();
+  }
+  await page.locator('#backup', { hasText: 'Current' }).waitFor();
+  assert.doesNotMatch(await jobs.innerText(), /cleaner/);
+  assert.doesNotMatch(await page.locator('body').innerText(), /PicoMQ|Backlog|Reclaim/);
+  await page.screenshot({ path: `${process.env.SHOTS}/standalone.png`, fullPage: true });
+} finally {
+  await browser.close();
+}

@@ -1,0 +1,331 @@
+//! Running jobs without PicoMQ.
+
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+use std::fs;
+use std::process::Command;
+
+use aedile_state::{Dialect, NodeId};
+use aedile_tests_support::binary::{self, Node};
+use aedile_tests_support::databases::{Database, Kind};
+use aedile_tests_support::environment::{BOUND, logged};
+use aedile_tests_support::guests::modules::Module;
+use aedile_tests_support::inspect;
+use aedile_tests_support::picomq::{Picomq, assert_contains, register};
+use aedile_tests_support::wait::until;
+use serde_json::Value;
+use tempfile::TempDir;
+
+const DEPLOY: &str = "plugin deploy job.wasm --grant commands.put-kv --wait 2m";
+
+/// A working directory, and the variables of its commands.
+struct Shell {
+    dir: TempDir,
+    variables: Vec<(&'static str, String)>,
+}
+
+impl Shell {
+    fn new(job: &Module) -> Self {
+        let dir = tempfile::Builder::new()
+            .prefix("my jobs 100% ")
+            .tempdir()
+            .unwrap();
+        fs::write(dir.path().join("job.wasm"), &job.bytes).unwrap();
+        Self {
+            dir,
+            variables: Vec::new(),
+        }
+    }
+
+    fn with_noter() -> Self {
+        Self::new(&Module::noter("job", "1.0.0", "key", "value"))
+    }
+
+    fn connect(&mut self, url: String) {
+        fs::create_dir_all(self.dir.path().join("store")).unwrap();
+        self.variables = vec![
+            ("AEDILE_META_URL", url),
+            ("AEDILE_STORAGE", "file://./store".to_owned()),
+        ];
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = binary::unconfigured(binary::path());
+        command
+            .current_dir(self.dir.path())
+            .args(line.split_whitespace())
+            .envs(self.variables.clone());
+        command
+    }
+
+    fn node(&self, name: &str, flags: &str) -> Node {
+        Node::of(
+            self.command(&format!("run --node {name} --admin off {flags}")),
+            name,
+            self.dir.path(),
+        )
+    }
+
+    /// Standard output, then standard error.
+    #[track_caller]
+    fn aedile(&self, code: i32, line: &str) -> String {
+        let output = self.command(line).output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert_eq!(output.status.code(), Some(code), "aedile {line}\n{text}");
+        text
+    }
+
+    #[track_caller]
+    fn json(&self, line: &str) -> Value {
+        let text = self.aedile(0, &format!("{line} --json"));
+        serde_json::Deserializer::from_str(&text)
+            .into_iter()
+            .next()
+            .unwrap()
+            .unwrap()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_flag_runs_backs_up_and_restores_jobs_without_a_word_about_picomq() {
+    let shell = Shell::with_noter();
+    let mut node = shell.node("a", "--standalone");
+    logged(&node, "leading").await;
+    let mut output = String::new();
+    let mut run = |code, line| output += &shell.aedile(code, line);
+    for line in [
+        DEPLOY,
+        "check",
+        "status",
+        "plan",
+        "backup now",
+        "backup list",
+        "restore",
+    ] {
+        run(0, line);
+    }
+    assert_eq!(shell.json("status")["standalone"], true);
+    run(2, "plugin run cleaner");
+    run(0, "plugin keys set job cursor 42");
+    assert_eq!(node.stop(), Some(0));
+
+    for file in fs::read_dir(shell.dir.path().join("aedile-data")).unwrap() {
+        let path = file.unwrap().path();
+        if path.is_file() {
+            fs::remove_file(path).unwrap();
+        }
+    }
+    run(5, "run --standalone --admin off");
+    run(5, "check");
+    run(0, "restore --yes");
+    run(5, "backup now");
+    for line in [
+        "status",
+        "check",
+        "store confirm",
+        "run --until-idle",
+        "backup now",
+        "check",
+    ] {
+        run(0, line);
+    }
+    assert_eq!(shell.aedile(0, "plugin keys get job cursor").trim(), "42");
+    output += &node.log();
+    assert!(!output.contains("PicoMQ"), "{output}");
+}
+
+#[test]
+fn a_missing_or_misspelt_setting_never_selects_the_local_directory() {
+    let mut shell = Shell::with_noter();
+    shell.aedile(2, "run --until-idle");
+    for (variable, value, flag) in [
+        ("AEDILE_STANDALONE", "true", ""),
+        ("AEDILE_META_URL", "sqlite:other.db", "--standalone"),
+        ("AEDILE_STORAGE", "file://.", "--standalone"),
+        ("AEDILE_META_URL", "", "--standalone"),
+        ("AEDILE_METAURL", "sqlite:other.db", "--standalone"),
+    ] {
+        shell.variables = vec![(variable, value.to_owned())];
+        shell.aedile(2, &format!("run --until-idle {flag}"));
+        assert_eq!(
+            fs::read_dir(shell.dir.path()).unwrap().count(),
+            1,
+            "{variable}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn it_is_refused_and_never_suggested_where_picomq_has_written() {
+    let pico = Picomq::new(Kind::Sqlite, Dialect::Base, 1).await;
+    let mut shell = Shell::with_noter();
+    shell.connect(pico.url());
+    let before = shell.json("status")["state"].take();
+    shell.aedile(2, "run --standalone --until-idle");
+    assert_eq!(shell.json("status")["state"]["index"], before["index"]);
+
+    shell.variables = vec![
+        ("AEDILE_META_URL", "sqlite:new.db".to_owned()),
+        ("AEDILE_STORAGE", pico.storage()),
+    ];
+    shell.aedile(5, "run --standalone --until-idle");
+    assert!(!shell.dir.path().join("new.db").exists());
+    let node = shell.node("a", "");
+    logged(&node, "leading").await;
+    shell.aedile(0, "plugin disable parts");
+    let output = shell.aedile(5, "check") + &shell.aedile(0, "status") + &node.log();
+    assert!(!output.contains("standalone"), "{output}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_used_database_becomes_standalone_until_picomq_starts() {
+    let database = Database::create(Kind::Sqlite).await.unwrap();
+    let mut shell = Shell::with_noter();
+    shell.connect(database.url());
+    let node = shell.node("a", "");
+    logged(&node, "leading").await;
+    shell.aedile(0, DEPLOY);
+    for line in ["check", "status"] {
+        assert_contains(&shell.aedile(0, line), "--standalone");
+    }
+    let second = shell.node("b", "--standalone");
+    logged(&second, "is now standalone").await;
+    shell.aedile(0, "plugin run backup --wait 2m");
+    assert_eq!(
+        shell.json("backup list")["chains"]
+            .as_array()
+            .unwrap()
+            .len(),
+        1
+    );
+    assert_eq!(shell.aedile(0, "plugin keys get job key").trim(), "value");
+    let warnings = || shell.json("status")["warnings"].as_array().unwrap().len();
+    assert_eq!(warnings(), 0);
+
+    let mut raw = database.raw().await.unwrap();
+    raw.append_next(&[register(NodeId(1))]).await.unwrap();
+    logged(&node, "no longer truncates").await;
+    assert_eq!(shell.json("status")["standalone"], false);
+    assert_eq!(warnings(), 1);
+    shell.aedile(0, "plugin enable cleaner");
+    assert_eq!(warnings(), 0);
+}
+
+#[test]
+fn stream_functions_are_unsupported() {
+    let shell = Shell::with_noter();
+    fs::write(shell.dir.path().join("job.wasm"), &*crate::jobs::MODULE).unwrap();
+    shell.aedile(0, "run --standalone --until-idle");
+    let refusal = shell.aedile(
+        6,
+        r#"plugin deploy job.wasm --plugin-config {"job":"heartbeat"}"#,
+    );
+    assert_contains(&binary::unwrapped(&refusal), "has no streams");
+}
+
+const COUNT: &str = "aedile/kv/job/count";
+
+/// Adds one to a key in each tick, and asks for more until that has reached `ticks`.
+fn counter(ticks: u32) -> Module {
+    let length = COUNT.len();
+    let text = format!(
+        r#"(import "aedile:maintenance/state@0.1.0" "kv-get" (func $get (param i32 i32 i32)))
+(import "aedile:maintenance/commands@0.1.0" "put-kv" (func $put (param i32 i32 i32)))
+(memory (export "memory") 4)
+(data (i32.const 0) "{COUNT}")
+(func (export "aedile:maintenance/maintenance@0.1.0#tick") (result i32) (local $count i32)
+    (call $get (i32.const 0) (i32.const {length}) (i32.const 2064))
+    (if (i32.load8_u (i32.const 2064)) (then (local.set $count (i32.load (i32.load (i32.const 2068))))))
+    (if (i32.lt_u (local.get $count) (i32.const {ticks})) (then
+        (i32.store (i32.const 512) (i32.add (local.get $count) (i32.const 1)))
+        (i32.store (i32.const 772) (i32.const {length}))
+        (i32.store (i32.const 776) (i32.const 512))
+        (i32.store (i32.const 780) (i32.const 4))
+        (call $put (i32.const 768) (i32.const 1) (i32.const 2112))
+        (i32.store8 (i32.const 1056) (i32.const 1))))
+    (i32.const 1024))"#
+    );
+    Module::of("job", "1.0.0", &["state", "commands.put-kv"], &text)
+}
+
+fn resident_mib(node: &Node) -> u64 {
+    let status = fs::read_to_string(format!("/proc/{}/status", node.id())).unwrap();
+    let (_, rest) = status.split_once("RssAnon:").unwrap();
+    rest.split_whitespace()
+        .next()
+        .unwrap()
+        .parse::<u64>()
+        .unwrap()
+        / 1024
+}
+
+/// `AEDILE_STANDALONE_TICKS` makes it a long run.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
+async fn three_nodes_keep_the_log_and_their_memory_bounded_through_kills() {
+    const MAX_ROWS: i64 = 2 * 1024;
+    /// The rows that a node keeps for backups take up to 16 MiB.
+    const MAX_GROWTH_MIB: u64 = 64;
+    let ticks = std::env::var("AEDILE_STANDALONE_TICKS").map_or(2400, |text| text.parse().unwrap());
+    let database = Database::create(Kind::Postgres).await.unwrap();
+    let mut shell = Shell::new(&counter(ticks));
+    shell.connect(database.url());
+    let mut nodes = ["a", "b", "c"].map(|name| shell.node(name, "--standalone"));
+    let mut raw = database.raw().await.unwrap();
+    until("three nodes report", BOUND, async || {
+        (raw.integers("SELECT count(*) FROM aedile_node")
+            .await
+            .ok()?
+            == [3])
+        .then_some(())
+    })
+    .await;
+    shell.aedile(0, DEPLOY);
+    let at_start = nodes.iter().map(resident_mib).max().unwrap();
+
+    let (mut count, mut kills, mut most_rows, mut most_memory) = (0, 0, 0, 0);
+    while count < ticks {
+        let (rows, _) = until("the job advances", BOUND, async || {
+            let rows = raw.integers("SELECT count(*) FROM meta_log").await.unwrap()[0];
+            let output = shell.command("plugin keys get job count").output().unwrap();
+            let now = u32::from_le_bytes(*output.stdout.first_chunk()?);
+            assert!(now >= count, "the count fell from {count} to {now}");
+            (now > std::mem::replace(&mut count, now)).then_some(rows)
+        })
+        .await;
+        most_rows = most_rows.max(rows);
+        most_memory = nodes.iter().map(resident_mib).fold(most_memory, u64::max);
+        // With two kills, one node lives through the whole run.
+        let lease = inspect::lease(&mut raw).await.unwrap();
+        if kills < 2
+            && count > (kills + 1) * ticks / 3
+            && let Some(leader) = nodes.iter_mut().find(|node| lease.names(&node.name))
+        {
+            leader.crash();
+            *leader = shell.node(&format!("successor-{kills}"), "");
+            kills += 1;
+        }
+    }
+    println!(
+        "{count} ticks, {kills} kills, at most {most_rows} rows; memory from {at_start} to {most_memory} MiB"
+    );
+    assert_eq!(count, ticks);
+    assert!(most_rows <= 2 * MAX_ROWS && most_memory <= at_start + MAX_GROWTH_MIB);
+    until("the log is truncated", BOUND, async || {
+        (raw.integers("SELECT count(*) FROM meta_log").await.unwrap()[0] <= MAX_ROWS).then_some(())
+    })
+    .await;
+    shell.aedile(0, "plugin run backup --wait 2m");
+    nodes.iter_mut().for_each(Node::crash);
+
+    let revisions = shell.json("plugin history job");
+    let empty = Database::create(Kind::Postgres).await.unwrap();
+    shell.connect(empty.url());
+    assert_eq!(shell.json("restore --yes")["standalone"], true);
+    assert_eq!(
+        shell.json("plugin history job")["revisions"],
+        revisions["revisions"]
+    );
+    let restored = inspect::state(&mut empty.raw().await.unwrap()).await;
+    assert_eq!(restored.kv_get(COUNT), Some(&ticks.to_le_bytes()[..]));
+}

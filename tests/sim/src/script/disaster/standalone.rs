@@ -1,0 +1,334 @@
+//! A cluster without PicoMQ: swaps, failovers, a growing log, and lost or outdated databases.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use aedile_ops::recovery::Restore;
+use aedile_ops::{Author, Change, Deploy, Error, Node};
+use aedile_state::{Command, Dialect, codec};
+use aedile_tests_support::guests::modules::Module;
+
+use super::Scenario;
+use crate::database::Tables;
+use crate::plan::{Fault, Plan};
+use crate::run::Outcome;
+use crate::script::alarms::Alarm;
+use crate::world::Server;
+
+const NODES: usize = 2;
+const ACTIONS: usize = 6;
+/// The manual's interval between snapshots, and the rows that are kept below one.
+const MAX_ROWS: usize = 2 * 1024;
+/// Longer than the manual's interval between backups.
+const BACKUP_DELAY: Duration = Duration::from_secs(75);
+const VERSION_KEY: &str = "aedile/kv/job/version";
+
+/// The events that a long campaign must include.
+pub(crate) const KINDS: [&str; 7] = [
+    "PicoMQ started on a standalone database",
+    "a job was swapped",
+    "a used database became standalone",
+    "an outdated database outgrew its backups",
+    "the database was lost after a clean stop",
+    "the database was lost in a crash",
+    "the log was truncated",
+];
+
+/// Each writes its own index to [`VERSION_KEY`].
+static VERSIONS: LazyLock<[Module; 2]> = LazyLock::new(|| {
+    ["0", "1"].map(|value| Module::noter("job", &format!("1.{value}.0"), "version", value))
+});
+
+/// The cluster of a seed. Its nodes have no setting for running without PicoMQ.
+pub(crate) fn plan(seed: u64) -> Plan {
+    Plan {
+        seed,
+        nodes: NODES,
+        stock: true,
+        ttl: Duration::from_secs(3),
+        ..Plan::quiet(Dialect::Base)
+    }
+}
+
+/// Runs the scenario of [`plan`].
+pub(crate) fn run(plan: &Plan) -> Outcome {
+    super::play(plan, |scenario| {
+        scenario.picomq.sim.0.confirmed = false;
+        Jobs {
+            scenario,
+            version: 0,
+        }
+        .play();
+    })
+}
+
+struct Jobs<'a> {
+    scenario: &'a mut Scenario,
+    version: usize,
+}
+
+impl Jobs<'_> {
+    fn play(&mut self) {
+        if self.scenario.random.in_thousand(500) {
+            self.start();
+            self.swap();
+            let before = self.kept();
+            self.declare().expect("only Aedile has used the database");
+            assert_eq!(self.kept(), before, "the choice has changed the job");
+            self.scenario.fired("a used database became standalone");
+        } else {
+            self.declare().expect("the database is new");
+            self.start();
+            self.swap();
+        }
+        for _ in 0..ACTIONS {
+            match self.scenario.random.below(8) {
+                0 | 1 => self.swap(),
+                2 | 3 => self.disturb(),
+                4 | 5 => self.grow(),
+                6 => self.lose_database(),
+                _ => self.set_database_back(),
+            }
+            self.scenario
+                .picomq
+                .sim
+                .assert_only_alarms(&BTreeSet::from([Alarm::BackupStale]));
+        }
+        if self.scenario.random.in_thousand(300) {
+            self.start_picomq();
+        }
+    }
+
+    fn advance(&mut self, time: Duration) {
+        self.scenario.picomq.sim.advance(time);
+    }
+
+    fn until(&mut self, what: &str, condition: impl Fn(&mut Scenario) -> bool) {
+        for _ in 0..240 {
+            if condition(self.scenario) {
+                return;
+            }
+            self.advance(Duration::from_millis(500));
+        }
+        panic!("timed out waiting until {what}");
+    }
+
+    /// The job's revisions and keys.
+    fn kept(&mut self) -> BTreeMap<String, Vec<u8>> {
+        self.scenario.picomq.forget_state();
+        let state = self.scenario.picomq.state();
+        let is_kept = |key: &str| key.starts_with("aedile/kv/job/") || key.contains("/job/rev/");
+        let keys = state
+            .kv_scan("aedile/", None)
+            .filter(|(key, _)| is_kept(key));
+        keys.map(|(key, value)| (key.to_owned(), value.to_vec()))
+            .collect()
+    }
+
+    /// Does what `run --standalone` does before it starts a node.
+    fn declare(&mut self) -> Result<(), Error> {
+        self.scenario.command(async |cluster| {
+            let mut node = Node::new("first", cluster.url, cluster.storage.expect("a store"));
+            (node.clock, node.standalone) = (cluster.clock, true);
+            node.open().await?.log.close().await;
+            Ok(())
+        })
+    }
+
+    fn assert_refused(&mut self) {
+        let before = self.scenario.tables().last();
+        let refusal = self.declare();
+        assert!(
+            matches!(refusal, Err(Error::Unsafe(_) | Error::Invalid(_))),
+            "{refusal:?}"
+        );
+        assert_eq!(
+            self.scenario.tables().last(),
+            before,
+            "a refusal has written"
+        );
+    }
+
+    fn start(&mut self) {
+        (0..NODES).for_each(|node| self.scenario.picomq.sim.boot(node));
+        self.scenario.picomq.sim.leader();
+        self.advance(Duration::from_secs(2));
+    }
+
+    fn crash(&mut self) {
+        (0..NODES).for_each(|node| self.scenario.picomq.sim.crash(node));
+        // Requests that were on their way still arrive.
+        self.advance(Duration::from_secs(1));
+    }
+
+    fn stop(&mut self) {
+        let sim = &mut self.scenario.picomq.sim;
+        sim.leader();
+        sim.advance(Duration::from_secs(1));
+        (0..NODES).for_each(|node| sim.stop(node));
+        sim.wait_until("the nodes have stopped", |sim| {
+            (0..NODES).all(|node| sim.status(node).is_none())
+        });
+        self.crash();
+    }
+
+    fn swap(&mut self) {
+        self.version = 1 - self.version;
+        let module = &VERSIONS[self.version];
+        let mut deploy = Deploy::new(module.bytes.to_vec(), "a test");
+        deploy.grants.names.clone_from(&module.grants);
+        deploy.settings.every = Some("5s".to_owned());
+        let author = Author::new("operator", "");
+        let deployed = self
+            .scenario
+            .command(async move |cluster| cluster.apply(Change::Deploy(deploy), &author).await);
+        deployed.expect("a deploy");
+        let expected = self.version.to_string();
+        self.until("the new version has run", |scenario| {
+            scenario.picomq.state().kv_get(VERSION_KEY) == Some(expected.as_bytes())
+        });
+        self.scenario.fired("a job was swapped");
+    }
+
+    fn disturb(&mut self) {
+        let (sim, random) = (&mut self.scenario.picomq.sim, &mut self.scenario.random);
+        let leader = sim.leader();
+        let time = random.between(Duration::from_secs(1), Duration::from_secs(6));
+        match random.below(3) {
+            0 => sim.inject(Fault::Freeze(leader, time)),
+            1 => sim.inject(Fault::Lossy(leader, Server::Database, time)),
+            _ => {
+                sim.crash(leader);
+                sim.boot(leader);
+            }
+        }
+        self.grow();
+        self.advance(time + Duration::from_secs(10));
+    }
+
+    /// Appends rows as a busy job would.
+    fn write(&mut self, rows: usize) {
+        for _ in 0..rows.div_ceil(100) {
+            for _ in 0..100 {
+                let draw = self.scenario.random.draw();
+                let row = codec::encode_batch(&[Command::PutKv {
+                    key: format!("aedile/kv/job/{}", draw % 20),
+                    value: draw.to_be_bytes().into(),
+                }]);
+                let database = &mut self.scenario.picomq.sim.0.shared.lock().database;
+                assert!(database.insert(database.tables.last() + 1, row.into()));
+            }
+            self.advance(Duration::from_millis(100));
+        }
+    }
+
+    fn grow(&mut self) {
+        let rows = self.scenario.random.below(1500);
+        self.write(rows as usize);
+        self.until("the log is bounded", |scenario| {
+            scenario.tables().rows.len() <= MAX_ROWS
+        });
+        if self.scenario.tables().last() > MAX_ROWS as u64 {
+            self.scenario.fired("the log was truncated");
+        }
+    }
+
+    fn lose_database(&mut self) {
+        if self.scenario.random.in_thousand(700) {
+            self.stop();
+            self.scenario
+                .fired("the database was lost after a clean stop");
+        } else {
+            self.advance(BACKUP_DELAY);
+            self.crash();
+            self.scenario.fired("the database was lost in a crash");
+        }
+        let expected = self.kept();
+        self.scenario.load(Tables::default());
+        self.assert_refused();
+        self.restore(&expected);
+    }
+
+    fn set_database_back(&mut self) {
+        let dump = self.scenario.tables();
+        self.write(100);
+        self.stop();
+        let expected = self.kept();
+        self.scenario.load(dump);
+        if self.scenario.random.in_thousand(500) {
+            self.assert_store_unchanged(|jobs| {
+                jobs.start();
+                jobs.write(MAX_ROWS + 300);
+                jobs.crash();
+                jobs.start();
+                jobs.until("the fork is reported", |scenario| {
+                    scenario
+                        .picomq
+                        .sim
+                        .alarms()
+                        .contains(&Alarm::DatabaseForked)
+                });
+                jobs.stop();
+            });
+            self.scenario
+                .fired("an outdated database outgrew its backups");
+        }
+        self.restore(&expected);
+    }
+
+    fn assert_store_unchanged(&mut self, during: impl FnOnce(&mut Self)) {
+        let before = self.scenario.picomq.bucket(|bucket| bucket.clone());
+        during(self);
+        assert!(
+            self.scenario.picomq.bucket(|bucket| *bucket == before),
+            "a database that is not the cluster's has changed the store"
+        );
+    }
+
+    fn restore(&mut self, expected: &BTreeMap<String, Vec<u8>>) {
+        let (_, report) = self.scenario.restore_as_advised(&Restore::default());
+        assert!(report.standalone, "{report:?}");
+        assert!(
+            self.kept() == *expected,
+            "the restore lacks revisions or keys: {report:?}"
+        );
+        if self.scenario.random.in_thousand(500) {
+            self.assert_store_unchanged(|jobs| {
+                jobs.start();
+                jobs.stop();
+            });
+        }
+        let confirm = async |cluster: aedile_ops::Cluster| {
+            cluster
+                .controls(&Author::new("operator", ""))
+                .confirm_store(false)
+                .await
+        };
+        self.scenario.command(confirm).expect("a confirmation");
+        self.start();
+        self.swap();
+        self.scenario
+            .picomq
+            .sim
+            .assert_only_alarms(&BTreeSet::new());
+    }
+
+    fn start_picomq(&mut self) {
+        self.scenario.picomq.start();
+        self.advance(Duration::from_secs(2));
+        let first_row = |tables: Tables| tables.rows.keys().next().copied();
+        let before = first_row(self.scenario.tables());
+        self.write(MAX_ROWS + 100);
+        self.swap();
+        self.stop();
+        assert_eq!(
+            first_row(self.scenario.tables()),
+            before,
+            "PicoMQ's log was truncated"
+        );
+        self.assert_refused();
+        self.scenario
+            .fired("PicoMQ started on a standalone database");
+    }
+}
