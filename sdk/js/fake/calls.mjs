@@ -5,6 +5,7 @@
 
 export const PAGE = 2000;
 export const CALL_BYTES = 1 << 20;
+const MAX_ITEMS = 16384;
 
 /** What a failed host function throws. */
 export class HostError extends Error {
@@ -17,6 +18,13 @@ export class HostError extends Error {
 
 /** @param {string} kind @param {string} message */
 export const callError = (kind, message) => new HostError(message, { kind, message });
+
+/** The items of a command, unless there are too many. @param {any[]} items */
+export function bounded(items) {
+  const val = `a list can have at most ${MAX_ITEMS} items`;
+  if (items.length > MAX_ITEMS) throw new HostError(val, { tag: 'invalid-argument', val });
+  return items;
+}
 
 /**
  * A copy of bytes, or text in UTF-8.

@@ -3,17 +3,9 @@
 import { isUtf8 } from 'node:buffer';
 import { isDeepStrictEqual } from 'node:util';
 
-import { HostError, bytes, fitting, page } from './calls.mjs';
+import { bounded, bytes, fitting, page } from './calls.mjs';
 
 const MAX_KEY_BYTES = 1024;
-const MAX_ITEMS = 16384;
-
-/** @param {any[]} items */
-function bounded(items) {
-  const val = `a list can have at most ${MAX_ITEMS} items`;
-  if (items.length > MAX_ITEMS) throw new HostError(val, { tag: 'invalid-argument', val });
-  return items;
-}
 
 /** @param {Map<string, string | Uint8Array>} map @param {string} key */
 function lookUp(map, key) {

@@ -2,7 +2,7 @@
 
 import { isDeepStrictEqual } from 'node:util';
 
-import { CALL_BYTES, HostError, PAGE, bytes, callError, fitting } from './calls.mjs';
+import { CALL_BYTES, HostError, PAGE, bounded, bytes, callError, fitting } from './calls.mjs';
 
 /** @typedef {import('aedile:maintenance/records@0.1.0').NewRecord} NewRecord */
 /** @typedef {import('aedile:maintenance/records@0.1.0').StreamRecord} StreamRecord */
@@ -140,7 +140,19 @@ export function streamFunctions(host) {
     return { tag: 'applied' };
   }
 
+  /** @param {import('aedile:maintenance/commands@0.1.0').Trim} request */
+  function trim({ id, epoch, startOffset }) {
+    host.commands += 1;
+    const [found, offset] = [host.partitions.get(id), BigInt(startOffset)];
+    if (!found || BigInt(epoch) !== 0n) return { tag: 'rejected', val: `no stream ${id} is at epoch ${epoch}` };
+    if (offset < found.startOffset || offset > endOf(found)) return { tag: 'rejected', val: `offset ${offset} is outside stream ${id}` };
+    if (offset === found.startOffset) return { tag: 'redundant' };
+    found.startOffset = offset;
+    return { tag: 'applied' };
+  }
+
   return {
+    commands: { trimStream: (trims) => bounded(trims).map(trim) },
     state: {
       streams: (after, limit) => page(after, limit).map(catalogEntry),
       getStream(id) {

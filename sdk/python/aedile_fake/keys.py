@@ -3,16 +3,14 @@
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from componentize_py_types import Err
 from wit_world.imports import commands, state, types
 
-from . import fitting, page
+from . import bounded, fitting, page
 
 if TYPE_CHECKING:
     from aedile_testing import FakeHost
 
 _MAX_KEY_BYTES = 1024
-_MAX_ITEMS = 16384
 
 
 def functions(host: "FakeHost") -> dict[str, Callable[..., Any]]:
@@ -47,10 +45,10 @@ def functions(host: "FakeHost") -> dict[str, Callable[..., Any]]:
         return types.Answer_Applied()
 
     def put(entries: list[commands.Put]) -> list[types.Answer]:
-        return [write(it.key, it.value) for it in _bounded(entries)]
+        return [write(it.key, it.value) for it in bounded(entries)]
 
     def put_if_absent(entries: list[commands.Put]) -> list[types.Answer]:
-        return [write(it.key, host.kv.get(it.key, it.value)) for it in _bounded(entries)]
+        return [write(it.key, host.kv.get(it.key, it.value)) for it in bounded(entries)]
 
     return {
         "state.kv_get": lambda key: host.view.kv.get(key),
@@ -58,11 +56,5 @@ def functions(host: "FakeHost") -> dict[str, Callable[..., Any]]:
         "state.kv_scan": scan,
         "commands.put_kv": put,
         "commands.put_kv_if_absent": put_if_absent,
-        "commands.delete_kv": lambda keys: [write(key, None) for key in _bounded(keys)],
+        "commands.delete_kv": lambda keys: [write(key, None) for key in bounded(keys)],
     }
-
-
-def _bounded(items: list[Any]) -> list[Any]:
-    if len(items) > _MAX_ITEMS:
-        raise Err(types.HostError_InvalidArgument(f"a list can have at most {_MAX_ITEMS} items"))
-    return items

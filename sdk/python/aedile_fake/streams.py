@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from componentize_py_types import Err
-from wit_world.imports import records, state, streams, types
+from wit_world.imports import commands, records, state, streams, types
 from wit_world.imports.types import ErrorKind
 
-from . import CALL_BYTES, PAGE, error, fitting
+from . import CALL_BYTES, PAGE, bounded, error, fitting
 
 if TYPE_CHECKING:
     from aedile_testing import FakeHost
@@ -149,7 +149,20 @@ def stream_functions(host: "FakeHost") -> dict[str, Callable[..., Any]]:
     def delete(names: list[str]) -> list[types.Answer]:
         return [delete_at(name, ends_of(host.view.partitions, name)) for name in names]
 
+    def trim(request: commands.Trim) -> types.Answer:
+        host.commands += 1
+        found, offset = host.partitions.get(request.id), request.start_offset
+        if found is None or request.epoch != 0:
+            return types.Answer_Rejected(f"no stream {request.id} is at epoch {request.epoch}")
+        if not found.start_offset <= offset <= len(found.items):
+            return types.Answer_Rejected(f"offset {offset} is outside stream {request.id}")
+        if offset == found.start_offset:
+            return types.Answer_Redundant()
+        found.start_offset = offset
+        return types.Answer_Applied()
+
     return {
+        "commands.trim_stream": lambda trims: [trim(request) for request in bounded(trims)],
         "state.streams": paged(get_stream),
         "state.get_stream": get_stream,
         "streams.usage": paged(usage),

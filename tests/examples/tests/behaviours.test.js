@@ -46,6 +46,10 @@ function call(name, args, created) {
     case 'records.create':
       created.set(first, invoke(first, second));
       return undefined;
+    case 'commands.trim-stream':
+      return invoke([{ id: id(), epoch: sdk.state.getStream(id())?.epoch ?? 0n, startOffset: BigInt(second) }]);
+    case 'streams.delete-at':
+      return invoke(first, [{ id: id(), endOffset: BigInt(second) }]);
     case 'streams.usage':
       return invoke(undefined, 2000).map((stream) => stream.name);
     default:

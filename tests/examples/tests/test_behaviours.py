@@ -58,7 +58,8 @@ def plain(value: Any) -> Any:
 
 
 def call(name: str, args: list[Any], created: dict[str, int]) -> Any:
-    if name in ("records.read", "records.append") and isinstance(args[0], str):
+    takes_id = name in ("records.read", "records.append", "commands.trim-stream")
+    if takes_id and isinstance(args[0], str):
         stream = args[0]
         args[0] = created[stream] if stream in created else streams.describe(stream).partitions[0]
     match name:
@@ -68,6 +69,11 @@ def call(name: str, args: list[Any], created: dict[str, int]) -> Any:
             args[1] = args[1].encode()
         case "records.append":
             args[2] = [new_record(item) for item in args[2]]
+        case "commands.trim-stream":
+            found = state.get_stream(args[0])
+            args = [[commands.Trim(args[0], found.epoch if found else 0, args[1])]]
+        case "streams.delete-at":
+            args[1] = [streams.StreamEnd(streams.describe(args[0]).partitions[0], args[1])]
         case "streams.usage":
             args = [None, 2000]
         case "records.create":

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use aedile_plugin::{
-    Answer, AppendError, CallError, ErrorKind, Host, HostError, NewRecord, Put, StreamId,
-    StreamRecord,
+    Answer, AppendError, CallError, ErrorKind, Host, HostError, NewRecord, Put, StreamEnd,
+    StreamId, StreamRecord, Trim,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -100,6 +100,23 @@ impl<'a, H: Host> Caller<'a, H> {
                 }),
                 None => Value::Null,
             },
+            "commands.trim-stream" => {
+                let id = self.id(a)?;
+                let trim = Trim {
+                    id,
+                    epoch: self.host.stream(id).map_or(0, |stream| stream.epoch),
+                    start_offset: typed(b),
+                };
+                answers(&self.host.trim_stream(&[trim])?)
+            }
+            "streams.delete" => answers(&host.delete_named_streams(&typed::<Vec<_>>(a))?),
+            "streams.delete-at" => {
+                let end = StreamEnd {
+                    id: self.id(a)?,
+                    end_offset: typed(b),
+                };
+                answers(&[self.host.delete_named_at(typed(a), &[end])?])[0].take()
+            }
             "records.create" => {
                 let id = host.create_stream(typed(a), typed(b))?;
                 self.created.insert(typed(a), id);

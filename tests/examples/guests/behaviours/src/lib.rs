@@ -29,7 +29,7 @@ impl Plugin for Behaviours {
         "grants": ["state", "commands.put-kv", "commands.put-kv-if-absent", "commands.delete-kv",
                    "run.input", "streams.usage", "streams.describe", "records.read", "records.append",
                    "bucket.put", "bucket.get", "bucket.entries", "bucket.delete", "bucket.copy",
-                   "bucket.compose"],
+                   "bucket.compose", "commands.trim-stream", "streams.delete", "streams.delete-at"],
         "schedule": { "interval": "1h" }
     }"#;
 
