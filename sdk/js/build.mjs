@@ -5,13 +5,15 @@
 //
 // Run it in the project's folder: manifest.json and node_modules lie there.
 
-import { mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises';
+import { existsSync } from 'node:fs';
+import { mkdtemp, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join, relative, resolve } from 'node:path';
-import { argv, chdir, cwd, exit } from 'node:process';
+import { argv, chdir, cwd, env, exit } from 'node:process';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 
-import { bundle } from './bundle.mjs';
+import { bundle, bundler, write } from './bundle.mjs';
+import { NeedsFullBuild, fingerprint, split } from './development.mjs';
 import { cut } from './wit.mjs';
 
 const HERE = dirname(fileURLToPath(import.meta.url));
@@ -21,27 +23,75 @@ const COMPILER = '@bytecodealliance/componentize-js';
 const WITHOUT = ['http', 'fetch-event'];
 
 async function build(source, module) {
+  const manifest = await readManifest();
+  const bytes = await compile(manifest, async (folder) => (await bundle(source, folder, manifest.grants)) ?? resolve(source));
+  await writeFile(module, bytes);
+  console.log(`${module}: ${bytes.length} bytes`);
+}
+
+/**
+ * Gives `aedile plugin dev` the source and an interpreter, or else builds the module.
+ * @param {string} file
+ * @param {string} module
+ * @param {string} directory
+ */
+async function develop(file, module, directory) {
+  const manifest = await readManifest();
+  try {
+    const { source, interpreter } = await split(file, manifest.grants);
+    const path = join(directory, `${await fingerprint(interpreter, manifest.text, await compiler())}.interpreter`);
+    if (!existsSync(path)) await buildInterpreter(manifest, interpreter, path);
+    await writeFile(join(directory, 'build.json'), JSON.stringify({ module: resolve(module), interpreter: path, source }));
+  } catch (error) {
+    if (!(error instanceof NeedsFullBuild)) throw error;
+    console.log(`building the whole module: ${error.message}`);
+    await build(file, module);
+  }
+}
+
+/** @param {Manifest} manifest @param {import('./bundle.mjs').Bundle} interpreter @param {string} path */
+async function buildInterpreter(manifest, interpreter, path) {
+  console.log('building an interpreter for these packages and this manifest');
+  const bytes = await compile(manifest, (folder) => write(interpreter, folder)).catch((error) => {
+    // A package may need something that the project sets up first.
+    throw new NeedsFullBuild(error.message);
+  });
+  await writeFile(`${path}.partial`, [bytes, section('aedile:development', Buffer.of())]);
+  await rename(`${path}.partial`, path);
+}
+
+/** @typedef {{text: string, grants: string[]}} Manifest */
+
+/** @returns {Promise<Manifest>} */
+async function readManifest() {
   const text = await readFile('manifest.json', 'utf8');
   const { grants } = JSON.parse(text);
   if (!Array.isArray(grants)) throw new Error('manifest.json: grants must be a list');
+  return { text, grants };
+}
+
+/**
+ * Returns a module's bytes.
+ * @param {Manifest} manifest
+ * @param {(folder: string) => Promise<string>} prepare Gets a temporary folder, and returns the file to compile.
+ */
+async function compile({ text, grants }, prepare) {
   const { componentize } = await import(await compiler());
-  const folder = await mkdtemp(join(tmpdir(), 'aedile-wit-'));
+  const [project, folder] = [cwd(), await mkdtemp(join(tmpdir(), 'aedile-wit-'))];
   try {
     await cut(join(HERE, 'wit'), folder, grants);
-    const bundled = await bundle(source, folder, grants);
-    const [sourcePath, output] = [bundled ?? resolve(source), resolve(module)];
+    const sourcePath = await prepare(folder);
     // The compiler sees the files below the folder that it runs in.
-    chdir(bundled ? folder : common(cwd(), HERE));
+    chdir(dirname(sourcePath) === folder ? folder : common(project, HERE));
     const { component } = await componentize({
       sourcePath,
       witPath: folder,
       worldName: 'plugin',
       disableFeatures: WITHOUT,
     });
-    const bytes = Buffer.concat([component, section('aedile:manifest', Buffer.from(text))]);
-    await writeFile(output, bytes);
-    console.log(`${module}: ${bytes.length} bytes`);
+    return Buffer.concat([component, section('aedile:manifest', Buffer.from(text))]);
   } finally {
+    chdir(project);
     await rm(folder, { recursive: true });
   }
 }
@@ -82,7 +132,8 @@ if (!module || rest.length > 0) {
   exit(2);
 }
 try {
-  await build(source, module);
+  if (env.PLUGIN_DEV_DIRECTORY && bundler()) await develop(source, module, env.PLUGIN_DEV_DIRECTORY);
+  else await build(source, module);
 } catch (error) {
   console.error(`build: ${error.message}`);
   exit(1);

@@ -3,16 +3,31 @@
 import { existsSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { SourceMap, createRequire } from 'node:module';
-import { join, relative, resolve } from 'node:path';
+import { join, resolve } from 'node:path';
 import { cwd } from 'node:process';
 import { fileURLToPath } from 'node:url';
 
 import { functionsOf, grantOf } from './wit.mjs';
 
-const FETCH = fileURLToPath(new URL('fetch.js', import.meta.url));
+/** @typedef {'deployment' | 'development'} Purpose */
+/** @typedef {{code: string, places: string[]}} Bundle The text, and the origin of each line. */
+/** @typedef {Record<string, {imports: {path: string, kind: string, original?: string}[]}>} Inputs */
+
+/** The namespace of generated modules. Stack traces leave it out. */
+const GENERATED = 'aedile-plugin';
+const [ENTRY, SETUP] = ['aedile:entry', 'aedile:setup'];
+
+/** The statement that installs `fetch`. It must precede the imports of packages. */
+export const IMPORT_SETUP = `import '${SETUP}';`;
+
+/** The quoted path of one of the SDK's files. @param {string} name */
+export const sdkFile = (name) => JSON.stringify(fileURLToPath(new URL(name, import.meta.url)));
+
+/** The statement that exports the plugin in a file. @param {string} source */
+export const exportPlugin = (source) => `export { maintenance } from ${JSON.stringify(resolve(source))};`;
 
 /** The project's bundler, if it has one. */
-function bundler() {
+export function bundler() {
   const require = createRequire(resolve('package.json'));
   try {
     require.resolve('esbuild');
@@ -23,80 +38,143 @@ function bundler() {
 }
 
 /**
- * The source of a module that has all functions of an interface. Those without a grant throw.
+ * The functions of an interface, each with the grant that it lacks, if any.
  * @param {string} specifier
  * @param {string[]} grants
  */
-async function completed(specifier, grants) {
+async function functionsIn(specifier, grants) {
   const [, part] = specifier.split(/[/@]/);
-  const exports = (await functionsOf(part)).map(({ kebab, name }) => {
+  return (await functionsOf(part)).map(({ kebab, name }) => {
     const grant = grantOf(part, kebab);
-    if (!grant || grants.includes(grant)) return `export { ${name} } from '${specifier}';`;
-    const message = `'the manifest does not ask for the grant ${grant}'`;
-    const error = `Object.assign(new Error(${message}), { payload: { kind: 'denied', message: ${message} } })`;
-    return `function _${name}() { throw ${error}; } export { _${name} as ${name} };`;
+    return { name, lacks: grant && !grants.includes(grant) ? grant : undefined };
   });
-  return exports.join('\n');
+}
+
+/** Whether the module's world has an interface. @param {string} specifier @param {string[]} grants */
+export const isGranted = async (specifier, grants) => (await functionsIn(specifier, grants)).some(({ lacks }) => !lacks);
+
+/**
+ * The source of the module that stands for an interface. The SDK imports every function, so there
+ * one without a grant throws. For anyone else it is missing, which fails the build.
+ * @param {string} specifier
+ * @param {'sdk' | 'author'} importer
+ * @param {string[]} grants
+ * @param {Purpose} purpose
+ */
+async function wrapped(specifier, importer, grants, purpose) {
+  const exports = (await functionsIn(specifier, grants)).map(({ name, lacks }) => {
+    /** @param {string} body */
+    const define = (body) => `function _${name}(...args) { ${body}; } export { _${name} as ${name} };`;
+    if (lacks) {
+      const message = `'the manifest does not ask for the grant ${lacks}'`;
+      const error = `Object.assign(new Error(${message}), { payload: { kind: 'denied', message: ${message} } })`;
+      return importer === 'sdk' ? define(`throw ${error}`) : '';
+    }
+    const holdsSource = purpose === 'development' && specifier.includes('/job@') && name === 'config';
+    const call = holdsSource ? 'JSON.parse($config()).config' : `callHost($${name}, args)`;
+    return `import { ${name} as $${name} } from '${specifier}'; ${define(`return ${call}`)}`;
+  });
+  return [`import { callHost } from ${sdkFile('errors.js')};`, ...exports].join('\n');
+}
+
+/** @param {string[]} grants */
+function setup(grants) {
+  const install = `import { install } from ${sdkFile('fetch.js')};`;
+  if (!grants.includes('http.send')) return `${install} install();`;
+  return `${install} import { callHost } from ${sdkFile('errors.js')};
+    import { send } from 'aedile:maintenance/http@0.1.0';
+    install((request) => callHost(send, [request]));`;
 }
 
 /**
- * An esbuild plugin that lets the SDK import every interface, whichever the manifest asks for.
+ * An esbuild plugin that supplies the generated modules. Only they import the host directly.
+ * @param {Map<string, string>} modules Sources by specifier.
  * @param {string[]} grants
+ * @param {Purpose} purpose
  */
-function completeInterfaces(grants) {
-  const [filter, namespace] = [/^aedile:maintenance\//, 'aedile-plugin'];
-  /** @param {{path: string, resolveDir: string}} request */
-  function redirect({ path, resolveDir }) {
-    const fromSdk = resolveDir && existsSync(join(resolveDir, 'aedile.js'));
-    return fromSdk ? { path, namespace } : undefined;
+function generate(modules, grants, purpose) {
+  /** @param {{path: string, importer: string, namespace: string, resolveDir: string, kind: string}} request */
+  async function redirect({ path, importer, namespace, resolveDir, kind }) {
+    if (modules.has(path) && kind !== 'require-call') {
+      return importer === path ? { path, external: true } : { path, namespace: GENERATED };
+    }
+    if (namespace === GENERATED || !path.startsWith('aedile:maintenance/')) return undefined;
+    if (resolveDir && existsSync(join(resolveDir, 'aedile.js'))) return { path, namespace: GENERATED, suffix: '?sdk' };
+    return (await isGranted(path, grants)) ? { path, namespace: GENERATED } : undefined;
   }
-  /** @param {{path: string}} request */
-  const load = async ({ path }) => ({ contents: await completed(path, grants) });
+  /** @param {{path: string, suffix: string}} request */
+  async function load({ path, suffix }) {
+    const contents = modules.get(path) ?? (await wrapped(path, suffix ? 'sdk' : 'author', grants, purpose));
+    return { contents, resolveDir: cwd() };
+  }
   return {
-    name: namespace,
+    name: GENERATED,
     /** @param {Record<string, Function>} build */
     setup(build) {
-      build.onResolve({ filter }, redirect);
-      build.onLoad({ filter, namespace }, load);
+      build.onResolve({ filter: /^[^./]/ }, redirect);
+      build.onLoad({ filter: /./, namespace: GENERATED }, load);
     },
   };
 }
 
 /**
- * Writes the bundle into a folder, and returns its path.
+ * Bundles a module that is given as text.
+ * @param {string} entry
+ * @param {string[]} grants
+ * @param {Purpose} purpose
+ * @param {{format?: 'esm' | 'cjs', external?: string[]}} [options] `external` lists packages to leave out.
+ * @returns {Promise<Bundle & {inputs: Inputs}>}
+ */
+export async function link(entry, grants, purpose, { format = 'esm', external = [] } = {}) {
+  const modules = new Map([[ENTRY, entry], [SETUP, setup(grants)]]);
+  for (const name of external) {
+    // Imported directly, the package would get Node's rule that `default` is the whole module.
+    modules.set(name, `export * from ${JSON.stringify(name)}; export { default } from ${JSON.stringify(name)};`);
+  }
+  const { outputFiles: [map, { text: code }], metafile } = await bundler().build({
+    entryPoints: [ENTRY],
+    outfile: resolve('bundle.js'),
+    bundle: true,
+    format,
+    platform: 'browser',
+    external: ['aedile:*', 'wasi:*'],
+    plugins: [generate(modules, grants, purpose)],
+    sourcemap: 'external',
+    sourcesContent: false,
+    metafile: true,
+    write: false,
+    logLevel: 'silent',
+  });
+  const sources = new SourceMap(JSON.parse(map.text));
+  const places = code.split('\n').map((/** @type {string} */ text, /** @type {number} */ line) => {
+    const found = sources.findEntry(line, text.length);
+    return 'originalSource' in found ? `${found.originalSource}:${found.originalLine + 1}` : '';
+  });
+  return { code, places, inputs: metafile.inputs };
+}
+
+/**
+ * Writes a bundle into a folder, with the table that locates its errors, and returns its path.
+ * @param {Bundle} bundle
+ * @param {string} folder
+ */
+export async function write({ code, places }, folder) {
+  const path = join(folder, 'bundle.js');
+  await writeFile(path, `${code}\nglobalThis.aedileSourceLines = ${JSON.stringify(places)};\n`);
+  return path;
+}
+
+/**
+ * Bundles a plugin into a folder, and returns the bundle's path.
  * @param {string} source
  * @param {string} folder
  * @param {string[]} grants
  * @returns {Promise<string | undefined>} Undefined if the project has no bundler.
  */
 export async function bundle(source, folder, grants) {
-  const esbuild = bundler();
-  if (!esbuild) {
+  if (!bundler()) {
     console.error('build: packages, fetch and aedile.js are unavailable until you run `npm install -D esbuild`');
     return undefined;
   }
-  const [setup, outfile] = [join(folder, 'setup.js'), join(folder, 'bundle.js')];
-  const send = grants.includes('http.send') ? "import { send } from 'aedile:maintenance/http@0.1.0'" : 'let send';
-  await writeFile(setup, `import { install } from ${JSON.stringify(FETCH)}; ${send}; install(send);`);
-  const contents = `import ${JSON.stringify(setup)}; export { maintenance } from ${JSON.stringify(resolve(source))};`;
-  const { outputFiles: [map, code] } = await esbuild.build({
-    stdin: { contents, resolveDir: cwd() },
-    outfile,
-    bundle: true,
-    format: 'esm',
-    platform: 'browser',
-    external: ['aedile:*', 'wasi:*'],
-    plugins: [completeInterfaces(grants)],
-    sourcemap: 'external',
-    write: false,
-    logLevel: 'silent',
-  });
-  // The SDK reports an error at the place that its line of the bundle came from.
-  const sources = new SourceMap(JSON.parse(map.text));
-  const places = code.text.split('\n').map((/** @type {string} */ text, /** @type {number} */ line) => {
-    const found = sources.findEntry(line, text.length);
-    return 'originalSource' in found ? `${relative(cwd(), resolve(folder, found.originalSource))}:${found.originalLine + 1}` : '';
-  });
-  await writeFile(outfile, `${code.text}\nglobalThis.aedileSourceLines = ${JSON.stringify(places)};\n`);
-  return outfile;
+  return write(await link(IMPORT_SETUP + exportPlugin(source), grants, 'deployment'), folder);
 }

@@ -20,6 +20,7 @@
 import { config, plugin as pluginName } from 'aedile:maintenance/job@0.1.0';
 import { log } from 'aedile:maintenance/logging@0.1.0';
 
+import { located, messageOf } from './errors.js';
 import { inTick, saveCheckpoints } from './tick.js';
 
 /** Only an operator can help; the text says how. */
@@ -106,18 +107,6 @@ function configurationError(error) {
   return String(error?.message ?? error);
 }
 
-function located(error) {
-  const frames = String(error?.stack ?? '')
-    .split('\n')
-    .filter((frame) => frame && !frame.includes('/sources/initializer.js:'))
-    .map((frame) => frame.replace(/[^@]*bundle\.js:(\d+):\d+/, (all, line) => globalThis.aedileSourceLines?.[line - 1] || all))
-    .filter((frame) => !/aedile-plugin[/:]|sdk\/js\//.test(frame));
-  const message = String(error).slice(0, 1024);
-  const own = frames.find((frame) => frame.includes('@') && !frame.includes('node_modules/'));
-  const located = own ? `${message} (${own.slice(own.indexOf('@') + 1)})` : message;
-  return frames.length > (own ? 1 : 0) ? `${located}, at ${frames.slice(0, 12).join(' < ')}` : located;
-}
-
 // Converts an exception to the value that `tick` throws. A host function's error is
 // in `payload`.
 function failure(error) {
@@ -128,8 +117,7 @@ function failure(error) {
   if (tag === 'invalid-argument') return { tag: 'reject', val: `invalid argument: ${val}` };
   if (tag === 'unavailable') return retry(val);
   if (tag === 'failed' && val?.kind) return failure({ payload: val });
-  if (tag === 'wrong-offset') return retry(`nothing was appended: the stream ends at offset ${val}`);
-  if (tag === 'unknown') return retry(`the outcome of an append is unknown: ${val}`);
+  if (tag === 'wrong-offset' || tag === 'unknown') return retry(messageOf(error.payload));
   if (['unavailable', 'timeout', 'not-found'].includes(kind)) return retry(message);
   if (kind && message) return { tag: 'reject', val: message };
   // The host adds the last error line to a trap's message. JavaScript cannot trap directly,

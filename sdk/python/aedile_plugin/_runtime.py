@@ -88,11 +88,15 @@ def _location(error: BaseException) -> str:
     return own if len(stack) == 1 else f"{own}, at {' < '.join(reversed(stack[-12:]))}"
 
 
+def describe(error: BaseException) -> str:
+    """An exception's type, message and location."""
+    return f"{type(error).__name__}: {error}"[: _LINE_LENGTH // 4] + _location(error)
+
+
 def crash(error: BaseException) -> NoReturn:
     """Trap. The host starts the tick's failure with the last error line."""
     flush()
-    message = f"{type(error).__name__}: {error}"[: _LINE_LENGTH // 4]
-    _log(Level.ERROR, message + _location(error))
+    _log(Level.ERROR, describe(error))
     os.abort()
 
 

@@ -7,6 +7,7 @@ that componentize-py is installed for.
 """
 
 import json
+import os
 import shutil
 import site
 import subprocess
@@ -19,6 +20,7 @@ sys.dont_write_bytecode = True
 
 # Beside this program; not by way of the package, which needs the host.
 from contract import BY_FUNCTION, WHOLE, cut  # noqa: E402
+from development import NeedsFullBuild, fingerprint, interpreter_source, split  # noqa: E402
 
 HERE = Path(__file__).resolve().parent
 COMPILER = "componentize-py"
@@ -32,6 +34,45 @@ embed({name!r})
 
 
 def build(source: Path, module: Path) -> None:
+    _compile(source, module)
+    print(f"{module}: {module.stat().st_size} bytes")
+
+
+def develop(source: Path, module: Path, directory: Path) -> None:
+    """Give ``aedile plugin dev`` the source and an interpreter, or else build the module."""
+    try:
+        files, modules = split(source)
+        interpreter = directory / f"{fingerprint(modules, Path(_compiler()))}.interpreter"
+        if not interpreter.exists():
+            _build_interpreter(modules, interpreter)
+    except NeedsFullBuild as reason:
+        print(f"building the whole module: {reason}", flush=True)
+        build(source, module)
+        return
+    result = {
+        "module": str(module.absolute()),
+        "interpreter": str(interpreter),
+        "source": {"entry": source.stem, "files": files},
+    }
+    (directory / "build.json").write_text(json.dumps(result), encoding="utf-8")
+
+
+def _build_interpreter(modules: list[str], interpreter: Path) -> None:
+    print("building an interpreter for these imports and this manifest", flush=True)
+    partial = interpreter.with_suffix(".partial")
+    with tempfile.TemporaryDirectory(prefix="aedile-") as folder:
+        source = Path(folder, "_aedile_imports.py")
+        source.write_text(interpreter_source(modules), encoding="utf-8")
+        try:
+            _compile(source, partial)
+        except ValueError as error:
+            raise NeedsFullBuild(error) from error
+    with partial.open("ab") as out:
+        out.write(_section(b"aedile:development", b""))
+    partial.replace(interpreter)
+
+
+def _compile(source: Path, module: Path) -> None:
     manifest = Path("manifest.json").read_bytes()
     grants = json.loads(manifest)["grants"]
     with tempfile.TemporaryDirectory(prefix="aedile-") as folder:
@@ -56,7 +97,6 @@ def build(source: Path, module: Path) -> None:
             raise ValueError(_explain(ended.stderr))
     with module.open("ab") as out:
         out.write(_section(b"aedile:manifest", manifest))
-    print(f"{module}: {module.stat().st_size} bytes")
 
 
 def _explain(errors: str) -> str:
@@ -94,7 +134,10 @@ def main() -> int:
         print("usage: build.py SOURCE.py MODULE.wasm", file=sys.stderr)
         return 2
     try:
-        build(Path(sys.argv[1]), Path(sys.argv[2]))
+        if directory := os.environ.get("PLUGIN_DEV_DIRECTORY"):
+            develop(Path(sys.argv[1]), Path(sys.argv[2]), Path(directory))
+        else:
+            build(Path(sys.argv[1]), Path(sys.argv[2]))
     except (OSError, ValueError, KeyError) as error:
         print(f"build: {error}", file=sys.stderr)
         return 1

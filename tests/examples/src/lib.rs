@@ -4,11 +4,13 @@
 //! A missing toolchain fails the test with installation instructions.
 
 mod build;
+mod dev;
 mod pair;
 mod stage;
 mod toolchain;
 
 pub use build::{Language, build};
+pub use dev::Dev;
 pub use pair::Pair;
 pub use stage::{Stage, engine};
 pub use toolchain::{Toolchain, guests, installed, root, run};

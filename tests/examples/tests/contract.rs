@@ -319,6 +319,20 @@ async fn javascript() {
     guest.check_sleep().await;
     guest.check_bindings().await;
     guest.assert_located(&trap(guest.tick("crash-later").await.end));
+    let host = Double {
+        behaviour: Behaviour::Error(HostError::Unavailable("down".into())),
+        ..Double::default()
+    };
+    let caught = guest.trial("caught-error").run(host).await;
+    assert_eq!(
+        caught.end.to_string(),
+        "done: Error: down; down; unavailable"
+    );
+    let printed = format!("{:?}", Double::from(caught.host).log);
+    assert!(
+        printed.contains("down") && !printed.contains("[object"),
+        "{printed}"
+    );
     guest.check_core().await;
 }
 

@@ -4,6 +4,7 @@ mod author;
 mod behaviours;
 mod capabilities;
 mod contract;
+mod dev;
 mod generated;
 mod jobs;
 mod manual;

@@ -8,14 +8,13 @@ use std::process::Command;
 
 use aedile_runtime::Outcome;
 use aedile_tests_examples::{Stage, Toolchain, engine, root, run};
-use aedile_tests_support::binary::{self, Node};
-use aedile_tests_support::{environment::BOUND, wait::until};
+use aedile_tests_support::binary;
 use serde_json::{Value, json};
 
 const NAME: &str = "night-count";
 const MODULE: &str = "night_count.wasm";
 
-fn create(parent: &Path, name: &str, language: &str) -> PathBuf {
+pub(crate) fn create(parent: &Path, name: &str, language: &str) -> PathBuf {
     let project = parent.join(name);
     let path = project.to_str().expect("a path in UTF-8");
     binary::run_for(
@@ -299,45 +298,6 @@ fn rust_projects_keep_an_enclosing_workspace_valid() {
             json!(if member { &top } else { &project })
         );
     }
-}
-
-#[tokio::test]
-async fn dev_retests_after_each_save_and_survives_errors() {
-    let folder = tempfile::tempdir().expect("a folder can be made");
-    let project = create(folder.path(), NAME, "c");
-    let mut command = binary::unconfigured("sh");
-    command
-        .args(["-c", "exec \"$0\" plugin dev --json > reports.json"])
-        .arg(binary::path());
-    command
-        .current_dir(&project)
-        .env("CLANG", Toolchain::clang());
-    let mut dev = Node::of(command, "dev", folder.path());
-    let report = async |index: usize| {
-        let read = async || {
-            let text = fs::read_to_string(project.join("reports.json")).ok()?;
-            serde_json::from_str::<Value>(text.lines().nth(index)?).ok()
-        };
-        until("a test report", BOUND, read).await.0
-    };
-    let built_at = || {
-        project
-            .join(MODULE)
-            .metadata()
-            .and_then(|file| file.modified())
-            .ok()
-    };
-    assert_eq!(report(0).await["ticks"][0]["text"], "0 keys begin with /");
-    let first_build = built_at();
-    replace(&project.join("night-count.toml"), "\"/\"", "\"zzz\"");
-    assert_eq!(report(1).await["ticks"][0]["text"], "0 keys begin with zzz");
-    assert_eq!(built_at(), first_build, "settings need no rebuild");
-    replace(&project.join("plugin.c"), "\" keys begin with \"", "oops");
-    assert_eq!(report(2).await["passed"], false);
-    assert!(dev.log().contains("oops"), "{}", dev.log());
-    replace(&project.join("plugin.c"), "oops", "\" under \"");
-    assert_eq!(report(3).await["ticks"][0]["text"], "0 under zzz");
-    assert_eq!(dev.stop(), Some(0));
 }
 
 #[test]

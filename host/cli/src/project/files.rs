@@ -59,6 +59,17 @@ impl Snapshot {
         Self::of(files.into_iter().filter(|path| identity(path) != output))
     }
 
+    /// Whether `output` exists, and one of the files has changed since it was written.
+    pub(super) fn is_newer_than(&self, output: &Path) -> bool {
+        let changes = self
+            .0
+            .values()
+            .map(|&(_, _, seconds, nanos)| (seconds, nanos));
+        output
+            .metadata()
+            .is_ok_and(|file| changes.max() >= Some((file.mtime(), file.mtime_nsec())))
+    }
+
     /// The files that were added, modified or removed.
     pub(crate) fn changed_since(&self, before: &Self) -> Vec<PathBuf> {
         let removed = before.0.keys().filter(|path| !self.0.contains_key(*path));

@@ -1,6 +1,7 @@
 //! Plugin projects: detects their language and runs their toolchain.
 
 mod cargo;
+pub(crate) mod development;
 pub(crate) mod files;
 mod npm;
 mod python;
@@ -101,12 +102,16 @@ impl Project {
         sdk::restore(self)?;
         match self.language {
             Language::Rust => return cargo::build(self, &module).await.map(|()| module),
-            Language::Python => return python::build(self, &module).await.map(|()| module),
-            Language::Js | Language::Ts => npm::build(self).await?,
+            Language::Python => return python::build(self, &module, None).await.map(|()| module),
+            Language::Js | Language::Ts => npm::build(self, None).await?,
             Language::C => self.build_c().await?,
         }
-        // These projects name their own output. A module left by an earlier build is stale.
-        match &Snapshot::modules(&self.root).changed_since(&before)[..] {
+        self.written_module(module, &before)
+    }
+
+    /// A project can name its own output. A module left by an earlier build is stale.
+    fn written_module(&self, module: PathBuf, before: &Snapshot) -> Result<PathBuf, BuildError> {
+        match &Snapshot::modules(&self.root).changed_since(before)[..] {
             [only] => Ok(only.clone()),
             written if written.contains(&module) => Ok(module),
             _ => {
@@ -153,6 +158,7 @@ impl Project {
     fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new(program);
         command.current_dir(&self.root).kill_on_drop(true);
+        command.env_remove(development::VARIABLE);
         command.stdin(Stdio::null()).stdout(io::stderr());
         command
     }

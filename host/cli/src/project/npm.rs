@@ -5,6 +5,7 @@ use std::process::Stdio;
 
 use serde_json::Value;
 
+use super::development::VARIABLE;
 use super::{BuildError, Project, run};
 
 const INSTALL: &str = "install Node.js 20 or newer with npm";
@@ -12,12 +13,32 @@ const INSTALL: &str = "install Node.js 20 or newer with npm";
 const TABLES: [&str; 2] = ["dependencies", "devDependencies"];
 
 /// Installs the packages if they are missing or out of date, and runs the build script.
-pub(super) async fn build(project: &Project) -> Result<(), BuildError> {
+pub(super) async fn build(project: &Project, development: Option<&Path>) -> Result<(), BuildError> {
     if let Some(install) = install_command(project).await {
         let arguments = [install, "--no-audit", "--include=dev"];
         run(project.command("npm").args(arguments), INSTALL).await?;
     }
-    run(project.command("npm").args(["run", "build"]), INSTALL).await
+    let mut npm = project.command("npm");
+    npm.envs(development.map(|directory| (VARIABLE, directory)));
+    run(npm.args(["run", "build"]), INSTALL).await
+}
+
+/// Whether the SDK's script is the last step of the build, so that no other needs the module.
+pub(super) fn ends_with_sdk(project: &Project) -> bool {
+    let package = read(&project.root.join("package.json")).unwrap_or_default();
+    let scripts = &package["scripts"];
+    let build = scripts["build"].as_str().unwrap_or_default();
+    let last = build.rsplit("&&").next().unwrap_or_default();
+    let ["node", script, _, _] = Vec::from_iter(last.split_whitespace())[..] else {
+        return false;
+    };
+    project
+        .root
+        .join(script)
+        .with_file_name("development.mjs")
+        .is_file()
+        && build.matches(script).count() == 1
+        && scripts["postbuild"].is_null()
 }
 
 /// The npm command that brings `node_modules` up to date, unless it already is.

@@ -7,6 +7,7 @@ use std::process::Stdio;
 
 use sha2::{Digest as _, Sha256};
 
+use super::development::VARIABLE;
 use super::{BuildError, Project, on_path, run};
 
 const INSTALL: &str =
@@ -20,14 +21,20 @@ const STAMP: &str = ".venv/aedile-requirements";
 const INCLUDES: [&str; 4] = ["--requirement", "--constraint", "-r", "-c"];
 
 /// Installs the requirements if they have changed, and builds `module`.
-pub(super) async fn build(project: &Project, module: &Path) -> Result<(), BuildError> {
+pub(super) async fn build(
+    project: &Project,
+    module: &Path,
+    development: Option<&Path>,
+) -> Result<(), BuildError> {
     let Some(script) = build_script(project) else {
         let reason = "vendor/aedile_plugin is incomplete; delete it and build again";
         return Err(BuildError::project(&project.root, reason));
     };
     let python = interpreter(project).await?;
     let arguments = [&script, Path::new("plugin.py"), module];
-    run(project.command(python).args(arguments), INSTALL).await
+    let mut command = project.command(python);
+    command.envs(development.map(|directory| (VARIABLE, directory)));
+    run(command.args(arguments), INSTALL).await
 }
 
 /// The SDK's build script, in the project or above it.

@@ -1,14 +1,15 @@
-//! Measures what the compile cache saves, and a node's memory across swaps of large modules.
+//! Measures what the compile cache and `plugin dev` save, and a node's memory across swaps of
+//! large modules.
 
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use aedile_engine::{CompileOptions, Engine, EngineOptions, Grants};
 use aedile_runtime::Role;
 use aedile_state::Dialect;
-use aedile_tests_examples::{Toolchain, root};
+use aedile_tests_examples::{Dev, Toolchain, root};
 use aedile_tests_support::binary::{self, Node};
 use aedile_tests_support::databases::Kind;
 use aedile_tests_support::guests::modules::Module;
@@ -22,10 +23,14 @@ pub(super) const ABOUT: &str = "The modules are those of `plugin new`. A cold co
 a new engine with an empty cache directory; a cached load does so with that directory. `plugin set` \
 is the whole command, until the node runs the new configuration. Each swap deploys a module with \
 another digest to one `aedile run` process, and waits for a tick. Memory is that process's resident \
-size above what it had before the first deploy. After the removal it is read three seconds later.";
+size above what it had before the first deploy. After the removal it is read three seconds later. \
+Edit to result lasts from saving one changed line to the report of a running `plugin dev`. Its baseline \
+is one `plugin build` and cold compile. CPU time includes the child processes that were waited for.";
 
 const NAME: &str = "job";
 const AFTER_REMOVAL: Duration = Duration::from_secs(3);
+/// The unit of the times in `/proc`.
+const CLOCK_TICKS_PER_SECOND: f64 = 100.0;
 
 pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
     if context.scale == Scale::Toy {
@@ -33,16 +38,82 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
         return measure(context, "padded", &padded).await;
     }
     let mut measurements = Vec::new();
-    for (title, language) in [("Python", "python"), ("TypeScript", "ts")] {
-        measurements.extend(measure(context, title, &template(language)?).await?);
+    for (title, language, source) in [
+        ("Python", "python", "plugin.py"),
+        ("TypeScript", "ts", "plugin.ts"),
+    ] {
+        let dir = tempfile::tempdir()?;
+        let project = template(dir.path(), language)?;
+        let (module, full) = cost(context, std::process::id(), async {
+            let module = build(&project)?;
+            load(context, &module, dir.path()).await?;
+            Ok(module)
+        })
+        .await?;
+        let edits = edits(context, &project, source).await?;
+        let row = |what: &str, part: fn(&Cost) -> f64| {
+            let what = format!("{title}: edit to result, {what}");
+            Measurement::new(what, Unit::Seconds, edits.iter().map(part).collect())
+                .beside("full build and compile", Samples::from_iter([part(&full)]))
+        };
+        measurements.push(row("CPU", |cost| cost.cpu).must(Bar::RatioAtMost(0.1)));
+        measurements.push(row("elapsed", |cost| cost.elapsed));
+        measurements.extend(measure(context, title, &module).await?);
     }
     Ok(measurements)
 }
 
-/// Builds a new project, with the toolchains that the tests use.
-fn template(language: &str) -> anyhow::Result<Module> {
-    let dir = tempfile::tempdir()?;
-    let project = dir.path().join(NAME);
+/// Times in seconds.
+struct Cost {
+    cpu: f64,
+    elapsed: f64,
+}
+
+/// What a process and its children spend during `work`.
+async fn cost<T>(
+    context: &Context,
+    process: u32,
+    work: impl Future<Output = anyhow::Result<T>>,
+) -> anyhow::Result<(T, Cost)> {
+    let (began, before) = (context.now(), cpu_seconds(process)?);
+    let result = work.await?;
+    let elapsed = context.since(began).as_secs_f64();
+    let cpu = cpu_seconds(process)? - before;
+    Ok((result, Cost { cpu, elapsed }))
+}
+
+fn cpu_seconds(process: u32) -> anyhow::Result<f64> {
+    let stat = fs::read_to_string(format!("/proc/{process}/stat"))?;
+    let (_, fields) = stat.rsplit_once(')').context("a process name")?;
+    // utime, stime, cutime and cstime.
+    let times = fields.split_whitespace().skip(11).take(4);
+    let ticks: f64 = times.map(str::parse::<f64>).sum::<Result<_, _>>()?;
+    Ok(ticks / CLOCK_TICKS_PER_SECOND)
+}
+
+/// Changes the template's summary once for each round, while `plugin dev` watches.
+async fn edits(context: &Context, project: &Path, source: &str) -> anyhow::Result<Vec<Cost>> {
+    let mut dev = Dev::start(project, &[]);
+    dev.report().await;
+    let mut costs = Vec::new();
+    for round in 0..context.rounds {
+        let (process, edited) = (dev.process.id(), format!("keys begin {round}"));
+        let edit = async { Ok(dev.edit(source, "keys begin", &edited).await) };
+        let (report, cost) = cost(context, process, edit).await?;
+        let summary = report["ticks"][0]["text"].to_string();
+        anyhow::ensure!(
+            report["passed"] == true && summary.contains(&edited),
+            "the edit was not tested: {report}"
+        );
+        costs.push(cost);
+    }
+    dev.process.stop();
+    Ok(costs)
+}
+
+/// Creates a project in `dir`, with the toolchains that the tests use.
+fn template(dir: &Path, language: &str) -> anyhow::Result<PathBuf> {
+    let project = dir.join(NAME);
     let path = project.to_str().context("a path in UTF-8")?;
     binary::run_for(
         0,
@@ -51,10 +122,15 @@ fn template(language: &str) -> anyhow::Result<Module> {
     let toolchains = root().join("target/toolchains");
     symlink(
         toolchains.join("lint-js/node_modules"),
-        dir.path().join("node_modules"),
+        dir.join("node_modules"),
     )?;
     symlink(Toolchain::node_modules(), project.join("node_modules"))?;
     symlink(toolchains.join("python"), project.join(".venv"))?;
+    Ok(project)
+}
+
+fn build(project: &Path) -> anyhow::Result<Module> {
+    let path = project.to_str().context("a path in UTF-8")?;
     binary::run_for(0, &["plugin", "build", path]);
     Ok(Module {
         name: NAME.to_owned(),

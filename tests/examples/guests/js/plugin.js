@@ -42,6 +42,14 @@ const cases = {
   nap: () => sleep(50),
   sleep: () => sleep(3_600_000),
   'host-error': () => void expireReservations(),
+  'caught-error'() {
+    try {
+      expireReservations();
+    } catch (error) {
+      console.log(error);
+      return `${error}; ${error.message}; ${error.payload.tag}`;
+    }
+  },
   bucket() {
     if (!bucket.get('file', 0n, 100)) bucket.put('file', Uint8Array.of(0, 255));
   },

@@ -11,12 +11,14 @@ use anyhow::Context as _;
 use clap::ArgMatches;
 use serde_json::json;
 
+use super::script::{Loaded, Loader};
 use super::{environment, test};
 use crate::commands::{self, settings_file, supply};
 use crate::config::{Config, ConfigError};
 use crate::exit::Exit;
 use crate::output;
 use crate::output::style::Style;
+use crate::project::development::Built;
 use crate::project::files::Snapshot;
 use crate::project::{BuildError, Project, sdk};
 use crate::{secrets, settings, signals};
@@ -56,7 +58,8 @@ pub(crate) async fn dev(config: &Config, leaf: &ArgMatches, path: &Path) -> anyh
         leaf,
         project: Project::open(path)?,
         engine: environment::engine(config, &commands::clock())?,
-        module: None,
+        built: None,
+        loader: Loader::default(),
     };
     let stop = signals::stop_token()?;
     let ended = stop.run_until_cancelled(session.watch()).await;
@@ -68,8 +71,9 @@ struct Session<'a> {
     leaf: &'a ArgMatches,
     project: Project,
     engine: Arc<Engine>,
-    /// The module, while it is up to date.
-    module: Option<PathBuf>,
+    /// The latest build, while it is up to date.
+    built: Option<Built>,
+    loader: Loader,
 }
 
 impl Session<'_> {
@@ -79,6 +83,8 @@ impl Session<'_> {
             settings::SETTINGS,
             settings::EXPECT,
             settings::PLUGIN_CONFIG,
+            settings::RECORDS,
+            settings::RESPONSES,
         ];
         let paths = flags.iter().filter_map(|flag| self.config.text(*flag));
         let inputs = Vec::from_iter(paths.filter_map(|path| std::path::absolute(path).ok()));
@@ -101,7 +107,7 @@ impl Session<'_> {
             let file = self.settings_file().map(|file| file.path);
             let test_input = |path: &PathBuf| inputs.contains(path) || file.as_ref() == Some(path);
             if !latest.changed_since(&tested).iter().all(test_input) {
-                self.module = None;
+                self.built = None;
             }
             tested = latest;
             result = self.build_and_test().await;
@@ -110,16 +116,28 @@ impl Session<'_> {
     }
 
     fn settings_file(&self) -> Option<SettingsFile> {
-        settings_file::find(self.config, self.module.as_ref()?)
+        settings_file::find(self.config, self.built.as_ref()?.module())
     }
 
     async fn build_and_test(&mut self) -> anyhow::Result<test::Tested> {
-        let module = match self.module.take().filter(|module| module.is_file()) {
-            Some(module) => module,
-            None => self.project.build().await?,
+        let (config, leaf, engine) = (self.config, self.leaf, self.engine.clone());
+        let built = match self.built.take().filter(Built::exists) {
+            Some(built) => built,
+            None => self.project.develop().await?,
         };
-        let module = self.module.insert(module);
-        test::run(self.config, self.leaf, self.engine.clone(), module).await
+        let built = self.built.insert(built);
+        if let Built::Script(script) = built {
+            match self.loader.load(config, leaf, &engine, script).await? {
+                Loaded::Ready(plugin) => {
+                    return test::run_plugin(config, engine, *plugin, &script.module).await;
+                }
+                Loaded::NeedsFullBuild { reason } => {
+                    tracing::warn!("building the whole module: {reason}");
+                    *built = Built::Module(self.project.build().await?);
+                }
+            }
+        }
+        test::run(config, leaf, engine, built.module()).await
     }
 
     /// Prints one result. Returns `false` once the output is closed.
@@ -137,6 +155,11 @@ impl Session<'_> {
         match &result {
             Ok(tested) => test::print(self.config, tested)?,
             Err(error) => crate::report(error),
+        }
+        if let (Ok(_), Some(built)) = (&result, &self.built)
+            && !built.module().exists()
+        {
+            output::line("run `aedile plugin build` for a module to deploy");
         }
         let verdict = match result.is_ok_and(|tested| tested.passed()) {
             true => Style::stdout().good("passed"),

@@ -56,7 +56,17 @@ pub(super) fn plugin(
     engine: &Engine,
     file: &Path,
 ) -> anyhow::Result<Plugin> {
-    let bytes = commands::plugin::bytes(file)?;
+    plugin_from(config, leaf, engine, file, commands::plugin::bytes(file)?)
+}
+
+/// Like [`plugin`], with `bytes` in place of the contents of `file`.
+pub(super) fn plugin_from(
+    config: &Config,
+    leaf: &ArgMatches,
+    engine: &Engine,
+    file: &Path,
+    bytes: Arc<[u8]>,
+) -> anyhow::Result<Plugin> {
     let inspection = engine
         .inspect(&bytes)
         .with_context(|| format!("{} is refused", file.display()))?;

@@ -8,6 +8,7 @@ mod environment;
 mod expect;
 mod export;
 mod new;
+mod script;
 mod test;
 
 use crate::exit::Refused;
