@@ -8,24 +8,20 @@ AEDILE_MANIFEST("manifest.json");
 static aedile_call_error_t error;
 #define CALL(call) if (!aedile_maintenance_##call) return aedile_fail_call(failure, &error)
 
+static plugin_string_t job, url;
+
 static bool is_job(const char *name) {
-    plugin_string_t json, job = aedile_static(""), problem;
-    aedile_field_t field = {"job", AEDILE_STRING, &job, 0, 0};
-    aedile_maintenance_job_config(&json);
-    aedile_configure(&json, &field, 1, &problem);
     return job.len == strlen(name) && memcmp(job.ptr, name, job.len) == 0;
 }
 
 bool exports_aedile_maintenance_maintenance_validate_config(plugin_string_t *json, plugin_string_t *problem) {
-    plugin_string_t job;
-    aedile_field_t field = {"job", AEDILE_STRING, &job, 0, 0};
-    return aedile_configure(json, &field, 1, problem);
+    aedile_field_t fields[] = {{"job", AEDILE_STRING, &job, 0, 0}, {"url", AEDILE_STRING, &url, 0, 0}};
+    return aedile_configure(json, fields, 2, problem);
 }
 
 /* Stores the length of a feed. */
 static bool poll(aedile_failure_t *failure) {
-    aedile_maintenance_http_request_t request = {
-        .method = aedile_static("GET"), .url = aedile_static("http://127.0.0.1:1/feed")};
+    aedile_maintenance_http_request_t request = {.method = aedile_static("GET"), .url = url};
     aedile_maintenance_http_response_t response;
     CALL(http_send(&request, &response, &error));
     plugin_string_t line = aedile_format("got %d bytes", (int)response.body.len);
@@ -94,6 +90,9 @@ static bool count_and_write_file(aedile_failure_t *failure) {
 }
 
 bool exports_aedile_maintenance_maintenance_tick(aedile_report_t *report, aedile_failure_t *failure) {
+    plugin_string_t json, problem;
+    aedile_maintenance_job_config(&json);
+    exports_aedile_maintenance_maintenance_validate_config(&json, &problem);
     *report = (aedile_report_t){0};
     if (is_job("poll") || is_job("lenient-poll")) return poll(failure);
     if (is_job("heartbeat")) return heartbeat(failure);

@@ -6,14 +6,13 @@ use std::fs;
 use std::sync::LazyLock;
 
 use aedile_tests_support::binary::{self, Node};
+use aedile_tests_support::mock_api::Api;
 use aedile_tests_support::record_server::{Fault, RecordServer};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 const GRANTS: &str = "state,commands.put-kv,commands.trim-stream,records.read,records.append:/,\
                       streams.delete-at,http.send,bucket.put";
-/// Only dry runs and refused requests name it.
-const ORIGIN: &str = "http://127.0.0.1:1";
 
 pub(crate) static MODULE: LazyLock<Vec<u8>> = LazyLock::new(|| {
     let dir = tempfile::tempdir().unwrap();
@@ -29,6 +28,8 @@ pub(crate) static MODULE: LazyLock<Vec<u8>> = LazyLock::new(|| {
 
 struct Author {
     server: RecordServer,
+    /// The polled service, which no test may reach.
+    feed: Api,
     dir: TempDir,
 }
 
@@ -36,6 +37,7 @@ impl Author {
     async fn start() -> Self {
         let author = Self {
             server: RecordServer::start().await,
+            feed: Api::start(),
             dir: tempfile::tempdir().unwrap(),
         };
         author.write("job.wasm", &*MODULE);
@@ -55,7 +57,7 @@ impl Author {
     }
 
     fn node(&self) -> Node {
-        let allow = format!("--http-allow=job={ORIGIN}");
+        let allow = format!("--http-allow=job={}", self.feed.url());
         Node::start_with("a", self.dir.path(), &[&allow], &self.variables())
     }
 
@@ -71,7 +73,7 @@ impl Author {
 
     #[track_caller]
     fn job(&self, code: i32, command: &str, job: &str) -> Value {
-        let config = json!({"job": job});
+        let config = json!({"job": job, "url": format!("{}/feed", self.feed.url())});
         self.plugin(
             code,
             &format!("{command} --grant {GRANTS} --plugin-config {config} DIR/job.wasm"),
@@ -98,7 +100,7 @@ async fn a_poller_is_tested_on_scripted_responses() {
         json!([{"tick": 1, "level": "info", "text": "got 0 bytes"}])
     );
 
-    let url = format!("{ORIGIN}/feed");
+    let url = format!("{}/feed", author.feed.url());
     let lines = [
         json!({"url": url, "body": [1]}),
         json!({"url": url, "body": [1]}),
@@ -115,13 +117,14 @@ async fn a_poller_is_tested_on_scripted_responses() {
     assert_eq!(report["output"][2]["text"], "got 5 bytes");
     assert_eq!(report["not_exercised"], json!([]));
 
-    author.write("responses", json!({"url": ORIGIN}).to_string());
+    author.write("responses", json!({"url": author.feed.url()}).to_string());
     assert_eq!(
         author.job(6, test, "poll")["unscripted_requests"],
         json!([format!("GET {url}")])
     );
     author.write("responses", "{}");
     author.job(2, test, "poll");
+    author.feed.assert_idle();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -223,7 +226,7 @@ async fn a_trim_in_the_write_ahead_log_and_an_append_during_a_move_are_retried()
     let rollback = author.plugin(0, "rollback job.trim --dry-run");
     assert_eq!(rollback["not_exercised"], Value::Null);
     assert_eq!(
-        rollback["first_tick"]["commands"][1]["command"],
+        rollback["first_tick"]["commands"][2]["command"],
         "TrimStream"
     );
 }
@@ -273,4 +276,5 @@ async fn instances_share_only_their_module() {
     author.plugin(0, "remove job --wait 2m");
     author.plugin(0, "rollback job.eu --to 1 --wait 2m");
     author.plugin(0, "run job.eu --wait 2m");
+    author.feed.assert_idle();
 }
