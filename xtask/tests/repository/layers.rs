@@ -24,6 +24,7 @@ const ADMIN: Layers = &[
     &[
         "assets",
         "connection_limit",
+        "rate_limit",
         "write_timeout",
         "response",
         "program",
