@@ -188,8 +188,8 @@ toy-benchmarks:
 	cargo build --workspace --profile $(TEST_PROFILE) --bin aedile --bin xtask
 	$(REAL_TIME) $(TEST) --test runs
 
-# BENCH has the names and flags, such as BENCH='pass --write docs/design/benchmarks.md'.
-bench: BENCH ?= --write docs/design/benchmarks.md
+# BENCH has the names and flags, such as BENCH='pass --write'.
+bench: BENCH ?= --write
 bench-quick: BENCH ?= --scale quick
 bench-quick: toy-benchmarks
 bench bench-quick:

@@ -1,11 +1,10 @@
 //! The command line: `aedile-tests-bench [NAME…]`.
 
-use std::path::PathBuf;
 use std::process::Command;
 
 use aedile_tests_bench::child::{self, Task};
 use aedile_tests_bench::{ALL, Context, Page, Scale, command, table};
-use aedile_tests_support::evidence;
+use aedile_tests_support::{evidence, tools};
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
 
@@ -20,9 +19,9 @@ struct Arguments {
     /// Workload size.
     #[arg(long, value_enum, default_value = "full")]
     scale: Scale,
-    /// Also write the report to this file, keeping the sections of other benchmarks.
+    /// Also replace each benchmark's section on its published page.
     #[arg(long)]
-    write: Option<PathBuf>,
+    write: bool,
 }
 
 #[derive(Debug, Subcommand)]
@@ -54,21 +53,19 @@ async fn main() -> anyhow::Result<()> {
     // Each section says that `make bench` repeats it, which holds only for that build.
     let is_release = !cfg!(debug_assertions) && variable("AEDILE_TEST_BINARY").is_some();
     anyhow::ensure!(
-        is_release || arguments.write.is_none(),
-        "--write needs the release builds; run `make bench BENCH='NAME --write FILE'`"
+        is_release || !arguments.write,
+        "--write needs the release builds; run `make bench BENCH='NAME --write'`"
     );
     let commit = evidence::commit();
     let context = Context::new(arguments.scale, std::env::current_exe()?);
     let chosen = ALL.iter().filter(|bench| {
         arguments.names.is_empty() || arguments.names.iter().any(|name| name == bench.name)
     });
-    let mut page = match &arguments.write {
-        Some(path) if path.exists() => Page::parse(&std::fs::read_to_string(path)?),
-        _ => Page::default(),
-    };
     let mut missed = 0;
     for bench in chosen {
-        if let Some(server) = page.real_server(bench.name)
+        let published = || Page::parse(&tools::text(bench.page()));
+        if arguments.write
+            && let Some(server) = published().real_server(bench.name)
             && variable(server.variable).is_none()
         {
             println!(
@@ -93,11 +90,12 @@ async fn main() -> anyhow::Result<()> {
             .iter()
             .filter(|f| f.holds() == Some(false))
             .count();
-        page.set(bench.name, bench.about, &ran, &measurements)?;
         // Write after each benchmark, so that an interrupted run keeps its results.
-        if let Some(path) = &arguments.write {
+        if arguments.write {
+            let mut page = published();
+            page.set(bench.name, bench.about, &ran, &measurements)?;
             let names: Vec<_> = ALL.iter().map(|bench| bench.name).collect();
-            std::fs::write(path, page.text(&names))?;
+            std::fs::write(tools::root().join(bench.page()), page.text(&names))?;
         }
     }
     if missed > 0 {

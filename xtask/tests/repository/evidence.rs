@@ -60,9 +60,9 @@ fn starts_with_commit(text: &str) -> bool {
 
 #[test]
 fn every_benchmark_names_its_command_and_commit() {
-    let page = text("docs/design/benchmarks.md");
-    let sections = Vec::from_iter(page.split("\n## ").skip(1));
-    assert!(!sections.is_empty());
+    let pages = ["docs/design/benchmarks.md", "tests/bench/README.md"].map(text);
+    assert!(pages.iter().all(|page| page.contains("\n## ")));
+    let sections = pages.iter().flat_map(|page| page.split("\n## ").skip(1));
     for section in sections {
         let name = section.lines().next().expect("a heading");
         let command = format!("make bench BENCH={name}`, commit ");

@@ -43,6 +43,17 @@ pub struct Bench {
     pub run: Run,
 }
 
+impl Bench {
+    /// The page that publishes its results, relative to the repository's root.
+    pub fn page(&self) -> &'static str {
+        match self.name {
+            "pass" | "quota" | "recovery" | "foreground" | "takeover" | "deploy" | "redrive"
+            | "languages" => "docs/design/benchmarks.md",
+            _ => "tests/bench/README.md",
+        }
+    }
+}
+
 /// All benchmarks.
 pub const ALL: &[Bench] = &[
     Bench {
