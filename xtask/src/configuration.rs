@@ -4,16 +4,13 @@ use std::fmt::Write as _;
 
 use aedile::settings::{self, Setting};
 
-use crate::text;
-
 /// Path of the page.
 pub const PAGE: &str = "docs/reference/configuration.md";
 
 const HEAD: &str = "\
 # Configuration
 
-Generated from `host/cli/src/settings.rs` and `host/cli/reference.toml` by `make generated`;
-do not edit.
+Generated from `host/cli/src/settings.rs` by `make generated`; do not edit.
 
 Flags override environment variables, which override the configuration file.
 `aedile COMMAND --help` lists a command's flags, and `aedile check` shows where each
@@ -21,32 +18,35 @@ value came from.
 
 Aedile reads one file: the one named by `--config`, otherwise `./aedile.toml`, otherwise
 `/etc/aedile/aedile.toml`. Unknown keys are errors.
+[reference.toml](../../host/cli/reference.toml) is an example with every key.
 
 If neither of the first two applies, it also reads `/etc/aedile/credentials`, which holds
 variables such as `AEDILE_META_URL=…`, one per line. The process environment overrides
 them. Only root should be able to read that file, so use `sudo aedile status`.
 
-Durations need a unit: `500ms`, `10s`, `1m`, `24h`, `7d`. A boolean flag without a value
+[Values](values.md) has the syntax of durations, sizes and schedules. A boolean flag without a value
 means `true`. An empty variable counts as unset.
-[values.md](values.md) has the full syntax of values.
 ";
 
 const REST: &str = "
+## Flags with another meaning on some commands
+
+| flag | command | variable | meaning |
+|---|---|---|---|
+| `--at` | `restore` | `AEDILE_RESTORE_AT` | Undo the trims and deletions after [this time](restore.md#choosing-a-time-or-a-history). |
+| `--until` | `restore` | `AEDILE_RESTORE_UNTIL` | Set aside the records that were stored after this time. |
+| `--wait` | changes to a plugin | `AEDILE_WAIT` | Wait for the [rollout](deployments.md#deploy-to-the-cluster). |
+| `--wait` | `plugin run`, `runs` | none | Wait for the [requested run](requested-runs.md). |
+
 ## Other environment variables
 
 | variable | for |
 |---|---|
-| `PICO_META_URL`, `PICO_STORAGE` | `meta-url` and `storage`, if nothing else sets them |
+| `PICO_META_URL`, `PICO_STORAGE` | `meta-url` and `storage`, if nothing else sets them. PicoMQ's default paths are not assumed |
 | `AWS_*`, `SSL_CERT_FILE`, `HTTPS_PROXY` | S3 credentials, endpoint and TLS: see [connections.md](connections.md) |
 | `CONFIGURATION_DIRECTORY` | replaces `/etc/aedile`; systemd sets it for a unit with `ConfigurationDirectory=` |
 | `DOCKER_CONFIG` | the directory of the `config.json` with registry credentials; by default `~/.docker` |
 | `NO_COLOR` | disables colour |
-
-## Example file
-
-Each line that begins with `#: ` shows the default, or an example where there is none.
-
-```toml
 ";
 
 /// Renders the page.
@@ -64,12 +64,13 @@ pub fn page() -> String {
     file.iter().for_each(|setting| row(&mut page, setting));
     let _ = write!(
         page,
-        "\n## Command options\n\nThese cannot be set in the file.\n\n| flag | {columns}"
+        "\n## Command options\n\nThese cannot be set in the file. `aedile COMMAND --help` gives \
+         their syntax, ranges and cautions.\nA few have \
+         [another meaning on some commands](#flags-with-another-meaning-on-some-commands).\n\n\
+         | flag | {columns}"
     );
     rest.iter().for_each(|setting| row(&mut page, setting));
     page.push_str(REST);
-    page.push_str(text("host/cli/reference.toml").trim_end());
-    page.push_str("\n```\n");
     page
 }
 
@@ -80,8 +81,8 @@ fn row(page: &mut String, setting: &Setting) {
         None => (setting.help, ""),
     };
     let more = match setting.more {
-        "" => String::new(),
-        more => format!(" {more}"),
+        more if setting.in_file && !more.is_empty() => format!(" {more}"),
+        _ => String::new(),
     };
     let cells = [
         format!("`--{}`", setting.name),

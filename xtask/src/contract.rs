@@ -8,7 +8,7 @@ use wit_parser::{
     WorldItem,
 };
 
-use crate::root;
+use crate::{files, root, text};
 
 /// Path of the page.
 pub const PAGE: &str = "docs/reference/wit.md";
@@ -17,12 +17,13 @@ pub const PAGE: &str = "docs/reference/wit.md";
 pub const C: &str = "sdk/c/bindings";
 
 const HEAD: &str = "\
-# The contract, item by item
+# Host functions
 
 Generated from [`wit/`](../../wit) by `make generated`; do not edit.
 
-This is the complete interface between plugins and the host. See
-[Writing plugins](../plugins/first-plugin.md) for a guide and [`sdk/`](../../sdk) for language bindings.
+These are all the functions between plugins and the host. Each section links to the definitions of
+its types, which describe every field. A function that names no version has been in every release.
+[Security](security.md#grants) lists the grants, and [`sdk/`](../../sdk) has the language bindings.
 ";
 
 /// Returns the path and contents of each file generated from `wit/`.
@@ -80,8 +81,6 @@ impl Page<'_> {
         let package = package.map(ToString::to_string).unwrap_or_default();
         let _ = writeln!(self.text, "\n## World `{}` of `{package}`\n", world.name);
         self.docs(&world.name, &world.docs);
-        self.text
-            .push_str("| interface | | grant |\n|---|---|---|\n");
         let side = |items: &mut dyn Iterator<Item = &WorldItem>| -> Vec<InterfaceId> {
             let mut ids: Vec<_> = items.filter_map(interface).collect();
             ids.sort_by_key(|id| {
@@ -94,28 +93,6 @@ impl Page<'_> {
             side(&mut world.imports.values()),
             side(&mut world.exports.values()),
         );
-        for (ids, called) in [
-            (&imports, "a plugin calls it"),
-            (&exports, "the host calls it"),
-        ] {
-            for &id in ids {
-                let name = self.name(id).to_owned();
-                let grant = match name.as_str() {
-                    "state" | "metrics" => format!("`{name}`"),
-                    "job" | "logging" | "types" | "maintenance" => "none needed".to_owned(),
-                    _ => format!("`{name}.<function>`"),
-                };
-                let called = if name == "types" {
-                    "shared types"
-                } else {
-                    called
-                };
-                let _ = writeln!(
-                    self.text,
-                    "| [`{name}`](#interface-{name}) | {called} | {grant} |"
-                );
-            }
-        }
         for id in imports.into_iter().chain(exports) {
             self.interface(id);
         }
@@ -130,9 +107,6 @@ impl Page<'_> {
         let name = self.name(id).to_owned();
         let _ = writeln!(self.text, "\n## Interface `{name}`\n");
         self.docs(&name, &interface.docs);
-        if !interface.functions.is_empty() {
-            self.text.push_str("### Functions\n\n");
-        }
         for function in interface.functions.values() {
             self.function(&name, function);
         }
@@ -142,12 +116,13 @@ impl Page<'_> {
             .map(|&id| &self.resolve.types[id])
             .filter(|ty| !self.is_used(ty))
             .collect();
-        if !types.is_empty() {
-            self.text.push_str("### Types\n\n");
+        if types.is_empty() {
+            return;
         }
-        for ty in types {
-            self.ty(&name, ty);
-        }
+        let names = Vec::from_iter(types.into_iter().map(|ty| self.ty(&name, ty)));
+        let declares = |path: &String| text(path).contains(&format!("interface {name} {{"));
+        let path = files("wit").into_iter().find(declares).expect("its file");
+        let _ = writeln!(self.text, "[Types](../../{path}): {}.", names.join(", "));
     }
 
     /// Whether a type is imported from another interface with `use`.
@@ -177,61 +152,29 @@ impl Page<'_> {
         self.docs(&format!("{interface}.{}", function.name), &function.docs);
     }
 
-    fn ty(&mut self, interface: &str, ty: &TypeDef) {
-        let name = ty.name.as_deref().expect("a name");
-        let path = format!("{interface}.{name}");
-        let (head, rows): (_, Vec<_>) = match &ty.kind {
-            TypeDefKind::Record(record) => {
-                let rows = record.fields.iter();
-                let row = |field: &wit_parser::Field| {
-                    let name = format!("{}: {}", field.name, self.written(field.ty));
-                    (name, field.docs.clone())
-                };
-                ("record", rows.map(row).collect())
-            }
-            TypeDefKind::Variant(variant) => {
-                let rows = variant.cases.iter();
-                let row = |case: &wit_parser::Case| {
-                    let payload = case.ty.map(|ty| format!("({})", self.written(ty)));
-                    (
-                        case.name.clone() + &payload.unwrap_or_default(),
-                        case.docs.clone(),
-                    )
-                };
-                ("variant", rows.map(row).collect())
-            }
-            TypeDefKind::Enum(cases) => {
-                let rows = cases.cases.iter();
-                let row = |case: &wit_parser::EnumCase| (case.name.clone(), case.docs.clone());
-                ("enum", rows.map(row).collect())
-            }
-            TypeDefKind::Type(other) => {
-                let _ = writeln!(self.text, "`type {name} = {}`\n", self.written(*other));
-                return self.docs(&path, &ty.docs);
-            }
-            other => panic!("{path}: cannot render a {}", other.as_str()),
+    /// Returns a type's entry in the list, and notes its undocumented parts.
+    fn ty(&mut self, interface: &str, ty: &TypeDef) -> String {
+        let name = ty.name.as_ref().expect("a name");
+        let parts: Vec<_> = match &ty.kind {
+            TypeDefKind::Record(of) => of.fields.iter().map(|it| (&it.name, &it.docs)).collect(),
+            TypeDefKind::Variant(of) => of.cases.iter().map(|it| (&it.name, &it.docs)).collect(),
+            TypeDefKind::Enum(of) => of.cases.iter().map(|it| (&it.name, &it.docs)).collect(),
+            TypeDefKind::Type(_) => Vec::new(),
+            other => panic!("{interface}.{name}: cannot render a {}", other.as_str()),
         };
-        let _ = writeln!(self.text, "`{head} {name}`\n");
-        self.docs(&path, &ty.docs);
-        self.text.push_str("| | |\n|---|---|\n");
-        for (item, docs) in rows {
-            let text = docs.contents.unwrap_or_default().replace('\n', " ");
-            if text.is_empty() {
-                self.bare.push(format!("{path}.{item}"));
+        for (part, docs) in parts.into_iter().chain([(name, &ty.docs)]) {
+            if docs.contents.as_deref().is_none_or(str::is_empty) {
+                self.bare.push(format!("{interface}.{name}: {part}"));
             }
-            let _ = writeln!(
-                self.text,
-                "| `{item}` | {} |",
-                text.trim().replace('|', "\\|")
-            );
         }
-        self.text.push('\n');
+        format!("`{name}`")
     }
 
     fn docs(&mut self, item: &str, docs: &Docs) {
         match docs.contents.as_deref().map(str::trim) {
             None | Some("") => self.bare.push(item.to_owned()),
             Some(text) => {
+                let text = text.trim_end_matches("Since Aedile 0.1.0.").trim_end();
                 let _ = writeln!(self.text, "{text}\n");
             }
         }

@@ -28,9 +28,9 @@ fn the_wit_reference_documents_every_item() {
     assert!(undocumented.is_empty(), "{undocumented:#?}");
     for item in [
         "`kv-scan: func(",
-        "`record report`",
-        "`variant answer`",
-        "`type object-id = u64`",
+        "`report`",
+        "`answer`",
+        "[Types](../../wit/types.wit): `object-id`",
     ] {
         assert!(page.contains(item), "{item}");
     }
