@@ -46,6 +46,11 @@ empty_directory() {
     export AEDILE_ADMIN=off AEDILE_META_URL=sqlite:$PWD/meta.db AEDILE_STORAGE=-2@file://$PWD/objects
 }
 
+# Makes this directory look like a checkout after `make demo`.
+built_checkout() {
+    mkdir target && mv .bin target/debug && ln -s "$REPO/host" host
+}
+
 # Moves to a new copy of the sample cluster.
 sample() {
     empty_directory

@@ -7,6 +7,21 @@ use aedile_tests_support::manual::follow;
 use aedile_tests_support::{binary, tools};
 
 #[test]
+fn readme() {
+    follow("README.md");
+}
+
+#[test]
+fn standalone() {
+    follow("docs/start/standalone.md");
+}
+
+#[test]
+fn event_poller() {
+    follow("examples/python-event-poller/README.md");
+}
+
+#[test]
 fn tutorial() {
     follow("docs/start/tutorial.md");
 }
@@ -80,7 +95,7 @@ fn mentioned_commands_and_flags_exist() {
     for line in &lines {
         let is_name = |word: &&str| word.starts_with(|first: char| first.is_ascii_lowercase());
         let names = line.split_whitespace().take_while(is_name);
-        let help = binary::run_for(0, &Vec::from_iter(names.chain(["-h"])));
+        let help = binary::run_for(0, &Vec::from_iter(names.chain(["--help"])));
         for flag in line.split([' ', '=']).filter(|word| word.starts_with("--")) {
             assert!(
                 help.split([' ', '[', '\n']).any(|word| word == flag),

@@ -105,6 +105,17 @@ fn the_readme_repeats_current_benchmark_results() {
 }
 
 #[test]
+fn the_readme_repeats_the_measured_gap_between_leaders() {
+    let measured = text("tests/evidence/handovers.json");
+    let (before, _) = measured.split_once(" ms at the median").expect("a median");
+    let median = before.rsplit(' ').next().expect("a number");
+    assert!(
+        text("README.md").contains(&format!("| {median} ms ")),
+        "{median}"
+    );
+}
+
+#[test]
 fn links_in_released_alert_rules_resolve() {
     let released = files("tests/compat/released").into_iter();
     let lists = Vec::from_iter(released.filter(|path| path.ends_with("/alert-links.txt")));
