@@ -153,6 +153,11 @@ fn execute(matches: &ArgMatches) -> anyhow::Result<Exit> {
 }
 
 async fn run(path: &[&str], leaf: &ArgMatches, config: &Config) -> anyhow::Result<Exit> {
+    if let ["plugin", "bench" | "check" | "deploy" | "inspect" | "push" | "test"] = path
+        && let Some(module) = leaf.try_get_raw("file").ok().flatten().and_then(Iterator::last)
+    {
+        boxed(|| commands::author::build_deferred(module.as_ref())).await?;
+    }
     match path {
         ["run"] => boxed(|| commands::run::run(config, leaf)).await,
         ["usage"] => boxed(|| commands::usage::run(config)).await,

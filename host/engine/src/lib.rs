@@ -102,4 +102,5 @@ pub const SERVED: &str = "aedile:maintenance@0.1.0";
 #[doc(hidden)]
 pub mod internal {
     pub use crate::engine::route;
+    pub use crate::manifest::check_deployable;
 }

@@ -139,17 +139,7 @@ impl Manifest {
     /// # Errors
     /// The manifest is missing or invalid.
     pub fn of_module(module: &[u8]) -> Result<Self, ManifestError> {
-        for payload in wasmparser::Parser::new(0)
-            .parse_all(module)
-            .map_while(Result::ok)
-        {
-            if let wasmparser::Payload::CustomSection(section) = payload
-                && section.name() == MANIFEST_SECTION
-            {
-                return Self::parse(section.data());
-            }
-        }
-        Err(ManifestError::Missing)
+        Self::parse(custom_section(module, MANIFEST_SECTION).ok_or(ManifestError::Missing)?)
     }
 
     /// Whether the manifest requests the grant with this name.
@@ -218,6 +208,25 @@ impl Manifest {
 
 fn invalid_field(field: &'static str, reason: String) -> ManifestError {
     ManifestError::Field { field, reason }
+}
+
+fn custom_section<'a>(module: &'a [u8], name: &str) -> Option<&'a [u8]> {
+    let payloads = wasmparser::Parser::new(0).parse_all(module);
+    payloads.map_while(Result::ok).find_map(|payload| match payload {
+        wasmparser::Payload::CustomSection(section) if section.name() == name => Some(section.data()),
+        _ => None,
+    })
+}
+
+/// Checks that a module is self-contained.
+///
+/// # Errors
+/// It is an interpreter of `plugin dev`, which runs whatever source its configuration has.
+pub fn check_deployable(module: &[u8]) -> Result<(), &'static str> {
+    match custom_section(module, "aedile:development") {
+        Some(_) => Err("it is an interpreter of `aedile plugin dev`; use the module from `aedile plugin build`"),
+        None => Ok(()),
+    }
 }
 
 fn check_name(name: &str) -> Result<(), ManifestError> {

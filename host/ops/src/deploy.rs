@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use aedile_clock::Workers;
+use aedile_engine::internal::check_deployable;
 use aedile_engine::{Engine, EngineOptions, Grant, Inspection, Plugin};
 use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule};
 use aedile_runtime::internal::{
@@ -74,6 +75,7 @@ impl Upload {
         let verdict = cluster.trust.check(module, request.signature.as_deref());
         let verdict = verdict.map_err(Error::refused(origin))?;
         let inspection = engine.inspect(module).map_err(Error::refused(origin))?;
+        check_deployable(module).map_err(Error::refused(origin))?;
         let name = &inspection.manifest.name;
         Ok(Self {
             name: match &request.instance {

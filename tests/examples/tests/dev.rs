@@ -7,6 +7,7 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use aedile_tests_examples::{Dev, Toolchain, root};
+use aedile_tests_support::binary;
 use aedile_tests_support::guests::modules::Module;
 use aedile_tests_support::picomq::assert_contains;
 use serde_json::Value;
@@ -136,6 +137,11 @@ async fn python_edits_reuse_the_interpreter() {
     assert_fails(&report, "error", "(parts/words.py:1)");
     assert_eq!(interpreters_built(&dev), 1);
     assert_eq!(dev.process.stop(), Some(0));
+
+    write(&project, file, "def word():\n    return 'built'\n");
+    let module = project.join("job.wasm");
+    let inspected = binary::json_for(0, &["plugin", "inspect", module.to_str().unwrap(), "--json"]);
+    assert_eq!(inspected["name"], "job");
 }
 
 #[tokio::test]

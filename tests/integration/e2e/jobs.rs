@@ -198,6 +198,10 @@ async fn force_skips_only_the_first_tick() {
             .contains(&json!("http.send"))
     );
     assert_eq!(author.job(0, "deploy --force", "failing")["revision"], 1);
+    let interpreter = [&MODULE[..], b"\0\x13\x12aedile:development"].concat();
+    author.write("job.wasm", interpreter);
+    author.job(0, "test --ticks 1", "count");
+    author.job(6, "deploy --force", "count");
     author.write("job.wasm", "no module");
     author.job(6, "deploy --force", "count");
 }

@@ -80,6 +80,15 @@ impl Project {
         Ok(Built::Script(script))
     }
 
+    /// The project of a missing module, if its last development build has left out that very file.
+    pub(crate) fn of_deferred(module: &Path) -> Option<Self> {
+        let module = std::path::absolute(module).ok().filter(|path| !path.exists())?;
+        let directory = module.parent()?.canonicalize().ok()?;
+        let project = Self::open(&directory).ok()?;
+        let script = result(&project.root.join(DIRECTORY)).ok()??;
+        (script.module == directory.join(module.file_name()?)).then_some(project)
+    }
+
     /// The author would otherwise deploy older code than the code that has just passed.
     fn remove_if_stale(&self, module: &Path) -> Result<(), BuildError> {
         if Snapshot::sources(&self.root, &[]).is_newer_than(module) {

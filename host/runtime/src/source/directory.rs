@@ -15,6 +15,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, SharedClock, Workers};
+use aedile_engine::internal::check_deployable;
 use aedile_engine::Engine;
 use aedile_supply::Trust;
 use tokio_util::task::AbortOnDropHandle;
@@ -393,6 +394,7 @@ async fn ready(
     trust
         .check(&bytes, signature.as_deref())
         .map_err(|error| refused(None, chain(&error)))?;
+    check_deployable(&bytes).map_err(|reason| refused(None, reason.to_owned()))?;
     let origin = path.display().to_string();
     let set = settings.clone();
     let grant_source = GrantSource::Settings;

@@ -51,6 +51,15 @@ pub(crate) async fn build(config: &Config, directory: &Path) -> anyhow::Result<E
     Ok(Exit::Ok)
 }
 
+/// Builds a module that `plugin dev` has left out, for a command that needs it.
+pub(crate) async fn build_deferred(module: &Path) -> anyhow::Result<Exit> {
+    if let Some(project) = Project::of_deferred(module) {
+        tracing::warn!("building {}, which `plugin dev` has left out", module.display());
+        project.build().await?;
+    }
+    Ok(Exit::Ok)
+}
+
 /// Builds and tests a project after every change, until a signal arrives.
 pub(crate) async fn dev(config: &Config, leaf: &ArgMatches, path: &Path) -> anyhow::Result<Exit> {
     let mut session = Session {

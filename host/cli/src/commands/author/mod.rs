@@ -14,7 +14,7 @@ mod test;
 use crate::exit::Refused;
 
 pub(crate) use bench::bench;
-pub(crate) use build::{build, dev};
+pub(crate) use build::{build, build_deferred, dev};
 pub(crate) use check::check;
 pub(crate) use export::export;
 pub(crate) use new::new;

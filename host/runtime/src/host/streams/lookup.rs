@@ -58,8 +58,7 @@ impl<B: Backend> PluginHost<B> {
         let Some(found) = describe(&self.view.state, &name)? else {
             return Ok(None);
         };
-        let is_deleted = |id| self.guards.backend.is_removed(&format!("stream {id}"));
-        if found.partitions.iter().any(is_deleted) {
+        if found.partitions.iter().any(|&id| self.is_planned_for_deletion(id)) {
             return Ok(None);
         }
         Ok(Some(StreamDescription {
@@ -72,6 +71,12 @@ impl<B: Backend> PluginHost<B> {
             retention_bytes: found.retention_bytes,
             sealed: found.sealed,
         }))
+    }
+
+    /// Whether a plan has deleted a stream, which stays in its view. A test removes it instead.
+    pub(super) fn is_planned_for_deletion(&self, id: StreamId) -> bool {
+        let dry = self.guards.backend.dry();
+        dry.is_some_and(|dry| !dry.is_test() && dry.is_removed(&format!("stream {id}")))
     }
 
     /// A stream that the tick's view has or that the tick has created, unless it is internal.

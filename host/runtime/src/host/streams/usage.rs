@@ -74,12 +74,7 @@ impl<B: Backend + std::fmt::Debug> PluginHost<B> {
             .view
             .state
             .streams_after(after.map(StreamId))
-            .filter(|stream| {
-                !self
-                    .guards
-                    .backend
-                    .is_removed(&format!("stream {}", stream.id))
-            })
+            .filter(|stream| !self.is_planned_for_deletion(stream.id))
             .take(limit)
             .map(|stream| self.usage_of(stream.id))
             .collect();

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use aedile_engine::internal::check_deployable;
 use aedile_engine::{Engine, Grants, LoadError, Plugin};
 use aedile_storage::{ModuleDigest, ModuleError, Store};
 use aedile_supply::Trust;
@@ -201,6 +202,7 @@ impl RevisionLoader {
             .engine
             .inspect(&bytes)
             .map_err(|error| refused(chain(&error)))?;
+        check_deployable(&bytes).map_err(refused)?;
         if inspection.manifest.name != module_of(&job.name) {
             return Err(refused(format!(
                 "its manifest names it `{}`; deploy it under that name",
