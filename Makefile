@@ -1,4 +1,4 @@
-# docs/design/testing.md describes each target.
+# tests/README.md describes each target.
 
 .PHONY: demo test test-all check test-services test-integration test-ecosystem \
 	test-install test-binaries basic-tests contract-tests process-tests foreground-tests background-tests toy-benchmarks \

@@ -76,9 +76,11 @@ impl Exit {
             Self::Database => "the database is unreachable or refuses writes",
             Self::Content => "unexpected table, corrupt row or unsupported format in the database",
             Self::Storage => {
-                "the store is missing, denied, unreachable or the wrong one, or deletes failed"
+                "the store is unavailable or wrong, deletes failed, or the database is outdated"
             }
-            Self::Plugin => "a plugin is refused, unavailable or keeps failing",
+            Self::Plugin => {
+                "a plugin is refused, unavailable or keeps failing, or --wait timed out"
+            }
             Self::LeftOver => "--until-idle: only conflicts and parked objects are left",
             Self::Verdict => "a demo check failed",
             Self::Lease => "timed out waiting for the lease, or lost it during a pass",

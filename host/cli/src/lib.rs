@@ -153,8 +153,15 @@ fn execute(matches: &ArgMatches) -> anyhow::Result<Exit> {
 }
 
 async fn run(path: &[&str], leaf: &ArgMatches, config: &Config) -> anyhow::Result<Exit> {
-    if let ["plugin", "bench" | "check" | "deploy" | "inspect" | "push" | "test"] = path
-        && let Some(module) = leaf.try_get_raw("file").ok().flatten().and_then(Iterator::last)
+    if let [
+        "plugin",
+        "bench" | "check" | "deploy" | "inspect" | "push" | "test",
+    ] = path
+        && let Some(module) = leaf
+            .try_get_raw("file")
+            .ok()
+            .flatten()
+            .and_then(Iterator::last)
     {
         boxed(|| commands::author::build_deferred(module.as_ref())).await?;
     }

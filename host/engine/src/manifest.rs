@@ -212,10 +212,14 @@ fn invalid_field(field: &'static str, reason: String) -> ManifestError {
 
 fn custom_section<'a>(module: &'a [u8], name: &str) -> Option<&'a [u8]> {
     let payloads = wasmparser::Parser::new(0).parse_all(module);
-    payloads.map_while(Result::ok).find_map(|payload| match payload {
-        wasmparser::Payload::CustomSection(section) if section.name() == name => Some(section.data()),
-        _ => None,
-    })
+    payloads
+        .map_while(Result::ok)
+        .find_map(|payload| match payload {
+            wasmparser::Payload::CustomSection(section) if section.name() == name => {
+                Some(section.data())
+            }
+            _ => None,
+        })
 }
 
 /// Checks that a module is self-contained.
@@ -224,7 +228,9 @@ fn custom_section<'a>(module: &'a [u8], name: &str) -> Option<&'a [u8]> {
 /// It is an interpreter of `plugin dev`, which runs whatever source its configuration has.
 pub fn check_deployable(module: &[u8]) -> Result<(), &'static str> {
     match custom_section(module, "aedile:development") {
-        Some(_) => Err("it is an interpreter of `aedile plugin dev`; use the module from `aedile plugin build`"),
+        Some(_) => Err(
+            "it is an interpreter of `aedile plugin dev`; use the module from `aedile plugin build`",
+        ),
         None => Ok(()),
     }
 }

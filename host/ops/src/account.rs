@@ -3,12 +3,14 @@
 use aedile_log::{LogError, NodeRecord, Reader, View};
 use aedile_runtime::control::{Record, Revision, SHARED_LEASE};
 use aedile_runtime::internal::{ClusterPlugin, Versions, cluster_plugins};
-use aedile_runtime::{LeaseStatus, Role, Status, WantedState};
+use aedile_runtime::{LeaseStatus, PluginStatus, Role, Status, WantedState};
 use aedile_state::State;
+use aedile_state::internal::Mode;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::difference::{Difference, differences};
+use crate::standalone::is_unused_builtin;
 
 /// What the database says about the nodes and their plugins.
 #[derive(Debug)]
@@ -45,6 +47,11 @@ impl Account {
         self.plugins
             .iter()
             .find(|plugin| plugin.status.name == name)
+    }
+
+    /// Whether a summary for people lists the plugin.
+    pub fn lists(&self, plugin: &PluginStatus) -> bool {
+        Mode::of(&self.view.state) != Mode::Standalone || !is_unused_builtin(plugin)
     }
 
     /// A plugin's versions. `builtin` has the local settings of a built-in plugin.

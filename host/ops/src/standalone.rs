@@ -2,9 +2,9 @@
 
 use aedile_engine::Manifest;
 use aedile_log::Log;
-use aedile_runtime::Builtin;
 use aedile_runtime::control::{self, ModuleRef};
 use aedile_runtime::internal::{nonce, record_store};
+use aedile_runtime::{Builtin, PluginState, PluginStatus};
 use aedile_state::internal::{Mode, STANDALONE_KEY};
 use aedile_state::{Command, State};
 use aedile_storage::internal::{ARCHIVE_PREFIX, clock};
@@ -117,6 +117,13 @@ pub(crate) async fn declare(
     propose(log, vec![record_store(store.identity().await?), mark]).await?;
     tracing::info!("the database is now standalone; other nodes and commands need no flag");
     Ok(())
+}
+
+/// Whether a standalone cluster has no use for a plugin, so that its summaries omit it.
+pub fn is_unused_builtin(plugin: &PluginStatus) -> bool {
+    let maintains_picomq = !["backup", "kv-ttl"].contains(&plugin.name.as_str())
+        && aedile_builtins::find(&plugin.name).is_some();
+    maintains_picomq && plugin.state == PluginState::Disabled
 }
 
 /// Says that PicoMQ has started on a standalone database, until an operator has resumed cleaning.

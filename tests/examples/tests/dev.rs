@@ -140,7 +140,10 @@ async fn python_edits_reuse_the_interpreter() {
 
     write(&project, file, "def word():\n    return 'built'\n");
     let module = project.join("job.wasm");
-    let inspected = binary::json_for(0, &["plugin", "inspect", module.to_str().unwrap(), "--json"]);
+    let inspected = binary::json_for(
+        0,
+        &["plugin", "inspect", module.to_str().unwrap(), "--json"],
+    );
     assert_eq!(inspected["name"], "job");
 }
 

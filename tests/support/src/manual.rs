@@ -1,6 +1,6 @@
 //! Follows a page of the manual in one shell, and compares the output with the page.
 //!
-//! `docs/design/testing.md` describes the markup.
+//! `tests/README.md` describes the markup.
 //! The shell starts in an empty directory, with the functions of `tests/support/manual.sh`.
 
 use std::fmt::Write as _;

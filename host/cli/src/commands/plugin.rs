@@ -42,7 +42,7 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     let (records, in_cluster, now) = (&account.nodes, &account.plugins, account.now);
     let cluster = commands::control::cluster(config, None)?;
     let (deployed, deployed_json) = commands::control::deployed(&account, &cluster);
-    let on_nodes: Vec<NodePlugin> = records
+    let mut on_nodes: Vec<NodePlugin> = records
         .iter()
         .filter_map(|record| Some((record, node_status(record)?)))
         .flat_map(|(record, status)| {
@@ -77,7 +77,8 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
         print_indented(&deployed);
         output::line("");
     }
-    print_next_runs(in_cluster, now);
+    print_next_runs(&account);
+    on_nodes.retain(|it| account.lists(&it.plugin));
     print_nodes(&on_nodes, now);
     output::line("");
     output::line(&Style::stdout().bold("built into this binary"));
@@ -128,14 +129,15 @@ pub(super) fn next_run(plugin: &ClusterPlugin, now: i64) -> String {
     }
 }
 
-fn print_next_runs(plugins: &[ClusterPlugin], now: i64) {
+fn print_next_runs(account: &Account) {
+    let (plugins, now) = (&account.plugins, account.now);
     if plugins.is_empty() {
         return;
     }
     output::line(&Style::stdout().bold("next runs"));
     let columns = ["plugin", "schedule", "next run"];
     let mut table = Table::new(&columns.map(|name| (name, Align::Left)));
-    for plugin in plugins {
+    for plugin in plugins.iter().filter(|it| account.lists(&it.status)) {
         let PluginStatus { name, schedule, .. } = &plugin.status;
         table.row([name.clone(), schedule.clone(), next_run(plugin, now)]);
     }

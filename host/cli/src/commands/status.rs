@@ -1,5 +1,6 @@
 //! `aedile status`: the leader, the backlog, each node's plugins and recent runs.
 
+use aedile_ops::internal::is_unused_builtin;
 use aedile_ops::status::{ClusterStatus, NodeRole};
 use aedile_runtime::{PluginState, PluginStatus, Status, Wanted, WantedState};
 use aedile_storage::Store;
@@ -231,7 +232,9 @@ fn nodes(found: &ClusterStatus, style: Style) {
             NodeRole::Unknown => "?".to_owned(),
             role => word(&role),
         };
-        let mut plugins = status.iter().flat_map(|status| &status.plugins).map(plugin);
+        let is_listed = |it: &&PluginStatus| !found.standalone || !is_unused_builtin(it);
+        let plugins = status.iter().flat_map(|status| &status.plugins);
+        let mut plugins = plugins.filter(is_listed).map(plugin);
         table.row([
             record.node.clone(),
             role,

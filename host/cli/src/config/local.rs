@@ -20,7 +20,15 @@ impl Config {
         let is_configured = LOCATIONS
             .iter()
             .any(|&setting| self.text(setting).is_some());
-        if is_configured || !(is_requested || Path::new(DIRECTORY).is_dir()) {
+        if is_configured {
+            return Ok(());
+        }
+        if !is_requested && !Path::new(DIRECTORY).is_dir() {
+            if self.switch(settings::STANDALONE)? {
+                let warning =
+                    format!("only --standalone on the command line creates ./{DIRECTORY}");
+                self.file_warnings.push(warning);
+            }
             return Ok(());
         }
         if let Some(doubt) = self.doubt() {

@@ -82,7 +82,9 @@ impl Project {
 
     /// The project of a missing module, if its last development build has left out that very file.
     pub(crate) fn of_deferred(module: &Path) -> Option<Self> {
-        let module = std::path::absolute(module).ok().filter(|path| !path.exists())?;
+        let module = std::path::absolute(module)
+            .ok()
+            .filter(|path| !path.exists())?;
         let directory = module.parent()?.canonicalize().ok()?;
         let project = Self::open(&directory).ok()?;
         let script = result(&project.root.join(DIRECTORY)).ok()??;

@@ -123,7 +123,7 @@ mod tests {
         assert_eq!(options.breaker(1001, 10_010), None, "10 % are taken");
         let text = options.breaker(1002, 10_010).expect("both bounds exceeded");
         assert!(text.contains("1002 of the 10010"), "{text}");
-        assert!(text.contains("--orphan-breaker-count"), "{text}");
+        assert!(text.contains(r#"{"approve": 1002}"#), "{text}");
         let raised = OrphanOptions {
             breaker_count: 1002,
             ..options

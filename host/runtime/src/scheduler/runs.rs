@@ -64,7 +64,7 @@ impl Streak {
         ] {
             *sum = sum.saturating_add(more);
         }
-        if ticked.should_record() || !ticked.end.text.is_empty() {
+        if ticked.end.failure.is_some() || !ticked.end.text.is_empty() {
             self.summary.clone_from(&ticked.end.text);
         }
         self.items.add(ticked.items());
@@ -279,7 +279,10 @@ mod tests {
     fn an_idle_last_tick_keeps_the_summary_of_the_work_before_it() {
         let mut streak = Streak::default();
         for summary in ["copied 100", "copied 7", ""] {
-            streak.add(&TickResult::for_test(summary, None, false));
+            let mut ticked = TickResult::for_test(summary, None, false);
+            // Even the idle tick belongs in the history, as a poller's does.
+            ticked.asked.push("operator".to_owned());
+            streak.add(&ticked);
         }
         assert_eq!((streak.ticks, streak.summary.as_str()), (3, "copied 7"));
     }

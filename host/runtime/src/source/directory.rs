@@ -15,8 +15,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, SharedClock, Workers};
-use aedile_engine::internal::check_deployable;
 use aedile_engine::Engine;
+use aedile_engine::internal::check_deployable;
 use aedile_supply::Trust;
 use tokio_util::task::AbortOnDropHandle;
 

@@ -54,7 +54,10 @@ pub(crate) async fn build(config: &Config, directory: &Path) -> anyhow::Result<E
 /// Builds a module that `plugin dev` has left out, for a command that needs it.
 pub(crate) async fn build_deferred(module: &Path) -> anyhow::Result<Exit> {
     if let Some(project) = Project::of_deferred(module) {
-        tracing::warn!("building {}, which `plugin dev` has left out", module.display());
+        tracing::warn!(
+            "building {}, which `plugin dev` has left out",
+            module.display()
+        );
         project.build().await?;
     }
     Ok(Exit::Ok)

@@ -58,7 +58,11 @@ impl<B: Backend> PluginHost<B> {
         let Some(found) = describe(&self.view.state, &name)? else {
             return Ok(None);
         };
-        if found.partitions.iter().any(|&id| self.is_planned_for_deletion(id)) {
+        if found
+            .partitions
+            .iter()
+            .any(|&id| self.is_planned_for_deletion(id))
+        {
             return Ok(None);
         }
         Ok(Some(StreamDescription {
