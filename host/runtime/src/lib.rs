@@ -108,6 +108,7 @@ pub mod internal {
     pub use crate::archive::head::{Addition, Head};
     pub use crate::archive::modules::{archived_modules, named_modules};
     pub use crate::archive::replay::{Replay, Step, Unusable, replay};
+    pub use crate::archive::serial::raise_serial;
     pub use crate::capability::orphans::describe::describe_uncatalogued;
     pub use crate::capability::orphans::trash::OrphanDelays;
     pub use crate::control::approval::requested_grants;

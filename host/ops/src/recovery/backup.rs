@@ -6,7 +6,9 @@ use std::time::Duration;
 use aedile_log::Reader;
 use aedile_log::internal::rows_of_reader;
 use aedile_runtime::RuntimeOptions;
-use aedile_runtime::internal::{Addition, Head, verify_objects_with_reader, why_pending};
+use aedile_runtime::internal::{
+    Addition, Head, raise_serial, verify_objects_with_reader, why_pending,
+};
 use aedile_state::Command;
 use aedile_state::internal::Mode;
 use aedile_storage::Store;
@@ -38,8 +40,8 @@ async fn back_up(
 ) -> Result<BackupChain, Error> {
     progress.set("replaying the archive");
     let mut head = Head::of_reader(store, reader).await?;
-    let view = Arc::new(reader.view().await?);
-    let time = reader.database_now().await?.0;
+    let mut view = Arc::new(reader.view().await?);
+    let mut time = reader.database_now().await?.0;
     // An archive that the database continues identifies a store without live objects.
     let options = RuntimeOptions {
         confirm_empty_store: !head.chains.is_empty(),
@@ -47,7 +49,7 @@ async fn back_up(
     };
     let verdict = verify_objects_with_reader(reader, &view, store, &options).await?;
     if let Some(command) = head.fork_record(&view.state)
-        && let Err(error) = append(cluster, command).await
+        && let Err(error) = append(cluster, vec![command]).await
     {
         tracing::warn!(%error, "failed to note the fork in the database");
     }
@@ -72,6 +74,14 @@ async fn back_up(
     let archived = head.continuable(&view.state, time);
     if archived != Some(view.index) {
         progress.set("writing the archive");
+        if let Some(commands) = raise_serial(&view.state) {
+            // A database that refuses writes needs its backup all the more.
+            if let Err(error) = append(cluster, commands).await {
+                tracing::warn!(%error, "failed to note the backup in the database");
+            }
+            view = Arc::new(reader.view().await?);
+            time = reader.database_now().await?.0;
+        }
         let first = archived.map_or(view.index, |archived| archived + 1);
         let rows = rows_of_reader(reader, first, view.index).await?;
         let has_last = rows.last().is_some_and(|(index, _)| *index == view.index);
@@ -87,9 +97,9 @@ async fn back_up(
     head.chains.last().map(BackupChain::of).ok_or_else(nothing)
 }
 
-async fn append(cluster: &Cluster, command: Command) -> Result<(), Error> {
+async fn append(cluster: &Cluster, commands: Vec<Command>) -> Result<(), Error> {
     let log = cluster.open_log().await?;
-    let result = super::online::propose(&log, vec![command]).await;
+    let result = super::online::propose(&log, commands).await;
     log.close().await;
     result.map(drop)
 }

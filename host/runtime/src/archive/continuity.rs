@@ -13,7 +13,7 @@ use aedile_storage::Store;
 use super::chain::Chain;
 use super::file::{generation, row_digest};
 use super::replay::{self, Replay};
-use super::{ArchiveError, compute};
+use super::{ArchiveError, compute, serial};
 use crate::backend::Catalog;
 use crate::model::lineage::{Lineage, has_started_since, node_epochs};
 use crate::model::store_record::confirmed_at;
@@ -88,11 +88,13 @@ impl History {
                 return Relation::Forks(format!("row {index} differs"));
             }
         }
-        if self.index < other.index {
-            contradiction(&self.state, &other.state).map_or(Relation::Precedes, Relation::Forks)
+        let (earlier, later, relation) = if self.index < other.index {
+            (&self.state, &other.state, Relation::Precedes)
         } else {
-            contradiction(&other.state, &self.state).map_or(Relation::Continues, Relation::Forks)
-        }
+            (&other.state, &self.state, Relation::Continues)
+        };
+        let evidence = contradiction(earlier, later).or_else(|| serial::regression(earlier, later));
+        evidence.map_or(relation, Relation::Forks)
     }
 }
 

@@ -207,12 +207,8 @@ impl Head {
 
     /// The command that keeps a fork reported until an operator decides, if one is needed.
     pub fn fork_record(&self, state: &State) -> Option<Command> {
-        let evidence = match (self.divergence.as_ref()?, Mode::of(state)) {
-            (Divergence::Forked(evidence), _) => evidence,
-            // Its jobs go on writing, and without a catalog only rows would show the fork. Those
-            // can be truncated before the next comparison.
-            (Divergence::Shorter(evidence), Mode::Standalone) => evidence,
-            _ => return None,
+        let Some(Divergence::Forked(evidence)) = &self.divergence else {
+            return None;
         };
         let is_reported = self.refusal(state).is_some() && !is_pending(state);
         fork_record::command(state, &self.chains, evidence).filter(|_| is_reported)

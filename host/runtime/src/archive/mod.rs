@@ -12,6 +12,7 @@ pub(crate) mod fork_record;
 pub(crate) mod head;
 pub(crate) mod modules;
 pub(crate) mod replay;
+pub(crate) mod serial;
 
 use aedile_log::LogError;
 use aedile_storage::{FileError, StorageError, Store, internal as storage};

@@ -15,6 +15,7 @@ use crate::archive::continuity::find_fork;
 use crate::archive::coverage::is_change;
 use crate::archive::head::{Addition, Head};
 use crate::archive::replay::Unusable;
+use crate::archive::serial::raise_serial;
 use crate::archive::{ArchiveError, replay};
 use crate::backend::{Backend, BackendError};
 use crate::guard::{Action, Guards};
@@ -184,8 +185,8 @@ impl Progress {
         let archived_at = head.tip.as_ref().map(|tip| tip.time);
         self.health.current_at = self.health.current_at.or(archived_at);
         // In this order, a file has no row from after its time.
-        let view = backend.fresh().await?;
-        let time = backend.time().await?.now.0;
+        let mut view = backend.fresh().await?;
+        let mut time = backend.time().await?.now.0;
         if let Some(reason) = head.refusal(&view.state) {
             return Err(Failure::Other(reason));
         }
@@ -193,13 +194,22 @@ impl Progress {
         if Mode::of(&view.state) == Mode::Undecided {
             return Ok(false);
         }
-        let addition = match head.continuable(&view.state, time) {
-            Some(archived) if !snapshot => rows_after(archived, backend, &view),
-            _ => Some(new_chain(backend, &view)),
+        let plan = |view: &View, time| match head.continuable(&view.state, time) {
+            Some(archived) if !snapshot => rows_after(archived, backend, view),
+            _ => Some(new_chain(backend, view)),
         };
+        let mut addition = plan(&view, time);
+        if addition.is_some() {
+            verify_store(guards, &view).await?;
+            if let Some(commands) = raise_serial(&view.state) {
+                guards.propose("aedile", commands).await?;
+                view = backend.fresh().await?;
+                time = backend.time().await?.now.0;
+                addition = plan(&view, time);
+            }
+        }
         let wrote_snapshot = matches!(addition, Some(Addition::Snapshot(_)));
         if let Some(addition) = addition {
-            verify_store(guards, &view).await?;
             let damage = head.damage.clone();
             let gate = || backend.authority();
             head.append(backend.store(), addition, view, time, &gate)

@@ -1,0 +1,77 @@
+//! The serial number of a standalone database's last backup.
+//!
+//! Such a database has no catalog that could contradict the archive, and its rows are soon truncated.
+//! The number shows that it is outdated however much it has grown since, because only a database that
+//! continues the archive raises it.
+
+use aedile_state::internal::Mode;
+use aedile_state::{Command, State};
+
+use super::file::generation;
+
+/// The number is in the key, so that a delayed write cannot lower it.
+const PREFIX: &str = "aedile/backup/serial/";
+
+fn serial(state: &State) -> u64 {
+    let keys = state.kv_scan(PREFIX, None);
+    let numbers = keys.filter_map(|(key, _)| key[PREFIX.len()..].parse().ok());
+    numbers.max().unwrap_or(0)
+}
+
+/// The commands that must precede a backup of `state`, if it is standalone.
+pub fn raise_serial(state: &State) -> Option<Vec<Command>> {
+    (Mode::of(state) == Mode::Standalone).then(|| {
+        let next = Command::PutKv {
+            key: format!("{PREFIX}{}", serial(state).saturating_add(1)),
+            value: Vec::new(),
+        };
+        let former = state.kv_scan(PREFIX, None).map(|(key, _)| key.to_owned());
+        let deletes = former.map(|key| Command::DeleteKv { key });
+        [next].into_iter().chain(deletes).collect()
+    })
+}
+
+/// Evidence that `later` has missed a backup or a restore of `earlier`.
+pub(super) fn regression(earlier: &State, later: &State) -> Option<String> {
+    let number = serial(earlier);
+    let has_missed = serial(later) < number || generation(later) < generation(earlier);
+    (number > 0 && has_missed).then(|| format!("the longer history lacks backup {number}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use aedile_state::internal::STANDALONE_KEY;
+
+    use super::super::file::GENERATION_KEY;
+    use super::*;
+
+    fn applied(state: &State, commands: &[Command]) -> State {
+        let mut state = state.clone();
+        for command in commands {
+            state.apply(command).unwrap();
+        }
+        state
+    }
+
+    fn with_key(state: &State, key: &str) -> State {
+        let (key, value) = (key.to_owned(), b"1".to_vec());
+        applied(state, &[Command::PutKv { key, value }])
+    }
+
+    #[test]
+    fn only_a_missed_backup_or_restore_is_a_regression() {
+        assert_eq!(raise_serial(&State::new()), None);
+        let new = with_key(&State::new(), STANDALONE_KEY);
+        let raise = raise_serial(&new).unwrap();
+        let first = applied(&new, &raise);
+        let second = applied(&first, &raise_serial(&first).unwrap());
+        assert_eq!(second.kv_scan(PREFIX, None).count(), 1);
+        assert_eq!(regression(&first, &second), None);
+        assert!(regression(&second, &first).is_some());
+
+        let after_delayed_write = applied(&second, &raise);
+        assert_eq!(regression(&second, &after_delayed_write), None);
+        let restored = with_key(&first, GENERATION_KEY);
+        assert!(regression(&restored, &second).is_some());
+    }
+}
