@@ -104,7 +104,7 @@ pub mod internal {
     pub use crate::archive::file::{
         GENERATION_KEY, Header, decode, encode, encode_snapshot, generation,
     };
-    pub use crate::archive::fork_record::recorded_fork;
+    pub use crate::archive::fork_record::{recorded_fork, recorded_fork_from_store};
     pub use crate::archive::head::{Addition, Head};
     pub use crate::archive::modules::{archived_modules, named_modules};
     pub use crate::archive::replay::{Replay, Step, Unusable, replay};

@@ -281,3 +281,30 @@ fn fork_stays_reported_when_its_rows_are_gone() {
         cluster.aedile(0, "check");
     }
 }
+
+#[test]
+fn fork_stays_reported_when_the_archive_is_damaged_or_gone() {
+    let faults: [fn(&mut Cluster, &str); 2] = [
+        |it, file| it.alter(file, Vec::clear),
+        |it, file| it.lose(file),
+    ];
+    for fault in faults {
+        let mut cluster = Cluster::forked();
+        cluster.mark([1]);
+        cluster.aedile(5, "backup now");
+        for file in cluster.keys(CHAINS) {
+            fault(&mut cluster, &file);
+        }
+        for command in ["check", "restore", "backup now", "run --until-idle"] {
+            cluster.aedile(5, command);
+        }
+        cluster.leading("anna", "");
+        cluster.advance(secs(100));
+        assert_eq!(cluster.stored_below(3), [0, 1, 2]);
+
+        cluster.aedile(0, "store confirm");
+        cluster.drain();
+        cluster.aedile(0, "backup now");
+        cluster.aedile(0, "check");
+    }
+}

@@ -89,7 +89,7 @@ impl Bucket {
         self.objects.keys.insert(key, bytes);
     }
 
-    fn remove(&mut self, key: &str) {
+    pub(crate) fn remove(&mut self, key: &str) {
         if let KeyKind::Data(id) = key_kind(key) {
             self.deleted += u64::from(self.data.remove(&id));
         }

@@ -165,7 +165,7 @@ fn backup(found: &ClusterStatus) {
     };
     let text = backup.current_at.map_or("none yet".to_owned(), |at| {
         format!(
-            "current {}, {}",
+            "current as of {}, {}",
             format::ago(at, found.now),
             format::bytes(backup.bytes)
         )

@@ -14,26 +14,56 @@ const KEY: &str = "aedile/backup/fork";
 struct Record {
     /// The newest chain then.
     chain: String,
+    /// The oldest chain then, and the store's address. They identify what remains of that archive.
+    oldest_chain: String,
+    location: String,
     evidence: String,
     /// What the database superseded then. An operator's decision changes that.
     supersedes: Option<Position>,
 }
 
+impl Record {
+    fn undecided(state: &State) -> Option<Self> {
+        let record: Self = serde_json::from_slice(state.kv_get(KEY)?).ok()?;
+        (record.supersedes == Lineage::of(state).supersedes).then_some(record)
+    }
+}
+
 /// The evidence that `state` has forked from one of these chains, unless an operator has decided since.
 pub fn recorded_fork(state: &State, chains: &[Chain]) -> Option<String> {
-    let record: Record = serde_json::from_slice(state.kv_get(KEY)?).ok()?;
-    let is_undecided = record.supersedes == Lineage::of(state).supersedes;
-    let is_of_archive = chains.iter().any(|chain| chain.name == record.chain);
-    (is_undecided && is_of_archive).then_some(record.evidence)
+    let record = Record::undecided(state)?;
+    let is_of_chain = chains.iter().any(|chain| chain.name == record.chain);
+    is_of_chain.then_some(record.evidence)
+}
+
+/// As [`recorded_fork`] for all chains of the store at `location`, even if that chain has vanished.
+/// A fork from another store says only that a node was misconfigured.
+pub fn recorded_fork_from_store(state: &State, location: &str, chains: &[Chain]) -> Option<String> {
+    recorded_fork(state, chains).or_else(|| {
+        let record = Record::undecided(state)?;
+        let is_same_archive = match chains.first() {
+            Some(oldest) => oldest.name == record.oldest_chain,
+            None => location == record.location,
+        };
+        let chain = record.chain.escape_debug();
+        is_same_archive.then(|| format!("{}, and the chain {chain} is missing", record.evidence))
+    })
 }
 
 /// The command that notes a fork from the last of `chains`, unless that has been done.
-pub(super) fn command(state: &State, chains: &[Chain], evidence: &str) -> Option<Command> {
-    if recorded_fork(state, chains).is_some() {
+pub(super) fn command(
+    state: &State,
+    location: &str,
+    chains: &[Chain],
+    evidence: &str,
+) -> Option<Command> {
+    if recorded_fork_from_store(state, location, chains).is_some() {
         return None;
     }
     let record = Record {
         chain: chains.last()?.name.clone(),
+        oldest_chain: chains.first()?.name.clone(),
+        location: location.to_owned(),
         evidence: evidence.to_owned(),
         supersedes: Lineage::of(state).supersedes,
     };
@@ -43,17 +73,43 @@ pub(super) fn command(state: &State, chains: &[Chain], evidence: &str) -> Option
     })
 }
 
+/// The command that removes the note, if there is one.
+pub(crate) fn removal(state: &State) -> Option<Command> {
+    let key = KEY.to_owned();
+    state.kv_get(KEY).map(|_| Command::DeleteKv { key })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
+    fn record_outlasts_its_chain_but_says_nothing_about_another_store() {
+        let chains = [Chain::new(1, 0, 7), Chain::new(2, 0, 8)];
+        let mut state = State::new();
+        let record = command(&state, "here", &chains, "row 2 differs").unwrap();
+        state.apply(&record).unwrap();
+        for (location, chains, applies) in [
+            ("here", &chains[..1], true),
+            ("here", &[], true),
+            ("there", &chains, true),
+            ("there", &[], false),
+            ("here", &[Chain::new(1, 0, 9)], false),
+        ] {
+            let evidence = recorded_fork_from_store(&state, location, chains);
+            assert_eq!(evidence.is_some(), applies, "{location}: {chains:?}");
+        }
+        state.apply(&removal(&state).unwrap()).unwrap();
+        assert_eq!(recorded_fork_from_store(&state, "here", &[]), None);
+    }
+
+    #[test]
     fn record_applies_to_its_own_archive_until_an_operator_decides() {
         let chains = [Chain::new(1, 0, 7), Chain::new(2, 0, 8)];
         let mut state = State::new();
-        let record = command(&state, &chains[..1], "row 2 differs").unwrap();
+        let record = command(&state, "here", &chains[..1], "row 2 differs").unwrap();
         state.apply(&record).unwrap();
-        assert_eq!(command(&state, &chains, "other evidence"), None);
+        assert_eq!(command(&state, "here", &chains, "other evidence"), None);
         let evidence = recorded_fork(&state, &chains);
         assert_eq!(evidence.as_deref(), Some("row 2 differs"));
         assert_eq!(recorded_fork(&state, &chains[1..]), None);

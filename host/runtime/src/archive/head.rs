@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 use super::chain::{self, Chain, File};
 use super::continuity::{History, Relation, supersedes};
 use super::file::{self, Header};
-use super::fork_record::{self, recorded_fork};
+use super::fork_record::{self, recorded_fork_from_store};
 use super::replay::{self, Replay, Unusable};
 use super::{ArchiveError, compute};
 use crate::backend::Catalog;
@@ -38,6 +38,8 @@ pub struct Head {
     pub damage: Option<Unusable>,
     /// Why the database does not continue the archive, whether or not an operator has accepted that.
     divergence: Option<Divergence>,
+    /// The store's address.
+    location: String,
 }
 
 /// Why a database does not continue the archive.
@@ -96,17 +98,20 @@ impl Head {
         Box::pin(async move {
             let mut head = Self {
                 chains: chain::list(store).await?,
+                location: store.identity().await?,
                 ..Self::default()
-            };
-            let Some(end) = head.chains.last().map(Chain::end) else {
-                return Ok(head);
             };
             // The view is read after the listing, so that it includes every archived row.
             let view = catalog.current().await?;
-            if let Some(evidence) = recorded_fork(&view.state, &head.chains) {
+            if let Some(evidence) =
+                recorded_fork_from_store(&view.state, &head.location, &head.chains)
+            {
                 head.divergence = Some(Divergence::Forked(evidence));
                 return Ok(head);
             }
+            let Some(end) = head.chains.last().map(Chain::end) else {
+                return Ok(head);
+            };
             if view.index < end.row {
                 head.divergence = Some(Divergence::Shorter(format!(
                     "the archive reaches row {}, but the database ends at row {}",
@@ -184,7 +189,8 @@ impl Head {
     /// Why a database with this state may neither delete nor back up, and what to do about it.
     pub fn refusal(&self, state: &State) -> Option<String> {
         let divergence = self.divergence.as_ref()?;
-        if supersedes(state, self.chains.last()?) {
+        let is_noted = recorded_fork_from_store(state, &self.location, &self.chains).is_some();
+        if !is_noted && self.chains.last().is_none_or(|it| supersedes(state, it)) {
             return None;
         }
         if is_pending(state) {
@@ -211,7 +217,7 @@ impl Head {
             return None;
         };
         let is_reported = self.refusal(state).is_some() && !is_pending(state);
-        fork_record::command(state, &self.chains, evidence).filter(|_| is_reported)
+        fork_record::command(state, &self.location, &self.chains, evidence).filter(|_| is_reported)
     }
 
     /// The index of the last archived row, if a segment can continue from there at `time`.

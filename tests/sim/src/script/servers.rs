@@ -25,6 +25,11 @@ impl Sim {
         bucket.put(key.to_owned(), bytes.into());
     }
 
+    /// Removes a key from the store.
+    pub fn lose(&mut self, key: &str) {
+        self.0.shared.lock().bucket.remove(key);
+    }
+
     /// How many requests have read or listed the archive.
     pub fn archive_reads(&self) -> u64 {
         self.0.shared.lock().bucket.archive_reads

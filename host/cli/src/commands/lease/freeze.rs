@@ -63,7 +63,8 @@ pub(crate) async fn freeze(config: &Config) -> anyhow::Result<Exit> {
     };
     let style = Style::stdout();
     output::line(&style.warn(&format!(
-        "frozen: no Aedile node does any maintenance {until}; {scope}"
+        "frozen: no Aedile node does any maintenance {until}; {scope}. Backups pause too, so run \
+         `aedile backup now` after a change"
     )));
     for row in ending {
         output::line(&format!(

@@ -7,7 +7,8 @@ use aedile_log::internal::StoredLog;
 use aedile_log::{LogError, Reader, View};
 use aedile_runtime::internal::{
     ArchiveError, Chain, History, Lineage, Relation, Replay, RestoreRecord, STALE_RESTORE,
-    Unusable, find_fork, generation, is_pending, node_epochs, recorded_fork, replay, supersedes,
+    Unusable, find_fork, generation, is_pending, node_epochs, recorded_fork,
+    recorded_fork_from_store, replay, supersedes,
 };
 use aedile_state::internal::STANDALONE_KEY;
 use aedile_state::{Dialect, State, Stream, StreamId};
@@ -172,6 +173,7 @@ impl<'a> Histories<'a> {
             }
             None => {
                 let origin = self.newest().await?;
+                self.check_no_fork_is_noted().await?;
                 Origin {
                     repeats: repeated(&restores(&origin.latest), request, None)?,
                     ..origin
@@ -191,6 +193,22 @@ impl<'a> Histories<'a> {
         }
         origin.warnings = self.warnings;
         Ok(origin)
+    }
+
+    /// Fails if the database has forked from a chain that is now damaged or missing.
+    async fn check_no_fork_is_noted(&self) -> Result<(), Error> {
+        let Some((_, view)) = self.database else {
+            return Ok(());
+        };
+        let location = self.store.identity().await?;
+        match recorded_fork_from_store(&view.state, &location, &self.inventory.chains) {
+            None => Ok(()),
+            Some(evidence) => Err(Error::Unsafe(format!(
+                "the database has forked from a backup that is now unusable: {evidence}. Put its \
+                 files back, restore into an empty database, or give up that history with `aedile \
+                 store confirm`"
+            ))),
+        }
     }
 
     /// Replays a chain. `None`, with a warning, if it is unusable.

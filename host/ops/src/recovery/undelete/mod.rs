@@ -154,11 +154,11 @@ pub async fn undelete(
         holds.add(clock, &name).await?;
     }
     let preview = preview(log, store, request, deletion, name, warnings, progress).await;
-    let (mut report, blocks) = match preview {
+    let (report, blocks) = match preview {
         Ok(preview) => preview,
         Err(error) => {
             // A refused request changes nothing, but an interrupted one keeps its holds.
-            if request.write && !had_holds {
+            if request.write && (!had_holds || is_copied(&log.view().state, deletion)) {
                 holds.release().await?;
             }
             return Err(error);
@@ -167,7 +167,24 @@ pub async fn undelete(
     if !request.write {
         return Ok(report);
     }
+    let result = write(log, store, &state, deletion, (report, blocks), progress).await;
+    // A concurrent command may have finished before this one added its holds.
+    if result.is_ok() || is_copied(&log.view().state, deletion) {
+        let released = holds.release().await;
+        return result.and_then(|report| released.map(|()| report));
+    }
+    result
+}
 
+/// Copies the blocks of a preview, and names the copy.
+async fn write(
+    log: &Log,
+    store: &Store,
+    state: &State,
+    deletion: &Deletion,
+    (mut report, blocks): (UndeleteReport, Vec<Vec<Block>>),
+    progress: &Progress,
+) -> Result<UndeleteReport, Error> {
     let now_ms = log.database_now().await?.0;
     let mut streams = Vec::new();
     for (partition, blocks) in deletion.partitions.iter().zip(&blocks) {
@@ -179,7 +196,7 @@ pub async fn undelete(
             log,
             store,
             partition,
-            patch: patch(&state, partition, blocks),
+            patch: patch(state, partition, blocks),
             record_key,
             now_ms,
         };
@@ -197,7 +214,6 @@ pub async fn undelete(
         }
     }
     publish(log, deletion, &report.name, &streams, is_restored).await?;
-    holds.release().await?;
     report.streams = streams.iter().map(|stream| stream.0).collect();
     if !is_restored {
         report.outcome = UndeleteOutcome::Restored;

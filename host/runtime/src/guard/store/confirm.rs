@@ -11,9 +11,9 @@ use serde::Serialize;
 
 use super::evidence::storage_error;
 use super::verdict::{Evidence, Finding, sizes_contradict};
-use crate::archive::ArchiveError;
 use crate::archive::chain::Chain;
 use crate::archive::head::Head;
+use crate::archive::{ArchiveError, fork_record};
 use crate::backend::{Tailed, stored_size};
 use crate::guard::decision::record_decision;
 use crate::model::error::RuntimeError;
@@ -151,7 +151,7 @@ async fn supersede_archive(
     lineage.supersedes = head.chains.last().map(Chain::end);
     lineage.restored_epochs = None;
     // Without a chain, `restore --chain` could not undo this.
-    if has_diverged || last_unissued.is_some() && !head.chains.is_empty() {
+    if (has_diverged || last_unissued.is_some()) && !head.chains.is_empty() {
         lineage.excluded.abandoned = Some(Abandoned {
             first_object: state.next_object_id().0,
             until: last_write,
@@ -167,6 +167,9 @@ async fn supersede_archive(
             },
         )
         .await?;
+    }
+    if let Some(command) = fork_record::removal(state) {
+        record_decision(log, command).await?;
     }
     if !has_diverged {
         return Ok(None);
