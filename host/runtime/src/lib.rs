@@ -154,6 +154,7 @@ pub mod internal {
         Trigger,
     };
     pub use crate::scheduler::status::{Settlement, TickStatus, Work};
+    pub use crate::trial::measure::measure_scenario;
     pub use crate::trial::records::TestRecords;
     pub use crate::trial::responses::TestResponses;
     pub use crate::trial::runner::test_scenario;

@@ -141,6 +141,8 @@ fn bench() -> Command {
             s::AT,
             s::SETTINGS,
             s::PLUGIN_CONFIG,
+            s::RECORDS,
+            s::RESPONSES,
             s::RUNS,
             s::CONFIRM_EMPTY_STORE,
             s::ORPHAN_GRACE,

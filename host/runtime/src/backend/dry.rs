@@ -154,6 +154,12 @@ impl Dry {
         answers.invent(gap, subject, &mut effects.commands);
     }
 
+    /// Whether a plugin has been given an invented answer.
+    pub(crate) fn has_invented(&self, plugin: &str) -> bool {
+        let answers = &self.scratch().effects.answers;
+        answers.get(plugin).is_some_and(Answers::has_invented)
+    }
+
     /// Notes a request that had no scripted response.
     pub(crate) fn note_unscripted(&self, request: String) {
         self.scratch().effects.unscripted.insert(request);

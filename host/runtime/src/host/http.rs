@@ -91,7 +91,7 @@ fn simulate(
         }
         None => {
             let reason = if dry.is_test() {
-                "without --responses, every request gets an empty 200 response"
+                "every request got an empty 200 response; `plugin test --responses` scripts others"
             } else {
                 "a dry run gives every request an empty 200 response"
             };

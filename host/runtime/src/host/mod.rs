@@ -183,6 +183,7 @@ fn to_answer(item: Item) -> Answer {
 impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
     fn log(&mut self, level: Level, line: &str) {
         let plugin = &*self.plugin;
+        let dry = self.guards.backend.dry();
         let word = match level {
             Level::Debug => return tracing::debug!(plugin, "{line}"),
             Level::Info => {
@@ -192,6 +193,11 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
             Level::Warn => {
                 tracing::warn!(plugin, "{line}");
                 "warn"
+            }
+            // An error about an invented answer must not page anyone.
+            Level::Error if dry.is_some_and(|dry| dry.has_invented(plugin)) => {
+                tracing::info!(plugin, dry_run = true, "{line}");
+                "error"
             }
             Level::Error => {
                 tracing::error!(plugin, "{line}");

@@ -60,7 +60,7 @@ impl fmt::Display for NotExercised {
         };
         write!(f, "{INTRODUCTION}{data} was not exercised: {}", self.reason)?;
         match &self.failure {
-            Some(failure) => write!(f, "; without them, its tick failed: {failure}"),
+            Some(failure) => write!(f, "; its tick then failed: {failure}"),
             None => Ok(()),
         }
     }

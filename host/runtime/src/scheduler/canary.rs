@@ -343,6 +343,11 @@ pub(crate) async fn step(
                 progress.compared(Actions::difference(old, &new.actions))
             }
             Assessment::BadInput => Step::Continue { difference: None },
+            Assessment::Fails if new.answers.has_invented() && !new.end.exceeded_limit() => {
+                progress.failed(format!(
+                    "{text} (on invented answers, which the live version handles)"
+                ))
+            }
             Assessment::Fails => progress.failed(text.clone()),
             Assessment::RetriesAlone(after) => {
                 progress.retried_input.clone_from(&input);

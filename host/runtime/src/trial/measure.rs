@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::recording::{Boundary, Journal, lock};
 use super::runner::Runner;
+use super::scenario::Scenario;
 use super::{Subject, TestEnvironment, TrialError};
 use crate::backend::Backend as _;
 
@@ -94,8 +95,21 @@ pub async fn measure(
     subject: &Subject,
     runs: usize,
 ) -> Result<Measured, MeasureError> {
+    measure_scenario(environment, subject, runs, Scenario::default()).await
+}
+
+/// As [`measure`], in a scenario.
+///
+/// # Errors
+/// As [`measure`].
+pub async fn measure_scenario(
+    environment: &TestEnvironment,
+    subject: &Subject,
+    runs: usize,
+    scenario: Scenario,
+) -> Result<Measured, MeasureError> {
     let began = environment.clock.boot();
-    let runner = Runner::prepare(environment, subject).await?;
+    let runner = Runner::in_scenario(environment, subject, scenario.clone()).await?;
     let load = environment.clock.boot().since(began);
     let mut cpu = Vec::with_capacity(runs);
     let mut wall = Vec::with_capacity(runs);
@@ -129,7 +143,7 @@ pub async fn measure(
         engine: Arc::new(Engine::new(counting, environment.clock.clone())?),
         ..environment.clone()
     };
-    let counted = Runner::prepare(&counted, subject).await?;
+    let counted = Runner::in_scenario(&counted, subject, scenario).await?;
     let (ticked, _) = once(&counted, true).await;
     measured.fuel = ticked.usage.fuel;
     let plugin = &runner.loaded.plugin;

@@ -17,7 +17,7 @@
 
 mod diff;
 mod json_lines;
-mod measure;
+pub(crate) mod measure;
 mod recording;
 pub(crate) mod records;
 pub(crate) mod responses;

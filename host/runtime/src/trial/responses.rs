@@ -1,6 +1,7 @@
 //! Reads the HTTP responses of a plugin test from JSON Lines.
 
 use aedile_engine::wit::{CallError, ErrorKind, Header, RecordHeader, Response};
+use reqwest::header::HeaderName;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -75,6 +76,10 @@ impl Line {
             value: String::from_utf8_lossy(&value.unwrap_or_default()).into_owned(),
         };
         let headers = headers(self.headers.as_deref().map_or("{}", RawValue::get))?;
+        let mut names = headers.iter().map(|header| &header.name);
+        if let Some(name) = names.find(|name| name.parse::<HeaderName>().is_err()) {
+            return Err(format!("{name:?} is not a valid header name"));
+        }
         Ok(Response {
             status,
             headers: headers.into_iter().map(header).collect(),
@@ -132,6 +137,20 @@ mod tests {
     }
 
     #[test]
+    fn a_repeated_tick_gets_a_page_again_only_for_the_same_cursor() {
+        let line = |page| format!(r#"{{"url": "https://example.com/feed", "body": {page}}}"#);
+        let file = [1, 2, 3].map(line).join("\n");
+        let TestResponses(start) = TestResponses::parse(file.as_bytes()).expect("valid");
+        for (path, page) in [("/feed?after=0", b"1"), ("/feed?after=1", b"2")] {
+            let mut responses = start.clone();
+            responses.answer(&request("GET", "/feed?after=0"));
+            responses.rewind(&start);
+            let response = responses.answer(&request("GET", path)).expect("scripted");
+            assert_eq!(response.expect("a page").body, page);
+        }
+    }
+
+    #[test]
     fn a_bad_line_is_named_by_its_number() {
         for line in [
             "[]",
@@ -139,6 +158,7 @@ mod tests {
             r#"{"url": "/feed"}"#,
             r#"{"url": "http://a", "method": "FETCH"}"#,
             r#"{"url": "http://a", "status": 20}"#,
+            r#"{"url": "http://a", "headers": {"a b": "c"}}"#,
             r#"{"url": "http://a", "bdy": 1}"#,
             r#"{"url": "http://a", "error": "timeout", "status": 500}"#,
         ] {

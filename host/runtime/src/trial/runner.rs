@@ -45,20 +45,7 @@ pub fn test_scenario<'a>(
     scenario: Scenario,
 ) -> BoxFuture<'a, Result<TestReport, TrialError>> {
     Box::pin(async move {
-        (scenario.input.as_deref())
-            .map(check_input)
-            .transpose()
-            .map_err(TrialError::Unfit)?;
-        let mut runner = Runner::prepare(environment, subject).await?;
-        runner.input = scenario.input;
-        runner.ticks = scenario.ticks;
-        if let Some(name) = scenario.name {
-            Arc::make_mut(&mut runner.loaded).name = name;
-        }
-        if let Some(TestRecords(world)) = scenario.records {
-            runner.start = world;
-        }
-        runner.start.responses = scenario.responses.map(|responses| responses.0);
+        let runner = Runner::in_scenario(environment, subject, scenario).await?;
         Ok(runner.with_services(services.clone()).run(attacks).await)
     })
 }
@@ -168,6 +155,29 @@ impl<'a> Runner<'a> {
         self.start.clone()
     }
 
+    /// Loads a plugin, and gives it a scenario.
+    pub(super) async fn in_scenario(
+        environment: &'a TestEnvironment,
+        subject: &Subject,
+        scenario: Scenario,
+    ) -> Result<Self, TrialError> {
+        (scenario.input.as_deref())
+            .map(check_input)
+            .transpose()
+            .map_err(TrialError::Unfit)?;
+        let mut runner = Self::prepare(environment, subject).await?;
+        runner.input = scenario.input;
+        runner.ticks = scenario.ticks;
+        if let Some(name) = scenario.name {
+            Arc::make_mut(&mut runner.loaded).name = name;
+        }
+        if let Some(TestRecords(world)) = scenario.records {
+            runner.start = world;
+        }
+        runner.start.responses = scenario.responses.map(|responses| responses.0);
+        Ok(runner)
+    }
+
     /// One tick of a holder on a view.
     pub(super) async fn tick(
         &self,
@@ -225,10 +235,11 @@ impl<'a> Runner<'a> {
                 backend.with_world(|world| (world.view.clone(), world.responses.clone()));
             // A tick that is repeated gets the same responses again.
             let repeating = |before: &Capabilities<Dry>| {
-                self.holder(World {
-                    responses: responses.clone(),
-                    ..before.guards.backend.world()
-                })
+                let mut world = before.guards.backend.world();
+                if let (Some(current), Some(earlier)) = (&mut world.responses, &responses) {
+                    current.rewind(earlier);
+                }
+                self.holder(world)
             };
             let mut ticked = self
                 .tick(&ended.capabilities, &ended.journal, view.clone())

@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use aedile_runtime::trial::{self, MeasureError, Measured};
+use aedile_runtime::internal::measure_scenario;
+use aedile_runtime::trial::{MeasureError, Measured};
 use clap::ArgMatches;
 
 use super::environment;
@@ -27,7 +28,9 @@ pub(crate) async fn bench(config: &Config, leaf: &ArgMatches, file: &Path) -> an
     let engine = environment::engine(config, &clock)?;
     let plugin = environment::plugin(config, leaf, &engine, file)?;
     let prepared = environment::prepare(config, &clock, engine, &plugin.inspection).await?;
-    let measured = trial::measure(&prepared.environment, &plugin.subject, runs)
+    let module = &plugin.inspection.manifest.name;
+    let scenario = super::test::scenario(config, &prepared.environment, module)?;
+    let measured = measure_scenario(&prepared.environment, &plugin.subject, runs, scenario)
         .await
         .map_err(|error| match error {
             MeasureError::Trial(error) => anyhow::Error::from(plugin.refused(file, error)),

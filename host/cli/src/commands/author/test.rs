@@ -108,7 +108,7 @@ pub(super) async fn run_plugin(
     })
 }
 
-fn scenario(
+pub(super) fn scenario(
     config: &Config,
     environment: &TestEnvironment,
     module: &str,

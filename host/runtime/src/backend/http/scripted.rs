@@ -73,6 +73,8 @@ pub(crate) type Script = BTreeMap<Pattern, Vec<Result<Response, CallError>>>;
 pub(crate) struct Responses {
     script: Arc<Script>,
     positions: BTreeMap<Pattern, usize>,
+    /// The parameters of the request that got each result.
+    queries: BTreeMap<(Pattern, usize), Vec<(String, String)>>,
 }
 
 impl Responses {
@@ -80,7 +82,14 @@ impl Responses {
         Self {
             script: Arc::new(script),
             positions: BTreeMap::new(),
+            queries: BTreeMap::new(),
         }
+    }
+
+    /// Offers the results that were given since `earlier` again, but only for the same queries. A
+    /// service does not repeat a page for a cursor that has moved on.
+    pub(crate) fn rewind(&mut self, earlier: &Self) {
+        self.positions.clone_from(&earlier.positions);
     }
 
     /// The number of results that will not be given again.
@@ -98,9 +107,15 @@ impl Responses {
             .iter()
             .find_map(|it| self.script.get_key_value(it))?;
         let position = self.positions.entry(pattern.clone()).or_default();
-        let result = results.get(*position)?.clone();
-        *position = (*position + 1).min(results.len() - 1);
-        Some(result)
+        let (query, last) = (parameters(&request.url), results.len().checked_sub(1)?);
+        let is_available = |at: &usize| {
+            let given_for = self.queries.get(&(pattern.clone(), *at));
+            given_for.is_none_or(|it| *it == query)
+        };
+        let at = (*position..last).find(is_available).unwrap_or(last);
+        self.queries.insert((pattern.clone(), at), query);
+        *position = (at + 1).min(last);
+        Some(results[at].clone())
     }
 
     /// Names a request. Its URL may hold a credential, so this shows only the path segments that the
