@@ -132,8 +132,8 @@ pub fn picomq_arrival(state: &State) -> Option<String> {
     (Mode::of(state) == Mode::FormerlyStandalone && is_off(&PICOMQ_PLUGINS[0])).then(|| {
         format!(
             "PicoMQ has started on this standalone database, so Aedile no longer truncates its log. \
-             Jobs and backups continue. To maintain PicoMQ too, omit --standalone and run `aedile \
-             plugin enable` for each of {}",
+             Before the nodes restart, remove --standalone, and add --take-over if this PicoMQ contends \
+             for their lease. To maintain PicoMQ too, run `aedile plugin enable` for each of {}",
             Vec::from_iter(PICOMQ_PLUGINS.into_iter().filter(is_off)).join(", ")
         )
     })

@@ -95,8 +95,9 @@ impl Client {
             }
             std::io::Result::Ok(answer)
         };
+        // The server allows its low-priority child processes two minutes, and then answers.
         let answer = clock()
-            .timeout(BOUND, exchange)
+            .timeout(3 * BOUND, exchange)
             .await
             .expect("an answer in time")
             .expect("a connection");

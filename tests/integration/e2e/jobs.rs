@@ -11,7 +11,7 @@ use aedile_tests_support::record_server::{Fault, RecordServer};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-const GRANTS: &str = "state,commands.put-kv,commands.trim-stream,records.read,records.append:/,\
+pub(crate) const GRANTS: &str = "state,commands.put-kv,commands.trim-stream,records.read,records.append:/,\
                       streams.delete-at,http.send,bucket.put";
 
 pub(crate) static MODULE: LazyLock<Vec<u8>> = LazyLock::new(|| {
@@ -116,6 +116,8 @@ async fn a_poller_is_tested_on_scripted_responses() {
     );
     assert_eq!(report["output"][2]["text"], "got 5 bytes");
     assert_eq!(report["not_exercised"], json!([]));
+    let bench = "bench --runs 2 --responses DIR/responses";
+    assert_eq!(author.job(0, bench, "poll")["outcome"], "done");
 
     author.write("responses", json!({"url": author.feed.url()}).to_string());
     assert_eq!(

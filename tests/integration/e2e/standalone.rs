@@ -126,6 +126,7 @@ async fn one_flag_runs_backs_up_and_restores_jobs_without_a_word_about_picomq() 
         "run --until-idle",
         "backup now",
         "check",
+        "lease freeze --why test",
     ] {
         run(0, line);
     }
@@ -143,6 +144,7 @@ fn a_missing_or_misspelt_setting_never_selects_the_local_directory() {
         ("AEDILE_META_URL", "sqlite:other.db", "--standalone"),
         ("AEDILE_STORAGE", "file://.", "--standalone"),
         ("AEDILE_META_URL", "", "--standalone"),
+        ("PICO_META_URL", "", "--standalone"),
         ("AEDILE_METAURL", "sqlite:other.db", "--standalone"),
     ] {
         shell.variables = vec![(variable, value.to_owned())];
@@ -188,6 +190,10 @@ async fn a_used_database_becomes_standalone_until_picomq_starts() {
     for line in ["check", "status"] {
         assert_contains(&shell.aedile(0, line), "--standalone");
     }
+    assert_contains(
+        &shell.aedile(0, "plugin run backup --wait 2m"),
+        "nothing was backed up",
+    );
     let second = shell.node("b", "--standalone");
     logged(&second, "is now standalone").await;
     shell.aedile(0, "plugin run backup --wait 2m");
@@ -221,6 +227,56 @@ fn stream_functions_are_unsupported() {
         r#"plugin deploy job.wasm --plugin-config {"job":"heartbeat"}"#,
     );
     assert_contains(&binary::unwrapped(&refusal), "has no streams");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_file_is_written_from_an_outdated_database_or_to_another_store() {
+    let mut shell = Shell::with_noter();
+    let root = shell.dir.path().to_owned();
+    fs::write(root.join("job.wasm"), &*crate::jobs::MODULE).unwrap();
+    fs::create_dir(root.join("new")).unwrap();
+    shell.connect("sqlite:new/meta.db".to_owned());
+    shell.aedile(0, "run --standalone --until-idle");
+    let grants = crate::jobs::GRANTS;
+    shell.aedile(
+        0,
+        &format!(r#"plugin deploy job.wasm --grant {grants} --plugin-config {{"job":"count"}}"#),
+    );
+    // Otherwise a backup could notice first.
+    shell.aedile(0, "plugin disable backup");
+    let copy = |from, to| {
+        let mut command = Command::new("cp");
+        assert!(
+            command
+                .args(["-R", from, to])
+                .current_dir(&root)
+                .status()
+                .unwrap()
+                .success()
+        );
+    };
+    copy("new", "old");
+    shell.aedile(0, "backup now");
+    copy("store", "other");
+    for (name, database, store, is_written) in [
+        ("a", "old", "store", false),
+        ("b", "new", "other", false),
+        ("c", "new", "store", true),
+    ] {
+        shell.variables = vec![
+            ("AEDILE_META_URL", format!("sqlite:{database}/meta.db")),
+            ("AEDILE_STORAGE", format!("file://./{store}")),
+        ];
+        let mut node = shell.node(name, "");
+        if is_written {
+            shell.aedile(0, "plugin run job --wait 2m");
+        } else {
+            logged(&node, "is not changed while the store fails verification").await;
+        }
+        assert_eq!(node.stop(), Some(0));
+        let file = root.join(store).join("aedile/data/job/file");
+        assert_eq!(file.exists(), is_written, "{name}");
+    }
 }
 
 const COUNT: &str = "aedile/kv/job/count";

@@ -466,6 +466,8 @@ async fn until_asked_to_stop() {
     let mut trial = Trial::of("until_asked_to_stop").await;
     // The tenth that is left then must outlast a busy machine's pauses.
     trial.limits.cpu = Duration::from_secs(2);
+    // Guests have a low priority, so on a busy machine the wall limit could ask first.
+    trial.limits.wall = Duration::from_secs(3600);
     let tick = trial.run(Double::default()).await;
     assert_eq!(tick.end, done(0));
     assert!(tick.usage.cpu >= trial.limits.cpu * 8 / 10, "{tick:?}");

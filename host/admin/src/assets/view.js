@@ -112,7 +112,7 @@ function lease(s) {
       h('div', null, h('dt', null, 'Epoch'), h('dd', { id: 'epoch' }, number(leader.epoch))),
       h('div', null, h('dt', null, 'Log row'), h('dd', { id: 'row' }, number(node.applied_index),
         s.overview.log_lag > 0 && `, ${number(s.overview.log_lag)} behind`))),
-    h('p', { class: 'note', id: 'dialect' }, 'PicoMQ dialect: ', h('strong', null, dialect.name ?? 'none yet'),
+    !s.overview.standalone && h('p', { class: 'note', id: 'dialect' }, 'PicoMQ dialect: ', h('strong', null, dialect.name ?? 'none yet'),
       dialect.verified_at === null
         ? ', not verified yet.'
         : `, verified ${span(Math.max(0, now(s) - dialect.verified_at))} ago.`),

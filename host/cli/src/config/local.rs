@@ -54,6 +54,7 @@ impl Config {
         let misspelt = misspelt.find(|(_, meant)| deciding.contains(meant));
         let empty = deciding
             .iter()
+            .chain(&["PICO_META_URL", "PICO_STORAGE"])
             .find(|name| std::env::var_os(name).is_some_and(|value| value.is_empty()));
         (misspelt.map(|(name, meant)| format!("{name} may stand for {meant}")))
             .or(empty.map(|name| format!("{name} is set, but empty")))

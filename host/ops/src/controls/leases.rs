@@ -9,6 +9,7 @@ use aedile_runtime::compat::picomq_lease;
 use aedile_runtime::control::{self, COOL_DOWN, SHARED_LEASE};
 use aedile_runtime::status::lease_statuses;
 use aedile_state::State;
+use aedile_state::internal::Mode;
 
 use super::{Access, Controls, log_error};
 use crate::Error;
@@ -132,7 +133,9 @@ impl Controls<'_> {
                 "no lease exists yet, so there is nothing to freeze; `aedile run` creates it";
             return Err(Error::Precondition(text.to_owned()));
         }
-        let freezer = match self.state().await {
+        let state = self.state().await;
+        let mode = state.as_ref().ok().map(Mode::of);
+        let freezer = match state {
             Ok(state) => control::freezer_for(&self.freezer(), &state),
             // Aedile's own row can be frozen whatever the log holds.
             Err(_) if exists(PICOMQ_LEASE) => self.freezer(),
@@ -148,7 +151,10 @@ impl Controls<'_> {
         Ok(Frozen {
             freeze,
             stops_picomq,
-            scope: after.map_or(unknown, control::freeze_scope),
+            scope: match mode {
+                Some(Mode::Standalone) => "no job runs",
+                _ => after.map_or(unknown, control::freeze_scope),
+            },
             ending,
         })
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use aedile_engine::Reply;
 use aedile_engine::wit::Archive;
+use aedile_state::internal::Mode;
 
 use crate::backend::Backend;
 use crate::host::PluginHost;
@@ -11,13 +12,26 @@ use crate::host::PluginHost;
 impl<B: Backend> PluginHost<B> {
     pub(crate) async fn write_archive(&self, snapshot: bool) -> Reply<Archive> {
         let capabilities = self.capabilities.clone();
-        self.capability(async move {
-            Ok(capabilities
-                .archive
-                .write(&capabilities.guards, snapshot)
-                .await?)
-        })
-        .await
+        let reply = self
+            .capability(async move {
+                Ok(capabilities
+                    .archive
+                    .write(&capabilities.guards, snapshot)
+                    .await?)
+            })
+            .await;
+        // The tick succeeds, so its run must say that.
+        let problem = match (&reply, Mode::of(&self.view.state)) {
+            (_, Mode::Undecided) => Some("PicoMQ has not used this database; see `aedile check`"),
+            (Ok(Ok(archive)), _) => archive.problem.as_deref(),
+            _ => None,
+        };
+        if let Some(problem) = problem {
+            let at = self.guards.backend.clock().unix();
+            self.notes
+                .line(at.0, "warn", &format!("nothing was backed up: {problem}"));
+        }
+        reply
     }
 
     pub(crate) async fn prune_archive(&self, keep: Duration) -> Reply<u32> {

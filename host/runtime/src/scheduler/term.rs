@@ -31,6 +31,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum time between log lines about reclaimed storage.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
+/// How long the verification of a standalone cluster's store may delay the other housekeeping.
+const FIRST_VERIFICATION: Duration = Duration::from_secs(5);
 
 /// State shared by the tasks of one term.
 #[derive(Debug)]
@@ -153,6 +155,10 @@ fn leases_before(lease: Option<&str>, set: &PluginSet) -> u16 {
 async fn housekeeping(term: &TermContext, set: watch::Receiver<Arc<PluginSet>>) {
     let mut before = cron::local_plugins(&set.borrow());
     let mut next_report = term.clock.boot();
+    // After a failure, the first write of a file tries again.
+    let verifying = term.guards.trust.verify_if_standalone(&term.guards.backend);
+    let verifying = term.clock.timeout(FIRST_VERIFICATION, Box::pin(verifying));
+    let _ = term.soft.run_until_cancelled(verifying).await;
     while !term.soft.is_cancelled() {
         if term.clock.boot() >= next_report && log_reclaimed(&term.guards) {
             next_report = term.clock.boot() + REPORT_INTERVAL;

@@ -32,6 +32,14 @@ impl Continuity {
         current.get_or_try_init(read).await.cloned()
     }
 
+    /// Replays the archive unless that has been done.
+    pub(super) async fn load(&self, backend: &impl Backend) -> Result<(), ArchiveError> {
+        if lock(&self.0).current.initialized() {
+            return Ok(());
+        }
+        self.head(backend).await.map(drop)
+    }
+
     /// Makes the next call replay the archive again.
     pub(crate) fn forget(&self) {
         let mut replays = lock(&self.0);

@@ -5,7 +5,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, Mutant, mutant};
+use aedile_state::internal::Mode;
 use aedile_state::{Command, ObjectId, State};
+use tokio::sync::OnceCell;
 
 use super::StoreVerdict;
 use super::continuity::Continuity;
@@ -26,6 +28,8 @@ const VALIDITY: Duration = Duration::from_secs(30);
 pub(crate) struct StoreTrust {
     confirmed: bool,
     continuity: Arc<Continuity>,
+    /// Set once the store of a standalone database has been inspected.
+    inspected: OnceCell<()>,
     inner: Mutex<Inner>,
 }
 
@@ -40,12 +44,23 @@ struct Inner {
     suspects: Vec<ObjectId>,
 }
 
+/// An archive that cannot be read is no evidence against the database.
+fn accept_unreadable_archive(compared: Result<(), ArchiveError>) -> Result<(), BackendError> {
+    match compared {
+        Ok(()) => {}
+        Err(ArchiveError::Log(error)) => return Err(BackendError::Unavailable(chain(&error))),
+        Err(error) => tracing::debug!(%error, "verifying the store without its archive"),
+    }
+    Ok(())
+}
+
 impl StoreTrust {
     /// `confirmed` is `--confirm-empty-store`.
     pub(crate) fn new(confirmed: bool) -> Self {
         Self {
             confirmed,
             continuity: Arc::default(),
+            inspected: OnceCell::new(),
             inner: Mutex::default(),
         }
     }
@@ -129,11 +144,7 @@ impl StoreTrust {
             futures_util::future::join(inspector.gather(state), self.continuity.refresh(backend));
         let (evidence, compared) = term::until_end(backend, Box::pin(both)).await?;
         let mut evidence = evidence.map_err(|error| BackendError::Unavailable(chain(&error)))?;
-        match compared {
-            Ok(()) => {}
-            Err(ArchiveError::Log(error)) => return Err(BackendError::Unavailable(chain(&error))),
-            Err(error) => tracing::debug!(%error, "verifying the store without its archive"),
-        }
+        accept_unreadable_archive(compared)?;
         evidence.divergence = self.continuity.refusal(&backend.latest().state);
         Ok(evidence)
     }
@@ -150,6 +161,34 @@ impl StoreTrust {
         }
         let evidence = self.inspect_store(backend, state, &[]).await?;
         Ok(StoreVerdict::of(&evidence).refusal().map(str::to_owned))
+    }
+
+    /// Reaches a term's first verdict on a standalone database, where no delete asks for one.
+    pub(crate) async fn verify_if_standalone(
+        &self,
+        backend: &impl Backend,
+    ) -> Result<(), BackendError> {
+        if Mode::of(&backend.latest().state) == Mode::Standalone {
+            let inspect = || async { Box::pin(self.is_refused(backend)).await.map(drop) };
+            self.inspected.get_or_try_init(inspect).await?;
+        }
+        Ok(())
+    }
+
+    /// Why plugins' files may not be changed, if they may not. A term's first change waits for the
+    /// comparison with the archive, because a job on an outdated database would overwrite newer files.
+    pub(crate) async fn refusal_of_files(
+        &self,
+        backend: &impl Backend,
+    ) -> Result<Option<String>, BackendError> {
+        if !backend.is_dry_run() {
+            self.verify_if_standalone(backend).await?;
+            let compared =
+                term::until_end(backend, Box::pin(self.continuity.load(backend))).await?;
+            accept_unreadable_archive(compared)?;
+        }
+        let divergence = || self.continuity.refusal(&backend.latest().state);
+        Ok(self.refusal().or_else(divergence))
     }
 
     /// Verify the store at the start of a pass; `true` if it is refused.

@@ -35,7 +35,7 @@ impl<B: Backend> Bucket<B> {
             self.simulate(sized, &target, total).await?;
             return Ok(total);
         }
-        self.check_store(&target)?;
+        self.check_store(&target).await?;
         let effect = Effect::new(COMMAND, target.as_str());
         let _live = backend.begin(&self.plugin, effect)?;
         // Closing the gate, unlike cancelling the call, lets the store abort its upload.

@@ -298,7 +298,7 @@ impl<B: Backend> Bucket<B> {
     async fn write(&self, command: &'static str, key: &FileKey, state: Simulated) -> Result<()> {
         let backend = &self.guards.backend;
         let name = key.as_str();
-        self.check_store(key)?;
+        self.check_store(key).await?;
         // A dry run ticks repeatedly, but should list each change once.
         if backend.simulated(name).as_ref() == Some(&state) {
             return Ok(());
@@ -322,13 +322,9 @@ impl<B: Backend> Bucket<B> {
         Ok(())
     }
 
-    fn check_store(&self, key: &FileKey) -> Result<()> {
-        let trust = &self.guards.trust;
-        let view = self.guards.backend.latest();
-        match trust
-            .refusal()
-            .or_else(|| trust.continuity().refusal(&view.state))
-        {
+    async fn check_store(&self, key: &FileKey) -> Result<()> {
+        let guards = &self.guards;
+        match Box::pin(guards.trust.refusal_of_files(&guards.backend)).await? {
             Some(reason) => fail(
                 ErrorKind::Unavailable,
                 format!(

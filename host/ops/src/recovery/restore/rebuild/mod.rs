@@ -140,7 +140,7 @@ fn rebuild_with(
         reached: inventory.last_write,
         repeats: origin.repeats.map(|record| record.time),
         rehearsal: request.rehearsal,
-        standalone: Mode::of(&origin.base) == Mode::Standalone,
+        standalone: Mode::of(&origin.latest) == Mode::Standalone,
         base: origin.source.clone(),
         dialect: origin.base.dialect().to_string(),
         generation: last_generation.unwrap_or(0).saturating_add(1),
@@ -432,6 +432,8 @@ impl Rebuild<'_> {
             first_object: self.repair.state().next_object_id().0 - self.report.objects_written,
             objects_written: self.report.objects_written,
         });
+        // PicoMQ may have arrived after the last backup.
+        self.report.standalone = Mode::of(self.repair.state()) == Mode::Standalone;
         let lineage = Lineage {
             supersedes: inventory.chains.last().map(Chain::end),
             restored_epochs: Some(node_epochs(self.repair.state())),
