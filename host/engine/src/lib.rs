@@ -97,10 +97,10 @@ pub const TRACES: &str = "traces";
 /// The version of the `aedile:maintenance` package that this host supports.
 pub const SERVED: &str = "aedile:maintenance@0.1.0";
 
-/// Unstable: only for Aedile's simulator.
-#[cfg(feature = "simulation")]
+/// Shared between Aedile's crates. Not a stable interface.
 #[doc(hidden)]
 pub mod internal {
+    #[cfg(feature = "simulation")]
     pub use crate::engine::route;
     pub use crate::manifest::check_deployable;
 }
