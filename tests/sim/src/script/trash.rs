@@ -102,6 +102,8 @@ struct Scenario {
     store_works_at: i64,
     /// The streams of which the operator has held anything.
     held: BTreeSet<StreamId>,
+    /// The objects that the operator has held by their ids.
+    held_objects: BTreeSet<ObjectId>,
     /// The alarms that have had a cause.
     caused: BTreeSet<Alarm>,
 }
@@ -114,6 +116,7 @@ pub(crate) fn run(plan: &Plan) -> Outcome {
         streams: Vec::new(),
         store_works_at: 0,
         held: BTreeSet::new(),
+        held_objects: BTreeSet::new(),
         caused: BTreeSet::new(),
     };
     let shared = scenario.sim.0.shared.clone();
@@ -147,6 +150,11 @@ impl Scenario {
             .any(|stream| self.held.contains(&stream.id) && has_lost_objects(stream))
         {
             self.caused.insert(Alarm::HeldDataLost);
+        }
+        // As the runbook says, a missing held object blocks the parts that it may have linked.
+        let is_missing = |&id: &ObjectId| self.sim.stored(&[id]).is_empty();
+        if self.held_objects.iter().any(is_missing) {
+            self.caused.insert(Alarm::PartsBlocked);
         }
         self.sim.assert_only_alarms(&self.caused);
         if self.sim.alarms().contains(&Alarm::HeldDataLost) {
@@ -247,6 +255,9 @@ impl Scenario {
             _ => Target::Stream(stream.id),
         };
         self.held.insert(stream.id);
+        if let Target::Object(id) = target {
+            self.held_objects.insert(id);
+        }
         let covers_all = target != Target::Object(stream.parts[0]);
         let until = self.now() + self.random.between(secs(10), secs(70)).as_millis() as i64;
         let add = async move |log: aedile_log::Log, clock| {
