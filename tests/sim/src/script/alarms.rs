@@ -68,6 +68,12 @@ impl Sim {
         alarms
     }
 
+    /// Whether any node has yet to verify the dialect.
+    pub(super) fn has_unverified_dialect(&self) -> bool {
+        let mut nodes = (0..self.0.plan.nodes).filter_map(|node| self.0.hosts[node].window.look());
+        nodes.any(|seen| !seen.log.view().state.is_dialect_confirmed())
+    }
+
     /// Panics on an alarm other than those for which the scenario has given a cause.
     pub(super) fn assert_only_alarms(&self, caused: &BTreeSet<Alarm>) {
         let alarms = &self.alarms() - caused;

@@ -8,6 +8,7 @@ use aedile_ops::recovery::{BackupStatus, Progress};
 use aedile_state::Command;
 
 use super::Scenario;
+use crate::script::alarms::Alarm;
 
 /// How soon the manual promises to archive an operator's change.
 const DECISION_DELAY: Duration = Duration::from_secs(8);
@@ -53,7 +54,10 @@ impl Scenario {
             !shown.failing && !shown.stale && !shown.off,
             "an alarm without a cause: {shown:?}"
         );
-        self.picomq.sim.assert_only_alarms(&BTreeSet::new());
+        // As the runbook says, leaked parts wait until the dialect is verified.
+        let sim = &self.picomq.sim;
+        let caused = sim.has_unverified_dialect().then_some(Alarm::PartsBlocked);
+        sim.assert_only_alarms(&BTreeSet::from_iter(caused));
         if shown.current_at >= Some(changed) {
             assert!(self.is_recoverable(&key), "{shown:?}, but a change is lost");
             self.fired("the health that was shown covered a change");
