@@ -102,17 +102,14 @@ impl Outside {
                      WHERE db = database() AND id <> connection_id()";
                 (raw.integers(others).await.unwrap() == [0]).then_some(())
             }
-            // Only the last connection may change it.
-            Kind::Sqlite => raw
-                .texts("PRAGMA journal_mode = DELETE")
-                .await
-                .ok()
-                .map(drop),
+            // Only the last connection may change it. A dropped connection's thread can still open
+            // the file between these statements, and SQLite then refuses the second without waiting.
+            Kind::Sqlite => {
+                raw.texts("PRAGMA journal_mode = DELETE").await.ok()?;
+                raw.texts("PRAGMA journal_mode = WAL").await.ok().map(drop)
+            }
         })
         .await;
-        if kind == Kind::Sqlite {
-            raw.texts("PRAGMA journal_mode = WAL").await.unwrap();
-        }
     }
 
     /// Nobody is kept from appending: a fresh client does it at once.

@@ -206,21 +206,24 @@ async fn a_writer_into_the_same_directory_is_not_disturbed() {
     let objects = Objects::new([]);
     // An index can share an object's directory, so its writer races with the deletes.
     let index = objects.root().join("10000000/DEFAULT/node-7");
-    let writer = tokio::task::spawn_blocking(move || {
-        let mut missing = 0;
-        for _ in 0..5_000 {
-            missing += upload(&index)?;
-            // Remove the index so that the directories can be removed too.
-            fs::remove_file(&index)?;
+    for _ in 0..50 {
+        let index = index.clone();
+        let writer = tokio::task::spawn_blocking(move || {
+            let mut missing = 0;
+            for _ in 0..100 {
+                missing += upload(&index)?;
+                // Remove the index so that the directories can be removed too.
+                fs::remove_file(&index)?;
+            }
+            Ok::<_, std::io::Error>(missing)
+        });
+        while !writer.is_finished() {
+            assert_eq!(objects.delete(&[1]).await, [DeleteOutcome::Absent]);
         }
-        Ok::<_, std::io::Error>(missing)
-    });
-    while !writer.is_finished() {
+        let missing = writer.await.expect("no panic").expect("no upload fails");
+        assert!(missing > 0, "the last delete has left the directory");
         assert_eq!(objects.delete(&[1]).await, [DeleteOutcome::Absent]);
     }
-    let missing = writer.await.expect("no panic").expect("no upload fails");
-    assert!(missing > 1, "they never met: {missing}");
-    println!("the writer found its directory gone {missing} times");
 }
 
 #[tokio::test]
