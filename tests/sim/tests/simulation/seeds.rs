@@ -163,3 +163,10 @@ fn undecided_node_continues_an_archive_of_one_dialect() {
 fn lost_read_of_a_snapshot_does_not_stall_the_next_leader() {
     assert_eq!(run(&Plan::with_commands(1950), false).violation, None);
 }
+
+#[test]
+#[ignore = "slow without optimisation"]
+fn compacting_an_object_that_a_later_restore_reused_raises_no_alarm() {
+    let plan = Suite::Disasters.plan(147);
+    assert_eq!(Suite::Disasters.run(&plan, false).violation, None);
+}

@@ -52,7 +52,8 @@ impl Rebuild<'_> {
             self.report.objects_added += u64::from(!base.is_live(id));
             reuses_old_object |= !base.is_live(id) && !is_newer(base, id);
         }
-        for id in partly_used(pieces).keys() {
+        let partly_used = partly_used(pieces);
+        for id in partly_used.keys() {
             self.report.warnings.push(format!(
                 "only some ranges of object {id} are used; PicoMQ may be unable to compact it"
             ));
@@ -67,6 +68,7 @@ impl Rebuild<'_> {
             .filter(|&(_, id, operation)| stale(id, operation));
         self.repair
             .remove_marks(&marks.map(|(_, id, _)| id).collect::<Vec<_>>());
+        self.release_reused(|id| !partly_used.contains_key(&id));
         self.hold_left_out(&replaced);
         self.changed |= self.report.objects_added + self.report.objects_removed > 0;
     }
@@ -111,6 +113,21 @@ impl Rebuild<'_> {
             committed_ms: written,
             data_ms: written,
             ranges: ranges.clone(),
+        }
+    }
+
+    /// Releases earlier restores' holds on the objects that this one puts back to use. PicoMQ will
+    /// compact and delete them, which loses nothing.
+    fn release_reused(&mut self, is_wholly_used: impl Fn(ObjectId) -> bool) {
+        for hold in hold::holds(self.repair.state()) {
+            if let Target::Object(id) = hold.target
+                && hold.who == RESTORE_HOLDER
+                && self.repair.state().is_live(id)
+                && !self.newest.is_live(id)
+                && is_wholly_used(id)
+            {
+                self.repair.set_key(&hold.key, None);
+            }
         }
     }
 
