@@ -116,6 +116,7 @@ async fn one_flag_runs_backs_up_and_restores_jobs_without_a_word_about_picomq() 
         }
     }
     run(5, "run --standalone --admin off");
+    run(5, "run --admin off");
     run(5, "check");
     run(0, "restore --yes");
     run(5, "backup now");
@@ -145,6 +146,7 @@ fn a_missing_or_misspelt_setting_never_selects_the_local_directory() {
         ("AEDILE_STORAGE", "file://.", "--standalone"),
         ("AEDILE_META_URL", "", "--standalone"),
         ("PICO_META_URL", "", "--standalone"),
+        ("PICO_METAURL", "sqlite:other.db", "--standalone"),
         ("AEDILE_METAURL", "sqlite:other.db", "--standalone"),
     ] {
         shell.variables = vec![(variable, value.to_owned())];

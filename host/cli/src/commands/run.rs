@@ -140,7 +140,7 @@ async fn serve(
     let wait = config.wait()?;
     let json = config.switch(settings::JSON)?;
     let mut setup = node(config)?;
-    setup.standalone = config.switch(settings::STANDALONE)?;
+    setup.standalone = config.is_standalone()?;
     if until_idle && !setup.runtime.contends {
         let reason =
             "cannot be combined with --until-idle, because a pass needs the lease".to_owned();

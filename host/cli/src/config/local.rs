@@ -4,12 +4,24 @@ use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use super::{Config, ConfigError, Source, misspelt_variables};
+use super::{Config, ConfigError, Source, file, misspelt_variables};
 use crate::settings::{self, Setting};
 
 pub(super) const DIRECTORY: &str = "aedile-data";
 const STORE: &str = "store";
 const LOCATIONS: [Setting; 2] = [settings::META_URL, settings::STORAGE];
+const PICOMQ_LOCATIONS: [&str; 2] = ["PICO_META_URL", "PICO_STORAGE"];
+const DATABASE: &str = "meta.db";
+
+/// A variable that is nearly one of [`PICOMQ_LOCATIONS`], and that one.
+fn misspelt_picomq_location() -> Option<(String, &'static str)> {
+    let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    let mut unknown =
+        names.filter(|name| name.starts_with("PICO") && !PICOMQ_LOCATIONS.contains(&name.as_str()));
+    unknown.find_map(|name| {
+        file::nearest(&name, PICOMQ_LOCATIONS.into_iter()).map(|meant| (name, meant))
+    })
+}
 
 impl Config {
     /// Uses the local directory if nothing else is configured, and it exists or the command line asks
@@ -37,7 +49,7 @@ impl Config {
             return Ok(());
         }
         let values = [
-            format!("sqlite:./{DIRECTORY}/meta.db"),
+            format!("sqlite:./{DIRECTORY}/{DATABASE}"),
             format!("file://./{DIRECTORY}/{STORE}"),
         ];
         for (setting, value) in LOCATIONS.into_iter().zip(values) {
@@ -51,14 +63,24 @@ impl Config {
         let deciding = LOCATIONS.into_iter().chain([settings::CONFIG]);
         let deciding = Vec::from_iter(deciding.map(|setting| setting.env));
         let mut misspelt = misspelt_variables().into_iter();
-        let misspelt = misspelt.find(|(_, meant)| deciding.contains(meant));
+        let misspelt = misspelt
+            .find(|(_, meant)| deciding.contains(meant))
+            .or_else(misspelt_picomq_location);
         let empty = deciding
             .iter()
-            .chain(&["PICO_META_URL", "PICO_STORAGE"])
+            .chain(&PICOMQ_LOCATIONS)
             .find(|name| std::env::var_os(name).is_some_and(|value| value.is_empty()));
         (misspelt.map(|(name, meant)| format!("{name} may stand for {meant}")))
             .or(empty.map(|name| format!("{name} is set, but empty")))
             .or(self.unread.first().cloned())
+    }
+
+    /// Whether a node is to make its database standalone. A new database in the local directory always
+    /// is, so that it cannot replace a lost one unnoticed.
+    pub(crate) fn is_standalone(&self) -> Result<bool, ConfigError> {
+        let is_local = self.source(settings::META_URL) == Some(&Source::Local);
+        let is_new = is_local && !Path::new(DIRECTORY).join(DATABASE).exists();
+        Ok(self.switch(settings::STANDALONE)? || is_new)
     }
 
     /// The absolute path of the local directory if it is in use. Only its owner can enter a new one.
@@ -69,7 +91,7 @@ impl Config {
         let prepare = || {
             let directory = std::path::absolute(DIRECTORY)?;
             // A store that has vanished from beside its database must be reported, not replaced.
-            if !directory.join("meta.db").exists() {
+            if !directory.join(DATABASE).exists() {
                 DirBuilder::new()
                     .recursive(true)
                     .mode(0o700)
