@@ -8,7 +8,7 @@ use aedile_clock::SharedClock;
 use aedile_state::{Action, Command, Entry};
 
 use crate::store::{self, Access, Store};
-use crate::{Log, LogError, LogOptions, MetaUrl, Reader, RunRecord, View, schema};
+use crate::{Log, LogError, LogOptions, MetaUrl, RUNS_KEPT, Reader, RunRecord, View, schema};
 
 #[cfg(feature = "simulation")]
 pub use crate::store::simulated::route;
@@ -173,6 +173,25 @@ impl RequestRows<'_> {
             .read(|store| async move { store.requests(self).await })
             .await
     }
+}
+
+/// The prefix of [`RunRecord::plugin`] in a database's notes about its backups.
+pub const OF_BACKUP: &str = "backup:";
+
+/// The records with the prefix [`OF_BACKUP`], newest first.
+///
+/// # Errors
+/// The database fails.
+pub async fn backup_notes_of_log(log: &Log) -> Result<Vec<RunRecord>, LogError> {
+    log.store().history(OF_BACKUP, RUNS_KEPT).await
+}
+
+/// [`backup_notes_of_log`] through a read-only connection.
+///
+/// # Errors
+/// The database fails.
+pub async fn backup_notes_of_reader(reader: &Reader) -> Result<Vec<RunRecord>, LogError> {
+    reader.history(OF_BACKUP, RUNS_KEPT).await
 }
 
 /// The applied rows from `first` to `last` inclusive, if the client still has them in memory.

@@ -240,8 +240,8 @@ impl Store for Lossy {
     async fn requests(&self, wanted: RequestRows<'_>) -> Result<Vec<RunRecord>, LogError> {
         self.inner.requests(wanted).await
     }
-    async fn terms(&self, limit: u32) -> Result<Vec<RunRecord>, LogError> {
-        self.inner.terms(limit).await
+    async fn history(&self, prefix: &'static str, limit: u32) -> Result<Vec<RunRecord>, LogError> {
+        self.inner.history(prefix, limit).await
     }
     async fn leases(&self) -> Result<Vec<LeaseRecord>, LogError> {
         self.inner.leases().await

@@ -10,7 +10,7 @@ use aedile_clock::{SharedClock, UnixMillis};
 use tokio::sync::Mutex;
 
 use crate::applier::Applier;
-use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, Records, RunRecord};
+use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, OF_LEASE, Records, RunRecord};
 use crate::schema::{self, TableState};
 use crate::store::{self, Access, Store};
 use crate::view::View;
@@ -207,8 +207,16 @@ impl Reader {
     /// # Errors
     /// The database is unreachable or rejects the statement.
     pub async fn terms(&self, limit: u32) -> Result<Vec<RunRecord>, LogError> {
+        self.history(OF_LEASE, limit).await
+    }
+
+    pub(crate) async fn history(
+        &self,
+        prefix: &'static str,
+        limit: u32,
+    ) -> Result<Vec<RunRecord>, LogError> {
         if self.present("aedile_run").await? {
-            self.read(|store| async move { store.terms(limit).await })
+            self.read(|store| async move { store.history(prefix, limit).await })
                 .await
         } else {
             Ok(Vec::new())

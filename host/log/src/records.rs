@@ -146,7 +146,7 @@ impl Records {
     /// # Errors
     /// The database is unreachable or rejects the statement.
     pub async fn terms(&self, limit: u32) -> Result<Vec<RunRecord>, LogError> {
-        self.store.terms(limit).await
+        self.store.history(OF_LEASE, limit).await
     }
 
     /// Removes and returns a node's divergence record, if any. A running node reloads the

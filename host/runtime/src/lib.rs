@@ -106,6 +106,7 @@ pub mod internal {
     };
     pub use crate::archive::fork_record::{recorded_fork, recorded_fork_from_store};
     pub use crate::archive::head::{Addition, Head};
+    pub use crate::archive::lost_rows::LostRows;
     pub use crate::archive::modules::{archived_modules, named_modules};
     pub use crate::archive::replay::{Replay, Step, Unusable, replay};
     pub use crate::archive::serial::raise_serial;

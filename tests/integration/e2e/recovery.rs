@@ -414,6 +414,8 @@ async fn concurrent_undeletes_agree_on_one_copy_and_one_name() {
         let restored =
             BTreeSet::from_iter(restored.map(|it| json!([it["name"], it["streams"]]).to_string()));
         assert_eq!(restored.len(), 1, "{restored:?}");
+        let holds = aedile_runtime::hold::holds(&cluster.state().await);
+        assert!(holds.iter().all(|it| it.who != "undelete"), "{holds:?}");
     }
 }
 

@@ -6,7 +6,7 @@ use aedile_tests_support::guests::modules::Module;
 use aedile_tests_support::picomq::assert_contains;
 use serde_json::json;
 
-use crate::cluster::{Cluster, secs};
+use crate::cluster::{Cluster, STREAM, secs};
 
 const CHAINS: &str = "aedile/backup/0";
 
@@ -307,4 +307,131 @@ fn fork_stays_reported_when_the_archive_is_damaged_or_gone() {
         cluster.aedile(0, "backup now");
         cluster.aedile(0, "check");
     }
+}
+
+fn lose_last_row(cluster: &mut Cluster) {
+    cluster.inject(Fault::FailOver(1));
+    // The failover restarts PicoMQ. It is stopped before its first write.
+    cluster.advance(secs(0));
+    let picomq = cluster.picomq();
+    cluster.crash(picomq);
+}
+
+/// A database that lacks only an archived hold on the marked object 1.
+fn outdated() -> Cluster {
+    let mut cluster = Cluster::new(Base, 3);
+    let picomq = cluster.picomq();
+    cluster.crash(picomq);
+    cluster.mark([1]);
+    cluster.aedile(0, "backup now");
+    cluster.aedile(0, "hold add object:1");
+    cluster.aedile(0, "backup now");
+    lose_last_row(&mut cluster);
+    cluster
+}
+
+#[test]
+fn outdated_database_stays_refused_when_the_archive_is_gone() {
+    for (command, kept) in [
+        ("run --until-idle", 0),
+        ("backup now", 0),
+        ("backup now", 1),
+    ] {
+        let mut cluster = outdated();
+        let rows = cluster.rows();
+        cluster.aedile(5, command);
+        for file in &cluster.keys(CHAINS)[kept..] {
+            cluster.lose(file);
+        }
+        for command in ["check", "backup now", "run --until-idle"] {
+            cluster.aedile(5, command);
+        }
+        cluster.leading("anna", "");
+        cluster.advance(secs(80));
+        assert_eq!(cluster.stored_below(3), [0, 1, 2]);
+        assert_eq!(cluster.rows(), rows, "it has become a fork");
+        assert_eq!(cluster.json(0, "status")["backup"]["failing"], true);
+
+        cluster.aedile(0, "store confirm");
+        cluster.drain();
+        cluster.aedile(0, "backup now");
+        cluster.aedile(0, "check");
+    }
+}
+
+#[test]
+fn outdated_database_that_outgrows_the_archive_unobserved_is_a_fork() {
+    let mut cluster = outdated();
+    cluster.aedile(5, "backup now");
+    (0..5).for_each(|n| cluster.put("key", &n.to_string()));
+    // A snapshot replaces the rows.
+    cluster.verify_dialect();
+    for command in ["check", "restore", "run --until-idle"] {
+        cluster.aedile(5, command);
+    }
+    assert_eq!(cluster.stored_below(3), [0, 1, 2]);
+}
+
+#[test]
+fn database_that_gets_its_rows_back_needs_no_decision() {
+    let mut cluster = Cluster::new(Base, 3);
+    let picomq = cluster.picomq();
+    cluster.crash(picomq);
+    cluster.trim(STREAM, 1);
+    let all = cluster.rows();
+    cluster.aedile(0, "backup now");
+    lose_last_row(&mut cluster);
+    cluster.aedile(5, "backup now");
+    cluster.trim(STREAM, 1);
+    assert_eq!(cluster.rows(), all);
+    cluster.aedile(0, "backup now");
+    cluster.put("key", "2");
+    cluster.verify_dialect();
+    cluster.aedile(0, "check");
+}
+
+#[test]
+fn refusal_stands_if_the_archive_cannot_be_listed() {
+    for mut cluster in [outdated(), Cluster::forked()] {
+        cluster.mark([2]);
+        cluster.aedile(5, "backup now");
+        cluster.deny_listing("aedile/backup/");
+        cluster.aedile(5, "run --until-idle");
+        assert_eq!(cluster.stored_below(3), [0, 1, 2]);
+        cluster.aedile(0, "store confirm");
+        cluster.leading("anna", "");
+        cluster.drain();
+    }
+}
+
+#[test]
+fn follower_stops_reporting_a_fork_once_it_is_confirmed() {
+    let mut cluster = Cluster::forked();
+    cluster.node("anna", "--no-lease");
+    cluster.advance(secs(20));
+    assert_eq!(cluster.json(0, "status")["backup"]["failing"], true);
+    cluster.aedile(0, "store confirm");
+    cluster.advance(secs(5));
+    assert_eq!(cluster.json(0, "status")["backup"]["failing"], false);
+}
+
+#[test]
+fn restarts_do_not_hide_that_there_is_no_backup() {
+    let mut cluster = Cluster::new(Base, 3);
+    for is_stale in [false, true] {
+        let node = cluster.node("anna", "--no-lease");
+        cluster.advance(secs(200));
+        assert_eq!(cluster.json(0, "status")["backup"]["stale"], is_stale);
+        cluster.terminate(&node);
+    }
+}
+
+#[test]
+fn former_leader_keeps_reporting_the_age_of_the_backups() {
+    let mut cluster = Cluster::new(Base, 3);
+    cluster.leading("anna", "");
+    cluster.advance(secs(20));
+    cluster.aedile(0, "lease freeze");
+    cluster.advance(secs(20));
+    assert!(cluster.json(0, "status")["backup"]["age_ms"].is_u64());
 }

@@ -50,6 +50,8 @@ pub(crate) struct Bucket {
     pub(crate) down: bool,
     /// Requests for keys with this prefix get status 403 with this code.
     pub(crate) denied: Option<(&'static str, &'static str)>,
+    /// Listings of this prefix get status 403.
+    pub(crate) unlistable: Option<&'static str>,
     /// Whether the nodes are configured with [`FOREIGN`] instead of this bucket.
     pub(crate) misconfigured: bool,
     /// Whether this bucket's name leads to [`FOREIGN`].
@@ -177,6 +179,13 @@ impl World {
         {
             self.fired("store denies");
             return Response::error(403, code);
+        }
+        if let Some(prefix) = self.bucket.unlistable
+            && request
+                .field("prefix")
+                .is_some_and(|it| it.starts_with(prefix))
+        {
+            return Response::error(403, "AccessDenied");
         }
         if self.random.in_thousand(self.bucket.throttles) {
             self.fired("store throttles");

@@ -41,7 +41,7 @@ pub(crate) async fn store(config: &Config) -> anyhow::Result<Exit> {
     ));
     if let Some(chain) = &confirmed.superseded {
         output::line(&format!(
-            "gave up the archived history; until it is pruned, `aedile restore --chain {}` goes back to it",
+            "gave up the archived history; `aedile restore --chain {}` goes back to it while that chain is readable and not pruned",
             chain.escape_debug()
         ));
     }

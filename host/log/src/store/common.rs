@@ -445,12 +445,12 @@ where
             .map_err(self.client().fail("reading requested runs"))
     }
 
-    async fn terms(&self, limit: u32) -> Result<Vec<RunRecord>, LogError> {
-        const SQL: &str = "SELECT * FROM aedile_run WHERE plugin LIKE 'lease:%' \
-             ORDER BY id DESC LIMIT $1";
-        fetch_rows!(self, small, SQL, &[i64::from(limit).into()])
+    async fn history(&self, prefix: &'static str, limit: u32) -> Result<Vec<RunRecord>, LogError> {
+        const SQL: &str = "SELECT * FROM aedile_run WHERE plugin LIKE $1 ORDER BY id DESC LIMIT $2";
+        let values = [Value::Text(format!("{prefix}%")), i64::from(limit).into()];
+        fetch_rows!(self, small, SQL, &values)
             .and_then(|found| found.iter().map(rows::run).collect())
-            .map_err(self.client().fail("reading the lease history"))
+            .map_err(self.client().fail("reading the history"))
     }
 
     async fn leases(&self) -> Result<Vec<LeaseRecord>, LogError> {

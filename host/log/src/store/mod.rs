@@ -227,8 +227,8 @@ pub(crate) trait Store: Send + Sync {
     /// Outcomes of requested runs, newest first.
     async fn requests(&self, wanted: RequestRows<'_>) -> Result<Vec<RunRecord>, LogError>;
 
-    /// The newest records of terms, newest first.
-    async fn terms(&self, limit: u32) -> Result<Vec<RunRecord>, LogError>;
+    /// The newest records of the run history whose plugin starts with `prefix`, newest first.
+    async fn history(&self, prefix: &'static str, limit: u32) -> Result<Vec<RunRecord>, LogError>;
 
     /// All leases.
     async fn leases(&self) -> Result<Vec<LeaseRecord>, LogError>;

@@ -12,7 +12,7 @@ use super::{
     Append, AppendContext, AppendError, Bounds, Fetch, Position, Row, Store, Timeouts, Tip,
 };
 use crate::internal::{OF_REQUEST, RequestRows};
-use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, OF_LEASE, RunRecord};
+use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, RunRecord};
 use crate::schema::Table;
 use crate::{Fence, Log, LogError, LogOptions, MetaUrl, Verification};
 
@@ -484,8 +484,8 @@ impl Store for Simulated {
         self.newest(wanted.limit, is_wanted).await
     }
 
-    async fn terms(&self, limit: u32) -> Result<Vec<RunRecord>, LogError> {
-        self.newest(limit, |run| run.plugin.starts_with(OF_LEASE))
+    async fn history(&self, prefix: &'static str, limit: u32) -> Result<Vec<RunRecord>, LogError> {
+        self.newest(limit, |run| run.plugin.starts_with(prefix))
             .await
     }
 

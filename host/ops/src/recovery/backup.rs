@@ -53,6 +53,12 @@ async fn back_up(
     {
         tracing::warn!(%error, "failed to note the fork in the database");
     }
+    if head.has_unsaved_note()
+        && let Ok(log) = cluster.open_log().await
+    {
+        head.save_note(&log).await;
+        log.close().await;
+    }
     let pending = why_pending(&view.state);
     if let Some(reason) = head
         .refusal(&view.state)

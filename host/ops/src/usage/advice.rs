@@ -126,7 +126,7 @@ impl<'a> Advisor<'a> {
             }
             Category::AwaitingDeletion => (
                 "cleaner",
-                "deleted at once, unless --min-age is set".to_owned(),
+                "deleted once older than the leader's --min-age, if it has one".to_owned(),
             ),
             Category::Parked => {
                 let mut command = "aedile parked retry --all".to_owned();

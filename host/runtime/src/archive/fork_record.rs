@@ -10,13 +10,42 @@ use crate::model::lineage::{Lineage, Position};
 /// In the control range, which no plugin can write.
 const KEY: &str = "aedile/backup/fork";
 
+/// What identifies an archive, even after some or all of its chains have vanished.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ArchiveId {
+    /// The newest chain.
+    pub(super) chain: String,
+    oldest_chain: String,
+    /// The store's address.
+    location: String,
+}
+
+impl ArchiveId {
+    pub(super) fn of(location: &str, chains: &[Chain]) -> Option<Self> {
+        Some(Self {
+            chain: chains.last()?.name.clone(),
+            oldest_chain: chains.first()?.name.clone(),
+            location: location.to_owned(),
+        })
+    }
+
+    fn has_chain_in(&self, chains: &[Chain]) -> bool {
+        chains.iter().any(|chain| chain.name == self.chain)
+    }
+
+    /// Whether these chains, which are all that the store at `location` has, remain of this archive.
+    pub(super) fn matches(&self, location: &str, chains: &[Chain]) -> bool {
+        match chains.first() {
+            Some(oldest) => oldest.name == self.oldest_chain || self.has_chain_in(chains),
+            None => location == self.location,
+        }
+    }
+}
+
 #[derive(Debug, Serialize, Deserialize)]
 struct Record {
-    /// The newest chain then.
-    chain: String,
-    /// The oldest chain then, and the store's address. They identify what remains of that archive.
-    oldest_chain: String,
-    location: String,
+    #[serde(flatten)]
+    archive: ArchiveId,
     evidence: String,
     /// What the database superseded then. An operator's decision changes that.
     supersedes: Option<Position>,
@@ -32,7 +61,7 @@ impl Record {
 /// The evidence that `state` has forked from one of these chains, unless an operator has decided since.
 pub fn recorded_fork(state: &State, chains: &[Chain]) -> Option<String> {
     let record = Record::undecided(state)?;
-    let is_of_chain = chains.iter().any(|chain| chain.name == record.chain);
+    let is_of_chain = record.archive.has_chain_in(chains);
     is_of_chain.then_some(record.evidence)
 }
 
@@ -41,11 +70,8 @@ pub fn recorded_fork(state: &State, chains: &[Chain]) -> Option<String> {
 pub fn recorded_fork_from_store(state: &State, location: &str, chains: &[Chain]) -> Option<String> {
     recorded_fork(state, chains).or_else(|| {
         let record = Record::undecided(state)?;
-        let is_same_archive = match chains.first() {
-            Some(oldest) => oldest.name == record.oldest_chain,
-            None => location == record.location,
-        };
-        let chain = record.chain.escape_debug();
+        let is_same_archive = record.archive.matches(location, chains);
+        let chain = record.archive.chain.escape_debug();
         is_same_archive.then(|| format!("{}, and the chain {chain} is missing", record.evidence))
     })
 }
@@ -61,9 +87,7 @@ pub(super) fn command(
         return None;
     }
     let record = Record {
-        chain: chains.last()?.name.clone(),
-        oldest_chain: chains.first()?.name.clone(),
-        location: location.to_owned(),
+        archive: ArchiveId::of(location, chains)?,
         evidence: evidence.to_owned(),
         supersedes: Lineage::of(state).supersedes,
     };

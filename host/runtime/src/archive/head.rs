@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
-use aedile_log::{Reader, View};
+use aedile_log::{Log, Reader, View};
 use aedile_state::internal::Mode;
 use aedile_state::{Command, State};
 use aedile_storage::internal::{self as storage, Source};
 use aedile_storage::{Gate, Store};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, try_join};
 
 use super::chain::{self, Chain, File};
 use super::continuity::{History, Relation, supersedes};
 use super::file::{self, Header};
 use super::fork_record::{self, recorded_fork_from_store};
+use super::lost_rows::LostRows;
 use super::replay::{self, Replay, Unusable};
 use super::{ArchiveError, compute};
 use crate::backend::Catalog;
@@ -40,6 +41,10 @@ pub struct Head {
     divergence: Option<Divergence>,
     /// The store's address.
     location: String,
+    /// The database's note that it lacks archived rows.
+    lost_rows: Option<LostRows>,
+    /// A note that the database should have instead.
+    unsaved_note: Option<LostRows>,
 }
 
 /// Why a database does not continue the archive.
@@ -95,42 +100,76 @@ impl Head {
         store: &'a Store,
         catalog: &'a dyn Catalog,
     ) -> BoxFuture<'a, Result<Self, ArchiveError>> {
-        Box::pin(async move {
-            let mut head = Self {
-                chains: chain::list(store).await?,
-                location: store.identity().await?,
-                ..Self::default()
-            };
-            // The view is read after the listing, so that it includes every archived row.
-            let view = catalog.current().await?;
-            if let Some(evidence) =
-                recorded_fork_from_store(&view.state, &head.location, &head.chains)
-            {
-                head.divergence = Some(Divergence::Forked(evidence));
-                return Ok(head);
+        Box::pin(async move { Self::of_chains(store, catalog, chain::list(store).await?).await })
+    }
+
+    /// What the database has noted about an archive that cannot be read.
+    pub(crate) async fn of_notes(
+        store: &Store,
+        catalog: &dyn Catalog,
+    ) -> Result<Self, ArchiveError> {
+        Box::pin(Self::of_chains(store, catalog, Vec::new())).await
+    }
+
+    async fn of_chains(
+        store: &Store,
+        catalog: &dyn Catalog,
+        chains: Vec<Chain>,
+    ) -> Result<Self, ArchiveError> {
+        let mut head = Self {
+            chains,
+            location: store.identity().await?,
+            ..Self::default()
+        };
+        // The view is read after the listing, so that it includes every archived row.
+        let note = LostRows::read(catalog, &head.location, &head.chains);
+        let (view, note) = try_join(catalog.current(), note).await?;
+        head.lost_rows = note.filter(|note| note.applies_to(&view.state));
+        let archived_row = head.chains.last().map_or(0, |chain| chain.end().row);
+        if let Some(evidence) = recorded_fork_from_store(&view.state, &head.location, &head.chains)
+        {
+            head.divergence = Some(Divergence::Forked(evidence));
+        } else if view.index < archived_row {
+            head.refuse_shorter(&view, archived_row);
+        } else {
+            let comparison = head.compare(store, catalog, &view).await?;
+            head.conclude(comparison);
+        }
+        Ok(head)
+    }
+
+    fn refuse_shorter(&mut self, view: &View, archived_row: u64) {
+        self.divergence = Some(Divergence::Shorter(format!(
+            "the archive reaches row {archived_row}, but the database ends at row {}",
+            view.index
+        )));
+        // An unused database has nothing to delete, and a dump may be about to fill it.
+        let is_used = Mode::of(&view.state) != Mode::Undecided;
+        if self.lost_rows.is_none() && is_used && self.awaits_decision(&view.state) {
+            self.unsaved_note = LostRows::new(view, &self.location, &self.chains);
+        }
+    }
+
+    /// Decides about a database that has at least as many rows as the archive.
+    fn conclude(&mut self, comparison: Option<(Relation, Header)>) {
+        let end = match comparison {
+            Some((Relation::Forks(evidence), _)) => {
+                self.divergence = Some(Divergence::Forked(evidence));
+                return;
             }
-            let Some(end) = head.chains.last().map(Chain::end) else {
-                return Ok(head);
-            };
-            if view.index < end.row {
-                head.divergence = Some(Divergence::Shorter(format!(
-                    "the archive reaches row {}, but the database ends at row {}",
-                    end.row, view.index
-                )));
-                return Ok(head);
-            }
-            match head.compare(store, catalog, &view).await? {
-                Some((Relation::Forks(evidence), _)) => {
-                    head.divergence = Some(Divergence::Forked(evidence));
-                }
-                Some((_, header)) => {
-                    head.tip = head.damage.is_none().then(|| header.clone());
-                    head.readable = Some(header);
-                }
-                None => {}
-            }
-            Ok(head)
-        })
+            other => other.map(|(_, header)| header),
+        };
+        let readable_row = end.as_ref().map_or(0, |header| header.last);
+        if let Some(lost) = &self.lost_rows
+            && readable_row < lost.archived_row
+        {
+            let evidence = format!("{lost}, and that backup is now missing or unreadable");
+            self.divergence = Some(Divergence::Outdated(evidence));
+            return;
+        }
+        self.unsaved_note = self.lost_rows.take().map(LostRows::recovered);
+        self.tip = end.clone().filter(|_| self.damage.is_none());
+        self.readable = end;
     }
 
     /// How the database relates to the newest usable chain, and that chain's last header.
@@ -144,8 +183,12 @@ impl Head {
             return Ok(None);
         };
         let database = History::of_database(catalog, view, &replay.history).await?;
-        let relation = compute(store, move || database.relation_to(&replay.history)).await?;
-        Ok(Some((relation, replay.header)))
+        let lost_rows = self.lost_rows.clone();
+        let relate = move || match lost_rows {
+            Some(lost) => lost.relation(&database, &replay.history),
+            None => database.relation_to(&replay.history),
+        };
+        Ok(Some((compute(store, relate).await?, replay.header)))
     }
 
     /// Replays the newest chain that has a usable snapshot, and notes the damage on the way.
@@ -189,7 +232,11 @@ impl Head {
     /// Why a database with this state may neither delete nor back up, and what to do about it.
     pub fn refusal(&self, state: &State) -> Option<String> {
         let divergence = self.divergence.as_ref()?;
-        let is_noted = recorded_fork_from_store(state, &self.location, &self.chains).is_some();
+        let is_noted = recorded_fork_from_store(state, &self.location, &self.chains).is_some()
+            || self
+                .lost_rows
+                .as_ref()
+                .is_some_and(|it| it.applies_to(state));
         if !is_noted && self.chains.last().is_none_or(|it| supersedes(state, it)) {
             return None;
         }
@@ -216,8 +263,29 @@ impl Head {
         let Some(Divergence::Forked(evidence)) = &self.divergence else {
             return None;
         };
-        let is_reported = self.refusal(state).is_some() && !is_pending(state);
-        fork_record::command(state, &self.location, &self.chains, evidence).filter(|_| is_reported)
+        fork_record::command(state, &self.location, &self.chains, evidence)
+            .filter(|_| self.awaits_decision(state))
+    }
+
+    /// Whether the database is refused. A restore that was never put to use can only be discarded.
+    fn awaits_decision(&self, state: &State) -> bool {
+        self.refusal(state).is_some() && !is_pending(state)
+    }
+
+    /// Whether [`Self::save_note`] has anything to write.
+    pub fn has_unsaved_note(&self) -> bool {
+        self.unsaved_note.is_some()
+    }
+
+    /// Notes in the database that it lacks archived rows, or has them again. A failure is logged.
+    pub async fn save_note(&mut self, log: &Log) {
+        let Some(note) = &self.unsaved_note else {
+            return;
+        };
+        match note.write(log).await {
+            Ok(()) => self.unsaved_note = None,
+            Err(error) => tracing::warn!(%error, "failed to note whether the database is outdated"),
+        }
     }
 
     /// The index of the last archived row, if a segment can continue from there at `time`.

@@ -2,7 +2,8 @@
 //!
 //! `file` is the format and `chain` the names in the store. `replay` reads a chain, `continuity`
 //! compares two histories, and `head` compares the archive with a database and extends it.
-//! `coverage` says how current it is.
+//! `coverage` says how current it is. `fork_record` and `lost_rows` keep a refusal after its evidence
+//! has gone.
 
 pub(crate) mod chain;
 pub(crate) mod continuity;
@@ -10,6 +11,7 @@ pub(crate) mod coverage;
 pub(crate) mod file;
 pub(crate) mod fork_record;
 pub(crate) mod head;
+pub(crate) mod lost_rows;
 pub(crate) mod modules;
 pub(crate) mod replay;
 pub(crate) mod serial;

@@ -5,8 +5,10 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_log::internal::{Rows, rows_of_log, rows_of_reader};
-use aedile_log::{Log, LogError, Reader, Trace, View};
+use aedile_log::internal::{
+    Rows, backup_notes_of_log, backup_notes_of_reader, rows_of_log, rows_of_reader,
+};
+use aedile_log::{Log, LogError, Reader, RunRecord, Trace, View};
 use aedile_state::{ObjectId, State, is_composite};
 use async_trait::async_trait;
 
@@ -25,6 +27,14 @@ pub(crate) trait Catalog: Debug + Send + Sync {
 
     /// The rows from `first` to `last` inclusive that the database has above its snapshot.
     async fn rows(&self, first: u64, last: u64) -> Result<Rows, LogError>;
+
+    /// What the database has noted about its backups outside the log, newest first.
+    async fn backup_notes(&self) -> Result<Vec<RunRecord>, LogError>;
+
+    /// The log client, unless this connection is read-only.
+    fn log(&self) -> Option<&Log> {
+        None
+    }
 }
 
 /// A log client, with the time it may take to catch up.
@@ -33,6 +43,14 @@ pub(crate) struct Tailed(pub(crate) Log, pub(crate) Duration);
 
 #[async_trait]
 impl Catalog for Tailed {
+    fn log(&self) -> Option<&Log> {
+        Some(&self.0)
+    }
+
+    async fn backup_notes(&self) -> Result<Vec<RunRecord>, LogError> {
+        backup_notes_of_log(&self.0).await
+    }
+
     async fn rows(&self, first: u64, last: u64) -> Result<Rows, LogError> {
         rows_of_log(&self.0, first, last).await
     }
@@ -48,6 +66,10 @@ impl Catalog for Tailed {
 
 #[async_trait]
 impl Catalog for Reader {
+    async fn backup_notes(&self) -> Result<Vec<RunRecord>, LogError> {
+        backup_notes_of_reader(self).await
+    }
+
     async fn rows(&self, first: u64, last: u64) -> Result<Rows, LogError> {
         rows_of_reader(self, first, last).await
     }

@@ -46,7 +46,7 @@ pub struct ArchiveHealth {
     pub problem: Option<String>,
     /// Whether the database does not continue it.
     pub diverged: bool,
-    /// Without a `current_at`: when the node first found no usable backup.
+    /// Without a `current_at`: when a node first found no usable backup.
     pub absent_since: Option<i64>,
     /// Whether an operator has disabled backups.
     pub off: bool,

@@ -6,7 +6,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
-use aedile_log::LogError;
+use aedile_log::{LogError, NodeRecord};
 use aedile_state::internal::Mode;
 
 use super::archive_health::{self, Writer};
@@ -24,6 +24,7 @@ use crate::model::{elapsed, lock};
 /// Gives a starting cluster the time for its first backup.
 const FIRST_POLL: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_secs(60);
+const DECISION_POLL: Duration = Duration::from_secs(1);
 /// How long a writer's success is relied on.
 pub(super) const RECENT: Duration = Duration::from_secs(120);
 /// How often an unchanged archive is replayed, because it can become unreadable.
@@ -56,27 +57,52 @@ pub(crate) async fn follow(context: &NodeContext) -> Infallible {
         last: ArchiveHealth::default(),
     };
     clock.sleep(FIRST_POLL).await;
+    monitor.last.absent_since = context.backups_absent_since.get().copied().flatten();
     loop {
         // Without the database, the last observation stands and grows older.
         if let Ok(Ok(observed)) = clock.timeout(TIMEOUT, Box::pin(monitor.observe())).await {
             *lock(&context.observed_archive) = observed;
         }
-        clock.sleep(POLL).await;
+        let _ = clock.timeout(POLL, monitor.refusal_lifted()).await;
     }
 }
 
+/// Since when there has been no usable backup, according to the latest report in these heartbeats.
+pub(super) fn absent_since(nodes: &[NodeRecord]) -> Option<i64> {
+    let reports = (nodes.iter()).filter_map(|node| Some((node.seen, Heartbeat::of(node).archive?)));
+    let (_, latest) = reports.max_by_key(|(seen, _)| *seen)?;
+    latest.absent_since
+}
+
 impl Monitor<'_> {
-    /// `None` if there is nothing to observe, or this node's own backups are current.
+    /// Completes once an operator has decided about the divergence that was last reported.
+    async fn refusal_lifted(&self) {
+        let Some(replayed) = self.replayed.as_ref().filter(|_| self.last.diverged) else {
+            return std::future::pending().await;
+        };
+        let deps = &self.context.deps;
+        loop {
+            deps.clock.sleep(DECISION_POLL).await;
+            if replayed.head.refusal(&deps.log.view().state).is_none() {
+                return;
+            }
+        }
+    }
+
+    /// `None` if there is nothing to observe.
     async fn observe(&mut self) -> Result<Option<ArchiveHealth>, LogError> {
         let context = self.context;
         let log = &context.deps.log;
         let is_off = Writer::of(context, &StatusBuilder::new(context).build()) == Writer::Off;
         if is_off || Mode::of(&log.view().state) == Mode::Undecided {
+            self.replayed = None;
             return Ok(None);
         }
         if let Some(written) = archive_health::recently_written(context) {
             (self.replayed, self.last) = (None, written);
-            return Ok(None);
+            // This is what the node reports if its term ends before the next poll.
+            self.last.observed = true;
+            return Ok(Some(self.last.clone()));
         }
         let now = log.database_now().await?.0;
         let peers = log.records().nodes().await?;
@@ -133,6 +159,7 @@ impl Monitor<'_> {
             }
         };
         let Replayed { head, coverage, .. } = self.replayed.insert(replayed);
+        head.save_note(&deps.log).await;
         if let Some(command) = head.fork_record(&view.state) {
             // The next poll tries again.
             let _ = deps.log.propose(vec![command]).await;

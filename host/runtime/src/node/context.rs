@@ -1,7 +1,7 @@
 //! The state that a node's tasks share for the life of the process.
 
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use aedile_clock::{SharedClock, UnixMillis, watch};
 use aedile_lease::{Authority, Freezer, Term};
@@ -96,6 +96,8 @@ pub(crate) struct NodeContext {
     pub(crate) deferred: Arc<DeferredDeletes>,
     pub(crate) parked: ParkedIndex,
     pub(crate) lost_holds: LostHolds,
+    /// Since when there had been no usable backup, as reported before this node started.
+    pub(crate) backups_absent_since: OnceLock<Option<i64>>,
     pub(crate) watchdog: Arc<Watchdog>,
     pub(crate) started: UnixMillis,
     /// Whether the node has caught up with the log at least once.
@@ -121,6 +123,7 @@ impl NodeContext {
             deferred: Arc::new(DeferredDeletes::new(tries)),
             parked: ParkedIndex::default(),
             lost_holds: LostHolds::default(),
+            backups_absent_since: OnceLock::new(),
             caught_up: AtomicBool::new(false),
         })
     }

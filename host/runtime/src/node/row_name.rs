@@ -10,6 +10,7 @@ use aedile_log::LogError;
 
 use crate::model::heartbeat::Heartbeat;
 use crate::model::status::{LeaseStatus, Role, Status};
+use crate::node::archive_monitor::absent_since;
 use crate::node::context::NodeContext;
 
 /// The characters of the holder name that make a suffix.
@@ -50,6 +51,10 @@ impl RowName {
         }
         let log = &context.deps.log;
         let rows = log.records().nodes().await?;
+        // The first heartbeat replaces the predecessor's report.
+        context
+            .backups_absent_since
+            .get_or_init(|| absent_since(&rows));
         let other = (rows.iter().find(|row| row.node == own.node))
             .map(|row| Heartbeat::of(row).status)
             .filter(|other| other.holder != own.holder && other.role != Role::Stopped);

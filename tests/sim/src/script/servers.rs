@@ -50,6 +50,11 @@ impl Sim {
         self.0.shared.lock().bucket.denied = Some((prefix, code));
     }
 
+    /// Makes the store deny listings of this prefix.
+    pub fn deny_listing(&mut self, prefix: &'static str) {
+        self.0.shared.lock().bucket.unlistable = Some(prefix);
+    }
+
     /// Ends [`Sim::deny`].
     pub fn allow(&mut self) {
         self.0.shared.lock().bucket.denied = None;

@@ -6,8 +6,8 @@ use aedile_clock::{Mutant, mutant};
 use aedile_log::internal::StoredLog;
 use aedile_log::{LogError, Reader, View};
 use aedile_runtime::internal::{
-    ArchiveError, Chain, History, Lineage, Relation, Replay, RestoreRecord, STALE_RESTORE,
-    Unusable, find_fork, generation, is_pending, node_epochs, recorded_fork,
+    ArchiveError, Chain, History, Lineage, LostRows, Relation, Replay, RestoreRecord,
+    STALE_RESTORE, Unusable, find_fork, generation, is_pending, node_epochs, recorded_fork,
     recorded_fork_from_store, replay, supersedes,
 };
 use aedile_state::internal::STANDALONE_KEY;
@@ -174,6 +174,8 @@ impl<'a> Histories<'a> {
             None => {
                 let origin = self.newest().await?;
                 self.check_no_fork_is_noted().await?;
+                self.warnings
+                    .extend(self.unrecoverable_rows(&origin).await?);
                 Origin {
                     repeats: repeated(&restores(&origin.latest), request, None)?,
                     ..origin
@@ -262,7 +264,31 @@ impl<'a> Histories<'a> {
             return Ok(Some((view, Relation::Forks(evidence))));
         }
         let database = History::of_reader(reader, view, &replay.history).await?;
-        Ok(Some((view, database.relation_to(&replay.history))))
+        let relation = match self.lost_rows().await? {
+            Some(lost) => lost.relation(&database, &replay.history),
+            None => database.relation_to(&replay.history),
+        };
+        Ok(Some((view, relation)))
+    }
+
+    async fn lost_rows(&self) -> Result<Option<LostRows>, Error> {
+        let Some((reader, view)) = self.database else {
+            return Ok(None);
+        };
+        let location = self.store.identity().await?;
+        Ok(LostRows::of_reader(reader, &view.state, &location, &self.inventory.chains).await?)
+    }
+
+    /// A warning if neither the database nor a usable backup has rows that were once archived.
+    async fn unrecoverable_rows(&self, origin: &Origin) -> Result<Option<String>, Error> {
+        let is_archived =
+            |lost: &LostRows| (origin.archived.iter()).any(|it| lost.are_in(&it.history));
+        let lost = self.lost_rows().await?.filter(|lost| !is_archived(lost));
+        Ok(lost.map(|lost| format!(
+            "the database is outdated: {lost}. That backup is now unusable, so the holds and other \
+             changes in those rows are not restored. Put its files back if you can. If this restore \
+             changes nothing, accept the loss with `aedile store confirm`"
+        )))
     }
 
     /// The database or the newest usable chain, whichever continues the other, or an empty state.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use aedile_log::internal::Rows;
-use aedile_log::{LogError, Reader, View};
+use aedile_log::{LogError, Reader, RunRecord, View};
 use aedile_state::{ObjectId, State};
 use aedile_storage::TRIAL_IDS;
 use aedile_storage::{Store, Stored};
@@ -66,6 +66,10 @@ struct Pinned<'a>(&'a Reader, &'a View);
 
 #[async_trait]
 impl Catalog for Pinned<'_> {
+    async fn backup_notes(&self) -> Result<Vec<RunRecord>, LogError> {
+        self.0.backup_notes().await
+    }
+
     async fn rows(&self, first: u64, last: u64) -> Result<Rows, LogError> {
         Catalog::rows(self.0, first, last).await
     }

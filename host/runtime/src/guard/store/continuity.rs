@@ -3,11 +3,12 @@
 use std::sync::{Arc, Mutex};
 
 use aedile_state::{Command, State};
+use aedile_storage::StorageError;
 use tokio::sync::OnceCell;
 
 use crate::archive::ArchiveError;
 use crate::archive::head::Head;
-use crate::backend::Backend;
+use crate::backend::{Backend, Catalog};
 use crate::model::lock;
 
 /// The archive as it was last replayed. Concurrent callers share one replay.
@@ -19,6 +20,8 @@ struct Replays {
     current: Arc<OnceCell<Head>>,
     /// Applies until the current one is complete, so that an outage does not lift a refusal.
     previous: Option<Head>,
+    /// Whether the store has denied the last attempt.
+    is_denied: bool,
 }
 
 impl Continuity {
@@ -28,13 +31,41 @@ impl Continuity {
             return Ok(Head::default());
         };
         let current = lock(&self.0).current.clone();
-        let read = || Head::read(backend.store(), &*catalog);
+        let read = || Box::pin(self.read(backend, &*catalog));
         current.get_or_try_init(read).await.cloned()
     }
 
-    /// Replays the archive unless that has been done.
+    async fn read(
+        &self,
+        backend: &impl Backend,
+        catalog: &dyn Catalog,
+    ) -> Result<Head, ArchiveError> {
+        let mut read = Head::read(backend.store(), catalog).await;
+        match &mut read {
+            Ok(head) => {
+                if let Some(log) = catalog.log().filter(|_| !backend.is_dry_run()) {
+                    head.save_note(log).await;
+                }
+            }
+            Err(ArchiveError::Log(_)) => {}
+            // An outage does not lift the refusal of an earlier term either.
+            Err(_) if lock(&self.0).previous.is_none() => {
+                let noted = Head::of_notes(backend.store(), catalog).await?;
+                lock(&self.0).previous.get_or_insert(noted);
+            }
+            Err(_) => {}
+        }
+        lock(&self.0).is_denied = matches!(
+            read,
+            Err(ArchiveError::Storage(StorageError::Denied { .. }))
+        );
+        read
+    }
+
+    /// Replays the archive, unless that has been done or the store has denied it.
     pub(super) async fn load(&self, backend: &impl Backend) -> Result<(), ArchiveError> {
-        if lock(&self.0).current.initialized() {
+        let is_settled = |replays: &Replays| replays.current.initialized() || replays.is_denied;
+        if is_settled(&lock(&self.0)) {
             return Ok(());
         }
         self.head(backend).await.map(drop)

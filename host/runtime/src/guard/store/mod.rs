@@ -159,8 +159,11 @@ async fn with_archive(
     attested: bool,
 ) -> Result<Evidence, RuntimeError> {
     let mut evidence = gather(catalog, view, store, attested).await?;
-    // An archive that cannot be read is no evidence against the database.
-    let head = Head::read(store, catalog).await.unwrap_or_default();
+    // An archive that cannot be read is no evidence against the database, but its own notes are.
+    let head = match Head::read(store, catalog).await {
+        Ok(head) => head,
+        Err(_) => Head::of_notes(store, catalog).await.unwrap_or_default(),
+    };
     evidence.divergence = head.refusal(&view.state);
     Ok(evidence)
 }

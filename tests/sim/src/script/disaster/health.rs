@@ -7,7 +7,7 @@ use aedile_ops::recovery::internal::backup_status;
 use aedile_ops::recovery::{BackupStatus, Progress};
 use aedile_state::Command;
 
-use super::Scenario;
+use super::{CHAINS, Scenario};
 use crate::script::alarms::Alarm;
 
 /// How soon the manual promises to archive an operator's change.
@@ -71,6 +71,28 @@ impl Scenario {
             "a node could not back up a healthy cluster"
         );
         assert!(self.is_recoverable(&last), "a clean stop has lost a change");
+    }
+
+    /// R8: an outdated database stays reported while its archive is missing, also after a restart.
+    pub(super) fn assert_alarm_outlasts_archive(&mut self) {
+        let before = self.picomq.bucket(|bucket| bucket.clone());
+        let backup = self.command(async |cluster| cluster.back_up(&Progress::default()).await);
+        assert!(backup.is_err(), "an outdated database was backed up");
+        let tables = self.tables();
+        for key in before.keys(CHAINS) {
+            self.picomq.store(&key, None);
+        }
+        let sim = &mut self.picomq.sim;
+        sim.boot(0);
+        sim.wait_until("R8: the alarm fires", |sim| {
+            sim.alarms().contains(&Alarm::DatabaseForked)
+        });
+        self.stop_node();
+        assert!(self.picomq.bucket(|bucket| bucket.keys(CHAINS).is_empty()));
+        // The node's own rows would make the database a fork. The note is not in these tables.
+        self.picomq.sim.0.shared.lock().database.tables = tables;
+        self.picomq.bucket(|bucket| *bucket = before);
+        self.fired("an outdated database lost its archive");
     }
 
     /// R8: a fork that has been reported stays refused once the rows that showed it are gone.

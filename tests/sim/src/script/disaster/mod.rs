@@ -36,7 +36,8 @@ const ROUNDS: usize = 3;
 const CHAINS: &str = "aedile/backup/0";
 
 /// The events that a long campaign must include.
-pub(crate) const KINDS: [&str; 31] = [
+pub(crate) const KINDS: [&str; 32] = [
+    "an outdated database lost its archive",
     "a decision was archived early",
     "the health that was shown covered a change",
     "PicoMQ repeated a write",
@@ -503,8 +504,12 @@ impl Scenario {
         } else {
             "the database was set back"
         });
+        let is_outdated = is_behind && dump.last() > 0;
         self.load(dump);
         if self.random.in_thousand(300) {
+            if is_outdated {
+                self.assert_alarm_outlasts_archive();
+            }
             let preview = self.restore(&Restore::default()).expect("a preview");
             assert_eq!(preview.fork, None, "a false alarm");
             return (Loss::Nothing, source);
