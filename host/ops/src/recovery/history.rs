@@ -27,6 +27,8 @@ pub(super) struct Partition {
     /// Whether the deletion itself was replayed. Otherwise the stream may have grown before it.
     pub(super) exact: bool,
     time: Option<i64>,
+    /// Orders the deletions. Their times cannot, because those are only bounds, and may be unknown.
+    sequence: u64,
 }
 
 /// A deleted name with its streams.
@@ -59,6 +61,8 @@ struct History {
     /// The latest time that is known to precede the next row.
     time: Option<i64>,
     deleted: BTreeMap<StreamId, Partition>,
+    /// The sequence number of the last deletion.
+    sequence: u64,
     /// Removed records, by what they led to.
     records: BTreeMap<StreamId, (String, Vec<u8>)>,
     topics: BTreeMap<u128, Vec<u8>>,
@@ -255,6 +259,7 @@ impl History {
         let objects = before
             .stream_objects_after(stream.id, None)
             .map(|object| (object.id, object));
+        self.sequence += 1;
         let mut partition = Partition {
             index: 0,
             stream,
@@ -262,6 +267,7 @@ impl History {
             record: Default::default(),
             exact,
             time,
+            sequence: self.sequence,
         };
         // The database may repeat rows of the archive, which also knows their time.
         if let Some(known) = self
@@ -351,8 +357,43 @@ impl History {
         });
         let mut all: Vec<Deletion> = plain.chain(topics).collect();
         all.sort_by_key(|deletion| {
-            std::cmp::Reverse((deletion.time, deletion.partitions[0].stream.id))
+            let partitions = deletion.partitions.iter();
+            std::cmp::Reverse(partitions.map(|partition| partition.sequence).max())
         });
         all
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use aedile_state::internal::Repair;
+    use aedile_state::{NodeId, StreamState};
+
+    use super::*;
+
+    #[test]
+    fn latest_deletion_comes_first_whatever_its_time_and_id() {
+        let mut repair = Repair::new(&State::new());
+        repair.skip_ids(3, 0, 0);
+        let mut history = History {
+            state: repair.state().clone(),
+            ..History::default()
+        };
+        for (id, time) in [(1, Some(7)), (2, Some(9)), (0, None)] {
+            let stream = Stream {
+                id: StreamId(id),
+                epoch: 0,
+                start_offset: 0,
+                end_offset: 1,
+                state: StreamState::Closed,
+                node: NodeId(1),
+            };
+            let record = ("/orders".to_owned(), Vec::new());
+            history.records.insert(stream.id, record);
+            history.record_deletion(repair.state(), stream, true, time);
+        }
+        let deletions = history.finish(Dialect::Base);
+        let ids = deletions.iter().map(|it| it.partitions[0].stream.id.0);
+        assert_eq!(Vec::from_iter(ids), [0, 2, 1]);
     }
 }
