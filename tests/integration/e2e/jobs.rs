@@ -118,6 +118,8 @@ async fn a_poller_is_tested_on_scripted_responses() {
     assert_eq!(report["not_exercised"], json!([]));
     let bench = "bench --runs 2 --responses DIR/responses";
     assert_eq!(author.job(0, bench, "poll")["outcome"], "done");
+    let unscripted = author.job(6, "bench --runs 2", "poll");
+    assert_eq!(unscripted["not_exercised"][0]["failure"], "empty");
 
     author.write("responses", json!({"url": author.feed.url()}).to_string());
     assert_eq!(

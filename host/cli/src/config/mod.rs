@@ -437,7 +437,7 @@ impl Config {
                 settings::SNAPSHOT_EVERY,
                 format!(
                     "`{text}` is not a row count from 16 to 10000000; leave it unset to write \
-                     no snapshots"
+                     no snapshots beside PicoMQ, or one every 1024 rows without it"
                 ),
             )),
         }

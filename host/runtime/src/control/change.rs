@@ -107,7 +107,7 @@ impl Current {
         Err(ChangeError::Unknown(match &self.removed {
             Some(revision) => format!(
                 "`{name}` was removed by {} in revision {}; deploy it again, or restore it \
-                 with `aedile plugin rollback {name} --to REVISION`",
+                 with `aedile plugin rollback {name} --to REVISION` unless its history was pruned",
                 revision.record.who, revision.number
             ),
             None => format!(

@@ -10,7 +10,9 @@ use super::recording::{Boundary, Journal, lock};
 use super::runner::Runner;
 use super::scenario::Scenario;
 use super::{Subject, TestEnvironment, TrialError};
-use crate::backend::Backend as _;
+use crate::backend::{Answers, Backend as _};
+use crate::model::not_exercised::NotExercised;
+use crate::scheduler::TickResult;
 
 /// The usage of one resource and its limit.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -95,10 +97,11 @@ pub async fn measure(
     subject: &Subject,
     runs: usize,
 ) -> Result<Measured, MeasureError> {
-    measure_scenario(environment, subject, runs, Scenario::default()).await
+    let (measured, _) = measure_scenario(environment, subject, runs, Scenario::default()).await?;
+    Ok(measured)
 }
 
-/// As [`measure`], in a scenario.
+/// As [`measure`], in a scenario. Also returns what invented answers have left unmeasured.
 ///
 /// # Errors
 /// As [`measure`].
@@ -107,7 +110,7 @@ pub async fn measure_scenario(
     subject: &Subject,
     runs: usize,
     scenario: Scenario,
-) -> Result<Measured, MeasureError> {
+) -> Result<(Measured, Vec<NotExercised>), MeasureError> {
     let began = environment.clock.boot();
     let runner = Runner::in_scenario(environment, subject, scenario.clone()).await?;
     let load = environment.clock.boot().since(began);
@@ -119,16 +122,18 @@ pub async fn measure_scenario(
         ..Measured::default()
     };
     let mut peak = 0;
+    let mut not_exercised = Vec::new();
     for run in 0..runs.max(1) {
-        let ticked = once(&runner, run > 0).await;
+        let (ticked, boundary, answers) = once(&runner, run > 0).await;
         if run == 0 {
-            measured.outcome = ticked.0.end.outcome.to_owned();
-            measured.text = ticked.0.end.text.clone();
-            measured.boundary = ticked.1;
+            measured.outcome = ticked.end.outcome.to_owned();
+            measured.text = ticked.end.text.clone();
+            measured.boundary = boundary;
+            not_exercised = answers.not_exercised(measured.failed().then_some(&measured.text));
         }
-        peak = peak.max(ticked.0.peak_memory);
-        cpu.push(ticked.0.cpu);
-        wall.push(ticked.0.took);
+        peak = peak.max(ticked.peak_memory);
+        cpu.push(ticked.cpu);
+        wall.push(ticked.took);
     }
     cpu.sort_unstable();
     wall.sort_unstable();
@@ -144,7 +149,7 @@ pub async fn measure_scenario(
         ..environment.clone()
     };
     let counted = Runner::in_scenario(&counted, subject, scenario).await?;
-    let (ticked, _) = once(&counted, true).await;
+    let (ticked, ..) = once(&counted, true).await;
     measured.fuel = ticked.usage.fuel;
     let plugin = &runner.loaded.plugin;
     measured.plugin.clone_from(&plugin.manifest().name);
@@ -215,11 +220,11 @@ pub async fn measure_scenario(
             Some(EngineOptions::default().module_bytes as f64),
         ),
     ];
-    Ok(measured)
+    Ok((measured, not_exercised))
 }
 
 /// One tick of a new holder on the captured state.
-async fn once(runner: &Runner<'_>, quiet: bool) -> (crate::scheduler::TickResult, Boundary) {
+async fn once(runner: &Runner<'_>, quiet: bool) -> (TickResult, Boundary, Answers) {
     let journal = match quiet {
         true => Journal::quiet(),
         false => Journal::default(),
@@ -229,7 +234,9 @@ async fn once(runner: &Runner<'_>, quiet: bool) -> (crate::scheduler::TickResult
     let view = capabilities.guards.backend.latest();
     let ticked = runner.tick(&capabilities, &journal, view).await;
     let boundary = lock(&journal).boundary.clone();
-    (ticked, boundary)
+    let mut answers = capabilities.guards.backend.take_effects().answers;
+    let answers = answers.remove(runner.loaded.name()).unwrap_or_default();
+    (ticked, boundary, answers)
 }
 
 fn quantile(sorted: &[Duration], percent: usize) -> Duration {

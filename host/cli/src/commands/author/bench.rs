@@ -30,18 +30,23 @@ pub(crate) async fn bench(config: &Config, leaf: &ArgMatches, file: &Path) -> an
     let prepared = environment::prepare(config, &clock, engine, &plugin.inspection).await?;
     let module = &plugin.inspection.manifest.name;
     let scenario = super::test::scenario(config, &prepared.environment, module)?;
-    let measured = measure_scenario(&prepared.environment, &plugin.subject, runs, scenario)
-        .await
-        .map_err(|error| match error {
-            MeasureError::Trial(error) => anyhow::Error::from(plugin.refused(file, error)),
-            other => other.into(),
-        })?;
+    let (measured, not_exercised) =
+        measure_scenario(&prepared.environment, &plugin.subject, runs, scenario)
+            .await
+            .map_err(|error| match error {
+                MeasureError::Trial(error) => anyhow::Error::from(plugin.refused(file, error)),
+                other => other.into(),
+            })?;
     if json {
         let mut report = serde_json::to_value(&measured)?;
         report["settings_file"] = plugin.settings_file.into();
+        report["not_exercised"] = serde_json::to_value(&not_exercised)?;
         output::json(&report)?;
     } else {
         print(&measured, plugin.settings_file.as_deref());
+        for gap in not_exercised.iter().filter(|gap| gap.is_notable()) {
+            output::line(&Style::stdout().warn(&format!("{}: {gap}", measured.plugin)));
+        }
     }
     Ok(match measured.failed() {
         true => Exit::Plugin,

@@ -79,7 +79,10 @@ pub(crate) async fn prune(config: &Config, leaf: &ArgMatches) -> anyhow::Result<
         pruned.first,
     ));
     if let Some(purged) = &purged {
-        output::line(&format!("  and {}", amounts(purged).join(" and ")));
+        let [keys, files] = amounts(purged);
+        output::line(&format!(
+            "  and {keys} and {files}, including unused modules"
+        ));
     }
     if let Some(purge) = &preview {
         for line in contents(purge, limit) {
