@@ -360,6 +360,35 @@ fn outdated_database_stays_refused_when_the_archive_is_gone() {
 }
 
 #[test]
+fn restore_needs_consent_for_the_rows_of_a_vanished_backup() {
+    for kept in [0, 1] {
+        let mut cluster = outdated();
+        cluster.aedile(5, "backup now");
+        for file in &cluster.keys(CHAINS)[kept..] {
+            cluster.lose(file);
+        }
+        let preview = cluster.json(0, "restore");
+        assert_eq!(preview["diagnosis"], "outdated");
+        assert_eq!(preview["needs_accept_loss"], true);
+        cluster.aedile(5, "restore --yes");
+    }
+}
+
+#[test]
+fn superseded_chain_is_not_continued_although_its_newest_files_are_missing() {
+    let mut cluster = outdated();
+    cluster.aedile(5, "backup now");
+    let files = cluster.keys(CHAINS);
+    cluster.lose(&files[1]);
+    cluster.aedile(0, "store confirm");
+    cluster.aedile(0, "backup now");
+    let chains = cluster.json(0, "backup list")["chains"].take();
+    assert_eq!(chains[0]["files"], 1);
+    assert_eq!(chains[1]["files"], 1);
+    cluster.aedile(0, "check");
+}
+
+#[test]
 fn outdated_database_that_outgrows_the_archive_unobserved_is_a_fork() {
     let mut cluster = outdated();
     cluster.aedile(5, "backup now");

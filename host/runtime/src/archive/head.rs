@@ -18,7 +18,7 @@ use super::replay::{self, Replay, Unusable};
 use super::{ArchiveError, compute};
 use crate::backend::Catalog;
 use crate::model::entropy::nonce;
-use crate::model::lineage::{STALE_RESTORE, is_pending};
+use crate::model::lineage::{Lineage, STALE_RESTORE, is_pending};
 
 /// How far a chain's times may be ahead of the database's clock.
 const CLOCK_SKEW_MS: i64 = 15 * 60_000;
@@ -292,8 +292,13 @@ impl Head {
     pub fn continuable(&self, state: &State, time: i64) -> Option<u64> {
         let tip = self.tip.as_ref()?;
         let next = Header::new(state, 0, 0, time);
+        let newest = self.chains.last()?;
+        // Files that a superseded chain has lost can return, and would mix with the new ones.
+        if (Lineage::of(state).supersedes).is_some_and(|it| newest.ends_by(&it)) {
+            return None;
+        }
         // A chain from the future would never grow old enough to be replaced.
-        let mut files = self.chains.last()?.files.iter();
+        let mut files = newest.files.iter();
         let is_past = files.all(|file| file.time <= time.saturating_add(CLOCK_SKEW_MS));
         (is_past && tip.dialects == next.dialects && tip.generation == next.generation)
             .then_some(tip.last)

@@ -85,6 +85,8 @@ pub(super) struct Origin {
     pub(super) was_restored: bool,
     /// Why the store did not serve a file of the archive, which may be newer than the base.
     pub(super) unreadable: Option<String>,
+    /// The evidence of rows that were once archived, but are neither in the database nor in a usable backup.
+    pub(super) missing_rows: Option<String>,
     pub(super) warnings: Vec<String>,
 }
 
@@ -104,6 +106,7 @@ impl Origin {
             rivals: Vec::new(),
             was_restored: false,
             unreadable: None,
+            missing_rows: None,
             deleted: BTreeMap::new(),
             warnings: Vec::new(),
         }
@@ -174,9 +177,8 @@ impl<'a> Histories<'a> {
             None => {
                 let origin = self.newest().await?;
                 self.check_no_fork_is_noted().await?;
-                self.warnings
-                    .extend(self.unrecoverable_rows(&origin).await?);
                 Origin {
+                    missing_rows: self.missing_rows(&origin).await?,
                     repeats: repeated(&restores(&origin.latest), request, None)?,
                     ..origin
                 }
@@ -279,16 +281,11 @@ impl<'a> Histories<'a> {
         Ok(LostRows::of_reader(reader, &view.state, &location, &self.inventory.chains).await?)
     }
 
-    /// A warning if neither the database nor a usable backup has rows that were once archived.
-    async fn unrecoverable_rows(&self, origin: &Origin) -> Result<Option<String>, Error> {
+    async fn missing_rows(&self, origin: &Origin) -> Result<Option<String>, Error> {
         let is_archived =
             |lost: &LostRows| (origin.archived.iter()).any(|it| lost.are_in(&it.history));
         let lost = self.lost_rows().await?.filter(|lost| !is_archived(lost));
-        Ok(lost.map(|lost| format!(
-            "the database is outdated: {lost}. That backup is now unusable, so the holds and other \
-             changes in those rows are not restored. Put its files back if you can. If this restore \
-             changes nothing, accept the loss with `aedile store confirm`"
-        )))
+        Ok(lost.as_ref().map(ToString::to_string))
     }
 
     /// The database or the newest usable chain, whichever continues the other, or an empty state.

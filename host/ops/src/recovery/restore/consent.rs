@@ -10,6 +10,8 @@ use crate::{Error, format};
 pub(super) enum Loss {
     /// A file of the archive may be newer than the base.
     UnreadableBackup(String),
+    /// The database lacks rows of a backup that is now unusable.
+    MissingRows(String),
     /// This many records were written after the cut.
     SetAside(u64),
     /// A fork has deleted the write-ahead log, and the store has no complete versions of it.
@@ -24,6 +26,11 @@ impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::UnreadableBackup(reason) => write!(f, "a backup is skipped: {reason}"),
+            Self::MissingRows(evidence) => write!(
+                f,
+                "the database is outdated ({evidence}), so the streams, holds and other changes in \
+                 those rows may be lost unless you put that backup's files back"
+            ),
             Self::SetAside(count) => write!(f, "it sets aside {}", format::count(*count, "record")),
             Self::DiscardedLog => f.write_str("the fork may have discarded the newest records"),
             Self::Filled(count) => {
@@ -66,7 +73,8 @@ impl Effects {
             Some(Consent::AcceptLoss) => {
                 let losses = Vec::from_iter(self.losses.iter().map(ToString::to_string));
                 let text = refusal(&losses.join(", and "), "--accept-loss");
-                let is_unreadable = |loss: &Loss| matches!(loss, Loss::UnreadableBackup(_));
+                let is_unreadable =
+                    |loss: &Loss| matches!(loss, Loss::UnreadableBackup(_) | Loss::MissingRows(_));
                 return Err(if self.losses.iter().any(is_unreadable) {
                     Error::Unsafe(text)
                 } else {

@@ -117,7 +117,8 @@ fn rebuild_with(
         ..
     } = evidence;
     let (newest, is_database) = evidence.newest();
-    let is_current = is_database && !context.has_hole && !evidence.is_ahead_of(newest);
+    let lacks_rows = context.has_hole || origin.missing_rows.is_some();
+    let is_current = is_database && !lacks_rows && !evidence.is_ahead_of(newest);
     let has_fork = boundary.fork.is_some() || !origin.rivals.is_empty();
     let is_restored = is_database && origin.successor.as_ref().is_some_and(|it| it.is_restored);
     let chains = inventory
@@ -340,6 +341,7 @@ impl Rebuild<'_> {
         let may_lack_log = boundary.fork.is_some() && !self.evidence.has_whole_log;
         let losses = [
             origin.unreadable.clone().map(Loss::UnreadableBackup),
+            origin.missing_rows.clone().map(Loss::MissingRows),
             (set_aside > 0).then_some(Loss::SetAside(set_aside)),
             may_lack_log.then_some(Loss::DiscardedLog),
             (filled > 0).then_some(Loss::Filled(filled)),
