@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_log::Reader;
 use aedile_log::internal::rows_of_reader;
+use aedile_log::{Reader, View};
 use aedile_runtime::RuntimeOptions;
 use aedile_runtime::internal::{
-    Addition, Head, raise_serial, verify_objects_with_reader, why_pending,
+    Addition, Chain, Head, Unusable, raise_serial, verify_objects_with_reader, why_pending,
 };
 use aedile_state::Command;
 use aedile_state::internal::Mode;
@@ -42,12 +42,7 @@ async fn back_up(
     let mut head = Head::of_reader(store, reader).await?;
     let mut view = Arc::new(reader.view().await?);
     let mut time = reader.database_now().await?.0;
-    // An archive that the database continues identifies a store without live objects.
-    let options = RuntimeOptions {
-        confirm_empty_store: !head.chains.is_empty(),
-        ..RuntimeOptions::default()
-    };
-    let verdict = verify_objects_with_reader(reader, &view, store, &options).await?;
+    let refusal = refusal(&head, store, reader, &view).await?;
     if let Some(command) = head.fork_record(&view.state)
         && let Err(error) = append(cluster, vec![command]).await
     {
@@ -59,13 +54,7 @@ async fn back_up(
         head.save_note(&log).await;
         log.close().await;
     }
-    let pending = why_pending(&view.state);
-    if let Some(reason) = head
-        .refusal(&view.state)
-        .as_deref()
-        .or(verdict.refusal())
-        .or(pending)
-    {
+    if let Some(reason) = refusal {
         return Err(Error::Unsafe(format!("nothing was backed up: {reason}")));
     }
     let nothing = || {
@@ -77,8 +66,7 @@ async fn back_up(
     if Mode::of(&view.state) == Mode::Undecided {
         return Err(nothing());
     }
-    let archived = head.continuable(&view.state, time);
-    if archived != Some(view.index) {
+    if head.continuable(&view.state, time) != Some(view.index) {
         progress.set("writing the archive");
         if let Some(commands) = raise_serial(&view.state) {
             // A database that refuses writes needs its backup all the more.
@@ -88,19 +76,67 @@ async fn back_up(
             view = Arc::new(reader.view().await?);
             time = reader.database_now().await?.0;
         }
-        let first = archived.map_or(view.index, |archived| archived + 1);
-        let rows = rows_of_reader(reader, first, view.index).await?;
-        let has_last = rows.last().is_some_and(|(index, _)| *index == view.index);
-        let mut rows = Vec::from_iter(rows.into_iter().map(|(_, row)| Arc::from(row)));
-        let addition = match archived {
-            Some(archived) if archived + rows.len() as u64 == view.index => Addition::Segment(rows),
-            _ if has_last => Addition::Snapshot(rows.pop()),
-            _ => Addition::Snapshot(None),
-        };
-        head.append(store, addition, view, time, &|| Some(Duration::MAX))
-            .await?;
+        archive_rows(&mut head, store, reader, view, time).await?;
     }
     head.chains.last().map(BackupChain::of).ok_or_else(nothing)
+}
+
+/// Archives the last rows of a database that a restore is about to replace, without writing to it.
+/// Returns the chains afterwards, or `None` if that database may not be backed up.
+pub(super) async fn archive_before_restore(
+    store: &Store,
+    reader: &Reader,
+    view: &View,
+) -> Result<Option<Vec<Chain>>, Error> {
+    let mut head = Head::of_reader(store, reader).await?;
+    let is_unreadable = matches!(head.damage, Some(Unusable::Unreadable(_)));
+    if is_unreadable || refusal(&head, store, reader, view).await?.is_some() {
+        return Ok(None);
+    }
+    let time = reader.database_now().await?.0;
+    if (head.continuable(&view.state, time)).is_none_or(|archived| archived < view.index) {
+        archive_rows(&mut head, store, reader, Arc::new(view.clone()), time).await?;
+    }
+    Ok(Some(head.chains))
+}
+
+/// Why a database may not be backed up to this store.
+async fn refusal(
+    head: &Head,
+    store: &Store,
+    reader: &Reader,
+    view: &View,
+) -> Result<Option<String>, Error> {
+    // An archive that the database continues identifies a store without live objects.
+    let options = RuntimeOptions {
+        confirm_empty_store: !head.chains.is_empty(),
+        ..RuntimeOptions::default()
+    };
+    let verdict = verify_objects_with_reader(reader, view, store, &options).await?;
+    let other = verdict.refusal().or(why_pending(&view.state));
+    Ok(head.refusal(&view.state).or(other.map(str::to_owned)))
+}
+
+/// Writes the rows up to `view` as a segment or, if the newest chain cannot take them, as a new chain.
+async fn archive_rows(
+    head: &mut Head,
+    store: &Store,
+    reader: &Reader,
+    view: Arc<View>,
+    time: i64,
+) -> Result<(), Error> {
+    let archived = head.continuable(&view.state, time);
+    let first = archived.map_or(view.index, |archived| archived + 1);
+    let rows = rows_of_reader(reader, first, view.index).await?;
+    let has_last = rows.last().is_some_and(|(index, _)| *index == view.index);
+    let mut rows = Vec::from_iter(rows.into_iter().map(|(_, row)| Arc::from(row)));
+    let addition = match archived {
+        Some(archived) if archived + rows.len() as u64 == view.index => Addition::Segment(rows),
+        _ if has_last => Addition::Snapshot(rows.pop()),
+        _ => Addition::Snapshot(None),
+    };
+    let gate = || Some(Duration::MAX);
+    Ok(head.append(store, addition, view, time, &gate).await?)
 }
 
 async fn append(cluster: &Cluster, commands: Vec<Command>) -> Result<(), Error> {

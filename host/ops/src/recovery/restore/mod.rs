@@ -181,7 +181,7 @@ impl Cluster {
                 progress,
             };
             let mut suspicions = Vec::new();
-            let (database, evidence, mut plan) = loop {
+            let (database, mut evidence, mut plan) = loop {
                 let database = match reader {
                     Some(reader) => Database::read(reader, &self.clock, progress).await?,
                     None => None,
@@ -229,6 +229,15 @@ impl Cluster {
                         running::in_wal(stores, &evidence.inventory, offset_ms, &self.clock)
                             .await?;
                     check_stopped(running.as_deref(), request)?;
+                }
+                if let Some(database) = &database {
+                    Box::pin(write::back_up_database(
+                        &data,
+                        &mut evidence,
+                        database,
+                        &mut plan,
+                    ))
+                    .await?;
                 }
             }
             progress.set("writing the database");

@@ -3,17 +3,18 @@
 use std::time::Duration;
 
 use aedile_log::internal::{replace_log, rows_of_reader};
-use aedile_runtime::internal::{self as archive, Chain, Header};
+use aedile_runtime::internal::{self as archive, Chain, Header, Lineage};
 use aedile_state::{ObjectId, ObjectKind, ObjectRef, Range, Ranges, State};
 use aedile_storage::{Store, internal as storage};
 use bytes::Bytes;
 
 use super::evidence::Evidence;
 use super::rebuild::{Plan, attributes};
-use super::report::RestoreOutcome;
+use super::report::{Diagnosis, RestoreOutcome};
 use super::running::Database;
 use super::{recorded, saved_log};
 use crate::recovery::Progress;
+use crate::recovery::backup::archive_before_restore;
 use crate::recovery::patch::{Predecessor, Stores};
 use crate::{Cluster, Error};
 
@@ -90,6 +91,41 @@ pub(super) async fn save_wal(
             save(stores.data, &saved_log::name(&source.key, *written), bytes).await?;
         }
     }
+    Ok(())
+}
+
+/// Brings the archive up to date before the restore goes back, so that `--chain` can undo it without a loss.
+pub(super) async fn back_up_database(
+    store: &Store,
+    evidence: &mut Evidence,
+    database: &Database<'_>,
+    plan: &mut Plan,
+) -> Result<(), Error> {
+    let Evidence {
+        origin, inventory, ..
+    } = evidence;
+    let Some(newest) = inventory.chains.last() else {
+        return Ok(());
+    };
+    // An operator who names the newest chain gives up the rows after it, which may be a fork's.
+    let goes_back = if origin.is_database {
+        origin.at.or(origin.until).is_some()
+    } else {
+        origin.chain.is_some_and(|number| number < newest.number)
+    };
+    if !goes_back || plan.report.diagnosis != Diagnosis::Current {
+        return Ok(());
+    }
+    let Some(chains) = archive_before_restore(store, database.reader, &database.view).await? else {
+        return Ok(());
+    };
+    let mut lineage = Lineage::of(plan.repair.state());
+    lineage.supersedes = chains.last().map(Chain::end);
+    if let Some(record) = lineage.restores.last_mut().filter(|_| origin.is_database) {
+        record.chain = chains.last().map(|chain| chain.number);
+    }
+    plan.repair.set_key(Lineage::KEY, Some(&lineage.encode()));
+    inventory.chains = chains;
     Ok(())
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use aedile_ops::recovery::Restore;
+use aedile_ops::recovery::{Progress, Restore};
 use aedile_ops::{Author, Change, Deploy, Error, Node};
 use aedile_state::{Command, Dialect, codec};
 use aedile_tests_support::guests::modules::Module;
@@ -25,9 +25,10 @@ const BACKUP_DELAY: Duration = Duration::from_secs(75);
 const VERSION_KEY: &str = "aedile/kv/job/version";
 
 /// The events that a long campaign must include.
-pub(crate) const KINDS: [&str; 7] = [
+pub(crate) const KINDS: [&str; 8] = [
     "PicoMQ started on a standalone database",
     "a job was swapped",
+    "a restore to an earlier time was undone",
     "a used database became standalone",
     "an outdated database outgrew its backups",
     "the database was lost after a clean stop",
@@ -83,12 +84,13 @@ impl Jobs<'_> {
             self.swap();
         }
         for _ in 0..ACTIONS {
-            match self.scenario.random.below(8) {
+            match self.scenario.random.below(9) {
                 0 | 1 => self.swap(),
                 2 | 3 => self.disturb(),
                 4 | 5 => self.grow(),
                 6 => self.lose_database(),
-                _ => self.set_database_back(),
+                7 => self.set_database_back(),
+                _ => self.go_back_and_undo(),
             }
             self.scenario
                 .picomq
@@ -247,7 +249,7 @@ impl Jobs<'_> {
         let expected = self.kept();
         self.scenario.load(Tables::default());
         self.assert_refused();
-        self.restore(&expected);
+        self.restore(&Restore::default(), &expected);
     }
 
     fn set_database_back(&mut self) {
@@ -274,7 +276,30 @@ impl Jobs<'_> {
             self.scenario
                 .fired("an outdated database outgrew its backups");
         }
-        self.restore(&expected);
+        self.restore(&Restore::default(), &expected);
+    }
+
+    /// The rows that no node had archived must come back too.
+    fn go_back_and_undo(&mut self) {
+        self.advance(BACKUP_DELAY);
+        self.crash();
+        let earlier = self.kept();
+        let mut back = Restore::default();
+        back.at = Some(self.scenario.picomq.sim.now().0);
+        self.advance(Duration::from_secs(1));
+        self.write(100);
+        let latest = self.kept();
+        self.scenario.restore_as_advised(&back);
+        assert!(self.kept() == earlier, "the keys have not gone back");
+
+        let list =
+            async |cluster: aedile_ops::Cluster| cluster.backups(false, &Progress::default()).await;
+        let backups = self.scenario.command(list).expect("a list");
+        let mut undo = Restore::default();
+        undo.chain = backups.chains.first().map(|newest| newest.name.clone());
+        self.restore(&undo, &latest);
+        self.scenario
+            .fired("a restore to an earlier time was undone");
     }
 
     fn assert_store_unchanged(&mut self, during: impl FnOnce(&mut Self)) {
@@ -286,8 +311,8 @@ impl Jobs<'_> {
         );
     }
 
-    fn restore(&mut self, expected: &BTreeMap<String, Vec<u8>>) {
-        let (_, report) = self.scenario.restore_as_advised(&Restore::default());
+    fn restore(&mut self, request: &Restore, expected: &BTreeMap<String, Vec<u8>>) {
+        let (_, report) = self.scenario.restore_as_advised(request);
         assert!(report.standalone, "{report:?}");
         assert!(
             self.kept() == *expected,
