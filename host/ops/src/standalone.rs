@@ -7,8 +7,8 @@ use aedile_runtime::internal::{nonce, record_store};
 use aedile_runtime::{Builtin, PluginState, PluginStatus};
 use aedile_state::internal::{Mode, STANDALONE_KEY};
 use aedile_state::{Command, State};
-use aedile_storage::internal::{ARCHIVE_PREFIX, clock};
-use aedile_storage::{KeyKind, Listing, StorageError, Store, key_kind};
+use aedile_storage::internal::{ARCHIVE_PREFIX, FILES_PREFIX, OWN_PREFIX, clock};
+use aedile_storage::{KeyKind, Listing, MODULE_PREFIX, StorageError, Store, key_kind};
 
 use crate::recovery::online::propose;
 use crate::{Author, Edit, Editor, Error};
@@ -19,7 +19,7 @@ const PICOMQ_PLUGINS: [&str; 3] = ["cleaner", "expiry", "parts"];
 /// What it means that a database is [`Mode::Undecided`].
 pub(crate) const UNDECIDED: &str = "only Aedile has used this database, so it gets no backup, and by \
     default its log is never truncated";
-/// The advice for such a database, if its store is [`StoreUse::Unused`].
+/// The advice for such a database, unless a cluster has left data or backups in its store.
 pub(crate) const CHOOSE: &str =
     "to run without PicoMQ, start a node with --standalone; plugins and keys are kept";
 
@@ -31,6 +31,8 @@ const PAGES: usize = 100;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum StoreUse {
     Unused,
+    /// Modules or plugins' files, but no backup.
+    Plugins(String),
     Backups(String),
     Picomq(String),
 }
@@ -44,8 +46,15 @@ impl StoreUse {
                 if matches!(key_kind(&stored.key), KeyKind::Data(_) | KeyKind::Wal) {
                     return Ok(Self::Picomq(key()));
                 }
-                if found == Self::Unused && stored.key.starts_with(ARCHIVE_PREFIX) {
-                    found = Self::Backups(key());
+                let is_below = |prefix| stored.key.starts_with(prefix);
+                match found {
+                    Self::Unused | Self::Plugins(_) if is_below(ARCHIVE_PREFIX) => {
+                        found = Self::Backups(key());
+                    }
+                    Self::Unused if is_below(MODULE_PREFIX) || is_below(FILES_PREFIX) => {
+                        found = Self::Plugins(key());
+                    }
+                    _ => {}
                 }
             }
             if listing.is_complete() {
@@ -61,9 +70,11 @@ impl StoreUse {
 pub(crate) fn check(state: &State, store: &StoreUse) -> Result<(), Error> {
     let refusal =
         |reason: &str| format!("--standalone is refused, and nothing was changed: {reason}");
+    let is_new = state.kv_scan(OWN_PREFIX, None).next().is_none();
     match (Mode::of(state), store) {
         (Mode::Picomq | Mode::FormerlyStandalone, _) => Err(Error::Invalid(refusal(
-            "PicoMQ has written to this database. Omit the flag, or use another database",
+            "PicoMQ, or a --sender-id, has registered a node in this database. Omit the flag, or use \
+             another database",
         ))),
         (_, StoreUse::Picomq(key)) => Err(Error::Unsafe(refusal(&format!(
             "PicoMQ has written to this store, for example {key}. If its database was lost, run \
@@ -73,6 +84,13 @@ pub(crate) fn check(state: &State, store: &StoreUse) -> Result<(), Error> {
             "the store has the backups of another database, such as {key}. If that was lost, run \
              `aedile restore`; otherwise use another store"
         )))),
+        // A job would start again from nothing, and overwrite its files.
+        (Mode::Undecided, StoreUse::Plugins(key)) if is_new => {
+            Err(Error::Unsafe(refusal(&format!(
+                "the database is new, but the store has the plugins of another, such as {key}, and no \
+                 backup. Put that database back, or use an empty store"
+            ))))
+        }
         _ if !state.dialect().is_prerelease() => Err(Error::Invalid(refusal(
             "it needs the dialect `base`. Omit --dialect",
         ))),

@@ -178,7 +178,7 @@ impl ClusterStatus {
         if let Some(warning) = self
             .undecided
             .and_then(|position| self.warnings.get_mut(position))
-            && StoreUse::of(&open()?).await? == StoreUse::Unused
+            && let StoreUse::Unused | StoreUse::Plugins(_) = StoreUse::of(&open()?).await?
         {
             *warning = format!("{}; {}", standalone::UNDECIDED, standalone::CHOOSE);
         }

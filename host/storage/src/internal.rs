@@ -14,7 +14,7 @@ use crate::format::index::{index_entry, is_filler};
 pub use crate::format::{payload, wal};
 pub use crate::keys::wal_prefix;
 use crate::plugin_files::on_key;
-pub use crate::plugin_files::{ARCHIVE_PREFIX, OWN_PREFIX};
+pub use crate::plugin_files::{ARCHIVE_PREFIX, FILES_PREFIX, OWN_PREFIX};
 use crate::store::Backend;
 use crate::{Composite, FileError, FileKey, ObjectIndex, StorageError, Store, Stored, object_key};
 

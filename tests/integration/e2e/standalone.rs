@@ -4,6 +4,7 @@
 
 use std::fs;
 use std::process::Command;
+use std::time::{Duration, UNIX_EPOCH};
 
 use aedile_state::{Dialect, NodeId};
 use aedile_tests_support::binary::{self, Node};
@@ -47,6 +48,21 @@ impl Shell {
             ("AEDILE_META_URL", url),
             ("AEDILE_STORAGE", "file://./store".to_owned()),
         ];
+    }
+
+    fn lose_database(&self) {
+        for file in fs::read_dir(self.dir.path().join("aedile-data")).unwrap() {
+            let path = file.unwrap().path();
+            if path.is_file() {
+                fs::remove_file(path).unwrap();
+            }
+        }
+    }
+
+    fn copy(&self, from: &str, to: &str) {
+        let mut command = Command::new("cp");
+        command.args(["-R", from, to]).current_dir(self.dir.path());
+        assert!(command.status().unwrap().success());
     }
 
     fn command(&self, line: &str) -> Command {
@@ -109,12 +125,7 @@ async fn one_flag_runs_backs_up_and_restores_jobs_without_a_word_about_picomq() 
     run(0, "plugin keys set job cursor 42");
     assert_eq!(node.stop(), Some(0));
 
-    for file in fs::read_dir(shell.dir.path().join("aedile-data")).unwrap() {
-        let path = file.unwrap().path();
-        if path.is_file() {
-            fs::remove_file(path).unwrap();
-        }
-    }
+    shell.lose_database();
     run(5, "run --standalone --admin off");
     run(5, "run --admin off");
     run(5, "check");
@@ -134,6 +145,62 @@ async fn one_flag_runs_backs_up_and_restores_jobs_without_a_word_about_picomq() 
     assert_eq!(shell.aedile(0, "plugin keys get job cursor").trim(), "42");
     output += &node.log();
     assert!(!output.contains("PicoMQ"), "{output}");
+}
+
+#[test]
+fn undoing_a_restore_returns_the_keys_that_had_no_backup() {
+    let shell = Shell::with_noter();
+    shell.aedile(0, "run --standalone --until-idle");
+    shell.aedile(0, "plugin deploy job.wasm --grant commands.put-kv");
+    shell.aedile(0, "plugin keys set job cursor archived");
+    shell.aedile(0, "backup now");
+    let chain = shell.json("backup list")["chains"][0].take();
+    let archived_at = UNIX_EPOCH + Duration::from_millis(chain["times"][1].as_u64().unwrap());
+    shell.aedile(0, "plugin keys set job cursor newer");
+    let cursor = || shell.aedile(0, "plugin keys get job cursor");
+
+    let time = humantime::format_rfc3339_millis(archived_at);
+    shell.aedile(0, &format!("restore --at {time} --yes"));
+    assert_eq!(cursor().trim(), "archived");
+    shell.aedile(0, "restore --chain 1 --yes");
+    assert_eq!(cursor().trim(), "newer");
+    shell.aedile(0, "store confirm");
+    shell.aedile(0, "backup now");
+    assert_eq!(shell.json("uninstall")["standalone"], true);
+}
+
+#[test]
+fn a_restore_ends_the_refusal_of_an_outdated_database_whose_backups_are_gone() {
+    let mut shell = Shell::with_noter();
+    fs::create_dir(shell.dir.path().join("new")).unwrap();
+    shell.connect("sqlite:new/meta.db".to_owned());
+    shell.aedile(0, "run --standalone --until-idle");
+    shell.copy("new", "old");
+    shell.aedile(0, "plugin deploy job.wasm --grant commands.put-kv");
+    shell.aedile(0, "backup now");
+
+    shell.connect("sqlite:old/meta.db".to_owned());
+    shell.aedile(5, "backup now");
+    fs::remove_dir_all(shell.dir.path().join("store/aedile/backup")).unwrap();
+    shell.aedile(5, "restore --yes");
+    let report = shell.json("restore --yes --accept-loss");
+    assert_eq!(report["outcome"], "restored");
+    for line in ["store confirm", "backup now", "check"] {
+        shell.aedile(0, line);
+    }
+}
+
+#[test]
+fn a_lost_database_without_a_backup_is_not_replaced_by_an_empty_one() {
+    let shell = Shell::with_noter();
+    let root = shell.dir.path();
+    fs::write(root.join("aedile.toml"), "plugins.backup.enabled = false").unwrap();
+    shell.aedile(0, "run --standalone --until-idle");
+    shell.aedile(0, "plugin deploy job.wasm --grant commands.put-kv");
+    shell.lose_database();
+    shell.aedile(5, "run --until-idle");
+    shell.aedile(5, "run --standalone --until-idle");
+    assert!(!root.join("aedile-data/meta.db").exists());
 }
 
 #[test]
@@ -246,20 +313,9 @@ async fn no_file_is_written_from_an_outdated_database_or_to_another_store() {
     );
     // Otherwise a backup could notice first.
     shell.aedile(0, "plugin disable backup");
-    let copy = |from, to| {
-        let mut command = Command::new("cp");
-        assert!(
-            command
-                .args(["-R", from, to])
-                .current_dir(&root)
-                .status()
-                .unwrap()
-                .success()
-        );
-    };
-    copy("new", "old");
+    shell.copy("new", "old");
     shell.aedile(0, "backup now");
-    copy("store", "other");
+    shell.copy("store", "other");
     for (name, database, store, is_written) in [
         ("a", "old", "store", false),
         ("b", "new", "other", false),

@@ -47,9 +47,10 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
         output::line(&format!("note      {warning}"));
     }
     output::line("");
-    output::line(match request.write {
-        true => "PicoMQ runs its own maintenance, without an undelete window or backups.",
-        false => "Nothing was written. Add --yes to uninstall.",
+    output::line(match (request.write, report.standalone) {
+        (true, true) => "Aedile is uninstalled.",
+        (true, false) => "PicoMQ runs its own maintenance, without an undelete window or backups.",
+        (false, _) => "Nothing was written. Add --yes to uninstall.",
     });
     Ok(Exit::Ok)
 }

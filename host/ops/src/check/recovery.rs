@@ -34,7 +34,7 @@ pub(super) async fn empty_database(
     findings: &mut Findings,
 ) -> Result<(), StorageError> {
     let (key, fix) = match StoreUse::of(store).await? {
-        StoreUse::Unused => return Ok(()),
+        StoreUse::Unused | StoreUse::Plugins(_) => return Ok(()),
         StoreUse::Backups(key) => (key, RESTORE),
         StoreUse::Picomq(key) => (key, RESTORE_FIRST),
     };

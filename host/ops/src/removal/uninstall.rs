@@ -5,6 +5,7 @@ use aedile_log::{Reader, View, internal};
 use aedile_runtime::internal::{Excluded, Lineage, PLUGIN_KEYS, is_pending};
 use aedile_runtime::parked::ParkedList;
 use aedile_runtime::{LeaseStatus, hold};
+use aedile_state::internal::Mode;
 use aedile_storage::internal::OWN_PREFIX;
 use serde::Serialize;
 
@@ -34,6 +35,8 @@ pub struct Uninstalled {
     pub tables: Vec<&'static str>,
     /// Whether a freeze or a reservation of a lease ends.
     pub releases_lease: bool,
+    /// Whether the database ran without PicoMQ.
+    pub standalone: bool,
     /// What stops being protected.
     pub warnings: Vec<String>,
 }
@@ -90,6 +93,7 @@ impl Cluster {
             removed: selection.totals,
             tables: internal::own_tables(reader).await?,
             releases_lease: leases.iter().any(blocks),
+            standalone: Mode::of(&view.state) == Mode::Standalone,
             warnings: warnings(&view),
         };
         if let Some(store) = &store

@@ -6,7 +6,7 @@ use super::FileError;
 pub const OWN_PREFIX: &str = "aedile/";
 
 /// The prefix of all plugins' files. No data object has such a key.
-pub(crate) const FILES_PREFIX: &str = "aedile/data/";
+pub const FILES_PREFIX: &str = "aedile/data/";
 
 /// The prefix of the metadata archive.
 pub const ARCHIVE_PREFIX: &str = "aedile/backup/";

@@ -14,8 +14,8 @@ use bytes::Bytes;
 use object_store::GetRange;
 
 pub(crate) use self::compose::Parts;
-pub use self::key::{ARCHIVE_PREFIX, FileKey, OWN_PREFIX};
-pub(crate) use self::key::{FILES_PREFIX, STAGING};
+pub(crate) use self::key::STAGING;
+pub use self::key::{ARCHIVE_PREFIX, FILES_PREFIX, FileKey, OWN_PREFIX};
 use crate::file::FileStore;
 use crate::s3::FileWrite;
 use crate::store::{Backend, on_file};
