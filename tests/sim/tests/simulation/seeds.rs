@@ -170,3 +170,10 @@ fn compacting_an_object_that_a_later_restore_reused_raises_no_alarm() {
     let plan = Suite::Disasters.plan(147);
     assert_eq!(Suite::Disasters.run(&plan, false).violation, None);
 }
+
+#[test]
+#[ignore = "slow without optimisation"]
+fn held_object_that_a_second_fork_deletes_is_a_cause_for_an_alarm() {
+    let plan = Suite::Disasters.plan(1249);
+    assert_eq!(Suite::Disasters.run(&plan, false).violation, None);
+}

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use aedile_ops::recovery::internal::backup_status;
 use aedile_ops::recovery::{BackupStatus, Progress};
+use aedile_runtime::hold::{Hold, Target, holds};
 use aedile_state::Command;
+use aedile_storage::object_key;
 
 use super::{CHAINS, Scenario};
 use crate::script::alarms::Alarm;
@@ -54,10 +56,16 @@ impl Scenario {
             !shown.failing && !shown.stale && !shown.off,
             "an alarm without a cause: {shown:?}"
         );
+        let is_deleted = |hold: &Hold| match hold.target {
+            Target::Object(id) => self.deleted_by_forks.contains(&object_key(id.0)),
+            Target::Stream(_) => false,
+        };
+        let holds = holds(&self.picomq.sim.state());
+        let lost = holds.iter().any(is_deleted).then_some(Alarm::HeldDataLost);
         // As the runbook says, leaked parts wait until the dialect is verified.
         let sim = &self.picomq.sim;
-        let caused = sim.has_unverified_dialect().then_some(Alarm::PartsBlocked);
-        sim.assert_only_alarms(&BTreeSet::from_iter(caused));
+        let blocked = sim.has_unverified_dialect().then_some(Alarm::PartsBlocked);
+        sim.assert_only_alarms(&BTreeSet::from_iter(blocked.into_iter().chain(lost)));
         if shown.current_at >= Some(changed) {
             assert!(self.is_recoverable(&key), "{shown:?}, but a change is lost");
             self.fired("the health that was shown covered a change");

@@ -11,6 +11,7 @@ mod nodes;
 mod procedure;
 pub(crate) mod standalone;
 
+use std::collections::BTreeSet;
 use std::sync::mpsc;
 use std::time::Duration;
 
@@ -94,6 +95,8 @@ struct Scenario {
     ledger: Ledger,
     /// What clients have done on the wrong database.
     forked_ledger: Ledger,
+    /// The keys that PicoMQ has deleted from the store while it ran on a wrong database.
+    deleted_by_forks: BTreeSet<String>,
     /// The last row at the last backup.
     archived_row: u64,
     /// The decisions then.
@@ -125,6 +128,7 @@ fn play(plan: &Plan, script: impl FnOnce(&mut Scenario)) -> Outcome {
         is_versioned,
         ledger: Ledger::new(),
         forked_ledger: Ledger::new(),
+        deleted_by_forks: BTreeSet::new(),
         archived_row: 0,
         archived_decisions: Decisions::default(),
         file: NamedTempFile::new().expect("a file"),
@@ -517,7 +521,13 @@ impl Scenario {
         let ledger = std::mem::replace(&mut self.ledger, its_ledger);
         self.picomq.start();
         if self.random.in_thousand(750) {
+            let stored = |scenario: &mut Self| {
+                BTreeSet::from_iter(scenario.picomq.bucket(|bucket| bucket.keys("")))
+            };
+            let before = stored(self);
             self.work(40);
+            let after = stored(self);
+            self.deleted_by_forks.extend(&before - &after);
             self.fired("PicoMQ took writes on the wrong database");
         }
         self.forked_ledger = std::mem::replace(&mut self.ledger, ledger);
