@@ -293,8 +293,8 @@ impl Head {
         let tip = self.tip.as_ref()?;
         let next = Header::new(state, 0, 0, time);
         let newest = self.chains.last()?;
-        // Files that a superseded chain has lost can return, and would mix with the new ones.
-        if (Lineage::of(state).supersedes).is_some_and(|it| newest.ends_by(&it)) {
+        // Files that an abandoned chain has lost can return, and would mix with the new ones.
+        if Lineage::of(state).abandoned_chain.as_ref() == Some(&newest.name) {
             return None;
         }
         // A chain from the future would never grow old enough to be replaced.

@@ -37,6 +37,9 @@ pub struct Position {
 pub struct Lineage {
     /// The archived history that this one replaces. The decision lapses if that history grows.
     pub supersedes: Option<Position>,
+    /// The last chain that a confirmation gave up. It is never continued, even if it seems to fit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub abandoned_chain: Option<String>,
     /// Each node's epoch at the last restore, unless the store has been confirmed since.
     pub restored_epochs: Option<BTreeMap<i32, i64>>,
     /// Stored data that no restore may use.

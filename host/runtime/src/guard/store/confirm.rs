@@ -150,6 +150,9 @@ async fn supersede_archive(
     let mut lineage = Lineage::of(state);
     lineage.supersedes = head.chains.last().map(Chain::end);
     lineage.restored_epochs = None;
+    if has_diverged {
+        lineage.abandoned_chain = head.chains.last().map(|chain| chain.name.clone());
+    }
     // Without a chain, `restore --chain` could not undo this.
     if (has_diverged || last_unissued.is_some()) && !head.chains.is_empty() {
         lineage.excluded.abandoned = Some(Abandoned {

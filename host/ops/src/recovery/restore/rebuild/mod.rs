@@ -438,6 +438,7 @@ impl Rebuild<'_> {
         self.report.standalone = Mode::of(self.repair.state()) == Mode::Standalone;
         let lineage = Lineage {
             supersedes: inventory.chains.last().map(Chain::end),
+            abandoned_chain: None,
             restored_epochs: Some(node_epochs(self.repair.state())),
             excluded: self.evidence.excluded.clone(),
             rehearsal: self.request.rehearsal,
