@@ -56,11 +56,12 @@ impl Scenario {
             !shown.failing && !shown.stale && !shown.off,
             "an alarm without a cause: {shown:?}"
         );
+        let state = self.picomq.state();
         let is_deleted = |hold: &Hold| match hold.target {
             Target::Object(id) => self.deleted_by_forks.contains(&object_key(id.0)),
             Target::Stream(_) => false,
         };
-        let holds = holds(&self.picomq.sim.state());
+        let holds = holds(&state);
         let lost = holds.iter().any(is_deleted).then_some(Alarm::HeldDataLost);
         // As the runbook says, leaked parts wait until the dialect is verified.
         let sim = &self.picomq.sim;
