@@ -49,6 +49,19 @@ pub async fn leftovers_at(
     store.leftovers_at(kind, key).await
 }
 
+/// Like [`Store::upload_size`], but `None` if the upload is not in the bucket: it has ended since it
+/// was listed, or the service also lists other buckets' uploads, as some MinIO releases do.
+///
+/// # Errors
+/// A request fails.
+pub async fn upload_size(
+    store: &Store,
+    upload: &crate::Leftover,
+) -> Result<Option<u64>, StorageError> {
+    let bucket = store.bucket_with(crate::LeftoverKind::Upload)?;
+    bucket.upload_size(upload).await
+}
+
 /// `uri` with the credentials that a store was configured with.
 pub fn with_credentials_of(store: &Store, uri: crate::StorageUri) -> crate::StorageUri {
     uri.with_variables_of(store.uri())

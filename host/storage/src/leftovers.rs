@@ -90,7 +90,7 @@ pub struct LeftoverPage {
 
 impl Store {
     /// The bucket, if it can have entries of this kind.
-    fn bucket_with(&self, kind: LeftoverKind) -> Result<&S3Store, StorageError> {
+    pub(crate) fn bucket_with(&self, kind: LeftoverKind) -> Result<&S3Store, StorageError> {
         let what = match self.backend() {
             Backend::S3(store) if !store.is_express() => return Ok(store),
             Backend::S3(_) => "an S3 Express directory bucket",
@@ -191,9 +191,9 @@ impl Store {
     /// # Errors
     /// Fails if the upload has ended or a request fails.
     pub async fn upload_size(&self, upload: &Leftover) -> Result<u64, StorageError> {
-        self.bucket_with(LeftoverKind::Upload)?
-            .upload_size(upload)
-            .await
+        let bucket = self.bucket_with(LeftoverKind::Upload)?;
+        let size = bucket.upload_size(upload).await?;
+        size.ok_or_else(|| bucket.list_error("the upload has ended (NoSuchUpload)"))
     }
 
     /// Waits until the rate limit that is shared with [`Store::delete`] allows requests, and

@@ -8,6 +8,7 @@ use chrono::DateTime;
 use futures_util::future::join_all;
 use reqwest::Method;
 
+use super::signed::Reply;
 use super::{PAGE, S3Store};
 use crate::page::elements;
 use crate::response::{line, root};
@@ -22,6 +23,9 @@ const PART_PAGES: usize = 100;
 
 /// Uploads that are dated concurrently.
 const DATING_CONCURRENCY: usize = 32;
+
+/// The error code for an upload that has ended, or is in another bucket.
+const NO_SUCH_UPLOAD: &str = "NoSuchUpload";
 
 /// A read operation of the S3 API.
 struct Operation {
@@ -64,6 +68,15 @@ impl S3Store {
         key: &str,
         query: &[(&str, &str)],
     ) -> Result<(Bytes, Option<UnixMillis>), StorageError> {
+        let reply = self.signed(Method::GET, key, query, KEYS_LIMIT).await;
+        self.document_of(operation, reply)
+    }
+
+    fn document_of(
+        &self,
+        operation: &Operation,
+        reply: Reply,
+    ) -> Result<(Bytes, Option<UnixMillis>), StorageError> {
         let Operation {
             name,
             document,
@@ -73,19 +86,16 @@ impl S3Store {
             place: self.place(),
             reason: format!("the service does not support {name}: it returned {response}"),
         };
-        let (body, time) = self
-            .signed(Method::GET, key, query, KEYS_LIMIT)
-            .await
-            .map_err(|failure| match failure {
-                (_, Some(refusal)) if matches!(refusal.status, 405 | 501) => {
-                    unsupported(refusal.text())
-                }
-                (StorageError::Denied { place, reason }, _) => StorageError::Denied {
-                    place,
-                    reason: format!("{reason} (the request needs {permission})"),
-                },
-                (error, _) => error,
-            })?;
+        let (body, time) = reply.map_err(|failure| match failure {
+            (_, Some(refusal)) if matches!(refusal.status, 405 | 501) => {
+                unsupported(refusal.text())
+            }
+            (StorageError::Denied { place, reason }, _) => StorageError::Denied {
+                place,
+                reason: format!("{reason} (the request needs {permission})"),
+            },
+            (error, _) => error,
+        })?;
         match root(&body) {
             // Moto names the root element after the operation.
             Some(root) if root == document || root.starts_with(name) => Ok((body, time)),
@@ -186,12 +196,17 @@ impl S3Store {
         upload.created = parsed.ok().and(written).unwrap_or(Leftover::UNDATED);
     }
 
-    pub(crate) async fn upload_size(&self, upload: &Leftover) -> Result<u64, StorageError> {
+    /// `None` if the bucket has no such upload.
+    pub(crate) async fn upload_size(&self, upload: &Leftover) -> Result<Option<u64>, StorageError> {
         let mut bytes = 0_u64;
         let mut after = "0".to_owned();
         for _ in 0..PART_PAGES {
             let query = [("uploadId", &*upload.id), ("part-number-marker", &*after)];
-            let (body, _) = self.fetch(&PARTS, &upload.key, &query).await?;
+            let request = self.signed(Method::GET, &upload.key, &query, KEYS_LIMIT);
+            let (body, _) = match request.await {
+                Err((_, Some(refusal))) if refusal.code == NO_SUCH_UPLOAD => return Ok(None),
+                reply => self.document_of(&PARTS, reply)?,
+            };
             let mut truncated = false;
             elements(&body, |name, text| {
                 match name {
@@ -207,7 +222,7 @@ impl S3Store {
             })
             .map_err(|reason| self.list_error(&reason))?;
             if !truncated {
-                return Ok(bytes);
+                return Ok(Some(bytes));
             }
         }
         Err(self.list_error("the listing of an upload's parts does not end"))
@@ -222,7 +237,7 @@ impl S3Store {
         let request = self.signed(Method::DELETE, &entry.key, &query, KEYS_LIMIT);
         match self.clock.timeout(limit, request).await {
             Ok(Ok(_)) => DeleteOutcome::Deleted,
-            Ok(Err((_, Some(refusal)))) if refusal.code == "NoSuchUpload" => DeleteOutcome::Absent,
+            Ok(Err((_, Some(refusal)))) if refusal.code == NO_SUCH_UPLOAD => DeleteOutcome::Absent,
             // MinIO reports a locked version as `InvalidRequest`.
             Ok(Err((_, Some(refusal)))) if refusal.denied() || refusal.code == "InvalidRequest" => {
                 DeleteOutcome::Denied(format!(

@@ -19,16 +19,18 @@ use crate::StorageError;
 use crate::response::ErrorResponse;
 use crate::wire::{bounded, retry_delay};
 
+/// The response body and the store's time, or a failure with the service's error document.
+pub(super) type Reply = Result<(Bytes, Option<UnixMillis>), (StorageError, Option<ErrorResponse>)>;
+
 impl S3Store {
-    /// Sends a request, and returns the response body and the store's time. Only reads are
-    /// retried. An empty `key` addresses the bucket.
+    /// Sends a request. Only reads are retried. An empty `key` addresses the bucket.
     pub(super) async fn signed(
         &self,
         method: Method,
         key: &str,
         query: &[(&str, &str)],
         max_bytes: usize,
-    ) -> Result<(Bytes, Option<UnixMillis>), (StorageError, Option<ErrorResponse>)> {
+    ) -> Reply {
         let clients = self.clients().await.map_err(|error| (error, None))?;
         let exchange = || async {
             let request = self.sign(&clients.reader, &method, key, query).await?;

@@ -114,6 +114,18 @@ async fn an_uploads_size_is_summed_over_pages() {
 }
 
 #[tokio::test]
+async fn only_the_error_code_shows_that_an_upload_has_ended() {
+    let upload = entry(Upload);
+    for (code, expected) in [("NoSuchUpload", Some(None)), ("NoSuchUploader", None)] {
+        let fixture = Fixture::new(move |_| Response::error(404, code));
+        let size = crate::internal::upload_size(&fixture.store, &upload);
+        assert_eq!(fixture.run(size).await.ok(), expected, "{code}");
+        let size = fixture.run(fixture.store.upload_size(&upload)).await;
+        assert!(matches!(size, Err(StorageError::Failed { .. })), "{size:?}");
+    }
+}
+
+#[tokio::test]
 async fn no_removal_is_sent_for_current_or_foreign_data_or_through_a_closed_gate() {
     let fixture = Fixture::new(|_| Response::status(204, ""));
     for entry in [

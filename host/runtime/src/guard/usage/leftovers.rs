@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
+use aedile_storage::internal::upload_size;
 use aedile_storage::{Leftover, LeftoverKind, StorageError, Store};
 use futures_util::future::join_all;
 
@@ -135,14 +136,5 @@ async fn list(
         if after.is_none() {
             return sized;
         }
-    }
-}
-
-/// The size of an upload, or `None` if it is not in the bucket: it has ended since it was listed,
-/// or the service also lists other buckets' uploads, as some MinIO releases do.
-async fn upload_size(store: &Store, upload: &Leftover) -> Result<Option<u64>, StorageError> {
-    match store.upload_size(upload).await {
-        Err(StorageError::Failed { reason, .. }) if reason.contains("NoSuchUpload") => Ok(None),
-        size => size.map(Some),
     }
 }
