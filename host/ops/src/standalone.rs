@@ -70,7 +70,6 @@ impl StoreUse {
 pub(crate) fn check(state: &State, store: &StoreUse) -> Result<(), Error> {
     let refusal =
         |reason: &str| format!("--standalone is refused, and nothing was changed: {reason}");
-    let is_new = state.kv_scan(OWN_PREFIX, None).next().is_none();
     match (Mode::of(state), store) {
         (Mode::Picomq | Mode::FormerlyStandalone, _) => Err(Error::Invalid(refusal(
             "PicoMQ, or a --sender-id, has registered a node in this database. Omit the flag, or use \
@@ -85,10 +84,10 @@ pub(crate) fn check(state: &State, store: &StoreUse) -> Result<(), Error> {
              `aedile restore`; otherwise use another store"
         )))),
         // A job would start again from nothing, and overwrite its files.
-        (Mode::Undecided, StoreUse::Plugins(key)) if is_new => {
+        (Mode::Undecided, StoreUse::Plugins(key)) if is_new(state) => {
             Err(Error::Unsafe(refusal(&format!(
-                "the database is new, but the store has the plugins of another, such as {key}, and no \
-                 backup. Put that database back, or use an empty store"
+                "{}. Put that database back, or use an empty store",
+                foreign_plugins(key)
             ))))
         }
         _ if !state.dialect().is_prerelease() => Err(Error::Invalid(refusal(
@@ -96,6 +95,18 @@ pub(crate) fn check(state: &State, store: &StoreUse) -> Result<(), Error> {
         ))),
         _ => Ok(()),
     }
+}
+
+/// Whether Aedile has stored nothing in a database.
+pub(crate) fn is_new(state: &State) -> bool {
+    state.kv_scan(OWN_PREFIX, None).next().is_none()
+}
+
+/// What [`StoreUse::Plugins`] means for a new database.
+pub(crate) fn foreign_plugins(key: &str) -> String {
+    format!(
+        "the database is new, but the store has the plugins of another, such as {key}, and no backup"
+    )
 }
 
 /// Makes a database standalone that has passed [`check`]. The mark comes last, so that the next

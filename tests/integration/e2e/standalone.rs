@@ -191,6 +191,66 @@ fn a_restore_ends_the_refusal_of_an_outdated_database_whose_backups_are_gone() {
 }
 
 #[test]
+fn backups_that_return_after_they_were_given_up_do_not_outrank_newer_ones() {
+    let confirm = ["store confirm"].as_slice();
+    for decision in [confirm, &["restore --yes --accept-loss", "store confirm"]] {
+        let mut shell = Shell::with_noter();
+        let root = shell.dir.path().to_owned();
+        fs::create_dir(root.join("new")).unwrap();
+        shell.connect("sqlite:new/meta.db".to_owned());
+        shell.aedile(0, "run --standalone --until-idle");
+        shell.aedile(0, "plugin deploy job.wasm --grant commands.put-kv");
+        shell.copy("new", "old");
+        shell.aedile(0, "plugin keys set job cursor abandoned");
+        shell.aedile(0, "backup now");
+
+        shell.connect("sqlite:old/meta.db".to_owned());
+        shell.aedile(5, "backup now");
+        fs::rename(root.join("store/aedile/backup"), root.join("backup")).unwrap();
+        for line in decision {
+            shell.aedile(0, line);
+        }
+        shell.aedile(0, "plugin keys set job cursor chosen");
+        shell.aedile(0, "backup now");
+        shell.copy("backup", "store/aedile");
+        shell.aedile(0, "check");
+        shell.connect("sqlite:empty.db".to_owned());
+        shell.aedile(0, "restore --yes");
+        assert_eq!(
+            shell.aedile(0, "plugin keys get job cursor").trim(),
+            "chosen"
+        );
+    }
+}
+
+#[test]
+fn a_replaced_state_can_be_restored_as_a_chain() {
+    let shell = Shell::with_noter();
+    shell.aedile(0, "run --standalone --until-idle");
+    shell.aedile(0, "plugin deploy job.wasm --grant commands.put-kv");
+    shell.aedile(0, "plugin keys set job cursor unarchived");
+    let report = shell.json("restore --chain 1 --yes");
+    assert_eq!(report["changes"]["plugin_keys"]["job"], 1);
+
+    let chain = report["saved"]
+        .as_str()
+        .unwrap()
+        .rsplit('/')
+        .nth(1)
+        .unwrap();
+    let archive = "aedile-data/store/aedile/backup";
+    shell.copy(&format!("{archive}/replaced/{chain}"), archive);
+    shell.aedile(0, &format!("restore --chain {chain} --yes"));
+    for line in ["store confirm", "backup now", "check"] {
+        shell.aedile(0, line);
+    }
+    assert_eq!(
+        shell.aedile(0, "plugin keys get job cursor").trim(),
+        "unarchived"
+    );
+}
+
+#[test]
 fn a_lost_database_without_a_backup_is_not_replaced_by_an_empty_one() {
     let shell = Shell::with_noter();
     let root = shell.dir.path();
@@ -198,6 +258,7 @@ fn a_lost_database_without_a_backup_is_not_replaced_by_an_empty_one() {
     shell.aedile(0, "run --standalone --until-idle");
     shell.aedile(0, "plugin deploy job.wasm --grant commands.put-kv");
     shell.lose_database();
+    assert_contains(&shell.aedile(0, "check"), "aedile/modules/");
     shell.aedile(5, "run --until-idle");
     shell.aedile(5, "run --standalone --until-idle");
     assert!(!root.join("aedile-data/meta.db").exists());

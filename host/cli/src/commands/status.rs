@@ -163,13 +163,15 @@ fn backup(found: &ClusterStatus) {
     let Some(backup) = found.backup else {
         return field("backup", "no node has reported one");
     };
-    let text = backup.current_at.map_or("none yet".to_owned(), |at| {
-        format!(
-            "current as of {}, {}",
-            format::ago(at, found.now),
-            format::bytes(backup.bytes)
-        )
-    });
+    let text = backup
+        .current_at
+        .map_or("none of this database".to_owned(), |at| {
+            format!(
+                "current as of {}, {}",
+                format::ago(at, found.now),
+                format::bytes(backup.bytes)
+            )
+        });
     if backup.off {
         field("backup", "off");
     } else if backup.failing {

@@ -6,6 +6,7 @@ use aedile_log::{Reader, View};
 use aedile_runtime::compat::LeasePolicy;
 use aedile_runtime::internal::{self as archive, ArchiveError, Chain, Head, Lineage};
 use aedile_runtime::internal::{ArchiveHealth, Coverage, Heartbeat};
+use aedile_state::State;
 use aedile_state::internal::Mode;
 use aedile_storage::{StorageError, Store};
 
@@ -30,10 +31,16 @@ pub(super) const RESTORE: &str = "check --meta-url and --storage. If the databas
 
 /// Fails if a cluster has used the store, although none has used the database.
 pub(super) async fn empty_database(
+    state: &State,
     store: &Store,
     findings: &mut Findings,
 ) -> Result<(), StorageError> {
     let (key, fix) = match StoreUse::of(store).await? {
+        StoreUse::Plugins(key) if standalone::is_new(state) => {
+            let fix = "put that database back, or use an empty store";
+            findings.warn("storage", standalone::foreign_plugins(&key), fix);
+            return Ok(());
+        }
         StoreUse::Unused | StoreUse::Plugins(_) => return Ok(()),
         StoreUse::Backups(key) => (key, RESTORE),
         StoreUse::Picomq(key) => (key, RESTORE_FIRST),
@@ -56,9 +63,9 @@ pub(super) async fn check(
     if mode == Mode::Undecided {
         // A node registers before it writes to the store, so it may have started just now.
         let mut empty = Findings::default();
-        empty_database(store, &mut empty).await?;
+        empty_database(state, store, &mut empty).await?;
         let has_run = reader.nodes().await.is_ok_and(|nodes| !nodes.is_empty());
-        if empty.failure().is_none() && (view.index > 0 || has_run) {
+        if empty.0.is_empty() && (view.index > 0 || has_run) {
             empty.warn(BACKUP, standalone::UNDECIDED, standalone::CHOOSE);
         }
         let still_empty = reader

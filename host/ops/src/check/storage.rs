@@ -1,6 +1,7 @@
 //! Checks the object store: access, bucket settings, and whether it belongs to the database.
 
 use aedile_clock::SharedClock;
+use aedile_state::State;
 use aedile_state::internal::Mode;
 
 use aedile_runtime::guard::{StoreVerdict, check_clock};
@@ -62,7 +63,9 @@ pub(super) async fn check(
     }
     let (reader, view) = match database {
         Database::Open(open) => &**open,
-        Database::Uninitialized => return recovery::empty_database(&store, findings).await,
+        Database::Uninitialized => {
+            return recovery::empty_database(&State::new(), &store, findings).await;
+        }
         Database::Unreadable => return Ok(()),
     };
     match verify_objects_with_reader(reader, view, &store, &node.runtime).await {

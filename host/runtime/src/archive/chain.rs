@@ -131,6 +131,13 @@ impl Chain {
     }
 }
 
+/// The number of a chain that follows both the newest one and one that was given up.
+pub(super) fn next_number(newest: Option<&Chain>, abandoned: Option<&Position>) -> u64 {
+    let abandoned = abandoned.and_then(|end| end.chain.split_once('-')?.0.parse().ok());
+    let last = newest.map(|chain| chain.number).max(abandoned);
+    last.unwrap_or(0).saturating_add(1)
+}
+
 /// Lists the archive's chains, oldest first.
 ///
 /// # Errors

@@ -101,9 +101,9 @@ impl History {
 /// Whether an operator has decided that `state` replaces this chain, as it is now.
 pub fn supersedes(state: &State, chain: &Chain) -> bool {
     if state.kv_get(Lineage::KEY).is_some() {
-        return Lineage::of(state)
-            .supersedes
-            .is_some_and(|it| chain.ends_by(&it));
+        let lineage = Lineage::of(state);
+        let mut decided = lineage.supersedes.iter().chain(&lineage.abandoned_chain);
+        return decided.any(|end| chain.ends_by(end));
     }
     // Version 0.1.1 recorded only a restore's generation and a confirmation's time.
     let last_write = chain.files.iter().map(|file| file.time).max();

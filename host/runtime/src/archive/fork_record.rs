@@ -13,8 +13,8 @@ const KEY: &str = "aedile/backup/fork";
 /// What identifies an archive, even after some or all of its chains have vanished.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ArchiveId {
-    /// The newest chain.
-    pub(super) chain: String,
+    /// The end of the newest chain.
+    pub(super) end: Position,
     oldest_chain: String,
     /// The store's address.
     location: String,
@@ -23,14 +23,14 @@ pub(super) struct ArchiveId {
 impl ArchiveId {
     pub(super) fn of(location: &str, chains: &[Chain]) -> Option<Self> {
         Some(Self {
-            chain: chains.last()?.name.clone(),
+            end: chains.last()?.end(),
             oldest_chain: chains.first()?.name.clone(),
             location: location.to_owned(),
         })
     }
 
     fn has_chain_in(&self, chains: &[Chain]) -> bool {
-        chains.iter().any(|chain| chain.name == self.chain)
+        chains.iter().any(|chain| chain.name == self.end.chain)
     }
 
     /// Whether these chains, which are all that the store at `location` has, remain of this archive.
@@ -71,7 +71,7 @@ pub fn recorded_fork_from_store(state: &State, location: &str, chains: &[Chain])
     recorded_fork(state, chains).or_else(|| {
         let record = Record::undecided(state)?;
         let is_same_archive = record.archive.matches(location, chains);
-        let chain = record.archive.chain.escape_debug();
+        let chain = record.archive.end.chain.escape_debug();
         is_same_archive.then(|| format!("{}, and the chain {chain} is missing", record.evidence))
     })
 }
@@ -95,6 +95,12 @@ pub(super) fn command(
         key: KEY.to_owned(),
         value: serde_json::to_vec(&record).ok()?,
     })
+}
+
+/// Where the archive of the store at `location` ended when an undecided fork from it was noted.
+pub(super) fn archive_end(state: &State, location: &str, chains: &[Chain]) -> Option<Position> {
+    let archive = Record::undecided(state)?.archive;
+    archive.matches(location, chains).then_some(archive.end)
 }
 
 /// The command that removes the note, if there is one.

@@ -18,7 +18,7 @@ use super::replay::{self, Replay, Unusable};
 use super::{ArchiveError, compute};
 use crate::backend::Catalog;
 use crate::model::entropy::nonce;
-use crate::model::lineage::{Lineage, STALE_RESTORE, is_pending};
+use crate::model::lineage::{Lineage, Position, STALE_RESTORE, is_pending};
 
 /// How far a chain's times may be ahead of the database's clock.
 const CLOCK_SKEW_MS: i64 = 15 * 60_000;
@@ -161,7 +161,7 @@ impl Head {
         };
         let readable_row = end.as_ref().map_or(0, |header| header.last);
         if let Some(lost) = &self.lost_rows
-            && readable_row < lost.archived_row
+            && readable_row < lost.archive_end().row
         {
             let evidence = format!("{lost}, and that backup is now missing or unreadable");
             self.divergence = Some(Divergence::Outdated(evidence));
@@ -253,6 +253,14 @@ impl Head {
         ))
     }
 
+    /// The furthest that the archive is known to have reached, even if those files are missing.
+    pub(crate) fn known_end(&self, state: &State) -> Option<Position> {
+        let listed = self.chains.last().map(Chain::end);
+        let lost = self.lost_rows.as_ref().map(LostRows::archive_end);
+        let forked = fork_record::archive_end(state, &self.location, &self.chains);
+        listed.max(lost).max(forked)
+    }
+
     /// Whether the database is refused, although it is not known to have changes of its own.
     pub(crate) fn is_outdated(&self, state: &State) -> bool {
         !matches!(self.divergence, Some(Divergence::Forked(_))) && self.refusal(state).is_some()
@@ -294,7 +302,8 @@ impl Head {
         let next = Header::new(state, 0, 0, time);
         let newest = self.chains.last()?;
         // Files that an abandoned chain has lost can return, and would mix with the new ones.
-        if Lineage::of(state).abandoned_chain.as_ref() == Some(&newest.name) {
+        let abandoned = Lineage::of(state).abandoned_chain;
+        if abandoned.is_some_and(|end| end.chain >= newest.name) {
             return None;
         }
         // A chain from the future would never grow old enough to be replaced.
@@ -344,7 +353,8 @@ impl Head {
                     newest.filter(|it| self.tip.is_some() || supersedes(&view.state, it));
                 header.follows = compared.map(Chain::end);
                 header.last_row = last_row.as_deref().map(file::row_digest);
-                let number = newest.map_or(0, |chain| chain.number).saturating_add(1);
+                let abandoned = Lineage::of(&view.state).abandoned_chain;
+                let number = chain::next_number(newest, abandoned.as_ref());
                 Chain::new(number, header.generation, nonce)
             }
         };

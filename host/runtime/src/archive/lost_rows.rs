@@ -44,13 +44,13 @@ enum Status {
 /// The newest note about an archive replaces the earlier ones.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error(
-    "it ended at row {database_row} when the chain {} reached row {archived_row}",
-    archive.chain.escape_debug()
+    "it ended at row {database_row} when the chain {} reached row {}",
+    archive.end.chain.escape_debug(),
+    archive.end.row
 )]
 pub struct LostRows {
     status: Status,
     archive: ArchiveId,
-    pub(super) archived_row: u64,
     database_row: u64,
     decisions: Decisions,
 }
@@ -61,10 +61,14 @@ impl LostRows {
         Some(Self {
             status: Status::Lost,
             archive: ArchiveId::of(location, chains)?,
-            archived_row: chains.last()?.end().row,
             database_row: view.index,
             decisions: Decisions::of(&view.state),
         })
+    }
+
+    /// Where the archive ended then.
+    pub fn archive_end(&self) -> Position {
+        self.archive.end.clone()
     }
 
     /// The note that withdraws this one.
@@ -80,13 +84,13 @@ impl LostRows {
 
     /// Whether a replay of the archive reaches the lost rows.
     pub fn are_in(&self, archived: &History) -> bool {
-        archived.index >= self.archived_row
+        archived.index >= self.archive.end.row
     }
 
     /// How a database that has this note relates to the archive. Only the rows themselves show that
     /// they have been recovered.
     pub fn relation(&self, database: &History, archived: &History) -> Relation {
-        let mut later_rows = database.rows.range(self.archived_row..);
+        let mut later_rows = database.rows.range(self.archive.end.row..);
         let are_compared = later_rows.any(|(row, _)| archived.rows.contains_key(row));
         match database.relation_to(archived) {
             Relation::Continues if self.are_in(archived) && !are_compared => {

@@ -22,8 +22,8 @@ pub const REHEARSAL: &str = "this database is a rehearsal, so Aedile changes not
 pub const STALE_RESTORE: &str = "this database is a restore that was never put to use, such as a \
     rehearsal, and the cluster has moved on since; discard it, and restore into an empty database";
 
-/// The end of a chain at some time.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The end of a chain at some time. Later chains sort after earlier ones.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Position {
     /// The chain's name.
     pub chain: String,
@@ -37,9 +37,10 @@ pub struct Position {
 pub struct Lineage {
     /// The archived history that this one replaces. The decision lapses if that history grows.
     pub supersedes: Option<Position>,
-    /// The last chain that a confirmation gave up. It is never continued, even if it seems to fit.
+    /// The end of the last chain that an operator gave up, whose files may be missing. It is never
+    /// continued, and new chains get higher numbers, so that it does no harm if they return.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub abandoned_chain: Option<String>,
+    pub abandoned_chain: Option<Position>,
     /// Each node's epoch at the last restore, unless the store has been confirmed since.
     pub restored_epochs: Option<BTreeMap<i32, i64>>,
     /// Stored data that no restore may use.
@@ -60,6 +61,9 @@ pub struct RestoreRecord {
     pub time: i64,
     /// The number of the newest chain of the history that it restored.
     pub chain: Option<u64>,
+    /// The number of the chain that has the state it replaced, if it named an earlier one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub undone_chain: Option<u64>,
     /// Its `--at`.
     pub at: Option<i64>,
     /// Its `--until`.

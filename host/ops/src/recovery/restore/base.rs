@@ -16,6 +16,7 @@ use aedile_storage::{StorageError, Store};
 
 use super::inventory::Inventory;
 use super::report::{Base, Restore};
+use super::revived::{self, Revived};
 use super::succession::{Descent, Successor, descent, repeated};
 use super::wal::Wal;
 use crate::recovery::{Progress, history};
@@ -77,6 +78,7 @@ pub(super) struct Origin {
     pub(super) repeats: Option<RestoreRecord>,
     /// The last rows of the streams that were deleted between `base` and `latest`.
     pub(super) deleted: BTreeMap<StreamId, Stream>,
+    pub(super) revived: Vec<Revived>,
     /// The end of the archive, if it belongs to that history.
     pub(super) archived: Option<Replay>,
     /// The states of other histories that have used the store since.
@@ -86,7 +88,7 @@ pub(super) struct Origin {
     /// Why the store did not serve a file of the archive, which may be newer than the base.
     pub(super) unreadable: Option<String>,
     /// The evidence of rows that were once archived, but are neither in the database nor in a usable backup.
-    pub(super) missing_rows: Option<String>,
+    pub(super) missing_rows: Option<LostRows>,
     pub(super) warnings: Vec<String>,
 }
 
@@ -108,6 +110,7 @@ impl Origin {
             unreadable: None,
             missing_rows: None,
             deleted: BTreeMap::new(),
+            revived: Vec::new(),
             warnings: Vec::new(),
         }
     }
@@ -191,6 +194,15 @@ impl<'a> Histories<'a> {
         let until = origin.until.filter(|time| *time < origin.known_until());
         if let Some(time) = origin.at.or(until) {
             self.go_back(&mut origin, chains, time).await?;
+        }
+        let successor = origin.successor.as_ref().map(|later| &later.state);
+        let database = self.database.map(|(_, view)| &view.state);
+        let known = [Some(&origin.latest), successor, database]
+            .into_iter()
+            .flatten();
+        if let Some(current) = known.max_by_key(|state| generation(state)) {
+            origin.revived =
+                Box::pin(revived::find(self.store, chains, &origin.base, current)).await?;
         }
         if !matches!(origin.source, Base::Database { .. }) {
             origin.unreadable = self.unreadable;
@@ -281,11 +293,10 @@ impl<'a> Histories<'a> {
         Ok(LostRows::of_reader(reader, &view.state, &location, &self.inventory.chains).await?)
     }
 
-    async fn missing_rows(&self, origin: &Origin) -> Result<Option<String>, Error> {
+    async fn missing_rows(&self, origin: &Origin) -> Result<Option<LostRows>, Error> {
         let is_archived =
             |lost: &LostRows| (origin.archived.iter()).any(|it| lost.are_in(&it.history));
-        let lost = self.lost_rows().await?.filter(|lost| !is_archived(lost));
-        Ok(lost.as_ref().map(ToString::to_string))
+        Ok(self.lost_rows().await?.filter(|lost| !is_archived(lost)))
     }
 
     /// The database or the newest usable chain, whichever continues the other, or an empty state.
@@ -320,7 +331,7 @@ impl<'a> Histories<'a> {
             {
                 Some(fork) => Err(Error::Unsafe(format!(
                     "the archive has two histories: {fork}. Preview both, with --chain {} and with --chain {}",
-                    fork.earlier.number, chain.number
+                    argument(chains, &fork.earlier), argument(chains, chain)
                 )).into()),
                 None => Ok(origin),
             };
@@ -333,7 +344,7 @@ impl<'a> Histories<'a> {
             ))),
             (None, None, _) if self.inventory.objects.is_empty() && self.wal.objects.is_empty() => {
                 Err(Error::Unsafe(
-                    "the store has no archive and no data; mount it, or correct --storage"
+                    "the store has no archive and no data to restore from; check that it is mounted, and --storage"
                         .to_owned(),
                 ))
             }
@@ -392,6 +403,14 @@ impl<'a> Histories<'a> {
         mut at: usize,
         history: &History,
     ) -> Result<Option<Successor>, Error> {
+        let (named, its_history) = (&self.chains[at], history);
+        // A restore of the named chain passes over those that followed it.
+        let descent = |later: &History, chain: &Chain, history: &History| {
+            let from_named =
+                || descent(later, named, its_history).filter(|found| *found == Descent::Restored);
+            descent(later, chain, history)
+                .or_else(|| (generation(&later.state) > chain.generation).then(from_named)?)
+        };
         let mut history = history.clone();
         let mut successor = None;
         let mut is_restored = false;
@@ -593,6 +612,12 @@ fn restores(state: &State) -> Vec<RestoreRecord> {
         return Vec::new();
     }
     Lineage::of(state).restores
+}
+
+/// The shortest value of `--chain` that names only this chain.
+fn argument(chains: &[Chain], chain: &Chain) -> String {
+    let number = chain.number.to_string();
+    position(chains, &number).map_or_else(|_| chain.name.escape_debug().to_string(), |_| number)
 }
 
 /// Finds a chain by its name or its number.

@@ -10,7 +10,8 @@ use aedile_state::{Registry, State, StreamId};
 use serde::Serialize;
 
 use super::report::RestoredStream;
-use super::sources::SetAside;
+use super::revived::Revived;
+use super::sources::{SetAside, Sources};
 use crate::in_force;
 use crate::recovery::offsets;
 
@@ -145,6 +146,25 @@ impl Changes {
             self.compare_decisions(fork, states.restored);
         }
         total
+    }
+
+    /// Lists the records of streams that are deleted again. Returns how many are newer than the deletion.
+    pub(super) fn drop_revived(&mut self, revived: &[Revived], streams: &Sources) -> u64 {
+        let mut new = 0;
+        for Revived {
+            row,
+            name,
+            first_new,
+        } in revived
+        {
+            let stored_end = streams.get(row.id).map_or(0, |sources| sources.end);
+            let end = row.end_offset.max(stored_end);
+            let records = end.saturating_sub(row.start_offset);
+            self.dropped
+                .extend(StreamRecords::new(row.id.0, name.as_deref(), records));
+            new += end.saturating_sub(*first_new);
+        }
+        new
     }
 
     /// Returns how many of the `late` offsets are dropped.

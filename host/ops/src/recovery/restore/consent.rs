@@ -12,7 +12,7 @@ pub(super) enum Loss {
     UnreadableBackup(String),
     /// The database lacks rows of a backup that is now unusable.
     MissingRows(String),
-    /// This many records were written after the cut.
+    /// This many records were written after the cut, or to a stream that is deleted again.
     SetAside(u64),
     /// A fork has deleted the write-ahead log, and the store has no complete versions of it.
     DiscardedLog,

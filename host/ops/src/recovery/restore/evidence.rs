@@ -56,8 +56,10 @@ impl Evidence {
     ) -> Result<Self, Refusal> {
         let store = stores.data;
         let mut boundary = Boundary::recorded_in(&origin.latest);
-        let successor = origin.successor.as_ref().map(|it| &it.state);
-        boundary.add_copies(&Lineage::of(successor.unwrap_or(&origin.latest)).restores);
+        boundary.add_copies(&Lineage::of(&origin.latest).restores);
+        if let Some(successor) = &origin.successor {
+            boundary.add_copies(&Lineage::of(&successor.state).restores);
+        }
         inventory.remove_excluded(&boundary);
         wal.remove_excluded(&boundary);
         let mut differences = inventory.compare(store, &origin.base, progress).await?;
@@ -91,6 +93,7 @@ impl Evidence {
             &boundary,
             &mut set_aside,
         );
+        set_aside.add_logs_of(&origin.revived, &streams, &wal);
         progress.set("reading noncurrent versions");
         let versions = own_versions(&origin, &inventory, &boundary, since);
         match layouts_of_versions(store, &versions).await {

@@ -23,6 +23,7 @@ mod rebuild;
 mod recorded;
 mod refused;
 mod report;
+mod revived;
 mod running;
 mod saved_log;
 mod select;

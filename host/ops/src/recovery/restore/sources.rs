@@ -11,8 +11,9 @@ use aedile_storage::{KeyKind, key_kind};
 use super::boundary::{Boundary, Owner};
 use super::inventory::{Differences, Inventory, Object};
 use super::refused;
+use super::revived::Revived;
 use super::versions::Version;
-use super::wal::{Record, Recoverability};
+use super::wal::{Record, Recoverability, Wal};
 use crate::format;
 use crate::recovery::blocks::Block;
 
@@ -37,7 +38,7 @@ pub(super) struct StreamSources {
 #[derive(Debug, Default)]
 pub(super) struct Sources(BTreeMap<StreamId, StreamSources>);
 
-/// The writes after the cut.
+/// The writes after the cut, and those to streams that are deleted again.
 #[derive(Debug, Default)]
 pub(super) struct SetAside {
     pub(super) objects: BTreeSet<ObjectId>,
@@ -56,6 +57,30 @@ impl SetAside {
             entries
                 .iter()
                 .for_each(|it| self.add_offsets(it, is_foreign));
+        }
+    }
+
+    /// Adds each log that has new records of these streams. It is saved whole, because a reader
+    /// stops at a missing object.
+    pub(super) fn add_logs_of(&mut self, revived: &[Revived], streams: &Sources, wal: &Wal) {
+        let mut processes = BTreeSet::new();
+        for stream in revived {
+            let logged = streams
+                .get(stream.row.id)
+                .into_iter()
+                .flat_map(|sources| &sources.wal);
+            let new = logged.filter(|record| record.block.entry.offsets.end > stream.first_new);
+            processes.extend(new.map(|record| record.process));
+        }
+        let saved = BTreeSet::from_iter(self.wal.iter().map(|(source, _)| source.key.clone()));
+        for object in &wal.objects {
+            let Version {
+                source, written, ..
+            } = &object.version;
+            let is_needed = processes.contains(&object.process) && object.version.is_current();
+            if is_needed && !saved.contains(&source.key) {
+                self.wal.push((source.clone(), *written));
+            }
         }
     }
 

@@ -32,7 +32,8 @@ pub(super) fn descent(later: &History, chain: &Chain, history: &History) -> Opti
     let is_from_chain = if lineage.restores.is_empty() {
         lineage.supersedes.is_some_and(|it| it.chain == chain.name)
     } else {
-        (lineage.restores.iter()).any(|record| record.chain == Some(chain.number))
+        let mut restores = lineage.restores.iter();
+        restores.any(|record| [record.chain, record.undone_chain].contains(&Some(chain.number)))
     };
     is_from_chain.then_some(Descent::Restored)
 }

@@ -107,11 +107,15 @@ pub(super) async fn back_up_database(
     let Some(newest) = inventory.chains.last() else {
         return Ok(());
     };
-    // An operator who names the newest chain gives up the rows after it, which may be a fork's.
+    // An operator who names the database's own chain gives up the rows after it, which may be a fork's.
     let goes_back = if origin.is_database {
         origin.at.or(origin.until).is_some()
     } else {
-        origin.chain.is_some_and(|number| number < newest.number)
+        let is_restored = origin
+            .successor
+            .as_ref()
+            .is_some_and(|later| later.is_restored);
+        is_restored || origin.chain.is_some_and(|number| number < newest.number)
     };
     if !goes_back || plan.report.diagnosis != Diagnosis::Current {
         return Ok(());
@@ -121,8 +125,13 @@ pub(super) async fn back_up_database(
     };
     let mut lineage = Lineage::of(plan.repair.state());
     lineage.supersedes = chains.last().map(Chain::end);
-    if let Some(record) = lineage.restores.last_mut().filter(|_| origin.is_database) {
-        record.chain = chains.last().map(|chain| chain.number);
+    if let Some(record) = lineage.restores.last_mut() {
+        let number = chains.last().map(|chain| chain.number);
+        if origin.is_database {
+            record.chain = number;
+        } else {
+            record.undone_chain = number;
+        }
     }
     plan.repair.set_key(Lineage::KEY, Some(&lineage.encode()));
     inventory.chains = chains;

@@ -151,7 +151,7 @@ async fn supersede_archive(
     lineage.supersedes = head.chains.last().map(Chain::end);
     lineage.restored_epochs = None;
     if has_diverged {
-        lineage.abandoned_chain = head.chains.last().map(|chain| chain.name.clone());
+        lineage.abandoned_chain = head.known_end(state);
     }
     // Without a chain, `restore --chain` could not undo this.
     if (has_diverged || last_unissued.is_some()) && !head.chains.is_empty() {
@@ -177,7 +177,7 @@ async fn supersede_archive(
     if !has_diverged {
         return Ok(None);
     }
-    Ok(lineage.supersedes.map(|it| it.chain))
+    Ok(lineage.abandoned_chain.map(|end| end.chain))
 }
 
 /// A full listing, compared with the catalog.

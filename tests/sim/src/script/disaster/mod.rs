@@ -10,6 +10,7 @@ mod log_damage;
 mod nodes;
 mod procedure;
 pub(crate) mod standalone;
+mod undo;
 
 use std::collections::BTreeSet;
 use std::sync::mpsc;
@@ -37,7 +38,8 @@ const ROUNDS: usize = 3;
 const CHAINS: &str = "aedile/backup/0";
 
 /// The events that a long campaign must include.
-pub(crate) const KINDS: [&str; 32] = [
+pub(crate) const KINDS: [&str; 33] = [
+    "an undo was undone",
     "an outdated database lost its archive",
     "a decision was archived early",
     "the health that was shown covered a change",
@@ -110,6 +112,9 @@ pub(crate) fn run(plan: &Plan) -> Outcome {
     play(plan, |scenario| {
         scenario.picomq.start();
         (0..ROUNDS).for_each(|_| scenario.round());
+        if scenario.random.in_thousand(500) {
+            scenario.change_mind_twice();
+        }
     })
 }
 
@@ -284,14 +289,18 @@ impl Scenario {
             self.assert_backups_keep_up();
         } else {
             self.archived_row = self.tables().last();
-            self.command(async |cluster| cluster.back_up(&Progress::default()).await)
-                .expect("a backup");
+            self.back_up_now();
         }
         self.archived_decisions = self.decisions();
         let registry = Registry::of(&self.picomq.state());
         for (id, entry) in &mut self.ledger {
             entry.archived_name = registry.name(*id).map(str::to_owned);
         }
+    }
+
+    fn back_up_now(&mut self) {
+        self.command(async |cluster| cluster.back_up(&Progress::default()).await)
+            .expect("a backup");
     }
 
     fn tables(&self) -> Tables {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use aedile_ops::recovery::{Progress, Restore};
+use aedile_ops::recovery::Restore;
 use aedile_ops::{Author, Change, Deploy, Error, Node};
 use aedile_state::{Command, Dialect, codec};
 use aedile_tests_support::guests::modules::Module;
@@ -292,11 +292,7 @@ impl Jobs<'_> {
         self.scenario.restore_as_advised(&back);
         assert!(self.kept() == earlier, "the keys have not gone back");
 
-        let list =
-            async |cluster: aedile_ops::Cluster| cluster.backups(false, &Progress::default()).await;
-        let backups = self.scenario.command(list).expect("a list");
-        let mut undo = Restore::default();
-        undo.chain = backups.chains.first().map(|newest| newest.name.clone());
+        let undo = self.scenario.request_for_newest_chain();
         self.restore(&undo, &latest);
         self.scenario
             .fired("a restore to an earlier time was undone");

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use aedile_runtime::Builtin;
 use aedile_runtime::internal::{
-    Chain, GENERATION_KEY, Lineage, RestoreRecord, STALE_RESTORE, STORE_KEY, generation,
+    Chain, GENERATION_KEY, Lineage, LostRows, RestoreRecord, STALE_RESTORE, STORE_KEY, generation,
     is_pending, node_epochs, supersedes,
 };
 use aedile_state::internal::{Mode, Repair, is_deleted};
@@ -333,7 +333,8 @@ impl Rebuild<'_> {
             fork: forked_database.or(origin.rivals.first()),
             restored: self.repair.state(),
         };
-        let set_aside = changes.compare(&states, streams, set_aside);
+        let set_aside = changes.compare(&states, streams, set_aside)
+            + changes.drop_revived(&origin.revived, &self.evidence.streams);
         if origin.at.or(origin.until).is_some() {
             changes.may_repeat = removing_plugins(states.restored, self.context.builtins);
         }
@@ -341,7 +342,10 @@ impl Rebuild<'_> {
         let may_lack_log = boundary.fork.is_some() && !self.evidence.has_whole_log;
         let losses = [
             origin.unreadable.clone().map(Loss::UnreadableBackup),
-            origin.missing_rows.clone().map(Loss::MissingRows),
+            origin
+                .missing_rows
+                .as_ref()
+                .map(|lost| Loss::MissingRows(lost.to_string())),
             (set_aside > 0).then_some(Loss::SetAside(set_aside)),
             may_lack_log.then_some(Loss::DiscardedLog),
             (filled > 0).then_some(Loss::Filled(filled)),
@@ -422,11 +426,17 @@ impl Rebuild<'_> {
         let Evidence {
             origin, inventory, ..
         } = self.evidence;
-        let mut restores = Lineage::of(self.latest).restores;
+        let Lineage {
+            mut restores,
+            abandoned_chain,
+            ..
+        } = Lineage::of(self.latest);
+        let missing_chain = origin.missing_rows.as_ref().map(LostRows::archive_end);
         restores.drain(..restores.len().saturating_sub(REMEMBERED_RESTORES - 1));
         restores.push(RestoreRecord {
             time: self.context.now,
             chain: origin.chain,
+            undone_chain: None,
             at: origin.at,
             until: origin.until,
             until_ago_ms: origin.until.and(self.request.until_ago_ms()),
@@ -438,7 +448,7 @@ impl Rebuild<'_> {
         self.report.standalone = Mode::of(self.repair.state()) == Mode::Standalone;
         let lineage = Lineage {
             supersedes: inventory.chains.last().map(Chain::end),
-            abandoned_chain: None,
+            abandoned_chain: abandoned_chain.max(missing_chain),
             restored_epochs: Some(node_epochs(self.repair.state())),
             excluded: self.evidence.excluded.clone(),
             rehearsal: self.request.rehearsal,
