@@ -58,7 +58,7 @@ test-all:
 	$(PHASE) compile $(MAKE) test-binaries TEST_PROFILE=$(TEST_PROFILE)
 	$(PHASE) 'real-time and background work' $(MAKE) test-services TEST_PROFILE=$(TEST_PROFILE)
 
-# Work that only computes runs at the lowest priority while the other tests wait.
+# The linters run at the lowest priority while the tests wait.
 test-services: test-binaries
 	$(MAKE) --jobs 2 --keep-going foreground-tests background-tests
 
@@ -67,13 +67,14 @@ each = status=0; for target in $(2); do \
 		MAKEFLAGS= $(PHASE) "  $$target" $(1) -o test-binaries $$target TEST_PROFILE=$(TEST_PROFILE) || status=1; \
 	done
 
-# The last two share a build directory.
+# `test-ecosystem` and `guest-tests` share a build directory. `compute-tests` has the linters' priority,
+# so that they do not end up running alone, on one core.
 foreground-tests:
-	$(call each,make BESIDE=basic-tests,test-integration test-ecosystem guest-tests); exit $$status
+	$(call each,make BESIDE=basic-tests,test-integration test-ecosystem guest-tests); earlier=$$status; \
+	$(call each,nice -n 19 make,compute-tests); exit $$((earlier || status))
 
-# Unlike the linters, `compute-tests` can use every core once the foreground has finished.
 background-tests:
-	$(call each,nice -n 19 make,check compute-tests) >$(TARGET_DIR)/background.log 2>&1; \
+	$(call each,nice -n 19 make,check) >$(TARGET_DIR)/background.log 2>&1; \
 	cat $(TARGET_DIR)/background.log; exit $$status
 
 # `process-tests` takes longest. The others run beside it, one after another.
@@ -107,6 +108,7 @@ compute-tests:
 	$(TEST) $(TIMED) --test simulation -- $(CAMPAIGNS)
 	$(TEST) --doc $(WITHOUT_HOST)
 
+guest-tests check: export CARGO_PROFILE_DEV_DEBUG ?= false
 guest-tests:
 	cargo test $(GUESTS) --features kv-ttl/next
 	for project in examples/rust-dead-letter-redrive tests/examples/guests/behaviours; do \
@@ -125,6 +127,8 @@ advisories:
 	cargo deny check --config deny.toml advisories
 	cargo deny $(GUESTS) check --config deny.toml advisories
 
+# The host without the simulator's features. The other packages keep the dependencies as Clippy built them.
+RELEASED = --bin aedile --no-default-features -p aedile $(addprefix -p aedile-tests-,features s3 support)
 DENY = check --config deny.toml --allow license-not-encountered licenses bans sources
 check: export PATH := $(PATH):$(CURDIR)/target/toolchains/deny/bin
 check: export RUSTDOCFLAGS += -D warnings
@@ -134,7 +138,7 @@ check:
 	cargo fmt --all --check $(GUESTS)
 	cargo clippy --workspace --all-targets -- -D warnings
 	cargo clippy --workspace $(INTEGRATION) -- -D warnings
-	cargo check -p aedile # as it is released, without the simulator's features
+	cargo check $(RELEASED)
 	cargo clippy $(GUESTS) --all-targets --features kv-ttl/next -- -D warnings
 	cargo doc --workspace --no-deps $(UNIT)
 	cargo doc $(GUESTS) --no-deps -p aedile-plugin
