@@ -133,8 +133,9 @@ impl Chain {
 
 /// The number of a chain that follows both the newest one and one that was given up.
 pub(super) fn next_number(newest: Option<&Chain>, abandoned: Option<&Position>) -> u64 {
-    let abandoned = abandoned.and_then(|end| end.chain.split_once('-')?.0.parse().ok());
-    let last = newest.map(|chain| chain.number).max(abandoned);
+    let abandoned = abandoned.and_then(|end| parse_chain(&end.chain));
+    let earlier = newest.into_iter().chain(&abandoned);
+    let last = earlier.map(|chain| chain.number).max();
     last.unwrap_or(0).saturating_add(1)
 }
 
@@ -183,20 +184,27 @@ pub fn group_below(prefix: &str, listing: &[Stored]) -> Vec<Chain> {
     chains
 }
 
-fn parse(prefix: &str, stored: &Stored) -> Option<(Chain, File)> {
-    let source = Source::from(stored);
-    let (name, file) = source.key.strip_prefix(prefix)?.split_once('/')?;
-    let (chain, file): (Vec<_>, Vec<_>) = (name.split('-').collect(), file.split('-').collect());
-    let ([number, generation, _], [first, last, time, nonce]) = (&chain[..], &file[..]) else {
+/// The chain with this name, without its files.
+fn parse_chain(name: &str) -> Option<Chain> {
+    let [number, generation, _nonce] = Vec::from_iter(name.split('-'))[..] else {
         return None;
     };
-    u64::from_str_radix(nonce, 16).ok()?;
-    let chain = Chain {
+    Some(Chain {
         name: name.to_owned(),
         number: number.parse().ok()?,
         generation: generation.parse().ok()?,
         files: Vec::new(),
+    })
+}
+
+fn parse(prefix: &str, stored: &Stored) -> Option<(Chain, File)> {
+    let source = Source::from(stored);
+    let (name, file) = source.key.strip_prefix(prefix)?.split_once('/')?;
+    let chain = parse_chain(name)?;
+    let [first, last, time, nonce] = Vec::from_iter(file.split('-'))[..] else {
+        return None;
     };
+    u64::from_str_radix(nonce, 16).ok()?;
     let first = first.parse().ok()?;
     let last = last.parse().ok()?;
     let time = time.parse().ok()?;
