@@ -1,4 +1,5 @@
-//! The compiled modules in memory: those in use, and a few small ones for a quick rollback.
+//! The compiled modules in memory: those in use, and a few small ones for a quick rollback. Also the
+//! descriptions of modules that were only validated, such as disabled built-in plugins.
 
 use std::collections::{HashMap, VecDeque};
 use std::fmt;
@@ -6,12 +7,19 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use crate::bindings::generated::PluginPre;
 use crate::compile::LARGE_BYTES;
+use crate::error::LoadError;
 use crate::load::Inspection;
 use crate::manifest::Declarations;
 use crate::run::Context;
 
 /// How many small modules are kept. Each takes a few hundred KiB.
 const CAPACITY: usize = 16;
+
+/// How many descriptions are kept. Most take a few KiB.
+const DESCRIPTIONS: usize = 32;
+
+/// What validating a module yields.
+pub(crate) type Description = (Inspection, Declarations);
 
 /// A compiled and linked module.
 pub(crate) struct CompiledModule {
@@ -30,6 +38,8 @@ struct Entries {
     kept: VecDeque<Arc<CompiledModule>>,
     /// A large module that nobody has taken yet, because its caller timed out.
     unclaimed: Option<Arc<CompiledModule>>,
+    /// Newest first.
+    descriptions: VecDeque<Description>,
 }
 
 impl fmt::Debug for ModuleCache {
@@ -48,6 +58,25 @@ impl ModuleCache {
     /// The module whose bytes have this digest.
     pub(crate) fn get(&self, digest: &str) -> Option<Arc<CompiledModule>> {
         self.lock().by_digest.get(digest)?.upgrade()
+    }
+
+    /// Describes the module with this digest. Calls `validate` unless the module is known.
+    pub(crate) fn describe(
+        &self,
+        digest: &str,
+        validate: impl FnOnce() -> Result<Description, LoadError>,
+    ) -> Result<Description, LoadError> {
+        if let Some(module) = self.get(digest) {
+            return Ok((module.inspection.clone(), module.declarations.clone()));
+        }
+        if let Some(known) = self.lock().description(digest) {
+            return Ok(known.clone());
+        }
+        let description = validate()?;
+        let mut entries = self.lock();
+        entries.descriptions.push_front(description.clone());
+        entries.descriptions.truncate(DESCRIPTIONS);
+        Ok(description)
     }
 
     /// Adds a module, and keeps it until it is [used](Self::used) or displaced.
@@ -79,9 +108,55 @@ impl ModuleCache {
 }
 
 impl Entries {
+    fn description(&self, digest: &str) -> Option<&Description> {
+        let mut descriptions = self.descriptions.iter();
+        descriptions.find(|(inspection, _)| inspection.digest == digest)
+    }
+
     fn keep(&mut self, module: &Arc<CompiledModule>) {
         self.kept.retain(|other| !Arc::ptr_eq(other, module));
         self.kept.push_front(module.clone());
         self.kept.truncate(CAPACITY);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::load::Kind;
+    use crate::manifest::Manifest;
+
+    fn description(digest: &str) -> Description {
+        let json = br#"{"name":"a","version":"0.0.1","grants":[],"schedule":{"interval":"1s"}}"#;
+        let (manifest, declarations) = Manifest::parse_with_declarations(json).unwrap();
+        let inspection = Inspection {
+            digest: digest.to_owned(),
+            kind: Kind::Core,
+            size: 0,
+            component_size: 0,
+            world: String::new(),
+            imports: Vec::new(),
+            functions: Vec::new(),
+            manifest,
+            minimum_memory: 0,
+        };
+        (inspection, declarations)
+    }
+
+    #[test]
+    fn only_recent_valid_modules_skip_validation() {
+        let cache = ModuleCache::default();
+        let recall = |digest: &str| {
+            let found = cache.describe(digest, || Err(LoadError::NoWorld));
+            found.map(|(inspection, _)| inspection.digest)
+        };
+        for digest in (0..=DESCRIPTIONS).map(|number| number.to_string()) {
+            assert_eq!(recall(&digest), Err(LoadError::NoWorld));
+            cache
+                .describe(&digest, || Ok(description(&digest)))
+                .unwrap();
+        }
+        assert_eq!(recall("0"), Err(LoadError::NoWorld));
+        assert_eq!(recall("1").unwrap(), "1");
     }
 }

@@ -14,12 +14,11 @@ use wasmtime::component::{HasSelf, Linker};
 use self::flight::SingleFlight;
 use crate::background::Background;
 use crate::bindings::generated::{Plugin as World, PluginPre};
-use crate::cache::{CompiledModule, ModuleCache};
+use crate::cache::{CompiledModule, Description, ModuleCache};
 use crate::compile::{CompileOptions, Compiler, LARGE_BYTES};
 use crate::error::{EngineError, LoadError};
 use crate::grant::Grants;
 use crate::load::{self, Inspection};
-use crate::manifest::Declarations;
 use crate::options::EngineOptions;
 use crate::plugin::{Code, Plugin};
 use crate::run::{Context, CpuPermits, wasi};
@@ -189,13 +188,12 @@ impl Engine {
             .map(|(_, declared)| declared.state_version)
     }
 
-    fn describe(&self, bytes: &[u8]) -> Result<(Inspection, Declarations), LoadError> {
+    fn describe(&self, bytes: &[u8]) -> Result<Description, LoadError> {
         let digest = load::digest(bytes);
-        if let Some(cached) = self.shared.modules.get(&digest) {
-            return Ok((cached.inspection.clone(), cached.declarations.clone()));
-        }
-        let validated = load::validate(bytes, digest, &self.shared.options)?;
-        Ok((validated.inspection, validated.declarations))
+        self.shared.modules.describe(&digest, || {
+            let validated = load::validate(bytes, digest.clone(), &self.shared.options)?;
+            Ok((validated.inspection, validated.declarations))
+        })
     }
 
     /// Validates, compiles and links a module without running any of its code. Recently

@@ -92,8 +92,7 @@ pub(crate) fn validate<'a>(
     let (component, scan) = match kind {
         Kind::Component => (Cow::Borrowed(bytes), None),
         Kind::Core => {
-            let wrapped = wrap::wrap(bytes, &uploaded)?;
-            let scan = Scan::of(&wrapped, options)?;
+            let (wrapped, scan) = wrap::wrap(bytes, &uploaded, options)?;
             (Cow::Owned(wrapped), Some(scan))
         }
     };

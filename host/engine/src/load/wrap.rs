@@ -5,12 +5,28 @@ use wit_component::ComponentEncoder;
 use super::metadata;
 use super::scan::Scan;
 use crate::error::LoadError;
+use crate::options::EngineOptions;
 use crate::text::sanitize;
 
 /// Module names that WASI had before components.
 const PREVIEW1: [&str; 2] = ["wasi_snapshot_preview1", "wasi_unstable"];
 
-pub(super) fn wrap(module: &[u8], scan: &Scan) -> Result<Vec<u8>, LoadError> {
+/// Returns the validated component and its scan.
+pub(super) fn wrap(
+    module: &[u8],
+    scan: &Scan,
+    options: &EngineOptions,
+) -> Result<(Vec<u8>, Scan), LoadError> {
+    let component = encode(module, scan)?;
+    match Scan::of(&component, options) {
+        Ok(scan) => Ok((component, scan)),
+        // The module itself is valid, so its metadata is at fault.
+        Err(LoadError::Invalid { detail }) => Err(LoadError::Wrap { detail }),
+        Err(other) => Err(other),
+    }
+}
+
+fn encode(module: &[u8], scan: &Scan) -> Result<Vec<u8>, LoadError> {
     if let Some((namespace, name)) = scan
         .core_imports
         .iter()
@@ -29,7 +45,7 @@ pub(super) fn wrap(module: &[u8], scan: &Scan) -> Result<Vec<u8>, LoadError> {
     // The encoder expects toolchain output and may panic on malicious input.
     let encoded = std::panic::catch_unwind(|| {
         ComponentEncoder::default()
-            .validate(true)
+            .validate(false)
             .module(module)
             .and_then(|mut encoder| encoder.encode())
     });
