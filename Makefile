@@ -1,7 +1,8 @@
 # tests/README.md describes each target.
 
 .PHONY: demo test test-all check test-services test-integration test-ecosystem \
-	test-install test-binaries basic-tests contract-tests process-tests foreground-tests background-tests toy-benchmarks \
+	test-install test-binaries tools real-time-tests basic-tests contract-tests process-tests \
+	deployment-tests language-tests module-tests toy-benchmarks \
 	compute-tests guest-tests advisories chaos simulation conformance plugins generated fuzz mutants bench bench-quick
 
 demo:
@@ -29,9 +30,12 @@ ECOSYSTEM = browser:: monitoring:: containers:: install:: schema::generated
 # The simulations whose length `AEDILE_SIM_SEEDS` sets.
 CAMPAIGNS = seeds::random_
 GUESTS = --manifest-path plugins/Cargo.toml
+# All guests are built here, so that the bindings generator is compiled once.
+GUEST_DIR = $(CURDIR)/target/guests
 TARGET_DIR = $(abspath $(or $(CARGO_TARGET_DIR),target))
 BIN_DIR = $(TARGET_DIR)/$(patsubst dev,debug,$(TEST_PROFILE))
 PHASE = .ci/timing.sh phase
+CONCURRENTLY = make --jobs 2 --keep-going TEST_PROFILE=$(TEST_PROFILE)
 TIMED = --config 'target."cfg(all())".runner = ["$(CURDIR)/.ci/timing.sh", "tests"]'
 # With the binary named, tests do not wait for cargo's lock. MAKEFLAGS would limit cargo to one job.
 REAL_TIME = AEDILE_TEST_BINARY=$${AEDILE_TEST_BINARY:-$(BIN_DIR)/aedile} MAKEFLAGS= \
@@ -54,28 +58,27 @@ test-all: TEST_PROFILE = thorough
 test-all: export AEDILE_SIM_SEEDS ?= 50
 test-all:
 	@.ci/timing.sh reset
-	$(PHASE) 'install tools' .ci/setup test
-	$(PHASE) compile $(MAKE) test-binaries TEST_PROFILE=$(TEST_PROFILE)
-	$(PHASE) 'real-time and background work' $(MAKE) test-services TEST_PROFILE=$(TEST_PROFILE)
+	$(PHASE) 'install system packages' .ci/setup system
+	$(PHASE) 'compile and install tools' $(CONCURRENTLY) timed/tools timed/test-binaries
+	$(MAKE) -o test-binaries test-services TEST_PROFILE=$(TEST_PROFILE)
 
-# The linters run at the lowest priority while the tests wait.
+# Each phase keeps two cores busy. The language tests use the build directory of `module-tests`, and
+# would time out if they waited for it.
 test-services: test-binaries
-	$(MAKE) --jobs 2 --keep-going foreground-tests background-tests
+	status=0; \
+	$(PHASE) 'servers and processes' $(CONCURRENTLY) timed/real-time-tests timed/module-tests || status=1; \
+	$(PHASE) 'guest languages' $(MAKE) language-tests TEST_PROFILE=$(TEST_PROFILE) || status=1; \
+	$(PHASE) 'linters and simulations' $(CONCURRENTLY) --output-sync timed/check timed/guest-tests timed/compute-tests || status=1; \
+	exit $$status
 
-# $(call each,MAKE,TARGETS) runs and times the targets in turn, and continues after a failure.
-each = status=0; for target in $(2); do \
-		MAKEFLAGS= $(PHASE) "  $$target" $(1) -o test-binaries $$target TEST_PROFILE=$(TEST_PROFILE) || status=1; \
-	done
+timed/%:
+	MAKEFLAGS= $(PHASE) '  $*' make $* TEST_PROFILE=$(TEST_PROFILE)
 
-# `test-ecosystem` and `guest-tests` share a build directory. `compute-tests` has the linters' priority,
-# so that they do not end up running alone, on one core.
-foreground-tests:
-	$(call each,make BESIDE=basic-tests,test-integration test-ecosystem guest-tests); earlier=$$status; \
-	$(call each,nice -n 19 make,compute-tests); exit $$((earlier || status))
+tools:
+	@.ci/setup test
 
-background-tests:
-	$(call each,nice -n 19 make,check) >$(TARGET_DIR)/background.log 2>&1; \
-	cat $(TARGET_DIR)/background.log; exit $$status
+real-time-tests:
+	$(MAKE) --keep-going -o test-binaries test-integration deployment-tests BESIDE=basic-tests
 
 # `process-tests` takes longest. The others run beside it, one after another.
 test-integration: test-binaries
@@ -94,10 +97,14 @@ contract-tests:
 process-tests:
 	MAKEFLAGS= $(PHASE) '    API and end-to-end tests' $(TEST) $(TIMED) $(INTEGRATION) -- $(EVERY) $(addprefix --skip ,$(ECOSYSTEM))
 
-test-ecosystem: test-binaries
-	@.ci/setup test
+test-ecosystem: test-binaries tools
+	$(MAKE) deployment-tests language-tests
+
+deployment-tests:
 	$(PHASE) '    browser and deployment files' env $(REAL_TIME) $(TEST) $(TIMED) --test admin --test e2e -- $(EVERY) $(ECOSYSTEM)
-	$(PHASE) '    guest languages' env $(REAL_TIME) $(TEST) $(TIMED) $(SLOW) -- $(EVERY)
+
+language-tests:
+	$(REAL_TIME) $(TEST) $(TIMED) $(SLOW) -- $(EVERY)
 
 test-binaries:
 	@.ci/setup build
@@ -110,11 +117,14 @@ compute-tests:
 
 guest-tests check: export CARGO_PROFILE_DEV_DEBUG ?= false
 guest-tests:
-	cargo test $(GUESTS) --features kv-ttl/next
+	cargo test $(GUESTS) --target-dir $(GUEST_DIR) --features kv-ttl/next
 	for project in examples/rust-dead-letter-redrive tests/examples/guests/behaviours; do \
-		cargo test --locked --manifest-path $$project/Cargo.toml --target-dir plugins/target || exit; \
+		cargo test --locked --manifest-path $$project/Cargo.toml --target-dir $(GUEST_DIR) || exit; \
 	done
-	CARGO_TARGET_DIR=$(CURDIR)/target/guests plugins/build.sh --check
+
+# Uses the time in which the real-time tests wait.
+module-tests:
+	CARGO_TARGET_DIR=$(GUEST_DIR) nice -n 19 plugins/build.sh --check
 
 test-install:
 	tests/packages/build.sh
@@ -130,18 +140,19 @@ advisories:
 # The host without the simulator's features. The other packages keep the dependencies as Clippy built them.
 RELEASED = --bin aedile --no-default-features -p aedile $(addprefix -p aedile-tests-,features s3 support)
 DENY = check --config deny.toml --allow license-not-encountered licenses bans sources
+# In the profile of the tests, the linters reuse their macros and the output of build scripts.
 check: export PATH := $(PATH):$(CURDIR)/target/toolchains/deny/bin
 check: export RUSTDOCFLAGS += -D warnings
 check:
 	@.ci/setup test
 	cargo fmt --all --check
 	cargo fmt --all --check $(GUESTS)
-	cargo clippy --workspace --all-targets -- -D warnings
-	cargo clippy --workspace $(INTEGRATION) -- -D warnings
-	cargo check $(RELEASED)
-	cargo clippy $(GUESTS) --all-targets --features kv-ttl/next -- -D warnings
-	cargo doc --workspace --no-deps $(UNIT)
-	cargo doc $(GUESTS) --no-deps -p aedile-plugin
+	cargo clippy --profile $(TEST_PROFILE) --workspace --all-targets -- -D warnings
+	cargo clippy --profile $(TEST_PROFILE) --workspace $(INTEGRATION) -- -D warnings
+	cargo check --profile $(TEST_PROFILE) $(RELEASED)
+	cargo clippy $(GUESTS) --target-dir $(GUEST_DIR) --all-targets --features kv-ttl/next -- -D warnings
+	cargo doc --profile $(TEST_PROFILE) --workspace --no-deps $(UNIT)
+	cargo doc $(GUESTS) --target-dir $(GUEST_DIR) --no-deps -p aedile-plugin
 	cargo deny $(DENY)
 	cargo deny $(GUESTS) $(DENY)
 	.ci/lint/scripts.sh
