@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use aedile_tests_support::evidence::Outcome;
+
 use crate::text;
 
 /// Path of the page.
@@ -30,9 +32,13 @@ pub fn page() -> String {
     let mut page = format!("{manual}{HEADING}{INTRODUCTION}");
     let runs = aedile_tests_support::evidence::read().expect("valid result files");
     for run in runs.values().flatten() {
+        let outcome = match run.outcome {
+            Outcome::Passed => "",
+            Outcome::Failed => "**Failed:** ",
+        };
         let _ = writeln!(
             page,
-            "| {} | {} | `{}` | {} | {} |",
+            "| {} | {outcome}{} | `{}` | {} | {} |",
             run.claim, run.figure, run.command, run.date, run.commit
         );
     }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::io;
 
-use aedile_tests_support::evidence::Found;
+use aedile_tests_support::evidence::{LongRun, Outcome};
 use serde_json::{Map, Value, json};
 
 use crate::root;
@@ -74,15 +74,13 @@ pub fn record() -> io::Result<()> {
             "missed": survivors.len(),
             "survivors": survivors,
         });
-        let score = Found::today(
-            format!("Unit tests catch mutations in {what}"),
-            &command,
-            format!(
-                "{noticed} of {viable} {of} caught ({:.1} %)",
-                noticed as f64 * 100.0 / viable.max(1) as f64,
-            ),
+        let score = format!(
+            "{noticed} of {viable} {of} caught ({:.1} %)",
+            noticed as f64 * 100.0 / viable.max(1) as f64,
         );
-        aedile_tests_support::evidence::write(&format!("mutation-testing-{part}"), &[score])?;
+        let claim = format!("Unit tests catch mutations in {what}");
+        LongRun::start(&format!("mutation-testing-{part}"), claim, command)
+            .finish(Outcome::Passed, &score)?;
         summary.insert(format!("aedile-{part}"), totals);
     }
     let text = serde_json::to_string_pretty(&summary)? + "\n";

@@ -17,6 +17,7 @@ use aedile_tests_support::chaos::witness::Witness;
 use aedile_tests_support::chaos::{Fault, Hand};
 use aedile_tests_support::databases::{Cluster, Database, Kind};
 use aedile_tests_support::environment::Environment;
+use aedile_tests_support::evidence::{LongRun, Outcome};
 use aedile_tests_support::proxy::Proxy;
 use aedile_tests_support::s3::S3Server;
 use aedile_tests_support::wait::clock;
@@ -104,25 +105,18 @@ async fn three_nodes_on_sqlite_survive_all_faults() {
     .await;
 }
 
-/// Leave what a long run found for the page of evidence.
-fn note(on: &str, seconds: u64, nodes: usize, verdict: &Verdict) {
+fn figure(seconds: u64, verdict: &Verdict) -> String {
     let (fenced, unfenced) = (&verdict.fenced, &verdict.unfenced);
-    let found = aedile_tests_support::evidence::Found::today(
-        format!("{nodes} nodes on {on} survive the injected faults under load"),
-        format!("AEDILE_CHAOS_SECONDS={seconds} make chaos"),
-        format!(
-            "{seconds} s: {} live objects intact, {} destroyed objects deleted; the fenced \
-             register had {} writes and {} anomalies, the one with default settings {} and {}",
-            verdict.live,
-            verdict.destroyed,
-            fenced.writes,
-            fenced.stale + fenced.lost,
-            unfenced.writes,
-            unfenced.stale + unfenced.lost,
-        ),
-    );
-    let name = format!("chaos-on-{on}");
-    aedile_tests_support::evidence::write(&name, &[found]).expect("written");
+    format!(
+        "{seconds} s: {} live objects intact, {} destroyed objects deleted; the fenced \
+         register had {} writes and {} anomalies, the one with default settings {} and {}",
+        verdict.live,
+        verdict.destroyed,
+        fenced.writes,
+        fenced.stale + fenced.lost,
+        unfenced.writes,
+        unfenced.stale + unfenced.lost,
+    )
 }
 
 async fn chaos(
@@ -135,7 +129,20 @@ async fn chaos(
     let clock = clock();
     let seed =
         number("AEDILE_CHAOS_SEED").unwrap_or_else(|| clock.boot().since_boot().as_nanos() as u64);
-    println!("AEDILE_CHAOS_SEED={seed} AEDILE_CHAOS_SECONDS={seconds}");
+    let settings = format!("AEDILE_CHAOS_SEED={seed} AEDILE_CHAOS_SECONDS={seconds}");
+    println!("{settings}");
+    let long_run = (seconds >= LONG).then(|| {
+        let on = match chaos_env.server {
+            Some(_) => "PostgreSQL",
+            None => "SQLite",
+        };
+        let nodes = urls.len();
+        LongRun::start(
+            &format!("chaos-on-{on}"),
+            format!("{nodes} nodes on {on} survive the injected faults under load"),
+            format!("{settings} make chaos"),
+        )
+    });
 
     let server = S3Server::start("records").await.expect("a server");
     let env = Environment::at(chaos_env.url.clone(), 40, 40).await;
@@ -217,12 +224,9 @@ async fn chaos(
         println!("came true: {:?}", hand.fired);
     }
     println!("{verdict:#?}");
-    if seconds >= LONG {
-        let on = match chaos_env.server {
-            Some(_) => "PostgreSQL",
-            None => "SQLite",
-        };
-        note(on, seconds, fleet.all().len(), &verdict);
-    }
     fleet.stop();
+    if let Some(long_run) = long_run {
+        let figure = figure(seconds, &verdict);
+        long_run.finish(Outcome::Passed, &figure).expect("written");
+    }
 }

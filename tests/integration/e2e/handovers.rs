@@ -8,6 +8,7 @@ use aedile_tests_support::binary::Node;
 use aedile_tests_support::chaos::registers::{UNFENCED, module};
 use aedile_tests_support::databases::Kind;
 use aedile_tests_support::environment::{BOUND, Environment, leader};
+use aedile_tests_support::evidence::{LongRun, Outcome};
 use aedile_tests_support::operator::Operator;
 use aedile_tests_support::runs::{self, Run};
 use aedile_tests_support::wait::until;
@@ -34,6 +35,14 @@ async fn no_tick_of_two_terms_overlaps() {
         Ok(text) => text.parse().expect("AEDILE_HANDOVERS is a number"),
         Err(_) => COUNT,
     };
+    let long_run = (count >= LONG).then(|| {
+        let test = "cargo test --workspace --test e2e -- no_tick_of_two_terms_overlaps";
+        LongRun::start(
+            "handovers",
+            "Ticks do not overlap in a clean handover between real nodes",
+            format!("AEDILE_HANDOVERS={count} {test}"),
+        )
+    });
     let env = Environment::new(Kind::Postgres, 4, 0).await;
     let files: Vec<PathBuf> = ["a", "b"].map(|name| env.dir().join(name)).into();
     let nodes: Vec<Node> = files
@@ -89,16 +98,14 @@ async fn no_tick_of_two_terms_overlaps() {
     );
     println!("{figure}");
     assert!(gaps.len() >= count, "{} handovers", gaps.len());
-    assert!(overlaps.is_empty(), "{overlaps:?}");
-    if gaps.len() >= LONG {
-        let found = aedile_tests_support::evidence::Found::today(
-            "Ticks do not overlap in a clean handover between real nodes",
-            format!(
-                "AEDILE_HANDOVERS={count} cargo test --workspace --test e2e -- no_tick_of_two_terms_overlaps"
-            ),
-            figure,
-        );
-        aedile_tests_support::evidence::write("handovers", &[found]).expect("written");
+    if let Some(long_run) = long_run {
+        let outcome = if overlaps.is_empty() {
+            Outcome::Passed
+        } else {
+            Outcome::Failed
+        };
+        long_run.finish(outcome, &figure).expect("written");
     }
+    assert!(overlaps.is_empty(), "{overlaps:?}");
     operator.close().await;
 }

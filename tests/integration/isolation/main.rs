@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use aedile_clock::{Clock as _, SystemClock};
 use aedile_tests_support::databases::Kind;
-use aedile_tests_support::evidence::Found;
+use aedile_tests_support::evidence::{LongRun, Outcome};
 use aedile_tests_support::guests::{Peak, resident};
 
 use environment::{TestEnvironment, ended};
@@ -39,8 +39,8 @@ async fn one(environment: &TestEnvironment, name: &str, expected: Expected) {
     environment.remove(name).await;
 }
 
-/// Runs one guest at a time, so that memory use can be attributed.
-async fn in_turn(longer: Duration) {
+/// Runs one guest at a time, so that memory use can be attributed. Returns what it measured.
+async fn in_turn(longer: Duration) -> String {
     let environment = TestEnvironment::start(Kind::Sqlite).await;
     // Warm up, to exclude one-time allocations from the measurement.
     one(&environment, "well_behaved", Expected::Ends("done", "")).await;
@@ -62,27 +62,12 @@ async fn in_turn(longer: Duration) {
         assert!(more <= MEMORY, "{more} bytes more in {rounds} rounds");
     }
     environment.end().await;
-    if longer >= LONG {
-        note(longer, rounds, peak.more());
-    }
-}
-
-fn note(longer: Duration, rounds: usize, more: usize) {
-    let found = Found::today(
-        "Built-in plugins, the lease and live data survive every hostile plugin; memory grows \
-         by at most a plugin's limit plus 8 MiB",
-        format!(
-            "{LONGER}={} cargo test --workspace --test isolation",
-            longer.as_secs()
-        ),
-        format!(
-            "{} plugins in {rounds} rounds, one term, at most {} MiB of growth against a limit of {}",
-            GUESTS.len(),
-            more >> 20,
-            MEMORY >> 20
-        ),
-    );
-    aedile_tests_support::evidence::write("hostile-plugins", &[found]).expect("written");
+    format!(
+        "{} plugins in {rounds} rounds, one term, at most {} MiB of growth against a limit of {}",
+        GUESTS.len(),
+        peak.more() >> 20,
+        MEMORY >> 20
+    )
 }
 
 /// All of them in one directory.
@@ -112,6 +97,18 @@ async fn the_built_in_plugins_and_the_lease_go_on_beside_every_hostile_one() {
         Ok(seconds) => Duration::from_secs(seconds.parse().expect("a number of seconds")),
         Err(_) => Duration::ZERO,
     };
-    in_turn(longer).await;
+    let long_run = (longer >= LONG).then(|| {
+        let seconds = longer.as_secs();
+        LongRun::start(
+            "hostile-plugins",
+            "Built-in plugins, the lease and live data survive every hostile plugin; memory grows \
+             by at most a plugin's limit plus 8 MiB",
+            format!("{LONGER}={seconds} cargo test --workspace --test isolation"),
+        )
+    });
+    let figure = in_turn(longer).await;
     at_once().await;
+    if let Some(long_run) = long_run {
+        long_run.finish(Outcome::Passed, &figure).expect("written");
+    }
 }

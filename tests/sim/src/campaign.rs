@@ -11,6 +11,7 @@ use std::thread;
 use std::time::Duration;
 
 use aedile_clock::{Clock as _, SystemClock};
+use aedile_tests_support::evidence;
 use serde::{Deserialize, Serialize};
 
 use crate::plan::Plan;
@@ -390,6 +391,32 @@ impl Ended {
         kinds
             .filter(|kind| !self.fired.contains_key(*kind))
             .collect()
+    }
+
+    /// Whether every seed passed and every required event occurred, and a line that says so.
+    /// Workers stop after a few failures, so fewer seeds than `requested` may have run.
+    pub fn evidence(&self, requested: u64) -> (evidence::Outcome, String) {
+        let mut problems = Vec::new();
+        if !self.failures.is_empty() {
+            let seeds = Vec::from_iter(self.failures.keys().map(u64::to_string));
+            problems.push(format!("failed seeds: {}", seeds.join(", ")));
+        }
+        if self.seeds < requested {
+            problems.push(format!("{} did not run", requested - self.seeds));
+        }
+        let lacking = self.lacking();
+        if !lacking.is_empty() {
+            problems.push(format!("never happened: {}", lacking.join(", ")));
+        }
+        let passed = self.seeds - self.failures.len() as u64;
+        let seconds = self.took.as_secs();
+        let figure = format!("{passed} of {requested} seeds passed in {seconds} s");
+        if problems.is_empty() {
+            (evidence::Outcome::Passed, figure)
+        } else {
+            let problems = problems.join("; ");
+            (evidence::Outcome::Failed, format!("{figure}; {problems}"))
+        }
     }
 
     /// Describes each failure with a command to reproduce it. The first failure is reduced

@@ -8,6 +8,18 @@ use std::process::Command;
 use aedile_clock::{Clock as _, SystemClock};
 use chrono::DateTime;
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+
+/// Whether a run upheld its claims.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Outcome {
+    /// Every check passed. A record without an outcome describes such a run.
+    #[default]
+    Passed,
+    /// A check failed, or the run could not continue.
+    Failed,
+}
 
 /// One result of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,28 +29,105 @@ pub struct Found {
     pub claim: String,
     /// The command that repeats the run.
     pub command: String,
+    /// Whether the run passed.
+    #[serde(default)]
+    pub outcome: Outcome,
     /// The measured result.
     pub figure: String,
     /// The UTC date, such as `2026-12-17`.
     pub date: String,
     /// The code that was measured; see [`commit`].
     pub commit: String,
+    checksum: Option<String>,
 }
 
 impl Found {
-    /// Creates a result of the checked-out commit, dated today.
-    pub fn today(
-        claim: impl Into<String>,
-        command: impl Into<String>,
-        figure: impl Into<String>,
-    ) -> Self {
-        let now = DateTime::from_timestamp_millis(SystemClock.unix().0).unwrap_or_default();
+    /// Whether every field is as a run wrote it. This detects an edit, not a forgery.
+    pub fn is_unedited(&self) -> bool {
+        self.checksum == Some(self.compute_checksum())
+    }
+
+    fn compute_checksum(&self) -> String {
+        let fields = Self {
+            checksum: None,
+            ..self.clone()
+        };
+        let json = serde_json::to_vec(&fields).expect("strings can be serialised");
+        hex::encode(Sha256::digest(json))
+    }
+}
+
+/// A run whose result replaces that of the previous one. If it is dropped before it has finished,
+/// as after a failed assertion, it records a failure.
+#[derive(Debug)]
+#[must_use = "dropping it records a failure"]
+pub struct LongRun {
+    /// Taken when the result is written.
+    file: Option<PathBuf>,
+    claim: String,
+    command: String,
+    commit: String,
+    further_claims: Vec<(String, String)>,
+}
+
+impl LongRun {
+    /// Starts a run of the checked-out commit, to be recorded in `NAME.json`.
+    pub fn start(name: &str, claim: impl Into<String>, command: impl Into<String>) -> Self {
+        let file = folder().join(format!("{name}.json"));
+        Self::recorded_in(file, claim.into(), command.into())
+    }
+
+    fn recorded_in(file: PathBuf, claim: String, command: String) -> Self {
         Self {
-            claim: claim.into(),
-            command: command.into(),
-            figure: figure.into(),
-            date: now.date_naive().to_string(),
+            file: Some(file),
+            claim,
+            command,
             commit: commit(),
+            further_claims: Vec::new(),
+        }
+    }
+
+    /// Adds another claim, which shares the run's outcome.
+    pub fn add_claim(&mut self, claim: &str, figure: String) {
+        self.further_claims.push((claim.to_owned(), figure));
+    }
+
+    /// Records the result.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub fn finish(mut self, outcome: Outcome, figure: &str) -> io::Result<()> {
+        self.write_once(outcome, figure)
+    }
+
+    fn write_once(&mut self, outcome: Outcome, figure: &str) -> io::Result<()> {
+        let Some(file) = self.file.take() else {
+            return Ok(());
+        };
+        let now = DateTime::from_timestamp_millis(SystemClock.unix().0).unwrap_or_default();
+        let mut claims = vec![(self.claim.clone(), figure.to_owned())];
+        claims.append(&mut self.further_claims);
+        let results = Vec::from_iter(claims.into_iter().map(|(claim, figure)| {
+            let mut found = Found {
+                claim,
+                command: self.command.clone(),
+                outcome,
+                figure,
+                date: now.date_naive().to_string(),
+                commit: self.commit.clone(),
+                checksum: None,
+            };
+            found.checksum = Some(found.compute_checksum());
+            found
+        }));
+        std::fs::write(file, serde_json::to_string_pretty(&results)? + "\n")
+    }
+}
+
+impl Drop for LongRun {
+    fn drop(&mut self) {
+        if let Err(error) = self.write_once(Outcome::Failed, "the run stopped before its end") {
+            eprintln!("cannot record the failure of `{}`: {error}", self.command);
         }
     }
 }
@@ -72,16 +161,6 @@ fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../evidence")
 }
 
-/// Replaces the results in `NAME.json`.
-///
-/// # Errors
-/// The file cannot be written.
-pub fn write(name: &str, found: &[Found]) -> io::Result<()> {
-    let mut text = serde_json::to_string_pretty(found)?;
-    text.push('\n');
-    std::fs::write(folder().join(format!("{name}.json")), text)
-}
-
 /// Reads all results, keyed by file name.
 ///
 /// # Errors
@@ -104,6 +183,52 @@ pub fn read() -> io::Result<BTreeMap<String, Vec<Found>>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn start(file: &Path) -> LongRun {
+        LongRun::recorded_in(file.to_owned(), "claim".to_owned(), "make it".to_owned())
+    }
+
+    fn recorded(file: &Path) -> Vec<Found> {
+        serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn a_panic_replaces_every_earlier_result_with_a_failure() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let file = file.path();
+        let outcomes = || Vec::from_iter(recorded(file).iter().map(|found| found.outcome));
+        let mut run = start(file);
+        run.add_claim("another", "1 handover".to_owned());
+        run.finish(Outcome::Passed, "2 of 2").unwrap();
+        assert_eq!(outcomes(), [Outcome::Passed; 2]);
+
+        let failed = std::panic::catch_unwind(|| {
+            let _run = start(file);
+            panic!("a violation");
+        });
+        assert!(failed.is_err());
+        assert_eq!(outcomes(), [Outcome::Failed]);
+        assert!(recorded(file)[0].is_unedited());
+    }
+
+    #[test]
+    fn an_edit_of_any_field_is_detected() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        start(file.path())
+            .finish(Outcome::Failed, "1 of 2")
+            .unwrap();
+        let found = recorded(file.path()).remove(0);
+        assert!(found.is_unedited());
+        assert_eq!((found.outcome, &*found.figure), (Outcome::Failed, "1 of 2"));
+
+        let written = serde_json::to_value(found).unwrap();
+        for field in written.as_object().unwrap().keys() {
+            let mut edited = written.clone();
+            edited[field] = "passed".into();
+            let edited: Found = serde_json::from_value(edited).unwrap();
+            assert!(!edited.is_unedited(), "{field}");
+        }
+    }
 
     #[test]
     #[ignore = "needs git"]

@@ -1,9 +1,9 @@
-//! The files in `tests/evidence` are well formed and name existing tests, and every figure names
-//! its commit.
+//! The files in `tests/evidence` are well formed, unedited and name existing tests, and every
+//! figure names its commit.
 
 use serde::Deserialize;
 use xtask::named::Functions;
-use xtask::text;
+use xtask::{read, sha256, text};
 
 const CLAIMS: &str = "tests/evidence/claims.toml";
 
@@ -51,6 +51,43 @@ fn long_run_results_are_well_formed() {
             assert_eq!((lengths, digits), (vec![4, 2, 2], 8), "{name}: {found:?}");
             assert!(starts_with_commit(&found.commit), "{name}: {found:?}");
         }
+    }
+}
+
+/// The files that have no checksums, and the start of their SHA-256. Never add or change an entry.
+const WITHOUT_CHECKSUM: [(&str, &str); 6] = [
+    ("chaos-on-PostgreSQL", "c11c8e7a10a417ee"),
+    ("chaos-on-SQLite", "925ec5780e46a5de"),
+    ("handovers", "a8af24ced103ee80"),
+    ("hostile-plugins", "54b454dfd92e9d01"),
+    ("operator", "f6055a4a153cb06e"),
+    ("simulation", "7be7859b9f5af2da"),
+];
+
+#[test]
+fn only_a_run_writes_its_results() {
+    for (name, found) in aedile_tests_support::evidence::read().expect("valid result files") {
+        let path = format!("tests/evidence/{name}.json");
+        let digest = sha256(&read(&path));
+        let is_pinned = WITHOUT_CHECKSUM.contains(&(&name, &digest[..16]));
+        assert!(
+            is_pinned || found.iter().all(|found| found.is_unedited()),
+            "{path} was edited: restore it with git, or repeat the run"
+        );
+    }
+}
+
+#[test]
+fn a_recorded_result_replaces_the_transcribed_one() {
+    let page = text(xtask::evidence::PAGE);
+    let runs = aedile_tests_support::evidence::read().expect("valid result files");
+    for found in runs.values().flatten() {
+        assert!(
+            page.matches(&format!("| {} |", found.claim)).count() <= 1,
+            "remove the transcribed result of \"{}\" from {}",
+            found.claim,
+            xtask::evidence::PAGE
+        );
     }
 }
 

@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::time::Duration;
 
-use aedile_tests_sim::campaign::{Campaign, Ended, Suite, number};
+use aedile_tests_sim::campaign::{Campaign, Ended, KINDS, Suite, number};
 use aedile_tests_sim::plan::{Fault, Plan};
 use aedile_tests_sim::run::run;
-use aedile_tests_support::evidence::Found;
+use aedile_tests_support::evidence::{LongRun, Outcome};
 
 /// The default number of seeds, chosen to keep an unoptimised `cargo test` short.
 const SEEDS: u64 = 4;
@@ -14,69 +14,82 @@ const SEEDS: u64 = 4;
 /// The results of runs with at least this many seeds are recorded.
 const LONG: u64 = 2000;
 
-/// Runs a suite's seeds. For a long run, also returns the evidence for `claim`.
-fn campaign(suite: Suite, claim: &str) -> Option<(Ended, Found)> {
+/// Runs a suite's seeds. A long run is recorded under `name`, whether or not it passes.
+fn campaign(suite: Suite, name: &str, claim: &str) {
     let campaign = Campaign::from_environment(suite, SEEDS);
-    let ended = campaign.run(Path::new(env!("CARGO_BIN_EXE_aedile-tests-sim")));
-    println!("{ended}");
-    assert!(ended.failures.is_empty(), "{}", ended.advice());
-    let lacking = ended.lacking();
-    assert!(lacking.is_empty(), "this never happened: {lacking:?}");
-    if ended.seeds < LONG {
-        return None;
-    }
     let from = match campaign.first {
         1 => String::new(),
         first => format!("AEDILE_SIM_SEED={first} "),
     };
-    let found = Found::today(
-        claim,
-        format!(
-            "{from}AEDILE_SIM_SEEDS={} make simulation SUITE={}",
-            ended.seeds,
-            suite.name()
-        ),
-        format!(
-            "{} seeds, 0 violations, {} s",
-            ended.seeds,
-            ended.took.as_secs()
-        ),
+    let command = format!(
+        "{from}AEDILE_SIM_SEEDS={} make simulation SUITE={}",
+        campaign.seeds,
+        suite.name()
     );
-    Some((ended, found))
+    let long_run = (campaign.seeds >= LONG).then(|| LongRun::start(name, claim, command));
+    let ended = campaign.run(Path::new(env!("CARGO_BIN_EXE_aedile-tests-sim")));
+    println!("{ended}");
+    let (outcome, figure) = ended.evidence(campaign.seeds);
+    if let Some(mut long_run) = long_run {
+        if (suite, outcome) == (Suite::Faults, Outcome::Passed) {
+            let handovers = ended.fired["a lease was handed over"];
+            long_run.add_claim(
+                "Simulated ticks start under a valid lease and end before its release",
+                format!("{handovers} clean handovers, 0 overlaps"),
+            );
+        }
+        long_run.finish(outcome, &figure).expect("written");
+    }
+    assert!(ended.failures.is_empty(), "{}", ended.advice());
+    assert_eq!(outcome, Outcome::Passed, "{figure}");
+}
+
+#[test]
+fn evidence_names_failed_seeds_missing_seeds_and_missing_events() {
+    let mut ended = Ended::default();
+    ended.seeds = 2000;
+    ended.fired.extend(KINDS.map(|kind| (kind.to_owned(), 1)));
+    let all = "2000 of 2000 seeds passed in 0 s";
+    assert_eq!(ended.evidence(2000), (Outcome::Passed, all.to_owned()));
+
+    let failed = |figure: &str| (Outcome::Failed, figure.to_owned());
+    let unfinished = "2000 of 3000 seeds passed in 0 s; 1000 did not run";
+    assert_eq!(ended.evidence(3000), failed(unfinished));
+
+    ended
+        .failures
+        .extend([1249, 1880].map(|seed| (seed, Default::default())));
+    let violated = "1998 of 2000 seeds passed in 0 s; failed seeds: 1249, 1880";
+    assert_eq!(ended.evidence(2000), failed(violated));
+
+    ended.failures.clear();
+    ended.fired.remove("crash");
+    let unexercised = format!("{all}; never happened: crash");
+    assert_eq!(ended.evidence(2000), failed(&unexercised));
 }
 
 #[test]
 fn random_commands_do_what_the_operator_asked() {
-    if let Some((_, found)) = campaign(
-        Suite::Commands,
-        "Simulated clusters do what their operator asked",
-    ) {
-        aedile_tests_support::evidence::write("operator", &[found]).expect("written");
-    }
+    let claim = "Simulated clusters do what their operator asked";
+    campaign(Suite::Commands, "operator", claim);
 }
 
 #[test]
 fn random_deletions_stay_recoverable_and_are_then_reclaimed() {
     let claim = "Simulated deletions can be undone while protected, and are then reclaimed";
-    if let Some((_, found)) = campaign(Suite::Trash, claim) {
-        aedile_tests_support::evidence::write("trash", &[found]).expect("written");
-    }
+    campaign(Suite::Trash, "trash", claim);
 }
 
 #[test]
 fn random_disasters_lose_no_acknowledged_record_unreported() {
     let claim = "Simulated restores return every acknowledged record or report its loss";
-    if let Some((_, found)) = campaign(Suite::Disasters, claim) {
-        aedile_tests_support::evidence::write("disasters", &[found]).expect("written");
-    }
+    campaign(Suite::Disasters, "disasters", claim);
 }
 
 #[test]
 fn random_standalone_clusters_keep_their_jobs_and_a_bounded_log() {
     let claim = "Simulated standalone clusters keep their jobs and keys, with a bounded log";
-    if let Some((_, found)) = campaign(Suite::Standalone, claim) {
-        aedile_tests_support::evidence::write("standalone", &[found]).expect("written");
-    }
+    campaign(Suite::Standalone, "standalone", claim);
 }
 
 #[test]
@@ -87,16 +100,8 @@ fn a_seed_with_commands_repeats() {
 
 #[test]
 fn random_faults_violate_no_invariant() {
-    if let Some((ended, found)) = campaign(Suite::Faults, "Simulated clusters keep every invariant")
-    {
-        let handed = ended.fired.get("a lease was handed over");
-        let handovers = Found::today(
-            "Simulated ticks start under a valid lease and end before its release",
-            found.command.clone(),
-            format!("{} clean handovers, 0 overlaps", handed.unwrap_or(&0)),
-        );
-        aedile_tests_support::evidence::write("simulation", &[found, handovers]).expect("written");
-    }
+    let claim = "Simulated clusters keep every invariant";
+    campaign(Suite::Faults, "simulation", claim);
 }
 
 #[test]
