@@ -1,48 +1,45 @@
-# tests/README.md describes each target.
+# docs/design/testing.md describes the gate and the suites, and tests/README.md the other targets.
 
-.PHONY: demo test test-all check test-services test-integration test-ecosystem \
-	test-install test-binaries tools real-time-tests basic-tests contract-tests process-tests \
-	deployment-tests language-tests module-tests toy-benchmarks \
-	compute-tests guest-tests advisories chaos simulation conformance plugins generated fuzz mutants bench bench-quick
+.PHONY: demo test gate reset-timings check-format check gate-binaries test-repository test-plugins test-databases test-smoke \
+	test-all test-integration test-languages test-simulation test-deployment \
+	test-install advisories chaos simulation conformance plugins generated fuzz mutants toy-benchmarks bench bench-quick
+# Prerequisites run in their order, even with `-j`.
+.NOTPARALLEL:
+
+# `make test` shares its build with `make demo`. The gate and the suites share another, which
+# optimises Cranelift and the simulator.
+TEST_PROFILE = dev
+gate gate-binaries check test-% toy-benchmarks: TEST_PROFILE = thorough
+KEEP_GOING = --no-fail-fast
+TARGET_DIR = $(abspath $(or $(CARGO_TARGET_DIR),target))
+BIN_DIR = $(TARGET_DIR)/$(patsubst dev,debug,$(TEST_PROFILE))
+# All guests are built here, so that the bindings generator is compiled once.
+GUEST_DIR = $(or $(AEDILE_GUEST_TARGET_DIR),$(CURDIR)/target/guests)
+GUESTS = --manifest-path plugins/Cargo.toml
+LIBRARIES = --lib --exclude 'aedile-bench-*'
+# Every test binary but `mutants`, which needs a build with injected bugs.
+TEST_BINARIES = $(filter-out mutants,$(or $(shell .ci/test-binaries.py),$(error cannot list the test binaries)))
+
+PHASE = @.ci/timing.sh phase $@
+TIMED = --config 'target."cfg(all())".runner = ["$(CURDIR)/.ci/timing.sh", "tests"]'
+# The whole workspace has the same features as its default members, so nothing is compiled twice.
+TEST = cargo test --workspace $(KEEP_GOING) --profile $(TEST_PROFILE) $(TIMED)
+BUILD_PROGRAMS = cargo build --workspace --profile $(TEST_PROFILE) --bin aedile --bin xtask
+# Most tests wait for servers and clocks more than they compute.
+THREADS := RUST_TEST_THREADS=$(or $(RUST_TEST_THREADS),$(shell echo $$((4 * $$(getconf _NPROCESSORS_ONLN)))))
+# Runs a command beside private database servers, after BUILD_PROGRAMS.
+WITH_SERVERS = $(THREADS) AEDILE_TEST_BINARY=$(or $(AEDILE_TEST_BINARY),$(BIN_DIR)/aedile) $(BIN_DIR)/xtask servers
+skip = $(addprefix --skip ,$(1))
+binaries = $(addprefix --test ,$(1))
+
+tools/%:
+	$(PHASE)
+	.ci/setup $*
+
+# ---- The README's commands, which need only Rust
 
 demo:
 	cargo run -- demo
-
-# `make test-all` uses `thorough`, which optimises Cranelift and the simulator.
-TEST_PROFILE = dev
-# The whole workspace has the same features as its default members, so nothing is compiled twice.
-# A lint in xtask checks that each test binary is in one of these lists.
-TEST = cargo test --workspace --no-fail-fast --profile $(TEST_PROFILE)
-UNIT = --lib --exclude 'aedile-bench-*'
-# `make test` runs the unit and documentation tests of the host crates.
-WITHOUT_HOST = $(addprefix --exclude ,aedile $(patsubst host/%,aedile-%,$(filter-out host/cli,$(wildcard host/*))))
-BASIC = --test conformance --test engine --test scenarios --test simulation
-COMPUTE = --test bounded --test memory --test model
-LINTS = --test repository
-CONTRACT = --test contract
-CLI = --test cli
-INTEGRATION = --test isolation --test compile --test admin --test e2e --test service
-SLOW = --test examples
-# Tests that need a server, a tool or optimisation are marked `#[ignore]`. Only `make chaos` runs `chaos::`.
-EVERY = --include-ignored --skip chaos::
-# The modules of `admin` and `e2e` that need a browser or deployment tools.
-ECOSYSTEM = browser:: monitoring:: containers:: install:: schema::generated
-# The simulations whose length `AEDILE_SIM_SEEDS` sets.
-CAMPAIGNS = seeds::random_
-GUESTS = --manifest-path plugins/Cargo.toml
-# All guests are built here, so that the bindings generator is compiled once.
-GUEST_DIR = $(CURDIR)/target/guests
-TARGET_DIR = $(abspath $(or $(CARGO_TARGET_DIR),target))
-BIN_DIR = $(TARGET_DIR)/$(patsubst dev,debug,$(TEST_PROFILE))
-PHASE = .ci/timing.sh phase
-CONCURRENTLY = make --jobs 2 --keep-going TEST_PROFILE=$(TEST_PROFILE)
-TIMED = --config 'target."cfg(all())".runner = ["$(CURDIR)/.ci/timing.sh", "tests"]'
-# With the binary named, tests do not wait for cargo's lock. MAKEFLAGS would limit cargo to one job.
-REAL_TIME = AEDILE_TEST_BINARY=$${AEDILE_TEST_BINARY:-$(BIN_DIR)/aedile} MAKEFLAGS= \
-	$(BIN_DIR)/xtask servers
-
-# Most tests wait for servers and clocks more than they compute.
-test test-services test-integration test-ecosystem: export RUST_TEST_THREADS ?= $(shell echo $$((4 * $$(getconf _NPROCESSORS_ONLN))))
 
 # These values fail any test that uses a database server or a tool without being marked `#[ignore]`.
 test: export AEDILE_TEST_WITHOUT_TOOLS = 1
@@ -50,118 +47,148 @@ test: export AEDILE_TEST_POSTGRES_URL = unavailable-in-make-test
 test: export AEDILE_TEST_MARIADB_URL = unavailable-in-make-test
 test: export AEDILE_SIM_SEEDS = 4
 test:
-	cargo test --no-fail-fast --profile $(TEST_PROFILE) -- $(addprefix --skip ,$(TEST_SKIP))
-	@echo 'Passed. Left to `make test-all`: PostgreSQL, MariaDB, S3 and registry contracts, end-to-end'
-	@echo 'and API tests, alert rules, model checks, more seeds, guest languages, the browser and linters.'
+	$(PHASE)
+	$(THREADS) cargo test $(KEEP_GOING) --profile $(TEST_PROFILE)
+	@echo '`make test` passed. `make gate` and `make test-all` add the linters and the tests that need servers or tools.'
 
-test-all: TEST_PROFILE = thorough
-test-all: export AEDILE_SIM_SEEDS ?= 50
-test-all:
+# ---- The gate, which stops at the first failure
+
+SUITES = test-integration test-languages test-simulation test-deployment
+
+gate: KEEP_GOING =
+gate: reset-timings check tools/gate gate-binaries test-repository test test-plugins test-databases test-smoke
+	@.ci/timing.sh report
+	@echo 'The gate passed. It left out these suites, which `make test-all` adds; CONTRIBUTING.md says when to run each:'
+	@printf '  make %s\n' $(SUITES)
+
+reset-timings:
 	@.ci/timing.sh reset
-	$(PHASE) 'install system packages' .ci/setup system
-	$(PHASE) 'compile and install tools' $(CONCURRENTLY) timed/tools timed/test-binaries
-	$(MAKE) -o test-binaries test-services TEST_PROFILE=$(TEST_PROFILE)
 
-# Each phase keeps two cores busy. The language tests use the build directory of `module-tests`, and
-# would time out if they waited for it.
-test-services: test-binaries
-	status=0; \
-	$(PHASE) 'servers and processes' $(CONCURRENTLY) timed/real-time-tests timed/module-tests || status=1; \
-	$(PHASE) 'guest languages' $(MAKE) language-tests TEST_PROFILE=$(TEST_PROFILE) || status=1; \
-	$(PHASE) 'linters and simulations' $(CONCURRENTLY) --output-sync timed/check timed/guest-tests timed/compute-tests || status=1; \
-	exit $$status
+check-format:
+	$(PHASE)
+	cargo fmt --all --check
+	cargo fmt --all --check $(GUESTS)
 
-timed/%:
-	MAKEFLAGS= $(PHASE) '  $*' make $* TEST_PROFILE=$(TEST_PROFILE)
+# The host without the simulator's features. The other packages keep the dependencies as Clippy built them.
+RELEASED = --bin aedile --no-default-features -p aedile $(addprefix -p aedile-tests-,features s3 support)
+DENY = check --config deny.toml --allow license-not-encountered licenses bans sources
+check advisories: export PATH := $(PATH):$(CURDIR)/target/toolchains/deny/bin
+check test-plugins: export CARGO_PROFILE_DEV_DEBUG ?= false
+check: export RUSTDOCFLAGS += -D warnings
+# The quickest checks come first. Clippy also compiles tests/compat, which uses the released Rust APIs.
+check: check-format tools/lint
+	$(PHASE)
+	.ci/lint/scripts.sh
+	cargo deny $(DENY)
+	cargo deny $(GUESTS) $(DENY)
+	cargo clippy --profile $(TEST_PROFILE) --workspace --all-targets -- -D warnings
+	cargo clippy --profile $(TEST_PROFILE) --workspace $(call binaries,$(TEST_BINARIES)) -- -D warnings
+	cargo check --profile $(TEST_PROFILE) $(RELEASED)
+	cargo clippy $(GUESTS) --target-dir $(GUEST_DIR) --all-targets --features kv-ttl/next -- -D warnings
+	cargo doc --profile $(TEST_PROFILE) --workspace --no-deps $(LIBRARIES)
+	cargo doc $(GUESTS) --target-dir $(GUEST_DIR) --no-deps -p aedile-plugin
 
-tools:
-	@.ci/setup test
+# One build keeps the cores busier than a build for each step.
+gate-binaries:
+	$(PHASE)
+	cargo test --no-run --profile $(TEST_PROFILE) --tests --test e2e
 
-real-time-tests:
-	$(MAKE) --keep-going -o test-binaries test-integration deployment-tests BESIDE=basic-tests
+test-repository:
+	$(PHASE)
+	$(TEST) --test repository -- --include-ignored
 
-# `process-tests` takes longest. The others run beside it, one after another.
-test-integration: test-binaries
-	@.ci/setup test
-	$(REAL_TIME) $(MAKE) --jobs 2 --keep-going --output-sync process-tests $(BESIDE) contract-tests TEST_PROFILE=$(TEST_PROFILE)
+# Native tests of the built-in plugins and of the Rust SDK, with its released APIs.
+test-plugins:
+	$(PHASE)
+	cargo test $(GUESTS) --target-dir $(GUEST_DIR) --features kv-ttl/next -- --include-ignored
 
-# `compute-tests` runs the campaigns, with more seeds.
-basic-tests:
-	MAKEFLAGS= $(PHASE) '    make test' make test TEST_SKIP=$(CAMPAIGNS) TEST_PROFILE=$(TEST_PROFILE)
+# Tests that need a server, a tool or optimisation are marked `#[ignore]`. `make test` runs the others.
+STORE_CONTRACTS = registry:: storage_compose:: storage_moto::
+test-databases: tools/gate
+	$(PHASE)
+	$(BUILD_PROGRAMS)
+	$(WITH_SERVERS) $(TEST) --test contract -- --ignored $(call skip,$(STORE_CONTRACTS))
 
-contract-tests:
-	MAKEFLAGS= $(PHASE) '    contracts' $(TEST) $(TIMED) $(BASIC) $(CONTRACT) $(CLI) -- --ignored
-	MAKEFLAGS= $(PHASE) '    ignored units' $(TEST) $(TIMED) $(UNIT) -- --ignored
-	MAKEFLAGS= $(PHASE) '    units of the test packages' $(TEST) $(TIMED) $(UNIT) $(WITHOUT_HOST)
+# End-to-end tests of every release's interfaces and data.
+SMOKE = interface:: transcript:: upgrade::
+# The README and the guide to deploying, each with a hot swap.
+SMOKE += manual::readme manual::deploying
+# Handovers.
+SMOKE += handovers:: takeover::
+# Restores, standalone and beside PicoMQ.
+SMOKE += manual::standalone manual::recovery recovery::archive_is_restored_into_any_database
+test-smoke: tools/gate
+	$(PHASE)
+	$(BUILD_PROGRAMS)
+	$(WITH_SERVERS) $(TEST) --test e2e -- --include-ignored $(SMOKE)
 
-process-tests:
-	MAKEFLAGS= $(PHASE) '    API and end-to-end tests' $(TEST) $(TIMED) $(INTEGRATION) -- $(EVERY) $(addprefix --skip ,$(ECOSYSTEM))
+# ---- The suites, each of which also runs alone
 
-test-ecosystem: test-binaries tools
-	$(MAKE) deployment-tests language-tests
+test-all: gate $(SUITES)
+	@.ci/timing.sh report
+	@echo 'The gate and all suites passed.'
 
-deployment-tests:
-	$(PHASE) '    browser and deployment files' env $(REAL_TIME) $(TEST) $(TIMED) --test admin --test e2e -- $(EVERY) $(ECOSYSTEM)
-
-language-tests:
-	$(REAL_TIME) $(TEST) $(TIMED) $(SLOW) -- $(EVERY)
-
-test-binaries:
-	@.ci/setup build
-	$(TEST) --no-run $(UNIT) $(BASIC) $(COMPUTE) $(LINTS) $(CONTRACT) $(CLI) $(INTEGRATION) $(SLOW)
-
-compute-tests:
-	$(TEST) $(TIMED) $(COMPUTE)
-	$(TEST) $(TIMED) --test simulation -- $(CAMPAIGNS)
-	$(TEST) --doc $(WITHOUT_HOST)
-
-guest-tests check: export CARGO_PROFILE_DEV_DEBUG ?= false
-guest-tests:
-	cargo test $(GUESTS) --target-dir $(GUEST_DIR) --features kv-ttl/next
+test-languages: tools/languages
+	$(PHASE)
+	CARGO_TARGET_DIR=$(GUEST_DIR) plugins/build.sh --check
 	for project in examples/rust-dead-letter-redrive tests/examples/guests/behaviours; do \
-		cargo test --locked --manifest-path $$project/Cargo.toml --target-dir $(GUEST_DIR) || exit; \
+		CARGO_PROFILE_DEV_DEBUG=false cargo test --locked --manifest-path $$project/Cargo.toml --target-dir $(GUEST_DIR) || exit; \
 	done
+	$(BUILD_PROGRAMS)
+	$(WITH_SERVERS) $(TEST) --test examples -- --include-ignored
 
-# Uses the time in which the real-time tests wait.
-module-tests:
-	CARGO_TARGET_DIR=$(GUEST_DIR) nice -n 19 plugins/build.sh --check
+# The fuzz targets and the model checks.
+COMPUTE = bounded memory model
+test-simulation: export AEDILE_SIM_SEEDS ?= 50
+test-simulation: tools/build
+	$(PHASE)
+	$(TEST) $(call binaries,$(COMPUTE)) -- --include-ignored
+	$(TEST) --test simulation -- --ignored
+	$(TEST) --test simulation -- seeds::random_
+
+ALERT_RULES = alerts::
+DEPLOYMENT_ADMIN = browser:: monitoring:: prometheus:: schema::generated
+DEPLOYMENT_E2E = containers:: installation::
+test-deployment: tools/deployment
+	$(PHASE)
+	$(BUILD_PROGRAMS)
+	$(THREADS) $(TEST) --test scenarios -- --ignored $(ALERT_RULES)
+	$(WITH_SERVERS) $(TEST) --test admin -- --include-ignored $(DEPLOYMENT_ADMIN)
+	$(WITH_SERVERS) $(TEST) --test e2e -- --include-ignored $(DEPLOYMENT_E2E)
+
+# The test binaries of `make test`, of which only the ignored tests are left.
+BASIC = cli conformance contract engine scenarios simulation
+# This suite runs whatever the lists above leave, including new test binaries. The exceptions are
+# `chaos::`, `mutants` and `runs`, which `make chaos`, `make simulation` and `make bench-quick` run.
+UNLISTED = $(filter-out $(BASIC) $(COMPUTE) repository examples admin e2e runs,$(TEST_BINARIES))
+# `make test` runs the unit and documentation tests of the host crates.
+WITHOUT_HOST = $(addprefix --exclude ,aedile $(patsubst host/%,aedile-%,$(filter-out host/cli,$(wildcard host/*))))
+test-integration: tools/integration
+	$(PHASE)
+	$(BUILD_PROGRAMS)
+	$(WITH_SERVERS) $(TEST) --test e2e -- --include-ignored $(call skip,$(SMOKE) $(DEPLOYMENT_E2E) chaos::)
+	$(WITH_SERVERS) $(TEST) --test admin -- --include-ignored $(call skip,$(DEPLOYMENT_ADMIN))
+	$(WITH_SERVERS) $(TEST) $(call binaries,$(UNLISTED)) -- --include-ignored
+	$(WITH_SERVERS) $(TEST) --test contract -- --ignored $(STORE_CONTRACTS)
+	$(WITH_SERVERS) $(TEST) --test scenarios -- --ignored $(call skip,$(ALERT_RULES))
+	$(WITH_SERVERS) $(TEST) $(LIBRARIES) $(call binaries,$(filter-out contract scenarios simulation,$(BASIC))) -- --ignored
+	$(WITH_SERVERS) $(TEST) $(LIBRARIES) $(WITHOUT_HOST)
+	cargo test --workspace --profile $(TEST_PROFILE) --doc $(WITHOUT_HOST)
+
+# ---- On demand
 
 test-install:
 	tests/packages/build.sh
 	tests/packages/install.sh
 
 # Fetches the RustSec database, so it is not part of `check`.
-advisories: export PATH := $(PATH):$(CURDIR)/target/toolchains/deny/bin
-advisories:
-	@.ci/setup test
+advisories: tools/lint
 	cargo deny check --config deny.toml advisories
 	cargo deny $(GUESTS) check --config deny.toml advisories
 
-# The host without the simulator's features. The other packages keep the dependencies as Clippy built them.
-RELEASED = --bin aedile --no-default-features -p aedile $(addprefix -p aedile-tests-,features s3 support)
-DENY = check --config deny.toml --allow license-not-encountered licenses bans sources
-# In the profile of the tests, the linters reuse their macros and the output of build scripts.
-check: export PATH := $(PATH):$(CURDIR)/target/toolchains/deny/bin
-check: export RUSTDOCFLAGS += -D warnings
-check:
-	@.ci/setup test
-	cargo fmt --all --check
-	cargo fmt --all --check $(GUESTS)
-	cargo clippy --profile $(TEST_PROFILE) --workspace --all-targets -- -D warnings
-	cargo clippy --profile $(TEST_PROFILE) --workspace $(INTEGRATION) -- -D warnings
-	cargo check --profile $(TEST_PROFILE) $(RELEASED)
-	cargo clippy $(GUESTS) --target-dir $(GUEST_DIR) --all-targets --features kv-ttl/next -- -D warnings
-	cargo doc --profile $(TEST_PROFILE) --workspace --no-deps $(UNIT)
-	cargo doc $(GUESTS) --target-dir $(GUEST_DIR) --no-deps -p aedile-plugin
-	cargo deny $(DENY)
-	cargo deny $(GUESTS) $(DENY)
-	.ci/lint/scripts.sh
-	$(TEST) $(LINTS)
-
 chaos: export AEDILE_CHAOS_SECONDS ?= 300
 chaos: export AEDILE_HANDOVERS ?= 300
-chaos:
-	@.ci/setup test
+chaos: tools/integration
 	$(TEST) --test e2e -- --include-ignored --nocapture --test-threads 1 chaos:: handovers::
 
 # Selecting these packages gives the dependencies the same features in `simulation` and `bench`, so
@@ -183,7 +210,7 @@ conformance:
 plugins:
 	plugins/build.sh
 
-generated:
+generated: tools/bindings
 	cargo build --quiet --workspace --bin xtask
 	$(TARGET_DIR)/debug/xtask generate
 	sdk/generate.sh
@@ -197,17 +224,14 @@ mutants:
 	tests/mutants $(MUTANTS)
 
 # Checks that every benchmark yields its figures, in the build of `make test-all`.
-toy-benchmarks: TEST_PROFILE = thorough
-toy-benchmarks:
-	@.ci/setup test
-	cargo build --workspace --profile $(TEST_PROFILE) --bin aedile --bin xtask
-	$(REAL_TIME) $(TEST) --test runs
+toy-benchmarks: tools/test
+	$(BUILD_PROGRAMS)
+	$(WITH_SERVERS) $(TEST) --test runs
 
 # BENCH has the names and flags, such as BENCH='pass --write'.
 bench: BENCH ?= --write
 bench-quick: BENCH ?= --scale quick
 bench-quick: toy-benchmarks
-bench bench-quick:
-	@.ci/setup test
+bench bench-quick: tools/test
 	cargo build $(OPTIMISED)
 	AEDILE_TEST_BINARY=$(TARGET_DIR)/release/aedile $(TARGET_DIR)/release/aedile-tests-bench $(BENCH)

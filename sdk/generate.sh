@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Writes the descriptions of the contract for JavaScript and Python, with the
-# generators that their compilers bring. `.ci/setup test` installs those.
+# generators that their compilers bring. `.ci/setup bindings` installs those.
 #
 #   sdk/generate.sh            into sdk/
 #   sdk/generate.sh FOLDER     into another folder, to compare

@@ -33,7 +33,7 @@ fn shell(line: &str, project: &Path, three: &ThreeNodes) {
         .args(["-c", line])
         .current_dir(project)
         .env("PATH", std::env::join_paths(path).expect("a path"))
-        // Shares compiled dependencies with `make guest-tests`.
+        // Shares compiled dependencies with `make test-plugins`.
         .env("CARGO_PROFILE_DEV_DEBUG", "false")
         .env("AEDILE_META_URL", three.env.url())
         .env("AEDILE_STORAGE", three.env.storage()));

@@ -23,7 +23,7 @@ mod dialects;
 mod handovers;
 mod hold;
 mod inspect;
-mod install;
+mod installation;
 mod interface;
 mod jobs;
 mod lease;

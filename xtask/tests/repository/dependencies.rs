@@ -102,7 +102,7 @@ const NEVER: [(&str, &[&str]); 6] = [
 ];
 
 /// The dependency graph for this platform only, so that nothing has to be downloaded.
-fn metadata() -> Metadata {
+pub(crate) fn metadata() -> Metadata {
     MetadataCommand::new()
         .manifest_path(root().join("Cargo.toml"))
         .other_options(vec![format!("--filter-platform={}", platform())])
@@ -264,30 +264,5 @@ fn running_and_testing_share_one_build_of_each_dependency() {
             "`cargo test {}` adds features to these; enable them in tests/features: {differing:?}",
             selection.join(" ")
         );
-    }
-}
-
-/// The Makefile selects test binaries by name, so an unlisted one would never run.
-#[test]
-fn every_test_binary_belongs_to_a_tier() {
-    let makefile = text("Makefile");
-    let words: Vec<_> = makefile.split_whitespace().collect();
-    let metadata = metadata();
-    for target in metadata
-        .workspace_packages()
-        .iter()
-        .flat_map(|package| &package.targets)
-    {
-        let name = target.name.as_str();
-        if target.is_test() {
-            let listed = words.windows(2).any(|pair| pair == ["--test", name]);
-            assert!(listed, "add `--test {name}` to a list in the Makefile");
-        } else if target.is_bin() {
-            let source = text(target.src_path.as_str());
-            assert!(
-                !source.contains("#[cfg(test)]"),
-                "{name}: move the tests to a library"
-            );
-        }
     }
 }

@@ -8,4 +8,5 @@ mod layers;
 mod links;
 mod modules;
 mod sources;
+mod suites;
 mod wit;
