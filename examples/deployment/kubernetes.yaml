@@ -43,7 +43,7 @@ spec:
               app.kubernetes.io/name: aedile
       containers:
         - name: aedile
-          image: registry.example/aedile:0.1.3
+          image: registry.example/aedile:0.1.4
           # Pre-release PicoMQ also needs --take-over: see docs/reference/compatibility.md.
           args: ["run"]
           # The database URL and password, the admin token and the storage credentials.

@@ -211,6 +211,10 @@ def implementations(crate: Crate, keys: list[int]) -> Iterator[str]:
                     yield f"const C: {crate.type(inner['type'])} = {path};"
         elif block["trait"]["path"].split("::")[-1] not in UNSTABLE_TRAITS:
             names, where = crate.generics(block["generics"])
+            if block["is_synthetic"]:
+                # Rustdoc omits the type's own bounds from the implementation of an auto trait.
+                _, declared = tagged(crate.item(block["for"]["resolved_path"]["id"])["inner"])
+                _, where = crate.generics(declared["generics"], block["generics"])
             types = "".join(f"{name}, " for name in names if name[0] != "'")
             key = (owner, "".join(f"{name}, " for name in names), types, where)
             # A conversion from a type that is not exported cannot be written down.

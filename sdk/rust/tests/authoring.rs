@@ -178,6 +178,17 @@ fn a_value_joins_an_existing_checkpoint_and_outlives_the_stream() {
 }
 
 #[test]
+fn a_checkpoint_of_973eee0_keeps_its_offset_and_value() {
+    // It has the offset 5 in stream 1, and the value 10.
+    let released = include_bytes!("../../../tests/compat/released/973eee0/checkpoint.json");
+    let mut host = testing::Host::new("job");
+    host.add_stream("/other");
+    add_partition(&mut host, &["a"; 7]);
+    host.state.kv.insert(CHECKPOINT.into(), released.into());
+    assert_eq!(count(&mut host, ""), Ok((12, false)));
+}
+
+#[test]
 fn a_value_stays_exact_however_the_loop_ends() {
     let mut host = testing::Host::new("job");
     add_partition(&mut host, &["a", "b", "c"]);

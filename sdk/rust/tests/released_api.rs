@@ -16,3 +16,7 @@ mod release_946db57 {
 mod release_9fb33d2 {
     include!("../../../tests/compat/released/9fb33d2/sdk-api.rs.in");
 }
+
+mod release_973eee0 {
+    include!("../../../tests/compat/released/973eee0/sdk-api.rs.in");
+}

@@ -16,3 +16,7 @@ mod release_946db57 {
 mod release_9fb33d2 {
     include!("../released/9fb33d2/host-api.rs.in");
 }
+
+mod release_973eee0 {
+    include!("../released/973eee0/host-api.rs.in");
+}

@@ -7,11 +7,12 @@ use aedile_tests_support::binary::run_for;
 use serde_json::Value;
 
 /// One line for each item: `KIND NAME: MEMBER MEMBER ...`.
-const RELEASED: [&str; 4] = [
+const RELEASED: [&str; 5] = [
     include_str!("../../compat/released/4f33a1e/interface.txt"),
     include_str!("../../compat/released/c876ba0/interface.txt"),
     include_str!("../../compat/released/946db57/interface.txt"),
     include_str!("../../compat/released/9fb33d2/interface.txt"),
+    include_str!("../../compat/released/973eee0/interface.txt"),
 ];
 const REFERENCE: &str = include_str!("../../../host/cli/reference.toml");
 // Other tests check these two against a running node.

@@ -69,6 +69,11 @@ async fn commands_of_9fb33d2_keep_their_exit_codes_and_json_fields() {
     replay("9fb33d2", 4, "jobs.wasm", "jobs").await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_of_973eee0_keep_their_exit_codes_and_json_fields() {
+    replay("973eee0", 5, "jobs.wasm", "jobs").await;
+}
+
 /// Replays a release's transcript on the fixture of this format, which has this plugin.
 async fn replay(release: &str, format: u32, module: &str, plugin: &str) {
     let dir = tempfile::tempdir().unwrap();
@@ -83,14 +88,13 @@ async fn replay(release: &str, format: u32, module: &str, plugin: &str) {
             .replace("KEY", &signer.public_key())
             .replace("BUSY", &busy.local_addr().unwrap().to_string());
         let mut command = binary::unconfigured(binary::path());
-        command
-            .current_dir(dir)
-            .env("AEDILE_META_URL", "sqlite:meta.db")
-            .env(
-                "AEDILE_STORAGE",
-                format!("-2@file://{}/objects", dir.display()),
-            )
-            .args(line.split(' '));
+        command.current_dir(dir).args(line.split(' '));
+        // Commands find a local standalone cluster by themselves.
+        if !dir.join("aedile-data").exists() {
+            let storage = format!("-2@file://{}/objects", dir.display());
+            command.env("AEDILE_META_URL", "sqlite:meta.db");
+            command.env("AEDILE_STORAGE", storage);
+        }
         command
     };
 

@@ -66,24 +66,23 @@ impl Picomq {
             .expect("an archive");
         let source = cluster.dir().join("source.db");
         std::fs::write(&source, read(&format!("{name}.db"))).expect("a file");
-        let log =
-            inspect::replay(&mut inspect::connect(&format!("sqlite:{}", source.display())).await)
-                .await;
-        if let Some((index, payload)) = &log.snapshot {
-            assert!(
-                cluster
-                    .raw
-                    .store_snapshot(*index, payload)
-                    .await
-                    .expect("a snapshot")
-            );
-        }
-        for (index, payload) in &log.rows {
-            assert!(cluster.raw.append(*index, payload).await.expect("a row"));
-        }
+        cluster.copy_log(&source).await;
         let mut stated: Value =
             serde_json::from_slice(&read(&format!("{name}.json"))).expect("JSON");
         (cluster, stated["after_one_pass"].take())
+    }
+
+    /// Fills an empty log with the snapshot and the rows of a SQLite database.
+    pub async fn copy_log(&mut self, source: &Path) {
+        let mut source = inspect::connect(&format!("sqlite:{}", source.display())).await;
+        let log = inspect::replay(&mut source).await;
+        if let Some((index, payload)) = &log.snapshot {
+            let stored = self.raw.store_snapshot(*index, payload).await;
+            assert!(stored.expect("a snapshot"));
+        }
+        for (index, payload) in &log.rows {
+            assert!(self.raw.append(*index, payload).await.expect("a row"));
+        }
     }
 
     /// Registers [`NODE`] and runs its expiry once, as a starting node does.

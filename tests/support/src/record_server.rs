@@ -57,7 +57,11 @@ pub struct RecordServer {
 impl RecordServer {
     /// Starts a cluster without named streams.
     pub async fn start() -> Self {
-        let mut pico = Picomq::new(Kind::Sqlite, Dialect::Base, 1).await;
+        Self::of(Picomq::new(Kind::Sqlite, Dialect::Base, 1).await)
+    }
+
+    /// Starts a server for an existing cluster, whose streams have no records yet.
+    pub fn of(mut pico: Picomq) -> Self {
         let api = Api::start();
         let contents = Arc::<Mutex<Contents>>::default();
         let mut server = Self {

@@ -1,6 +1,8 @@
-//! Data written by Aedile 4f33a1e (format version 1), c876ba0 (2), 946db57 (3) and 9fb33d2 (4)
-//! opens whole and keeps working.
+//! Data written by Aedile 4f33a1e (format version 1), c876ba0 (2), 946db57 (3), 9fb33d2 (4) and
+//! 973eee0 (5) opens whole and keeps working.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod format_5;
 
 use std::path::Path;
 
@@ -231,20 +233,24 @@ async fn a_database_of_format_3_keeps_its_archive_orphan_ages_and_run_input() {
     aedile(&url, &format!("plugin import {}", bundle.display()));
 }
 
-/// A copy of the fixture of format 4, which `tests/fixtures/README.md` describes.
-struct Format4 {
+/// A copy of a release's fixture, which `tests/fixtures/README.md` describes.
+struct Fixture {
     dir: TempDir,
     url: String,
     storage: String,
 }
 
-impl Format4 {
-    fn unpack() -> Self {
+impl Fixture {
+    fn format_4() -> Self {
+        Self::unpack(4, "meta.db", "objects")
+    }
+
+    fn unpack(format: u32, database: &str, store: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        unpack(4, dir.path());
+        unpack(format, dir.path());
         Self {
-            url: format!("sqlite:{}/meta.db", dir.path().display()),
-            storage: format!("-2@file://{}/objects", dir.path().display()),
+            url: format!("sqlite:{}/{database}", dir.path().display()),
+            storage: format!("-2@file://{}/{store}", dir.path().display()),
             dir,
         }
     }
@@ -304,7 +310,7 @@ fn text<'a>(state: &'a State, key: &str) -> &'a str {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_database_of_format_4_keeps_its_record_of_composites_and_its_lineage() {
-    let old = Format4::unpack();
+    let old = Fixture::format_4();
     old.assert_outputs_kept(&["runs", "lease history", "backup list"]);
     let excluded = async || {
         let state = old.state().await;
@@ -343,7 +349,7 @@ async fn a_database_of_format_4_keeps_its_record_of_composites_and_its_lineage()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_database_of_format_4_keeps_its_requests_state_version_and_scoped_grants() {
-    let old = Format4::unpack();
+    let old = Fixture::format_4();
     old.assert_outputs_kept(&[
         "runs requested",
         "plugin history jobs",
@@ -387,7 +393,7 @@ async fn schedules_of_format_4_continue_without_a_lost_or_extra_run() {
     /// The next 29 February that is a Monday.
     const LEAP_MONDAY_MS: i64 = 2_340_316_800_000;
 
-    let old = Format4::unpack();
+    let old = Fixture::format_4();
     let before = old.state().await;
     let (last_run, _) = text(&before, "aedile/plugin-interval/interval-later")
         .split_once(' ')
@@ -436,7 +442,7 @@ async fn schedules_of_format_4_continue_without_a_lost_or_extra_run() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_canary_of_format_4_continues_and_is_promoted() {
-    let old = Format4::unpack();
+    let old = Fixture::format_4();
     old.assert_outputs_kept(&["plugin history trial"]);
     let _node = old.node(&[]);
     let canary = old
