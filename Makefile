@@ -16,6 +16,8 @@ BIN_DIR = $(TARGET_DIR)/$(patsubst dev,debug,$(TEST_PROFILE))
 # All guests are built here, so that the bindings generator is compiled once.
 GUEST_DIR = $(or $(AEDILE_GUEST_TARGET_DIR),$(CURDIR)/target/guests)
 GUESTS = --manifest-path plugins/Cargo.toml
+# Guests with a workspace of their own.
+GUEST_PROJECTS = $(wildcard examples/rust-*/Cargo.toml tests/examples/guests/*/Cargo.toml)
 LIBRARIES = --lib --exclude 'aedile-bench-*'
 # Every test binary but `mutants`, which needs a build with injected bugs.
 TEST_BINARIES = $(filter-out mutants,$(or $(shell .ci/test-binaries.py),$(error cannot list the test binaries)))
@@ -68,6 +70,7 @@ check-format:
 	$(PHASE)
 	cargo fmt --all --check
 	cargo fmt --all --check $(GUESTS)
+	for manifest in $(GUEST_PROJECTS); do cargo fmt --check --manifest-path $$manifest || exit; done
 
 # The host without the simulator's features. The other packages keep the dependencies as Clippy built them.
 RELEASED = --bin aedile --no-default-features -p aedile $(addprefix -p aedile-tests-,features s3 support)
@@ -131,8 +134,8 @@ test-all: gate $(SUITES)
 test-languages: tools/languages
 	$(PHASE)
 	CARGO_TARGET_DIR=$(GUEST_DIR) plugins/build.sh --check
-	for project in examples/rust-dead-letter-redrive tests/examples/guests/behaviours; do \
-		CARGO_PROFILE_DEV_DEBUG=false cargo test --locked --manifest-path $$project/Cargo.toml --target-dir $(GUEST_DIR) || exit; \
+	for manifest in $(GUEST_PROJECTS); do \
+		CARGO_PROFILE_DEV_DEBUG=false cargo test --locked --manifest-path $$manifest --target-dir $(GUEST_DIR) -- --include-ignored || exit; \
 	done
 	$(BUILD_PROGRAMS)
 	$(WITH_SERVERS) $(TEST) --test examples -- --include-ignored
@@ -168,7 +171,7 @@ test-integration: tools/integration
 	$(BUILD_PROGRAMS)
 	$(WITH_SERVERS) $(TEST) --test e2e -- --include-ignored $(call skip,$(SMOKE) $(DEPLOYMENT_E2E) chaos::)
 	$(WITH_SERVERS) $(TEST) --test admin -- --include-ignored $(call skip,$(DEPLOYMENT_ADMIN))
-	$(WITH_SERVERS) $(TEST) $(call binaries,$(UNLISTED)) -- --include-ignored
+	$(WITH_SERVERS) $(TEST) --bins $(call binaries,$(UNLISTED)) -- --include-ignored
 	$(WITH_SERVERS) $(TEST) --test contract -- --ignored $(STORE_CONTRACTS)
 	$(WITH_SERVERS) $(TEST) --test scenarios -- --ignored $(call skip,$(ALERT_RULES))
 	$(WITH_SERVERS) $(TEST) $(LIBRARIES) $(call binaries,$(filter-out contract scenarios simulation,$(BASIC))) -- --ignored
