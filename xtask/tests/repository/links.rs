@@ -107,7 +107,14 @@ fn the_readme_repeats_current_benchmark_results() {
 #[test]
 fn the_readme_repeats_the_measured_gap_between_leaders() {
     let measured = text("tests/evidence/handovers.json");
-    let (before, _) = measured.split_once(" ms at the median").expect("a median");
+    let Some((before, _)) = measured.split_once(" ms at the median") else {
+        assert!(measured.contains(r#""outcome": "failed""#), "{measured}");
+        assert!(
+            !text("README.md").contains("[A clean handover]"),
+            "the last run failed, so remove its headline from the README"
+        );
+        return;
+    };
     let median = before.rsplit(' ').next().expect("a number");
     assert!(
         text("README.md").contains(&format!("| {median} ms ")),
