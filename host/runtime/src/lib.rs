@@ -81,6 +81,7 @@ pub use model::error::RuntimeError;
 pub use model::options::{Builtin, Retries, RuntimeOptions};
 pub use model::reclaimed::{Reclaimed, ReclaimedTotals, WithReclaimed};
 pub use model::report::{Outcome, PassTotals};
+pub use model::run_limits::{RunLimitError, RunLimits};
 pub use model::status::{
     Backlog, EffectiveLimits, LastTick, LeaseStatus, NamedLease, OrphanStatus, PluginState,
     PluginStatus, Role, RolledBack, Status, StopFile, UndeleteWindow, Wanted, WantedState,

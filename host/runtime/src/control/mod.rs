@@ -40,6 +40,7 @@ mod record;
 pub(crate) mod released;
 pub(crate) mod requested;
 pub(crate) mod rollback;
+mod run_limits;
 pub(crate) mod run_now;
 pub(crate) mod settings;
 pub(crate) mod state_version;
@@ -68,6 +69,7 @@ pub use read::{Damage, Damaged, Revision, before, first_number, history, latest,
 pub use record::{Action, LimitChanges, ModuleRef, Record, Schedule, StoredModule};
 pub use released::check_named_lease_allowed;
 pub use requested::{RequestedRun, RunState};
+pub use run_limits::run_limits;
 pub(crate) use run_now::check_input;
 pub use run_now::{RunRequest, ask_for_run, ask_for_tick, run_now, run_requests};
 pub use settings::{RecordError, check_lease, check_prefix, grant_command, missing_grants};

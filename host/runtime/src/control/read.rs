@@ -3,7 +3,7 @@
 use aedile_state::State;
 
 use super::approval::is_approved;
-use super::{Action, PREFIX, Record, VERSION, is_plugin_name, revision_key};
+use super::{Action, PREFIX, Record, VERSION, is_plugin_name, revision_key, run_limits};
 use crate::model::not_exercised::NotExercised;
 
 /// Key prefix of the markers `<name>/NNNNNNNNNN`, below which revisions have been pruned.
@@ -154,6 +154,7 @@ pub fn before(state: &State, name: &str, number: u64) -> Option<Revision> {
         .filter(|it| it.record.action == Action::Rollback && it.number <= number)
         .map(|it| it.record.of.unwrap_or(0).saturating_add(1)..it.number)
         .collect();
+    let limits = run_limits(state, name, number);
     let mut targets = all
         .iter()
         .rev()
@@ -165,6 +166,7 @@ pub fn before(state: &State, name: &str, number: u64) -> Option<Revision> {
                 .record
                 .back_to(revision)
                 .same_setting(&current.record.promoted())
+                || run_limits(state, name, revision.number) != limits
         });
     let nearest = targets.clone().next();
     let approved = targets.find(|it| is_approved(state, name, it.number, &it.record));

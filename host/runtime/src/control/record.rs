@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::local::Source;
 use super::{MAX_RECORD_BYTES, VERSION};
 use crate::model::not_exercised::NotExercised;
+use crate::model::run_limits::RunLimits;
 
 /// The action that created a revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -386,12 +387,14 @@ impl Record {
         settings: Source,
         requests: Option<&[Grant]>,
         not_exercised: &[NotExercised],
+        run_limits: RunLimits,
     ) -> Result<Vec<u8>, usize> {
         let bytes = serde_json::to_vec(&StoredRecord {
             v: VERSION,
             settings,
             requests: requests.map(|grants| grants.iter().map(ToString::to_string).collect()),
             not_exercised: not_exercised.to_vec(),
+            run_limits,
             record: self.clone(),
         })
         .unwrap_or_default();
@@ -428,6 +431,8 @@ struct StoredRecord {
     /// What a promoted canary could not exercise.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     not_exercised: Vec<NotExercised>,
+    /// Stored even if empty, because a revision without the field inherits them.
+    run_limits: RunLimits,
     #[serde(flatten)]
     record: Record,
 }

@@ -53,9 +53,8 @@ impl Record {
                 "set only one of an interval, a cron expression and on demand",
             ));
         }
-        let interval = schedule.interval_ms.map(Duration::from_millis);
-        let jitter = schedule.jitter_ms.map(Duration::from_millis);
-        for time in [interval, jitter] {
+        let schedule = schedule.settings();
+        for time in [schedule.interval, schedule.jitter] {
             check_interval(time.unwrap_or_default())
                 .map_err(|reason| invalid("schedule", reason))?;
         }
@@ -65,12 +64,7 @@ impl Record {
             lease: self.lease.clone(),
             grants: self.grants.clone(),
             kv_prefixes: self.kv_prefixes.clone(),
-            schedule: ScheduleSettings {
-                interval,
-                jitter,
-                cron: schedule.cron.clone(),
-                on_demand: schedule.on_demand,
-            },
+            schedule,
             config: self.config.clone().into(),
             limits: self.limits.over(Limits::default())?,
         })
@@ -82,6 +76,16 @@ fn millis(time: Duration) -> u64 {
 }
 
 impl Schedule {
+    /// Converts the schedule to settings, without validating it.
+    pub fn settings(&self) -> ScheduleSettings {
+        ScheduleSettings {
+            interval: self.interval_ms.map(Duration::from_millis),
+            jitter: self.jitter_ms.map(Duration::from_millis),
+            cron: self.cron.clone(),
+            on_demand: self.on_demand,
+        }
+    }
+
     /// Converts a node's local schedule settings.
     pub fn of(set: &ScheduleSettings) -> Self {
         Self {

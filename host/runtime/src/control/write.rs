@@ -7,11 +7,13 @@ use aedile_state::{Command, State, Value};
 use super::approval::requested_grants;
 use super::local::Source;
 use super::read::{first_number, read};
+use super::run_limits::{inherited, run_limits};
 use super::{
     ChangeError, Damaged, MAX_RECORD_BYTES, MAX_REVISION, Record, Revision, is_plugin_name, latest,
     latest_number, revision, revision_key, uses_local_settings,
 };
 use crate::model::not_exercised::NotExercised;
+use crate::model::run_limits::RunLimits;
 
 /// The result of writing a revision.
 #[derive(Clone, Debug, PartialEq)]
@@ -78,7 +80,7 @@ pub enum ControlError {
 }
 
 /// Writes the revision after `previous` (0 for the first revision), stamped with the
-/// database time.
+/// database time. It inherits its [run limits](super::run_limits()).
 ///
 /// # Errors
 /// The record is invalid or the log write fails. Nothing was written unless the error is
@@ -102,6 +104,8 @@ pub struct WriteOptions<'a> {
     pub reloads: bool,
     /// For a promotion: what the canary could not exercise.
     pub not_exercised: &'a [NotExercised],
+    /// The run limits. By default, those of the revision that the record is derived from.
+    pub run_limits: Option<RunLimits>,
 }
 
 /// [`write()`] with options.
@@ -131,11 +135,16 @@ pub async fn write_revision(
     };
     let is_newest = latest_number(state, name) == previous;
     let source = Source::of_next(state, name, &record);
+    let limits = match options.run_limits {
+        Some(limits) if !record.removed => limits.applicable_to(&record.schedule.settings()),
+        _ => inherited(state, name, previous + 1, &record),
+    };
     if let Some(Ok(before)) = &before
         && is_newest
         && !options.reloads
         && uses_local_settings(state, name, previous) == (source == Source::Local)
         && before.record.same_setting(&record)
+        && run_limits(state, name, previous) == limits
     {
         return Ok(WriteOutcome::Unchanged { number: previous });
     }
@@ -153,7 +162,7 @@ pub async fn write_revision(
     let requests = options.requests.map(<[Grant]>::to_vec);
     let requests = requests.or_else(|| requested_grants(state, name, &record));
     let value = record
-        .encode(source, requests.as_deref(), options.not_exercised)
+        .encode(source, requests.as_deref(), options.not_exercised, limits)
         .map_err(|found| ControlError::TooLarge { found })?;
     check_readable(&value).map_err(|reason| {
         ChangeError::Refused(format!(

@@ -14,6 +14,7 @@ pub(crate) mod ranges;
 pub(crate) mod reclaimed;
 pub(crate) mod report;
 pub(crate) mod run_detail;
+pub(crate) mod run_limits;
 pub mod runs;
 pub(crate) mod schedule;
 #[cfg(feature = "openapi")]

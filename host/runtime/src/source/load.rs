@@ -10,6 +10,7 @@ use super::PluginSettings;
 use crate::control::settings::{check_declared_lease, check_scope, grant_argument};
 use crate::model::error::chain;
 use crate::model::options::Builtin;
+use crate::model::run_limits::RunLimits;
 use crate::model::schedule::Interval;
 use crate::model::timetable::{Cron, Timetable};
 
@@ -26,6 +27,7 @@ pub(crate) struct LoadedPlugin {
     /// The configuration as JSON text.
     pub(crate) config: String,
     pub(crate) timetable: Timetable,
+    pub(crate) run_limits: RunLimits,
     /// Where the module came from, for display.
     pub(crate) origin: String,
     /// `None` for a plugin file or an unchanged built-in plugin.
@@ -233,6 +235,7 @@ pub(crate) async fn ready(
         settings,
         config,
         timetable,
+        run_limits: RunLimits::default(),
         origin,
         revision,
         canary: None,

@@ -60,23 +60,22 @@ pub(super) fn head(state: &State, name: &str, known: Option<u64>) -> u64 {
 impl Deployment {
     /// Reads the recent revisions, keeping the load state of those that are unchanged.
     pub(super) fn read(&mut self, state: &State, name: &str, head: u64) {
-        let mut known = std::mem::take(&mut self.entries);
+        let known = std::mem::take(&mut self.entries);
         self.head = head;
         let entries = recent(state, name, DEPTH).into_iter().map(|recent| {
             let number = recent.number;
             let record = recent.record.map_err(|damaged| damaged.to_string());
-            let load_state = known
-                .iter_mut()
-                .find(|entry| entry.number == number && entry.record == record)
-                .map_or(LoadState::Unknown, |entry| {
-                    std::mem::replace(&mut entry.load_state, LoadState::Unknown)
-                });
+            let is_same = |entry: &&Entry| entry.number == number && entry.record == record;
+            if let Some(entry) = known.iter().find(is_same) {
+                return entry.clone();
+            }
             Entry {
                 number,
                 record,
                 local: control::uses_local_settings(state, name, number),
                 is_approved: recent.is_approved,
-                load_state,
+                run_limits: control::run_limits(state, name, number),
+                load_state: LoadState::Unknown,
             }
         });
         self.entries = entries.collect();
@@ -132,6 +131,7 @@ impl Deployment {
                     number: entry.number,
                     record: record.clone(),
                     local: entry.local,
+                    run_limits: entry.run_limits,
                     compiled: None,
                 };
                 match &mut entry.load_state {

@@ -15,6 +15,7 @@ use crate::control::instance::module_of;
 use crate::control::{ModuleRef, Record, StoredModule, missing_grants};
 use crate::model::error::chain;
 use crate::model::options::Builtin;
+use crate::model::run_limits::RunLimits;
 use crate::model::settings::PluginSettings;
 use crate::source::load::{LoadedPlugin, ready};
 
@@ -39,6 +40,7 @@ pub(super) struct Job {
     pub(super) record: Record,
     /// Whether the revision leaves the settings to this node's configuration.
     pub(super) local: bool,
+    pub(super) run_limits: RunLimits,
     /// Its module, if it is compiled already.
     pub(super) compiled: Option<Plugin>,
 }
@@ -93,6 +95,7 @@ impl RevisionLoader {
             number: record.of.unwrap_or(0),
             record: record.clone(),
             local,
+            run_limits: RunLimits::default(),
             compiled: is_same.then(|| running.plugin.clone()),
         };
         match self.prepare(&job, &mpsc::unbounded_channel().0).await {
@@ -113,13 +116,16 @@ impl RevisionLoader {
             record,
             ..
         } = job;
-        let settings = match self.builtins.get(name) {
-            Some(builtin) if job.local => PluginSettings {
-                enabled: record.enabled,
-                grants: record.grants.clone(),
-                ..builtin.settings.clone()
-            },
-            _ => record.settings().map_err(refused)?,
+        let (settings, run_limits) = match self.builtins.get(name) {
+            Some(builtin) if job.local => {
+                let settings = PluginSettings {
+                    enabled: record.enabled,
+                    grants: record.grants.clone(),
+                    ..builtin.settings.clone()
+                };
+                (settings, builtin.run_limits)
+            }
+            _ => (record.settings().map_err(refused)?, job.run_limits),
         };
         let (plugin, origin) = match (&record.module, &job.compiled) {
             (ModuleRef::Embedded, _) => {
@@ -144,6 +150,7 @@ impl RevisionLoader {
         let loaded = ready(plugin, settings, origin, Some(*number)).await;
         Ok(LoadedPlugin {
             name: name.clone(),
+            run_limits,
             ..loaded.map_err(refused)?
         })
     }

@@ -7,6 +7,7 @@ use aedile_engine::Grant;
 
 use crate::control::Record;
 use crate::control::versions::{Listed, Versions};
+use crate::model::run_limits::RunLimits;
 use crate::source::load::LoadedPlugin;
 
 /// The load state of a revision on this node.
@@ -44,6 +45,7 @@ pub(super) struct Entry {
     pub(super) record: Result<Record, String>,
     /// Whether the revision leaves the settings to this node's configuration.
     pub(super) local: bool,
+    pub(super) run_limits: RunLimits,
     pub(super) is_approved: bool,
     pub(super) load_state: LoadState,
 }

@@ -49,6 +49,7 @@ impl Rules {
             number: self.entries.first().map_or(0, |newest| newest.number) + 1,
             record: Ok(record),
             local: false,
+            run_limits: crate::RunLimits::default(),
             is_approved: true,
             load_state,
         };
