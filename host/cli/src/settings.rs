@@ -456,6 +456,13 @@ settings! {
     JITTER = "jitter", "AEDILE_JITTER", Some("DURATION"), file: false, secret: false,
         "Maximum random delay added to each interval",
         "0s to 365d.";
+    ATTEMPTS = "attempts", "AEDILE_ATTEMPTS", Some("COUNT"), file: false, secret: false,
+        "Consecutive failures after which a scheduled run has failed [default: none]",
+        "1 to 10000, or `none` to retry until the run succeeds. The next scheduled time starts a \
+         new run. Not for an on-demand plugin.";
+    DEADLINE = "deadline", "AEDILE_DEADLINE", Some("DURATION"), file: false, secret: false,
+        "How long after its cron time an attempt may start [default: none]",
+        "1s to 365d, or `none`. Needs a cron schedule. It does not interrupt a tick.";
     LIMIT = "limit", "AEDILE_LIMIT", Some("NAME=VALUE"), file: false, secret: false,
         "Set a resource limit, such as memory=32MiB; repeatable",
         "Limits: memory, cpu, wall, host-call-bytes, log-bytes, commands, storage-operations, \

@@ -3,14 +3,15 @@
 use aedile_log::{LogError, NodeRecord, Reader, View};
 use aedile_runtime::control::{Record, Revision, SHARED_LEASE};
 use aedile_runtime::internal::{ClusterPlugin, Versions, cluster_plugins};
-use aedile_runtime::{LeaseStatus, PluginStatus, Role, Status, WantedState};
+use aedile_runtime::{LeaseStatus, PluginStatus, Role, RunLimits, Status, WantedState};
 use aedile_state::State;
 use aedile_state::internal::Mode;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::difference::{Difference, differences};
+use crate::difference::Difference;
 use crate::standalone::is_unused_builtin;
+use crate::version_settings::VersionSettings;
 
 /// What the database says about the nodes and their plugins.
 #[derive(Debug)]
@@ -55,7 +56,7 @@ impl Account {
     }
 
     /// A plugin's versions. `builtin` has the local settings of a built-in plugin.
-    pub fn versions(&self, name: &str, builtin: Option<&Record>) -> PluginVersions {
+    pub fn versions(&self, name: &str, builtin: Option<(&Record, RunLimits)>) -> PluginVersions {
         PluginVersions::of(&self.view.state, name, builtin, self.plugin(name))
     }
 }
@@ -155,6 +156,8 @@ pub struct Version {
     pub revision: u64,
     /// Its settings, without what has been revoked since.
     pub record: Record,
+    /// The `attempts` and `deadline` of its schedule.
+    pub run_limits: RunLimits,
 }
 
 /// A version that is not live yet.
@@ -165,6 +168,8 @@ pub struct Candidate {
     pub revision: u64,
     /// Its settings.
     pub record: Record,
+    /// The `attempts` and `deadline` of its schedule.
+    pub run_limits: RunLimits,
     /// Its progress; null if it is no canary, but waits for a grant.
     #[schema(required, inline)]
     pub canary: Option<CanaryProgress>,
@@ -196,26 +201,46 @@ impl PluginVersions {
     pub fn of(
         state: &State,
         name: &str,
-        builtin: Option<&Record>,
+        builtin: Option<(&Record, RunLimits)>,
         reported: Option<&ClusterPlugin>,
     ) -> Self {
+        let (builtin, configured) = builtin.unzip();
         let Versions {
             live, candidate, ..
         } = Versions::of(state, name, builtin);
+        let settings =
+            |revision: &Revision| VersionSettings::of(state, name, revision.clone(), configured);
+        let live_settings = live.as_ref().map(settings);
         Self {
-            candidate: candidate
-                .map(|candidate| Candidate::new(candidate, live.as_ref(), reported)),
-            live: live.map(|Revision { number, record }| Version {
-                revision: number,
-                record,
+            candidate: candidate.map(|candidate| {
+                Candidate::new(
+                    candidate.number,
+                    settings(&candidate),
+                    live_settings.as_ref(),
+                    reported,
+                )
+            }),
+            live: live.zip(live_settings).map(|(live, settings)| Version {
+                revision: live.number,
+                record: settings.record,
+                run_limits: settings.run_limits,
             }),
         }
     }
 }
 
 impl Candidate {
-    fn new(revision: Revision, live: Option<&Revision>, reported: Option<&ClusterPlugin>) -> Self {
-        let Revision { number, record } = revision;
+    fn new(
+        number: u64,
+        settings: VersionSettings,
+        live: Option<&VersionSettings>,
+        reported: Option<&ClusterPlugin>,
+    ) -> Self {
+        let VersionSettings { record, run_limits } = settings;
+        let promoted = VersionSettings {
+            record: record.promoted(),
+            run_limits,
+        };
         let mut progress = CanaryProgress {
             of: record.canary,
             ..CanaryProgress::default()
@@ -246,7 +271,8 @@ impl Candidate {
             revision: number,
             canary: (record.canary > 0).then_some(progress),
             obstacle,
-            differences: differences(live.map(|live| &live.record), &record.promoted()),
+            differences: promoted.differences_from(live),
+            run_limits,
             record,
         }
     }

@@ -1,5 +1,6 @@
 //! The entry point: a cluster's location and the operations on it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use aedile_engine::{Engine, EngineOptions};
 use aedile_log::{DialectOptions, Log, LogError, LogErrorKind, LogOptions, MetaUrl, Reader};
 use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule};
 use aedile_runtime::internal::{Versions, instance_of};
-use aedile_runtime::{Builtin, OrphanOptions};
+use aedile_runtime::{Builtin, OrphanOptions, RunLimits};
 use aedile_storage::{StorageUri, Store, StoreOptions};
 use aedile_supply::{Bundle, Trust};
 
@@ -16,6 +17,7 @@ use crate::edit::existing;
 use crate::in_force::Nodes;
 use crate::report::VersionRole;
 use crate::settings::add_missing;
+use crate::version_settings::VersionSettings;
 use crate::{Author, Change, Editor, Error, Report, Settings, check_name, deploy, review, standby};
 
 /// A cluster to operate on. Each operation opens and closes its own connections.
@@ -32,6 +34,8 @@ pub struct Cluster {
     pub wal: Option<StorageUri>,
     /// The nodes' built-in plugins with their configured settings.
     pub builtins: Vec<Builtin>,
+    /// The configured run limits of those built-in plugins that have any.
+    pub builtin_run_limits: BTreeMap<String, RunLimits>,
     /// The signature policy for new modules.
     pub trust: Trust,
     /// The orphan sweep's rules, for [`Cluster::usage`] and a new module's dry run.
@@ -76,6 +80,7 @@ impl Cluster {
             wal: None,
             picomq: None,
             builtins: aedile_builtins::defaults(),
+            builtin_run_limits: BTreeMap::new(),
             trust: Trust::default(),
             orphans: OrphanOptions::default(),
             min_age: None,
@@ -123,8 +128,12 @@ impl Cluster {
         };
         let log = self.open_log().await?;
         let result = async {
-            let defaults = self.leader_defaults(&log, &name).await?.or(defaults);
-            let editor = Editor::new(&log, &name, author, defaults)?;
+            let (defaults, run_limits) = match self.leader_defaults(&log, &name).await? {
+                Some(leader) => (Some(leader.record), leader.run_limits),
+                None => (defaults, self.configured_run_limits(&name)),
+            };
+            let editor =
+                Editor::new(&log, &name, author, defaults)?.with_default_run_limits(run_limits);
             let mut report = match &step {
                 Step::Install(upload) => upload.draft(self, &editor).await?,
                 Step::Set(settings) => Box::pin(self.draft_settings(&editor, settings)).await?,
@@ -164,8 +173,8 @@ impl Cluster {
         let name = editor.name;
         editor.draft_latest(|number, latest| {
             let base = editor.base(None, VersionRole::Live);
-            let mut record =
-                editor.attribute(base.unwrap_or_else(|| latest.clone()), Action::Reset);
+            let VersionSettings { record, run_limits } = base.unwrap_or_else(|| latest.clone());
+            let mut record = editor.attribute(record, Action::Reset);
             let Some(module) = self.builtin_module(name) else {
                 let names: Vec<_> = aedile_builtins::PLUGINS.iter().map(|p| p.name).collect();
                 return Err(Error::Invalid(format!(
@@ -185,7 +194,7 @@ impl Cluster {
             if editor.defaults.is_none() {
                 editor.refuse_stale_copy(number)?;
             }
-            Ok(record)
+            Ok(VersionSettings { record, run_limits })
         })
     }
 
@@ -200,9 +209,11 @@ impl Cluster {
         log.close().await;
         let current = control::current(&state, name, || self.builtin_defaults(name))?;
         let latest = existing(&current, name)?;
-        let record = Versions::of(&state, name, None)
+        let (number, record) = Versions::of(&state, name, None)
             .live
-            .map_or(latest, |live| live.record);
+            .map_or((current.previous, latest), |live| {
+                (live.number, live.record)
+            });
         let ModuleRef::Stored(stored) = &record.module else {
             return Err(Error::Invalid(format!(
                 "cannot export `{name}`: its module is built into aedile. Configure it in the \
@@ -210,6 +221,8 @@ impl Cluster {
             )));
         };
         let mut exported = serde_json::json!(record);
+        exported[deploy::EXPORTED_RUN_LIMITS] =
+            serde_json::json!(control::run_limits(&state, name, number));
         if let Some(suffix) = instance_of(name) {
             exported[deploy::EXPORTED_INSTANCE] = suffix.into();
         }
@@ -237,9 +250,21 @@ impl Cluster {
         )))
     }
 
+    /// The run limits that belong to [`Cluster::builtin_defaults`].
+    pub fn configured_run_limits(&self, name: &str) -> RunLimits {
+        self.builtin_run_limits
+            .get(name)
+            .copied()
+            .unwrap_or_default()
+    }
+
     /// The leader's settings for a built-in plugin that this cluster's configuration does not
     /// mention. A revision must start from what runs, not from the defaults.
-    async fn leader_defaults(&self, log: &Log, name: &str) -> Result<Option<Record>, Error> {
+    async fn leader_defaults(
+        &self,
+        log: &Log,
+        name: &str,
+    ) -> Result<Option<VersionSettings>, Error> {
         let own = |builtins: &[Builtin]| {
             let builtin = builtins.iter().find(|builtin| builtin.name == name);
             builtin.map(|builtin| builtin.settings.clone())
@@ -247,7 +272,9 @@ impl Cluster {
         let Some(plugin) = aedile_builtins::find(name) else {
             return Ok(None);
         };
-        if own(&self.builtins) != own(&aedile_builtins::defaults()) {
+        if own(&self.builtins) != own(&aedile_builtins::defaults())
+            || !self.configured_run_limits(name).is_empty()
+        {
             return Ok(None);
         }
         let now = log.database_now().await?.0;
@@ -258,9 +285,10 @@ impl Cluster {
             heartbeats => heartbeats.unwrap_or_default(),
         };
         let nodes = Nodes::new(&heartbeats, now);
-        let reported = nodes
-            .leader()
-            .and_then(|(_, config)| config.plugins.get(name)?.clone());
+        let Some((_, config)) = nodes.leader() else {
+            return Ok(None);
+        };
+        let reported = config.plugins.get(name).cloned().flatten();
         let Some(mut record) = reported.filter(|record| record.enabled || !plugin.needs_config())
         else {
             return Ok(None);
@@ -269,7 +297,7 @@ impl Cluster {
             &mut record.grants,
             &self.engine()?.inspect(plugin.bytes)?.manifest.grants,
         );
-        Ok(Some(record))
+        Ok(Some(record.into()))
     }
 
     /// Opens the log for writing, without creating it: with a mistyped URL, a change would

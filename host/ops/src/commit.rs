@@ -1,19 +1,17 @@
 //! Says what a draft changes for the live version, and writes it.
 
 use aedile_clock::{Mutant, mutant};
-use aedile_engine::Grant;
-use aedile_log::NodeRecord;
-use aedile_runtime::control::{self, Action, ControlError, Record, WriteOutcome, missing_grants};
+use aedile_runtime::RunLimits;
+use aedile_runtime::control::{
+    self, Action, ControlError, Record, Revision, WriteOutcome, missing_grants,
+};
 use aedile_runtime::internal::{
-    Versions, WriteOptions, instance_of, record_cancellations, requested_grants, write_revision,
+    Versions, WriteOptions, record_cancellations, requested_grants, write_revision,
 };
 
-use crate::difference::differences;
 use crate::module_use::Reservation;
-use crate::{Conflict, Editor, Error, Outcome, Report, local};
-
-/// The first release whose nodes know the rules for a live version beside a candidate.
-const CANDIDATE_RULES: [u64; 3] = [0, 1, 3];
+use crate::version_settings::VersionSettings;
+use crate::{Conflict, Editor, Error, Outcome, Report, older_nodes};
 
 impl Editor<'_> {
     /// The plugin's versions. Read [`Editor::current`] first, so that a later change loses the race.
@@ -30,25 +28,61 @@ impl Editor<'_> {
             (requested.or_else(|| requested_grants(state, self.name, record)))
                 .is_none_or(|requested| missing_grants(&requested, record).is_empty())
         };
-        let drafts = report.live_draft.iter().chain([&report.record]);
+        let drafts = report
+            .live_draft
+            .iter()
+            .map(|live| &live.record)
+            .chain([&report.record]);
         let drafts: Vec<_> = drafts.map(|record| (record, is_approved(record))).collect();
         Versions::after(state, self.name, self.defaults.as_ref(), &drafts)
+    }
+
+    /// The settings of one of the [versions after](Self::versions_after) a draft.
+    fn drafted_settings(&self, report: &Report, version: Revision) -> VersionSettings {
+        let Revision { number, record } = version;
+        let follows = report.follows.unwrap_or_default();
+        let run_limits = match &report.live_draft {
+            _ if number <= follows => return self.settings(number, record),
+            Some(live) if number == follows + 1 => live.run_limits,
+            _ => report.run_limits,
+        };
+        VersionSettings { record, run_limits }
     }
 
     /// Adds to a draft what it alters for the live version, and what becomes of a candidate.
     pub(crate) fn describe(&self, report: &mut Report) {
         let (before, after) = (self.versions(), self.versions_after(report));
-        let live = before.live.map(|live| live.record);
-        let removed = live.clone().map(|live| Record {
-            removed: true,
-            ..live
+        let live = before
+            .live
+            .map(|live| self.settings(live.number, live.record));
+        let next = after.live.map(|next| self.drafted_settings(report, next));
+        let removed = live.clone().map(|mut live| {
+            live.record.removed = true;
+            live
         });
-        if let Some(next) = after.live.map(|live| live.record).or(removed)
+        let next = next.or(removed);
+        if let Some(next) = &next
             && !mutant(Mutant::HidesLiveChanges)
         {
-            report.live_changes = differences(live.as_ref(), &next);
+            report.live_changes = next.differences_from(live.as_ref());
         }
         report.had_live_version = live.is_some();
+        if let Some((live, next)) = live.zip(next) {
+            let has_other_lease = |record: &Record| record.lease != live.record.lease;
+            report.changes_lease = has_other_lease(&next.record)
+                || (report.record.action == Action::Deploy && has_other_lease(&report.record));
+            report
+                .notes
+                .extend(dropped_limits(report.previous_run_limits, &report.record));
+            let has_attempts = live
+                .run_limits
+                .attempts
+                .or(next.run_limits.attempts)
+                .is_some();
+            if has_attempts && next.record.enabled && !next.record.removed {
+                report.notes.push(format!("a change does not repeat a run that has failed; to run the job now: aedile plugin run {}", self.name));
+            }
+        }
         if let Some(candidate) = before.candidate
             && candidate.record.module.digest() != report.record.module.digest()
         {
@@ -98,9 +132,12 @@ impl Editor<'_> {
     async fn commit(&self, mut report: Report) -> Result<Report, Error> {
         let mut follows = report.follows.take().unwrap_or_default();
         report.previous = None;
+        report.previous_run_limits = RunLimits::default();
         report.first_tick = None;
         if let Some(live) = report.live_draft.take() {
-            match control::write(self.log, self.name, follows, live).await? {
+            let mut options = WriteOptions::default();
+            options.run_limits = Some(live.run_limits);
+            match write_revision(self.log, self.name, follows, live.record, options).await? {
                 WriteOutcome::Written { number } => {
                     (follows, report.live_revision) = (number, Some(number))
                 }
@@ -114,6 +151,7 @@ impl Editor<'_> {
             .as_ref()
             .map(|_| &report.requested[..]);
         options.reloads = report.reloads;
+        options.run_limits = Some(report.run_limits);
         let written =
             write_revision(self.log, self.name, follows, report.record.clone(), options).await;
         (report.outcome, report.revision) = match (written, report.live_revision) {
@@ -159,48 +197,23 @@ impl Editor<'_> {
         if let Some(Ok(stored)) = control::revision(&self.log.view().state, self.name, number) {
             report.record = stored.record;
         }
-        let Some(limit) = limit_of_older_nodes(report) else {
-            return;
-        };
-        // Changes need no privilege on the heartbeats.
-        let nodes = local::live_nodes(self.log).await.unwrap_or_default();
-        for NodeRecord { node, version, .. } in nodes.iter().filter(|node| is_older(node)) {
-            report.notes.push(format!(
-                "node {node} runs {version}, which {limit}; upgrade it"
-            ));
-        }
+        let notes = older_nodes::notes(self.log, report).await;
+        report.notes.extend(notes);
     }
 }
 
-fn conflict(attempt: Report, winner: Result<control::Revision, control::Damaged>) -> Error {
+fn conflict(attempt: Report, winner: Result<Revision, control::Damaged>) -> Error {
     Error::Conflict(Box::new(Conflict { attempt, winner }))
 }
 
-/// The part of a change that nodes up to 0.1.2 do not honour.
-fn limit_of_older_nodes(report: &Report) -> Option<&'static str> {
-    let reads_input = || report.requested.contains(&Grant::RUN_INPUT);
-    Some(match report.record.action {
-        _ if instance_of(&report.plugin).is_some() && !report.record.removed => {
-            "does not know instances, so this one does not run while that node leads"
-        }
-        Action::Revoke => {
-            "can fall back to an earlier revision that still has a revoked prefix, and does not \
-             report a tick in progress to --wait"
-        }
-        Action::Remove => "does not report a tick in progress to --wait",
-        _ if report.live_revision.is_some() => {
-            "undoes this change if it rolls the candidate back before the live version has had a tick"
-        }
-        Action::Deploy if report.record.canary > 0 && reads_input() => "gives a canary no input",
-        _ => return None,
-    })
-}
-
-fn is_older(node: &NodeRecord) -> bool {
-    let numbers = node
-        .version
-        .split(['.', '-', '+'])
-        .map_while(|part| part.parse::<u64>().ok());
-    let numbers: Vec<_> = numbers.take(CANDIDATE_RULES.len()).collect();
-    numbers.len() == CANDIDATE_RULES.len() && numbers[..] < CANDIDATE_RULES[..]
+/// Notes on the limits in `before` that have no meaning for the schedule of `after`.
+fn dropped_limits(before: RunLimits, after: &Record) -> Vec<String> {
+    let mut notes = Vec::new();
+    if before.deadline_ms.is_some() && after.schedule.cron.is_none() {
+        notes.push("`deadline` is cleared, because it needs a cron schedule".to_owned());
+    }
+    if before.attempts.is_some() && after.schedule.on_demand {
+        notes.push("`attempts` is cleared, because it limits only scheduled runs".to_owned());
+    }
+    notes
 }

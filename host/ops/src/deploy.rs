@@ -12,23 +12,31 @@ use aedile_runtime::internal::{
     state_version, waiting_runs,
 };
 use aedile_runtime::plan::NotExercised;
-use aedile_runtime::{Candidate, Plan, PlanParts, PluginSettings, PreflightError, RuntimeOptions};
+use aedile_runtime::{
+    Candidate, Plan, PlanParts, PluginSettings, PreflightError, RunLimits, RuntimeOptions,
+    cron_warning,
+};
 use aedile_storage::Store;
 use aedile_supply::{Bundle, SupplyError, Trust, Verdict, check_signature_text, sha256_hex};
 
 use crate::file_settings::{self, FileSettings};
 use crate::module_use::await_deletions;
 use crate::report::{VersionRole, added_destructive};
+use crate::version_settings::VersionSettings;
 use crate::{Cluster, Deploy, Editor, Error, Import, Outcome, Report, format, rollout, schema};
 
 /// The field of an exported record that has an instance's suffix.
 pub(crate) const EXPORTED_INSTANCE: &str = "instance";
+/// The field of an exported record that has its run limits. Releases up to 0.1.3 ignore it.
+pub(crate) const EXPORTED_RUN_LIMITS: &str = "run_limits";
 
 /// A module whose interface and signature have been checked.
 pub(crate) struct Upload {
     name: String,
     request: Deploy,
     imported: Option<Record>,
+    /// `None` unless a bundle has them.
+    imported_run_limits: Option<RunLimits>,
     inspection: Inspection,
     verdict: Verdict,
     engine: Arc<Engine>,
@@ -52,8 +60,15 @@ impl Upload {
             reason,
         };
         let exported = bundle.record[EXPORTED_INSTANCE].as_str().map(str::to_owned);
+        let run_limits: Option<RunLimits> =
+            serde_json::from_value(bundle.record[EXPORTED_RUN_LIMITS].clone())
+                .map_err(|error| bad(format!("record.json has invalid run limits: {error}")))?;
         let record: Record = serde_json::from_value(bundle.record)
             .map_err(|error| bad(format!("record.json is not a plugin revision: {error}")))?;
+        run_limits
+            .unwrap_or_default()
+            .check(&record.schedule.settings())
+            .map_err(|error| bad(format!("record.json: {error}")))?;
         let digest = sha256_hex(&bundle.module);
         let named = record.module.digest().unwrap_or("a built-in module");
         if named != digest {
@@ -65,7 +80,10 @@ impl Upload {
         deploy.grants = request.grants;
         deploy.instance = request.instance.or(exported);
         deploy.force = request.force;
-        Self::new(cluster, deploy, Some(record))
+        Ok(Self {
+            imported_run_limits: run_limits,
+            ..Self::new(cluster, deploy, Some(record))?
+        })
     }
 
     fn new(cluster: &Cluster, request: Deploy, imported: Option<Record>) -> Result<Self, Error> {
@@ -90,6 +108,7 @@ impl Upload {
             engine,
             request,
             imported,
+            imported_run_limits: None,
         })
     }
 
@@ -141,13 +160,21 @@ impl Upload {
             .canary
             .map_or(VersionRole::Live, |_| VersionRole::Candidate);
         let base = editor.base(Some(&self.inspection.digest), role);
-        let base = base.or_else(|| current.record.clone());
-        let before = base.as_ref();
+        let latest = current
+            .record
+            .map(|record| editor.settings(current.previous, record));
+        let base = base.or_else(|| latest.clone());
+        let before = base.as_ref().map(|base| &base.record);
         let file = self.request.settings_file.as_ref();
         let file = file.filter(|file| file.applies(editor, before));
-        let record = self.record(editor, before, file)?;
-        let previous = current.record.filter(|_| current.previous > 0);
-        let mut report = Report::draft(name, current.previous, previous, record);
+        let next = self.settings(editor, base.as_ref(), file)?;
+        let previous = latest.filter(|_| current.previous > 0);
+        let mut report = Report::draft(name, current.previous, previous, next);
+        let cron = match &self.imported {
+            Some(imported) => &imported.schedule.cron,
+            None => &self.request.settings.cron,
+        };
+        report.notes.extend(cron.as_deref().and_then(cron_warning));
         let missing = control::missing_grants(requested, &report.record);
         report.needs_approval = Some(missing.iter().map(ToString::to_string).collect());
         report.settings_file = file.map(|file| file.path.display().to_string());
@@ -195,12 +222,13 @@ impl Upload {
         Ok(report)
     }
 
-    fn record(
+    fn settings(
         &self,
         editor: &Editor<'_>,
-        before: Option<&Record>,
+        base: Option<&VersionSettings>,
         file: Option<&FileSettings>,
-    ) -> Result<Record, Error> {
+    ) -> Result<VersionSettings, Error> {
+        let before = base.map(|base| &base.record);
         let request = &self.request;
         let digest = &self.inspection.digest;
         let fresh = || Record::new(Action::Deploy, ModuleRef::Embedded, String::new());
@@ -221,17 +249,20 @@ impl Upload {
             record.version.clone_from(&self.inspection.manifest.version);
         }
         request.grants.add_to(&mut record)?;
+        let inherited = base.map(|base| base.run_limits);
+        let run_limits = self.imported_run_limits.or(inherited).unwrap_or_default();
+        let mut next = VersionSettings { record, run_limits };
         if let Some(file) = file {
-            file.apply(self.name(), &mut record)?;
+            file.apply(self.name(), &mut next)?;
         }
-        request.settings.apply(self.name(), &mut record)?;
+        request.settings.apply(self.name(), &mut next)?;
         if self.imported.is_none() {
-            record.canary =
-                canary(request.canary, before, &record).map_err(Error::setting("canary"))?;
+            next.record.canary =
+                canary(request.canary, base, &next).map_err(Error::setting("canary"))?;
         }
         let overridden = request.settings != crate::Settings::default();
-        file_settings::mark(&mut record, file.is_some() && !overridden);
-        Ok(record)
+        file_settings::mark(&mut next.record, file.is_some() && !overridden);
+        Ok(next)
     }
 
     pub(crate) async fn first_tick(
@@ -306,14 +337,20 @@ fn origin(source: &str) -> &str {
     }
 }
 
-/// The new revision's canary ticks. `record` still has the count of `before`.
-fn canary(ticks: Option<u32>, before: Option<&Record>, record: &Record) -> Result<u32, String> {
+/// The new revision's canary ticks. `next` still has the count of `before`.
+fn canary(
+    ticks: Option<u32>,
+    before: Option<&VersionSettings>,
+    next: &VersionSettings,
+) -> Result<u32, String> {
     match (ticks, before) {
         (Some(0 | 10_001..), _) => Err("must be from 1 to 10000 ticks".to_owned()),
         (Some(_), None) => Err("a first deploy cannot be a canary; omit this setting".to_owned()),
         // The module is already running, or is already the canary.
-        (_, Some(before)) if record.same_setting(before) => Ok(before.canary),
-        (None, Some(before)) if record.module == before.module => Ok(before.canary),
+        (_, Some(before)) if next.same_setting(before) => Ok(before.record.canary),
+        (None, Some(before)) if next.record.module == before.record.module => {
+            Ok(before.record.canary)
+        }
         _ => Ok(ticks.unwrap_or(0)),
     }
 }

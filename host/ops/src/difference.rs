@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aedile_runtime::control::Record;
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 use utoipa::ToSchema;
+
+use crate::version_settings::VersionSettings;
 
 /// Fields that describe the change rather than the settings.
 const AUDIT_FIELDS: [&str; 5] = ["action", "who", "why", "at_ms", "of"];
@@ -22,21 +24,29 @@ pub struct Difference {
     pub after: Value,
 }
 
-/// Every setting that differs, in the order of their paths.
+/// Every setting of two records that differs.
 pub fn differences(before: Option<&Record>, after: &Record) -> Vec<Difference> {
-    let before = before.map(settings).unwrap_or_default();
-    let after = settings(after);
-    let keys: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
-    let differences = keys.into_iter().map(|key| Difference {
-        key: key.clone(),
-        before: before.get(key).cloned().unwrap_or_default(),
-        after: after.get(key).cloned().unwrap_or_default(),
-    });
-    differences.filter(|it| it.before != it.after).collect()
+    let before = before.cloned().map(VersionSettings::from);
+    VersionSettings::from(after.clone()).differences_from(before.as_ref())
 }
 
-/// A record's settings by path.
-fn settings(record: &Record) -> BTreeMap<String, Value> {
+impl VersionSettings {
+    /// Every setting that differs, in the order of their paths.
+    pub fn differences_from(&self, before: Option<&Self>) -> Vec<Difference> {
+        let before = before.map(settings).unwrap_or_default();
+        let after = settings(self);
+        let keys: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
+        let differences = keys.into_iter().map(|key| Difference {
+            key: key.clone(),
+            before: before.get(key).cloned().unwrap_or_default(),
+            after: after.get(key).cloned().unwrap_or_default(),
+        });
+        differences.filter(|it| it.before != it.after).collect()
+    }
+}
+
+/// A version's settings by path.
+fn settings(VersionSettings { record, run_limits }: &VersionSettings) -> BTreeMap<String, Value> {
     let mut map = BTreeMap::new();
     if let Ok(Value::Object(fields)) = serde_json::to_value(record) {
         for (key, value) in fields {
@@ -45,6 +55,7 @@ fn settings(record: &Record) -> BTreeMap<String, Value> {
             }
         }
     }
+    flatten("schedule".to_owned(), json!(run_limits), &mut map);
     map
 }
 
@@ -65,7 +76,6 @@ fn flatten(path: String, value: Value, map: &mut BTreeMap<String, Value>) {
 #[cfg(test)]
 mod tests {
     use aedile_runtime::control::{Action, ModuleRef};
-    use serde_json::json;
 
     use super::*;
 

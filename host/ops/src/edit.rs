@@ -2,13 +2,14 @@
 
 use aedile_clock::{Mutant, SharedClock, mutant};
 use aedile_log::Log;
-use aedile_runtime::PluginSettings;
 use aedile_runtime::control::{
     self, Action, ChangeError, ControlError, Current, Record, RequestedRun, Revision,
 };
 use aedile_runtime::internal::{is_plugin_name, requested_grants, submit_run, waiting_runs};
+use aedile_runtime::{PluginSettings, RunLimits};
 
 use crate::report::{VersionRole, added_destructive};
+use crate::version_settings::VersionSettings;
 use crate::{Author, Edit, Error, Grants, Outcome, Report, local, rollback};
 
 /// Checks the syntax of a plugin name.
@@ -28,6 +29,7 @@ pub struct Editor<'a> {
     pub(crate) name: &'a str,
     author: &'a Author,
     pub(crate) defaults: Option<Record>,
+    default_run_limits: RunLimits,
 }
 
 impl<'a> Editor<'a> {
@@ -49,7 +51,17 @@ impl<'a> Editor<'a> {
             name,
             author,
             defaults,
+            default_run_limits: RunLimits::default(),
         })
+    }
+
+    /// Adds the run limits that belong to the `defaults` of a built-in plugin.
+    #[must_use]
+    pub fn with_default_run_limits(self, default_run_limits: RunLimits) -> Self {
+        Self {
+            default_run_limits,
+            ..self
+        }
     }
 
     /// Writes the edit as a new revision, unless it changes nothing.
@@ -127,6 +139,29 @@ impl<'a> Editor<'a> {
         Ok(current)
     }
 
+    /// `record` with the run limits of revision `number`.
+    pub(crate) fn settings(&self, number: u64, record: Record) -> VersionSettings {
+        let configured = self.defaults.as_ref().map(|_| self.default_run_limits);
+        VersionSettings::of(
+            &self.log.view().state,
+            self.name,
+            Revision { number, record },
+            configured,
+        )
+    }
+
+    /// Drafts a copy of revision `record.of`, to follow revision `latest` with its `previous` record.
+    pub(crate) fn draft_copy(
+        &self,
+        latest: u64,
+        previous: Option<Record>,
+        record: Record,
+    ) -> Report {
+        let previous = previous.map(|previous| self.settings(latest, previous));
+        let copy = self.settings(record.of.unwrap_or(0), record);
+        Report::draft(self.name, latest, previous, copy)
+    }
+
     pub(crate) fn check_revision(&self, latest: u64) -> Result<(), Error> {
         match self.author.if_revision {
             Some(expected) if expected != latest => Err(Error::Stale {
@@ -146,16 +181,16 @@ impl<'a> Editor<'a> {
     /// of the live one. If both have it, a new canary starts from the candidate.
     ///
     /// `None` unless there are two versions to choose from.
-    pub(crate) fn base(&self, digest: Option<&str>, role: VersionRole) -> Option<Record> {
+    pub(crate) fn base(&self, digest: Option<&str>, role: VersionRole) -> Option<VersionSettings> {
         let versions = self.versions();
         let (live, candidate) = versions.live.zip(versions.candidate)?;
         let has_module = |version: &Revision| version.record.module.digest() == digest;
         let continues =
             has_module(&candidate) && (role == VersionRole::Candidate || !has_module(&live));
         if continues || mutant(Mutant::InheritsFromCandidate) {
-            Some(candidate.record)
+            Some(self.settings(candidate.number, candidate.record))
         } else {
-            Some(live.record)
+            Some(self.settings(live.number, live.record))
         }
     }
 
@@ -163,15 +198,16 @@ impl<'a> Editor<'a> {
     pub(crate) fn draft(
         &self,
         action: Action,
-        modify: impl Fn(&mut Record) -> Result<(), Error>,
+        modify: impl Fn(&mut VersionSettings) -> Result<(), Error>,
     ) -> Result<Report, Error> {
-        let modified = |number: u64, before: &Record| {
-            let mut record = self.attribute(before.clone(), action);
-            modify(&mut record)?;
-            if self.defaults.is_none() && record.config == before.config {
+        let modified = |number: u64, before: &VersionSettings| {
+            let mut next = before.clone();
+            next.record = self.attribute(next.record, action);
+            modify(&mut next)?;
+            if self.defaults.is_none() && next.record.config == before.record.config {
                 self.refuse_stale_copy(number)?;
             }
-            Ok::<_, Error>(record)
+            Ok::<_, Error>(next)
         };
         let mut report = self.draft_latest(modified)?;
         let versions = self.versions();
@@ -179,13 +215,14 @@ impl<'a> Editor<'a> {
         if let (Some(live), Some(_)) = (versions.live, versions.candidate)
             && self.versions_after(&report).candidate.is_some()
         {
-            let record = modified(live.number, &live.record)?;
+            let before = self.settings(live.number, live.record);
+            let next = modified(live.number, &before)?;
             let is_skipped = match action {
                 Action::Revoke => mutant(Mutant::RevokesOnlyCandidate),
                 _ => mutant(Mutant::SetsOnlyCandidate),
             };
-            if !record.same_setting(&live.record) && !is_skipped {
-                report.live_draft = Some(record);
+            if !next.same_setting(&before) && !is_skipped {
+                report.live_draft = Some(next);
                 report.outcome = Outcome::Valid;
             }
         }
@@ -195,13 +232,14 @@ impl<'a> Editor<'a> {
     /// Drafts a revision from the number and the settings of an existing plugin's latest one.
     pub(crate) fn draft_latest(
         &self,
-        derive: impl FnOnce(u64, &Record) -> Result<Record, Error>,
+        derive: impl FnOnce(u64, &VersionSettings) -> Result<VersionSettings, Error>,
     ) -> Result<Report, Error> {
         let current = self.current()?;
-        let record = derive(current.previous, &existing(&current, self.name)?)?;
+        let latest = self.settings(current.previous, existing(&current, self.name)?);
+        let next = derive(current.previous, &latest)?;
         Ok(Report {
-            destructive: added_destructive(current.record.as_ref(), &record),
-            ..Report::draft(self.name, current.previous, current.record, record)
+            destructive: added_destructive(Some(&latest.record), &next.record),
+            ..Report::draft(self.name, current.previous, Some(latest), next)
         })
     }
 
@@ -221,15 +259,17 @@ impl<'a> Editor<'a> {
         // The latest revision decides for every version whether the plugin runs.
         let switch = |action| {
             self.draft_latest(|_, latest| {
-                let mut record = self.attribute(latest.clone(), action);
+                let mut record = self.attribute(latest.record.clone(), action);
                 record.enabled = action == Action::Enable;
-                Ok(record)
+                Ok(VersionSettings { record, ..*latest })
             })
         };
         match edit {
             Edit::Enable => switch(Action::Enable),
             Edit::Disable => switch(Action::Disable),
-            Edit::Grant(grants) => self.draft(Action::Grant, |record| grants.add_to(record)),
+            Edit::Grant(grants) => {
+                self.draft(Action::Grant, |next| grants.add_to(&mut next.record))
+            }
             Edit::Revoke(grants) => self.draft_revocation(grants),
             Edit::Rollback(to) => rollback::without_preflight(self, *to),
             Edit::ForceRollback(to) => rollback::forced(self, *to),
@@ -241,7 +281,7 @@ impl<'a> Editor<'a> {
 
     fn draft_revocation(&self, grants: &Grants) -> Result<Report, Error> {
         let name = self.name;
-        let mut report = self.draft(Action::Revoke, |record| grants.remove_from(record))?;
+        let mut report = self.draft(Action::Revoke, |next| grants.remove_from(&mut next.record))?;
         // A candidate has at least the rights of the live version.
         let remaining = grants.remaining_in(&report.record);
         report.still_granted = remaining.covering;
@@ -290,7 +330,16 @@ impl<'a> Editor<'a> {
             }
             // If the leader has just rolled it back, there is nothing to change and no error.
             (None, _) => match latest.or(current.record.as_ref()) {
-                Some(latest) if latest.action == Action::Rollback => latest.clone(),
+                Some(latest) if latest.action == Action::Rollback => {
+                    let settings = |record| self.settings(current.previous, record);
+                    let same = settings(self.attribute(latest.clone(), Action::Rollback));
+                    return Ok(Report::draft(
+                        name,
+                        current.previous,
+                        current.record.map(settings),
+                        same,
+                    ));
+                }
                 _ => {
                     existing(&current, name)?;
                     return Err(Error::Invalid(format!(
@@ -301,12 +350,7 @@ impl<'a> Editor<'a> {
             },
         };
         let record = self.attribute(record, Action::Rollback);
-        Ok(Report::draft(
-            name,
-            current.previous,
-            current.record,
-            record,
-        ))
+        Ok(self.draft_copy(current.previous, current.record, record))
     }
 
     fn draft_promotion(&self) -> Result<Report, Error> {
@@ -322,7 +366,7 @@ impl<'a> Editor<'a> {
         }
         let mut record = self.attribute(canary.promoted(), Action::Promote);
         record.of = Some(current.previous);
-        Ok(Report::draft(name, current.previous, Some(canary), record))
+        Ok(self.draft_copy(current.previous, Some(canary), record))
     }
 
     fn draft_removal(&self) -> Result<Report, Error> {
@@ -342,7 +386,8 @@ impl<'a> Editor<'a> {
         let mut record = self.attribute(previous.clone(), Action::Remove);
         record.removed = true;
         record.canary = 0;
-        let mut report = Report::draft(name, current.previous, Some(previous), record);
+        let previous = self.settings(current.previous, previous);
+        let mut report = Report::draft(name, current.previous, Some(previous), record.into());
         if let waiting @ 1.. = waiting_runs(&self.log.view().state, name) {
             let runs = crate::format::count(waiting as u64, "requested run");
             report.notes.push(format!("the removal cancels {runs}"));

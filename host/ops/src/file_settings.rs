@@ -3,12 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use aedile_engine::Grant;
-use aedile_runtime::PluginSettings;
 use aedile_runtime::control::{self, Action, ModuleRef, Record};
 use aedile_runtime::internal::instance_of;
+use aedile_runtime::{PluginSettings, RunLimits};
 use aedile_state::PICOMQ_PREFIXES;
 use serde::{Deserialize, Serialize};
 
+use crate::version_settings::VersionSettings;
 use crate::{Editor, Error, Grants};
 
 /// Ends the module source of a revision whose settings came from a file. It is stored and
@@ -23,6 +24,8 @@ const SOURCE_SUFFIX: &str = " (with settings file)";
 pub struct FileSettings {
     pub(crate) path: PathBuf,
     record: Record,
+    #[serde(default)]
+    run_limits: RunLimits,
     explicit: bool,
 }
 
@@ -34,8 +37,15 @@ impl FileSettings {
         Self {
             path: path.to_owned(),
             record: control::builtin_record(settings, grants),
+            run_limits: RunLimits::default(),
             explicit,
         }
+    }
+
+    /// Adds the file's `attempts` and `deadline`.
+    #[must_use]
+    pub fn with_run_limits(self, run_limits: RunLimits) -> Self {
+        Self { run_limits, ..self }
     }
 
     /// Whether the file may replace the settings in `before`. Logs a warning if not.
@@ -59,7 +69,8 @@ impl FileSettings {
     }
 
     /// Applies the file to a record that already has the explicitly granted permissions.
-    pub(crate) fn apply(&self, plugin: &str, record: &mut Record) -> Result<(), Error> {
+    pub(crate) fn apply(&self, plugin: &str, version: &mut VersionSettings) -> Result<(), Error> {
+        let record = &mut version.record;
         let file = self.record.clone();
         let path = self.path.display();
         let invalid = |reason: String| Error::Invalid(format!("{path}: {reason}"));
@@ -96,6 +107,7 @@ impl FileSettings {
         record.schedule = file.schedule;
         record.config = file.config;
         record.limits = file.limits;
+        version.run_limits = self.run_limits;
         Ok(())
     }
 }

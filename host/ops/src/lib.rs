@@ -38,6 +38,7 @@ mod local;
 mod logins;
 mod module_use;
 mod node;
+mod older_nodes;
 mod prune;
 pub mod recovery;
 pub mod removal;
@@ -56,6 +57,7 @@ mod standby;
 pub mod status;
 pub mod task;
 pub mod usage;
+mod version_settings;
 
 pub use cluster::Cluster;
 pub use controls::Controls;
@@ -79,4 +81,5 @@ pub mod internal {
     pub use crate::settings::split_grants;
     pub use crate::standalone::{is_unused_builtin, picomq_arrival};
     pub use crate::status::node_reports;
+    pub use crate::version_settings::VersionSettings;
 }

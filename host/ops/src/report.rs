@@ -1,13 +1,14 @@
 //! The result of a change.
 
 use aedile_engine::Grant;
-use aedile_runtime::Plan;
 use aedile_runtime::control::Record;
 use aedile_runtime::plan::NotExercised;
+use aedile_runtime::{Plan, RunLimits};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::Difference;
+use crate::version_settings::VersionSettings;
 
 /// `written`: a revision was added. `unchanged`: the plugin already has these settings.
 /// `fits`: a dry run found no problem.
@@ -25,10 +26,10 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// The outcome of a draft that replaces `previous` with `record`.
-    pub(crate) fn of_draft(previous: Option<&Record>, record: &Record) -> Self {
+    /// The outcome of a draft that replaces `previous` with `next`.
+    pub(crate) fn of_draft(previous: Option<&VersionSettings>, next: &VersionSettings) -> Self {
         match previous {
-            Some(previous) if previous.same_setting(record) => Self::Unchanged,
+            Some(previous) if previous.same_setting(next) => Self::Unchanged,
             _ => Self::Valid,
         }
     }
@@ -73,6 +74,9 @@ pub struct Report {
     pub revision: Option<u64>,
     /// The complete settings of that revision, which is the candidate if there is one.
     pub record: Record,
+    /// The `attempts` and `deadline` of its schedule.
+    #[serde(skip_serializing_if = "RunLimits::is_empty")]
+    pub run_limits: RunLimits,
     /// The revision that the change wrote for the live version, beside the candidate's.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -99,6 +103,9 @@ pub struct Report {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Record>)]
     pub previous: Option<Option<Record>>,
+    /// Dry run: the run limits before the change.
+    #[serde(skip_serializing_if = "RunLimits::is_empty")]
+    pub previous_run_limits: RunLimits,
     /// Dry run of a deploy: what the module's first tick would do.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -129,15 +136,34 @@ pub struct Report {
     /// Whether it revokes a grant that the live version needs.
     #[serde(skip)]
     pub(crate) stops_plugin: bool,
+    /// Whether it moves the plugin to another lease, at the latest when its canary is promoted.
+    #[serde(skip)]
+    pub(crate) changes_lease: bool,
     /// The changed live version, if `record` is its candidate.
     #[serde(skip)]
-    pub(crate) live_draft: Option<Record>,
+    pub(crate) live_draft: Option<VersionSettings>,
     /// Whether the nodes must load the module again, although no setting has changed.
     #[serde(skip)]
     pub(crate) reloads: bool,
 }
 
 impl Report {
+    /// The settings after the change.
+    pub(crate) fn settings(&self) -> VersionSettings {
+        VersionSettings {
+            record: self.record.clone(),
+            run_limits: self.run_limits,
+        }
+    }
+
+    /// The settings that a draft replaces.
+    pub(crate) fn previous_settings(&self) -> Option<VersionSettings> {
+        Some(VersionSettings {
+            record: self.previous.clone()??,
+            run_limits: self.previous_run_limits,
+        })
+    }
+
     /// Adds the result of a preflight.
     pub(crate) fn set_first_tick(&mut self, (plan, gaps): (Plan, Vec<NotExercised>)) {
         let notable = gaps.iter().filter(|gap| gap.is_notable());
@@ -151,14 +177,15 @@ impl Report {
     pub(crate) fn draft(
         plugin: &str,
         follows: u64,
-        previous: Option<Record>,
-        record: Record,
+        previous: Option<VersionSettings>,
+        next: VersionSettings,
     ) -> Self {
         Self {
-            outcome: Outcome::of_draft(previous.as_ref(), &record),
+            outcome: Outcome::of_draft(previous.as_ref(), &next),
             plugin: plugin.to_owned(),
             revision: None,
-            record,
+            record: next.record,
+            run_limits: next.run_limits,
             live_revision: None,
             live_changes: Vec::new(),
             refused_by: None,
@@ -167,9 +194,14 @@ impl Report {
             live_draft: None,
             reloads: false,
             stops_plugin: false,
+            changes_lease: false,
             needs_approval: None,
             follows: Some(follows),
-            previous: Some(previous),
+            previous_run_limits: previous
+                .as_ref()
+                .map(|previous| previous.run_limits)
+                .unwrap_or_default(),
+            previous: Some(previous.map(|previous| previous.record)),
             first_tick: None,
             not_exercised: Vec::new(),
             waiting_runs: None,

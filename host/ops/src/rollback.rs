@@ -19,7 +19,7 @@ fn draft(editor: &Editor<'_>, to: Option<u64>) -> Result<Report, Error> {
     let record = editor.attribute(back.record, Action::Rollback);
     Ok(Report {
         notes: back.notes,
-        ..Report::draft(editor.name, back.previous, previous, record)
+        ..editor.draft_copy(back.previous, previous, record)
     })
 }
 

@@ -1,6 +1,7 @@
 //! Drafts a change of settings, and has the modules of the live version and the candidate validate it.
 
 use aedile_runtime::control::{Action, ModuleRef, Record};
+use aedile_runtime::cron_warning;
 
 use crate::report::{Refusal, VersionRole};
 use crate::{Cluster, Editor, Error, ErrorKind, Outcome, Report, Settings, deploy, standby};
@@ -11,16 +12,20 @@ impl Cluster {
         editor: &Editor<'_>,
         settings: &Settings,
     ) -> Result<Report, Error> {
-        let mut report = editor.draft(Action::Set, |record| settings.apply(editor.name, record))?;
+        let mut report = editor.draft(Action::Set, |next| settings.apply(editor.name, next))?;
         if *settings == Settings::default() {
             let text = "nothing to set: give a schedule, limit, fencing, lease or configuration";
             return Err(Error::Invalid(text.to_owned()));
         }
+        report
+            .notes
+            .extend(settings.cron.as_deref().and_then(cron_warning));
         let before = report.previous.clone().flatten();
         let latest = self
             .validate(editor, settings, before.as_ref(), &mut report.record)
             .await;
-        let latest_outcome = Outcome::of_draft(before.as_ref(), &report.record);
+        let latest_outcome =
+            Outcome::of_draft(report.previous_settings().as_ref(), &report.settings());
         if latest_outcome == Outcome::Valid {
             report.outcome = Outcome::Valid;
         }
@@ -29,7 +34,7 @@ impl Cluster {
         };
         let live_before = editor.versions().live.map(|live| live.record);
         let verdict = self
-            .validate(editor, settings, live_before.as_ref(), &mut live)
+            .validate(editor, settings, live_before.as_ref(), &mut live.record)
             .await;
         match (verdict, latest) {
             (Err(error), _) | (_, Err(error)) if !is_refusal(&error) => Err(error),
@@ -45,7 +50,7 @@ impl Cluster {
             }
             // The candidate's promotion would undo the change.
             (Ok(review), Err(error)) => {
-                report.record = live;
+                (report.record, report.run_limits) = (live.record, live.run_limits);
                 Ok(report
                     .with_refusal(VersionRole::Candidate, &error)
                     .with_review(review))

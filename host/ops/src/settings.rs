@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use aedile_engine::{Grant, Limits, UnknownGrant, value};
 use aedile_runtime::control::{self, LimitChanges, Record, SHARED_LEASE, Schedule};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 
 use crate::Error;
 use crate::revoke::KEY_PREFIX;
+use crate::version_settings::VersionSettings;
 
 const MIN_INTERVAL_MS: u64 = 100;
 const YEAR_MS: u64 = 365 * 86_400_000;
@@ -32,6 +33,18 @@ pub struct Settings {
     /// The maximum random delay added to each tick, such as `1s`.
     #[schema(nullable = false)]
     pub jitter: Option<String>,
+    /// The consecutive failures after which a scheduled run has failed, or `none`.
+    #[serde(
+        default,
+        deserialize_with = "count_as_text",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schema(value_type = Option<Count>, inline, nullable = false)]
+    pub attempts: Option<String>,
+    /// How long after its cron time an attempt may start, such as `2h`, or `none`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub deadline: Option<String>,
     /// Limits by name, such as `memory`: `32MiB`. The value `default` resets a limit.
     #[serde(default)]
     pub limits: BTreeMap<String, String>,
@@ -46,9 +59,29 @@ pub struct Settings {
     pub config: Option<Map<String, Value>>,
 }
 
+/// A whole number, or `none`.
+#[derive(Deserialize, utoipa::ToSchema)]
+#[serde(untagged, expecting = "`attempts` must be a whole number, or \"none\"")]
+enum Count {
+    Number(i64),
+    Text(String),
+}
+
+fn count_as_text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    Ok(Option::deserialize(deserializer)?.map(|count| match count {
+        Count::Number(number) => number.to_string(),
+        Count::Text(text) => text,
+    }))
+}
+
 impl Settings {
-    pub(crate) fn apply(&self, plugin: &str, record: &mut Record) -> Result<(), Error> {
+    pub(crate) fn apply(&self, plugin: &str, version: &mut VersionSettings) -> Result<(), Error> {
+        let VersionSettings { record, run_limits } = version;
         self.apply_schedule(&mut record.schedule)?;
+        let (attempts, deadline) = (self.attempts.as_deref(), self.deadline.as_deref());
+        *run_limits = run_limits
+            .changed(&record.schedule.settings(), attempts, deadline)
+            .map_err(|error| Error::setting(error.setting)(error.reason))?;
         self.apply_limits(&mut record.limits)?;
         record.fenced = self.fenced.unwrap_or(record.fenced);
         match self.lease.as_deref() {

@@ -121,6 +121,7 @@ pub mod internal {
     pub use crate::control::hold::lost::UNDELETE_HOLDER;
     pub use crate::control::instance::{instance_name, instance_of, is_plugin_name};
     pub use crate::control::lease_history::last_pass_warnings;
+    pub use crate::control::node_config::configured_run_limits;
     pub use crate::control::prune::delete_keys;
     pub use crate::control::read::not_exercised_by_canary;
     pub use crate::control::requested::finish::{cancel_run, record_cancellations};

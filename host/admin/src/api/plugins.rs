@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aedile_ops::internal::{Candidate, PluginVersions, Version};
-use aedile_runtime::PluginStatus;
 use aedile_runtime::control::{self, Damaged, Record};
-use aedile_runtime::internal::{ClusterPlugin, Heartbeat, RunningSettings, own_heartbeat};
+use aedile_runtime::internal::{
+    ClusterPlugin, Heartbeat, RunningSettings, configured_run_limits, own_heartbeat,
+};
+use aedile_runtime::{PluginStatus, RunLimits};
 use axum::extract::State;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -25,21 +27,30 @@ struct Revision {
     revision: Option<u64>,
     #[schema(required)]
     record: Option<Record>,
+    /// The `attempts` and `deadline` of its schedule.
+    #[serde(skip_serializing_if = "RunLimits::is_empty")]
+    run_limits: RunLimits,
     #[schema(required)]
     damaged: Option<String>,
 }
 
-impl From<Result<control::Revision, Damaged>> for Revision {
-    fn from(found: Result<control::Revision, Damaged>) -> Self {
+impl Revision {
+    fn new(
+        state: &aedile_state::State,
+        name: &str,
+        found: Result<control::Revision, Damaged>,
+    ) -> Self {
         match found {
             Ok(found) => Self {
                 revision: Some(found.number),
                 record: Some(found.record),
+                run_limits: control::run_limits(state, name, found.number),
                 damaged: None,
             },
             Err(damaged) => Self {
                 revision: damaged.number,
                 record: None,
+                run_limits: RunLimits::default(),
                 damaged: Some(damaged.to_string()),
             },
         }
@@ -88,13 +99,16 @@ fn describe(app: &AppState, wanted: impl Fn(&str) -> bool) -> Vec<Plugin> {
             Some(_) => others.iter().find(|it| it.status.node == plugin.node),
         });
         let builtin = app.observer.by_itself(&name);
+        let builtin = builtin
+            .as_ref()
+            .map(|record| (record, configured_run_limits(&own, &name)));
         let PluginVersions {
             live, candidate, ..
-        } = PluginVersions::of(state, &name, builtin.as_ref(), cluster);
+        } = PluginVersions::of(state, &name, builtin, cluster);
         Plugin {
             live,
             candidate,
-            newest: control::latest(state, &name).map(Revision::from),
+            newest: control::latest(state, &name).map(|found| Revision::new(state, &name, found)),
             here: own.plugin(&name).cloned(),
             cluster: cluster.cloned(),
             settings: node.and_then(|node| RunningSettings::of(state, node, &name)),
@@ -145,8 +159,11 @@ pub(super) async fn history(
     let mut revisions = control::history(&state, &name);
     revisions.reverse();
     Ok(Json(History {
+        revisions: revisions
+            .into_iter()
+            .map(|found| Revision::new(&state, &name, found))
+            .collect(),
         plugin: name,
-        revisions: revisions.into_iter().map(Revision::from).collect(),
     }))
 }
 

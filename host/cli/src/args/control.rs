@@ -76,7 +76,14 @@ pub(super) fn several(setting: &Setting) -> Arg {
 /// The settings of every command that has a preflight.
 pub(super) const PREFLIGHT: [Setting; 4] = [s::FORCE, s::PICOMQ_URL, s::PICOMQ_TOKEN, s::PICOMQ_CA];
 
-const SCHEDULE: [Setting; 4] = [s::INTERVAL, s::CRON, s::ON_DEMAND, s::JITTER];
+const SCHEDULE: [Setting; 6] = [
+    s::INTERVAL,
+    s::CRON,
+    s::ON_DEMAND,
+    s::JITTER,
+    s::ATTEMPTS,
+    s::DEADLINE,
+];
 
 fn deploy() -> Command {
     change(

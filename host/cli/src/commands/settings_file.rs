@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use aedile_ops::{Deploy, FileSettings};
-use aedile_runtime::PluginSettings;
 use aedile_runtime::source::SettingsFile;
+use aedile_runtime::{PluginSettings, RunLimits};
 
 use crate::config::{Config, ConfigError, Source};
 use crate::settings;
@@ -17,11 +17,12 @@ pub(super) fn find(config: &Config, module: &Path) -> Option<SettingsFile> {
     }
 }
 
-pub(super) fn read(file: &SettingsFile) -> Result<PluginSettings, ConfigError> {
-    file.read().map_err(|error| ConfigError::Argument {
-        what: file.path.display().to_string(),
-        reason: error.to_string(),
-    })
+pub(super) fn read(file: &SettingsFile) -> Result<(PluginSettings, RunLimits), ConfigError> {
+    file.read_with_run_limits()
+        .map_err(|error| ConfigError::Argument {
+            what: file.path.display().to_string(),
+            reason: error.to_string(),
+        })
 }
 
 /// Warns if a module has no settings file, although one that is named after its plugin is
@@ -63,5 +64,7 @@ pub(super) fn for_deploy(
         );
         return Ok(None);
     }
-    Ok(Some(FileSettings::new(&file.path, read(&file)?, explicit)))
+    let (settings, run_limits) = read(&file)?;
+    let contents = FileSettings::new(&file.path, settings, explicit);
+    Ok(Some(contents.with_run_limits(run_limits)))
 }

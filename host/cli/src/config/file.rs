@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use aedile_runtime::PluginSettings;
+use aedile_runtime::{PluginSettings, RunLimits};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
@@ -22,6 +22,8 @@ pub(crate) struct File {
     pub(crate) values: BTreeMap<&'static str, (String, Source)>,
     /// Settings of the built-in plugins by name.
     pub(crate) plugins: BTreeMap<&'static str, PluginSettings>,
+    /// The run limits of those that have any.
+    pub(crate) run_limits: BTreeMap<String, RunLimits>,
     /// Warnings about the plugin settings.
     pub(crate) warnings: Vec<String>,
 }
@@ -147,7 +149,7 @@ fn plugins(
             ));
         }
         let has_key = |name: &str| table.iter().any(|(key, _)| key.get_ref().as_ref() == name);
-        let mut settings = toml::to_string(&plain(table))
+        let (mut settings, run_limits) = toml::to_string(&plain(table))
             .map_err(|error| error.to_string())
             .and_then(|text| {
                 for warning in aedile_runtime::source::settings_warnings(&text) {
@@ -155,7 +157,8 @@ fn plugins(
                     file.warnings
                         .push(format!("{place}: [plugins.{known}]: {warning}"));
                 }
-                aedile_runtime::source::parse_settings(&text).map_err(|error| error.to_string())
+                aedile_runtime::source::parse_settings_with_run_limits(&text)
+                    .map_err(|error| error.to_string())
             })
             .map_err(|reason| ConfigError::Line {
                 path: at.path.to_owned(),
@@ -166,6 +169,9 @@ fn plugins(
             settings.enabled = builtins::on_by_default(known);
         }
         file.plugins.insert(known, settings);
+        if !run_limits.is_empty() {
+            file.run_limits.insert(known.to_owned(), run_limits);
+        }
     }
     Ok(())
 }

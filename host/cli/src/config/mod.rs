@@ -26,7 +26,7 @@ use std::time::Duration;
 use aedile_engine::value;
 use aedile_lease::LeaseOptions;
 use aedile_log::MetaUrl;
-use aedile_runtime::{OrphanOptions, PluginSettings, Services};
+use aedile_runtime::{OrphanOptions, PluginSettings, RunLimits, Services};
 use aedile_storage::{StorageUri, StoreOptions};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
@@ -58,6 +58,8 @@ pub fn check_file(path: &Path, text: &str) -> anyhow::Result<()> {
 pub(crate) struct Config {
     values: BTreeMap<&'static str, (String, Source)>,
     plugins: BTreeMap<&'static str, PluginSettings>,
+    /// The run limits of the built-in plugins that have any.
+    pub(crate) run_limits: BTreeMap<String, RunLimits>,
     file: Option<PathBuf>,
     /// Variables of the service that are not Aedile settings.
     variables: Variables,
@@ -110,6 +112,7 @@ impl Config {
         let mut config = Self {
             values: file.values,
             plugins: file.plugins,
+            run_limits: file.run_limits,
             file: path,
             variables: machine.variables,
             file_warnings: [file.warnings, machine.warnings].concat(),

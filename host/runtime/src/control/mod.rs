@@ -32,7 +32,7 @@ pub mod hold;
 pub(crate) mod instance;
 pub(crate) mod lease_history;
 mod local;
-mod node_config;
+pub(crate) mod node_config;
 pub mod parked;
 pub(crate) mod prune;
 pub(crate) mod read;

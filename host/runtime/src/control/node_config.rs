@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Record;
 use crate::model::heartbeat::Heartbeat;
+use crate::model::run_limits::RunLimits;
 use crate::model::status::Role;
 
 /// Larger plugin settings are left out, because MariaDB limits a heartbeat to 64 KiB.
@@ -26,6 +27,11 @@ pub struct NodeConfig {
     pub(crate) has_trash: bool,
     /// The configured settings of the built-in plugins. `None` is too large to report.
     pub plugins: BTreeMap<String, Option<Record>>,
+}
+
+/// The run limits of a built-in plugin in the configuration of the node that wrote `heartbeat`.
+pub fn configured_run_limits(heartbeat: &Heartbeat, name: &str) -> RunLimits {
+    RunLimits::deserialize(&heartbeat.config["run_limits"][name]).unwrap_or_default()
 }
 
 impl NodeConfig {

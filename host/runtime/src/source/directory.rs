@@ -23,6 +23,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::load::{GrantSource, LoadedPlugin, load};
 use super::{PluginSettings, Problem, SettingsFile};
 use crate::model::error::chain;
+use crate::model::run_limits::RunLimits;
 
 /// File metadata used to detect changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +47,7 @@ struct PluginFingerprint {
 struct Content {
     bytes: Vec<u8>,
     settings: PluginSettings,
+    run_limits: RunLimits,
     settings_file: Option<PathBuf>,
     signature: Option<String>,
 }
@@ -383,6 +385,7 @@ async fn ready(
     let Content {
         bytes,
         settings,
+        run_limits,
         signature,
         ..
     } = content;
@@ -400,6 +403,7 @@ async fn ready(
     let grant_source = GrantSource::Settings;
     load(engine, bytes.into(), set, grant_source, origin)
         .await
+        .map(|loaded| loaded.with_run_limits(run_limits))
         .map_err(|failure| refused(failure.plugin, failure.text))
 }
 
@@ -465,11 +469,11 @@ fn read(module: &Path, signed: bool) -> io::Result<(Content, PluginFingerprint)>
     let before = stamp(module)?;
     let bytes = aedile_supply::file::read(module, aedile_storage::MODULE_BYTES)?;
     let file = SettingsFile::find(module);
-    let settings = match &file {
+    let (settings, run_limits) = match &file {
         Some(file) => file
-            .read()
+            .read_with_run_limits()
             .map_err(|error| io::Error::other(format!("{}: {error}", file.path.display())))?,
-        None => PluginSettings::default(),
+        None => Default::default(),
     };
     let signature = match before.signature {
         Some(_) if signed => {
@@ -481,6 +485,7 @@ fn read(module: &Path, signed: bool) -> io::Result<(Content, PluginFingerprint)>
     let content = Content {
         bytes,
         settings,
+        run_limits,
         settings_file: file.map(|file| file.path),
         signature,
     };

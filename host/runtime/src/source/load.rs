@@ -66,6 +66,13 @@ impl LoadedPlugin {
             || beyond(&has.kv_prefixes, &may.kv_prefixes)
     }
 
+    pub(super) fn with_run_limits(self: Arc<Self>, run_limits: RunLimits) -> Arc<Self> {
+        Arc::new(Self {
+            run_limits,
+            ..Arc::unwrap_or_clone(self)
+        })
+    }
+
     /// A disabled copy.
     pub(crate) fn disabled(&self) -> Self {
         let mut loaded = self.clone();

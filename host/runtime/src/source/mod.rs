@@ -9,7 +9,9 @@ mod watch;
 
 pub(crate) use deployed::RevisionLoader;
 pub(crate) use load::{Canary, GrantSource, LoadedPlugin, load};
-pub use settings::{SettingsError, parse_settings, settings_warnings};
+pub use settings::{
+    SettingsError, parse_settings, parse_settings_with_run_limits, settings_warnings,
+};
 pub use settings_file::SettingsFile;
 pub(crate) use watch::{DeploySource, PluginSet, Sources, load_timeout};
 

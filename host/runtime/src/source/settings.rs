@@ -5,8 +5,9 @@ use std::time::Duration;
 use aedile_engine::{Limits, value};
 use toml::{Table, Value};
 
-use super::PluginSettings;
+use super::{PluginSettings, ScheduleSettings};
 use crate::control::{LimitChanges, check_lease, check_prefix};
+use crate::model::run_limits::RunLimits;
 use crate::model::schedule::check_interval;
 use crate::model::timetable::{check_cron, cron_warning};
 
@@ -45,13 +46,30 @@ const TOP: [&str; 8] = [
     "config",
     "limits",
 ];
-const SCHEDULE: [&str; 4] = ["interval", "jitter", "cron", "on-demand"];
+const SCHEDULE: [&str; 6] = [
+    "interval",
+    "jitter",
+    "cron",
+    "on-demand",
+    "attempts",
+    "deadline",
+];
 
-/// Parses a settings file.
+/// Parses a settings file. Its `attempts` and `deadline` are only validated.
 ///
 /// # Errors
 /// Returns the first error, with its key.
 pub fn parse_settings(text: &str) -> Result<PluginSettings, SettingsError> {
+    parse_settings_with_run_limits(text).map(|(settings, _)| settings)
+}
+
+/// Parses a settings file, including its `attempts` and `deadline`.
+///
+/// # Errors
+/// Returns the first error, with its key.
+pub fn parse_settings_with_run_limits(
+    text: &str,
+) -> Result<(PluginSettings, RunLimits), SettingsError> {
     let table: Table = text.parse().map_err(|error: toml::de::Error| {
         SettingsError::Syntax(error.to_string().trim_end().to_owned())
     })?;
@@ -121,7 +139,22 @@ pub fn parse_settings(text: &str) -> Result<PluginSettings, SettingsError> {
     if let Some(value) = table.get("limits") {
         limits(subtable("limits", value)?, &mut settings.limits)?;
     }
-    Ok(settings)
+    let run_limits = run_limits(&table, &settings.schedule)?;
+    Ok((settings, run_limits))
+}
+
+fn run_limits(file: &Table, schedule: &ScheduleSettings) -> Result<RunLimits, SettingsError> {
+    let text = |key: &str| match file.get("schedule")?.get(key)? {
+        Value::String(text) => Some(text.clone()),
+        other => Some(json(other).to_string()),
+    };
+    RunLimits::default()
+        .changed(
+            schedule,
+            text("attempts").as_deref(),
+            text("deadline").as_deref(),
+        )
+        .map_err(|error| invalid(&format!("schedule.{}", error.setting), &error.reason))
 }
 
 /// Valid values in a settings file that may not mean what was intended, each with its key.

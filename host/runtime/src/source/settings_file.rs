@@ -3,7 +3,8 @@
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-use super::{PluginSettings, parse_settings};
+use super::{PluginSettings, parse_settings_with_run_limits};
+use crate::model::run_limits::RunLimits;
 
 const MAX_BYTES: u64 = 1 << 20;
 
@@ -59,6 +60,14 @@ impl SettingsFile {
     /// # Errors
     /// The file is unreadable, too large or invalid. The error does not include the path.
     pub fn read(&self) -> io::Result<PluginSettings> {
+        self.read_with_run_limits().map(|(settings, _)| settings)
+    }
+
+    /// [`Self::read`], including the schedule's `attempts` and `deadline`.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn read_with_run_limits(&self) -> io::Result<(PluginSettings, RunLimits)> {
         for other in &self.shadowed {
             let other = other.display();
             let used = self.path.display();
@@ -79,7 +88,7 @@ impl SettingsFile {
             let reason = "the file is not UTF-8 text, which TOML requires; save it as UTF-8";
             return Err(invalid(reason.to_owned()));
         };
-        parse_settings(&text).map_err(|error| invalid(error.to_string()))
+        parse_settings_with_run_limits(&text).map_err(|error| invalid(error.to_string()))
     }
 
     /// The TOML files in a plugin directory that none of its modules uses, sorted by path.

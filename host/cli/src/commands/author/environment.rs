@@ -73,7 +73,8 @@ pub(super) fn plugin_from(
     settings_file::warn_if_overlooked(config, file, &inspection.manifest.name);
     let found = settings_file::find(config, file);
     let read = found.as_ref().map(settings_file::read).transpose()?;
-    let mut settings = read.unwrap_or_default();
+    // These commands follow no schedule.
+    let (mut settings, _run_limits) = read.unwrap_or_default();
     let settings_file = found.map(|file| file.path.display().to_string());
     let granted = flags(config, leaf, &mut settings)?;
     Ok(Plugin {

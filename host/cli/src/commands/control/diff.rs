@@ -1,6 +1,6 @@
 //! `aedile plugin diff`: compares two revisions.
 
-use aedile_ops::internal::differences;
+use aedile_ops::internal::{VersionSettings, differences};
 use aedile_ops::{Difference, format};
 use aedile_runtime::control::{self, Record, Revision, unreadable};
 use aedile_state::State;
@@ -38,13 +38,15 @@ pub(crate) async fn diff(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
         number => Some(find(state, name, number, newest)?),
     };
     let other = find(state, name, other, newest)?;
-    let before = one.as_ref().map(|revision| &revision.record);
+    let settings_of =
+        |revision: &Revision| VersionSettings::of(state, name, revision.clone(), None);
+    let changes = settings_of(&other).differences_from(one.as_ref().map(settings_of).as_ref());
     if config.switch(settings::JSON)? {
         output::json(&json!({
             "plugin": name,
             "a": one.as_ref().map(|revision| revision.number),
             "b": other.number,
-            "changes": differences(before, &other.record),
+            "changes": changes,
         }))?;
         return Ok(Exit::Ok);
     }
@@ -62,7 +64,7 @@ pub(crate) async fn diff(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
         other.record.who,
         format::time(now)
     ));
-    print(before, &other.record);
+    print_table(&changes);
     Ok(Exit::Ok)
 }
 
@@ -78,7 +80,10 @@ fn find(state: &State, name: &str, number: u64, newest: u64) -> anyhow::Result<R
 
 /// Prints the changed settings as a table.
 pub(super) fn print(before: Option<&Record>, after: &Record) {
-    let changes = differences(before, after);
+    print_table(&differences(before, after));
+}
+
+fn print_table(changes: &[Difference]) {
     if changes.is_empty() {
         output::line("  no differences");
         return;
@@ -92,7 +97,7 @@ pub(super) fn print(before: Option<&Record>, after: &Record) {
         key, before, after, ..
     } in changes
     {
-        table.row([key, cell(&before), cell(&after)]);
+        table.row([key.clone(), cell(before), cell(after)]);
     }
     commands::plugin::print_indented(&table);
 }

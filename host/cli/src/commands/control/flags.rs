@@ -79,6 +79,8 @@ pub(crate) fn plugin_settings(config: &Config, leaf: &ArgMatches) -> anyhow::Res
     set.cron = text(settings::CRON);
     set.on_demand = switch(settings::ON_DEMAND)?;
     set.jitter = text(settings::JITTER);
+    set.attempts = text(settings::ATTEMPTS);
+    set.deadline = text(settings::DEADLINE);
     set.fenced = switch(settings::FENCED)?;
     set.lease = text(settings::LEASE);
     for limit in values(leaf, settings::LIMIT)? {

@@ -41,6 +41,7 @@ fn name(leaf: &ArgMatches) -> Result<&str, aedile_ops::Error> {
 pub(crate) fn cluster(config: &Config, change: Option<&Change>) -> anyhow::Result<Cluster> {
     let mut cluster = commands::database(config)?;
     cluster.builtins = builtins::configured_leniently(config);
+    cluster.builtin_run_limits.clone_from(&config.run_limits);
     if let Some(Change::Deploy(_) | Change::Import(_) | Change::Set(..)) = change {
         cluster.engine = config.engine()?;
         cluster.compile = config.compile();

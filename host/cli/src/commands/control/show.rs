@@ -5,7 +5,8 @@ use aedile_ops::internal::{Account, Candidate, PluginVersions};
 use aedile_ops::{Cluster, format, rollout};
 use aedile_runtime::control::{self, Damaged, ModuleRef, Record, Revision};
 use aedile_runtime::internal::{Heartbeat, state_version};
-use aedile_runtime::{PluginStatus, Wanted, WantedState};
+use aedile_runtime::{PluginStatus, RunLimits, Wanted, WantedState};
+use aedile_state::State;
 use clap::ArgMatches;
 use serde_json::{Value, json};
 
@@ -31,10 +32,14 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
     let on_probation = in_cluster.is_some_and(|it| it.is_on_probation(&view.state));
     let state_version = state_version(&view.state, name);
     let newest = control::latest(&view.state, name);
-    let defaults = cluster(config, None)?.builtin_defaults(name)?;
+    let cluster = cluster(config, None)?;
+    let defaults = cluster.builtin_defaults(name)?;
+    let builtin = defaults
+        .as_ref()
+        .map(|record| (record, cluster.configured_run_limits(name)));
     let PluginVersions {
         live, candidate, ..
-    } = account.versions(name, defaults.as_ref());
+    } = account.versions(name, builtin);
     let shown = match (&live, &candidate) {
         (Some(live), Some(_)) => (live.revision > 0).then(|| {
             let (number, record) = (live.revision, live.record.clone());
@@ -60,7 +65,7 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
         output::json(&json!({
             "plugin": name,
             "now": now,
-            "newest": newest.as_ref().map(entry),
+            "newest": newest.as_ref().map(|found| entry(&view.state, name, found)),
             "live": live,
             "candidate": candidate,
             "built_in": defaults.is_some(),
@@ -71,7 +76,19 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
             "state_version": state_version,
         }))?;
     } else {
-        print(name, shown.as_ref(), defaults.as_ref(), local, now);
+        let run_limits = match (&live, &candidate) {
+            (Some(live), _) => live.run_limits,
+            (None, Some(candidate)) => candidate.run_limits,
+            (None, None) => RunLimits::default(),
+        };
+        print(
+            name,
+            shown.as_ref(),
+            defaults.as_ref(),
+            run_limits,
+            local,
+            now,
+        );
         if state_version > 0 {
             output::line(&format!("state     version {state_version}"));
         }
@@ -97,11 +114,15 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
     })
 }
 
-fn entry(found: &Result<Revision, Damaged>) -> Value {
+fn entry(state: &State, name: &str, found: &Result<Revision, Damaged>) -> Value {
     match found {
         Ok(revision) => {
             let mut value = json!(revision.record);
             value["revision"] = json!(revision.number);
+            let run_limits = control::run_limits(state, name, revision.number);
+            if !run_limits.is_empty() {
+                value["run_limits"] = json!(run_limits);
+            }
             value
         }
         Err(damaged) => json!({
@@ -116,6 +137,7 @@ fn print(
     name: &str,
     newest: Option<&Result<Revision, Damaged>>,
     defaults: Option<&Record>,
+    run_limits: RunLimits,
     local: bool,
     now: i64,
 ) {
@@ -173,10 +195,10 @@ fn print(
             }
         },
     };
-    print_settings(record, style);
+    print_settings(record, run_limits, style);
 }
 
-fn print_settings(record: &Record, style: Style) {
+fn print_settings(record: &Record, run_limits: RunLimits, style: Style) {
     if let ModuleRef::Stored(stored) = &record.module {
         output::line(&format!(
             "module    {}, {}",
@@ -206,6 +228,9 @@ fn print_settings(record: &Record, style: Style) {
         output::line(&format!("keys      {}", record.kv_prefixes.join(", ")));
     }
     output::line(&format!("schedule  {}", schedule(record)));
+    if !run_limits.is_empty() {
+        output::line(&format!("runs      {run_limits}"));
+    }
     if let Ok(Value::Object(limits)) = serde_json::to_value(&record.limits) {
         for (limit, value) in limits {
             output::line(&format!("limit     {limit} = {value}"));
@@ -341,7 +366,10 @@ pub(crate) async fn history(config: &Config, leaf: &ArgMatches) -> anyhow::Resul
     all.reverse();
     let damaged = all.iter().any(Result::is_err);
     if config.switch(settings::JSON)? {
-        let revisions: Vec<Value> = all.iter().map(entry).collect();
+        let revisions: Vec<Value> = all
+            .iter()
+            .map(|found| entry(&view.state, name, found))
+            .collect();
         output::json(&json!({"plugin": name, "now": now, "revisions": revisions}))?;
     } else {
         let mut table = Table::new(&[
@@ -414,14 +442,17 @@ pub(crate) fn deployed(account: &Account, cluster: &Cluster) -> (Option<Table>, 
         .filter_map(|name| {
             let newest = control::latest(state, &name)?;
             let builtin = cluster.builtin_defaults(&name).unwrap_or_default();
-            let versions = account.versions(&name, builtin.as_ref());
+            let builtin = builtin
+                .as_ref()
+                .map(|record| (record, cluster.configured_run_limits(&name)));
+            let versions = account.versions(&name, builtin);
             Some((name, newest, versions))
         })
         .collect();
     let json = all
         .iter()
         .map(|(name, newest, versions)| {
-            let mut value = entry(newest);
+            let mut value = entry(state, name, newest);
             value["plugin"] = json!(name);
             let PluginVersions {
                 live, candidate, ..

@@ -34,7 +34,7 @@ pub(crate) async fn change(
         cluster.apply(change, &author).await
     };
     let mut unmet = None;
-    let report = match result {
+    let mut report = match result {
         Err(ref error @ Error::StillGranted(ref report)) => {
             unmet = Some(error.to_string());
             (**report).clone()
@@ -55,6 +55,11 @@ pub(crate) async fn change(
         document["settings_file"] = json!(file);
     }
     if !json {
+        // The warnings about flags have been printed already.
+        let printed = config
+            .text(settings::CRON)
+            .and_then(aedile_runtime::cron_warning);
+        report.notes.retain(|note| Some(note) != printed.as_ref());
         render::report(&report, config.text(settings::CRON), clock.unix());
     }
     if report.revision > Some(0) && !timeout.is_zero() {
