@@ -90,6 +90,16 @@ pub enum Mutant {
     RestoresRefusedRecords,
     /// A repeated restore is carried out again.
     RepeatsRestore,
+    /// An automatic rollback changes the configuration of a plugin that has effects.
+    RollsBackConfiguration,
+    /// A revision that leaves the live version unchanged counts as a new version.
+    RestartsUnchangedVersion,
+    /// A tick can write keys after its plugin has moved to another lease.
+    WritesUnderOldLease,
+    /// A new leader forgets the id, the failures and the delay of an unfinished run.
+    ForgetsOpenRun,
+    /// An attempt starts after its run's deadline.
+    IgnoresDeadline,
 }
 
 /// Whether the bug is active. Always `false` outside the simulation build.
