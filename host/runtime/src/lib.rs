@@ -148,6 +148,7 @@ pub mod internal {
     };
     pub use crate::model::run_detail::{IdRange, RunDetail};
     pub use crate::model::store_record::{KEY as STORE_KEY, confirmed_at, record_store};
+    pub use crate::model::timetable::{cron_local_time, cron_zone, zone_rules};
     pub use crate::model::trigger::{Items, RunTrigger};
     pub use crate::node::observer::{archive_health, are_parts_blocked, own_heartbeat};
     pub use crate::plan::preflight::preflight_with;

@@ -6,6 +6,7 @@ mod author;
 mod bad_input;
 mod cluster;
 mod configuration;
+mod cron;
 mod demo;
 mod progress;
 mod read_only;

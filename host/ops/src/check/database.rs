@@ -9,7 +9,7 @@ use aedile_runtime::compat::{DialectStatus, LeasePolicy, picomq_lease};
 use aedile_runtime::control::SHARED_LEASE;
 use aedile_state::internal::Mode;
 
-use super::{Findings, NodeSettings, privileges};
+use super::{Findings, NodeSettings, privileges, schedules};
 use crate::in_force::{self, Nodes};
 use crate::status::picomq_leads;
 use crate::{ErrorKind, format, review};
@@ -77,6 +77,7 @@ pub(super) async fn check(
             coexistence(node, view, &leases, findings);
             findings.0.extend(review::node(node, view, Some(&leases)).0);
             settings(node, &reader, view, findings).await;
+            schedules::check(&reader, &view.state, now, findings).await;
         }
     }
     let Some(view) = view else {

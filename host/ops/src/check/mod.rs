@@ -5,6 +5,7 @@ mod modules;
 mod plugins;
 mod privileges;
 mod recovery;
+mod schedules;
 mod storage;
 pub(crate) mod wal;
 

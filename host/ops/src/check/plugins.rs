@@ -8,7 +8,7 @@ use aedile_runtime::internal::{BACKUP_GRANT, check_declared_lease, check_scope};
 use aedile_runtime::source::SettingsFile;
 use aedile_runtime::{Builtin, PluginSettings, RuntimeOptions};
 
-use super::Findings;
+use super::{Findings, schedules};
 use crate::deploy::validate_config;
 use crate::error::Cause;
 use crate::{ErrorKind, format};
@@ -65,7 +65,7 @@ pub(super) async fn check(
         findings.warn(TOPIC, &text, "name it after its module, or remove it");
     }
     for file in files {
-        match check_file(&engine, &file).await {
+        match check_file(&engine, &file, findings).await {
             Ok((manifest, _)) if displaces_backups(options, &manifest) => {
                 let text = "it replaces the built-in plugin of that name, and writes no backups";
                 findings.warn(
@@ -110,13 +110,20 @@ async fn check_settings(plugin: &Plugin, settings: &PluginSettings) -> Result<()
 }
 
 /// Loads a module with the grants in its settings file, and describes it.
-async fn check_file(engine: &Engine, file: &Path) -> Result<(Manifest, String), Cause> {
+async fn check_file(
+    engine: &Engine,
+    file: &Path,
+    findings: &mut Findings,
+) -> Result<(Manifest, String), Cause> {
     let bytes = aedile_supply::file::read(file, engine.options().module_bytes as u64)?;
     let (toml, settings) = match SettingsFile::find(file) {
         Some(file) => (file.path.clone(), file.read()),
         None => ("default settings".into(), Ok(PluginSettings::default())),
     };
     let settings = settings.map_err(|error| with_path(&toml, error))?;
+    if let Some(cron) = &settings.schedule.cron {
+        schedules::check_expression(toml.display(), cron, findings);
+    }
     let grants: Result<Grants, _> = settings.grants.iter().map(|name| name.parse()).collect();
     let grants = grants.map_err(|error| with_path(&toml, error))?;
     let plugin = engine.load(bytes, &grants).await?;

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use crate::model::activity::Activity;
 use crate::model::status::{PluginStatus, Role, Status};
+use crate::model::timetable::RELEASED_ZONE_RULES;
 use crate::model::{elapsed, readable_fields};
 
 /// What a node reports about itself.
@@ -32,6 +33,9 @@ pub struct Heartbeat {
     /// Why canaries fail or wait, by plugin. Releases up to 0.1.2 omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) canary_errors: Option<BTreeMap<String, String>>,
+    /// The version of its time zone rules. Releases up to 0.1.3 omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) zone_rules: Option<String>,
 }
 
 /// What a node knows about the archive.
@@ -102,6 +106,11 @@ impl Heartbeat {
                 .as_deref()
                 .filter(|error| error.starts_with("canary ")),
         }
+    }
+
+    /// The version of the node's time zone rules.
+    pub fn zone_rules(&self) -> &str {
+        self.zone_rules.as_deref().unwrap_or(RELEASED_ZONE_RULES)
     }
 
     /// The status of a plugin, if the node knows it.

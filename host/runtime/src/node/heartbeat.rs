@@ -12,6 +12,7 @@ use crate::model::activity::Activity;
 use crate::model::error::chain;
 use crate::model::heartbeat::{Heartbeat, Permissions};
 use crate::model::status::{PluginState, Role, Status, StopFile, WantedState};
+use crate::model::timetable::zone_rules;
 use crate::node::context::NodeContext;
 use crate::node::row_name::RowName;
 use crate::node::status::StatusBuilder;
@@ -250,6 +251,7 @@ pub(super) fn compose(context: &NodeContext, status: Status) -> Heartbeat {
         activity: context.plugins.health.activities.report(),
         permissions: permissions.collect(),
         canary_errors: Some(context.plugins.health.canary_errors()),
+        zone_rules: Some(zone_rules().to_owned()),
     }
 }
 

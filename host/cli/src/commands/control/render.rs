@@ -8,6 +8,8 @@ use aedile_ops::internal::differences;
 use aedile_ops::rollout::{NodeProgress, Progress, Rollout, Verdict};
 use aedile_ops::{Conflict, Outcome, Report, format};
 use aedile_runtime::control::{Action, DEFAULT_GRANTS, Record, grant_command, missing_grants};
+use aedile_runtime::internal::{cron_local_time, cron_zone};
+use chrono::Datelike as _;
 use serde_json::{Value, json};
 
 use super::diff;
@@ -72,9 +74,10 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
     for note in &report.notes {
         line(&format!("  {note}"));
     }
-    if let Some(cron) = cron {
+    let from_file = (report.settings_file.as_ref()).and(record.schedule.cron.as_deref());
+    if let Some(cron) = cron.or(from_file) {
         let runs = aedile_runtime::next_cron_runs(cron, now, 3);
-        let times = list(runs.iter().map(|run| format::time(run.0)));
+        let times = list(runs.iter().map(|run| run_time(cron, *run)));
         line(&format!("  next runs {times}"));
     }
     if let Some(plan) = &report.first_tick {
@@ -96,6 +99,16 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
     }
     if report.revision.is_none() {
         line("nothing was written");
+    }
+}
+
+/// A run's time in UTC, after its weekday in the schedule's zone.
+fn run_time(cron: &str, run: UnixMillis) -> String {
+    let utc = format::time(run.0);
+    match (cron_local_time(cron, run), cron_zone(cron)) {
+        (Some(local), Some(_)) => format!("{} {} local = {utc}", local.weekday(), local.time()),
+        (Some(local), None) => format!("{} {utc}", local.weekday()),
+        (None, _) => utc,
     }
 }
 

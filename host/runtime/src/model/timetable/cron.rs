@@ -1,70 +1,18 @@
-//! When a plugin is due: at an interval, by a cron expression, or when asked.
-
-use std::time::Duration;
+//! Cron expressions, and the times at which they are due.
 
 use aedile_clock::UnixMillis;
-use chrono::{DateTime, Offset as _, TimeDelta, TimeZone as _};
-use chrono_tz::Tz;
+use aedile_engine::value;
+use chrono::{DateTime, NaiveDateTime, TimeDelta};
 
-use crate::model::entropy::Entropy;
-use crate::model::schedule::Interval;
-
-/// How a status describes [`Timetable::OnDemand`].
-pub(crate) const ON_DEMAND: &str = "on demand";
-
-/// When a plugin is due.
-#[derive(Clone, Debug)]
-pub(crate) enum Timetable {
-    /// At an interval, from one tick's start to the next.
-    Every(Interval),
-    /// By a cron expression.
-    Cron(Cron),
-    /// When an operator asks.
-    OnDemand,
-}
-
-impl Timetable {
-    /// The remaining delay after a tick that lasted `took`. `None` unless the schedule is
-    /// an interval.
-    pub(crate) fn wait(&self, took: Duration, entropy: &Entropy) -> Option<Duration> {
-        match self {
-            Self::Every(period) => Some(period.wait(took, entropy)),
-            Self::Cron(_) | Self::OnDemand => None,
-        }
-    }
-
-    /// The interval without its jitter, if the schedule is one.
-    pub(crate) fn interval(&self) -> Option<Duration> {
-        match self {
-            Self::Every(period) => Some(period.interval),
-            Self::Cron(_) | Self::OnDemand => None,
-        }
-    }
-
-    /// A human-readable description.
-    pub(crate) fn text(&self) -> String {
-        match self {
-            Self::Every(period) => {
-                let every = humantime::format_duration(period.interval);
-                match period.jitter.is_zero() {
-                    true => format!("every {every}"),
-                    false => format!(
-                        "every {every} + up to {}",
-                        humantime::format_duration(period.jitter)
-                    ),
-                }
-            }
-            Self::Cron(cron) => format!("cron {} {}", cron.text, cron.zone),
-            Self::OnDemand => ON_DEMAND.to_owned(),
-        }
-    }
-}
+use super::released_zones;
+use super::zones::Zone;
 
 /// A cron expression and its time zone.
 #[derive(Clone)]
 pub(crate) struct Cron {
-    text: String,
-    zone: Tz,
+    /// The expression without its zone.
+    pub(super) text: String,
+    pub(super) zone: Zone,
     /// Boxed because it is ten times as large as an interval.
     parsed: Box<croner::Cron>,
 }
@@ -86,6 +34,17 @@ impl Cron {
             )
         };
         let (zone, text) = split_zone(text).map_err(wrong)?;
+        if let Some(interval) = text.to_ascii_lowercase().strip_prefix("@every") {
+            let interval = match interval.replace(char::is_whitespace, "") {
+                interval if value::duration(&interval).is_ok() => interval,
+                _ => "5m".to_owned(),
+            };
+            return Err(format!(
+                "`{}` is not a valid cron expression; for an interval, use {}",
+                text.escape_debug(),
+                interval_spelling(&interval)
+            ));
+        }
         let pattern = if text.eq_ignore_ascii_case("@midnight") {
             "@daily"
         } else {
@@ -125,68 +84,108 @@ impl Cron {
         )
     }
 
+    /// The zone's offset from UTC at `time`, in seconds.
+    pub(crate) fn offset_at(&self, time: UnixMillis) -> i32 {
+        self.zone.offset_at(time)
+    }
+
+    /// The offset that releases up to 0.1.3 used at `time`, in seconds.
+    pub(crate) fn released_offset_at(&self, time: UnixMillis) -> i32 {
+        released_zones::offset_at(self.zone.name, time).unwrap_or_else(|| self.offset_at(time))
+    }
+
+    /// The time up to which no run is owed, if the runs up to `done` were completed under rules
+    /// that gave the zone `offset` then. The result can be in the future.
+    ///
+    /// It has the same local time, so that no local time runs twice or is skipped. A schedule
+    /// for every hour keeps its pace instead, as it does when the clocks change.
+    pub(crate) fn carried_over(&self, done: UnixMillis, offset: i32) -> UnixMillis {
+        if (0..24).all(|hour| matches!(self.parsed.pattern.hour_match(hour), Ok(true))) {
+            return done;
+        }
+        let seconds = i64::from(offset) - i64::from(self.offset_at(done));
+        UnixMillis(done.0.saturating_add(seconds * 1000))
+    }
+
     /// The next time by the offset that the zone has soon, if the hour is a wildcard.
     fn repetition_after(&self, time: UnixMillis) -> Option<UnixMillis> {
+        const SOON_MS: i64 = 3 * 3_600_000;
         let hour = self.text.split_whitespace().nth_back(3);
         hour.map_or(self.text.eq_ignore_ascii_case("@hourly"), |hour| {
             hour.starts_with('*')
         })
         .then_some(())?;
-        let now = DateTime::from_timestamp_millis(time.0)?.naive_utc();
-        let offset_at = |time| self.zone.offset_from_utc_datetime(&time).fix();
-        let offset = offset_at(now.checked_add_signed(TimeDelta::hours(3))?);
-        let local = now.checked_add_offset(offset)?.and_utc();
-        let next = self
-            .parsed
-            .find_next_occurrence(&local, false)
-            .ok()?
-            .naive_utc()
-            .checked_sub_offset(offset)?;
-        (offset_at(next) == offset).then(|| UnixMillis(next.and_utc().timestamp_millis()))
+        let offset = self.offset_at(UnixMillis(time.0.checked_add(SOON_MS)?));
+        let local = self.match_after(local_time(time, offset)?)?;
+        let next = UnixMillis(local.and_utc().timestamp_millis() - i64::from(offset) * 1000);
+        (self.offset_at(next) == offset).then_some(next)
     }
 
     fn first_occurrence_after(&self, time: UnixMillis) -> Option<UnixMillis> {
         const MINUTES_PER_DAY: i64 = 24 * 60;
-        let now = DateTime::from_timestamp_millis(time.0)?;
-        let mut local = now.with_timezone(&self.zone).naive_local();
+        let mut local = local_time(time, self.offset_at(time))?;
         loop {
-            local = self
-                .parsed
-                .find_next_occurrence(&local.and_utc(), false)
-                .ok()?
-                .naive_utc();
+            local = self.match_after(local)?;
             let next = (0..=MINUTES_PER_DAY).find_map(|minutes| {
                 let local = local.checked_add_signed(TimeDelta::minutes(minutes))?;
-                self.zone.from_local_datetime(&local).earliest()
+                self.zone.earliest(local)
             })?;
-            if next > now {
-                return Some(UnixMillis(next.timestamp_millis()));
+            if next > time {
+                return Some(next);
             }
         }
     }
+
+    /// The next local time that the fields match, whether or not it exists in the zone.
+    fn match_after(&self, local: NaiveDateTime) -> Option<NaiveDateTime> {
+        let next = self.parsed.find_next_occurrence(&local.and_utc(), false);
+        Some(next.ok()?.naive_utc())
+    }
+}
+
+/// What a clock that is `offset` seconds ahead of UTC shows at `time`.
+fn local_time(time: UnixMillis, offset: i32) -> Option<NaiveDateTime> {
+    let utc = DateTime::from_timestamp_millis(time.0)?.naive_utc();
+    utc.checked_add_signed(TimeDelta::seconds(offset.into()))
+}
+
+/// How an operator asks for an interval.
+pub(super) fn interval_spelling(interval: &str) -> String {
+    format!("`--every {interval}`, or `interval = \"{interval}\"` in a settings file")
 }
 
 /// Split off a leading `CRON_TZ=ZONE` or `TZ=ZONE`, or a trailing `ZONE`.
-fn split_zone(text: &str) -> Result<(Tz, &str), String> {
+fn split_zone(text: &str) -> Result<(Zone, &str), String> {
     let text = text.trim();
     if let Some(rest) = text.strip_prefix("CRON_TZ=").or(text.strip_prefix("TZ=")) {
         let (name, rest) = rest.split_once(char::is_whitespace).unwrap_or((rest, ""));
-        let zone = name
-            .parse()
-            .map_err(|_| "unknown time zone; use a name such as Europe/Berlin")?;
+        let zone =
+            Zone::named(name).ok_or("unknown time zone; use a name such as Europe/Berlin")?;
         return Ok((zone, rest.trim_start()));
     }
     let trailing = text
         .rsplit_once(char::is_whitespace)
-        .and_then(|(rest, name)| Some((name.parse().ok()?, rest.trim_end())));
-    Ok(trailing.unwrap_or((Tz::UTC, text)))
+        .and_then(|(rest, name)| Some((Zone::named(name)?, rest.trim_end())));
+    Ok(trailing.unwrap_or((Zone::UTC, text)))
+}
+
+/// The time zone of a cron expression, unless it is UTC.
+pub fn cron_zone(text: &str) -> Option<&'static str> {
+    let (zone, _) = split_zone(text).ok()?;
+    (!matches!(zone.name, "UTC" | "Etc/UTC")).then_some(zone.name)
+}
+
+/// The date and time of day at `time` in the zone of a cron expression.
+pub fn cron_local_time(text: &str, time: UnixMillis) -> Option<NaiveDateTime> {
+    let (zone, _) = split_zone(text).ok()?;
+    local_time(time, zone.offset_at(time))
 }
 
 /// A cron expression followed by its time zone, as in `0 3 * * * (UTC)`.
 pub fn describe_cron(text: &str) -> String {
     split_zone(text).map_or_else(
         |_| text.to_owned(),
-        |(zone, rest)| format!("{rest} ({zone})"),
+        |(zone, rest)| format!("{rest} ({})", zone.name),
     )
 }
 
@@ -198,19 +197,6 @@ pub fn next_cron_runs(text: &str, now: UnixMillis, count: usize) -> Vec<UnixMill
     std::iter::successors(cron.after(now), |last| cron.after(*last))
         .take(count)
         .collect()
-}
-
-/// A warning if a valid expression looks like Amazon EventBridge's form, which also has six
-/// fields but starts with minutes and ends with the year.
-pub fn cron_warning(text: &str) -> Option<String> {
-    let cron = Cron::parse(text).ok()?;
-    let fields: Vec<&str> = cron.text.split_whitespace().collect();
-    matches!(fields[..], [_, _, "?", _, _, _] | [_, _, _, _, "?", _]).then(|| {
-        format!(
-            "`{text}` has six fields, so the first is seconds, not minutes; if the last is a year, write `{}`",
-            fields[..5].join(" ")
-        )
-    })
 }
 
 /// Check a cron expression: five fields, six with the seconds first, or a name such as
@@ -225,6 +211,7 @@ pub fn check_cron(text: &str) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::timetable::Timetable;
 
     /// 2026-12-02T23:00:00Z.
     const NOW: UnixMillis = UnixMillis(1_796_252_400_000);
@@ -291,10 +278,51 @@ mod tests {
     }
 
     #[test]
-    fn only_the_eventbridge_form_gets_a_warning() {
-        assert!(cron_warning("0 3 * * ? *").is_some());
-        for text in ["0 3 * * ?", "0 0 3 * * ?", "*/10 * * * * *"] {
-            assert_eq!(cron_warning(text), None);
+    fn the_stored_text_keeps_the_zone_as_written() {
+        for (text, stored) in [
+            (" 0  3 * * mon ", "cron 0  3 * * mon UTC"),
+            ("TZ=US/Pacific @daily", "cron @daily US/Pacific"),
+            ("0 3 * * * Etc/UTC", "cron 0 3 * * * Etc/UTC"),
+            ("0 3 * * WED WET", "cron 0 3 * * WED WET"),
+        ] {
+            assert_eq!(Timetable::Cron(Cron::parse(text).unwrap()).text(), stored);
+        }
+    }
+
+    #[test]
+    fn corrected_rules_neither_repeat_nor_skip_a_run() {
+        let at = |time: &str| {
+            let time = DateTime::parse_from_rfc3339(&format!("2026-{time}:00Z"));
+            UnixMillis(time.unwrap().timestamp_millis())
+        };
+        for (text, done, next) in [
+            ("0 9 * * * Africa/Casablanca", "12-01T08:00", "12-02T09:00"),
+            ("0 9 * * * Africa/Casablanca", "03-01T09:00", "03-02T09:00"),
+            ("0 */6 * * * Africa/El_Aaiun", "12-01T05:00", "12-01T12:00"),
+            ("0 * * * * Africa/Casablanca", "12-01T08:00", "12-01T09:00"),
+            ("0 9 * * * America/Vancouver", "12-01T17:00", "12-02T16:00"),
+            ("0 9,10 * * * Canada/Pacific", "12-01T17:00", "12-01T17:00"),
+            ("*/5 * * * * Canada/Pacific", "12-01T17:00", "12-01T17:05"),
+            ("0 9,10 * * * Canada/Mountain", "12-01T16:00", "12-01T16:00"),
+            ("0 9,10 * * * Canada/Central", "12-01T15:00", "12-01T15:00"),
+            ("0 9,10 * * * America/Havana", "12-01T14:00", "12-01T14:00"),
+            ("30 2 * * * Europe/Chisinau", "03-29T00:00", "03-29T23:30"),
+            ("0 9 * * * Europe/Berlin", "12-01T08:00", "12-02T08:00"),
+        ] {
+            let cron = Cron::parse(text).unwrap();
+            let done = cron.carried_over(at(done), cron.released_offset_at(at(done)));
+            assert_eq!(cron.after(done), Some(at(next)), "{text}");
+        }
+    }
+
+    #[test]
+    fn an_interval_is_refused_with_its_flag() {
+        for (text, flag) in [
+            ("@every 1h 30m", "`--every 1h30m`"),
+            ("TZ=UTC @EVERY 10s", "`--every 10s`"),
+            ("@every", "`--every 5m`"),
+        ] {
+            assert!(check_cron(text).unwrap_err().contains(flag), "{text}");
         }
     }
 
@@ -308,6 +336,9 @@ mod tests {
             "0 3 , * *",
             "0 3 1, * *",
             "@often",
+            "0 3 * * * europe/berlin",
+            "0 3 * * * Factory",
+            "TZ=localtime 0 3 * * *",
             "CRON_TZ=Mars/Olympus 0 3 * * *",
             "ä * * * *",
         ] {

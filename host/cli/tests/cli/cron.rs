@@ -1,0 +1,24 @@
+//! What an operator is told about a cron schedule.
+
+use crate::cluster::Cluster;
+
+#[test]
+fn check_warns_of_a_doubtful_schedule_until_it_is_corrected() {
+    let cluster = Cluster::unpack("node-a");
+    let set = |cron| cluster.run(&["plugin", "set", "expiry", "--cron", cron]);
+    let warnings = || {
+        let report = cluster.run(&["check", "--json"]).exits(0).json();
+        let items = report["items"].as_array().unwrap().iter();
+        items
+            .filter(|item| item["what"] == "schedules" && item["state"] == "warn")
+            .count()
+    };
+    set("0 3 */1 * 0").exits(0).assert_prints(&["`0 3 * * 0`"]);
+    set("@every 5m").exits(2).assert_prints(&["--every 5m"]);
+    assert_eq!(warnings(), 1);
+    // That is on Saturday in UTC.
+    set("0 3 * * 0 Asia/Tokyo")
+        .exits(0)
+        .assert_prints(&["Sun 03:00", "T18:00:00Z"]);
+    assert_eq!(warnings(), 0);
+}
