@@ -16,6 +16,7 @@ pub(crate) mod generated {
             "aedile:maintenance/versions": async | trappable,
             "aedile:maintenance/backup": async | trappable,
             "aedile:maintenance/records": async | trappable,
+            "aedile:maintenance/run.current": async | trappable,
             default: trappable,
         },
         exports: { default: async },
@@ -23,7 +24,7 @@ pub(crate) mod generated {
     });
 }
 
-/// The types of the package `aedile:maintenance`, named as in `wit/`.
+/// The types of the package `aedile:maintenance`, named as in `wit/`. Those of `run` have a prefix.
 pub mod wit {
     pub use super::generated::aedile::maintenance::backup::Archive;
     pub use super::generated::aedile::maintenance::bucket::{BucketEntry, Copied};
@@ -36,6 +37,7 @@ pub mod wit {
     pub use super::generated::aedile::maintenance::records::{
         AppendError, NewRecord, RecordHeader, RecordPage, StreamRecord,
     };
+    pub use super::generated::aedile::maintenance::run::{Info as RunInfo, Trigger as RunTrigger};
     pub use super::generated::aedile::maintenance::state::{
         Counts, KvEntry, Mark, Node, Object, ObjectKind, Reservation, Stream, StreamCursor,
         StreamObject,

@@ -11,86 +11,131 @@ pub(crate) enum Access {
     Function,
     /// The same, but the operator must name it explicitly.
     Destructive,
+    /// A destructive grant that the operator must also limit to name prefixes.
+    Scoped,
     /// The grant of this other function.
     SameAs(&'static str),
 }
 
+/// Whether a function lets a plugin delete or send by its own rules.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Effects {
+    No,
+    Yes,
+}
+
+/// Whether a plugin may use a function while the clock is in doubt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WrongTime {
+    /// It only reads or reports, or drains the destroyed queue, where the host enforces holds and
+    /// the window.
+    Safe,
+    /// It is not known to be safe.
+    Risky,
+}
+
+/// A row of the table.
+#[derive(Debug)]
+pub(crate) struct Function {
+    /// The qualified name, such as `http.send`.
+    pub(crate) name: &'static str,
+    pub(crate) access: Access,
+    pub(crate) effects: Effects,
+    pub(crate) wrong_time: WrongTime,
+}
+
+const fn row(
+    name: &'static str,
+    access: Access,
+    effects: Effects,
+    wrong_time: WrongTime,
+) -> Function {
+    Function {
+        name,
+        access,
+        effects,
+        wrong_time,
+    }
+}
+
 /// Every function of the world. A test compares the table with `wit/`.
-pub(crate) const FUNCTIONS: &[(&str, Access)] = &[
-    ("job.now", Access::Free),
-    ("job.plugin", Access::Free),
-    ("job.node", Access::Free),
-    ("job.epoch", Access::Free),
-    ("job.config", Access::Free),
-    ("job.cpu-left-ms", Access::Free),
-    ("job.wall-left-ms", Access::Free),
-    ("job.should-stop", Access::Free),
-    ("job.seed", Access::Free),
-    ("logging.log", Access::Free),
-    ("state.applied-index", Access::Interface),
-    ("state.sizes", Access::Interface),
-    ("state.lapsed-reservations", Access::Interface),
-    ("state.lapsed-count", Access::Interface),
-    ("state.destroyed", Access::Interface),
-    ("state.objects", Access::Interface),
-    ("state.object-ids", Access::Interface),
-    ("state.get-object", Access::Interface),
-    ("state.stream-objects", Access::Interface),
-    ("state.streams", Access::Interface),
-    ("state.get-stream", Access::Interface),
-    ("state.nodes", Access::Interface),
-    ("state.kv-get", Access::Interface),
-    ("state.kv-scan", Access::Interface),
-    ("state.kv-keys", Access::Interface),
-    ("metrics.count", Access::Interface),
-    ("metrics.gauge", Access::Interface),
-    ("commands.expire-reservations", Access::Function),
-    ("commands.clean-destroyed", Access::Function),
-    ("commands.put-kv", Access::Function),
-    ("commands.put-kv-if-absent", Access::Function),
-    ("commands.delete-kv", Access::Function),
-    ("commands.trim-stream", Access::Destructive),
-    ("commands.delete-stream", Access::Destructive),
-    ("commands.compact-away", Access::Destructive),
-    ("commands.transfer-stream", Access::Destructive),
-    ("storage.delete", Access::Function),
-    ("storage.list", Access::Function),
-    ("storage.head", Access::Function),
-    ("storage.read", Access::Function),
-    ("storage.find-orphans", Access::Function),
-    ("storage.delete-orphan", Access::Destructive),
-    ("storage.reclaim-parts", Access::Destructive),
-    ("labeled-metrics.count", Access::Function),
-    ("labeled-metrics.gauge", Access::Function),
-    ("streams.usage", Access::Function),
-    ("streams.readable", Access::Function),
-    ("streams.describe", Access::Function),
-    ("streams.extents", Access::Function),
-    ("streams.delete", Access::Destructive),
-    ("streams.delete-at", Access::Destructive),
-    ("bucket.put", Access::Function),
-    ("bucket.get", Access::Function),
-    ("bucket.entries", Access::Function),
-    ("bucket.delete", Access::Function),
-    ("bucket.copy", Access::Function),
-    ("bucket.compose", Access::Function),
-    ("bucket.copy-object", Access::Function),
-    ("http.send", Access::Function),
-    ("uploads.scan", Access::Function),
-    ("uploads.abort", Access::Destructive),
-    ("versions.scan", Access::Function),
-    ("versions.purge", Access::Destructive),
-    ("backup.write", Access::Function),
-    ("backup.prune", Access::Destructive),
-    ("run.input", Access::Function),
-    ("records.read", Access::Function),
-    ("records.append", Access::Destructive),
-    ("records.create", Access::SameAs("records.append")),
-    ("nodes.status", Access::Function),
+#[rustfmt::skip]
+pub(crate) const FUNCTIONS: &[Function] = &[
+    row("job.now",                      Access::Free,        Effects::No,  WrongTime::Safe),
+    row("job.plugin",                   Access::Free,        Effects::No,  WrongTime::Safe),
+    row("job.node",                     Access::Free,        Effects::No,  WrongTime::Safe),
+    row("job.epoch",                    Access::Free,        Effects::No,  WrongTime::Safe),
+    row("job.config",                   Access::Free,        Effects::No,  WrongTime::Safe),
+    row("job.cpu-left-ms",              Access::Free,        Effects::No,  WrongTime::Safe),
+    row("job.wall-left-ms",             Access::Free,        Effects::No,  WrongTime::Safe),
+    row("job.should-stop",              Access::Free,        Effects::No,  WrongTime::Safe),
+    row("job.seed",                     Access::Free,        Effects::No,  WrongTime::Safe),
+    row("logging.log",                  Access::Free,        Effects::No,  WrongTime::Safe),
+    row("state.applied-index",          Access::Interface,   Effects::No,  WrongTime::Safe),
+    row("state.sizes",                  Access::Interface,   Effects::No,  WrongTime::Safe),
+    row("state.lapsed-reservations",    Access::Interface,   Effects::No,  WrongTime::Safe),
+    row("state.lapsed-count",           Access::Interface,   Effects::No,  WrongTime::Safe),
+    row("state.destroyed",              Access::Interface,   Effects::No,  WrongTime::Safe),
+    row("state.objects",                Access::Interface,   Effects::No,  WrongTime::Safe),
+    row("state.object-ids",             Access::Interface,   Effects::No,  WrongTime::Safe),
+    row("state.get-object",             Access::Interface,   Effects::No,  WrongTime::Safe),
+    row("state.stream-objects",         Access::Interface,   Effects::No,  WrongTime::Safe),
+    row("state.streams",                Access::Interface,   Effects::No,  WrongTime::Safe),
+    row("state.get-stream",             Access::Interface,   Effects::No,  WrongTime::Safe),
+    row("state.nodes",                  Access::Interface,   Effects::No,  WrongTime::Safe),
+    row("state.kv-get",                 Access::Interface,   Effects::No,  WrongTime::Safe),
+    row("state.kv-scan",                Access::Interface,   Effects::No,  WrongTime::Safe),
+    row("state.kv-keys",                Access::Interface,   Effects::No,  WrongTime::Safe),
+    row("metrics.count",                Access::Interface,   Effects::No,  WrongTime::Safe),
+    row("metrics.gauge",                Access::Interface,   Effects::No,  WrongTime::Safe),
+    row("commands.expire-reservations", Access::Function,    Effects::No,  WrongTime::Risky),
+    row("commands.clean-destroyed",     Access::Function,    Effects::No,  WrongTime::Safe),
+    row("commands.put-kv",              Access::Function,    Effects::No,  WrongTime::Risky),
+    row("commands.put-kv-if-absent",    Access::Function,    Effects::No,  WrongTime::Risky),
+    row("commands.delete-kv",           Access::Function,    Effects::Yes, WrongTime::Risky),
+    row("commands.trim-stream",         Access::Destructive, Effects::Yes, WrongTime::Risky),
+    row("commands.delete-stream",       Access::Destructive, Effects::Yes, WrongTime::Risky),
+    row("commands.compact-away",        Access::Destructive, Effects::Yes, WrongTime::Risky),
+    row("commands.transfer-stream",     Access::Destructive, Effects::Yes, WrongTime::Risky),
+    row("storage.delete",               Access::Function,    Effects::No,  WrongTime::Safe),
+    row("storage.list",                 Access::Function,    Effects::No,  WrongTime::Safe),
+    row("storage.head",                 Access::Function,    Effects::No,  WrongTime::Safe),
+    row("storage.read",                 Access::Function,    Effects::No,  WrongTime::Safe),
+    row("storage.find-orphans",         Access::Function,    Effects::No,  WrongTime::Risky),
+    row("storage.delete-orphan",        Access::Destructive, Effects::Yes, WrongTime::Risky),
+    row("storage.reclaim-parts",        Access::Destructive, Effects::Yes, WrongTime::Risky),
+    row("labeled-metrics.count",        Access::Function,    Effects::No,  WrongTime::Risky),
+    row("labeled-metrics.gauge",        Access::Function,    Effects::No,  WrongTime::Risky),
+    row("streams.usage",                Access::Function,    Effects::No,  WrongTime::Risky),
+    row("streams.readable",             Access::Function,    Effects::No,  WrongTime::Risky),
+    row("streams.describe",             Access::Function,    Effects::No,  WrongTime::Risky),
+    row("streams.extents",              Access::Function,    Effects::No,  WrongTime::Risky),
+    row("streams.delete",               Access::Destructive, Effects::Yes, WrongTime::Risky),
+    row("streams.delete-at",            Access::Destructive, Effects::Yes, WrongTime::Risky),
+    row("bucket.put",                   Access::Function,    Effects::No,  WrongTime::Risky),
+    row("bucket.get",                   Access::Function,    Effects::No,  WrongTime::Risky),
+    row("bucket.entries",               Access::Function,    Effects::No,  WrongTime::Risky),
+    row("bucket.delete",                Access::Function,    Effects::Yes, WrongTime::Risky),
+    row("bucket.copy",                  Access::Function,    Effects::No,  WrongTime::Risky),
+    row("bucket.compose",               Access::Function,    Effects::No,  WrongTime::Risky),
+    row("bucket.copy-object",           Access::Function,    Effects::No,  WrongTime::Risky),
+    row("http.send",                    Access::Function,    Effects::Yes, WrongTime::Risky),
+    row("uploads.scan",                 Access::Function,    Effects::No,  WrongTime::Risky),
+    row("uploads.abort",                Access::Destructive, Effects::Yes, WrongTime::Risky),
+    row("versions.scan",                Access::Function,    Effects::No,  WrongTime::Risky),
+    row("versions.purge",               Access::Destructive, Effects::Yes, WrongTime::Risky),
+    row("backup.write",                 Access::Function,    Effects::No,  WrongTime::Risky),
+    row("backup.prune",                 Access::Destructive, Effects::Yes, WrongTime::Risky),
+    row("run.input",                    Access::Function,    Effects::No,  WrongTime::Risky),
+    row("run.current",                  Access::Free,        Effects::No,  WrongTime::Safe),
+    row("records.read",                 Access::Function,    Effects::No,  WrongTime::Risky),
+    row("records.append",               Access::Scoped,      Effects::Yes, WrongTime::Risky),
+    row("records.create",   Access::SameAs("records.append"), Effects::Yes, WrongTime::Risky),
+    row("nodes.status",                 Access::Function,    Effects::No,  WrongTime::Risky),
 ];
 
 /// The row of a function, if the host has it.
-pub(crate) fn find(interface: &str, function: &str) -> Option<(&'static str, Access)> {
-    let mut rows = FUNCTIONS.iter().copied();
-    rows.find(|(name, _)| name.split_once('.') == Some((interface, function)))
+pub(crate) fn find(interface: &str, function: &str) -> Option<&'static Function> {
+    let mut rows = FUNCTIONS.iter();
+    rows.find(|row| row.name.split_once('.') == Some((interface, function)))
 }

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
-use crate::functions::{self, Access, FUNCTIONS};
+use crate::functions::{self, Access, Effects, FUNCTIONS, Function, WrongTime};
 
 /// Permission to import all of `state` or `metrics`, or one function of another interface.
-/// `job` and `logging` need no grant.
+/// `job`, `logging` and `run.current` need no grant.
 ///
 /// An operator limits `records.append` to stream names, as in `records.append:/orders`. Such a text
 /// parses as the grant, and [`Grant::scope`] returns its prefix.
@@ -52,7 +52,7 @@ impl Grant {
     /// Iterates over all grants.
     pub fn all() -> impl Iterator<Item = Self> {
         let mut previous = None;
-        let grants = FUNCTIONS.iter().copied().filter_map(Self::of_row);
+        let grants = FUNCTIONS.iter().filter_map(Self::of_row);
         // The functions of an interface are adjacent, and some share a grant.
         grants.filter(move |grant| previous.replace(*grant) != Some(*grant))
     }
@@ -62,10 +62,13 @@ impl Grant {
         Self::of_row(functions::find(interface, function)?)
     }
 
-    fn of_row((name, access): (&'static str, Access)) -> Option<Self> {
+    fn of_row(&Function { name, access, .. }: &Function) -> Option<Self> {
         Some(match (access, name.split_once('.')?) {
             (Access::Free, _) => return None,
-            (Access::SameAs(other), _) => return other.parse().ok(),
+            (Access::SameAs(other), _) => {
+                let (interface, function) = other.split_once('.')?;
+                return Self::of(interface, function);
+            }
             (_, ("state", _)) => Self::State,
             (_, ("metrics", _)) => Self::Metrics,
             (_, ("commands", function)) => Self::Commands(function),
@@ -76,9 +79,16 @@ impl Grant {
         })
     }
 
+    /// The functions that the grant allows.
+    fn functions(self) -> impl Iterator<Item = &'static Function> {
+        FUNCTIONS
+            .iter()
+            .filter(move |row| Self::of_row(row) == Some(self))
+    }
+
     /// Whether an operator must limit the grant to name prefixes.
     pub fn needs_scope(&self) -> bool {
-        *self == Self::Commands("records.append")
+        self.functions().any(|row| row.access == Access::Scoped)
     }
 
     /// The name prefix in the text of a grant, if it has one.
@@ -89,9 +99,21 @@ impl Grant {
     /// Whether the grant can remove live data from the catalog, move it, add to it, or delete
     /// unmarked objects or backups. Operators should give such grants explicitly.
     pub fn destructive(&self) -> bool {
-        let mut rows = FUNCTIONS.iter().copied();
-        rows.any(|row| row.1 == Access::Destructive && Self::of_row(row) == Some(*self))
+        self.functions()
+            .any(|row| matches!(row.access, Access::Destructive | Access::Scoped))
     }
+}
+
+/// Whether the grant lets a plugin delete or send by its own rules.
+pub fn has_effects(grant: &Grant) -> bool {
+    grant.functions().any(|row| row.effects == Effects::Yes)
+}
+
+/// Whether a wrong time could make a plugin with the grant do harm.
+pub fn can_act_on_age(grant: &Grant) -> bool {
+    grant
+        .functions()
+        .any(|row| row.wrong_time == WrongTime::Risky)
 }
 
 impl fmt::Display for Grant {
@@ -183,7 +205,7 @@ mod tests {
                 .map(move |function| format!("{interface}.{function}"))
         };
         let found: BTreeSet<String> = found.into_iter().flat_map(qualified).collect();
-        let known: BTreeSet<String> = FUNCTIONS.iter().map(|row| row.0.to_owned()).collect();
+        let known: BTreeSet<String> = FUNCTIONS.iter().map(|row| row.name.to_owned()).collect();
         assert_eq!(found, known);
         let package = &resolve.packages[package].name;
         assert_eq!(package.to_string(), crate::SERVED);
@@ -216,6 +238,7 @@ mod tests {
             "Commands.put-kv",
             "commands.put-kv ",
             "records.create",
+            "run.current",
             "records.read:/orders",
         ] {
             let error = text.parse::<Grant>().expect_err(text).to_string();
@@ -223,14 +246,59 @@ mod tests {
         }
     }
 
+    fn names(filter: impl Fn(&Grant) -> bool) -> Vec<String> {
+        let grants = Grant::all().filter(filter);
+        grants.map(|grant| grant.to_string()).collect()
+    }
+
+    #[test]
+    fn destructive_grants_and_those_that_delete_or_send_have_effects() {
+        for grant in Grant::all().filter(Grant::destructive) {
+            assert!(has_effects(&grant), "{grant}");
+        }
+        assert_eq!(
+            names(|grant| has_effects(grant) && !grant.destructive()),
+            ["commands.delete-kv", "bucket.delete", "http.send"]
+        );
+    }
+
+    #[test]
+    fn only_reading_and_draining_are_safe_at_a_wrong_time() {
+        assert_eq!(
+            names(|grant| !can_act_on_age(grant)),
+            [
+                "state",
+                "metrics",
+                "commands.clean-destroyed",
+                "storage.delete",
+                "storage.list",
+                "storage.head",
+                "storage.read"
+            ]
+        );
+    }
+
+    #[test]
+    fn only_appending_needs_a_scope() {
+        assert_eq!(names(Grant::needs_scope), ["records.append"]);
+    }
+
+    #[test]
+    fn a_function_without_a_grant_is_harmless() {
+        for row in FUNCTIONS.iter().filter(|row| Grant::of_row(row).is_none()) {
+            assert_eq!(
+                (row.effects, row.wrong_time),
+                (Effects::No, WrongTime::Safe),
+                "{}",
+                row.name
+            );
+        }
+    }
+
     #[test]
     fn destructive_grants_change_live_data_or_delete_without_a_mark() {
-        let destructive: Vec<String> = Grant::all()
-            .filter(Grant::destructive)
-            .map(|grant| grant.to_string())
-            .collect();
         assert_eq!(
-            destructive,
+            names(Grant::destructive),
             [
                 "commands.trim-stream",
                 "commands.delete-stream",

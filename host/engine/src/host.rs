@@ -9,7 +9,7 @@ use crate::wit::{
     Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
     DeleteOutcome, ErrorKind, Extent, HostError, KvEntry, Level, Mark, NewRecord, Node, NodeStatus,
     Object, Put, ReadableStream, ReclaimedParts, RecordPage, Request, Reservation, Response,
-    Stored, Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamObject,
+    RunInfo, Stored, Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamObject,
     StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 
@@ -294,6 +294,11 @@ pub trait Host: Any + Send {
     /// `run.input`.
     fn run_input(&mut self) -> Option<String> {
         None
+    }
+
+    /// `run.current`. The id must be durable before it is first returned.
+    async fn current_run(&mut self) -> Reply<RunInfo> {
+        Ok(unsupported("run.current"))
     }
 
     /// `streams.readable`.

@@ -102,5 +102,6 @@ pub const SERVED: &str = "aedile:maintenance@0.1.0";
 pub mod internal {
     #[cfg(feature = "simulation")]
     pub use crate::engine::route;
+    pub use crate::grant::{can_act_on_age, has_effects};
     pub use crate::manifest::check_deployable;
 }

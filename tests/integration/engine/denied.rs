@@ -29,6 +29,7 @@ fn importing(import: &Import, wants: &[&str]) -> Vec<u8> {
 fn needed(import: &Import) -> Option<Grant> {
     let name = match import.interface.as_str() {
         "job" | "logging" => return None,
+        "run" if import.function == "current" => return None,
         whole @ ("state" | "metrics") => whole.to_owned(),
         "records" if import.function == "create" => "records.append".to_owned(),
         interface => format!("{interface}.{}", import.function),

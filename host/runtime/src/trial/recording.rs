@@ -7,9 +7,9 @@ use std::time::Duration;
 use aedile_engine::wit::{
     Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
     DeleteOutcome, ErrorKind, Extent, KvEntry, Level, Mark, NewRecord, Node, NodeStatus, Object,
-    Put, ReadableStream, ReclaimedParts, RecordPage, Request, Reservation, Response, Stored,
-    Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamObject, StreamUsage, Sweep,
-    Transfer, Trim, Upload, UploadPage, Version, VersionPage,
+    Put, ReadableStream, ReclaimedParts, RecordPage, Request, Reservation, Response, RunInfo,
+    Stored, Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamObject,
+    StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 use aedile_engine::{Call, Fatal, Host, Reply};
 use async_trait::async_trait;
@@ -642,6 +642,12 @@ impl<H: Host> Host for RecordingHost<H> {
 
     fn run_input(&mut self) -> Option<String> {
         self.reads("run.input", 0, |host| host.run_input())
+    }
+
+    async fn current_run(&mut self) -> Reply<RunInfo> {
+        let reply = self.host.current_run().await;
+        self.note("run.current", 0, &reply);
+        reply
     }
 
     async fn write_backup(&mut self, snapshot: bool) -> Reply<Archive> {

@@ -6,8 +6,8 @@ use aedile_engine::wit::{
     Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
     DeleteOutcome, Extent, Header, HostError, KvEntry, Mark, NewRecord, Node, NodeStatus, Object,
     Put, ReadableStream, ReclaimedParts, RecordHeader, RecordPage, Refusal, Request, Reservation,
-    Response, Stored, Stream, StreamAt, StreamDescription, StreamEnd, StreamObject, StreamRecord,
-    StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
+    Response, RunInfo, Stored, Stream, StreamAt, StreamDescription, StreamEnd, StreamObject,
+    StreamRecord, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 
 /// A value passed between plugin and host.
@@ -93,6 +93,7 @@ records! {
     RecordPage: items;
     Request: method, url, headers, body;
     Response: headers, body;
+    RunInfo: id;
     Stored: key;
     StreamDescription: name, partitions, content_type;
     StreamRecord: key, headers, body;

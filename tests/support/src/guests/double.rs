@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use aedile_clock::{ManualClock, SharedClock, SystemClock};
 use aedile_engine::wit::{
-    Answer, Compaction, Counts, DeleteOutcome, HostError, KvEntry, Level, Mark, Node, Object,
-    Operation, Put, Reservation, Stored, Stream, StreamAt, StreamCursor, StreamObject, Sweep,
-    Transfer, Trim,
+    Answer, CallError, Compaction, Counts, DeleteOutcome, ErrorKind, HostError, KvEntry, Level,
+    Mark, Node, Object, Operation, Put, Reservation, RunInfo, Stored, Stream, StreamAt,
+    StreamCursor, StreamObject, Sweep, Transfer, Trim,
 };
-use aedile_engine::{Call, Fatal, Host};
+use aedile_engine::{Call, Fatal, Host, Reply};
 use async_trait::async_trait;
 use tokio::sync::Notify;
 
@@ -64,6 +64,8 @@ pub struct Double {
     pub deleted: BTreeSet<u64>,
     /// The number of deletes that found the object already absent.
     pub absent: u64,
+    /// The tick's run. Without one, `run.current` is unavailable.
+    pub run: Option<RunInfo>,
     /// Log lines.
     pub log: Vec<(Level, String)>,
     /// Calls of `commands` and `storage`.
@@ -98,6 +100,11 @@ impl Double {
 impl Host for Double {
     fn log(&mut self, level: Level, line: &str) {
         self.log.push((level, line.to_owned()));
+    }
+
+    async fn current_run(&mut self) -> Reply<RunInfo> {
+        let unavailable = || CallError::new(ErrorKind::Unavailable, "no run");
+        Ok(self.run.clone().ok_or_else(unavailable))
     }
 
     fn applied_index(&mut self) -> u64 {

@@ -1,10 +1,15 @@
 //! The `run` interface.
 
-use crate::bindings::generated::aedile::maintenance::run::Host;
+use super::reply::Returned;
+use crate::bindings::generated::aedile::maintenance::run::{Host, Info};
 use crate::run::context::Context;
 
 impl Host for Context {
     fn input(&mut self) -> wasmtime::Result<Option<String>> {
         Ok(self.read("run.input", |host| host.run_input())?)
+    }
+
+    async fn current(&mut self) -> Returned<Info> {
+        self.request("run.current", |host| host.current_run()).await
     }
 }
