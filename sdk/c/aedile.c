@@ -170,6 +170,13 @@ bool aedile_answers(const aedile_maintenance_commands_list_answer_t *answers,
     return true;
 }
 
+/* ---- the run ---- */
+
+bool aedile_current_run(aedile_run_t *run, aedile_failure_t *failure) {
+    aedile_call_error_t error;
+    return aedile_maintenance_run_current(run, &error) || aedile_fail_call(failure, &error);
+}
+
 /* ---- the plugin's own keys ---- */
 
 aedile_buffer_t aedile_own_key(const char *name) {

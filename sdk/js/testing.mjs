@@ -46,6 +46,8 @@ export class FakeHost {
   commands = 0;
   /** @type {string | undefined} The run's input, as JSON text. */
   input;
+  /** @type {import('aedile:maintenance/run@0.1.0').Info} The run of every tick. Change its `id` to start another. */
+  currentRun = { id: 'dry-run', trigger: 'schedule', scheduledAt: this.now };
   #nextId = 0n;
   /** @type {View | undefined} */
   #view;
@@ -66,7 +68,7 @@ export class FakeHost {
         cpuLeftMs: () => 5000n,
         wallLeftMs: () => 60_000n,
       },
-      run: { input: () => this.input },
+      run: { input: () => this.input, current: () => ({ ...this.currentRun }) },
       logging: { log: (level, message) => this.log.push(`${level}: ${message}`) },
       metrics: {
         gauge: (metric, value) => (this.metrics[metric] = value),

@@ -26,6 +26,8 @@ const BY_FUNCTION = [
 const WHOLE = ['state', 'metrics'];
 /** Functions that come with the grant of another. */
 const COVERED = { 'records.create': 'records.append' };
+/** It needs no grant. The build adds it to the grants of a project that uses it. */
+export const CURRENT_RUN = 'run.current';
 
 /**
  * The grant that a function needs, if any.

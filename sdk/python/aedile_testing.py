@@ -18,6 +18,7 @@ sys.path[:0] = [str(Path(__file__).parent / folder) for folder in (".", "binding
 from aedile_fake import files, keys, streams
 from aedile_fake.streams import Partition, canonical
 from wit_world.imports.records import NewRecord, RecordHeader, StreamRecord
+from wit_world.imports.run import Info, Trigger
 from wit_world.imports.streams import StreamDescription
 
 _Result = TypeVar("_Result")
@@ -91,7 +92,8 @@ class FakeHost:
 
     ``functions`` has them by name, such as ``http.send``. Add those that your plugin needs.
     ``kv``, ``files``, ``streams`` and ``partitions`` hold the latest state. Narrow ``kv_prefixes``
-    and ``append_prefixes`` to what the operator grants.
+    and ``append_prefixes`` to what the operator grants. Every tick belongs to ``current_run``:
+    change its ``id`` to start another.
     """
 
     def __init__(self, name: str, config: dict[str, Any] | None = None) -> None:
@@ -111,6 +113,7 @@ class FakeHost:
         self.log: list[str] = []
         self.commands = 0
         self.input: str | None = None
+        self.current_run = Info("dry-run", Trigger.SCHEDULE, self.now)
         self.functions = _functions
         _functions.clear()
         _functions.update(
@@ -125,6 +128,7 @@ class FakeHost:
                 "job.cpu_left_ms": lambda: 5000,
                 "job.wall_left_ms": lambda: 60_000,
                 "run.input": lambda: self.input,
+                "run.current": lambda: replace(self.current_run),
                 "logging.log": lambda level, message: self.log.append(f"{level.name}: {message}"),
                 "metrics.gauge": self.metrics.__setitem__,
                 "metrics.count": self._count,

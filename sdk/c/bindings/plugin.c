@@ -229,6 +229,9 @@ extern void __wasm_import_aedile_maintenance_backup_prune(int64_t, uint8_t *);
 __attribute__((__import_module__("aedile:maintenance/run@0.1.0"), __import_name__("input")))
 extern void __wasm_import_aedile_maintenance_run_input(uint8_t *);
 
+__attribute__((__import_module__("aedile:maintenance/run@0.1.0"), __import_name__("current")))
+extern void __wasm_import_aedile_maintenance_run_current(uint8_t *);
+
 // Imported Functions from `aedile:maintenance/records@0.1.0`
 
 __attribute__((__import_module__("aedile:maintenance/records@0.1.0"), __import_name__("read")))
@@ -1157,6 +1160,28 @@ void aedile_maintenance_backup_result_u32_call_error_free(aedile_maintenance_bac
   if (!ptr->is_err) {
   } else {
     aedile_maintenance_backup_call_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_run_call_error_free(aedile_maintenance_run_call_error_t *ptr) {
+  aedile_maintenance_types_call_error_free(ptr);
+}
+
+void plugin_option_s64_free(plugin_option_s64_t *ptr) {
+  if (ptr->is_some) {
+  }
+}
+
+void aedile_maintenance_run_info_free(aedile_maintenance_run_info_t *ptr) {
+  plugin_string_free(&ptr->id);
+  plugin_option_s64_free(&ptr->scheduled_at);
+}
+
+void aedile_maintenance_run_result_info_call_error_free(aedile_maintenance_run_result_info_call_error_t *ptr) {
+  if (!ptr->is_err) {
+    aedile_maintenance_run_info_free(&ptr->val.ok);
+  } else {
+    aedile_maintenance_run_call_error_free(&ptr->val.err);
   }
 }
 
@@ -3366,6 +3391,53 @@ bool aedile_maintenance_run_input(plugin_string_t *ret) {
   }
   *ret = option.val;
   return option.is_some;
+}
+
+bool aedile_maintenance_run_current(aedile_maintenance_run_info_t *ret, aedile_maintenance_run_call_error_t *err) {
+  __attribute__((__aligned__(8)))
+  uint8_t ret_area[(32+2*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_run_current(ptr);
+  aedile_maintenance_run_result_info_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      plugin_option_s64_t option;
+      switch ((int32_t) *((uint8_t*) (ptr + (16+2*sizeof(void*))))) {
+        case 0: {
+          option.is_some = false;
+          break;
+        }
+        case 1: {
+          option.is_some = true;
+          option.val = *((int64_t*) (ptr + (24+2*sizeof(void*))));
+          break;
+        }
+      }
+
+      result.val.ok = (aedile_maintenance_run_info_t) {
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + 8))), (*((size_t*) (ptr + (8+1*sizeof(void*))))) },
+        (aedile_maintenance_run_trigger_t) (int32_t) *((uint8_t*) (ptr + (8+2*sizeof(void*)))),
+        (plugin_option_s64_t) option,
+      };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + 8)),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (8+1*sizeof(void*))))), (*((size_t*) (ptr + (8+2*sizeof(void*))))) },
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
 }
 
 bool aedile_maintenance_records_read(aedile_maintenance_records_stream_id_t id, uint64_t offset, uint32_t limit, aedile_maintenance_records_record_page_t *ret, aedile_maintenance_records_call_error_t *err) {

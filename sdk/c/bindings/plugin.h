@@ -1090,6 +1090,45 @@ typedef struct {
   } val;
 } aedile_maintenance_backup_result_u32_call_error_t;
 
+typedef aedile_maintenance_types_call_error_t aedile_maintenance_run_call_error_t;
+
+// What started a run.
+typedef uint8_t aedile_maintenance_run_trigger_t;
+
+// The plugin's interval or cron expression.
+#define AEDILE_MAINTENANCE_RUN_TRIGGER_SCHEDULE 0
+// A request, such as `aedile plugin run`.
+#define AEDILE_MAINTENANCE_RUN_TRIGGER_REQUEST 1
+// A single pass, such as `aedile run --until-idle`.
+#define AEDILE_MAINTENANCE_RUN_TRIGGER_PASS 2
+
+typedef struct {
+  bool is_some;
+  int64_t val;
+} plugin_option_s64_t;
+
+// Identifies a run.
+typedef struct aedile_maintenance_run_info_t {
+  // An opaque id of at most 64 characters of a-z, 0-9 and `-`, usable as an idempotency key.
+  // Different runs never share one, even after a restore or in another cluster. Every dry
+  // run has the id `dry-run`.
+  plugin_string_t   id;
+  // What started the run.
+  aedile_maintenance_run_trigger_t   trigger;
+  // Milliseconds since the Unix epoch. This is the cron time, also for a request that stands
+  // in for one. For an interval, it is the start of the tick that first read it. Other
+  // requests and passes have none.
+  plugin_option_s64_t   scheduled_at;
+} aedile_maintenance_run_info_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    aedile_maintenance_run_info_t ok;
+    aedile_maintenance_run_call_error_t err;
+  } val;
+} aedile_maintenance_run_result_info_call_error_t;
+
 typedef aedile_maintenance_types_stream_id_t aedile_maintenance_records_stream_id_t;
 
 typedef aedile_maintenance_types_timestamp_ms_t aedile_maintenance_records_timestamp_ms_t;
@@ -1607,10 +1646,16 @@ extern bool aedile_maintenance_backup_prune(uint64_t keep_ms, uint32_t *ret, aed
 
 // Imported Functions from `aedile:maintenance/run@0.1.0`
 // The JSON text of `aedile plugin run --input`, or none if the run has no input. Every tick
-// of the run gets the same value, also after a failover.
+// of the run gets the same value, also after a failover. Needs the grant `run.input`.
 // 
 // Since Aedile 0.1.1.
 extern bool aedile_maintenance_run_input(plugin_string_t *ret);
+// The tick's run. Its id stays the same through `more`, retries, swaps and failovers. The host
+// makes the id durable before it first returns it, and fails with a temporary error, such as
+// `unavailable`, if it cannot. Needs no grant, and does not count as a command.
+// 
+// Since Aedile 0.1.4.
+extern bool aedile_maintenance_run_current(aedile_maintenance_run_info_t *ret, aedile_maintenance_run_call_error_t *err);
 
 // Imported Functions from `aedile:maintenance/records@0.1.0`
 // Read up to `limit` records, from `offset` or from the stream's start if that is later. A
@@ -1870,6 +1915,14 @@ void aedile_maintenance_backup_archive_free(aedile_maintenance_backup_archive_t 
 void aedile_maintenance_backup_result_archive_call_error_free(aedile_maintenance_backup_result_archive_call_error_t *ptr);
 
 void aedile_maintenance_backup_result_u32_call_error_free(aedile_maintenance_backup_result_u32_call_error_t *ptr);
+
+void aedile_maintenance_run_call_error_free(aedile_maintenance_run_call_error_t *ptr);
+
+void plugin_option_s64_free(plugin_option_s64_t *ptr);
+
+void aedile_maintenance_run_info_free(aedile_maintenance_run_info_t *ptr);
+
+void aedile_maintenance_run_result_info_call_error_free(aedile_maintenance_run_result_info_call_error_t *ptr);
 
 void aedile_maintenance_records_call_error_free(aedile_maintenance_records_call_error_t *ptr);
 

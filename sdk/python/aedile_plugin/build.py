@@ -19,8 +19,9 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 
 # Beside this program; not by way of the package, which needs the host.
-from contract import BY_FUNCTION, WHOLE, cut  # noqa: E402
+from contract import BY_FUNCTION, CURRENT_RUN, WHOLE, cut  # noqa: E402
 from development import NeedsFullBuild, fingerprint, interpreter_source, split  # noqa: E402
+from _run_usage import uses_current_run  # noqa: E402
 
 HERE = Path(__file__).resolve().parent
 COMPILER = "componentize-py"
@@ -75,6 +76,10 @@ def _build_interpreter(modules: list[str], interpreter: Path) -> None:
 def _compile(source: Path, module: Path) -> None:
     manifest = Path("manifest.json").read_bytes()
     grants = json.loads(manifest)["grants"]
+    if CURRENT_RUN in grants:
+        raise ValueError(f"manifest.json: {CURRENT_RUN} needs no grant; remove it")
+    if uses_current_run(source):
+        grants = [*grants, CURRENT_RUN]
     with tempfile.TemporaryDirectory(prefix="aedile-") as folder:
         wit, layer = Path(folder, "wit"), Path(folder, "layer")
         wit.mkdir()
@@ -102,7 +107,8 @@ def _compile(source: Path, module: Path) -> None:
 def _explain(errors: str) -> str:
     for interface in (*WHOLE, *BY_FUNCTION):
         if f"cannot import name '{interface.replace('-', '_')}' from 'aedile_plugin'" in errors:
-            return f"the plugin imports {interface}, but manifest.json has no grant for it"
+            unused = f", and the source does not name {CURRENT_RUN}" if interface == "run" else ""
+            return f"the plugin imports {interface}, but manifest.json has no grant for it{unused}"
     return f"{COMPILER} failed"
 
 

@@ -28,6 +28,8 @@ BY_FUNCTION = (
 WHOLE = ("state", "metrics")
 # Functions that come with the grant of another.
 COVERED = {"records.create": "records.append"}
+# It needs no grant. The build adds it to the grants of a project that uses it.
+CURRENT_RUN = "run.current"
 
 
 def cut(source: Path, target: Path, grants: List[str]) -> None:

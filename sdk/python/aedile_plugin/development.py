@@ -25,6 +25,11 @@ _LOADED = """
     functools hashlib heapq io itertools json logging math os random re string struct sys time
     typing urllib urllib.error urllib.parse urllib.request zlib
 """
+# It names `run.current`, because any edit may begin to use that.
+_INTERPRETER = """\
+from aedile_plugin._interpreter import Maintenance
+from wit_world.imports.run import current
+"""
 
 
 class NeedsFullBuild(Exception):
@@ -48,20 +53,30 @@ def _find(name: str, path: list[str]) -> ModuleSpec | None:
     return _find(rest, list(spec.submodule_search_locations or [])) if spec and rest else spec
 
 
-def _installed(name: str) -> ModuleSpec | None:
+def find_installed(name: str) -> ModuleSpec | None:
+    """Locate a module outside the project."""
     return _find(name, [str(_SDK.parent), *sys.path])
 
 
-def _imports(source: bytes) -> Iterator[str]:
+def find_own(package: str, root: Path) -> ModuleSpec | None:
+    """Locate a top-level module or package of the project in ``root``."""
+    own = _find(package, [str(root)])
+    # A directory without `__init__.py` does not hide an installed package.
+    return None if own and own.origin is None and find_installed(package) else own
+
+
+def imports_of(source: bytes) -> Iterator[str]:
+    """The modules that ``source`` imports by their absolute names."""
     for node in _nodes(source):
         if isinstance(node, ast.Import):
             yield from (alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom) and node.module and node.level == 0:
             yield node.module
-            yield from filter(_installed, (f"{node.module}.{alias.name}" for alias in node.names))
+            members = (f"{node.module}.{alias.name}" for alias in node.names)
+            yield from filter(find_installed, members)
 
 
-def _files(spec: ModuleSpec) -> list[Path]:
+def files_of(spec: ModuleSpec) -> list[Path]:
     """The source files of a module or package."""
     if spec.submodule_search_locations is None:
         return [Path(str(spec.origin))]
@@ -77,13 +92,11 @@ def split(entry: Path) -> tuple[dict[str, str], list[str]]:
     pending = [entry.stem]
     while pending:
         name = pending.pop()
-        package = name.partition(".")[0]
-        own = _find(package, [str(root)])
-        # A directory without `__init__.py` does not hide an installed package.
-        if own is None or (own.origin is None and _installed(package)):
+        own = find_own(name.partition(".")[0], root)
+        if own is None:
             modules.add(name)
             continue
-        for path in _files(own):
+        for path in files_of(own):
             relative = path.relative_to(root).as_posix()
             if relative in files:
                 continue
@@ -92,14 +105,14 @@ def split(entry: Path) -> tuple[dict[str, str], list[str]]:
                 raise NeedsFullBuild(f"{relative} uses {dynamic[0].decode()}")
             # Latin-1 carries any bytes through JSON.
             files[relative] = source.decode("latin-1")
-            pending += _imports(source)
+            pending += imports_of(source)
     return files, sorted(modules - set(_LOADED.split()))
 
 
 def interpreter_source(modules: list[str]) -> str:
     """A plugin that has ``modules`` loaded. The author's own import reports one that is broken."""
     imports = (f"try:\n    import {name}\nexcept Exception:\n    pass\n" for name in modules)
-    return "from aedile_plugin._interpreter import Maintenance\n" + "".join(imports)
+    return _INTERPRETER + "".join(imports)
 
 
 def fingerprint(modules: list[str], compiler: Path) -> str:
@@ -108,8 +121,8 @@ def fingerprint(modules: list[str], compiler: Path) -> str:
     for folder in site.getsitepackages():
         installed += sorted(Path(folder).glob("*.dist-info"))
     # An editable package changes without being installed again.
-    for spec in filter(None, (_installed(name.partition(".")[0]) for name in modules)):
-        installed += _files(spec)
+    for spec in filter(None, (find_installed(name.partition(".")[0]) for name in modules)):
+        installed += files_of(spec)
     stamps = [(str(path), path.stat().st_mtime_ns) for path in installed]
     digest = hashlib.sha256(repr((modules, stamps)).encode())
     for path in sorted([Path("manifest.json"), *_SDK.glob("*.py"), *_SDK.glob("wit/*.wit")]):

@@ -16,7 +16,7 @@ use crate::{
     Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
     DeleteOutcome, ErrorKind, Extent, Failure, HostError, KvEntry, Level, LogIndex, Mark,
     NewRecord, NewRecords, Node, NodeId, NodeStatus, Object, ObjectId, Put, ReadableStream,
-    ReclaimedParts, RecordPage, Request, Reservation, Response, Stored, Stream, StreamAt,
+    ReclaimedParts, RecordPage, Request, Reservation, Response, RunInfo, Stored, Stream, StreamAt,
     StreamCursor, StreamDescription, StreamEnd, StreamId, StreamObject, StreamUsage, Sweep,
     TimestampMs, Transfer, Trim, Upload, UploadPage, Version, VersionPage, json,
 };
@@ -43,6 +43,14 @@ pub trait Job {
     /// The JSON text of `aedile plugin run --input`. Needs the grant `run.input`.
     fn input(&self) -> Option<String> {
         None
+    }
+    /// The run that this tick belongs to. Its id stays the same through `more`, retries, swaps and
+    /// failovers, so it can serve as an idempotency key. Needs Aedile 0.1.4.
+    ///
+    /// # Errors
+    /// Fails with a temporary error if the host cannot make the id durable.
+    fn current_run(&self) -> Result<RunInfo, CallError> {
+        unsupported("run.current")
     }
 }
 

@@ -11,9 +11,9 @@ use crate::{
     Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
     DeleteOutcome, Extent, HostError, KvEntry, Level, LogIndex, Mark, NewRecord, Node, NodeId,
     NodeStatus, Object, ObjectId, Put, ReadableStream, ReclaimedParts, RecordPage, Request,
-    Reservation, Response, Stored, Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd,
-    StreamId, StreamObject, StreamUsage, Sweep, TimestampMs, Transfer, Trim, Upload, UploadPage,
-    Version, VersionPage,
+    Reservation, Response, RunInfo, Stored, Stream, StreamAt, StreamCursor, StreamDescription,
+    StreamEnd, StreamId, StreamObject, StreamUsage, Sweep, TimestampMs, Transfer, Trim, Upload,
+    UploadPage, Version, VersionPage,
 };
 
 /// Calls the real host through the component's imports. Works only in Wasm.
@@ -29,6 +29,9 @@ impl Imports {
 impl Job for Imports {
     fn input(&self) -> Option<String> {
         run::input()
+    }
+    fn current_run(&self) -> Result<RunInfo, CallError> {
+        run::current()
     }
     fn now(&self) -> TimestampMs {
         job::now()

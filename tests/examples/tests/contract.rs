@@ -8,8 +8,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_engine::wit::{HostError, Level};
-use aedile_engine::{Grants, LimitName, Limits, Plugin, Tick, TickEnd, TickInput};
+use aedile_engine::wit::{HostError, Level, RunInfo, RunTrigger};
+use aedile_engine::{Grant, Grants, LimitName, Limits, Plugin, Tick, TickEnd, TickInput};
 use aedile_runtime::Services;
 use aedile_state::Dialect;
 use aedile_tests_examples::{Language, Pair, build, engine, root};
@@ -76,6 +76,7 @@ impl Guest {
     async fn check_core(&self) {
         self.check_configuration().await;
         self.check_failures().await;
+        self.check_run().await;
         self.check_rollback().await;
     }
 
@@ -128,6 +129,33 @@ impl Guest {
         // The double has no bucket.
         let end = self.tick("bucket").await.end;
         assert!(matches!(end, TickEnd::Reject { .. }), "{end}");
+    }
+
+    /// Reading the run needs neither a grant nor a command.
+    async fn check_run(&self) {
+        assert!(!self.plugin.manifest().grants.contains(&Grant::RUN_INPUT));
+        for (trigger, scheduled_at, end) in [
+            (
+                RunTrigger::Schedule,
+                Some(1_790_000_000_123),
+                "done: a-1 schedule 1790000000123",
+            ),
+            (RunTrigger::Request, None, "done: a-1 request -1"),
+            (RunTrigger::Pass, None, "done: a-1 pass -1"),
+        ] {
+            let host = Double {
+                run: Some(RunInfo {
+                    id: "a-1".to_owned(),
+                    trigger,
+                    scheduled_at,
+                }),
+                ..Double::default()
+            };
+            let tick = self.trial("run").run(host).await;
+            assert_eq!(tick.end.to_string(), end);
+            assert_eq!(tick.usage.commands, 0);
+        }
+        self.expect("run", "retry: no run").await;
     }
 
     /// A revision that crashes is rolled back, with and without a canary.

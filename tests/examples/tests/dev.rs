@@ -15,7 +15,7 @@ use serde_json::Value;
 use crate::templates::create;
 
 const PYTHON: &str = r#"import decimal
-from aedile_plugin import Plugin, Report, job, kv
+from aedile_plugin import Plugin, Report, job, kv, run
 from parts.words import word
 
 class Maintenance(Plugin):
@@ -24,12 +24,13 @@ class Maintenance(Plugin):
         return json
 
     def run(self, config):
+        assert run.current().id == "dry-run"
         return Report(f"{word()} {decimal.Decimal(1)} {config}", 0, 0, False)
 "#;
 
 const TYPESCRIPT: &str = "import { config } from 'aedile:maintenance/job@0.1.0';
 import next, { count } from 'counter';
-import { plugin, report } from './vendor/aedile-plugin/aedile.js';
+import { plugin, report, run } from './vendor/aedile-plugin/aedile.js';
 import { word } from './words.js';
 
 export const maintenance = plugin({
@@ -38,7 +39,10 @@ export const maintenance = plugin({
     next();
     return json;
   },
-  tick: async (json) => report(`${word()} ${count} ${json}`, 0n),
+  async tick(json) {
+    if (run.current().id !== 'dry-run') throw new Error('not a dry run');
+    return report(`${word()} ${count} ${json}`, 0n);
+  },
 });
 ";
 

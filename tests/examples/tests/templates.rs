@@ -95,6 +95,8 @@ async fn build_and_run(language: &str, prepare: impl FnOnce(&Path)) {
         (inspection.manifest.name.as_str(), &inspection.imports),
         (NAME, &wanted)
     );
+    // Nodes before 0.1.4 would refuse the module.
+    assert!(!inspection.functions.contains(&"run.current".to_owned()));
 
     let stage = Stage::new();
     for key in ["/orders", "/payments", "other"] {
@@ -122,7 +124,7 @@ async fn projects_in_c_javascript_and_python_build_and_run() {
     build_and_run("c", |_| {}).await;
     build_and_run("js", |project| {
         symlink(Toolchain::node_modules(), project.join("node_modules")).expect("a link");
-        let tests = ["behaviours.test.js", "helpers.test.js"];
+        let tests = ["behaviours.test.js", "helpers.test.js", "run.test.js"];
         add_tests(project, &tests);
         run(npm_test(project).args(tests));
     })
@@ -133,7 +135,12 @@ async fn projects_in_c_javascript_and_python_build_and_run() {
         symlink(venv, project.join(".venv")).expect("a link");
         add_tests(
             project,
-            &["test_behaviours.py", "test_helpers.py", "test_http.py"],
+            &[
+                "test_behaviours.py",
+                "test_helpers.py",
+                "test_http.py",
+                "test_run.py",
+            ],
         );
         run(Command::new(&python)
             .args(["-m", "unittest"])

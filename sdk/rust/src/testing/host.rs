@@ -8,8 +8,8 @@ use super::{External, Model};
 use crate::guest::parse;
 use crate::host::{Job, Logging, Metrics};
 use crate::{
-    Answer, DeleteOutcome, Failure, HostError, Level, ObjectId, Plugin, Report, Stored, StreamId,
-    Sweep, TimestampMs, checkpoint,
+    Answer, CallError, DeleteOutcome, Failure, HostError, Level, ObjectId, Plugin, Report, RunInfo,
+    RunTrigger, Stored, StreamId, Sweep, TimestampMs, checkpoint,
 };
 
 /// A recorded call to a host function that has side effects.
@@ -82,6 +82,9 @@ pub struct Host {
     pub counters: BTreeMap<String, u64>,
     /// The run's input.
     pub input: Option<String>,
+    /// The run of every tick. Change its id to start another. At first it has the id `dry-run`,
+    /// and is scheduled for the time at which the clock begins.
+    pub current_run: RunInfo,
     pub(super) errors: BTreeMap<usize, HostError>,
     pub(super) external: RefCell<External>,
     pub(super) view: Model,
@@ -99,6 +102,7 @@ impl Host {
     /// 2 100 000 000 000 ms, in July 2036.
     #[must_use]
     pub fn new(plugin: &str) -> Self {
+        let now = 2_100_000_000_000;
         Self {
             state: Model::default(),
             stored: BTreeMap::new(),
@@ -115,6 +119,11 @@ impl Host {
             gauges: BTreeMap::new(),
             counters: BTreeMap::new(),
             input: None,
+            current_run: RunInfo {
+                id: "dry-run".to_owned(),
+                trigger: RunTrigger::Schedule,
+                scheduled_at: Some(now),
+            },
             external: RefCell::default(),
             view: Model::default(),
             index: 0,
@@ -122,7 +131,7 @@ impl Host {
             gone: BTreeSet::new(),
             pages: Cell::new(0),
             lines: RefCell::new(Vec::new()),
-            now: 2_100_000_000_000,
+            now,
             plugin: plugin.to_owned(),
         }
     }
@@ -201,6 +210,9 @@ impl Host {
 impl Job for Host {
     fn input(&self) -> Option<String> {
         self.input.clone()
+    }
+    fn current_run(&self) -> Result<RunInfo, CallError> {
+        Ok(self.current_run.clone())
     }
     fn now(&self) -> TimestampMs {
         self.now

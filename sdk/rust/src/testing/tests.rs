@@ -78,6 +78,8 @@ fn the_grants_are_the_functions_of_the_contract() {
     }
     // The grant `records.append` covers it.
     functions.retain(|function| function != "records.create");
+    // It needs no grant.
+    functions.retain(|function| function != "run.current");
     assert_eq!(functions, FUNCTIONS);
 }
 

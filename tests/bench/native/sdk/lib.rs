@@ -19,8 +19,9 @@ pub use aedile_engine::wit::{
     Answer, Archive, BucketEntry, Compaction, Copied, Counts, DeleteOutcome, ErrorKind, Extent,
     HostError, KvEntry, Level, Mark, NewRecord, Node, NodeStatus, Object, ObjectKind, Operation,
     Put, ReadableStream, ReclaimedParts, RecordPage, Refusal, Request, Reservation, Response,
-    Stored, Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamObject,
-    StreamRecord, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
+    RunInfo, RunTrigger, Stored, Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd,
+    StreamObject, StreamRecord, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version,
+    VersionPage,
 };
 
 /// An index of the log.

@@ -75,6 +75,16 @@ bool exports_aedile_maintenance_maintenance_tick(aedile_report_t *report,
         getentropy(&bits, sizeof bits);
         report->summary = aedile_format("%llu", bits);
     }
+    if (is("run")) {
+        const char *triggers[] = {[AEDILE_MAINTENANCE_RUN_TRIGGER_SCHEDULE] = "schedule",
+                                  [AEDILE_MAINTENANCE_RUN_TRIGGER_REQUEST] = "request",
+                                  [AEDILE_MAINTENANCE_RUN_TRIGGER_PASS] = "pass"};
+        aedile_run_t run;
+        if (!aedile_current_run(&run, failure)) return false;
+        long long scheduled_at = run.scheduled_at.is_some ? run.scheduled_at.val : -1;
+        report->summary = aedile_format("%.*s %s %lld", (int)run.id.len, (char *)run.id.ptr,
+                                        triggers[run.trigger], scheduled_at);
+    }
     if (is("host-error")) {
         aedile_maintenance_types_answer_t answer;
         aedile_maintenance_types_host_error_t error;

@@ -9,7 +9,7 @@ import * as streams from 'aedile:maintenance/streams@0.1.0';
 import * as uploads from 'aedile:maintenance/uploads@0.1.0';
 import * as versions from 'aedile:maintenance/versions@0.1.0';
 
-import { Reject, Retry, fields, getJson, plugin, report } from '../../../../sdk/js/aedile.js';
+import { Reject, Retry, fields, getJson, plugin, report, run } from '../../../../sdk/js/aedile.js';
 
 const crash = () => [][0].boom;
 const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
@@ -41,6 +41,10 @@ const cases = {
   random: () => `${Math.random()} ${crypto.randomUUID()}`,
   nap: () => sleep(50),
   sleep: () => sleep(3_600_000),
+  run() {
+    const { id, trigger, scheduledAt } = run.current();
+    return `${id} ${trigger} ${scheduledAt ?? -1}`;
+  },
   'host-error': () => void expireReservations(),
   'caught-error'() {
     try {

@@ -11,7 +11,7 @@ from collections import Counter
 from datetime import datetime
 
 import packages
-from aedile_plugin import Number, Plugin, Reject, Report, Retry, Text, fields, get_json
+from aedile_plugin import Number, Plugin, Reject, Report, Retry, Text, fields, get_json, run
 from componentize_py_types import Err
 from wit_world.imports import bucket, commands, http, labeled_metrics, streams, uploads, versions
 
@@ -40,7 +40,7 @@ def capabilities() -> str:
     return " ".join(kinds)
 
 
-def run(case: str) -> str:
+def run_case(case: str) -> str:
     match case:
         case "retry":
             raise Retry("later", 1500)
@@ -81,6 +81,9 @@ def run(case: str) -> str:
                 except OSError:
                     continue
                 return f"{attempt} succeeded"
+        case "run":
+            info = run.current()
+            return f"{info.id} {info.trigger.name.lower()} {info.scheduled_at or -1}"
         case "host-error":
             commands.expire_reservations()
         case "bucket":
@@ -105,4 +108,4 @@ class Maintenance(Plugin):
         return str(case)
 
     def run(self, config: str) -> Report:
-        return Report(run(config), 0, 0, False)
+        return Report(run_case(config), 0, 0, False)

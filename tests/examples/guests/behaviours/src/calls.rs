@@ -64,6 +64,7 @@ impl<'a, H: Host> Caller<'a, H> {
         let (a, b, c) = (&args[0], &args[1], &args[2]);
         Ok(match function {
             "run.input" => json!(host.input()),
+            "run.current" => json!({"id": host.current_run()?.id}),
             "state.kv-get" => json!(host.kv_get(typed(a)).map(text)),
             "state.kv-keys" => json!(host.kv_keys(typed(a), typed(b), typed(c))),
             "state.kv-scan" => {

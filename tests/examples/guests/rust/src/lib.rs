@@ -3,7 +3,7 @@
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, UNIX_EPOCH};
 
-use aedile_plugin::{Failure, Host, Plugin, Report};
+use aedile_plugin::{Failure, Host, Plugin, Report, RunTrigger};
 use serde::Deserialize;
 
 struct Contract;
@@ -59,6 +59,15 @@ impl Plugin for Contract {
             "sandbox" => {
                 assert!(std::env::var_os("PATH").is_none());
                 assert!(std::fs::metadata(".").is_err());
+            }
+            "run" => {
+                let run = host.current_run()?;
+                let trigger = match run.trigger {
+                    RunTrigger::Schedule => "schedule",
+                    RunTrigger::Request => "request",
+                    RunTrigger::Pass => "pass",
+                };
+                summary = format!("{} {trigger} {}", run.id, run.scheduled_at.unwrap_or(-1));
             }
             "host-error" => drop(host.expire_reservations()?),
             "bucket" if host.bucket_get("file", 0, 100)?.is_none() => {

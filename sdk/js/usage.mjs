@@ -1,0 +1,35 @@
+// Finds out whether a project uses `run.current`.
+//
+// That function needs no grant, so the manifest does not say. Nodes before 0.1.4 refuse a module
+// that imports it, so the build leaves it out unless the source names it.
+
+import { existsSync, readFileSync } from 'node:fs';
+
+import { bundler, exportPlugin, link } from './bundle.mjs';
+import { CURRENT_RUN } from './wit.mjs';
+
+const USES = [
+  /\brun\??\.current\b/,
+  /\bcurrent\(\s*\)/,
+  /\bcurrent\b[^{}]*}\s*(from\s*['"]aedile:|=\s*(\w+\.)?run\b)/,
+];
+
+/** A package's file counts only if it uses the SDK. @param {string} path */
+function namesIt(path) {
+  const text = readFileSync(path, 'utf8');
+  const isUnrelated = path.includes('node_modules/') && !text.includes('aedile');
+  return !isUnrelated && USES.some((use) => use.test(text));
+}
+
+/**
+ * Whether the plugin in a file names the function. Its imports count if there is a bundler.
+ * @param {string} source
+ * @param {string[]} grants
+ * @returns {Promise<boolean>}
+ */
+export async function usesCurrentRun(source, grants) {
+  if (!bundler()) return namesIt(source);
+  const { inputs } = await link(exportPlugin(source), [...grants, CURRENT_RUN], 'deployment');
+  // Generated modules have no file.
+  return Object.keys(inputs).filter(existsSync).some(namesIt);
+}
