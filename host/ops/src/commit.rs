@@ -52,6 +52,10 @@ impl Editor<'_> {
     /// Adds to a draft what it alters for the live version, and what becomes of a candidate.
     pub(crate) fn describe(&self, report: &mut Report) {
         let (before, after) = (self.versions(), self.versions_after(report));
+        report.live_beside_candidate = after
+            .candidate
+            .and(after.live.as_ref())
+            .map(|live| live.number);
         let live = before
             .live
             .map(|live| self.settings(live.number, live.record));
@@ -66,6 +70,7 @@ impl Editor<'_> {
         {
             report.live_changes = next.differences_from(live.as_ref());
         }
+        report.had_candidate = before.candidate.is_some();
         report.had_live_version = live.is_some();
         if let Some((live, next)) = live.zip(next) {
             let has_other_lease = |record: &Record| record.lease != live.record.lease;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use aedile_clock::Workers;
 use aedile_engine::internal::check_deployable;
-use aedile_engine::{Engine, EngineOptions, Grant, Inspection, Plugin};
+use aedile_engine::{Engine, EngineOptions, Grant, Inspection, Plugin, TickEnd};
 use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule};
 use aedile_runtime::internal::{
     Lineage, REHEARSAL, check_declared_lease, instance_name, instance_of, preflight_with,
@@ -409,8 +409,19 @@ pub(crate) async fn revalidate(
     let inspection = engine.inspect(&module)?;
     let settings = check_manifest(&inspection, record, cluster.clock.workers()).await?;
     let grants = inspection.manifest.grants.into_iter().collect();
-    let valid = validate_config(&engine.load(module, &grants).await?, &settings).await;
+    let valid = ask_plugin(&engine.load(module, &grants).await?, &settings).await;
     valid.map_err(Error::refused(&format!("`{}`", inspection.manifest.name)))
+}
+
+/// Why a plugin has not accepted its settings.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NotAccepted {
+    #[error("{0}")]
+    Lease(String),
+    #[error("the plugin rejected its configuration: {0}")]
+    Rejected(String),
+    #[error("configuration validation failed: {0:?}")]
+    Unanswered(TickEnd),
 }
 
 /// Checks the lease, and asks the plugin to validate its configuration.
@@ -418,13 +429,20 @@ pub(crate) async fn validate_config(
     plugin: &Plugin,
     settings: &PluginSettings,
 ) -> Result<(), String> {
+    ask_plugin(plugin, settings)
+        .await
+        .map_err(|error| error.to_string())
+}
+
+async fn ask_plugin(plugin: &Plugin, settings: &PluginSettings) -> Result<(), NotAccepted> {
     if settings.lease.is_some() {
-        check_declared_lease(&plugin.manifest().name, plugin.declarations())?;
+        check_declared_lease(&plugin.manifest().name, plugin.declarations())
+            .map_err(NotAccepted::Lease)?;
     }
     let config = settings.config.to_string();
     match plugin.validate_config(&config, &settings.limits).await {
-        Ok(valid) => valid.map_err(|text| format!("the plugin rejected its configuration: {text}")),
-        Err(end) => Err(format!("configuration validation failed: {end:?}")),
+        Ok(valid) => valid.map_err(NotAccepted::Rejected),
+        Err(end) => Err(NotAccepted::Unanswered(end)),
     }
 }
 

@@ -139,6 +139,12 @@ pub struct Report {
     /// Whether it moves the plugin to another lease, at the latest when its canary is promoted.
     #[serde(skip)]
     pub(crate) changes_lease: bool,
+    /// Whether the plugin had a candidate before the change.
+    #[serde(skip)]
+    pub(crate) had_candidate: bool,
+    /// The live version's revision, if `record` is its candidate.
+    #[serde(skip)]
+    pub(crate) live_beside_candidate: Option<u64>,
     /// The changed live version, if `record` is its candidate.
     #[serde(skip)]
     pub(crate) live_draft: Option<VersionSettings>,
@@ -195,6 +201,8 @@ impl Report {
             reloads: false,
             stops_plugin: false,
             changes_lease: false,
+            had_candidate: false,
+            live_beside_candidate: None,
             needs_approval: None,
             follows: Some(follows),
             previous_run_limits: previous

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use aedile_log::{Log, NodeRecord};
 use aedile_runtime::control::{self, Action, Record, Revision};
-use aedile_runtime::internal::{Heartbeat, Versions, not_exercised_by_canary};
+use aedile_runtime::internal::{Heartbeat, NO_STAND_IN, Versions, not_exercised_by_canary};
 use aedile_runtime::plan::NotExercised;
 use aedile_runtime::status::is_gone;
 use aedile_runtime::{PluginState, PluginStatus, Role, WantedState};
@@ -15,7 +15,7 @@ use aedile_state::State;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::{Cluster, Error, Report};
+use crate::{Cluster, Error, Outcome, Report, VersionRole};
 
 /// A wait polls after a twentieth of the time that it has lasted, within these limits.
 const MIN_POLL: Duration = Duration::from_millis(50);
@@ -53,7 +53,7 @@ pub struct NodeProgress {
 pub enum Verdict {
     /// The revision has had a successful tick, or it disables or removes the plugin.
     Accepted,
-    /// It has neither succeeded nor failed yet, and can still be rolled back.
+    /// It has neither succeeded nor failed yet.
     Undecided,
     /// Its ticks fail with this error, but it has not been rolled back.
     Failing(String),
@@ -167,6 +167,8 @@ enum Goal {
     Restricts,
     /// Some version runs, even if a candidate waits for a grant.
     Starts,
+    /// The live version runs, whatever becomes of its candidate.
+    StartsLive,
     /// The deployment is gone since this time.
     Removes(i64),
 }
@@ -178,10 +180,52 @@ impl Goal {
             _ if record.removed => Self::Removes(record.at_ms),
             Some(live) => Self::ReplacesLive(live),
             None if matches!(record.action, Action::Revoke | Action::Disable) => Self::Restricts,
-            None if record.action == Action::Enable => Self::Starts,
-            None => Self::Loads,
+            None if record.action == Action::Enable => match Subject::of(report) {
+                Subject::Live(_) => Self::StartsLive,
+                Subject::Latest => Self::Starts,
+            },
+            None => match Subject::of(report) {
+                Subject::Live(live) if record.action == Action::Set => Self::ReplacesLive(live),
+                _ => Self::Loads,
+            },
         }
     }
+}
+
+/// The version whose ticks give the verdict on a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Subject {
+    /// The latest revision, even if that is a candidate.
+    Latest,
+    /// This revision, which is live beside a candidate that the change is not about.
+    Live(u64),
+}
+
+impl Subject {
+    fn of(report: &Report) -> Self {
+        let refused_by = report.refused_by.as_ref().map(|refusal| refusal.version);
+        let is_about_candidate = match report.record.action {
+            Action::Enable | Action::Disable | Action::Revoke => false,
+            Action::Set | Action::Grant => {
+                report.outcome == Outcome::Written || refused_by == Some(VersionRole::Live)
+            }
+            _ => true,
+        };
+        let unchanged_live = report.live_beside_candidate.filter(|_| !is_about_candidate);
+        report
+            .live_revision
+            .or(unchanged_live)
+            .map_or(Self::Latest, Self::Live)
+    }
+}
+
+/// Whether a change leaves the live version as it is, and starts no candidate: a withdrawal.
+fn only_withdraws(report: &Report) -> bool {
+    report.had_candidate
+        && report.had_live_version
+        && report.live_changes.is_empty()
+        && report.live_beside_candidate.is_none()
+        && !report.reloads
 }
 
 /// The progress of revision `number` on a node that last reported at `seen`.
@@ -231,6 +275,9 @@ fn progress(plugin: Option<&PluginStatus>, seen: i64, number: u64, goal: Goal) -
         WantedState::NeedsApproval { .. } if goal == Goal::Starts && !is_stopped => {
             done("runs the live version")
         }
+        state if goal == Goal::StartsLive && cannot_load(state) && !is_stopped => {
+            done("runs the live version")
+        }
         WantedState::NeedsApproval { command, .. } => {
             Progress::Refused(format!("needs approval: {command}"))
         }
@@ -262,8 +309,10 @@ struct Course {
 /// Follows a change, which ended in revision `written`, through the later revisions.
 fn follow(state: &State, report: &Report, written: u64) -> Course {
     let name = &report.plugin;
-    // The verdict on a change of both versions is the live one's.
-    let first = report.live_revision.unwrap_or(written);
+    let first = match Subject::of(report) {
+        Subject::Live(live) => live,
+        Subject::Latest => written,
+    };
     let mut course = Course {
         verdict: Verdict::Undecided,
         carrier: written,
@@ -286,7 +335,8 @@ fn follow(state: &State, report: &Report, written: u64) -> Course {
         }
     }
     let ticks = report.record.enabled && !report.record.removed && !report.stops_plugin;
-    let is_healthy = |number| control::is_healthy(state, name, number);
+    // A built-in module without a revision has no probation.
+    let is_healthy = |number| number == 0 || control::is_healthy(state, name, number);
     if !ticks || is_healthy(first) || is_healthy(course.carrier) {
         course.verdict = Verdict::Accepted;
     } else if superseded {
@@ -312,11 +362,11 @@ fn undoes(rollback: &Record, change: &Record) -> bool {
 }
 
 /// The error of the changed version in a node's plugin status.
-fn failure<'a>(node: &Heartbeat, plugin: &'a PluginStatus, goal: Goal) -> Option<&'a str> {
+fn failure<'a>(node: &Heartbeat, plugin: &'a PluginStatus, subject: Subject) -> Option<&'a str> {
     let error = plugin.error.as_deref()?;
     let is_canary_error = node.canary_error(plugin) == Some(error);
-    let concerns_change = match (&plugin.wanted.as_ref()?.state, goal) {
-        (_, Goal::ReplacesLive(_)) => !is_canary_error,
+    let concerns_change = match (&plugin.wanted.as_ref()?.state, subject) {
+        (_, Subject::Live(_)) => !is_canary_error,
         (WantedState::Running, _) => true,
         (WantedState::Canary { .. }, _) => is_canary_error,
         _ => false,
@@ -324,15 +374,41 @@ fn failure<'a>(node: &Heartbeat, plugin: &'a PluginStatus, goal: Goal) -> Option
     concerns_change.then_some(error)
 }
 
-/// Whether a node will tick the desired revision before `deadline`, in Unix milliseconds.
-fn ticks_before(plugin: &PluginStatus, goal: Goal, deadline: i64) -> bool {
-    let starts_at_once = match (plugin.wanted.as_ref().map(|wanted| &wanted.state), goal) {
-        (_, Goal::ReplacesLive(_)) if plugin.state == PluginState::Absent => return false,
-        (Some(WantedState::Canary { done, .. }), Goal::Loads | Goal::Restricts | Goal::Starts) => {
-            *done == 0
-        }
-        (Some(state), Goal::Restricts | Goal::Starts) if cannot_load(state) => return false,
-        _ => plugin.schedule.starts_with("every"),
+/// The text of a `failing` verdict, with what the operator can do.
+fn explain_failure(report: &Report, number: u64, node: &str, error: &str) -> String {
+    let number = match Subject::of(report) {
+        Subject::Live(live) => live,
+        Subject::Latest => number,
+    };
+    let text = format!("revision {number} fails on {node}: {error}");
+    if report.outcome == Outcome::Written {
+        return text;
+    }
+    let name = &report.plugin;
+    format!(
+        "{text}. This command changed nothing and started no tick; to try again now: aedile plugin run {name}"
+    )
+}
+
+/// Why a node runs no version, if that is because it cannot load the live one.
+fn why_stopped<'a>(node: &'a Heartbeat, name: &str) -> Option<&'a str> {
+    let problems = node.status.problems.iter();
+    problems
+        .filter(|problem| problem.plugin.as_deref() == Some(name))
+        .map(|problem| problem.text.as_str())
+        .find(|text| text.ends_with(NO_STAND_IN))
+}
+
+/// Whether a node will tick the subject of a change before `deadline`, in Unix milliseconds.
+fn ticks_before(plugin: &PluginStatus, report: &Report, deadline: i64) -> bool {
+    let wanted = plugin.wanted.as_ref().map(|wanted| &wanted.state);
+    let is_interval = plugin.schedule.starts_with("every");
+    let starts_at_once = match (wanted, Subject::of(report)) {
+        (_, Subject::Live(_)) if plugin.state == PluginState::Absent => return false,
+        (_, Subject::Live(_)) => is_interval && !report.live_changes.is_empty(),
+        (Some(WantedState::Canary { done, .. }), _) => *done == 0,
+        (Some(state), _) if cannot_load(state) => return false,
+        _ => is_interval,
     };
     match plugin.state {
         PluginState::Running
@@ -354,6 +430,7 @@ fn assess(
     let (mut verdict, number, goal) = (course.verdict, course.carrier, Goal::of(report));
     let mut nodes = Vec::new();
     let mut pending = false;
+    let needs_live_version = report.record.enabled && report.record.action != Action::Revoke;
     for record in records {
         let heartbeat = Heartbeat::of(record);
         let node = &heartbeat.status.node;
@@ -361,17 +438,27 @@ fn assess(
         let progress = match &verdict {
             Verdict::RolledBack(reason) => Progress::Refused(reason.clone()),
             _ if course.is_obsolete => Progress::Done("need not load it".to_owned()),
-            _ => progress(plugin, record.seen.0, number, goal),
+            _ => match (
+                progress(plugin, record.seen.0, number, goal),
+                why_stopped(&heartbeat, &report.plugin),
+            ) {
+                (Progress::Done(_), Some(reason)) if needs_live_version => {
+                    Progress::Waiting(reason.to_owned())
+                }
+                (progress, _) => progress,
+            },
         };
         match (&progress, &verdict, plugin) {
             (Progress::Waiting(_), ..) => pending = true,
-            (Progress::Done(_), Verdict::Undecided, Some(plugin)) => {
-                if let Some(error) = failure(&heartbeat, plugin, goal) {
-                    verdict =
-                        Verdict::Failing(format!("revision {number} fails on {node}: {error}"));
-                    pending = true;
+            (Progress::Done(_), Verdict::Undecided, Some(plugin)) if !only_withdraws(report) => {
+                if let Some(error) = failure(&heartbeat, plugin, Subject::of(report)) {
+                    verdict = Verdict::Failing(explain_failure(report, number, node, error));
+                    // A new revision may yet be rolled back. An old failure lasts until the next tick.
+                    pending |= report.outcome == Outcome::Written
+                        || plugin.next.is_none_or(|next| next <= deadline);
+                } else {
+                    pending |= ticks_before(plugin, report, deadline);
                 }
-                pending |= ticks_before(plugin, goal, deadline);
             }
             _ => {}
         }

@@ -2,7 +2,9 @@
 
 use aedile_runtime::control::{Action, ModuleRef, Record};
 use aedile_runtime::cron_warning;
+use aedile_runtime::internal::{LoadFault, Persistence};
 
+use crate::deploy::NotAccepted;
 use crate::report::{Refusal, VersionRole};
 use crate::{Cluster, Editor, Error, ErrorKind, Outcome, Report, Settings, deploy, standby};
 
@@ -90,10 +92,19 @@ impl Cluster {
     }
 }
 
-/// Whether a version has rejected its settings, as opposed to not having been asked.
+/// Whether a version has rejected its settings, as opposed to not having answered.
 fn is_refusal(error: &Error) -> bool {
+    let fault = match error {
+        Error::Load(error) => Some(LoadFault::Compile(error)),
+        Error::Refused { source, .. } => match source.downcast_ref() {
+            Some(NotAccepted::Unanswered(end)) => Some(LoadFault::Validation(end)),
+            _ => None,
+        },
+        _ => None,
+    };
     matches!(error.kind(), ErrorKind::Plugin | ErrorKind::Invalid)
         && !matches!(error, Error::NoStorage)
+        && fault.is_none_or(|fault| fault.persistence() != Persistence::Temporary)
 }
 
 impl Report {

@@ -158,6 +158,8 @@ pub mod internal {
         Trigger,
     };
     pub use crate::scheduler::status::{Settlement, TickStatus, Work};
+    pub use crate::source::failure::{LoadFault, Persistence};
+    pub use crate::source::stand_in::NO_STAND_IN;
     pub use crate::trial::measure::measure_scenario;
     pub use crate::trial::records::TestRecords;
     pub use crate::trial::responses::TestResponses;

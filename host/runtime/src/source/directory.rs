@@ -3,8 +3,8 @@
 //!
 //! A file is loaded only after it is unchanged across two scans, so a partial copy is never
 //! loaded. If loading fails, the previous version keeps running and the file is retried
-//! when it changes. If the new settings allow less than the previous version has, that
-//! version is disabled.
+//! when it changes, or after a delay if the failure can pass. The previous version is disabled
+//! if the new settings allow less, or if it may not [stand in](super::stand_in) for them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -20,7 +20,9 @@ use aedile_engine::internal::check_deployable;
 use aedile_supply::Trust;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::failure::{LoadFailure, LoadFault, Persistence, backoff};
 use super::load::{GrantSource, LoadedPlugin, load};
+use super::stand_in::{Behaviour, NO_STAND_IN};
 use super::{PluginSettings, Problem, SettingsFile};
 use crate::model::error::chain;
 use crate::model::run_limits::RunLimits;
@@ -68,6 +70,19 @@ struct File {
     loading: Option<(AbortOnDropHandle<Outcome>, Option<PathBuf>)>,
     /// Why the last load attempt failed.
     problem: Option<Problem>,
+    retry: Retry,
+    /// How often the same files have been retried.
+    retries: u32,
+}
+
+/// When to load unchanged files again.
+#[derive(Clone, Copy, Debug, Default)]
+enum Retry {
+    #[default]
+    Never,
+    /// The next scan sets the time.
+    Wanted,
+    At(BootInstant),
 }
 
 /// A plugin directory as of its last scan.
@@ -165,11 +180,13 @@ impl Directory {
 
         for (path, stamp) in found {
             let file = self.files.entry(path.clone()).or_default();
-            if file.attempted == Some(stamp) {
+            let is_unchanged = file.attempted == Some(stamp);
+            if is_unchanged && !file.is_retry_due(now) {
                 file.pending = None;
                 continue;
             }
             match file.pending {
+                _ if is_unchanged => {}
                 Some((before, since)) if before == stamp && now.since(since) >= settle => {}
                 Some((before, _)) if before == stamp => {
                     result.unsettled = true;
@@ -202,7 +219,9 @@ impl Directory {
                 {
                     file.finish(
                         path,
-                        outcome.unwrap_or_else(|error| Err(Refused::unnamed(error.to_string()))),
+                        outcome.unwrap_or_else(|error| {
+                            Err(LoadFailure::new(error.to_string(), Persistence::Temporary).into())
+                        }),
                     );
                     return Poll::Ready(());
                 }
@@ -285,6 +304,14 @@ impl Directory {
 }
 
 impl File {
+    /// Schedules a retry that is wanted, and says whether its time has come.
+    fn is_retry_due(&mut self, now: BootInstant) -> bool {
+        if let Retry::Wanted = self.retry {
+            self.retry = Retry::At(now + backoff(self.retries));
+        }
+        matches!(self.retry, Retry::At(time) if time <= now)
+    }
+
     /// Reads the files and starts to load them. Returns false if they changed while being read.
     async fn start(
         &mut self,
@@ -309,9 +336,16 @@ impl File {
         let engine = engine.clone();
         let trust = trust.clone();
         let task = tokio::spawn(async move {
-            let content = content.map_err(|error| Refused::unnamed(error.to_string()))?;
+            let content = content.map_err(|error| LoadFailure::from(LoadFault::Read(&error)))?;
             ready(&path, content, &engine, &trust).await
         });
+        let is_retry = self.attempted == Some(stamp);
+        self.retries = if is_retry {
+            self.retries.saturating_add(1)
+        } else {
+            0
+        };
+        self.retry = Retry::Never;
         self.attempted = Some(stamp);
         self.pending = None;
         self.loading = Some((AbortOnDropHandle::new(task), settings_file));
@@ -333,19 +367,34 @@ impl File {
                 self.loaded = Some(loaded);
                 self.problem = None;
             }
-            Err(Refused {
-                plugin,
-                text,
-                settings,
-            }) => {
-                if let (Some(loaded), Some(settings)) = (&self.loaded, settings)
-                    && loaded.exceeds(&settings)
-                {
-                    self.loaded = Some(Arc::new(loaded.disabled()));
+            Err(Refused { failure, settings }) => {
+                let LoadFailure {
+                    plugin,
+                    mut text,
+                    persistence,
+                } = failure;
+                if persistence != Persistence::Permanent {
+                    self.retry = Retry::Wanted;
+                }
+                if let (Some(loaded), Some(settings)) = (&self.loaded, settings) {
+                    // Settings that are refused change nothing, but these are only delayed.
+                    let is_outdated = persistence == Persistence::Temporary
+                        && !Behaviour::of_loaded(loaded)
+                            .may_stand_in_for(Behaviour::of_settings(&settings));
+                    if is_outdated {
+                        text.push_str(NO_STAND_IN);
+                    }
+                    if loaded.settings.enabled && (is_outdated || loaded.exceeds(&settings)) {
+                        self.loaded = Some(Arc::new(loaded.disabled()));
+                    }
                 }
                 let runs = |loaded: &Arc<LoadedPlugin>| loaded.settings.enabled;
                 let keeps_running = self.loaded.as_ref().is_some_and(runs);
-                tracing::warn!(file = %path.display(), keeps_running, reason = %text, "plugin refused");
+                let verdict = match persistence {
+                    Persistence::Temporary => "is not available yet",
+                    Persistence::Uncertain | Persistence::Permanent => "refused",
+                };
+                tracing::warn!(file = %path.display(), keeps_running, reason = %text, "plugin {verdict}");
                 self.problem = Some(Problem {
                     origin: path.display().to_string(),
                     plugin,
@@ -360,17 +409,15 @@ impl File {
 /// Why a plugin's files were not loaded.
 #[derive(Debug)]
 struct Refused {
-    plugin: Option<String>,
-    text: String,
+    failure: LoadFailure,
     /// The new settings, if they could be parsed.
     settings: Option<Box<PluginSettings>>,
 }
 
-impl Refused {
-    fn unnamed(text: String) -> Self {
+impl From<LoadFailure> for Refused {
+    fn from(failure: LoadFailure) -> Self {
         Self {
-            plugin: None,
-            text,
+            failure,
             settings: None,
         }
     }
@@ -389,22 +436,21 @@ async fn ready(
         signature,
         ..
     } = content;
-    let refused = |plugin, text| Refused {
-        plugin,
-        text,
+    let refused = |failure| Refused {
+        failure,
         settings: Some(Box::new(settings.clone())),
     };
     trust
         .check(&bytes, signature.as_deref())
-        .map_err(|error| refused(None, chain(&error)))?;
-    check_deployable(&bytes).map_err(|reason| refused(None, reason.to_owned()))?;
+        .map_err(|error| refused(LoadFailure::refusal(chain(&error))))?;
+    check_deployable(&bytes).map_err(|reason| refused(LoadFailure::refusal(reason.to_owned())))?;
     let origin = path.display().to_string();
     let set = settings.clone();
     let grant_source = GrantSource::Settings;
     load(engine, bytes.into(), set, grant_source, origin)
         .await
         .map(|loaded| loaded.with_run_limits(run_limits))
-        .map_err(|failure| refused(failure.plugin, failure.text))
+        .map_err(refused)
 }
 
 /// Fingerprints every plugin in the directory.
@@ -470,9 +516,9 @@ fn read(module: &Path, signed: bool) -> io::Result<(Content, PluginFingerprint)>
     let bytes = aedile_supply::file::read(module, aedile_storage::MODULE_BYTES)?;
     let file = SettingsFile::find(module);
     let (settings, run_limits) = match &file {
-        Some(file) => file
-            .read_with_run_limits()
-            .map_err(|error| io::Error::other(format!("{}: {error}", file.path.display())))?,
+        Some(file) => file.read_with_run_limits().map_err(|error| {
+            io::Error::new(error.kind(), format!("{}: {error}", file.path.display()))
+        })?,
         None => Default::default(),
     };
     let signature = match before.signature {

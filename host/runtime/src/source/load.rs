@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aedile_clock::SharedClock;
 use aedile_engine::{Engine, Grant, Grants, Manifest, Plugin};
 use futures_util::{StreamExt as _, stream};
 
 use super::PluginSettings;
+use super::failure::{LoadFailure, LoadFault, Persistence, backoff};
 use crate::control::settings::{check_declared_lease, check_scope, grant_argument};
 use crate::model::error::chain;
 use crate::model::options::Builtin;
@@ -16,6 +18,9 @@ use crate::model::timetable::{Cron, Timetable};
 
 /// Keeps a plugin from ticking in a busy loop.
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How often a starting node retries a built-in plugin, without which it does not start.
+const BUILTIN_RETRIES: u32 = 3;
 
 /// A plugin that is ready to run.
 #[derive(Clone, Debug)]
@@ -95,44 +100,40 @@ pub(crate) enum GrantSource {
     Settings,
 }
 
-/// Why a plugin failed to load, with its name if known.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LoadFailure {
-    pub(crate) plugin: Option<String>,
-    pub(crate) text: String,
-}
-
 /// Loads built-in plugins, with results in input order. No more load at a time than the engine
 /// compiles, because waiting counts towards its timeout.
 pub(super) async fn load_builtins(
     engine: &Engine,
+    clock: &SharedClock,
     builtins: &[Builtin],
 ) -> Vec<Result<Arc<LoadedPlugin>, LoadFailure>> {
     let loads = stream::iter(builtins.to_vec()).map(|builtin: Builtin| async move {
-        // It needs no approval, and `load` does not validate a module that is in use again.
-        let _in_use = if builtin.settings.enabled {
-            let compiled = engine.load(builtin.bytes.clone(), &Grants::all()).await;
-            Some(compiled.map_err(|error| LoadFailure {
-                plugin: None,
-                text: chain(&error),
-            })?)
-        } else {
-            None
-        };
-        let origin = "built-in".to_owned();
-        load(
-            engine,
-            builtin.bytes,
-            builtin.settings,
-            GrantSource::Builtin,
-            origin,
-        )
-        .await
-    });
+for before in 0..BUILTIN_RETRIES {
+match load_builtin(engine, builtin.clone()).await {
+Err(failure) if failure.persistence == Persistence::Temporary => {
+tracing::warn!(plugin = builtin.name, reason = %failure.text, "plugin is not available yet");
+clock.sleep(backoff(before)).await; }
+outcome => return outcome,
+} }
+load_builtin(engine, builtin).await });
     loads
         .buffered(engine.options().compilations)
         .collect()
         .await
+}
+
+async fn load_builtin(engine: &Engine, builtin: Builtin) -> Result<Arc<LoadedPlugin>, LoadFailure> {
+    let Builtin {
+        bytes, settings, ..
+    } = builtin;
+    // It needs no approval, and `load` does not validate a module that is in use again.
+    let _in_use = if settings.enabled {
+        Some(engine.load(bytes.clone(), &Grants::all()).await?)
+    } else {
+        None
+    };
+    let origin = "built-in".to_owned();
+    load(engine, bytes, settings, GrantSource::Builtin, origin).await
 }
 
 /// Checks the grants, compiles the module and validates the configuration.
@@ -143,23 +144,14 @@ pub(crate) async fn load(
     grant_source: GrantSource,
     origin: String,
 ) -> Result<Arc<LoadedPlugin>, LoadFailure> {
-    let unnamed = |text: String| LoadFailure { plugin: None, text };
     if grant_source == GrantSource::Builtin && !settings.enabled {
         // Most are never enabled, and compiling them would dominate startup.
-        let plugin = engine
-            .load_deferred(bytes)
-            .map_err(|error| unnamed(chain(&error)))?;
-        let loaded = ready(plugin, settings, origin, None).await;
-        return loaded.map(Arc::new).map_err(unnamed);
+        let plugin = engine.load_deferred(bytes)?;
+        return ready(plugin, settings, origin, None).await.map(Arc::new);
     }
-    let inspection = engine
-        .inspect(&bytes)
-        .map_err(|error| unnamed(chain(&error)))?;
-    let manifest = inspection.manifest;
-    let failure = |text: String| LoadFailure {
-        plugin: Some(manifest.name.clone()),
-        text,
-    };
+    let manifest = engine.inspect(&bytes)?.manifest;
+    let named = |failure: LoadFailure| failure.of_plugin(&manifest.name);
+    let failure = |text: String| named(LoadFailure::refusal(text));
     let granted = match grant_source {
         GrantSource::Builtin => {
             if !settings
@@ -204,11 +196,11 @@ pub(crate) async fn load(
     let plugin = engine
         .load(bytes, &grants)
         .await
-        .map_err(|error| failure(chain(&error)))?;
+        .map_err(|error| named(error.into()))?;
     ready(plugin, settings, origin, None)
         .await
         .map(Arc::new)
-        .map_err(failure)
+        .map_err(named)
 }
 
 /// Parses the schedule and has the plugin validate its configuration. For a disabled plugin
@@ -218,22 +210,18 @@ pub(crate) async fn ready(
     settings: PluginSettings,
     origin: String,
     revision: Option<u64>,
-) -> Result<LoadedPlugin, String> {
+) -> Result<LoadedPlugin, LoadFailure> {
     if settings.lease.is_some() {
-        check_declared_lease(&plugin.manifest().name, plugin.declarations())?;
+        check_declared_lease(&plugin.manifest().name, plugin.declarations())
+            .map_err(LoadFailure::refusal)?;
     }
-    let timetable = timetable(&plugin, &settings)?;
+    let timetable = timetable(&plugin, &settings).map_err(LoadFailure::refusal)?;
     let config = settings.config.to_string();
     if settings.enabled || revision.is_some() {
-        match plugin.validate_config(&config, &settings.limits).await {
-            Ok(Ok(())) => {}
-            Ok(Err(text)) => return Err(format!("the plugin rejected its configuration: {text}")),
-            Err(end) => {
-                return Err(format!(
-                    "the plugin failed while validating its configuration: {}",
-                    crate::model::tick::describe(&end).text
-                ));
-            }
+        let answer = plugin.validate_config(&config, &settings.limits).await;
+        if let Err(text) = answer.map_err(|end| LoadFailure::from(LoadFault::Validation(&end)))? {
+            let text = format!("the plugin rejected its configuration: {text}");
+            return Err(LoadFailure::refusal(text));
         }
     }
     Ok(LoadedPlugin {

@@ -116,7 +116,7 @@ impl Sources {
         origin: DeploySource<'_>,
     ) -> Result<(Self, PluginSet), RuntimeError> {
         let mut builtins = Vec::with_capacity(options.builtins.len());
-        let results = load_builtins(&engine, &options.builtins).await;
+        let results = load_builtins(&engine, &clock, &options.builtins).await;
         for (builtin, loaded) in options.builtins.iter().zip(results) {
             let broken = |reason: String| RuntimeError::Builtin {
                 name: builtin.name.clone(),

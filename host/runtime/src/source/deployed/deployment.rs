@@ -15,6 +15,7 @@ use crate::control::{self, Action, ModuleRef, StoredModule, grant_command, revis
 use crate::model::report::Problem;
 use crate::model::status::{RolledBack, Wanted, WantedState};
 use crate::source::load::{Canary, LoadedPlugin};
+use crate::source::stand_in::NO_STAND_IN;
 
 /// How many revisions to search for one that can run.
 const DEPTH: usize = 64;
@@ -39,6 +40,8 @@ pub(super) struct Deployment {
     chosen: Option<Chosen>,
     /// Whether a load must end before it is known which version runs.
     is_undecided: bool,
+    /// The revision that does not load, if nothing runs because no earlier one may stand in for it.
+    irreplaceable: Option<u64>,
     /// When a failed revision is due to be tried again.
     pub(super) retry_at: Option<BootInstant>,
 }
@@ -95,8 +98,13 @@ impl Deployment {
         builtin: Option<&Arc<LoadedPlugin>>,
         now: BootInstant,
     ) -> Vec<Job> {
-        let wants = builtin.map(|loaded| loaded.manifest().grants.as_slice());
-        let choice = choose(&self.entries, &self.versions, now, wants);
+        let embedded = builtin.map(Arc::as_ref);
+        let choice = choose(&self.entries, &self.versions, now, embedded);
+        let is_stopped = choice.withholds_fallback && choice.base == Base::Nothing;
+        self.irreplaceable = choice
+            .in_force
+            .filter(|_| is_stopped)
+            .map(|index| self.entries[index].number);
         self.retry_at = choice.retry_at;
         self.is_undecided = choice.base == Base::Wait;
         if let Some((index, grants)) = choice.revoked.clone() {
@@ -114,7 +122,8 @@ impl Deployment {
             Base::Nothing => None,
             Base::Wait => (self.chosen.as_ref())
                 .and_then(|chosen| chosen.base.clone())
-                .filter(may_continue),
+                .filter(may_continue)
+                .filter(|base| choice.keeps(base, &self.entries, embedded)),
         };
         self.run(&choice, base);
         self.forget();
@@ -294,7 +303,7 @@ impl Deployment {
                 number: newest.number,
                 digest,
                 version,
-                state: match wanted(name, newest) {
+                state: match self.state_of(name, newest) {
                     // A candidate is not in place before the live version beside it is.
                     _ if self.is_undecided && self.is_ready_candidate(newest) => {
                         WantedState::Fetching
@@ -304,6 +313,16 @@ impl Deployment {
             },
             rolled_back: self.rolled_back(),
         }
+    }
+
+    fn state_of(&self, name: &str, entry: &Entry) -> WantedState {
+        let mut state = wanted(name, entry);
+        if let WantedState::Refused { reason } | WantedState::Retrying { reason, .. } = &mut state
+            && self.irreplaceable == Some(entry.number)
+        {
+            reason.push_str(NO_STAND_IN);
+        }
+        state
     }
 
     fn is_ready_candidate(&self, newest: &Entry) -> bool {
@@ -335,12 +354,17 @@ impl Deployment {
     pub(super) fn problem(&self, name: &str) -> Option<Problem> {
         let live = self.versions.live.as_ref().map(|live| live.number);
         let live = self.entries.iter().find(|entry| Some(entry.number) == live);
-        let mut entries = self.entries.first().into_iter().chain(live);
+        // That nothing runs matters more than the problem of a candidate.
+        let newest = self
+            .entries
+            .first()
+            .filter(|_| self.irreplaceable.is_none());
+        let mut entries = newest.into_iter().chain(live);
         entries.find_map(|entry| self.problem_of(name, entry))
     }
 
     fn problem_of(&self, name: &str, entry: &Entry) -> Option<Problem> {
-        let text = match wanted(name, entry) {
+        let text = match self.state_of(name, entry) {
             WantedState::Refused { reason } | WantedState::Retrying { reason, .. } => reason,
             WantedState::NeedsApproval { missing, command } => format!(
                 "the plugin is missing grants ({}); grant them with `{command}`",

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aedile_engine::internal::check_deployable;
-use aedile_engine::{Engine, Grants, LoadError, Plugin};
+use aedile_engine::{Engine, Grants, Plugin};
 use aedile_storage::{ModuleDigest, ModuleError, Store};
 use aedile_supply::Trust;
 use bytes::Bytes;
@@ -17,6 +17,7 @@ use crate::model::error::chain;
 use crate::model::options::Builtin;
 use crate::model::run_limits::RunLimits;
 use crate::model::settings::PluginSettings;
+use crate::source::failure::{LoadFailure, Persistence};
 use crate::source::load::{LoadedPlugin, ready};
 
 /// Loads revisions.
@@ -56,6 +57,18 @@ pub(super) enum FetchError {
 impl From<LoadState> for FetchError {
     fn from(verdict: LoadState) -> Self {
         Self::Permanent(verdict)
+    }
+}
+
+impl From<LoadFailure> for FetchError {
+    fn from(failure: LoadFailure) -> Self {
+        match failure.persistence {
+            Persistence::Permanent => refused(failure.text),
+            persistence => Self::Failed {
+                reason: failure.text,
+                transient: persistence == Persistence::Temporary,
+            },
+        }
     }
 }
 
@@ -151,7 +164,7 @@ impl RevisionLoader {
         Ok(LoadedPlugin {
             name: name.clone(),
             run_limits,
-            ..loaded.map_err(refused)?
+            ..loaded?
         })
     }
 
@@ -165,7 +178,7 @@ impl RevisionLoader {
             if !job.local {
                 approve(&builtin.manifest().grants, record)?;
             }
-            builtin.plugin.prepare().await.map_err(compile_error)?;
+            builtin.plugin.prepare().await.map_err(LoadFailure::from)?;
             return Ok(builtin.plugin.clone());
         }
         match self.standby.iter().find(|builtin| builtin.name == *name) {
@@ -221,20 +234,8 @@ impl RevisionLoader {
         let _ = compiling.send((job.name.clone(), job.number));
         let grants: Grants = inspection.manifest.grants.into_iter().collect();
         let bytes: Arc<[u8]> = bytes.as_ref().into();
-        self.engine
-            .load(bytes, &grants)
-            .await
-            .map_err(compile_error)
-    }
-}
-
-fn compile_error(error: LoadError) -> FetchError {
-    match error {
-        LoadError::CompileTimeout { .. } => FetchError::Failed {
-            reason: chain(&error),
-            transient: true,
-        },
-        error => refused(chain(&error)),
+        let compiled = self.engine.load(bytes, &grants).await;
+        Ok(compiled.map_err(LoadFailure::from)?)
     }
 }
 

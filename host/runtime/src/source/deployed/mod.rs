@@ -1,8 +1,9 @@
 //! Deployed plugins: revisions from the log, with modules from the object store.
 //!
 //! Each plugin runs its latest loadable revision. The current version keeps running until a
-//! newer one is ready, so several quick deploys cause a single swap. Revisions share a
-//! compiled module, which is dropped with the last revision that uses it.
+//! newer one is ready, so several quick deploys cause a single swap, unless it may not
+//! [stand in](super::stand_in). Revisions share a compiled module, which is dropped with the
+//! last revision that uses it.
 
 mod deployment;
 mod fetch;
@@ -12,7 +13,6 @@ mod tests;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::time::Duration;
 
 use aedile_clock::{BootInstant, SharedClock};
 use aedile_engine::Plugin;
@@ -26,14 +26,11 @@ use self::deployment::Deployment;
 use self::fetch::{FetchError, Job};
 use self::select::{Failed, LoadState};
 use super::Problem;
+use super::failure::backoff;
 use super::load::LoadedPlugin;
 use crate::control::{self, ModuleRef, StoredModule};
 use crate::model::entropy::Entropy;
 use crate::model::status::{RolledBack, Wanted};
-
-/// Bounds of the backoff between attempts to load a revision.
-const FIRST_BACKOFF: Duration = Duration::from_secs(1);
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
 /// The rollout status of a deployed plugin on this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -237,9 +234,8 @@ impl Deployments {
             .plugins
             .get(name)
             .map_or(0, |deployment| deployment.tries(number));
-        let wait = (FIRST_BACKOFF * (1 << before.min(16))).min(MAX_BACKOFF);
         (
-            self.clock.boot() + self.entropy.spread(wait),
+            self.clock.boot() + self.entropy.spread(backoff(before)),
             before.saturating_add(1),
         )
     }

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use aedile_clock::BootInstant;
 use aedile_engine::Grant;
 
-use crate::control::Record;
 use crate::control::versions::{Listed, Versions};
+use crate::control::{Action, ModuleRef, Record};
 use crate::model::run_limits::RunLimits;
 use crate::source::load::LoadedPlugin;
+use crate::source::stand_in::Behaviour;
 
 /// The load state of a revision on this node.
 #[derive(Clone, Debug)]
@@ -51,6 +52,30 @@ pub(super) struct Entry {
 }
 
 impl Entry {
+    fn behaviour<'a>(&'a self, builtin: Option<&'a LoadedPlugin>) -> Option<Behaviour<'a>> {
+        match builtin {
+            Some(builtin) if self.local => Some(Behaviour::of_loaded(builtin)),
+            _ => self.record.as_ref().ok().map(Behaviour::of_record),
+        }
+    }
+
+    /// Whether this is a deployed module that waits for a grant, and leaves the version before it live.
+    fn awaits_approval(&self) -> bool {
+        let is_stored = matches!(&self.record, Ok(record) if record.module != ModuleRef::Embedded);
+        is_stored && (!self.is_approved || matches!(self.load_state, LoadState::NeedsApproval(_)))
+    }
+
+    /// Whether its first load is under way, and needs no module but that of `running` or its canary.
+    fn is_about_to_replace(&self, running: &LoadedPlugin) -> bool {
+        let has_module = |record: &Record| {
+            let digest = record.module.digest();
+            record.action == Action::Promote
+                || digest.is_none_or(|digest| digest == running.plugin.digest())
+        };
+        matches!(self.load_state, LoadState::Unknown | LoadState::Fetching)
+            && self.record.as_ref().is_ok_and(has_module)
+    }
+
     /// The number of canary ticks; 0 unless this is an active canary.
     pub(super) fn canary(&self) -> u32 {
         match &self.record {
@@ -68,7 +93,7 @@ pub(super) enum Base {
     /// The built-in module with this node's local settings.
     Embedded,
     Nothing,
-    /// Undecided until a load finishes; the current version keeps running.
+    /// Undecided until a load finishes; the current version may keep running.
     Wait,
 }
 
@@ -83,6 +108,10 @@ pub(super) struct Choice {
     pub(super) retry_at: Option<BootInstant>,
     /// The entry that would run, and its grants that have been revoked.
     pub(super) revoked: Option<(usize, Vec<Grant>)>,
+    /// The entry whose configuration is in force.
+    pub(super) in_force: Option<usize>,
+    /// Whether an earlier version was passed over, because it may not stand in for that entry.
+    pub(super) withholds_fallback: bool,
 }
 
 /// The versions that these entries, newest first, stand for.
@@ -97,12 +126,12 @@ pub(super) fn versions(entries: &[Entry]) -> Versions {
 
 /// Selects the first of the live version and its fallbacks that this node can run.
 ///
-/// `builtin` lists the grants of the built-in module of this name, if any.
+/// `builtin` is the built-in plugin of this name, if any.
 pub(super) fn choose(
     entries: &[Entry],
     versions: &Versions,
     now: BootInstant,
-    builtin: Option<&[Grant]>,
+    builtin: Option<&LoadedPlugin>,
 ) -> Choice {
     let mut choice = Choice {
         base: Base::Nothing,
@@ -110,6 +139,8 @@ pub(super) fn choose(
         load: Vec::new(),
         retry_at: None,
         revoked: None,
+        in_force: None,
+        withholds_fallback: false,
     };
     if let (Some(_), Some(candidate)) = (&versions.candidate, entries.first()) {
         choice.request(0, &candidate.load_state, now);
@@ -119,6 +150,14 @@ pub(super) fn choose(
     let live = versions.live.as_ref().map(|live| live.number);
     for (index, entry) in entries.iter().enumerate() {
         if live != Some(entry.number) && !versions.fallbacks.contains(&entry.number) {
+            continue;
+        }
+        if choice.in_force.is_none() && !entry.awaits_approval() {
+            choice.in_force = Some(index);
+        }
+        let is_barred = |earlier| !choice.admits(earlier, entries, builtin);
+        if entry.behaviour(builtin).is_some_and(is_barred) {
+            choice.withholds_fallback = true;
             continue;
         }
         choice.request(index, &entry.load_state, now);
@@ -141,14 +180,44 @@ pub(super) fn choose(
         return choice;
     }
     if versions.ends_in_builtin
-        && builtin.is_some_and(|wants| versions.revoked(0, wants).is_empty())
+        && let Some(embedded) = builtin
+        && versions.revoked(0, &embedded.manifest().grants).is_empty()
     {
-        choice.base = Base::Embedded;
+        if choice.admits(Behaviour::of_loaded(embedded), entries, builtin) {
+            choice.base = Base::Embedded;
+        } else {
+            choice.withholds_fallback = true;
+        }
     }
     choice
 }
 
 impl Choice {
+    /// Whether a version may run under the configuration that is in force.
+    fn admits(
+        &self,
+        version: Behaviour<'_>,
+        entries: &[Entry],
+        builtin: Option<&LoadedPlugin>,
+    ) -> bool {
+        let in_force = self
+            .in_force
+            .and_then(|index| entries[index].behaviour(builtin));
+        in_force.is_none_or(|in_force| version.may_stand_in_for(in_force))
+    }
+
+    /// Whether `running` may go on until a load ends.
+    pub(super) fn keeps(
+        &self,
+        running: &LoadedPlugin,
+        entries: &[Entry],
+        builtin: Option<&LoadedPlugin>,
+    ) -> bool {
+        let is_swap = |index: usize| entries[index].is_about_to_replace(running);
+        self.in_force.is_some_and(is_swap)
+            || self.admits(Behaviour::of_loaded(running), entries, builtin)
+    }
+
     /// Has an entry loaded, now or when its retry is due.
     fn request(&mut self, index: usize, state: &LoadState, now: BootInstant) {
         match state {

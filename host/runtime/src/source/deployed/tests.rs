@@ -61,13 +61,12 @@ impl Rules {
     }
 
     fn choose(&self, builtin: bool) -> Choice {
-        let wants = self.wants();
         let versions = versions(&self.entries);
         choose(
             &self.entries,
             &versions,
             NOW,
-            builtin.then_some(wants.as_slice()),
+            builtin.then_some(&*self.loaded),
         )
     }
 

@@ -1,0 +1,54 @@
+//! Whether an earlier version may run in place of one that a node has not loaded.
+
+use aedile_engine::internal::has_effects;
+use serde_json::{Map, Value};
+
+use super::{LoadedPlugin, PluginSettings};
+use crate::control::Record;
+
+/// Ends the report of a load failure if the node therefore runs no version.
+pub const NO_STAND_IN: &str = "; no earlier version runs meanwhile, because the plugin can delete or \
+    send, and had another configuration";
+
+/// What a version does, as far as its settings show.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Behaviour<'a> {
+    config: Option<&'a Map<String, Value>>,
+    has_effects: bool,
+}
+
+impl<'a> Behaviour<'a> {
+    pub(super) fn of_record(record: &'a Record) -> Self {
+        Self {
+            config: Some(&record.config),
+            has_effects: any_has_effects(&record.grants),
+        }
+    }
+
+    pub(super) fn of_settings(settings: &'a PluginSettings) -> Self {
+        Self {
+            config: settings.config.as_object(),
+            has_effects: any_has_effects(&settings.grants),
+        }
+    }
+
+    pub(super) fn of_loaded(loaded: &'a LoadedPlugin) -> Self {
+        let mut behaviour = Self::of_settings(&loaded.settings);
+        // A built-in plugin's settings do not list its grants.
+        behaviour.has_effects |= loaded.manifest().grants.iter().any(has_effects);
+        behaviour
+    }
+
+    /// Old rules could delete what the operator now wants to keep, so a plugin with effects runs
+    /// only with the `live` configuration.
+    pub(super) fn may_stand_in_for(self, live: Self) -> bool {
+        self.config == live.config || !(self.has_effects || live.has_effects)
+    }
+}
+
+/// A grant from a later release is assumed to have effects.
+fn any_has_effects(grants: &[String]) -> bool {
+    grants
+        .iter()
+        .any(|text| text.parse().ok().is_none_or(|grant| has_effects(&grant)))
+}
