@@ -1,8 +1,10 @@
 //! One account of the cluster's nodes and plugins, for text, JSON and the dashboard.
 
 use aedile_log::{LogError, NodeRecord, Reader, View};
-use aedile_runtime::control::{Record, Revision, SHARED_LEASE};
-use aedile_runtime::internal::{ClusterPlugin, Versions, cluster_plugins};
+use aedile_runtime::control::{self, Record, Revision, SHARED_LEASE};
+use aedile_runtime::internal::{
+    ClusterPlugin, Heartbeat, Versions, cluster_plugins, configured_run_limits,
+};
 use aedile_runtime::{LeaseStatus, PluginStatus, Role, RunLimits, Status, WantedState};
 use aedile_state::State;
 use aedile_state::internal::Mode;
@@ -48,6 +50,21 @@ impl Account {
         self.plugins
             .iter()
             .find(|plugin| plugin.status.name == name)
+    }
+
+    /// The run limits of a running plugin. Nodes do not report those of a plugin file.
+    pub fn run_limits(&self, plugin: &ClusterPlugin) -> RunLimits {
+        let (state, name) = (&self.view.state, &plugin.status.name);
+        match plugin.status.revision {
+            Some(number) if !control::uses_local_settings(state, name, number) => {
+                control::run_limits(state, name, number)
+            }
+            _ => {
+                let node = self.nodes.iter().find(|node| node.node == plugin.node);
+                node.map(|node| configured_run_limits(&Heartbeat::of(node), name))
+                    .unwrap_or_default()
+            }
+        }
     }
 
     /// Whether a summary for people lists the plugin.

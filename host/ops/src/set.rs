@@ -95,7 +95,7 @@ impl Cluster {
 /// Whether a version has rejected its settings, as opposed to not having answered.
 fn is_refusal(error: &Error) -> bool {
     let fault = match error {
-        Error::Load(error) => Some(LoadFault::Compile(error)),
+        Error::Backend(source) => source.downcast_ref().map(LoadFault::Compile),
         Error::Refused { source, .. } => match source.downcast_ref() {
             Some(NotAccepted::Unanswered(end)) => Some(LoadFault::Validation(end)),
             _ => None,

@@ -256,6 +256,8 @@ function reporter(s, { node, leads, seen }) {
 function history(s, act, report) {
   const plugin = report.status;
   const revisions = s.history.get(plugin.name);
+  /** @type {{ attempts?: number, deadline_ms?: number }} */
+  const runLimits = s.settings.get(plugin.name)?.plugin.live?.run_limits ?? {};
   const limits = plugin.limits;
   return h('div', { class: 'more', id: `more-${plugin.name}` },
     h('dl', { class: 'facts' },
@@ -263,6 +265,8 @@ function history(s, act, report) {
       h('div', null, h('dt', null, 'Source'), h('dd', null, plugin.origin || '–')),
       h('div', null, h('dt', null, 'Reported by'), h('dd', null, reporter(s, report))),
       h('div', null, h('dt', null, 'Schedule'), h('dd', null, plugin.schedule || '–')),
+      runLimits.attempts !== undefined && h('div', null, h('dt', null, 'Attempts'), h('dd', null, number(runLimits.attempts))),
+      runLimits.deadline_ms !== undefined && h('div', null, h('dt', null, 'Deadline'), h('dd', null, span(runLimits.deadline_ms))),
       h('div', null, h('dt', null, 'Next run'), h('dd', { id: 'next-run' }, nextRunInFull(s, report))),
       s.settings.get(plugin.name)?.plugin.on_probation && h('div', null, h('dt', null, 'Probation'), h('dd', null, 'until a tick completes work')),
       h('div', null, h('dt', null, 'Ticks'), h('dd', null, `${number(plugin.ticks)}, ${number(plugin.failed)} failed`)),

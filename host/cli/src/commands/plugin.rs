@@ -139,7 +139,11 @@ fn print_next_runs(account: &Account) {
     let mut table = Table::new(&columns.map(|name| (name, Align::Left)));
     for plugin in plugins.iter().filter(|it| account.lists(&it.status)) {
         let PluginStatus { name, schedule, .. } = &plugin.status;
-        table.row([name.clone(), schedule.clone(), next_run(plugin, now)]);
+        let schedule = match account.run_limits(plugin) {
+            limits if limits.is_empty() => schedule.clone(),
+            limits => format!("{schedule}, {limits}"),
+        };
+        table.row([name.clone(), schedule, next_run(plugin, now)]);
     }
     print_indented(&table);
     output::line("");
