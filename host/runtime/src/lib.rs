@@ -129,6 +129,7 @@ pub mod internal {
     pub use crate::control::requested::plugin_of;
     pub use crate::control::requested::queue::waiting_runs;
     pub use crate::control::requested::suspension::{resume_run, suspend_runs};
+    pub use crate::control::rollback::withheld_rollback;
     pub use crate::control::run_now::submit_run;
     pub use crate::control::settings::{check_declared_lease, check_scope};
     pub use crate::control::state_version::{
@@ -146,6 +147,7 @@ pub mod internal {
         Abandoned, Excluded, Lineage, Position, REHEARSAL, RecordPosition, RestoreRecord,
         STALE_RESTORE, is_pending, node_epochs, why_pending,
     };
+    pub use crate::model::release::predates;
     pub use crate::model::run_detail::{IdRange, RunDetail};
     pub use crate::model::store_record::{KEY as STORE_KEY, confirmed_at, record_store};
     pub use crate::model::timetable::{cron_local_time, cron_zone, zone_rules};

@@ -144,6 +144,7 @@ impl World {
             stopped: false,
             queue: self.queue(),
             backoff: self.backoff.map(instant),
+            run_ends: None,
         };
         self.policy.next(&inputs, instant(self.now))
     }
@@ -328,7 +329,7 @@ impl Model for SchedulerModel {
                     actions.extend((budget.slow_ticks > 0).then_some(slow));
                 }
             }
-            canary => panic!("{canary:?} without a canary"),
+            other => panic!("{other:?} without a canary or a limit"),
         }
     }
 

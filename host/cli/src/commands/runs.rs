@@ -23,6 +23,7 @@ use crate::{builtins, settings};
 pub(super) fn as_json(run: &RunRecord) -> Value {
     let mut value = json!(Run::new(run));
     value["id"] = run.id.into();
+    value["run_id"] = RunDetail::of(run).run_id.into();
     value["reclaimed"] = json!(Reclaimed::of_run(run));
     value["trigger"] = json!(RunTrigger::of(run));
     value["failed_items"] = Items::of(run).failed.into();
@@ -215,7 +216,7 @@ pub(crate) async fn show(config: &Config, wanted: &str) -> anyhow::Result<Exit> 
     Ok(Exit::Ok)
 }
 
-/// Finds a run by number or name.
+/// Finds a run by number or name, or its latest entry by its id.
 async fn find(reader: &Reader, wanted: &str) -> Result<Option<RunRecord>, LogError> {
     if let Ok(id) = wanted.parse::<i64>() {
         let page = reader.runs_before(id.saturating_add(1), 1).await?;
@@ -223,7 +224,8 @@ async fn find(reader: &Reader, wanted: &str) -> Result<Option<RunRecord>, LogErr
     }
     let mut found = None;
     each(reader, |run| {
-        let matches = aedile_runtime::runs::name(&run) == wanted;
+        let matches = aedile_runtime::runs::name(&run) == wanted
+            || RunDetail::of(&run).run_id.as_deref() == Some(wanted);
         if matches {
             found = Some(run);
         }
@@ -243,6 +245,12 @@ fn print_one(run: &RunRecord, now: i64) {
     let outcome = styled_outcome(run, style);
     output::line(&format!("outcome   {outcome}: {}", run.summary));
     output::line(&format!("trigger   {}", trigger(run)));
+    if let Some(id) = &detail.run_id {
+        output::line(&format!("run id    {id}"));
+    }
+    if let Some(time) = detail.scheduled_at {
+        output::line(&format!("scheduled {}", format::time(time)));
+    }
     output::line(&format!(
         "time      {}, {}; took {}{}",
         format::time(run.started.0),

@@ -181,6 +181,12 @@ impl ClockGuard {
         lock(&self.0).jump
     }
 
+    /// A value that changes whenever a jump begins, ends or is accepted.
+    pub(crate) fn standing(&self, state: &State) -> (Option<ClockJump>, u64) {
+        let accepted = state.kv_get(ACCEPTED_KEY).unwrap_or_default();
+        (self.jump(), super::fingerprint(accepted))
+    }
+
     /// The command that brings the recorded jump up to date, if it is not.
     ///
     /// The record keeps the pause across restarts where node and database share

@@ -10,11 +10,10 @@ use aedile_state::State;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use super::health::has_passed_probation;
-use super::rollback::is_automatic_rollback;
+use super::rollback::is_on_probation;
 use super::versions::Versions;
 use super::waiting::{self, WaitReason};
-use super::{Action, NodeConfig, Revision, SHARED_LEASE, revision, uses_local_settings};
+use super::{NodeConfig, Revision, SHARED_LEASE, revision, uses_local_settings};
 use crate::model::heartbeat::{Heartbeat, Permissions};
 use crate::model::status::{LeaseStatus, PluginState, PluginStatus, Role, Status, is_gone};
 
@@ -148,8 +147,7 @@ impl ClusterPlugin {
             .revision
             .and_then(|number| revision(state, name, number)?.ok());
         running.is_some_and(|Revision { number, record }| {
-            let is_final = record.action == Action::Rollback && !is_automatic_rollback(&record);
-            record.enabled && !is_final && !has_passed_probation(state, name, number)
+            record.enabled && is_on_probation(state, name, number)
         })
     }
 }

@@ -7,6 +7,7 @@ use aedile_state::{Command, Entry, State};
 
 use super::requested::queue::{CANCEL, SUSPENDED};
 use super::state_version;
+use crate::model::cluster_id;
 use crate::model::lineage::Lineage;
 
 /// PicoMQ's tokens.
@@ -14,10 +15,16 @@ const TOKENS: &str = "auth/";
 /// Revisions and their markers, requests, and the records of schedules. A schedule that went back
 /// would repeat its last run.
 const PLUGINS: [&str; 2] = [super::PREFIX, "aedile/plugin-"];
-/// Modules in use, step-down requests and the acceptance of a clock jump.
-const OTHERS: [&str; 3] = ["aedile/module-", "aedile/lease/", "aedile/clock/"];
+/// Modules in use, step-down requests, the acceptance of a clock jump, and the cluster's id.
+const OTHERS: [&str; 4] = [
+    "aedile/module-",
+    "aedile/lease/",
+    "aedile/clock/",
+    cluster_id::KEY,
+];
 
-/// Whether an entry changes a revision, a hold, a token, a request's fate or the choice of history.
+/// Whether an entry changes a revision, a hold, a token, a request's fate, the choice of history or
+/// the cluster's id.
 pub(crate) fn is_decision(entry: Entry) -> bool {
     let key = match entry.into_command() {
         Some(Command::PutKv { key, .. } | Command::PutKvIfAbsent { key, .. }) => key,
@@ -26,7 +33,14 @@ pub(crate) fn is_decision(entry: Entry) -> bool {
     };
     // Programs can request many runs a second.
     let is_revision = (key.strip_prefix(super::PREFIX)).is_some_and(|it| !it.contains("/run/"));
-    let prefixes = [TOKENS, super::hold::PREFIX, CANCEL, SUSPENDED, Lineage::KEY];
+    let prefixes = [
+        TOKENS,
+        super::hold::PREFIX,
+        CANCEL,
+        SUSPENDED,
+        Lineage::KEY,
+        cluster_id::KEY,
+    ];
     is_revision || prefixes.iter().any(|prefix| key.starts_with(prefix))
 }
 
@@ -83,6 +97,7 @@ mod tests {
             ("/orders", "1"),
         ]);
         let newest = state(&[
+            ("aedile/cluster-id", "00ff"),
             ("aedile/hold/stream/1", "held"),
             ("aedile/plugin/job/rev/2", "disabled"),
             ("aedile/plugin-cron/job", "2"),
@@ -91,6 +106,7 @@ mod tests {
             ("aedile/kv/job/total", "2"),
         ]);
         let expected = [
+            ("aedile/cluster-id", Some("00ff")),
             ("aedile/hold/stream/1", Some("held")),
             ("aedile/plugin-cron/job", Some("2")),
             ("aedile/plugin-state/raised", Some("2")),

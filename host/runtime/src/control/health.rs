@@ -3,6 +3,7 @@
 use aedile_state::{Command, State};
 use serde::{Deserialize, Serialize};
 
+use super::unchanged::equivalent_revisions;
 use super::{ModuleRef, history, state_version};
 
 /// Key prefix of the markers.
@@ -19,17 +20,20 @@ pub(crate) struct Marker {
 }
 
 impl Marker {
-    fn read(state: &State, name: &str, number: u64) -> Option<Self> {
+    /// The marker that the revision's own ticks have left.
+    pub(super) fn read(state: &State, name: &str, number: u64) -> Option<Self> {
         let value = state.kv_get(&healthy_key(name, number))?;
         // Releases up to 0.1.1 write `1`, and test only whether the key exists.
         Some(serde_json::from_slice(value).unwrap_or_default())
     }
 
     /// The command that stores this marker; `None` if the stored one says as much.
-    pub(crate) fn write(self, state: &State, name: &str, number: u64) -> Option<Command> {
+    pub(crate) fn write(mut self, state: &State, name: &str, number: u64) -> Option<Command> {
         if Self::read(state, name, number).is_some_and(|stored| self.idle || !stored.idle) {
             return None;
         }
+        // The earlier revisions of this version may be pruned from now on.
+        self.idle &= !has_passed_probation(state, name, number);
         let key = healthy_key(name, number);
         let value = serde_json::json!(self).to_string().into_bytes();
         Some(match self.idle {
@@ -43,15 +47,20 @@ pub(super) fn healthy_key(name: &str, number: u64) -> String {
     format!("{HEALTHY_PREFIX}{name}/{number:010}")
 }
 
+/// The markers of a revision, and of those that it continues unchanged.
+fn markers(state: &State, name: &str, number: u64) -> impl Iterator<Item = Marker> {
+    equivalent_revisions(state, name, number).filter_map(|number| Marker::read(state, name, number))
+}
+
 /// Whether a revision has had a successful tick. It can still be rolled back automatically until
 /// such a tick has done work.
 pub fn is_healthy(state: &State, name: &str, number: u64) -> bool {
-    state.kv_get(&healthy_key(name, number)).is_some()
+    markers(state, name, number).next().is_some()
 }
 
 /// Whether a revision has completed work, which rules out its automatic rollback.
 pub(crate) fn has_passed_probation(state: &State, name: &str, number: u64) -> bool {
-    Marker::read(state, name, number).is_some_and(|marker| !marker.idle)
+    markers(state, name, number).any(|marker| !marker.idle)
 }
 
 /// Returns a test of whether the log alone shows that a module knows the plugin's stored state.

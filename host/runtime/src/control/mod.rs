@@ -46,6 +46,7 @@ pub(crate) mod settings;
 pub(crate) mod state_version;
 mod step_down;
 pub(crate) mod stop_file;
+pub(crate) mod unchanged;
 pub(crate) mod uncommitted;
 pub(crate) mod versions;
 pub(crate) mod waiting;

@@ -11,10 +11,12 @@ use aedile_log::{Answer, Log};
 use aedile_state::{Command, State};
 use serde::Serialize;
 
-use super::health::{HEALTHY_PREFIX, has_passed_probation};
+use super::health::{HEALTHY_PREFIX, Marker};
 use super::read::{PRUNED_PREFIX, first_number};
 use super::requested::finish::record_cancellations;
 use super::rollback::{is_automatic_rollback, rollback_target};
+use super::run_limits::oldest_origin;
+use super::unchanged::equivalent_revisions;
 use super::versions::Versions;
 use super::{Action, ChangeError, ControlError, PREFIX, Revision, history, latest, unreadable};
 
@@ -68,6 +70,7 @@ impl Prune {
         let first = oldest_needed(state, name, &newest)
             .min(running.unwrap_or(u64::MAX))
             .clamp(floor, requested);
+        let first = oldest_origin(state, name, first);
         let below = |prefix: String| -> Vec<(String, usize)> {
             let is_old = |key: &str| key[prefix.len()..].parse().is_ok_and(|n: u64| n < first);
             let old = state.kv_scan(&prefix, None).filter(|(key, _)| is_old(key));
@@ -140,19 +143,21 @@ async fn confirm(log: &Log, commands: Vec<Command>) -> Result<(), ControlError> 
 /// The oldest revision that a rollback of `newest` or its successor could restore.
 fn oldest_needed(state: &State, name: &str, newest: &Revision) -> u64 {
     let previous = newest.number - 1;
-    if newest.record.removed || has_passed_probation(state, name, newest.number) {
+    // A revision without a marker of its own still needs those that it continues.
+    let has_worked = |number| Marker::read(state, name, number).is_some_and(|marker| !marker.idle);
+    if newest.record.removed || has_worked(newest.number) {
         // The status describes the revision that was rolled back.
         let rolled_back = is_automatic_rollback(&newest.record);
         return if rolled_back { previous } else { newest.number };
     }
     let all: Vec<Revision> = history(state, name).into_iter().flatten().collect();
     let mut since_removal = all.iter().rev().take_while(|old| !old.record.removed);
-    let healthy = since_removal.find(|old| has_passed_probation(state, name, old.number));
+    let healthy = since_removal.find(|old| has_worked(old.number));
     let live = Versions::of(state, name, None).live;
     [
         healthy.map(|old| old.number),
         // With only canaries, the built-in module is live, which takes a complete history.
-        Some(live.map_or(1, |live| live.number)),
+        equivalent_revisions(state, name, live.map_or(1, |live| live.number)).last(),
         rollback_target(state, name, newest, None, &[]).and_then(|target| target.of),
     ]
     .into_iter()

@@ -2,12 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use aedile_engine::Grant;
+use aedile_clock::{Mutant, mutant};
+use aedile_engine::internal::has_effects;
 use aedile_state::State;
 
 use crate::control::health::{has_passed_probation, is_healthy, knows_state};
+use crate::control::unchanged::{continued_revision, equivalent_revisions};
 use crate::control::versions::Versions;
 use crate::control::{self, Action, ModuleRef, Record, Revision};
+use crate::model::run_limits::RunLimits;
 
 /// Prefix of the author of automatic revisions. The node name follows.
 pub(crate) const AUTOMATIC_AUTHOR: &str = "aedile@";
@@ -48,6 +51,7 @@ pub(crate) fn is_withdrawn(state: &State, name: &str, running: Option<u64>) -> b
 /// A target was not itself rolled back, is not one of the `unrunnable` revisions, knows the stored
 /// state, and has no grant or prefix that an operator has since revoked. It never precedes an
 /// operator's rollback or removal. It keeps a schedule that the operator has since set by itself.
+/// The leader writes it only if [`manual_rollback`] has no objection.
 pub(crate) fn rollback_target(
     state: &State,
     name: &str,
@@ -63,19 +67,88 @@ pub(crate) fn rollback_target(
     }
     let mut target = find_target(state, name, bad, builtin, unrunnable)?;
     target.enabled = true;
-    // Probation can last for weeks. By then, old rules could delete data that must now be kept.
-    let was_accepted = is_healthy(state, name, bad.number) || is_automatic_rollback(&bad.record);
-    let mut grants = bad.record.grants.iter().chain(&target.grants);
-    let destructive = grants.any(|name| name.parse().is_ok_and(|it: Grant| it.destructive()));
-    if was_accepted && destructive && target.config != bad.record.config {
-        return None;
-    }
     // During a canary, the target's schedule is still in force.
     let is_on_demand = bad.record.schedule.on_demand && bad.record.canary == 0;
     if is_on_demand && !target.schedule.on_demand {
         return None;
     }
     Some(target)
+}
+
+/// Whether going from one version to the other changes the configuration of a plugin that has
+/// effects. Only an operator may do that: the other rules could delete what must now be kept.
+pub(crate) fn reconfigures_effects(from: &Record, to: &Record) -> bool {
+    let mut grants = from.grants.iter().chain(&to.grants);
+    from.config != to.config
+        && grants.any(|name| name.parse().is_ok_and(|grant| has_effects(&grant)))
+        && !mutant(Mutant::RollsBackConfiguration)
+}
+
+/// Says how to make the rollback to `target` by hand, if it must not be automatic. `builtin` has the
+/// local settings of a built-in plugin.
+pub(crate) fn manual_rollback(
+    state: &State,
+    name: &str,
+    target: &Record,
+    builtin: Option<&Record>,
+) -> Option<String> {
+    let live = Versions::of(state, name, builtin).live?;
+    let (is_local, command) = match target.of {
+        Some(number) => (
+            control::uses_local_settings(state, name, number),
+            format!("aedile plugin rollback {name} --to {number}"),
+        ),
+        None => (true, format!("aedile plugin remove {name}")),
+    };
+    let restored = builtin.filter(|_| is_local).unwrap_or(target);
+    reconfigures_effects(&live.record, restored).then(|| {
+        format!(
+            "it is not rolled back automatically, because it has effects and its configuration has \
+             changed; to restore the earlier one, run `{command}`"
+        )
+    })
+}
+
+/// Names the manual rollback, if the latest revision is on probation but would not be rolled back
+/// automatically.
+pub fn withheld_rollback(state: &State, name: &str) -> Option<String> {
+    let latest = control::latest(state, name)?.ok()?;
+    if !is_on_probation(state, name, latest.number) {
+        return None;
+    }
+    let target = rollback_target(state, name, &latest, None, &[])?;
+    manual_rollback(state, name, &target, None)
+}
+
+/// Whether a revision has yet to complete any work. An operator's rollback is final, and has no
+/// probation.
+pub(crate) fn is_on_probation(state: &State, name: &str, number: u64) -> bool {
+    let first = equivalent_revisions(state, name, number).last();
+    let first = first.and_then(|number| control::revision(state, name, number)?.ok());
+    first.is_some_and(|first| !is_manual_rollback(&first.record))
+        && !has_passed_probation(state, name, number)
+}
+
+/// The run limits after an automatic rollback from `bad` to `target`. None that fits is taken away.
+pub(crate) fn limits_after_rollback(
+    state: &State,
+    name: &str,
+    bad: &Revision,
+    target: &Record,
+) -> RunLimits {
+    let current = control::run_limits(state, name, bad.number);
+    let earlier = control::run_limits(state, name, target.of.unwrap_or(0));
+    if bad.record.canary > 0 || target.removed {
+        return earlier;
+    }
+    if bad.record.schedule == target.schedule {
+        return current;
+    }
+    let both = RunLimits {
+        attempts: current.attempts.or(earlier.attempts),
+        deadline_ms: current.deadline_ms.or(earlier.deadline_ms),
+    };
+    both.applicable_to(&target.schedule.settings())
 }
 
 /// Whether `after` is a `set` that changed nothing but the schedule.
@@ -103,7 +176,7 @@ fn find_target(
     let mut untried: Vec<Record> = Vec::new();
     let mut failed = vec![without_canary(bad)];
     let mut precedes_rollback = false;
-    // Automatic rollbacks have undone the revisions above this one.
+    // Automatic rollbacks and withdrawals have undone the revisions above this one.
     let mut ceiling = bad.number;
     // Pruned revisions may have revoked a grant of the built-in module.
     let mut complete = control::first_number(state, name) == 1 && bad.number <= DEPTH;
@@ -130,7 +203,11 @@ fn find_target(
             complete = automatic || is_canary;
             break;
         }
+        // An operator's withdrawal of a candidate is no decision about the live version.
+        let continued = continued_revision(state, name, number);
+        let manual = is_manual_rollback(record) && continued.is_none();
         rights.visit(record);
+        rights.taking &= continued.is_none();
         if std::mem::replace(&mut precedes_rollback, automatic) {
             failed.push(without_canary(&revision));
         }
@@ -141,7 +218,6 @@ fn find_target(
             // These settings have worked, for example before the plugin was disabled for a while.
             return untried.into_iter().next();
         }
-        let manual = record.action == Action::Rollback && !automatic;
         // The version that is live during a canary may have been written while disabled.
         let eligible = (record.enabled || is_canary)
             && record.canary == 0
@@ -160,8 +236,8 @@ fn find_target(
         if manual {
             return untried.into_iter().next();
         }
-        if automatic {
-            ceiling = record.of.unwrap_or(0);
+        if record.action == Action::Rollback {
+            ceiling = continued.or(record.of).unwrap_or(0);
         }
     }
     if !untried.is_empty() {
@@ -169,7 +245,8 @@ fn find_target(
     }
     let may_run = complete && rights.allow(builtin?) && knows_state(&ModuleRef::Embedded);
     // The built-in module would run on the schedule of each node's own settings.
-    if !may_run || chosen_schedule.is_some() {
+    let has_limits = !is_canary && !control::run_limits(state, name, bad.number).is_empty();
+    if !may_run || chosen_schedule.is_some() || has_limits {
         return None;
     }
     let mut record = Record::new(Action::Rollback, ModuleRef::Embedded, String::new());
@@ -242,6 +319,10 @@ pub(crate) fn is_automatic_rollback(record: &Record) -> bool {
     record.action == Action::Rollback && record.who.starts_with(AUTOMATIC_AUTHOR)
 }
 
+fn is_manual_rollback(record: &Record) -> bool {
+    record.action == Action::Rollback && !is_automatic_rollback(record)
+}
+
 /// The revision's settings without its canary.
 fn without_canary(revision: &Revision) -> Record {
     Record {
@@ -258,258 +339,4 @@ pub(crate) fn back_to(revision: &Revision) -> Record {
 }
 
 #[cfg(test)]
-mod tests {
-    use aedile_state::Command;
-
-    use super::*;
-    use crate::control::health::healthy_key;
-    use crate::control::{StoredModule, revision_key};
-
-    /// The grant that the built-in module requests.
-    const DELETE: &str = "storage.delete";
-
-    /// A revision history with health markers.
-    #[derive(Default)]
-    struct History {
-        state: State,
-        newest: u64,
-    }
-
-    impl History {
-        fn add(&mut self, digest: char, good: bool, change: impl FnOnce(&mut Record)) {
-            let module = ModuleRef::Stored(StoredModule {
-                digest: digest.to_string().repeat(64),
-                size: 1,
-                signature: None,
-                source: None,
-            });
-            let mut record = Record::new(Action::Deploy, module, "1.0.0".to_owned());
-            change(&mut record);
-            self.newest += 1;
-            let mut value = serde_json::to_value(&record).expect("JSON");
-            value["v"] = 1.into();
-            self.put(revision_key("kv", self.newest), value.to_string());
-            if good {
-                self.put(healthy_key("kv", self.newest), "1".to_owned());
-            }
-        }
-
-        fn put(&mut self, key: String, value: String) {
-            let value = value.into_bytes();
-            let _ = self.state.apply(&Command::PutKv { key, value });
-        }
-
-        /// The rollback target of the latest revision.
-        fn rollback_target(&self, builtin: bool) -> Option<Record> {
-            let bad = control::latest(&self.state, "kv")?.ok()?;
-            let grants = [DELETE.to_owned()];
-            rollback_target(&self.state, "kv", &bad, builtin.then_some(&grants), &[])
-        }
-
-        fn of(&self) -> Option<u64> {
-            self.rollback_target(false)?.of
-        }
-    }
-
-    #[test]
-    fn rollback_prefers_the_latest_healthy_revision() {
-        let mut history = History::default();
-        history.add('a', true, |_| {});
-        history.add('b', false, |_| {});
-        history.add('c', false, |_| {});
-        assert_eq!(history.of(), Some(1), "the second never ticked well");
-        history.add('d', true, |_| {});
-        history.add('e', false, |record| record.canary = 3);
-        history.add('f', false, |_| {});
-        assert_eq!(history.of(), Some(4));
-        assert_eq!(
-            history.rollback_target(false).map(|record| record.canary),
-            Some(0)
-        );
-    }
-
-    #[test]
-    fn rollback_skips_revisions_that_were_rolled_back() {
-        let mut history = History::default();
-        history.add('a', false, |_| {});
-        history.add('b', false, |_| {});
-        history.add('a', false, |record| {
-            record.action = Action::Rollback;
-            record.who = format!("{AUTOMATIC_AUTHOR}node");
-        });
-        history.add('c', false, |_| {});
-        // Skips the second, which was rolled back, and disabled revisions.
-        assert_eq!(history.of(), Some(3));
-        history.add('d', false, |record| record.enabled = false);
-        history.add('e', false, |_| {});
-        assert_eq!(history.of(), Some(4));
-    }
-
-    #[test]
-    fn settings_that_have_worked_are_not_rolled_back_after_a_pause() {
-        let mut history = History::default();
-        history.add('a', true, |_| {});
-        history.add('b', true, |_| {});
-        history.add('b', false, |record| record.enabled = false);
-        history.add('b', false, |_| {});
-        assert_eq!(history.rollback_target(true), None);
-    }
-
-    #[test]
-    fn rollback_keeps_a_schedule_that_was_set_by_itself() {
-        let hourly = |record: &mut Record| record.schedule.interval_ms = Some(3_600_000);
-        let mut history = History::default();
-        history.add('a', true, |_| {});
-        history.add('b', false, |_| {});
-        history.add('b', false, |record| {
-            record.action = Action::Set;
-            hourly(record);
-        });
-        let target = history.rollback_target(false).expect("a target");
-        assert_eq!(target.of, Some(1));
-        assert_eq!(target.schedule.interval_ms, Some(3_600_000));
-        history.add('a', false, |record| {
-            *record = target.by(Action::Rollback, &format!("{AUTOMATIC_AUTHOR}node"), "why");
-        });
-        assert_eq!(history.rollback_target(true), None);
-    }
-
-    #[test]
-    fn a_late_rollback_never_restores_old_destructive_rules() {
-        let mut history = History::default();
-        for (days, good) in [(1, true), (30, false)] {
-            history.add('a', good, |record| {
-                record.grants.push("commands.trim-stream".to_owned());
-                record.config.insert("days".to_owned(), days.into());
-            });
-        }
-        assert_eq!(history.of(), Some(1));
-        history.put(healthy_key("kv", 2), r#"{"idle":true}"#.to_owned());
-        assert_eq!(history.of(), None);
-    }
-
-    /// Otherwise a second bad revision would stay in place and stop all cleaning.
-    #[test]
-    fn repeated_failures_each_roll_back_to_the_builtin() {
-        let mut history = History::default();
-        for bad in ['a', 'b', 'a'] {
-            history.add(bad, false, |_| {});
-            let back = history.rollback_target(true).expect("what is built in");
-            assert!(back.removed && back.module == ModuleRef::Embedded);
-            let who = format!("{AUTOMATIC_AUTHOR}node");
-            history.add(bad, false, |record| {
-                *record = back.by(Action::Rollback, &who, "why");
-            });
-        }
-    }
-
-    #[test]
-    fn rollback_never_restores_revoked_rights() {
-        let may = |record: &mut Record| record.grants.push(DELETE.to_owned());
-        let prefix = |record: &mut Record| record.kv_prefixes.push("app/".to_owned());
-        let revoke = |record: &mut Record| record.action = Action::Revoke;
-        for more in [&may as &dyn Fn(&mut Record), &prefix] {
-            let mut history = History::default();
-            history.add('a', true, |_| {});
-            history.add('b', true, more);
-            history.add('c', false, |_| {});
-            assert_eq!(history.of(), Some(2), "another module may want less");
-            history.add('b', false, more);
-            history.add('b', false, revoke);
-            history.add('d', false, |_| {});
-            assert_eq!(history.of(), Some(1), "all others could do more");
-            history.add('e', false, more);
-            assert_eq!(history.of(), Some(5), "the second's module may run again");
-        }
-        // The built-in module does not get a revoked grant back either.
-        let mut history = History::default();
-        history.add('a', false, may);
-        history.add('a', false, revoke);
-        assert_eq!(history.rollback_target(true), None);
-        let mut history = History::default();
-        history.add('a', false, |record| record.action = Action::Revoke);
-        history.add('b', false, |_| {});
-        history.add('b', false, |record| record.enabled = false);
-        history.add('c', false, |_| {});
-        assert_eq!(
-            history.rollback_target(true).and_then(|record| record.of),
-            Some(2)
-        );
-        let mut history = History::default();
-        history.add('a', false, |record| record.action = Action::Revoke);
-        assert_eq!(history.rollback_target(true), None);
-    }
-
-    #[test]
-    fn a_pruned_history_never_rolls_back_to_the_builtin() {
-        let mut history = History::default();
-        history.add('a', false, |record| record.action = Action::Revoke);
-        history.add('b', false, |_| {});
-        history.put(
-            "aedile/plugin-pruned/kv/0000000002".to_owned(),
-            "1".to_owned(),
-        );
-        assert_eq!(history.rollback_target(true), None);
-    }
-
-    #[test]
-    fn rollback_stops_at_removals_and_skips_identical_settings() {
-        let mut history = History::default();
-        history.add('a', true, |_| {});
-        history.add('a', false, |record| record.removed = true);
-        history.add('b', false, |_| {});
-        assert_eq!(history.rollback_target(true), None);
-        let mut history = History::default();
-        history.add('a', false, |_| {});
-        history.add('a', false, |record| record.who = "another".to_owned());
-        assert_eq!(history.rollback_target(false), None);
-        let back = history.rollback_target(true).expect("what is built in");
-        assert!(back.removed && back.module == ModuleRef::Embedded);
-    }
-
-    #[test]
-    fn rollback_keeps_changes_that_have_had_no_tick() {
-        let set = |record: &mut Record| {
-            record.action = Action::Set;
-            record.config.insert("days".to_owned(), 30.into());
-        };
-        let mut history = History::default();
-        history.add('a', true, |_| {});
-        history.add('b', false, |record| record.canary = 3);
-        history.add('a', false, set);
-        history.add('b', false, |record| {
-            set(record);
-            record.canary = 3;
-        });
-        assert_eq!(history.of(), Some(3), "the canary is withdrawn");
-        history.add('b', false, set);
-        assert_eq!(history.of(), Some(3), "its promotion is rolled back");
-    }
-
-    #[test]
-    fn rollback_skips_revisions_that_cannot_run() {
-        let mut history = History::default();
-        for module in ['a', 'b', 'c'] {
-            history.add(module, module != 'c', |_| {});
-        }
-        let bad = control::latest(&history.state, "kv")
-            .expect("a revision")
-            .expect("readable");
-        let of = |unrunnable| rollback_target(&history.state, "kv", &bad, None, unrunnable)?.of;
-        assert_eq!([of(&[]), of(&[2]), of(&[2, 1])], [Some(2), Some(1), None]);
-    }
-
-    #[test]
-    fn the_builtin_does_not_get_a_revoked_prefix_back() {
-        let mut history = History::default();
-        history.add('a', false, |record| record.action = Action::Revoke);
-        let bad = control::latest(&history.state, "kv")
-            .expect("a revision")
-            .expect("readable");
-        let target = |right: &str| {
-            rollback_target(&history.state, "kv", &bad, Some(&[right.to_owned()]), &[])
-        };
-        assert!(target("state").is_some());
-        assert_eq!(target("kv-prefix=sessions/"), None);
-    }
-}
+mod tests;

@@ -283,6 +283,21 @@ impl<B: Backend> Guards<B> {
         term::propose(&self.backend, plugin, commands).await
     }
 
+    /// Writes the host's own keys. Fails unless every write is known to be in the log.
+    pub(crate) async fn write_own_keys(&self, commands: Vec<Command>) -> Result<(), BackendError> {
+        if commands.is_empty() {
+            return Ok(());
+        }
+        let answers = self.propose("aedile", commands).await?;
+        answers.iter().try_for_each(|answer| match answer {
+            Answer::Applied(_) | Answer::Redundant(_) => Ok(()),
+            Answer::FencedOut(_) => Err(BackendError::LeaseLost),
+            Answer::Rejected(_) | Answer::Unknown => Err(BackendError::Unavailable(
+                "the log did not confirm a write".to_owned(),
+            )),
+        })
+    }
+
     /// Proposes commands other than cleans and expiries, counting those that change the
     /// state.
     pub(crate) async fn propose_other(

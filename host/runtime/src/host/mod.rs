@@ -16,6 +16,7 @@ pub(crate) mod notes;
 mod orphans;
 mod parts;
 mod quota;
+pub(crate) mod run;
 mod storage;
 mod streams;
 mod view;
@@ -30,9 +31,9 @@ use aedile_clock::BootInstant;
 use aedile_engine::wit::{
     Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
     DeleteOutcome, Extent, HostError, KvEntry, Level, Mark, NewRecord, Node, NodeStatus, Object,
-    Put, ReadableStream, ReclaimedParts, RecordPage, Request, Reservation, Response, Stored,
-    Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamObject, StreamUsage, Sweep,
-    Transfer, Trim, Upload, UploadPage, Version, VersionPage,
+    Put, ReadableStream, ReclaimedParts, RecordPage, Request, Reservation, Response, RunInfo,
+    Stored, Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamObject,
+    StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 use aedile_engine::{Call, Fatal, Grant, Host, Reply};
 use aedile_log::View;
@@ -62,6 +63,8 @@ pub(crate) struct PluginHost<B> {
     pub(crate) now: i64,
     /// The operator's input to this run.
     pub(crate) input: Option<String>,
+    /// The tick's run; `None` for a dry run that mirrors none.
+    pub(crate) run: Option<Arc<run::CurrentRun>>,
     /// Cancelled when the tick is asked to return.
     pub(crate) stop: CancellationToken,
     pub(crate) keys: KeyRule,
@@ -103,6 +106,7 @@ impl<B: Backend> PluginHost<B> {
             view,
             now,
             input: None,
+            run: None,
             stop: CancellationToken::new(),
             keys: KeyRule::new(plugin, settings.kv_prefixes.clone()),
             quota: KvQuota::new(settings.limits.kv_bytes),
@@ -438,6 +442,10 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
 
     fn run_input(&mut self) -> Option<String> {
         self.input.clone()
+    }
+
+    async fn current_run(&mut self) -> Reply<RunInfo> {
+        self.read_run().await
     }
 
     async fn write_backup(&mut self, snapshot: bool) -> Reply<Archive> {

@@ -73,6 +73,8 @@ pub struct Running {
     pub node: String,
     /// Why it runs: `schedule`, `request` or `pass`. Null if an older version reports it.
     pub trigger: Option<String>,
+    /// The id that its ticks can read. Null if an older version reports it.
+    pub run_id: Option<String>,
     /// Start of the first tick, in Unix milliseconds by the node's clock.
     pub started: i64,
     /// How long it had been running when this was reported, in milliseconds.

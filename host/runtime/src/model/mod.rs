@@ -1,6 +1,7 @@
 //! Options, schedules, errors, and status and report types. Imports no other layer.
 
 pub mod activity;
+pub(crate) mod cluster_id;
 pub(crate) mod counted;
 pub(crate) mod entropy;
 pub(crate) mod error;
@@ -12,8 +13,10 @@ pub(crate) mod orphan;
 pub(crate) mod plan;
 pub(crate) mod ranges;
 pub(crate) mod reclaimed;
+pub(crate) mod release;
 pub(crate) mod report;
 pub(crate) mod run_detail;
+pub(crate) mod run_id;
 pub(crate) mod run_limits;
 pub mod runs;
 pub(crate) mod schedule;

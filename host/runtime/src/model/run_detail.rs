@@ -17,6 +17,14 @@ use super::trigger::RunTrigger;
 #[serde(default)]
 #[non_exhaustive]
 pub struct RunDetail {
+    /// The id that its ticks can read. All entries of one run share it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub run_id: Option<String>,
+    /// Its scheduled time, in Unix milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = i64))]
+    pub scheduled_at: Option<i64>,
     /// Why it ran.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(inline, value_type = RunTrigger))]

@@ -11,7 +11,7 @@ use crate::model::trigger::Items;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Run {
-    /// Run id, in the form `plugin.epoch.started.node`.
+    /// The entry's name, in the form `plugin.epoch.started.node`.
     pub run: String,
     /// Plugin name.
     pub plugin: String,
@@ -54,7 +54,7 @@ impl Run {
     }
 }
 
-/// The id of a run. It is the same before and after the record is stored.
+/// The name of an entry. It is the same before and after the record is stored.
 pub fn name(run: &RunRecord) -> String {
     format!(
         "{}.{}.{}.{}",

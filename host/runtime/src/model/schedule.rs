@@ -79,6 +79,12 @@ impl CircuitBreaker {
         *self = Self::default();
     }
 
+    /// Ends a quarantine and restarts the count towards one. The plugin is still failing.
+    pub(crate) fn close(&mut self) {
+        self.quarantined = false;
+        self.faults = self.faults.min(1);
+    }
+
     /// Records a failed tick and returns the delay before the next one. The circuit opens
     /// after `policy.failures` consecutive faults. The first tick after the quarantine
     /// closes it or opens it again.

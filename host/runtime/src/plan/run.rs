@@ -169,7 +169,7 @@ impl Ticker for DryRun {
             loaded,
             &self.identity,
             control(),
-            |_| {},
+            |_| Ok(()),
         )
         .await
     }

@@ -120,6 +120,7 @@ impl RunTracker {
         &self,
         version: &str,
         trigger: RunTrigger,
+        run_id: &str,
         recorder: &Arc<TickRecorder>,
     ) {
         recorder.publish_to(self.entry.log.clone());
@@ -135,6 +136,7 @@ impl RunTracker {
             current: None,
         });
         version.clone_into(&mut run.progress.version);
+        run.progress.run_id = Some(run_id.to_owned());
         run.progress.ticks += 1;
         run.current = Some(recorder.clone());
     }

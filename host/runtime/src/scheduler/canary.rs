@@ -17,6 +17,7 @@ use super::{LeaderIdentity, PluginHealthRegistry, tick_on};
 use crate::backend::{Answers, Backend as _, BackendError, Dry, Effects, Live, fingerprint};
 use crate::capability::Capabilities;
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy};
+use crate::host::run::CurrentRun;
 use crate::model::not_exercised::{DataSource, NotExercised};
 use crate::model::schedule::Failure;
 use crate::model::tick::TickOutcome;
@@ -274,11 +275,18 @@ fn text(value: &[u8]) -> String {
     }
 }
 
+/// What a canary tick shares with the live tick that it mirrors.
+#[derive(Debug)]
+pub(crate) struct Mirror {
+    pub(super) input: Option<String>,
+    pub(super) run: Option<Arc<CurrentRun>>,
+}
+
 /// Makes a dry run of both versions on one view and compares the plans.
 pub(crate) async fn step(
     capabilities: &Arc<Capabilities<Live>>,
     loaded: &LoadedPlugin,
-    (canary, input): (&Canary, Option<String>),
+    (canary, Mirror { input, run }): (&Canary, Mirror),
     identity: &LeaderIdentity,
     control: impl Fn() -> Control,
     health: &PluginHealthRegistry,
@@ -307,7 +315,8 @@ pub(crate) async fn step(
         let pinned = (scratch.guards.backend.latest(), seed);
         let ticked = tick_on(&scratch, loaded, identity, control(), pinned, |mut host| {
             host.input = input.clone().filter(|_| !mutant(Mutant::CanaryLacksInput));
-            Box::new(host)
+            host.run.clone_from(&run);
+            Ok(Box::new(host))
         })
         .await;
         let mut effects = scratch.guards.backend.take_effects();

@@ -7,10 +7,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
-use aedile_log::Answer;
 use aedile_state::{Command, State};
 
-use super::last_run;
+use super::{last_run, open_run};
 use crate::backend::Backend;
 use crate::control::{self, Action, Record};
 use crate::guard::Guards;
@@ -23,6 +22,9 @@ use crate::source::{LoadedPlugin, PluginSet};
 const DONE_PREFIX: &str = "aedile/plugin-cron/";
 /// Key prefix of the schedule that this time belongs to. It is empty while none is in force.
 const SCHEDULE_PREFIX: &str = "aedile/plugin-cron-schedule/";
+/// Key prefix of `TIME OFFSET`: the zone's offset at that time, by the rules that its leader had.
+/// Without it, the rules of Aedile 0.1.3 apply.
+const OFFSET_PREFIX: &str = "aedile/plugin-cron-offset/";
 
 /// Longer waits are recomputed on the way, because the database clock and the local clock
 /// drift apart.
@@ -57,6 +59,40 @@ pub(crate) fn next(cron: &Cron, done: UnixMillis, now: UnixMillis) -> Option<Nex
     })
 }
 
+/// The latest cron time up to `now`, given that `first` is one. A binary search keeps a long outage
+/// cheap.
+pub(super) fn latest(cron: &Cron, first: UnixMillis, now: UnixMillis) -> UnixMillis {
+    let (mut found, mut bound) = (first, now);
+    while let Some(next) = cron.after(found).filter(|next| *next <= bound) {
+        let middle = UnixMillis(next.0.midpoint(bound.0));
+        (found, bound) = match cron.after(middle).filter(|later| *later <= bound) {
+            Some(later) => (later, bound),
+            None => (next, middle),
+        };
+    }
+    found
+}
+
+/// The recorded time up to which runs have ended, if it is plausible.
+pub(super) fn noted(state: &State, name: &str, now: UnixMillis) -> Option<UnixMillis> {
+    let time = UnixMillis(parse_time(state.kv_get(&format!("{DONE_PREFIX}{name}"))?)?);
+    last_run::is_plausible(time, now).then_some(time)
+}
+
+/// The same local time as `noted` by this node's zone rules, so that a correction of the rules
+/// neither repeats nor skips a run.
+fn under_current_rules(state: &State, name: &str, cron: &Cron, noted: UnixMillis) -> UnixMillis {
+    let stored = state.kv_get(&format!("{OFFSET_PREFIX}{name}"));
+    let stored = stored
+        .and_then(|value| parse_time(value.strip_prefix(format!("{} ", noted.0).as_bytes())?));
+    let offset = stored.and_then(|seconds| seconds.try_into().ok());
+    let offset = offset.filter(|seconds| (-86_400..86_400).contains(seconds));
+    cron.carried_over(
+        noted,
+        offset.unwrap_or_else(|| cron.released_offset_at(noted)),
+    )
+}
+
 fn recorded_schedule<'a>(state: &'a State, name: &str) -> Option<&'a [u8]> {
     state.kv_get(&format!("{SCHEDULE_PREFIX}{name}"))
 }
@@ -87,15 +123,16 @@ pub(crate) fn has_changed(state: &State, loaded: &LoadedPlugin) -> bool {
 
 /// The time up to which no run is owed: the last completed run, or when the schedule was set.
 /// `None` if neither is known.
-pub(crate) fn done(state: &State, loaded: &LoadedPlugin, now: UnixMillis) -> Option<UnixMillis> {
+pub(crate) fn done(
+    state: &State,
+    loaded: &LoadedPlugin,
+    cron: &Cron,
+    now: UnixMillis,
+) -> Option<UnixMillis> {
     let name = loaded.name();
     let changed = has_changed(state, loaded);
-    let stored = if changed {
-        None
-    } else {
-        state.kv_get(&format!("{DONE_PREFIX}{name}"))
-    };
-    let noted = stored.and_then(parse_time);
+    let noted = noted(state, name, now).filter(|_| !changed);
+    let noted = noted.map(|time| under_current_rules(state, name, cron, time));
     let numbers = (1..=loaded.revision.unwrap_or(0)).rev();
     let mut records =
         numbers.map_while(|number| Some(control::revision(state, name, number)?.ok()?.record));
@@ -116,21 +153,17 @@ pub(crate) fn done(state: &State, loaded: &LoadedPlugin, now: UnixMillis) -> Opt
                 .last()
                 .map_or(newest.at_ms, |oldest| oldest.at_ms)
         });
-    let times = [noted, set].into_iter().flatten().map(UnixMillis);
-    times
-        .filter(|time| last_run::is_plausible(*time, now))
-        .max()
+    let set = set
+        .map(UnixMillis)
+        .filter(|time| last_run::is_plausible(*time, now));
+    noted.max(set)
 }
 
-/// Records that the runs of the current schedule up to `done` are complete, unless that
-/// schedule is recorded already.
-pub(crate) async fn begin<B: Backend>(guards: &Guards<B>, loaded: &LoadedPlugin, done: UnixMillis) {
-    let name = loaded.name();
-    let text = loaded.timetable.text();
-    if recorded_schedule(&guards.backend.latest().state, name) != Some(text.as_bytes()) {
-        note(guards, name, done).await;
-        last_run::write(guards, SCHEDULE_PREFIX, name, text).await;
-    }
+/// The command that records the current schedule, unless it is recorded already.
+pub(super) fn begin(state: &State, loaded: &LoadedPlugin) -> Option<Command> {
+    let (name, text) = (loaded.name(), loaded.timetable.text());
+    let is_new = recorded_schedule(state, name) != Some(text.as_bytes());
+    is_new.then(|| last_run::put(SCHEDULE_PREFIX, name, text))
 }
 
 /// The origin of each directory and built-in plugin, by name. It keeps no module in memory.
@@ -178,14 +211,26 @@ pub(super) async fn suspend_inactive<B: Backend>(
             commands.extend(last_run::forget(&view.state, name));
         }
     }
-    let is_written = |answer: &Answer| matches!(answer, Answer::Applied(_) | Answer::Redundant(_));
-    commands.is_empty()
-        || (guards.propose("aedile", commands).await).is_ok_and(|all| all.iter().all(is_written))
+    for (name, _) in before.iter().filter(is_removed) {
+        if view.state.kv_get(&open_run::key(name)).is_some() {
+            commands.extend(open_run::forget(name));
+        }
+    }
+    guards.write_own_keys(commands).await.is_ok()
 }
 
-/// Records that the runs up to `done` are complete.
-pub(crate) async fn note<B: Backend>(guards: &Guards<B>, name: &str, done: UnixMillis) {
-    last_run::write(guards, DONE_PREFIX, name, done.0.to_string()).await;
+/// The commands that record that the runs up to `done` have ended.
+pub(super) fn note(name: &str, cron: &Cron, done: UnixMillis) -> Vec<Command> {
+    let mut commands = vec![last_run::put(DONE_PREFIX, name, done.0.to_string())];
+    let offset = cron.offset_at(done);
+    if offset != 0 || cron.released_offset_at(done) != 0 {
+        commands.push(last_run::put(
+            OFFSET_PREFIX,
+            name,
+            format!("{} {offset}", done.0),
+        ));
+    }
+    commands
 }
 
 #[cfg(test)]
@@ -207,6 +252,44 @@ mod tests {
         let after = next(&hourly, now, now).expect("it comes");
         assert_eq!(after.left, Duration::from_secs(1800));
         assert_eq!((after.slot, after.wait), (None, Duration::from_secs(1620)));
+    }
+
+    #[test]
+    fn one_run_stands_for_the_latest_time_that_has_passed() {
+        const YEAR: i64 = 365 * 86_400;
+        for (text, now, expected) in [
+            ("0 * * * *", 3599, 0),
+            ("0 * * * *", 3600, 3600),
+            ("0,7 0 * * *", YEAR + 5000, YEAR + 420),
+            ("* * * * * *", YEAR + 17, YEAR + 17),
+        ] {
+            let cron = Cron::parse(text).expect("an expression");
+            assert_eq!(latest(&cron, ms(0), ms(now)), ms(expected), "{text}");
+        }
+    }
+
+    #[test]
+    fn corrected_zone_rules_neither_repeat_nor_skip_a_run() {
+        // From 2027-01-01T00:00:00Z.
+        let hour = |hours: i64| ms(1_798_761_600 + hours * 3600);
+        for (text, released_run, next_runs) in [
+            ("0 9 * * * Africa/Casablanca", 8, [33, 57]),
+            ("0 * * * * Africa/Casablanca", 8, [9, 10]),
+            ("0 9,10 * * * America/Vancouver", 17, [17, 40]),
+            ("0 9 * * * Europe/Berlin", 8, [32, 56]),
+        ] {
+            let cron = Cron::parse(text).expect("an expression");
+            let (mut state, mut done) = (State::new(), hour(released_run));
+            for expected in next_runs {
+                done = cron
+                    .after(under_current_rules(&state, "job", &cron, done))
+                    .expect("it comes");
+                assert_eq!(done, hour(expected), "{text}");
+                for command in note("job", &cron, done) {
+                    state.apply(&command).expect("a write");
+                }
+            }
+        }
     }
 
     #[test]

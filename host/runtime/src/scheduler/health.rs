@@ -14,9 +14,11 @@ use super::canary::Progress;
 use super::custom_metrics::CustomMetrics;
 use super::metrics;
 use super::probation::{Probation, Verdict};
+use super::status::TickStatus;
 use crate::control::stop_file::StopList;
 use crate::model::entropy::Entropy;
 use crate::model::lock;
+use crate::model::run_limits::RunLimits;
 use crate::model::schedule::{CircuitBreaker, FailurePolicy};
 use crate::model::settings::PluginSettings;
 use crate::model::status::{LastTick, PluginState, PluginStatus, WantedState};
@@ -35,6 +37,7 @@ struct Entry {
     /// The module and settings that `breaker` applies to.
     digest: String,
     settings: PluginSettings,
+    run_limits: RunLimits,
     breaker: CircuitBreaker,
     backoff: Option<Backoff>,
     /// When the next scheduled tick is expected, by the boot clock and in Unix milliseconds.
@@ -103,7 +106,7 @@ impl PluginHealthRegistry {
             .send_modify(|count| *count = count.wrapping_add(1));
     }
 
-    /// Registers the current plugins. A new module, setting or revision may be the fix, so it
+    /// Registers the current plugins. A new module or setting may be the fix, so it
     /// resets the failure count and ends the backoff.
     pub(crate) fn install(&self, set: &PluginSet) {
         let mut entries = self.entries();
@@ -117,6 +120,46 @@ impl PluginHealthRegistry {
         }
         drop(entries);
         self.notify_changed();
+    }
+
+    /// Registers the revision that is about to tick. It starts afresh, unless it `continues` the last.
+    pub(super) fn adopt(&self, loaded: &LoadedPlugin, continues: impl FnOnce(Option<u64>) -> bool) {
+        if let Some(entry) = self.entries().get_mut(loaded.name())
+            && entry.describes(loaded)
+        {
+            if !continues(entry.revision) {
+                entry.replace(loaded);
+            }
+            entry.revision = loaded.revision;
+        }
+    }
+
+    /// The longest delay that a plugin can ask for.
+    pub(super) fn max_delay(&self) -> Duration {
+        self.policy.quarantine
+    }
+
+    /// Adds advice to the plugin's current error.
+    pub(super) fn advise(&self, name: &str, advice: &str) {
+        if let Some(entry) = self.entries().get_mut(name)
+            && let Some(error) = entry
+                .breaker
+                .error
+                .as_mut()
+                .filter(|error| !error.contains(advice))
+        {
+            *error = format!("{error}; {advice}");
+        }
+        self.notify_changed();
+    }
+
+    /// Lets the next run start on time after one was given up. Returns the plugin's last error.
+    pub(super) fn run_given_up(&self, name: &str) -> Option<String> {
+        let mut entries = self.entries();
+        let entry = entries.get_mut(name)?;
+        entry.backoff = None;
+        entry.breaker.close();
+        entry.breaker.error.clone()
     }
 
     /// The plugin's backoff, if its last scheduled tick failed.
@@ -148,6 +191,14 @@ impl PluginHealthRegistry {
         self.notify_changed();
     }
 
+    /// Takes back [`Self::began`].
+    pub(super) fn not_begun(&self, name: &str) {
+        if let Some(entry) = self.entries().get_mut(name) {
+            entry.running = None;
+        }
+        self.notify_changed();
+    }
+
     /// Records a finished tick. Only the failure of a scheduled one causes a backoff.
     pub(crate) fn ended(&self, loaded: &LoadedPlugin, ticked: &TickResult, entropy: &Entropy) {
         metrics::tick(loaded, ticked);
@@ -165,7 +216,13 @@ impl PluginHealthRegistry {
                 Some(failure) => {
                     let text = ticked.end.text.clone();
                     let wait = entry.breaker.failed(failure, text, &self.policy, entropy);
-                    if ticked.trigger == Some(RunTrigger::Schedule) {
+                    // The run's attempts take the place of backoff and quarantine.
+                    if loaded.run_limits.attempts.is_some()
+                        && ticked.status() != TickStatus::NotStarted
+                    {
+                        entry.breaker.close();
+                        entry.backoff = None;
+                    } else if ticked.trigger == Some(RunTrigger::Schedule) {
                         entry.backoff = Some(Backoff {
                             until: self.clock.boot() + wait,
                             stored_state: None,
@@ -375,7 +432,7 @@ fn shows_health(loaded: &LoadedPlugin, ticked: &TickResult) -> bool {
 
 impl Entry {
     fn describes(&self, loaded: &LoadedPlugin) -> bool {
-        self.revision == loaded.revision
+        self.run_limits == loaded.run_limits
             && self.digest == loaded.plugin.digest()
             && self.settings == loaded.settings
     }
@@ -392,6 +449,7 @@ impl Entry {
             self.probation = Probation::default();
         }
         self.settings.clone_from(&loaded.settings);
+        self.run_limits = loaded.run_limits;
         self.breaker = CircuitBreaker::default();
         self.backoff = None;
         self.next = None;

@@ -5,12 +5,10 @@
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
-use aedile_log::Answer;
 use aedile_state::{Command, State};
 
 use super::TickResult;
-use crate::backend::{Backend, BackendError};
-use crate::guard::Guards;
+use crate::control::unchanged::equivalent_revisions;
 use crate::source::LoadedPlugin;
 
 /// Key prefix of the last runs on an interval. A value is `START_MS VERSION`.
@@ -29,22 +27,40 @@ pub(super) fn is_plausible(time: UnixMillis, now: UnixMillis) -> bool {
     time.0 <= now.0.saturating_add(TOLERANCE_MS)
 }
 
+pub(super) fn is_always_recorded(interval: Duration) -> bool {
+    interval > MAX_QUIET_INTERVAL
+}
+
 /// Whether to record a run that `ticked` completed.
 pub(super) fn is_worth_recording(interval: Duration, ticked: &TickResult) -> bool {
-    interval > MAX_QUIET_INTERVAL || (interval >= MIN_INTERVAL && ticked.should_record())
+    is_always_recorded(interval) || (interval >= MIN_INTERVAL && ticked.should_record())
 }
 
 /// Identifies the revision, module and configuration. A change of any ticks at once.
-fn version(loaded: &LoadedPlugin) -> String {
-    let revision = loaded.revision.unwrap_or(0);
+pub(super) fn version(loaded: &LoadedPlugin) -> String {
+    version_as(loaded, loaded.revision.unwrap_or(0))
+}
+
+fn version_as(loaded: &LoadedPlugin, revision: u64) -> String {
     let digest = loaded.plugin.digest();
     aedile_supply::sha256_hex(format!("{revision} {digest} {}", loaded.config).as_bytes())
 }
 
+/// Whether `recorded` is this [`version`], or one that it continues unchanged.
+pub(super) fn is_version(state: &State, loaded: &LoadedPlugin, recorded: &str) -> bool {
+    equivalent_revisions(state, loaded.name(), loaded.revision.unwrap_or(0))
+        .any(|revision| version_as(loaded, revision) == recorded)
+}
+
 /// The start of this version's last recorded tick on an interval.
 pub(super) fn read(state: &State, loaded: &LoadedPlugin) -> Option<UnixMillis> {
-    let (time, recorded) = parse(state.kv_get(&format!("{PREFIX}{}", loaded.name()))?)?;
-    (recorded == version(loaded)).then_some(time)
+    let (time, recorded) = read_any(state, loaded.name())?;
+    is_version(state, loaded, recorded).then_some(time)
+}
+
+/// The start of the last recorded tick on an interval, and its version.
+pub(super) fn read_any<'a>(state: &'a State, name: &str) -> Option<(UnixMillis, &'a str)> {
+    parse(state.kv_get(&format!("{PREFIX}{name}"))?)
 }
 
 fn parse(value: &[u8]) -> Option<(UnixMillis, &str)> {
@@ -58,10 +74,9 @@ pub(super) fn damaged_key(state: &State, name: &str) -> Option<String> {
     parse(state.kv_get(&key)?).is_none().then_some(key)
 }
 
-/// Records the start of a tick on an interval.
-pub(super) async fn record<B: Backend>(guards: &Guards<B>, loaded: &LoadedPlugin, at: UnixMillis) {
-    let value = format!("{} {}", at.0, version(loaded));
-    write(guards, PREFIX, loaded.name(), value).await;
+/// The command that records the start of a run's last tick on an interval.
+pub(super) fn record(name: &str, version: &str, at: UnixMillis) -> Command {
+    put(PREFIX, name, format!("{} {version}", at.0))
 }
 
 /// The command that removes a plugin's last run on an interval, if one is recorded.
@@ -71,22 +86,10 @@ pub(super) fn forget(state: &State, name: &str) -> Option<Command> {
     Some(Command::DeleteKv { key })
 }
 
-/// Writes a plugin's record below `prefix`. A failure is only logged.
-pub(super) async fn write<B: Backend>(guards: &Guards<B>, prefix: &str, name: &str, value: String) {
-    // An empty log has no known format yet.
-    if guards.backend.latest().index == 0 {
-        return;
-    }
-    let put = Command::PutKv {
+/// The command that writes a plugin's record below `prefix`.
+pub(super) fn put(prefix: &str, name: &str, value: String) -> Command {
+    Command::PutKv {
         key: format!("{prefix}{name}"),
         value: value.into_bytes(),
-    };
-    match guards.propose("aedile", vec![put]).await {
-        Ok(answers) if matches!(answers[..], [Answer::Applied(_) | Answer::Redundant(_)]) => {}
-        Err(BackendError::LeaseLost) => {}
-        Ok(_) => tracing::warn!(plugin = name, "the log did not confirm the time of a run"),
-        Err(BackendError::Unavailable(reason)) => {
-            tracing::warn!(plugin = name, %reason, "failed to record the time of a run; the next leader may repeat it");
-        }
     }
 }

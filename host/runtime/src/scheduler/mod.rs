@@ -16,6 +16,8 @@ mod health;
 mod health_tests;
 mod last_run;
 mod metrics;
+mod open_run;
+mod ownership;
 mod pass;
 mod plugin_task;
 pub(crate) mod policy;
@@ -31,6 +33,7 @@ pub(crate) mod status;
 mod step_down;
 mod term;
 mod tick;
+mod unsaved;
 
 pub(crate) use drain::{PluginPass, Ticker, drain, left_over};
 pub(crate) use health::PluginHealthRegistry;

@@ -1,18 +1,22 @@
 //! The live ticks of a single pass: the requested runs, then every plugin until it is idle.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use aedile_engine::Control;
 
-use super::TickResult;
 use super::drain::{MAX_UNSEEN_TICKS, Ticker, drain};
 use super::policy::Queue;
 use super::request_sweep::Sweep;
 use super::runner::{Leader, Runner};
+use super::{TickResult, ownership};
 use crate::backend::BackendError;
 use crate::control::requested::queue::runnable_runs;
 use crate::model::trigger::{Items, RunTrigger};
 use crate::source::{LoadedPlugin, PluginSet};
+
+/// How long a tick waits for the holder of the plugin's previous lease.
+const OWNERSHIP_WAIT: Duration = Duration::from_secs(30);
 
 /// One pass over a set of plugins.
 pub(crate) struct Pass<'a, C> {
@@ -100,9 +104,21 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
     }
 
     async fn run_tick(&mut self, loaded: &LoadedPlugin, trigger: RunTrigger) -> TickResult {
+        let owner = self.leader.queue_owner();
+        let acquiring = Box::pin(ownership::acquire(&owner, loaded.name(), &owner.stop));
+        let error = match owner.clock.timeout(OWNERSHIP_WAIT, acquiring).await {
+            Ok(Some(())) => None,
+            Ok(None) => Some(BackendError::LeaseLost),
+            Err(_) => Some(BackendError::Unavailable(
+                "a node runs this plugin under another lease".to_owned(),
+            )),
+        };
         let control = (self.control)();
         let runner = self.runner(loaded.name());
-        let ticked = runner.tick(loaded, trigger, control, |_| {}).await;
+        let ticked = match error {
+            None => runner.tick(loaded, trigger, None, control, |_| true).await,
+            Some(error) => TickResult::not_started(owner.clock.unix(), error),
+        };
         let ended = runner.settle(loaded, &ticked).await;
         self.ticks += 1;
         let reason = match ticked.end.failure {

@@ -8,23 +8,27 @@ use std::time::Duration;
 use aedile_clock::{BootInstant, Mutant, mutant, watch};
 use aedile_engine::Grant;
 use aedile_log::View;
+use aedile_state::State;
 use tokio_util::sync::CancellationToken;
 
 use super::backoff::BackoffWatch;
 use super::backups::DecisionWatch;
+use super::policy::attempts::Ending;
 use super::policy::{
     Due, Inputs, LoadedVersions, MAX_PAUSE_DOUBLINGS, Next, Policy, Queue, ScheduleChange, Ticked,
     Trigger,
 };
-use super::recorded_schedule::{RecordedSchedule, warn_of_damage};
+use super::recorded_schedule::{RETRY_DELAY, RecordedSchedule, warn_of_damage};
 use super::requests::is_being_replaced;
 use super::runner::Runner;
 use super::status::TickStatus;
 use super::term::GRACE;
-use super::{TermContext, TickResult, rollout};
-use crate::backend::Backend as _;
+use super::{TermContext, TickResult, ownership, rollout};
+use crate::backend::{Backend as _, ClockJump};
+use crate::control::SHARED_LEASE;
 use crate::control::rollback::is_withdrawn;
 use crate::control::stop_file::StopList;
+use crate::control::unchanged::equivalent_revisions;
 use crate::model::timetable::Timetable;
 use crate::model::trigger::RunTrigger;
 use crate::model::watchdog::{STALL_LIMIT, Watched};
@@ -43,6 +47,8 @@ struct PluginTask {
     backoff: BackoffWatch,
     /// Whether the dialect was unconfirmed in the last view.
     awaits_dialect: bool,
+    /// The state of the database clock when the schedule last followed it.
+    clock_standing: (Option<ClockJump>, u64),
     /// Whether this node has tried the latest revision since the task began.
     has_caught_up: bool,
 }
@@ -54,14 +60,28 @@ pub(super) async fn run_plugin(
     set: watch::Receiver<Arc<PluginSet>>,
     stop: CancellationToken,
 ) {
+    let owner = term.leader().queue_owner();
+    if Box::pin(ownership::acquire(&owner, &name, &stop))
+        .await
+        .is_none()
+    {
+        return;
+    }
+    let Some(loaded) = set.borrow().plugins.get(&name).cloned() else {
+        return;
+    };
+    let schedule = RecordedSchedule::new(term.guards.clone(), &loaded, term.health.max_delay());
+    drop(loaded);
+    let backend = &term.guards.backend;
     let watched = term
         .watchdog
         .register(format!("the task of plugin `{name}`"));
     let mut task = PluginTask {
         runner: Runner::new(&term.leader(), &name),
         stops: term.stops.clone(),
-        views: term.guards.backend.log.views(),
-        schedule: RecordedSchedule::default(),
+        views: backend.log.views(),
+        schedule,
+        clock_standing: backend.clock_guard.standing(&backend.latest().state),
         backoff: BackoffWatch::new(term.clone(), name.clone()),
         awaits_dialect: false,
         has_caught_up: false,
@@ -75,13 +95,17 @@ pub(super) async fn run_plugin(
 
 impl PluginTask {
     async fn run(&mut self, watched: &Watched<'_>) {
+        let mut previous = None;
         while let Some((loaded, _)) = self.current() {
             watched.set_limit(longest_tick(&loaded) + STALL_LIMIT);
-            let ended = self.run_version(&loaded).await;
+            let mut policy = self.begin(&loaded, previous.take());
+            let ended = self.run_version(&mut policy, &loaded).await;
             self.runner.interrupt().await;
+            self.schedule.save(&loaded).await;
             if ended.is_none() {
                 return;
             }
+            previous = Some((loaded, policy));
         }
     }
 
@@ -94,19 +118,23 @@ impl PluginTask {
     }
 
     fn may_tick(&self) -> bool {
-        !self.stop.is_cancelled() && self.term.guards.backend.authority().is_some()
+        let backend = &self.term.guards.backend;
+        let lease = self.term.lease.as_deref().unwrap_or(SHARED_LEASE);
+        !self.stop.is_cancelled()
+            && backend.authority().is_some()
+            && ownership::owns(&backend.latest(), &self.name, lease)
     }
 
     /// Runs a version until another replaces it. Returns `None` if the task must end.
-    async fn run_version(&mut self, loaded: &Arc<LoadedPlugin>) -> Option<()> {
-        let mut policy = self.begin(loaded);
+    async fn run_version(&mut self, policy: &mut Policy, loaded: &Arc<LoadedPlugin>) -> Option<()> {
         let mut decisions = DecisionWatch::new(loaded, &self.term.guards.backend.latest());
         loop {
             let (current, set) = self.current()?;
             if !Arc::ptr_eq(&current, loaded) {
                 return Some(());
             }
-            self.follow_dialect(&mut policy, loaded);
+            self.follow_dialect(policy, loaded);
+            self.follow_clock(policy, loaded).await;
             let backend = &self.term.guards.backend;
             if let Some(time) = decisions.as_mut().and_then(|watch| watch.due(backend)) {
                 policy.bring_forward(time);
@@ -119,12 +147,14 @@ impl PluginTask {
                     drop(set);
                     policy.idled();
                     self.wait(until).await?;
+                    if !self.schedule.is_saved() {
+                        self.schedule.save(loaded).await;
+                    }
                 }
-                Next::ReadSchedule => {
-                    policy.set_due(self.schedule.read(&self.term.guards, loaded).await);
-                }
-                Next::Canary => self.canary_tick(&mut policy, loaded).await,
-                Next::CanaryAsScheduledRun => self.canary_run(&mut policy, loaded).await,
+                Next::ReadSchedule => policy.set_due(self.schedule.read(loaded).await),
+                Next::GiveUp => self.give_up(policy, loaded).await,
+                Next::Canary => self.canary_tick(policy, loaded).await,
+                Next::CanaryAsScheduledRun => self.canary_run(policy, loaded).await,
                 next @ (Next::Tick(trigger) | Next::CanaryAndTick(trigger)) => {
                     let trigger = match trigger {
                         Trigger::Schedule => Some(trigger),
@@ -133,24 +163,34 @@ impl PluginTask {
                     drop(set);
                     let Some(trigger) = trigger else { continue };
                     if matches!(next, Next::CanaryAndTick(_)) {
-                        self.canary_tick(&mut policy, loaded).await;
+                        self.canary_tick(policy, loaded).await;
                     }
                     // An operator may have been told by now that this version has stopped.
                     if !Arc::ptr_eq(&self.current()?.0, loaded) {
                         return Some(());
                     }
-                    self.live_tick(&mut policy, loaded, trigger).await?;
+                    self.live_tick(policy, loaded, trigger).await?;
                 }
             }
         }
     }
 
-    /// Prepares the first tick of a version.
-    fn begin(&self, loaded: &LoadedPlugin) -> Policy {
+    /// Prepares the first tick of a version. An unchanged live version goes on where it was.
+    fn begin(
+        &mut self,
+        loaded: &LoadedPlugin,
+        previous: Option<(Arc<LoadedPlugin>, Policy)>,
+    ) -> Policy {
         let term = &self.term;
         // The health record must describe this version before its first tick.
         let set = self.set.borrow().clone();
         term.health.install(&set);
+        let state = &term.guards.backend.latest().state;
+        let continues = |earlier: Option<u64>| {
+            equivalent_revisions(state, &self.name, loaded.revision.unwrap_or(0))
+                .any(|number| number == earlier.unwrap_or(0))
+        };
+        term.health.adopt(loaded, continues);
         warn_of_damage(&term.guards, &self.name);
         let versions = match loaded.canary {
             Some(_) if loaded.canary_only => LoadedVersions::CanaryOnly,
@@ -158,6 +198,12 @@ impl PluginTask {
             None => LoadedVersions::Live,
         };
         let now = term.clock.boot();
+        if let Some((before, policy)) = previous {
+            if has_same_live_version(&before, loaded) && continues(before.revision) {
+                return policy.with_versions(versions, now);
+            }
+            self.schedule.end_delay();
+        }
         let mut policy = Policy::new(versions, loaded.timetable.interval(), now);
         let runs_unasked = match loaded.timetable {
             Timetable::Every(_) => false,
@@ -182,7 +228,52 @@ impl PluginTask {
         {
             policy.set_due(Due::At(self.term.clock.boot()));
             self.term.health.end_backoff(&self.name);
+            if loaded.run_limits.is_empty() {
+                self.schedule.end_delay();
+            }
         }
+    }
+
+    /// Finds the next run again once a jump of the database clock has begun, ended or been accepted.
+    async fn follow_clock(&mut self, policy: &mut Policy, loaded: &LoadedPlugin) {
+        let backend = &self.term.guards.backend;
+        let standing = backend.clock_guard.standing(&backend.latest().state);
+        if std::mem::replace(&mut self.clock_standing, standing) == standing {
+            return;
+        }
+        if let Timetable::Cron(_) = loaded.timetable {
+            policy.set_due(self.schedule.read(loaded).await);
+        } else if let Some(end) = self.schedule.recorded_interval_end(loaded).await {
+            policy.bring_forward(end);
+        }
+    }
+
+    /// Ends the scheduled run, which has reached one of its limits.
+    async fn give_up(&mut self, policy: &mut Policy, loaded: &LoadedPlugin) {
+        let run = self.schedule.identity().cloned();
+        let Some((run, (ending, _))) = run.zip(self.schedule.ending(loaded)) else {
+            return;
+        };
+        policy.set_due(self.schedule.give_up(loaded, ending).await);
+        if !self.schedule.is_saved() && self.term.guards.authority().is_err() {
+            // The next leader comes to the same end, and records it.
+            return;
+        }
+        let (plugin, reason) = (&self.name, ending.reason());
+        let error = self
+            .term
+            .health
+            .run_given_up(plugin)
+            .filter(|_| ending != Ending::Missed);
+        let cause = error.map(|error| format!(" ({error})")).unwrap_or_default();
+        let summary =
+            format!("{reason}{cause}; to run the job now, use `aedile plugin run {plugin}`");
+        tracing::error!(plugin, run_id = run.id, "{summary}");
+        (self
+            .runner
+            .history()
+            .given_up(loaded, run, ending.outcome(), summary))
+        .await;
     }
 
     async fn inputs(&mut self, loaded: &LoadedPlugin, set: &PluginSet) -> Inputs {
@@ -200,10 +291,12 @@ impl PluginTask {
         } else {
             self.runner.queue(loaded, set).await
         };
+        self.schedule.open_due_run(loaded, self.term.clock.boot());
         Inputs {
             stopped,
             queue,
-            backoff: self.backoff.end(),
+            backoff: self.backoff.end().max(self.schedule.retry_at()),
+            run_ends: self.schedule.ending(loaded).map(|(_, time)| time),
         }
     }
 
@@ -212,7 +305,10 @@ impl PluginTask {
         let term = &self.term;
         // Waking up shows the watchdog that this task is only idle.
         let latest = term.clock.boot() + STALL_LIMIT / 2;
-        let times = until.into_iter().chain(self.backoff.next_check());
+        let next_save = (!self.schedule.is_saved()).then(|| term.clock.boot() + RETRY_DELAY);
+        let times = [until, self.backoff.next_check(), next_save]
+            .into_iter()
+            .flatten();
         tokio::select! {
             biased;
             () = self.stop.cancelled() => None,
@@ -234,13 +330,19 @@ impl PluginTask {
     ) -> Option<()> {
         let term = self.term.clone();
         self.backoff.check();
-        term.health.began(loaded);
         let began = term.clock.boot();
+        self.schedule.open_due_run(loaded, began);
+        term.health.began(loaded);
+        if trigger == Trigger::Schedule && !self.schedule.begin_attempt(loaded).await {
+            term.health.not_begun(&self.name);
+            return Some(());
+        }
         let halt = CancellationToken::new();
         let mut ticked = self.stoppable_tick(loaded, trigger, &halt).await;
         let was_halted = ticked.end.lost && halt.is_cancelled();
         if was_halted {
-            "this version was stopped, disabled or withdrawn".clone_into(&mut ticked.end.text);
+            "this version was stopped, disabled or withdrawn, or its deadline has passed"
+                .clone_into(&mut ticked.end.text);
         }
         tracing::debug!(
             plugin = self.name,
@@ -250,7 +352,12 @@ impl PluginTask {
         );
         term.health.ended(loaded, &ticked, &term.guards.entropy);
         let tick = Ticked {
-            trigger,
+            trigger: match trigger {
+                Trigger::Request if self.schedule.is_other_run(&ticked) => {
+                    Trigger::RequestWithInput
+                }
+                trigger => trigger,
+            },
             began,
             status: ticked.status(),
             interval_left: loaded.timetable.wait(ticked.took, &term.guards.entropy),
@@ -258,9 +365,7 @@ impl PluginTask {
         let change = policy.ticked(&tick, term.clock.boot());
         let next_run = policy.next_run(self.backoff.ticked(&ticked));
         term.health.set_next_run(&self.name, next_run);
-        if change == ScheduleChange::RunCompleted {
-            (self.schedule.complete(&term.guards, loaded, Some(&ticked))).await;
-        }
+        self.schedule.ticked(loaded, &ticked, change).await;
         if trigger == Trigger::Schedule && policy.stalls() == MAX_PAUSE_DOUBLINGS {
             let plugin = &self.name;
             tracing::warn!(plugin, "plugin keeps reporting more work but does none");
@@ -281,19 +386,27 @@ impl PluginTask {
         trigger: Trigger,
         halt: &CancellationToken,
     ) -> TickResult {
-        let trigger = match trigger {
-            Trigger::Schedule => RunTrigger::Schedule,
-            Trigger::Request | Trigger::RequestWithInput => RunTrigger::Request,
+        let scheduled = self.schedule.offer(trigger);
+        let (trigger, ending) = match trigger {
+            Trigger::Schedule => (RunTrigger::Schedule, self.schedule.ending(loaded)),
+            Trigger::Request | Trigger::RequestWithInput => (RunTrigger::Request, None),
         };
         let (term, name) = (&self.term, &self.name);
         let soft = self.stop.child_token();
         let control = term.control(&soft, halt);
-        let mut ticking = pin!(self.runner.tick(loaded, trigger, control, |state| {
-            // Catching up with the log may just have revealed this.
-            if is_withdrawn(state, name, loaded.revision) {
+        // Catching up with the log may have taken long, or revealed a withdrawal.
+        let may_start = |state: &State| {
+            let is_late = ending.is_some_and(|(_, time)| time <= term.clock.boot());
+            let may_start = !is_late && !is_withdrawn(state, name, loaded.revision);
+            if !may_start {
                 halt.cancel();
             }
-        }));
+            may_start
+        };
+        let mut ticking = pin!(
+            self.runner
+                .tick(loaded, trigger, scheduled, control, may_start)
+        );
         tokio::select! {
             biased;
             ticked = &mut ticking => return ticked,
@@ -307,8 +420,11 @@ impl PluginTask {
     }
 
     async fn canary_tick(&mut self, policy: &mut Policy, loaded: &LoadedPlugin) {
-        let (history, input) = (self.runner.history(), self.runner.input());
-        let status = rollout::canary_tick(&self.term, history, loaded, input, &self.stop).await;
+        let (history, mirror) = (
+            self.runner.history(),
+            self.runner.mirror(self.schedule.identity()),
+        );
+        let status = rollout::canary_tick(&self.term, history, loaded, mirror, &self.stop).await;
         policy.canary_ticked(status, self.term.clock.boot());
     }
 
@@ -324,9 +440,18 @@ impl PluginTask {
             interval_left: loaded.timetable.wait(Duration::ZERO, &guards.entropy),
         };
         if policy.ticked(&tick, now) == ScheduleChange::RunCompleted {
-            self.schedule.complete(guards, loaded, None).await;
+            self.schedule.open_due_run(loaded, now);
+            self.schedule.skip_run(loaded).await;
         }
     }
+}
+
+fn has_same_live_version(one: &LoadedPlugin, other: &LoadedPlugin) -> bool {
+    !one.canary_only
+        && !other.canary_only
+        && one.plugin.digest() == other.plugin.digest()
+        && one.settings == other.settings
+        && one.run_limits == other.run_limits
 }
 
 /// How long a tick of the live version or its canary can take.

@@ -7,8 +7,11 @@
 //! 4. A due run starts before the next request, which waits for at most one scheduled tick.
 //! 5. No scheduled tick comes between the ticks of a request's attempt, because a plugin may keep
 //!    one position for whatever run is in progress.
+//! 6. A run that has reached one of its [limits](attempts) is given up before anything else starts.
 //!
-//! `tests/model` explores these rules exhaustively.
+//! `tests/model` explores the first five rules exhaustively.
+
+pub(super) mod attempts;
 
 use std::time::Duration;
 
@@ -32,7 +35,7 @@ pub enum Trigger {
     Schedule,
     /// A request without an input, which does the same work as a scheduled run.
     Request,
-    /// A request with an input.
+    /// A request that cannot stand in for one, because it has an input or has read another run id.
     RequestWithInput,
 }
 
@@ -97,6 +100,8 @@ pub struct Inputs {
     pub queue: Queue,
     /// The end of the backoff after a scheduled tick has failed.
     pub backoff: Option<BootInstant>,
+    /// When the scheduled run reaches one of its limits.
+    pub run_ends: Option<BootInstant>,
 }
 
 /// What to do now.
@@ -112,6 +117,8 @@ pub enum Next {
     CanaryAsScheduledRun,
     /// Find out when the next scheduled run is due.
     ReadSchedule,
+    /// Record the scheduled run as failed or missed.
+    GiveUp,
     /// Wait until this time, or until an input changes.
     Wait(Option<BootInstant>),
 }
@@ -190,6 +197,15 @@ impl Policy {
         }
     }
 
+    /// The state once a canary has come or gone beside the same live version.
+    pub(super) fn with_versions(self, versions: LoadedVersions, now: BootInstant) -> Self {
+        Self {
+            versions,
+            canary: Self::new(versions, self.interval, now).canary,
+            ..self
+        }
+    }
+
     /// Decides what to do at `now`.
     pub fn next(&self, inputs: &Inputs, now: BootInstant) -> Next {
         if inputs.stopped {
@@ -198,6 +214,13 @@ impl Policy {
         let has_come = |time: Option<BootInstant>| time.is_some_and(|time| time <= now);
         if has_come(self.recheck_time()) {
             return Next::ReadSchedule;
+        }
+        // A request in progress may yet complete the run.
+        let run_ends = inputs
+            .run_ends
+            .filter(|_| inputs.queue != Queue::Running(Trigger::Request));
+        if has_come(run_ends) {
+            return Next::GiveUp;
         }
         let (run, request) = (self.run_time(inputs), self.request_time(inputs, now));
         let ready = match inputs.queue {
@@ -217,7 +240,7 @@ impl Policy {
             Some(trigger) => Next::Tick(trigger),
             None if has_come(canary) => Next::Canary,
             None => {
-                let times = [self.recheck_time(), run, request, canary];
+                let times = [self.recheck_time(), run, run_ends, request, canary];
                 Next::Wait(times.into_iter().flatten().min())
             }
         }

@@ -7,7 +7,7 @@
 use aedile_clock::{Mutant, mutant};
 use aedile_log::Answer;
 
-use super::TickResult;
+use super::{TickResult, last_run};
 use crate::backend::{Backend, BackendError};
 use crate::control::health::Marker;
 use crate::guard::Guards;
@@ -80,10 +80,15 @@ pub(crate) async fn mark_healthy<B: Backend>(
         idle: verdict != Verdict::Healthy,
         state_version: loaded.plugin.state_version(),
     };
-    let Some(mark) = marker.write(&guards.backend.latest().state, name, number) else {
+    let state = &guards.backend.latest().state;
+    let Some(mark) = marker.write(state, name, number) else {
         return;
     };
-    match guards.propose("aedile", vec![mark]).await {
+    // The marker lets a prune delete the revisions that this one continues.
+    let last_run = last_run::read(state, loaded)
+        .map(|at| last_run::record(name, &last_run::version(loaded), at));
+    let commands = last_run.into_iter().chain([mark]).collect();
+    match guards.propose("aedile", commands).await {
         Ok(answers) if !answers.contains(&Answer::Unknown) => {
             tracing::info!(
                 plugin = name,

@@ -1,29 +1,50 @@
 //! Connects a plugin's timetable with the runs that leaders have recorded.
+//!
+//! This file finds the next run, and `progress` follows it to its end.
 
+mod progress;
+
+use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_clock::UnixMillis;
+use aedile_clock::{BootInstant, UnixMillis};
 
+use super::open_run::{self, OpenRun, later};
 use super::policy::Due;
 use super::probation::{self, Verdict};
-use super::{TickResult, cron, last_run};
-use crate::backend::{Backend as _, Live};
+use super::unsaved::Unsaved;
+use super::{cron, last_run};
+use crate::backend::{Backend as _, BackendError, Live};
 use crate::guard::Guards;
-use crate::model::elapsed;
-use crate::model::schedule::Interval;
+use crate::model::run_id::RunIdentity;
 use crate::model::timetable::{Cron, Timetable};
+use crate::model::{cluster_id, elapsed};
 use crate::source::LoadedPlugin;
 
-/// Delay before retrying a failed read of the database clock.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Delay before repeating a failed read of the database clock, or a failed write.
+pub(super) const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Reads and extends the record of one plugin's scheduled runs.
-#[derive(Debug, Default)]
+/// Reads and extends the record of one plugin's scheduled runs. Only one exists for a plugin at a
+/// time, so what it remembers is never older than the log.
+#[derive(Debug)]
 pub(super) struct RecordedSchedule {
-    /// The time up to which cron runs are complete, in case its record could not be written.
+    guards: Arc<Guards<Live>>,
+    /// The longest delay that a plugin can ask for.
+    max_delay: Duration,
+    /// The last reading of the database clock, and when it was taken.
+    reading: (UnixMillis, BootInstant),
+    /// The time up to which cron runs have ended, in case its record could not be written.
     done: Option<UnixMillis>,
-    /// The cron time that is due next.
+    /// The next cron time for which no run is open, once it is near.
     slot: Option<UnixMillis>,
+    run: Option<OpenRun>,
+    /// The end of the run's delay.
+    retry_at: Option<BootInstant>,
+    /// Whether the run's last tick was this task's, and reported `more`.
+    is_mid_attempt: bool,
+    /// The run as the log has it once `unsaved` is written.
+    stored: Option<OpenRun>,
+    unsaved: Unsaved,
 }
 
 /// Warns of the plugin's schedule records that cannot be read. They count as missing.
@@ -36,95 +57,215 @@ pub(super) fn warn_of_damage(guards: &Guards<Live>, plugin: &str) {
 }
 
 impl RecordedSchedule {
-    /// When the next run is due.
-    pub(super) async fn read(&mut self, guards: &Guards<Live>, loaded: &LoadedPlugin) -> Due {
-        let due = match &loaded.timetable {
-            Timetable::Every(period) => read_interval(guards, loaded, period).await,
-            Timetable::Cron(cron) => self.read_cron(guards, loaded, cron).await,
-            Timetable::OnDemand => Some(Due::Never),
-        };
-        let now = guards.backend.clock.boot();
+    pub(super) fn new(
+        guards: Arc<Guards<Live>>,
+        loaded: &LoadedPlugin,
+        max_delay: Duration,
+    ) -> Self {
+        let (view, clock) = (guards.backend.latest(), &guards.backend.clock);
+        let run = OpenRun::inherit(&view.state, loaded);
+        Self {
+            max_delay,
+            reading: (clock.unix(), clock.boot()),
+            done: None,
+            slot: None,
+            stored: run.clone(),
+            run,
+            retry_at: None,
+            is_mid_attempt: false,
+            unsaved: Unsaved::default(),
+            guards,
+        }
+    }
+
+    /// When the next scheduled tick is due, apart from any delay.
+    pub(super) async fn read(&mut self, loaded: &LoadedPlugin) -> Due {
+        let due = self.try_read(loaded).await;
+        self.save(loaded).await;
         due.unwrap_or(Due::Recheck {
-            at: now + RETRY_DELAY,
+            at: self.boot() + RETRY_DELAY,
             run: None,
         })
     }
 
-    async fn read_cron(
-        &mut self,
-        guards: &Guards<Live>,
-        loaded: &LoadedPlugin,
-        cron: &Cron,
-    ) -> Option<Due> {
-        let now = database_time(guards).await?;
-        let boot = guards.backend.clock.boot();
-        let view = guards.backend.latest();
-        self.done
-            .take_if(|_| cron::has_changed(&view.state, loaded));
-        let recorded = cron::done(&view.state, loaded, now);
-        self.done = recorded.max(self.done.filter(|done| last_run::is_plausible(*done, now)));
-        if self.done.is_none() {
-            // Without a starting point, the next leader could not detect a missed first run.
-            cron::note(guards, loaded.name(), now).await;
+    async fn try_read(&mut self, loaded: &LoadedPlugin) -> Option<Due> {
+        self.slot = None;
+        if self.run.is_some() {
+            let now = self.read_clock().await?;
+            self.review_run(loaded, now);
         }
-        let done = *self.done.get_or_insert(now);
-        cron::begin(guards, loaded, done).await;
+        match &loaded.timetable {
+            _ if self.run.is_some() => Some(Due::At(self.boot())),
+            Timetable::Every(_) => self.read_interval(loaded).await.map(Due::At),
+            Timetable::Cron(cron) => self.read_cron(loaded, cron).await,
+            Timetable::OnDemand => Some(Due::Never),
+        }
+    }
+
+    /// Drops the open run unless it is still to be continued, and keeps its delay for the version
+    /// that caused it.
+    fn review_run(&mut self, loaded: &LoadedPlugin, now: UnixMillis) {
+        let (name, state) = (loaded.name(), &self.guards.backend.latest().state);
+        // A leader of an earlier release completes a run without removing its record.
+        let is_owed = |run: &OpenRun| match &loaded.timetable {
+            Timetable::Cron(_) if run.is_tracked(loaded) => {
+                run.cron_time() > cron::noted(state, name, now)
+            }
+            Timetable::Cron(cron) => run.cron_time() > cron::done(state, loaded, cron, now),
+            _ => {
+                let last = last_run::read_any(state, name).map(|(time, _)| time);
+                run.is_read || run.last_started() > last.filter(|time| *time <= now)
+            }
+        };
+        let has_begun = |run: &OpenRun| run.is_read || run.attempts.has_begun();
+        self.run
+            .take_if(|run| !(has_begun(run) && run.belongs_to(state, loaded) && is_owed(run)));
+        let is_unchanged = |run: &&OpenRun| {
+            (run.last_tick.as_ref())
+                .is_some_and(|tick| last_run::is_version(state, loaded, &tick.version))
+        };
+        let delay = self
+            .run
+            .as_ref()
+            .filter(is_unchanged)
+            .and_then(|run| run.delay);
+        self.retry_at = delay.map(|delay| self.boot() + delay.left(now));
+        self.is_mid_attempt = false;
+    }
+
+    /// The end of the interval since the last recorded run, or now if there is none.
+    async fn read_interval(&mut self, loaded: &LoadedPlugin) -> Option<BootInstant> {
+        let Some(last) = last_run::read(&self.guards.backend.latest().state, loaded) else {
+            return Some(self.boot());
+        };
+        // The previous leader may have stopped between its two writes. With limits, a recorded run
+        // may have failed.
+        if loaded.run_limits.is_empty() {
+            probation::mark_healthy(&self.guards, loaded, Verdict::Idle).await;
+        }
+        let now = self.read_clock().await?;
+        Some(self.interval_end(loaded, last, now).unwrap_or(self.boot()))
+    }
+
+    /// When the interval ends by the database clock as it is now, if all its runs are recorded.
+    pub(super) async fn recorded_interval_end(
+        &mut self,
+        loaded: &LoadedPlugin,
+    ) -> Option<BootInstant> {
+        let is_recorded =
+            last_run::is_always_recorded(loaded.timetable.interval()?) && self.is_saved();
+        let last =
+            last_run::read(&self.guards.backend.latest().state, loaded).filter(|_| is_recorded)?;
+        let now = self.read_clock().await?;
+        self.interval_end(loaded, last, now)
+    }
+
+    fn interval_end(
+        &self,
+        loaded: &LoadedPlugin,
+        last: UnixMillis,
+        now: UnixMillis,
+    ) -> Option<BootInstant> {
+        let wait = loaded
+            .timetable
+            .wait(elapsed(last.0, now.0), &self.guards.entropy)?;
+        last_run::is_plausible(last, now).then(|| self.boot() + wait)
+    }
+
+    async fn read_cron(&mut self, loaded: &LoadedPlugin, cron: &Cron) -> Option<Due> {
+        let backend = &self.guards.backend;
+        let id = cluster_id::assign(&backend.latest(), &backend.clock);
+        self.guards.write_own_keys(Vec::from_iter(id)).await.ok()?;
+        let now = self.read_clock().await?;
+        let (boot, state) = (self.reading.1, &self.guards.backend.latest().state);
+        self.done.take_if(|done| {
+            cron::has_changed(state, loaded) || !last_run::is_plausible(*done, now)
+        });
+        let known = cron::done(state, loaded, cron, now).max(self.done);
+        let done = *self.done.insert(known.unwrap_or(now));
+        let new_schedule = cron::begin(state, loaded);
+        // Without a starting point, the next leader could not detect a missed first run.
+        if known.is_none() || new_schedule.is_some() {
+            self.unsaved.extend(cron::note(loaded.name(), cron, done));
+            self.unsaved.extend(new_schedule);
+        }
         let Some(next) = cron::next(cron, done, now) else {
             return Some(Due::Never);
         };
-        if next.slot.is_none() {
-            return Some(Due::Recheck {
+        self.slot = next.slot;
+        Some(match next.slot {
+            Some(_) => Due::At(boot + next.wait),
+            None => Due::Recheck {
                 at: boot + next.wait,
                 run: Some(boot + next.left),
-            });
-        }
-        self.slot = next.slot;
-        Some(Due::At(boot + next.wait))
+            },
+        })
     }
 
-    /// Records a complete run for the next leader. `ticked` is its last live tick.
-    pub(super) async fn complete(
-        &mut self,
-        guards: &Guards<Live>,
-        loaded: &LoadedPlugin,
-        ticked: Option<&TickResult>,
-    ) {
-        let started = ticked.and_then(|ticked| Some(without_jump(guards, ticked.now?)));
-        match &loaded.timetable {
-            Timetable::Every(period) => {
-                if let Some((ticked, started)) = ticked.zip(started)
-                    && last_run::is_worth_recording(period.interval, ticked)
-                {
-                    last_run::record(guards, loaded, started).await;
-                }
-            }
-            Timetable::Cron(_) => {
-                if let Some(done) = started.max(self.slot) {
-                    self.done = Some(done);
-                    cron::note(guards, loaded.name(), done).await;
-                }
-            }
-            Timetable::OnDemand => {}
+    /// Opens a run for the latest cron time that has come by `at`, unless one has begun.
+    pub(super) fn open_due_run(&mut self, loaded: &LoadedPlugin, at: BootInstant) {
+        let now = self.time_at(at);
+        let (Timetable::Cron(cron), Some(slot)) = (&loaded.timetable, self.slot) else {
+            return;
+        };
+        if slot > now
+            || self
+                .run
+                .as_ref()
+                .is_some_and(|run| run.attempts.has_begun())
+        {
+            return;
         }
+        let (time, backend) = (cron::latest(cron, slot, now), &self.guards.backend);
+        let state = &backend.latest().state;
+        let identity = match cluster_id::read(state) {
+            Some(cluster) => RunIdentity::of_cron_time(cluster, loaded.name(), time),
+            None => RunIdentity {
+                scheduled_at: Some(time.0),
+                ..RunIdentity::random(&backend.clock)
+            },
+        };
+        self.run = Some(OpenRun::new(identity, state, loaded));
+        self.slot = cron.after(time);
     }
-}
 
-async fn read_interval(
-    guards: &Guards<Live>,
-    loaded: &LoadedPlugin,
-    period: &Interval,
-) -> Option<Due> {
-    let mut wait = Duration::ZERO;
-    let last = last_run::read(&guards.backend.latest().state, loaded);
-    if let Some(last) = last {
-        // The previous leader may have stopped between its two writes.
-        probation::mark_healthy(guards, loaded, Verdict::Idle).await;
-        let now = database_time(guards).await?;
-        if last_run::is_plausible(last, now) {
-            wait = period.wait(elapsed(last.0, now.0), &guards.entropy);
-        }
+    pub(super) fn is_saved(&self) -> bool {
+        self.unsaved.is_empty()
     }
-    Some(Due::At(guards.backend.clock.boot() + wait))
+
+    /// Brings the records in the log up to date. Returns whether they are.
+    pub(super) async fn save(&mut self, loaded: &LoadedPlugin) -> bool {
+        let plugin = loaded.name();
+        let is_needed =
+            |run: &&OpenRun| run.is_tracked(loaded) || run.attempt.is_some() || run.delay.is_some();
+        let needed = self.run.as_ref().filter(is_needed);
+        match (needed, &self.stored) {
+            (Some(run), Some(stored)) if !run.differs_from(stored) => {}
+            (Some(run), _) => self.unsaved.extend([run.write(plugin)]),
+            (None, Some(_)) => self.unsaved.extend(open_run::forget(plugin)),
+            (None, None) => {}
+        }
+        self.stored = needed.cloned();
+        if let Err(BackendError::Unavailable(reason)) = self.unsaved.save(&self.guards).await {
+            tracing::warn!(plugin, %reason, "failed to record a run; the next leader may repeat it");
+        }
+        self.is_saved()
+    }
+
+    async fn read_clock(&mut self) -> Option<UnixMillis> {
+        let now = database_time(&self.guards).await?;
+        self.reading = (now, self.boot());
+        Some(now)
+    }
+
+    /// The database's time, as estimated from the last reading.
+    fn time_at(&self, at: BootInstant) -> UnixMillis {
+        later(self.reading.0, at.since(self.reading.1))
+    }
+
+    fn boot(&self) -> BootInstant {
+        self.guards.boot()
+    }
 }
 
 /// The time that schedules follow; `None` if the database is unavailable.

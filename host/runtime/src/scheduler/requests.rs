@@ -24,7 +24,9 @@ use crate::control::requested::queue::{self, Claim, Pending};
 use crate::control::requested::{RequestedRun, RunState};
 use crate::control::{self, ControlError, SHARED_LEASE};
 use crate::guard::Guards;
+use crate::host::run::IdUse;
 use crate::model::elapsed;
+use crate::model::run_id::RunIdentity;
 use crate::model::runs::Run;
 use crate::model::status::WantedState;
 use crate::source::{LoadedPlugin, PluginSet};
@@ -44,7 +46,7 @@ const MAX_OUTAGE_DOUBLINGS: u32 = 3;
 /// How long a failing write is repeated.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a term that has ended tries to report its interrupted requests.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The requests that one plugin's task is running.
 #[derive(Debug)]
@@ -69,6 +71,34 @@ pub(super) struct QueueOwner {
     pub(super) epoch: u64,
     /// Cancelled when the term is to end.
     pub(super) stop: CancellationToken,
+}
+
+impl QueueOwner {
+    pub(super) fn lease_name(&self) -> &str {
+        self.lease.as_deref().unwrap_or(SHARED_LEASE)
+    }
+
+    /// Repeats a write until it is confirmed. Returns false if the term ends first. A term that cannot
+    /// write must end, because that alone frees its claims.
+    pub(super) async fn persist(&self, plugin: &str, commands: Vec<Command>) -> bool {
+        let deadline = self.clock.boot() + WRITE_TIMEOUT;
+        while self.write(commands.clone()).await.is_err() {
+            if self.clock.boot() >= deadline {
+                self.guards.backend.stop.cancel();
+            }
+            tokio::select! {
+                biased;
+                () = self.stop.cancelled() => return false,
+                () = self.guards.backend.over() => return false,
+                () = self.clock.sleep(RETRY_DELAY) => {}
+            }
+            tracing::warn!(
+                plugin,
+                "failed to update a claim or a requested run; retrying"
+            );
+        }
+        true
+    }
 }
 
 #[async_trait]
@@ -106,6 +136,28 @@ impl Requests {
             return None;
         }
         request.stored.input.clone()
+    }
+
+    /// The identity of the current run, if there is one. It is the one that a tick has read, or else
+    /// that of the `scheduled` run for which it can stand in, or else that of its oldest request.
+    pub(super) fn identity(&self, scheduled: Option<&RunIdentity>) -> Option<RunIdentity> {
+        let oldest = self.serving.first()?;
+        let read = self
+            .serving
+            .iter()
+            .find_map(|request| request.progress.run.as_ref());
+        let known = read.or(scheduled.filter(|_| oldest.is_plain())).cloned();
+        Some(known.unwrap_or_else(|| RunIdentity::of_request(&oldest.key)))
+    }
+
+    /// The writes after which the current run's requests keep this identity.
+    pub(super) fn pin(&self, identity: &RunIdentity) -> impl Iterator<Item = Command> {
+        let lacking = (self.serving.iter())
+            .filter(move |request| request.progress.run.as_ref() != Some(identity));
+        lacking.cloned().map(|mut request| {
+            request.progress.run = Some(identity.clone());
+            request.save_progress()
+        })
     }
 
     /// Names the current run's requests and their authors in a tick's result.
@@ -146,7 +198,10 @@ impl Requests {
         let exhausted = next.extract_if(.., |request| is_exhausted(request));
         self.decide(exhausted.map(|request| give_up(&request)).collect())
             .await;
+        let mut merged = self.serving.iter().chain(&next);
+        let run = merged.find_map(|request| request.progress.run.clone());
         for request in &mut next {
+            request.progress.run.clone_from(&run);
             request.progress.begin_attempt(self.own_claim());
         }
         let is_claimed = self.save(&next).await;
@@ -238,6 +293,9 @@ impl Requests {
         for Pending { progress, .. } in &mut self.serving {
             has_news |= progress.unsuccessful > 0 || (progress.items.done == 0 && ticked.done > 0);
             progress.items.add(ticked.items());
+            if ticked.id_use == IdUse::Read {
+                progress.run.clone_from(&ticked.run);
+            }
             if run.is_some() {
                 progress.last_run.clone_from(&run);
             }
@@ -334,12 +392,7 @@ impl Requests {
 
     fn own_claim(&self) -> Claim {
         Claim {
-            lease: self
-                .owner
-                .lease
-                .as_deref()
-                .unwrap_or(SHARED_LEASE)
-                .to_owned(),
+            lease: self.owner.lease_name().to_owned(),
             epoch: self.owner.epoch,
         }
     }
@@ -355,36 +408,21 @@ impl Requests {
             return true;
         }
         let now = self.now().await;
-        self.persist(outcomes.into_iter().map(|it| decide(it, now)).collect())
+        self.owner
+            .persist(
+                &self.plugin,
+                outcomes.into_iter().map(|it| decide(it, now)).collect(),
+            )
             .await
     }
 
     async fn save(&self, requests: &[Pending]) -> bool {
-        self.persist(requests.iter().map(Pending::save_progress).collect())
+        self.owner
+            .persist(
+                &self.plugin,
+                requests.iter().map(Pending::save_progress).collect(),
+            )
             .await
-    }
-
-    /// Repeats a write until it is confirmed. Returns false if the term ends first. A term that cannot
-    /// write must end, because that alone frees its claims.
-    async fn persist(&self, commands: Vec<Command>) -> bool {
-        let owner = &self.owner;
-        let deadline = owner.clock.boot() + WRITE_TIMEOUT;
-        while owner.write(commands.clone()).await.is_err() {
-            if owner.clock.boot() >= deadline {
-                owner.guards.backend.stop.cancel();
-            }
-            tokio::select! {
-                biased;
-                () = owner.stop.cancelled() => return false,
-                () = owner.guards.backend.over() => return false,
-                () = owner.clock.sleep(RETRY_DELAY) => {}
-            }
-            tracing::warn!(
-                plugin = self.plugin,
-                "failed to update a requested run; retrying"
-            );
-        }
-        true
     }
 }
 

@@ -6,7 +6,9 @@ use aedile_clock::{Mutant, mutant};
 use tokio_util::sync::CancellationToken;
 
 use super::TermContext;
-use crate::control::rollback::{AUTOMATIC_AUTHOR, back_to, rollback_target};
+use crate::control::rollback::{
+    AUTOMATIC_AUTHOR, back_to, limits_after_rollback, manual_rollback, rollback_target,
+};
 use crate::control::write::{WriteOptions, write_revision};
 use crate::control::{self, Action, Record, Revision, WriteOutcome};
 use crate::model::not_exercised::NotExercised;
@@ -43,16 +45,47 @@ impl RevisionWriter<'_> {
             () = self.stop.cancelled() => return,
             () = self.term.guards.backend.authority.ended() => return,
         };
-        match target {
-            Some(record) => self.write(number, record, Action::Rollback, why, &[]).await,
-            None => tracing::error!(
-                plugin = self.running.name(),
+        let (plugin, view) = (self.running.name(), self.term.guards.backend.log.view());
+        let Some(target) = target else {
+            return tracing::error!(
+                plugin,
                 revision = number,
                 error = why,
                 "new revision is failing and cannot be rolled back: no earlier revision is safe \
                  to restore; deploy a fix or disable the plugin"
-            ),
+            );
+        };
+        if let Some(advice) = manual_rollback(&view.state, plugin, &target, self.builtin().as_ref())
+        {
+            tracing::error!(
+                plugin,
+                revision = number,
+                error = why,
+                "new revision is failing, and {advice}"
+            );
+            return self.term.health.advise(plugin, &advice);
         }
+        let options = WriteOptions {
+            run_limits: Some(limits_after_rollback(&view.state, plugin, &bad, &target)),
+            ..WriteOptions::default()
+        };
+        self.write(number, target, Action::Rollback, why, options)
+            .await;
+    }
+
+    /// This node's settings for the plugin, if it is built in.
+    fn builtin(&self) -> Option<Record> {
+        let builtin = self
+            .term
+            .loader
+            .as_ref()?
+            .builtins
+            .get(self.running.name())?;
+        let grants = builtin.manifest().grants.iter().map(ToString::to_string);
+        Some(control::builtin_record(
+            builtin.settings.clone(),
+            grants.collect(),
+        ))
     }
 
     async fn runnable_target(&self, bad: &Revision) -> Option<Record> {
@@ -91,7 +124,11 @@ impl RevisionWriter<'_> {
     /// Promotes a canary.
     pub(super) async fn promote(&self, number: u64, why: &str, gaps: &[NotExercised]) {
         if let Some(canary) = self.newest(number) {
-            self.write(number, back_to(&canary), Action::Promote, why, gaps)
+            let options = WriteOptions {
+                not_exercised: gaps,
+                ..WriteOptions::default()
+            };
+            self.write(number, back_to(&canary), Action::Promote, why, options)
                 .await;
         }
     }
@@ -102,16 +139,12 @@ impl RevisionWriter<'_> {
         record: Record,
         action: Action,
         why: &str,
-        not_exercised: &[NotExercised],
+        options: WriteOptions<'_>,
     ) {
         let who = format!("{AUTOMATIC_AUTHOR}{}", self.term.identity.node);
         let record = record.by(action, &who, why);
         let plugin = self.running.name();
         let of = record.of;
-        let options = WriteOptions {
-            not_exercised,
-            ..WriteOptions::default()
-        };
         match write_revision(
             &self.term.guards.backend.log,
             plugin,

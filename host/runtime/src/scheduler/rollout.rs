@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
-use super::canary::{self, Step};
+use super::canary::{self, Mirror, Step};
 use super::policy::CanaryStatus;
 use super::probation::{self, Verdict};
 use super::revisions::RevisionWriter;
@@ -24,7 +24,7 @@ pub(super) async fn canary_tick(
     term: &TermContext,
     history: &RunRecorder,
     loaded: &LoadedPlugin,
-    input: Option<String>,
+    mirror: Mirror,
     stop: &CancellationToken,
 ) -> CanaryStatus {
     let Some(canary) = &loaded.canary else {
@@ -34,7 +34,7 @@ pub(super) async fn canary_tick(
     let step = canary::step(
         &term.capabilities,
         loaded,
-        (canary, input),
+        (canary, mirror),
         &term.identity,
         || term.control(stop, &halt),
         &term.health,

@@ -2,20 +2,24 @@
 //! passes differ only in when they call it.
 
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use aedile_engine::Control;
 use aedile_state::State;
 use tokio_util::sync::CancellationToken;
 
 use super::activity::RunTracker;
+use super::canary::Mirror;
+use super::open_run::Offer;
 use super::policy::{Queue, Trigger};
 use super::requests::{QueueOwner, Requests};
 use super::runs::RunRecorder;
 use super::{LeaderIdentity, PluginHealthRegistry, TickResult, tick};
-use crate::backend::Live;
+use crate::backend::{BackendError, Live};
 use crate::capability::Capabilities;
 use crate::control::RequestedRun;
+use crate::host::run::{CurrentRun, IdUse};
+use crate::model::run_id::RunIdentity;
 use crate::model::trigger::RunTrigger;
 use crate::source::{LoadedPlugin, PluginSet};
 
@@ -51,6 +55,8 @@ pub(super) struct Runner {
     runs: RunRecorder,
     tracker: RunTracker,
     requests: Requests,
+    /// The run of a single pass.
+    pass: Option<RunIdentity>,
 }
 
 impl Runner {
@@ -66,6 +72,7 @@ impl Runner {
             tracker: (leader.health.activities).track(plugin, &leader.identity.node),
             requests: Requests::new(leader.queue_owner(), plugin.to_owned()),
             leader: leader.clone(),
+            pass: None,
         }
     }
 
@@ -89,15 +96,45 @@ impl Runner {
         claimed
     }
 
-    /// Runs one tick, which serves the claimed requests if there are any. `on_state` sees the state
-    /// that it starts from. [`Self::settle`] must follow.
+    /// The run of the next tick.
+    fn identity(&mut self, scheduled: Option<&RunIdentity>) -> RunIdentity {
+        let clock = &self.leader.capabilities.guards.backend.clock;
+        let known = self
+            .requests
+            .identity(scheduled)
+            .or_else(|| scheduled.cloned());
+        known.unwrap_or_else(|| {
+            self.pass
+                .get_or_insert_with(|| RunIdentity::random(clock))
+                .clone()
+        })
+    }
+
+    /// What a canary sees of the next tick's run, if that is known.
+    pub(super) fn mirror(&self, scheduled: Option<&RunIdentity>) -> Mirror {
+        let run = match self.requests.identity(scheduled) {
+            Some(run) => Some(CurrentRun::dry(RunTrigger::Request, run.scheduled_at)),
+            None => (scheduled.and_then(|run| run.scheduled_at))
+                .map(|time| CurrentRun::dry(RunTrigger::Schedule, Some(time))),
+        };
+        let input = self.requests.input();
+        Mirror { input, run }
+    }
+
+    /// Runs one tick, which serves the claimed requests if there are any. `scheduled` is the scheduled
+    /// run that it may belong to, and `may_start` sees the state that it starts from.
+    /// [`Self::settle`] must follow.
     pub(super) async fn tick(
         &mut self,
         loaded: &LoadedPlugin,
         trigger: RunTrigger,
+        scheduled: Option<Offer>,
         control: Control,
-        on_state: impl FnOnce(&State),
+        may_start: impl FnOnce(&State) -> bool,
     ) -> TickResult {
+        let identity = self.identity(scheduled.as_ref().map(Offer::identity));
+        let scheduled = scheduled.filter(|offer| *offer.identity() == identity);
+        let current = OnceLock::new();
         let leader = &self.leader;
         let (requests, tracker) = (&self.requests, &self.tracker);
         let ticking = pin!(tick(
@@ -106,13 +143,32 @@ impl Runner {
             &leader.identity,
             control,
             |host| {
-                on_state(&host.view.state);
+                if !may_start(&host.view.state) {
+                    return Err(BackendError::LeaseLost);
+                }
                 host.input = requests.input();
-                tracker.tick_began(&loaded.manifest().version, trigger, &host.notes);
+                let (identity, mut writes) = match scheduled {
+                    Some(offer) => offer.accept(loaded.name(), host.now),
+                    None => (identity.clone(), Vec::new()),
+                };
+                writes.extend(requests.pin(&identity));
+                tracker.tick_began(
+                    &loaded.manifest().version,
+                    trigger,
+                    &identity.id,
+                    &host.notes,
+                );
+                let run = current.get_or_init(|| CurrentRun::new(identity, trigger, writes));
+                host.run = Some(run.clone());
+                Ok(())
             },
         ));
         let mut ticked = self.runs.during(ticking).await;
         ticked.trigger = Some(trigger);
+        (ticked.run, ticked.id_use) = match current.get() {
+            Some(run) => (Some(run.identity.clone()), run.id_use()),
+            None => (Some(identity.clone()), IdUse::Unread),
+        };
         requests.attribute(&mut ticked);
         tracker.tick_ended(&ticked);
         ticked
@@ -138,11 +194,6 @@ impl Runner {
     async fn end_entry(&mut self) {
         self.tracker.interrupt();
         self.runs.flush().await;
-    }
-
-    /// The input of the current run.
-    pub(super) fn input(&self) -> Option<String> {
-        self.requests.input()
     }
 
     pub(super) fn history(&self) -> &RunRecorder {

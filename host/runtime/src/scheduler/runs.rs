@@ -17,6 +17,7 @@ use crate::model::error::chain;
 use crate::model::not_exercised::NotExercised;
 use crate::model::reclaimed::Reclaimed;
 use crate::model::run_detail::RunDetail;
+use crate::model::run_id::RunIdentity;
 use crate::model::runs::Run;
 use crate::model::trigger::{Items, RunTrigger};
 use crate::source::{Canary, LoadedPlugin};
@@ -42,6 +43,7 @@ struct Streak {
     /// The last tick's text, unless it was idle and had none.
     summary: String,
     trigger: Option<RunTrigger>,
+    run: Option<RunIdentity>,
     /// Who requested any of the ticks.
     asked: Vec<String>,
     /// The requests that all of the ticks served.
@@ -111,11 +113,9 @@ impl RunRecorder {
 
     /// Adds a tick to the streak. If that completes a run, writes and returns it.
     pub(crate) async fn note(&mut self, loaded: &LoadedPlugin, ticked: &TickResult) -> Option<Run> {
-        if self
-            .streak
-            .as_ref()
-            .is_some_and(|(streak, _)| streak.request_ids != ticked.requests)
-        {
+        if self.streak.as_ref().is_some_and(|(streak, _)| {
+            streak.request_ids != ticked.requests || streak.run != ticked.run
+        }) {
             self.flush().await;
         }
         if self.streak.is_none() && !ticked.should_record() {
@@ -128,6 +128,7 @@ impl RunRecorder {
                 started: ticked.started,
                 revision: loaded.revision,
                 trigger: ticked.trigger,
+                run: ticked.run.clone(),
                 request_ids: ticked.requests.clone(),
                 ..Streak::default()
             },
@@ -161,6 +162,8 @@ impl RunRecorder {
     pub(super) async fn flush(&mut self) -> Option<Run> {
         let (streak, record) = self.streak.take()?;
         let detail = RunDetail {
+            scheduled_at: streak.run.as_ref().and_then(|run| run.scheduled_at),
+            run_id: streak.run.map(|run| run.id),
             ticks: streak.ticks,
             trigger: streak.trigger,
             done: streak.items.done,
@@ -200,6 +203,30 @@ impl RunRecorder {
             revision: Some(canary.revision),
             trigger: Some(RunTrigger::Canary),
             not_exercised: not_exercised.to_vec(),
+            ..RunDetail::default()
+        };
+        let record = RunRecord {
+            outcome: outcome.to_owned(),
+            summary,
+            detail: serde_json::json!(detail),
+            ..self.record(loaded)
+        };
+        self.write(record).await;
+    }
+
+    /// Records a scheduled run that has reached one of its limits.
+    pub(super) async fn given_up(
+        &self,
+        loaded: &LoadedPlugin,
+        run: RunIdentity,
+        outcome: &str,
+        summary: String,
+    ) {
+        let detail = RunDetail {
+            run_id: Some(run.id),
+            scheduled_at: run.scheduled_at,
+            revision: loaded.revision,
+            trigger: Some(RunTrigger::Schedule),
             ..RunDetail::default()
         };
         let record = RunRecord {

@@ -12,8 +12,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::plugin_task::run_plugin;
 use super::request_sweep::sweep_requests;
+use super::requests::QueueOwner;
 use super::step_down::step_down;
-use super::{Leader, LeaderIdentity, PluginHealthRegistry, backups, cron};
+use super::{Leader, LeaderIdentity, PluginHealthRegistry, backups, cron, ownership};
 use crate::backend::{Backend as _, BackendError, Live};
 use crate::capability::Capabilities;
 use crate::control::StepDown;
@@ -223,6 +224,22 @@ async fn record_clock_jump(guards: &Guards<Live>) -> Result<(), BackendError> {
     Ok(())
 }
 
+/// Waits until other leases want plugins that this term has a claim to, but no task for.
+async fn unused_claims(
+    owner: &QueueOwner,
+    running: &BTreeMap<String, CancellationToken>,
+) -> Vec<String> {
+    loop {
+        let mut plugins =
+            ownership::contested(&owner.guards.backend.latest().state, owner.lease_name());
+        plugins.retain(|name| !running.contains_key(name));
+        if !plugins.is_empty() {
+            return plugins;
+        }
+        owner.clock.sleep(HOUSEKEEPING_INTERVAL).await;
+    }
+}
+
 async fn run(term: &Arc<TermContext>, set: &mut watch::Receiver<Arc<PluginSet>>) {
     let mut tasks: JoinSet<()> = JoinSet::new();
     let mut names: HashMap<tokio::task::Id, String> = HashMap::new();
@@ -237,6 +254,7 @@ async fn run(term: &Arc<TermContext>, set: &mut watch::Receiver<Arc<PluginSet>>)
             tokio::join!(watched.run(housekeeping(&term, set)), sweep);
         }
     });
+    let owner = term.leader().queue_owner();
     loop {
         let now = set.borrow_and_update().clone();
         let lease = term.lease.as_deref();
@@ -261,6 +279,14 @@ async fn run(term: &Arc<TermContext>, set: &mut watch::Receiver<Arc<PluginSet>>)
             () = term.hard.cancelled() => break,
             () = term.guards.backend.authority.ended() => break,
             changed = set.changed() => if changed.is_err() { break },
+            plugins = unused_claims(&owner, &running) => {
+                for name in plugins {
+                    // The release takes the place of the plugin's task, so no tick overlaps it.
+                    running.insert(name.clone(), term.soft.child_token());
+                    let task = ownership::release(owner.clone(), name.clone());
+                    names.insert(tasks.spawn(task).id(), name);
+                }
+            }
             Some(ended) = tasks.join_next_with_id(), if !tasks.is_empty() => {
                 let id = match &ended {
                     Ok((id, ())) => *id,

@@ -6,8 +6,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
-use aedile_engine::{Control, Grant, Host, TRACES, TickEnd, TickInput, Usage};
-use aedile_log::{Answer, View};
+use aedile_engine::internal::can_act_on_age;
+use aedile_engine::{Control, Host, TRACES, TickEnd, TickInput, Usage};
+use aedile_log::View;
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span};
 
@@ -21,8 +22,10 @@ use crate::control::state_version;
 use crate::guard::Guards;
 use crate::host::PluginHost;
 use crate::host::notes::TickRecord;
+use crate::host::run::IdUse;
 use crate::model::entropy::tick_seed;
 use crate::model::reclaimed::Reclaimed;
+use crate::model::run_id::RunIdentity;
 use crate::model::schedule::Failure;
 use crate::model::tick::{TickOutcome, describe};
 use crate::model::trigger::{Items, RunTrigger};
@@ -45,6 +48,9 @@ pub(crate) struct TickResult {
     pub(crate) now: Option<UnixMillis>,
     /// Why it ran; `None` for a dry run.
     pub(crate) trigger: Option<RunTrigger>,
+    /// Its run; `None` for a dry run.
+    pub(crate) run: Option<RunIdentity>,
+    pub(crate) id_use: IdUse,
     /// Who requested the tick; empty for a scheduled tick.
     pub(crate) asked: Vec<String>,
     /// The ids of those requests.
@@ -107,6 +113,8 @@ impl TickResult {
             started,
             now: None,
             trigger: None,
+            run: None,
+            id_use: IdUse::Unread,
             asked: Vec::new(),
             requests: Vec::new(),
             had_input: false,
@@ -138,7 +146,7 @@ impl TickResult {
     }
 
     /// The result of a tick that could not start.
-    fn not_started(started: UnixMillis, error: BackendError) -> Self {
+    pub(super) fn not_started(started: UnixMillis, error: BackendError) -> Self {
         match error {
             BackendError::LeaseLost => Self::ended(started, &TickEnd::LeaseLost),
             // Not the plugin's fault, so it does not count towards quarantine.
@@ -180,13 +188,14 @@ impl TickResult {
     }
 }
 
-/// Runs one traced tick on a view that has caught up with the log. `prepare` can adjust its host.
+/// Runs one traced tick on a view that has caught up with the log. `prepare` can adjust its host,
+/// or keep it from starting.
 pub(crate) async fn tick<B: Backend + std::fmt::Debug>(
     capabilities: &Arc<Capabilities<B>>,
     loaded: &LoadedPlugin,
     identity: &LeaderIdentity,
     control: Control,
-    prepare: impl FnOnce(&mut PluginHost<B>),
+    prepare: impl FnOnce(&mut PluginHost<B>) -> Result<(), BackendError>,
 ) -> TickResult {
     let span = tracing::info_span!(
         target: TRACES,
@@ -214,9 +223,9 @@ pub(crate) async fn tick<B: Backend + std::fmt::Debug>(
     let ticked = match view.instrument(span.clone()).await {
         Ok(view) => {
             let seed = tick_seed(loaded.plugin.digest(), view.index);
-            let wrap = |mut host| -> Box<dyn Host> {
-                prepare(&mut host);
-                Box::new(host)
+            let wrap = |mut host| {
+                prepare(&mut host)?;
+                Ok(Box::new(host) as Box<dyn Host>)
             };
             tick_on(capabilities, loaded, identity, control, (view, seed), wrap)
                 .instrument(span.clone())
@@ -238,7 +247,7 @@ pub(crate) async fn tick_on<B: Backend + std::fmt::Debug>(
     identity: &LeaderIdentity,
     control: Control,
     (view, seed): (Arc<View>, u64),
-    wrap: impl FnOnce(PluginHost<B>) -> Box<dyn Host>,
+    wrap: impl FnOnce(PluginHost<B>) -> Result<Box<dyn Host>, BackendError>,
 ) -> TickResult {
     let guards = &capabilities.guards;
     let clock = guards.backend.clock().clone();
@@ -250,7 +259,7 @@ pub(crate) async fn tick_on<B: Backend + std::fmt::Debug>(
         return TickResult::ended(started, &TickEnd::Reject { reason });
     }
     let now = async {
-        let now = if can_act_on_age(loaded) {
+        let now = if loaded.manifest().grants.iter().any(can_act_on_age) {
             guards.backend.now().await?
         } else {
             guards.backend.time().await?.now
@@ -285,7 +294,10 @@ pub(crate) async fn tick_on<B: Backend + std::fmt::Debug>(
     let advanced = host.advanced.clone();
     let notes = host.notes.clone();
     let limits = &loaded.settings.limits;
-    let tick = loaded.plugin.tick(input, wrap(host), limits, control).await;
+    let tick = match wrap(host) {
+        Ok(host) => loaded.plugin.tick(input, host, limits, control).await,
+        Err(error) => return TickResult::not_started(started, error),
+    };
     if let dropped @ 1.. = tick.usage.log_dropped {
         let text =
             format!("lines dropped because the tick exceeded its log-bytes limit: {dropped}");
@@ -335,28 +347,7 @@ async fn raise_state_version<B: Backend>(
         return Err(BackendError::LeaseLost);
     }
     let write = state_version::write(name, version);
-    match guards.propose("aedile", vec![write]).await?[..] {
-        [Answer::Applied(_) | Answer::Redundant(_)] => {
-            tracing::info!(plugin = name, version, "raised the state version");
-            Ok(())
-        }
-        [Answer::FencedOut(_)] => Err(BackendError::LeaseLost),
-        _ => Err(BackendError::Unavailable(
-            "the log did not confirm the plugin's state version".to_owned(),
-        )),
-    }
-}
-
-/// Whether a wrong time could make the plugin do harm. Reading cannot, and nor can
-/// draining the destroyed queue, where the host enforces holds and the window.
-fn can_act_on_age(loaded: &LoadedPlugin) -> bool {
-    !loaded.manifest().grants.iter().all(|grant| {
-        matches!(
-            grant,
-            Grant::State
-                | Grant::Metrics
-                | Grant::Commands("clean-destroyed")
-                | Grant::Storage("delete" | "list" | "head" | "read")
-        )
-    })
+    guards.write_own_keys(vec![write]).await?;
+    tracing::info!(plugin = name, version, "raised the state version");
+    Ok(())
 }

@@ -338,7 +338,7 @@ async fn scrub_in_a_plan_reports_only_objects_that_are_still_live() {
             authority: Arc::new(|| true),
             stop: Default::default(),
         };
-        crate::scheduler::tick(&capabilities, &scrub, &identity, control, |_| {}).await
+        crate::scheduler::tick(&capabilities, &scrub, &identity, control, |_| Ok(())).await
     };
     assert!(tick().await.more);
     assert_eq!(

@@ -75,7 +75,7 @@ async fn retention_fuel(engine: &Engine, streams: usize) -> u64 {
         &loaded,
         &identity,
         Control { authority, stop },
-        |_| {},
+        |_| Ok(()),
     )
     .await;
     log.close().await;

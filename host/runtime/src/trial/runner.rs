@@ -199,7 +199,7 @@ impl<'a> Runner<'a> {
             (view, seed),
             |mut host| {
                 host.input.clone_from(&self.input);
-                Box::new(RecordingHost { host, journal })
+                Ok(Box::new(RecordingHost { host, journal }))
             },
         )
         .await

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{RequestedRun, RunState};
 use crate::control::read::read;
 use crate::control::{Action, ChangeError, PREFIX, is_plugin_name, revision_key};
+use crate::model::run_id::RunIdentity;
 use crate::model::runs::Run;
 use crate::model::status::LeaseStatus;
 use crate::model::trigger::Items;
@@ -68,6 +69,9 @@ pub(crate) struct Progress {
     pub(crate) retry_at: Option<i64>,
     pub(crate) last_run: Option<Run>,
     pub(crate) items: Items,
+    /// The run that serves it, once a tick has read that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) run: Option<RunIdentity>,
 }
 
 impl Progress {

@@ -36,6 +36,7 @@ fn inputs(queue: Queue) -> Inputs {
         stopped: false,
         queue,
         backoff: None,
+        run_ends: None,
     }
 }
 
@@ -231,4 +232,24 @@ fn a_request_waits_for_a_live_version_and_speeds_up_the_canary() {
         policy.canary_ticked(status, at(0));
         assert_eq!(policy.next(&inputs, at(1000)), expected);
     }
+}
+
+#[test]
+fn a_run_is_given_up_at_its_limit_unless_a_request_may_complete_it() {
+    let ending = |queue| Inputs {
+        run_ends: Some(at(50)),
+        ..backing_off(queue, 90)
+    };
+    assert_eq!(cron(0).next(&ending(Queue::Empty), at(10)), wait(50));
+    for queue in [
+        Queue::Empty,
+        Queue::Ready(Request),
+        Queue::Running(RequestWithInput),
+    ] {
+        assert_eq!(cron(0).next(&ending(queue), at(90)), Next::GiveUp);
+    }
+    assert_eq!(
+        cron(0).next(&ending(Queue::Running(Request)), at(90)),
+        Next::Tick(Request)
+    );
 }

@@ -1,0 +1,107 @@
+//! Implements `run.current`, which stores a run's id before it first returns it.
+
+use std::sync::{Arc, Mutex};
+
+use aedile_engine::{Reply, wit};
+use aedile_state::Command;
+
+use super::PluginHost;
+use crate::backend::{Backend, BackendError};
+use crate::guard::Guards;
+use crate::model::lock;
+use crate::model::run_id::RunIdentity;
+use crate::model::trigger::RunTrigger;
+
+/// Whether a tick has read its run's id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum IdUse {
+    Unread,
+    /// It asked in vain, but the id may have been stored.
+    Attempted,
+    /// The id is stored, and the run must keep it.
+    Read,
+}
+
+/// The run that a tick belongs to.
+#[derive(Debug)]
+pub(crate) struct CurrentRun {
+    pub(crate) identity: RunIdentity,
+    trigger: RunTrigger,
+    /// What must be in the log before the id is returned.
+    writes: Vec<Command>,
+    id_use: Mutex<IdUse>,
+}
+
+impl CurrentRun {
+    pub(crate) fn new(
+        identity: RunIdentity,
+        trigger: RunTrigger,
+        writes: Vec<Command>,
+    ) -> Arc<Self> {
+        // Nothing is left to write if an earlier tick has read the id.
+        let id_use = if writes.is_empty() {
+            IdUse::Read
+        } else {
+            IdUse::Unread
+        };
+        Arc::new(Self {
+            identity,
+            trigger,
+            writes,
+            id_use: Mutex::new(id_use),
+        })
+    }
+
+    /// What a dry run sees.
+    pub(crate) fn dry(trigger: RunTrigger, scheduled_at: Option<i64>) -> Arc<Self> {
+        let id = "dry-run".to_owned();
+        Self::new(RunIdentity { id, scheduled_at }, trigger, Vec::new())
+    }
+
+    pub(crate) fn id_use(&self) -> IdUse {
+        *lock(&self.id_use)
+    }
+
+    async fn store<B: Backend>(&self, guards: &Guards<B>) -> Result<(), BackendError> {
+        if guards.backend.latest().index == 0 {
+            let reason = "a run's id cannot be stored in an empty database; start PicoMQ, or start \
+                          a node with --standalone";
+            return Err(BackendError::Unavailable(reason.to_owned()));
+        }
+        guards.write_own_keys(self.writes.clone()).await
+    }
+
+    fn info(&self) -> wit::RunInfo {
+        wit::RunInfo {
+            id: self.identity.id.clone(),
+            trigger: match self.trigger {
+                RunTrigger::Schedule | RunTrigger::Canary => wit::RunTrigger::Schedule,
+                RunTrigger::Request => wit::RunTrigger::Request,
+                RunTrigger::Pass => wit::RunTrigger::Pass,
+            },
+            scheduled_at: self.identity.scheduled_at,
+        }
+    }
+}
+
+impl<B: Backend> PluginHost<B> {
+    pub(super) async fn read_run(&self) -> Reply<wit::RunInfo> {
+        let run = match (&self.run, &self.input) {
+            (Some(run), _) => run.clone(),
+            (None, Some(_)) => CurrentRun::dry(RunTrigger::Request, None),
+            (None, None) => CurrentRun::dry(RunTrigger::Schedule, Some(self.now)),
+        };
+        if run.id_use() != IdUse::Read {
+            *lock(&run.id_use) = IdUse::Attempted;
+            let (stored, guards) = (run.clone(), self.guards.clone());
+            if let Err(error) = self
+                .tracked(async move { stored.store(&guards).await })
+                .await?
+            {
+                return Ok(Err(error.into()));
+            }
+            *lock(&run.id_use) = IdUse::Read;
+        }
+        Ok(Ok(run.info()))
+    }
+}

@@ -1,0 +1,185 @@
+//! Decides when a scheduled run is attempted again, and when it is given up.
+
+use std::time::Duration;
+
+use aedile_clock::{Mutant, mutant};
+use serde::{Deserialize, Serialize};
+
+use crate::model::run_limits::RunLimits;
+
+/// The delay before the second attempt of a run with `attempts`, which then doubles.
+const FIRST_DELAY: Duration = Duration::from_secs(30);
+
+/// How a tick of a scheduled run ended, unless it completed the run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Event {
+    /// The plugin was not called.
+    NotStarted,
+    /// The host stopped it, or it served a request, which has attempts of its own.
+    Interrupted,
+    /// It succeeded, and has more work.
+    More,
+    /// It failed, or its node did. It asked for at least this delay.
+    Failed(Duration),
+    Rejected,
+}
+
+/// Why a run is given up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ending {
+    /// It has no attempt left.
+    Exhausted,
+    /// Its deadline passed before it began.
+    Missed,
+    /// Its deadline passed before its next attempt.
+    Overdue,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum Phase {
+    #[default]
+    Due,
+    /// Its next tick starts another attempt.
+    Retrying,
+    /// Its next tick follows `more`.
+    Continuing,
+}
+
+/// How far a scheduled run has come.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Attempts {
+    phase: Phase,
+    /// The attempts used in a row while the plugin had a limit.
+    used: u32,
+}
+
+impl Attempts {
+    pub(crate) fn has_begun(self) -> bool {
+        self.phase != Phase::Due
+    }
+
+    pub(crate) fn after(self, event: Event, limits: RunLimits) -> Self {
+        let (phase, used) = match (event, limits.attempts) {
+            (Event::Interrupted, _) if !self.has_begun() => (Phase::Retrying, 0),
+            (Event::NotStarted | Event::Interrupted, _) => return self,
+            (Event::More, _) => (Phase::Continuing, 0),
+            (Event::Failed(_) | Event::Rejected, None) => (Phase::Retrying, 0),
+            (Event::Failed(_), Some(_)) => (Phase::Retrying, self.used.saturating_add(1)),
+            (Event::Rejected, Some(_)) => (Phase::Retrying, u32::MAX),
+        };
+        Self { phase, used }
+    }
+
+    /// The delay that every leader keeps after `event`, which this state includes. The next scheduled
+    /// time is `until_next` away.
+    pub(crate) fn delay(self, event: Event, until_next: Duration) -> Duration {
+        let Event::Failed(requested) = event else {
+            return Duration::ZERO;
+        };
+        let factor =
+            (self.used.checked_sub(1)).map_or(0, |doublings| 2_u32.saturating_pow(doublings));
+        FIRST_DELAY
+            .saturating_mul(factor)
+            .min(until_next)
+            .max(requested)
+    }
+
+    /// Why the run is given up unless a tick comes first, and how soon. Its scheduled time was `age` ago.
+    pub(crate) fn ending(self, limits: RunLimits, age: Duration) -> Option<(Ending, Duration)> {
+        if limits.attempts.is_some_and(|limit| self.used >= limit) {
+            return Some((Ending::Exhausted, Duration::ZERO));
+        }
+        let deadline = limits
+            .deadline()
+            .filter(|_| !mutant(Mutant::IgnoresDeadline))?;
+        let ending = match self.phase {
+            Phase::Due => Ending::Missed,
+            Phase::Retrying => Ending::Overdue,
+            Phase::Continuing => return None,
+        };
+        Some((ending, deadline.saturating_sub(age)))
+    }
+}
+
+impl Ending {
+    /// The outcome in the history.
+    pub(crate) fn outcome(self) -> &'static str {
+        match self {
+            Self::Missed => "missed",
+            Self::Exhausted | Self::Overdue => "failed",
+        }
+    }
+
+    pub(crate) fn reason(self) -> &'static str {
+        match self {
+            Self::Exhausted => "the run has no attempt left",
+            Self::Missed => "the run could not start before its deadline",
+            Self::Overdue => "the run did not succeed before its deadline",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Event::{Interrupted, More, NotStarted, Rejected};
+    use super::*;
+
+    const FAILED: Event = Event::Failed(Duration::ZERO);
+    const LIMITS: RunLimits = RunLimits {
+        attempts: Some(3),
+        deadline_ms: Some(100_000),
+    };
+
+    fn after(events: &[Event], limits: RunLimits) -> Attempts {
+        (events.iter()).fold(Attempts::default(), |run, event| run.after(*event, limits))
+    }
+
+    #[test]
+    fn a_run_ends_with_its_attempts_or_at_its_deadline() {
+        for (events, expected) in [
+            (&[NotStarted][..], Some((Ending::Missed, 60))),
+            (&[Interrupted], Some((Ending::Overdue, 60))),
+            (
+                &[FAILED, Interrupted, NotStarted, FAILED],
+                Some((Ending::Overdue, 60)),
+            ),
+            (
+                &[FAILED, Interrupted, FAILED, FAILED],
+                Some((Ending::Exhausted, 0)),
+            ),
+            (
+                &[FAILED, FAILED, More, FAILED, FAILED],
+                Some((Ending::Overdue, 60)),
+            ),
+            (&[Rejected], Some((Ending::Exhausted, 0))),
+            (&[FAILED, More, Interrupted, NotStarted], None),
+        ] {
+            let ending = after(events, LIMITS).ending(LIMITS, Duration::from_secs(40));
+            assert_eq!(
+                ending.map(|(ending, left)| (ending, left.as_secs())),
+                expected,
+                "{events:?}"
+            );
+            let none = RunLimits::default();
+            assert_eq!(after(events, none).ending(none, Duration::MAX), None);
+        }
+    }
+
+    #[test]
+    fn the_delay_doubles_until_the_next_scheduled_time_unless_the_plugin_asks() {
+        for (limits, failures, requested, until_next, expected) in [
+            (LIMITS, 1, 0, 900, 30),
+            (LIMITS, 3, 5, 900, 120),
+            (LIMITS, 500, 0, 900, 900),
+            (LIMITS, 1, 240, 10, 240),
+            (RunLimits::default(), 3, 0, 900, 0),
+            (RunLimits::default(), 3, 240, 10, 240),
+        ] {
+            let event = Event::Failed(Duration::from_secs(requested));
+            let delay =
+                after(&vec![event; failures], limits).delay(event, Duration::from_secs(until_next));
+            assert_eq!(delay.as_secs(), expected);
+        }
+    }
+}

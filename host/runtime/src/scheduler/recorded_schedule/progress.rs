@@ -1,0 +1,233 @@
+//! Follows a scheduled run through its ticks, and records its end.
+
+use std::time::Duration;
+
+use aedile_clock::{BootInstant, UnixMillis};
+
+use super::{RETRY_DELAY, RecordedSchedule, without_jump};
+use crate::backend::Backend as _;
+use crate::host::run::IdUse;
+use crate::model::elapsed;
+use crate::model::entropy::nonce;
+use crate::model::run_id::RunIdentity;
+use crate::model::schedule::Failure;
+use crate::model::timetable::Timetable;
+use crate::model::trigger::RunTrigger;
+use crate::scheduler::open_run::{self, LastTick, Offer, OpenRun, later};
+use crate::scheduler::policy::attempts::{Ending, Event};
+use crate::scheduler::policy::{Due, ScheduleChange, Trigger};
+use crate::scheduler::requests::REPORT_TIMEOUT;
+use crate::scheduler::{TickResult, cron, last_run};
+use crate::source::LoadedPlugin;
+
+impl RecordedSchedule {
+    /// The run that is due or has begun.
+    pub(crate) fn identity(&self) -> Option<&RunIdentity> {
+        self.run.as_ref().map(|run| &run.identity)
+    }
+
+    /// The end of the delay before the run's next attempt.
+    pub(crate) fn retry_at(&self) -> Option<BootInstant> {
+        self.retry_at
+    }
+
+    /// Ends that delay, because the cause of the failure may be gone.
+    pub(crate) fn end_delay(&mut self) {
+        self.retry_at = None;
+        if let Some(run) = &mut self.run {
+            run.delay = None;
+        }
+    }
+
+    /// Why and when the run is given up, unless a tick comes first.
+    pub(crate) fn ending(&self, loaded: &LoadedPlugin) -> Option<(Ending, BootInstant)> {
+        let (run, now) = (self.run.as_ref()?, self.boot());
+        let age =
+            (run.cron_time()).map_or(Duration::ZERO, |time| elapsed(time.0, self.time_at(now).0));
+        let (ending, left) = run.attempts.ending(loaded.run_limits, age)?;
+        Some((ending, now + left))
+    }
+
+    /// Prepares a scheduled tick. Returns false if it must wait, because its attempt could not be
+    /// recorded.
+    pub(crate) async fn begin_attempt(&mut self, loaded: &LoadedPlugin) -> bool {
+        let guards = self.guards.clone();
+        let (state, clock) = (&guards.backend.latest().state, &guards.backend.clock);
+        self.run
+            .get_or_insert_with(|| OpenRun::new(RunIdentity::random(clock), state, loaded));
+        if loaded.run_limits.is_empty() || self.is_mid_attempt {
+            return true;
+        }
+        let (before, attempt) = (self.run.clone(), nonce(clock));
+        if let (Some(now), Some(run)) = (self.read_clock().await, &mut self.run) {
+            run.attempt = Some(attempt);
+            run.last_tick = Some(last_tick(loaded, now));
+            if self.save(loaded).await {
+                return true;
+            }
+            self.run = before;
+            self.report_interruption(loaded, attempt).await;
+        }
+        self.retry_at = Some(self.boot() + RETRY_DELAY);
+        false
+    }
+
+    /// The run that a tick with this trigger belongs to, or can stand in for.
+    pub(crate) fn offer(&self, trigger: Trigger) -> Option<Offer> {
+        let run = self.run.as_ref().filter(|run| match trigger {
+            Trigger::Schedule => true,
+            Trigger::Request => needs_own_id(run),
+            Trigger::RequestWithInput => false,
+        })?;
+        Some(Offer {
+            run: run.clone(),
+            unsaved: self.unsaved.clone(),
+        })
+    }
+
+    /// Whether a tick did its work under another id than the one that the scheduled run needs.
+    pub(crate) fn is_other_run(&self, ticked: &TickResult) -> bool {
+        (self.run.as_ref()).is_some_and(|run| needs_own_id(run) && !includes(run, ticked))
+    }
+
+    /// Applies a live tick, and records what the next leader needs to know.
+    pub(crate) async fn ticked(
+        &mut self,
+        loaded: &LoadedPlugin,
+        ticked: &TickResult,
+        change: ScheduleChange,
+    ) {
+        let started = ticked.now.map(|now| without_jump(&self.guards, now));
+        let attempt = self.run.as_ref().and_then(|run| run.attempt);
+        let event = event(ticked, self.max_delay);
+        if let Some(mut run) = self.run.take_if(|run| includes(run, ticked)) {
+            run.identity.scheduled_at = run.identity.scheduled_at.or(ticked.now.map(|now| now.0));
+            if !run.is_read && ticked.id_use != IdUse::Unread {
+                self.note_reading(&mut run, loaded, ticked.id_use);
+            }
+            if ticked.trigger == Some(RunTrigger::Schedule) {
+                let start = started.unwrap_or(self.time_at(self.boot()));
+                let ended = later(start, ticked.took);
+                run.last_tick = Some(last_tick(loaded, start));
+                run.apply(event, loaded, ended);
+                self.retry_at = run.delay.map(|delay| self.boot() + delay.left(ended));
+                self.is_mid_attempt = event == Event::More;
+            } else if event != Event::NotStarted {
+                run.attempts = run.attempts.after(Event::Interrupted, loaded.run_limits);
+            }
+            self.run = Some(run);
+        }
+        if change == ScheduleChange::RunCompleted {
+            let is_worth_recording = (loaded.timetable.interval()).is_none_or(|interval| {
+                self.stored.is_some() || last_run::is_worth_recording(interval, ticked)
+            });
+            let last = started.filter(|_| is_worth_recording);
+            self.end_run(loaded, last.map(|started| last_tick(loaded, started)));
+        }
+        let has_failed = matches!(event, Event::Failed(_) | Event::Rejected);
+        if !self.save(loaded).await
+            && let Some(attempt) = attempt.filter(|_| !has_failed)
+        {
+            self.report_interruption(loaded, attempt).await;
+        }
+    }
+
+    /// Notes that a tick has asked for the id, and has made or attempted the writes of its [`Offer`].
+    fn note_reading(&mut self, run: &mut OpenRun, loaded: &LoadedPlugin, id_use: IdUse) {
+        run.is_read = id_use == IdUse::Read;
+        self.stored = Some(run.clone());
+        if run.is_read {
+            self.unsaved = Default::default();
+        } else {
+            self.unsaved.extend([run.write(loaded.name())]);
+        }
+    }
+
+    /// Records a run for which a canary tick has stood in.
+    pub(crate) async fn skip_run(&mut self, loaded: &LoadedPlugin) {
+        self.end_run(loaded, None);
+        self.save(loaded).await;
+    }
+
+    /// Records that the run has failed or was missed. Returns when the next one is due.
+    pub(crate) async fn give_up(&mut self, loaded: &LoadedPlugin, ending: Ending) -> Due {
+        let last = self.run.as_ref().and_then(|run| run.last_tick.clone());
+        // Later cron times have deadlines of their own.
+        let last = last.filter(|_| ending == Ending::Exhausted);
+        self.end_run(loaded, last.clone());
+        self.save(loaded).await;
+        let (state, now) = (&self.guards.backend.latest().state, self.boot());
+        last.filter(|tick| last_run::is_version(state, loaded, &tick.version))
+            .and_then(|tick| self.interval_end(loaded, UnixMillis(tick.started), self.time_at(now)))
+            .map_or(Due::Recheck { at: now, run: None }, Due::At)
+    }
+
+    /// Moves the schedule past the run. Its `last` tick starts an interval, and covers the cron times
+    /// before it unless the plugin can tell those apart by their ids.
+    fn end_run(&mut self, loaded: &LoadedPlugin, last: Option<LastTick>) {
+        let (name, run) = (loaded.name(), self.run.take());
+        (self.slot, self.retry_at, self.is_mid_attempt) = (None, None, false);
+        match (&loaded.timetable, run, last) {
+            (Timetable::Every(_), _, Some(LastTick { started, version })) => {
+                self.unsaved
+                    .extend([last_run::record(name, &version, UnixMillis(started))]);
+            }
+            (Timetable::Cron(cron), Some(run), last) => {
+                let covered = last
+                    .filter(|_| !run.is_read)
+                    .map(|tick| UnixMillis(tick.started));
+                self.done = covered.max(run.cron_time());
+                self.unsaved.extend(
+                    self.done
+                        .iter()
+                        .flat_map(|done| cron::note(name, cron, *done)),
+                );
+            }
+            _ => {}
+        }
+    }
+
+    /// Tells the next leader that an attempt, whose end this term could not record, was no crash.
+    async fn report_interruption(&self, loaded: &LoadedPlugin, attempt: u64) {
+        let (plugin, backend) = (loaded.name(), &self.guards.backend);
+        let write = backend
+            .log
+            .propose(vec![open_run::report_interruption(plugin, attempt)]);
+        if !matches!(
+            backend.clock.timeout(REPORT_TIMEOUT, write).await,
+            Ok(Ok(_))
+        ) {
+            tracing::warn!(
+                plugin,
+                "failed to report an interrupted run; it may lose an attempt"
+            );
+        }
+    }
+}
+
+/// Whether only a tick with this run's id can complete it.
+fn needs_own_id(run: &OpenRun) -> bool {
+    run.is_read || run.cron_time().is_some()
+}
+
+fn includes(run: &OpenRun, ticked: &TickResult) -> bool {
+    (ticked.run.as_ref()).is_some_and(|own| own.id == run.identity.id)
+}
+
+fn last_tick(loaded: &LoadedPlugin, started: UnixMillis) -> LastTick {
+    LastTick {
+        started: started.0,
+        version: last_run::version(loaded),
+    }
+}
+
+fn event(ticked: &TickResult, max_delay: Duration) -> Event {
+    match ticked.end.failure {
+        Some(Failure::Reject) => Event::Rejected,
+        _ if ticked.now.is_none() => Event::NotStarted,
+        Some(Failure::Retry(after)) => Event::Failed(after.min(max_delay)),
+        Some(Failure::Fault) => Event::Failed(Duration::ZERO),
+        None if ticked.more => Event::More,
+        None => Event::Interrupted,
+    }
+}
