@@ -3,7 +3,7 @@
 use aedile_engine::Grant;
 use aedile_log::{Log, NodeRecord};
 use aedile_runtime::control::Action;
-use aedile_runtime::internal::instance_of;
+use aedile_runtime::internal::{instance_of, predates};
 
 use crate::{Report, local};
 
@@ -26,7 +26,7 @@ pub(crate) async fn notes(log: &Log, report: &Report) -> Vec<String> {
         let NodeRecord { node, version, .. } = &record;
         for (_, gap) in gaps
             .iter()
-            .filter(|(release, _)| is_older(&record, *release))
+            .filter(|(release, _)| predates(&record, *release))
         {
             notes.push(format!(
                 "node {node} runs {version}, which {gap}; upgrade it"
@@ -69,13 +69,4 @@ fn gap_in_candidate_rules(report: &Report) -> Option<&'static str> {
         Action::Deploy if report.record.canary > 0 && reads_input() => "gives a canary no input",
         _ => return None,
     })
-}
-
-fn is_older(node: &NodeRecord, release: Release) -> bool {
-    let numbers = node
-        .version
-        .split(['.', '-', '+'])
-        .map_while(|part| part.parse::<u64>().ok());
-    let numbers: Vec<_> = numbers.take(release.len()).collect();
-    numbers.len() == release.len() && numbers[..] < release[..]
 }

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use aedile_log::{Log, NodeRecord};
 use aedile_runtime::control::{self, Action, Record, Revision};
-use aedile_runtime::internal::{Heartbeat, NO_STAND_IN, Versions, not_exercised_by_canary};
+use aedile_runtime::internal::{
+    Heartbeat, NO_STAND_IN, Versions, not_exercised_by_canary, withheld_rollback,
+};
 use aedile_runtime::plan::NotExercised;
 use aedile_runtime::status::is_gone;
 use aedile_runtime::{PluginState, PluginStatus, Role, WantedState};
@@ -304,6 +306,8 @@ struct Course {
     carrier: u64,
     /// Whether it deployed a module that no version has any longer, so that no node will load it.
     is_obsolete: bool,
+    /// How to roll it back, if the leader will not.
+    manual_rollback: Option<String>,
 }
 
 /// Follows a change, which ended in revision `written`, through the later revisions.
@@ -317,6 +321,7 @@ fn follow(state: &State, report: &Report, written: u64) -> Course {
         verdict: Verdict::Undecided,
         carrier: written,
         is_obsolete: false,
+        manual_rollback: None,
     };
     let mut superseded = false;
     let start = control::first_number(state, name).max(written + 1);
@@ -348,6 +353,8 @@ fn follow(state: &State, report: &Report, written: u64) -> Course {
         let mut versions = live.iter().chain(&candidate);
         course.is_obsolete = matches!(report.record.action, Action::Deploy | Action::Import)
             && versions.all(|version| version.record.module.digest() != digest);
+    } else {
+        course.manual_rollback = withheld_rollback(state, name);
     }
     course
 }
@@ -375,12 +382,18 @@ fn failure<'a>(node: &Heartbeat, plugin: &'a PluginStatus, subject: Subject) -> 
 }
 
 /// The text of a `failing` verdict, with what the operator can do.
-fn explain_failure(report: &Report, number: u64, node: &str, error: &str) -> String {
+fn explain_failure(report: &Report, course: &Course, node: &str, error: &str) -> String {
     let number = match Subject::of(report) {
         Subject::Live(live) => live,
-        Subject::Latest => number,
+        Subject::Latest => course.carrier,
     };
-    let text = format!("revision {number} fails on {node}: {error}");
+    let mut text = format!("revision {number} fails on {node}: {error}");
+    // The node adds this advice itself once the failures reach its limit.
+    if let Some(advice) = &course.manual_rollback
+        && !error.contains(advice)
+    {
+        text = format!("{text}; {advice}");
+    }
     if report.outcome == Outcome::Written {
         return text;
     }
@@ -422,12 +435,12 @@ fn ticks_before(plugin: &PluginStatus, report: &Report, deadline: i64) -> bool {
 
 /// The state of a rollout, and whether waiting until `deadline` could change it.
 fn assess(
-    course: Course,
+    course: &Course,
     report: &Report,
     records: &[NodeRecord],
     deadline: i64,
 ) -> (Rollout, bool) {
-    let (mut verdict, number, goal) = (course.verdict, course.carrier, Goal::of(report));
+    let (mut verdict, number, goal) = (course.verdict.clone(), course.carrier, Goal::of(report));
     let mut nodes = Vec::new();
     let mut pending = false;
     let needs_live_version = report.record.enabled && report.record.action != Action::Revoke;
@@ -452,7 +465,7 @@ fn assess(
             (Progress::Waiting(_), ..) => pending = true,
             (Progress::Done(_), Verdict::Undecided, Some(plugin)) if !only_withdraws(report) => {
                 if let Some(error) = failure(&heartbeat, plugin, Subject::of(report)) {
-                    verdict = Verdict::Failing(explain_failure(report, number, node, error));
+                    verdict = Verdict::Failing(explain_failure(report, &course, node, error));
                     // A new revision may yet be rolled back. An old failure lasts until the next tick.
                     pending |= report.outcome == Outcome::Written
                         || plugin.next.is_none_or(|next| next <= deadline);
@@ -502,7 +515,7 @@ pub async fn wait(cluster: &Cluster, report: &Report, timeout: Duration) -> Resu
             let nodes: Vec<_> = live(&log.records().nodes().await?, now).cloned().collect();
             let course = follow(&log.catch_up(CATCH_UP_TIMEOUT).await?.state, report, number);
             let carrier = course.carrier;
-            let (mut rollout, pending) = assess(course, report, &nodes, deadline);
+            let (mut rollout, pending) = assess(&course, report, &nodes, deadline);
             let waited = cluster.clock.boot().since(started);
             if !pending || waited >= timeout {
                 let state = &log.view().state;

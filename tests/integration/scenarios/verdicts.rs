@@ -53,3 +53,23 @@ fn a_repeated_deploy_names_the_command_that_tries_again() {
     assert_contains(&verdict, "aedile plugin run job");
     assert!(cluster.now().0 - started < 10_000);
 }
+
+#[test]
+fn a_failing_verdict_names_a_withheld_rollback_once() {
+    // Before and after the failures reach the node's limit.
+    for flags in ["--roll-back-after 100", ""] {
+        let mut cluster = Cluster::new(Base, 4);
+        cluster.leading("a", flags);
+        let good = cluster.module(&Module::noter("job", "1.0.0", "ran", "1"));
+        cluster.aedile(
+            0,
+            &format!("plugin deploy {good} --grant commands.put-kv,http.send --wait"),
+        );
+        let bad = cluster.module(&Module::trapping("job", "2.0.0"));
+        let deploy = format!(r#"plugin deploy {bad} --force --plugin-config {{"a":2}} --wait 30s"#);
+        let verdict = cluster.json(6, &deploy)["verdict"].take();
+        assert_eq!(verdict["state"], "failing");
+        let advice = verdict.to_string().matches("plugin rollback job").count();
+        assert_eq!(advice, 1, "{verdict}");
+    }
+}
