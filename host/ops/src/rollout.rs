@@ -465,7 +465,7 @@ fn assess(
             (Progress::Waiting(_), ..) => pending = true,
             (Progress::Done(_), Verdict::Undecided, Some(plugin)) if !only_withdraws(report) => {
                 if let Some(error) = failure(&heartbeat, plugin, Subject::of(report)) {
-                    verdict = Verdict::Failing(explain_failure(report, &course, node, error));
+                    verdict = Verdict::Failing(explain_failure(report, course, node, error));
                     // A new revision may yet be rolled back. An old failure lasts until the next tick.
                     pending |= report.outcome == Outcome::Written
                         || plugin.next.is_none_or(|next| next <= deadline);
