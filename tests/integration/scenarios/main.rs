@@ -22,6 +22,7 @@ mod plugin_files;
 mod plugin_state;
 mod requested;
 mod rollbacks;
+mod run_ids;
 mod run_limit_settings;
 mod scheduling;
 mod settings;
