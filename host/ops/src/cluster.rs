@@ -297,7 +297,8 @@ impl Cluster {
             &mut record.grants,
             &self.engine()?.inspect(plugin.bytes)?.manifest.grants,
         );
-        Ok(Some(record.into()))
+        let run_limits = config.run_limits.get(name).copied().unwrap_or_default();
+        Ok(Some(VersionSettings { record, run_limits }))
     }
 
     /// Opens the log for writing, without creating it: with a mistyped URL, a change would

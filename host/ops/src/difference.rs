@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aedile_runtime::control::Record;
 use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
@@ -22,12 +21,6 @@ pub struct Difference {
     pub before: Value,
     /// The later value; null if it is unset.
     pub after: Value,
-}
-
-/// Every setting of two records that differs.
-pub fn differences(before: Option<&Record>, after: &Record) -> Vec<Difference> {
-    let before = before.cloned().map(VersionSettings::from);
-    VersionSettings::from(after.clone()).differences_from(before.as_ref())
 }
 
 impl VersionSettings {
@@ -75,9 +68,14 @@ fn flatten(path: String, value: Value, map: &mut BTreeMap<String, Value>) {
 
 #[cfg(test)]
 mod tests {
-    use aedile_runtime::control::{Action, ModuleRef};
+    use aedile_runtime::control::{Action, ModuleRef, Record};
 
     use super::*;
+
+    fn differences(before: Option<&Record>, after: &Record) -> Vec<Difference> {
+        let before = before.cloned().map(VersionSettings::from);
+        VersionSettings::from(after.clone()).differences_from(before.as_ref())
+    }
 
     #[test]
     fn only_changed_settings_are_listed() {

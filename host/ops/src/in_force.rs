@@ -200,6 +200,16 @@ pub(crate) fn overrides(state: &State, config: &NodeConfig, whose: &str) -> Vec<
         unset.enabled = aedile_builtins::find(name).is_none_or(|it| it.enabled_by_default());
         let mut keys = differing(configured, &record);
         keys.retain(|key| differing(configured, &unset).contains(key));
+        let is_replaced = |limits| control::run_limits(state, name, number) != limits;
+        if config
+            .run_limits
+            .get(name)
+            .copied()
+            .is_some_and(is_replaced)
+            && !keys.contains(&"schedule")
+        {
+            keys.push("schedule");
+        }
         if control::uses_local_settings(state, name, number) {
             keys.retain(|&key| key == "enabled");
         }

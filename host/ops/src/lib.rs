@@ -75,7 +75,6 @@ pub use settings::{Grants, Settings};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::account::{Account, CanaryProgress, Candidate, PluginVersions, Version};
-    pub use crate::difference::differences;
     pub use crate::removal::modules::{PrunedModules, prune_with_modules};
     pub use crate::runs::requested::{RequestPage, RunTarget, follow_request, request_page};
     pub use crate::settings::split_grants;

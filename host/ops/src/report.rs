@@ -154,6 +154,14 @@ pub struct Report {
 }
 
 impl Report {
+    /// Dry run: the settings that differ from [`Self::previous`], including the run limits.
+    pub fn differences(&self) -> Option<Vec<Difference>> {
+        let before = self.previous_settings();
+        self.previous
+            .is_some()
+            .then(|| self.settings().differences_from(before.as_ref()))
+    }
+
     /// The settings after the change.
     pub(crate) fn settings(&self) -> VersionSettings {
         VersionSettings {

@@ -206,3 +206,24 @@ fn older_nodes_are_named_only_if_they_would_not_honour_the_change() {
         assert_eq!(notes.contains("elder"), is_named, "{flags}");
     }
 }
+
+#[test]
+fn a_node_reports_the_configured_limits_of_a_builtin() {
+    let mut cluster = Cluster::new(Base, 4);
+    cluster.write("nodes.toml", "plugins.cleaner.schedule.attempts = 4");
+    cluster.leading("a", "--config DIR/nodes.toml");
+    cluster.prints("plugin list", "attempts 4");
+    let report = cluster.json(0, "plugin set cleaner --every 1h");
+    assert_eq!(report["run_limits"], json!({"attempts": 4}));
+}
+
+#[test]
+fn a_prune_keeps_the_revision_that_limits_are_inherited_from() {
+    let mut cluster = limited();
+    for version in ["2.0.0", "3.0.0", "4.0.0"] {
+        let line = deploy_line(&cluster, version, "");
+        as_released(&mut cluster, &line);
+    }
+    cluster.aedile(0, "plugin prune job --keep-last 1");
+    assert_eq!(shown(&mut cluster, "live"), limits(3, 2));
+}

@@ -293,6 +293,7 @@ impl Config {
         for builtin in &mut services.standby {
             builtin.settings = self.plugin(&builtin.name);
         }
+        services.builtin_run_limits.clone_from(&self.run_limits);
         services.upload_grace = self.grace(settings::UPLOAD_GRACE)?;
         services.version_grace = self.grace(settings::VERSION_GRACE)?;
         services.wal_version_grace = self.grace(settings::WAL_VERSION_GRACE)?;

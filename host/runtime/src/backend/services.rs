@@ -1,5 +1,6 @@
 //! Optional outside services that the runtime uses.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use aedile_state::State;
@@ -8,6 +9,7 @@ use crate::backend::http::{HttpAccess, Outbound};
 use crate::backend::picomq::PicomqApi;
 use crate::control::{NodeConfig, builtin_record};
 use crate::model::options::{Builtin, RuntimeOptions};
+use crate::model::run_limits::RunLimits;
 use crate::model::trash::Delays;
 
 /// Optional outside services. The default has none.
@@ -44,6 +46,8 @@ pub struct Services {
     /// settings are only compared with it. Such a revision has a `version`. One without it
     /// depends on the node's configuration, so that a plugin disabled there stays stopped.
     pub standby: Vec<Builtin>,
+    /// The run limits of built-in plugins by name, beside their settings in [`RuntimeOptions::builtins`].
+    pub builtin_run_limits: BTreeMap<String, RunLimits>,
 }
 
 /// The consequence of trimming without [`Services::picomq`].
@@ -94,6 +98,7 @@ impl Services {
             values: values.map(|(name, value)| (name.to_owned(), value)).into(),
             has_trash: Delays::new(options.min_age, self.trash).trash > options.min_age,
             plugins: standby.chain(loaded).collect(),
+            run_limits: self.builtin_run_limits.clone(),
         }
     }
 

@@ -27,6 +27,9 @@ pub struct NodeConfig {
     pub(crate) has_trash: bool,
     /// The configured settings of the built-in plugins. `None` is too large to report.
     pub plugins: BTreeMap<String, Option<Record>>,
+    /// The configured run limits of the built-in plugins that have any.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub run_limits: BTreeMap<String, RunLimits>,
 }
 
 /// The run limits of a built-in plugin in the configuration of the node that wrote `heartbeat`.

@@ -118,6 +118,7 @@ fn dry_run<'a>(
             state: &run.capabilities.guards.backend.latest().state,
             store,
             standby: &services.standby,
+            builtin_run_limits: &services.builtin_run_limits,
             bound: load_timeout(&engine),
             follows: false,
         };

@@ -1,8 +1,8 @@
 //! `aedile plugin diff`: compares two revisions.
 
-use aedile_ops::internal::{VersionSettings, differences};
+use aedile_ops::internal::VersionSettings;
 use aedile_ops::{Difference, format};
-use aedile_runtime::control::{self, Record, Revision, unreadable};
+use aedile_runtime::control::{self, Revision, unreadable};
 use aedile_state::State;
 use clap::ArgMatches;
 use serde_json::{Value, json};
@@ -64,7 +64,7 @@ pub(crate) async fn diff(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
         other.record.who,
         format::time(now)
     ));
-    print_table(&changes);
+    print(&changes);
     Ok(Exit::Ok)
 }
 
@@ -79,11 +79,7 @@ fn find(state: &State, name: &str, number: u64, newest: u64) -> anyhow::Result<R
 }
 
 /// Prints the changed settings as a table.
-pub(super) fn print(before: Option<&Record>, after: &Record) {
-    print_table(&differences(before, after));
-}
-
-fn print_table(changes: &[Difference]) {
+pub(super) fn print(changes: &[Difference]) {
     if changes.is_empty() {
         output::line("  no differences");
         return;

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use aedile_clock::UnixMillis;
 use aedile_engine::Grant;
-use aedile_ops::internal::differences;
 use aedile_ops::rollout::{NodeProgress, Progress, Rollout, Verdict};
 use aedile_ops::{Conflict, Outcome, Report, format};
 use aedile_runtime::control::{Action, DEFAULT_GRANTS, Record, grant_command, missing_grants};
@@ -40,12 +39,12 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
             (_, None) => style.bold(&title),
         },
     );
-    if let Some(previous) = &report.previous {
-        diff::print(previous.as_ref(), record);
+    let differences = report.differences();
+    if let Some(differences) = &differences {
+        diff::print(differences);
     }
     // The table of a dry run is about the live version too, unless a candidate is involved.
-    let is_in_table = (report.previous.as_ref())
-        .is_some_and(|previous| differences(previous.as_ref(), record) == report.live_changes);
+    let is_in_table = differences.as_ref() == Some(&report.live_changes);
     if report.had_live_version && report.outcome != Outcome::Unchanged && !is_in_table {
         live_changes(report);
     }
@@ -198,7 +197,7 @@ pub(super) fn waited(result: &Rollout, elapsed: Duration) {
             line(&Style::stdout().bad(&format!("  {reason}")));
         }
         Verdict::Undecided if result.succeeded() && !result.nodes.is_empty() => {
-            line("  it has not completed a live tick yet, so it can still be rolled back");
+            line("  it has not completed a live tick yet");
         }
         Verdict::Superseded => line("  a later change has replaced it"),
         _ => {}
