@@ -46,6 +46,7 @@ const REST: &str = "
 | `AWS_*`, `SSL_CERT_FILE`, `HTTPS_PROXY` | S3 credentials, endpoint and TLS: see [connections.md](connections.md) |
 | `CONFIGURATION_DIRECTORY` | replaces `/etc/aedile`; systemd sets it for a unit with `ConfigurationDirectory=` |
 | `DOCKER_CONFIG` | the directory of the `config.json` with registry credentials; by default `~/.docker` |
+| `TZDIR` | the directory of the system's [time zone rules](values.md#time-zones) |
 | `NO_COLOR` | disables colour |
 ";
 

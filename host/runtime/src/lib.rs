@@ -132,6 +132,7 @@ pub mod internal {
     pub use crate::control::rollback::withheld_rollback;
     pub use crate::control::run_now::submit_run;
     pub use crate::control::settings::{check_declared_lease, check_scope};
+    pub use crate::control::stand_in::NO_STAND_IN;
     pub use crate::control::state_version::{
         key as state_version_key, read as state_version, write as put_state_version,
     };
@@ -148,7 +149,7 @@ pub mod internal {
         STALE_RESTORE, is_pending, node_epochs, why_pending,
     };
     pub use crate::model::release::predates;
-    pub use crate::model::run_detail::{IdRange, RunDetail};
+    pub use crate::model::run_detail::{IdRange, RunDetail, is_run};
     pub use crate::model::store_record::{KEY as STORE_KEY, confirmed_at, record_store};
     pub use crate::model::timetable::{cron_local_time, cron_zone, zone_rules};
     pub use crate::model::trigger::{Items, RunTrigger};
@@ -161,7 +162,6 @@ pub mod internal {
     };
     pub use crate::scheduler::status::{Settlement, TickStatus, Work};
     pub use crate::source::failure::{LoadFault, Persistence};
-    pub use crate::source::stand_in::NO_STAND_IN;
     pub use crate::trial::measure::measure_scenario;
     pub use crate::trial::records::TestRecords;
     pub use crate::trial::responses::TestResponses;

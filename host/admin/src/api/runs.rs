@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use aedile_log::RunRecord;
 use aedile_runtime::Reclaimed;
-use aedile_runtime::internal::{RunDetail, RunTrigger};
+use aedile_runtime::internal::{RunDetail, RunTrigger, is_run};
 use aedile_runtime::runs::{Choice, Run, name};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
@@ -66,6 +66,9 @@ struct ListedRun {
     #[serde(flatten)]
     #[schema(inline)]
     run: Run,
+    /// The id that its ticks can read. Null for a canary, and if an older version recorded it.
+    #[schema(required)]
+    run_id: Option<String>,
     /// Why it ran. Null if an older version did not record that.
     #[schema(required, inline)]
     trigger: Option<RunTrigger>,
@@ -83,6 +86,7 @@ impl ListedRun {
         let detail = RunDetail::of(record);
         Self {
             run: Run::new(record),
+            run_id: detail.run_id,
             trigger: RunTrigger::of(record),
             reclaimed: Reclaimed::of_run(record),
             failed_items: detail.failed,
@@ -132,6 +136,9 @@ pub(super) struct DetailedRun {
     #[serde(flatten)]
     #[schema(inline)]
     run: Run,
+    /// The id that its ticks can read. Null for a canary, and if an older version recorded it.
+    #[schema(required)]
+    run_id: Option<String>,
     /// Why it ran. Null if an older version did not record that.
     #[schema(required, inline)]
     trigger: Option<RunTrigger>,
@@ -145,15 +152,19 @@ pub(super) async fn one(
     Name(wanted): Name,
 ) -> Result<Json<DetailedRun>, Problem> {
     let runs = all(&app);
-    let run = runs.iter().find(|run| name(run) == wanted).ok_or_else(|| {
-        Problem::new(
-            404,
-            "unknown-run",
-            "run not found on this node; see /api/v1/runs for recent runs".to_owned(),
-        )
-    })?;
+    let run = runs
+        .iter()
+        .find(|run| is_run(run, &wanted))
+        .ok_or_else(|| {
+            Problem::new(
+                404,
+                "unknown-run",
+                "run not found on this node; see /api/v1/runs for recent runs".to_owned(),
+            )
+        })?;
     Ok(Json(DetailedRun {
         run: Run::new(run),
+        run_id: RunDetail::of(run).run_id,
         trigger: RunTrigger::of(run),
         detail: run.detail.clone(),
     }))

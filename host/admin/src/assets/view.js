@@ -374,6 +374,7 @@ function detail(s, run) {
     h('p', { class: 'summary' }, run.summary),
     h('dl', { class: 'facts' },
       run.trigger && h('div', null, h('dt', null, 'Trigger'), h('dd', null, run.trigger)),
+      run.run_id && h('div', null, h('dt', null, 'Run id'), h('dd', null, run.run_id)),
       h('div', null, h('dt', null, 'Started'), h('dd', null, moment(run.started))),
       h('div', null, h('dt', null, 'Duration'), h('dd', null, span(run.ended - run.started))),
       of.ticks !== undefined && h('div', null, h('dt', null, 'Ticks'), h('dd', null, number(of.ticks))),

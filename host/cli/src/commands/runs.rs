@@ -224,8 +224,7 @@ async fn find(reader: &Reader, wanted: &str) -> Result<Option<RunRecord>, LogErr
     }
     let mut found = None;
     each(reader, |run| {
-        let matches = aedile_runtime::runs::name(&run) == wanted
-            || RunDetail::of(&run).run_id.as_deref() == Some(wanted);
+        let matches = aedile_runtime::internal::is_run(&run, wanted);
         if matches {
             found = Some(run);
         }

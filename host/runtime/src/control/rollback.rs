@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use aedile_clock::{Mutant, mutant};
-use aedile_engine::internal::has_effects;
 use aedile_state::State;
 
 use crate::control::health::{has_passed_probation, is_healthy, knows_state};
+use crate::control::stand_in::Behaviour;
 use crate::control::unchanged::{continued_revision, equivalent_revisions};
 use crate::control::versions::Versions;
 use crate::control::{self, Action, ModuleRef, Record, Revision};
@@ -75,15 +75,6 @@ pub(crate) fn rollback_target(
     Some(target)
 }
 
-/// Whether going from one version to the other changes the configuration of a plugin that has
-/// effects. Only an operator may do that: the other rules could delete what must now be kept.
-pub(crate) fn reconfigures_effects(from: &Record, to: &Record) -> bool {
-    let mut grants = from.grants.iter().chain(&to.grants);
-    from.config != to.config
-        && grants.any(|name| name.parse().is_ok_and(|grant| has_effects(&grant)))
-        && !mutant(Mutant::RollsBackConfiguration)
-}
-
 /// Says how to make the rollback to `target` by hand, if it must not be automatic. `builtin` has the
 /// local settings of a built-in plugin.
 pub(crate) fn manual_rollback(
@@ -101,7 +92,9 @@ pub(crate) fn manual_rollback(
         None => (true, format!("aedile plugin remove {name}")),
     };
     let restored = builtin.filter(|_| is_local).unwrap_or(target);
-    reconfigures_effects(&live.record, restored).then(|| {
+    let is_safe =
+        Behaviour::of_record(restored).may_stand_in_for(Behaviour::of_record(&live.record));
+    (!is_safe && !mutant(Mutant::RollsBackConfiguration)).then(|| {
         format!(
             "it is not rolled back automatically, because it has effects and its configuration has \
              changed; to restore the earlier one, run `{command}`"

@@ -92,6 +92,11 @@ impl RunDetail {
     }
 }
 
+/// Whether `wanted` is an entry's name, or the id of its run.
+pub fn is_run(entry: &RunRecord, wanted: &str) -> bool {
+    super::runs::name(entry) == wanted || RunDetail::of(entry).run_id.as_deref() == Some(wanted)
+}
+
 /// The first and last ID of an inclusive range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(

@@ -67,11 +67,6 @@ pub(super) async fn run_plugin(
     {
         return;
     }
-    let Some(loaded) = set.borrow().plugins.get(&name).cloned() else {
-        return;
-    };
-    let schedule = RecordedSchedule::new(term.guards.clone(), &loaded, term.health.max_delay());
-    drop(loaded);
     let backend = &term.guards.backend;
     let watched = term
         .watchdog
@@ -80,7 +75,7 @@ pub(super) async fn run_plugin(
         runner: Runner::new(&term.leader(), &name),
         stops: term.stops.clone(),
         views: backend.log.views(),
-        schedule,
+        schedule: RecordedSchedule::new(term.guards.clone(), term.health.max_delay()),
         clock_standing: backend.clock_guard.standing(&backend.latest().state),
         backoff: BackoffWatch::new(term.clone(), name.clone()),
         awaits_dialect: false,
@@ -101,11 +96,14 @@ impl PluginTask {
             let mut policy = self.begin(&loaded, previous.take());
             let ended = self.run_version(&mut policy, &loaded).await;
             self.runner.interrupt().await;
-            self.schedule.save(&loaded).await;
+            // An outdated version has neither ticked nor read the schedule, and must not judge its run.
+            if self.has_caught_up {
+                self.schedule.save(&loaded).await;
+                previous = Some((loaded, policy));
+            }
             if ended.is_none() {
                 return;
             }
-            previous = Some((loaded, policy));
         }
     }
 
@@ -198,11 +196,14 @@ impl PluginTask {
             None => LoadedVersions::Live,
         };
         let now = term.clock.boot();
-        if let Some((before, policy)) = previous {
-            if has_same_live_version(&before, loaded) && continues(before.revision) {
+        match previous {
+            Some((before, policy))
+                if has_same_live_version(&before, loaded) && continues(before.revision) =>
+            {
                 return policy.with_versions(versions, now);
             }
-            self.schedule.end_delay();
+            Some(_) => self.schedule.end_delay(),
+            None => self.schedule.inherit(loaded),
         }
         let mut policy = Policy::new(versions, loaded.timetable.interval(), now);
         let runs_unasked = match loaded.timetable {
@@ -242,7 +243,10 @@ impl PluginTask {
             return;
         }
         if let Timetable::Cron(_) = loaded.timetable {
-            policy.set_due(self.schedule.read(loaded).await);
+            policy.set_due(Due::Recheck {
+                at: self.term.clock.boot(),
+                run: None,
+            });
         } else if let Some(end) = self.schedule.recorded_interval_end(loaded).await {
             policy.bring_forward(end);
         }

@@ -57,25 +57,26 @@ pub(super) fn warn_of_damage(guards: &Guards<Live>, plugin: &str) {
 }
 
 impl RecordedSchedule {
-    pub(super) fn new(
-        guards: Arc<Guards<Live>>,
-        loaded: &LoadedPlugin,
-        max_delay: Duration,
-    ) -> Self {
-        let (view, clock) = (guards.backend.latest(), &guards.backend.clock);
-        let run = OpenRun::inherit(&view.state, loaded);
+    pub(super) fn new(guards: Arc<Guards<Live>>, max_delay: Duration) -> Self {
+        let clock = &guards.backend.clock;
         Self {
             max_delay,
             reading: (clock.unix(), clock.boot()),
             done: None,
             slot: None,
-            stored: run.clone(),
-            run,
+            stored: None,
+            run: None,
             retry_at: None,
             is_mid_attempt: false,
             unsaved: Unsaved::default(),
             guards,
         }
+    }
+
+    /// Takes over the run that an earlier term or task has left.
+    pub(super) fn inherit(&mut self, loaded: &LoadedPlugin) {
+        self.run = OpenRun::inherit(&self.guards.backend.latest().state, loaded);
+        self.stored.clone_from(&self.run);
     }
 
     /// When the next scheduled tick is due, apart from any delay.

@@ -4,7 +4,7 @@
 //! A file is loaded only after it is unchanged across two scans, so a partial copy is never
 //! loaded. If loading fails, the previous version keeps running and the file is retried
 //! when it changes, or after a delay if the failure can pass. The previous version is disabled
-//! if the new settings allow less, or if it may not [stand in](super::stand_in) for them.
+//! if the new settings allow less, or if it may not [stand in](crate::control::stand_in) for them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -22,8 +22,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::failure::{LoadFailure, LoadFault, Persistence, backoff};
 use super::load::{GrantSource, LoadedPlugin, load};
-use super::stand_in::{Behaviour, NO_STAND_IN};
 use super::{PluginSettings, Problem, SettingsFile};
+use crate::control::stand_in::{Behaviour, NO_STAND_IN};
 use crate::model::error::chain;
 use crate::model::run_limits::RunLimits;
 
@@ -379,7 +379,8 @@ impl File {
                 if let (Some(loaded), Some(settings)) = (&self.loaded, settings) {
                     // Settings that are refused change nothing, but these are only delayed.
                     let is_outdated = persistence == Persistence::Temporary
-                        && !Behaviour::of_loaded(loaded)
+                        && !loaded
+                            .behaviour()
                             .may_stand_in_for(Behaviour::of_settings(&settings));
                     if is_outdated {
                         text.push_str(NO_STAND_IN);

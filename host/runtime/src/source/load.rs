@@ -10,6 +10,7 @@ use futures_util::{StreamExt as _, stream};
 use super::PluginSettings;
 use super::failure::{LoadFailure, LoadFault, Persistence, backoff};
 use crate::control::settings::{check_declared_lease, check_scope, grant_argument};
+use crate::control::stand_in::Behaviour;
 use crate::model::error::chain;
 use crate::model::options::Builtin;
 use crate::model::run_limits::RunLimits;
@@ -76,6 +77,11 @@ impl LoadedPlugin {
             run_limits,
             ..Arc::unwrap_or_clone(self)
         })
+    }
+
+    pub(super) fn behaviour(&self) -> Behaviour<'_> {
+        // A built-in plugin's settings do not list its grants.
+        Behaviour::of_settings(&self.settings).with_grants(&self.manifest().grants)
     }
 
     /// A disabled copy.

@@ -6,7 +6,6 @@ pub(crate) mod failure;
 mod load;
 mod settings;
 mod settings_file;
-pub(crate) mod stand_in;
 mod watch;
 
 pub(crate) use deployed::RevisionLoader;

@@ -10,12 +10,12 @@ use super::Deployed;
 use super::fetch::Job;
 use super::select::{Base, Choice, Entry, LoadState, choose, versions};
 use crate::control::rollback::AUTOMATIC_AUTHOR;
+use crate::control::stand_in::NO_STAND_IN;
 use crate::control::versions::{Versions, recent};
 use crate::control::{self, Action, ModuleRef, StoredModule, grant_command, revision_key};
 use crate::model::report::Problem;
 use crate::model::status::{RolledBack, Wanted, WantedState};
 use crate::source::load::{Canary, LoadedPlugin};
-use crate::source::stand_in::NO_STAND_IN;
 
 /// How many revisions to search for one that can run.
 const DEPTH: usize = 64;

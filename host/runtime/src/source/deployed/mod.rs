@@ -2,7 +2,7 @@
 //!
 //! Each plugin runs its latest loadable revision. The current version keeps running until a
 //! newer one is ready, so several quick deploys cause a single swap, unless it may not
-//! [stand in](super::stand_in). Revisions share a compiled module, which is dropped with the
+//! [stand in](crate::control::stand_in). Revisions share a compiled module, which is dropped with the
 //! last revision that uses it.
 
 mod deployment;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use aedile_clock::BootInstant;
 use aedile_engine::Grant;
 
+use crate::control::stand_in::Behaviour;
 use crate::control::versions::{Listed, Versions};
 use crate::control::{Action, ModuleRef, Record};
 use crate::model::run_limits::RunLimits;
 use crate::source::load::LoadedPlugin;
-use crate::source::stand_in::Behaviour;
 
 /// The load state of a revision on this node.
 #[derive(Clone, Debug)]
@@ -54,7 +54,7 @@ pub(super) struct Entry {
 impl Entry {
     fn behaviour<'a>(&'a self, builtin: Option<&'a LoadedPlugin>) -> Option<Behaviour<'a>> {
         match builtin {
-            Some(builtin) if self.local => Some(Behaviour::of_loaded(builtin)),
+            Some(builtin) if self.local => Some(builtin.behaviour()),
             _ => self.record.as_ref().ok().map(Behaviour::of_record),
         }
     }
@@ -183,7 +183,7 @@ pub(super) fn choose(
         && let Some(embedded) = builtin
         && versions.revoked(0, &embedded.manifest().grants).is_empty()
     {
-        if choice.admits(Behaviour::of_loaded(embedded), entries, builtin) {
+        if choice.admits(embedded.behaviour(), entries, builtin) {
             choice.base = Base::Embedded;
         } else {
             choice.withholds_fallback = true;
@@ -214,8 +214,7 @@ impl Choice {
         builtin: Option<&LoadedPlugin>,
     ) -> bool {
         let is_swap = |index: usize| entries[index].is_about_to_replace(running);
-        self.in_force.is_some_and(is_swap)
-            || self.admits(Behaviour::of_loaded(running), entries, builtin)
+        self.in_force.is_some_and(is_swap) || self.admits(running.behaviour(), entries, builtin)
     }
 
     /// Has an entry loaded, now or when its retry is due.
