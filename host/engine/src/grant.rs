@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
+use std::sync::LazyLock;
 
 use crate::functions::{self, Access, Effects, FUNCTIONS, Function, WrongTime};
 
@@ -81,9 +82,10 @@ impl Grant {
 
     /// The functions that the grant allows.
     fn functions(self) -> impl Iterator<Item = &'static Function> {
-        FUNCTIONS
-            .iter()
-            .filter(move |row| Self::of_row(row) == Some(self))
+        static GRANTS: LazyLock<Vec<Option<Grant>>> =
+            LazyLock::new(|| FUNCTIONS.iter().map(Grant::of_row).collect());
+        let rows = FUNCTIONS.iter().zip(GRANTS.iter());
+        rows.filter_map(move |(row, grant)| (*grant == Some(self)).then_some(row))
     }
 
     /// Whether an operator must limit the grant to name prefixes.

@@ -16,39 +16,41 @@ pub const NO_STAND_IN: &str = "; no earlier version runs meanwhile, because the 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Behaviour<'a> {
     config: Option<&'a Map<String, Value>>,
-    has_effects: bool,
+    granted: &'a [String],
+    requested: &'a [Grant],
 }
 
 impl<'a> Behaviour<'a> {
     pub(crate) fn of_record(record: &'a Record) -> Self {
         Self {
             config: Some(&record.config),
-            has_effects: any_has_effects(&record.grants),
+            granted: &record.grants,
+            requested: &[],
         }
     }
 
     pub(crate) fn of_settings(settings: &'a PluginSettings) -> Self {
         Self {
             config: settings.config.as_object(),
-            has_effects: any_has_effects(&settings.grants),
+            granted: &settings.grants,
+            requested: &[],
         }
     }
 
-    pub(crate) fn with_grants(mut self, grants: &[Grant]) -> Self {
-        self.has_effects |= grants.iter().any(has_effects);
-        self
+    pub(crate) fn with_grants(self, requested: &'a [Grant]) -> Self {
+        Self { requested, ..self }
     }
 
     /// Old rules could delete what the operator now wants to keep, so a plugin with effects runs
     /// only with the `live` configuration.
     pub(crate) fn may_stand_in_for(self, live: Self) -> bool {
-        self.config == live.config || !(self.has_effects || live.has_effects)
+        self.config == live.config || !(self.has_effects() || live.has_effects())
     }
-}
 
-/// A grant from a later release is assumed to have effects.
-fn any_has_effects(grants: &[String]) -> bool {
-    grants
-        .iter()
-        .any(|text| text.parse().ok().is_none_or(|grant| has_effects(&grant)))
+    /// A grant from a later release is assumed to have effects.
+    fn has_effects(self) -> bool {
+        let mut granted = self.granted.iter().map(|text| text.parse().ok());
+        self.requested.iter().any(has_effects)
+            || granted.any(|grant| grant.as_ref().is_none_or(has_effects))
+    }
 }

@@ -65,6 +65,8 @@ pub(crate) enum Failure {
 pub(crate) struct CircuitBreaker {
     /// Failures in a row.
     pub(crate) failures: u32,
+    /// Those of them that belong to runs which were given up.
+    earlier_failures: u32,
     /// Consecutive failures that count towards quarantine.
     pub(crate) faults: u32,
     /// Whether the circuit is open.
@@ -79,10 +81,12 @@ impl CircuitBreaker {
         *self = Self::default();
     }
 
-    /// Ends a quarantine and restarts the count towards one. The plugin is still failing.
-    pub(crate) fn close(&mut self) {
+    /// Lets the next run start its backoff and its count towards quarantine afresh. The plugin is
+    /// still failing.
+    pub(crate) fn run_given_up(&mut self) {
+        self.earlier_failures = self.failures;
+        self.faults = 0;
         self.quarantined = false;
-        self.faults = self.faults.min(1);
     }
 
     /// Records a failed tick and returns the delay before the next one. The circuit opens
@@ -97,7 +101,9 @@ impl CircuitBreaker {
     ) -> Duration {
         self.failures = self.failures.saturating_add(1);
         self.error = Some(error);
-        let doublings = self.failures.saturating_sub(1).min(16);
+        let doublings = (self.failures - self.earlier_failures)
+            .saturating_sub(1)
+            .min(16);
         let backoff = entropy.spread((FIRST_BACKOFF * (1 << doublings)).min(LONGEST_BACKOFF));
         // A requested retry, for example because the store is throttling, is not the
         // plugin's fault and never leads to quarantine.
@@ -172,6 +178,22 @@ mod tests {
             &entropy,
         );
         assert_eq!(wait, POLICY.quarantine);
+    }
+
+    #[test]
+    fn a_new_run_does_not_inherit_the_backoff() {
+        let entropy = Entropy::new(Some(1));
+        let mut record = CircuitBreaker::default();
+        for _ in 0..2 {
+            for most in [1, 2, 300] {
+                assert!(between(
+                    record.failed(Failure::Fault, String::new(), &POLICY, &entropy),
+                    most
+                ));
+            }
+            record.run_given_up();
+        }
+        assert_eq!(record.failures, 6);
     }
 
     #[test]

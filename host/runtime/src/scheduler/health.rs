@@ -158,7 +158,7 @@ impl PluginHealthRegistry {
         let mut entries = self.entries();
         let entry = entries.get_mut(name)?;
         entry.backoff = None;
-        entry.breaker.close();
+        entry.breaker.run_given_up();
         entry.breaker.error.clone()
     }
 
@@ -217,10 +217,9 @@ impl PluginHealthRegistry {
                     let text = ticked.end.text.clone();
                     let wait = entry.breaker.failed(failure, text, &self.policy, entropy);
                     // The run's attempts take the place of backoff and quarantine.
-                    if loaded.run_limits.attempts.is_some()
-                        && ticked.status() != TickStatus::NotStarted
-                    {
-                        entry.breaker.close();
+                    let has_attempts = loaded.run_limits.attempts.is_some();
+                    entry.breaker.quarantined &= !has_attempts;
+                    if has_attempts && ticked.status() != TickStatus::NotStarted {
                         entry.backoff = None;
                     } else if ticked.trigger == Some(RunTrigger::Schedule) {
                         entry.backoff = Some(Backoff {

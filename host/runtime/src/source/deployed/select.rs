@@ -7,7 +7,7 @@ use aedile_engine::Grant;
 
 use crate::control::stand_in::Behaviour;
 use crate::control::versions::{Listed, Versions};
-use crate::control::{Action, ModuleRef, Record};
+use crate::control::{ModuleRef, Record};
 use crate::model::run_limits::RunLimits;
 use crate::source::load::LoadedPlugin;
 
@@ -65,15 +65,12 @@ impl Entry {
         is_stored && (!self.is_approved || matches!(self.load_state, LoadState::NeedsApproval(_)))
     }
 
-    /// Whether its first load is under way, and needs no module but that of `running` or its canary.
-    fn is_about_to_replace(&self, running: &LoadedPlugin) -> bool {
-        let has_module = |record: &Record| {
-            let digest = record.module.digest();
-            record.action == Action::Promote
-                || digest.is_none_or(|digest| digest == running.plugin.digest())
-        };
-        matches!(self.load_state, LoadState::Unknown | LoadState::Fetching)
-            && self.record.as_ref().is_ok_and(has_module)
+    /// Whether its first load is under way.
+    fn is_loading(&self) -> bool {
+        matches!(
+            self.load_state,
+            LoadState::Unknown | LoadState::Fetching | LoadState::Compiling
+        )
     }
 
     /// The number of canary ticks; 0 unless this is an active canary.
@@ -213,7 +210,7 @@ impl Choice {
         entries: &[Entry],
         builtin: Option<&LoadedPlugin>,
     ) -> bool {
-        let is_swap = |index: usize| entries[index].is_about_to_replace(running);
+        let is_swap = |index: usize| entries[index].is_loading();
         self.in_force.is_some_and(is_swap) || self.admits(running.behaviour(), entries, builtin)
     }
 
