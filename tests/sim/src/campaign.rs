@@ -123,16 +123,19 @@ pub enum Suite {
     Disasters,
     /// Jobs, failovers, truncation and restores without PicoMQ.
     Standalone,
+    /// Jobs with effects, run ids, attempts and deadlines, whose service and leaders fail.
+    Jobs,
 }
 
 impl Suite {
     /// All suites.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::Faults,
         Self::Commands,
         Self::Trash,
         Self::Disasters,
         Self::Standalone,
+        Self::Jobs,
     ];
 
     /// The beginning of its test's name.
@@ -143,6 +146,7 @@ impl Suite {
             Self::Trash => "random_deletions",
             Self::Disasters => "random_disasters",
             Self::Standalone => "random_standalone",
+            Self::Jobs => "random_jobs",
         }
     }
 
@@ -153,7 +157,7 @@ impl Suite {
             Self::Commands => Plan::with_commands(seed),
             Self::Trash => trash::plan(seed),
             Self::Disasters => disaster::plan(seed),
-            Self::Standalone => standalone::plan(seed),
+            Self::Standalone | Self::Jobs => standalone::plan(seed),
         }
     }
 
@@ -164,6 +168,7 @@ impl Suite {
             Self::Trash => trash::run(plan),
             Self::Disasters => disaster::run(plan),
             Self::Standalone => standalone::run(plan),
+            Self::Jobs => disaster::jobs::run(plan),
         }
     }
 
@@ -174,12 +179,15 @@ impl Suite {
             Self::Trash => &trash::KINDS,
             Self::Disasters => &disaster::KINDS,
             Self::Standalone => &standalone::KINDS,
+            Self::Jobs => &crate::jobs::KINDS,
         }
     }
-}
 
-/// Campaigns with at least this many seeds must cover all of [`KINDS`].
-const MANY: u64 = 1000;
+    /// A campaign with at least this many seeds must cover all of its kinds of event.
+    fn seeds_to_cover(self) -> u64 {
+        if self == Self::Jobs { 500 } else { 1000 }
+    }
+}
 
 /// The number of seeds between progress messages.
 const PROGRESS: u64 = 1000;
@@ -387,7 +395,7 @@ impl Ended {
             .kinds()
             .iter()
             .copied()
-            .filter(|_| self.seeds >= MANY);
+            .filter(|_| self.seeds >= self.suite.seeds_to_cover());
         kinds
             .filter(|kind| !self.fired.contains_key(*kind))
             .collect()

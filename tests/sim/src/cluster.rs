@@ -198,8 +198,15 @@ impl Cluster {
             }
             for line in ticks::probe_lines() {
                 let mut world = self.shared.lock();
-                world.note("tick", &(machine, &line));
-                world.with_model(|model| model.probe_logged(machine, &line));
+                let now = Duration::from_nanos(world.now);
+                if let Some(journal) = &mut world.journal {
+                    journal.logged(now, machine, &line);
+                }
+                world.note(
+                    if line.is_dry { "dry" } else { "tick" },
+                    &(machine, &line.text),
+                );
+                world.with_model(|model| model.probe_logged(machine, &line.text));
             }
         }
         Ok(())

@@ -188,6 +188,11 @@ impl World {
         }
     }
 
+    /// Whether [`Self::required`] is known. Jobs that change leases are judged by their writes.
+    fn has_fixed_leases(&self) -> bool {
+        self.journal.is_none()
+    }
+
     /// Checks that an Aedile machine holds the lease when it sends a delete.
     pub(crate) fn sends_delete(&mut self, machine: usize) {
         self.needs_lease(machine, "cleaner", "deletes");
@@ -195,7 +200,9 @@ impl World {
 
     /// Checks that an Aedile machine holds a plugin's lease when it starts a tick.
     pub(crate) fn begins_tick(&mut self, machine: usize, plugin: &str) {
-        self.needs_lease(machine, plugin, "begins a tick");
+        if self.has_fixed_leases() {
+            self.needs_lease(machine, plugin, "begins a tick");
+        }
         if machine < self.native {
             self.with_model(|model| model.tick_began(machine, plugin));
         }
@@ -205,7 +212,7 @@ impl World {
     fn released(&mut self, machine: usize, name: &LeaseName) {
         let mut running = ticks::running(machine);
         running.retain(|plugin| self.required(machine, plugin) == *name);
-        if !running.is_empty() {
+        if self.has_fixed_leases() && !running.is_empty() {
             self.truth
                 .fail(|| format!("machine {machine} released its lease while {running:?} ran"));
         }

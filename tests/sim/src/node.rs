@@ -28,6 +28,9 @@ use crate::protections::{SESSION_TTL, SESSIONS};
 use crate::world::{Port, Server, World};
 use crate::{leftovers, topics};
 
+/// The built-in plugins that are enabled by default.
+pub(crate) const DEFAULTS: [&str; 4] = ["backup", "cleaner", "expiry", "parts"];
+
 /// The optional plugins that [`Plan::jobs`] enables.
 const JOBS: [&str; 7] = [
     "kv-ttl",
@@ -142,13 +145,8 @@ pub(crate) fn engine() -> Arc<Engine> {
 
 /// Returns the engine for all seeds in this process, which has compiled all of their modules.
 pub(crate) fn shared_engine() -> &'static Arc<Engine> {
-    // The plugins keep their modules in the engine's cache.
     static ENGINE: OnceLock<(Arc<Engine>, Vec<Plugin>)> = OnceLock::new();
     let (engine, _) = ENGINE.get_or_init(|| {
-        let engine = engine();
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .build()
-            .expect("a runtime");
         let deployed = [
             Module::Cleaner,
             Module::BrokenCleaner,
@@ -156,19 +154,30 @@ pub(crate) fn shared_engine() -> &'static Arc<Engine> {
             Module::Flood,
         ];
         let deployed = deployed.map(|module| &deployable(module).bytes[..]);
-        let builtins = JOBS.iter().chain(&["backup", "cleaner", "expiry", "parts"]);
+        let builtins = JOBS.iter().chain(&DEFAULTS);
         let builtins = builtins.filter_map(|name| Some(aedile_builtins::find(name)?.bytes));
-        let mut plugins = Vec::new();
         let probes = commands::modules().values().map(Vec::as_slice);
-        for module in deployed.into_iter().chain(builtins).chain(probes) {
-            let manifest = engine.inspect(module).expect("a plugin").manifest;
-            let grants = manifest.grants.into_iter().collect();
-            let loaded = runtime.block_on(engine.load(module, &grants));
-            plugins.push(loaded.expect("it compiles"));
-        }
-        (engine, plugins)
+        engine_with(deployed.into_iter().chain(builtins).chain(probes))
     });
     engine
+}
+
+/// Creates an engine that has compiled these modules. The plugins keep them in its cache.
+pub(crate) fn engine_with<'a>(
+    modules: impl Iterator<Item = &'a [u8]>,
+) -> (Arc<Engine>, Vec<Plugin>) {
+    let engine = engine();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .build()
+        .expect("a runtime");
+    let mut plugins = Vec::new();
+    for module in modules {
+        let manifest = engine.inspect(module).expect("a plugin").manifest;
+        let grants = manifest.grants.into_iter().collect();
+        let loaded = runtime.block_on(engine.load(module, &grants));
+        plugins.push(loaded.expect("it compiles"));
+    }
+    (engine, plugins)
 }
 
 /// The log client's connection to the simulated database.
@@ -341,14 +350,17 @@ async fn start(
         },
         seed: Some(config.seed),
         confirm_empty_store: config.confirm_empty_store,
-        // Must be shorter than the settling time at the end of a run.
-        quarantine: Duration::from_secs(20),
+
         retries: Retries {
             longest: Duration::from_secs(600),
             ..Retries::default()
         },
         ..RuntimeOptions::default()
     };
+    if port.shared.lock().journal.is_none() {
+        // Must be shorter than the settling time at the end of a run.
+        options.quarantine = Duration::from_secs(20);
+    }
     let parts = Parts {
         clock: clock.clone(),
         engine: Arc::new(config.engine.with_clock(clock.clone())),

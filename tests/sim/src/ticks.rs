@@ -25,8 +25,16 @@ thread_local! {
     static RUNNING: RefCell<BTreeMap<u64, (usize, String)>> = RefCell::default();
     /// The plugins whose ticks started during the current call to `begun`.
     static BEGUN: RefCell<Vec<String>> = RefCell::default();
-    /// The lines that the timed probe has logged since the last call to `probe_lines`.
-    static LINES: RefCell<Vec<String>> = RefCell::default();
+    /// The lines that probes have logged since the last call to `probe_lines`.
+    static LINES: RefCell<Vec<Line>> = RefCell::default();
+}
+
+/// A line that a probe has logged.
+#[derive(Debug)]
+pub(crate) struct Line {
+    /// A dry run has no span.
+    pub(crate) is_dry: bool,
+    pub(crate) text: String,
 }
 
 struct Ticks;
@@ -43,11 +51,13 @@ impl<S: Subscriber> Layer<S> for Ticks {
         RUNNING.with_borrow_mut(|running| running.insert(id.into_u64(), (MACHINE.get(), plugin)));
     }
 
-    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+    fn on_event(&self, event: &Event<'_>, context: Context<'_, S>) {
         crate::logs::record(machine(), event);
         event.record(&mut |field: &Field, value: &dyn Debug| {
             if field.name() == "message" {
                 let line = Some(format!("{value:?}")).filter(|line| line.starts_with(MARK));
+                let is_dry = context.current_span().id().is_none();
+                let line = line.map(|text| Line { is_dry, text });
                 LINES.with_borrow_mut(|lines| lines.extend(line));
             }
         });
@@ -83,8 +93,8 @@ pub(crate) fn begun(machine: usize, act: impl FnOnce()) -> Vec<String> {
     BEGUN.take()
 }
 
-/// Takes the lines that the timed probe has logged.
-pub(crate) fn probe_lines() -> Vec<String> {
+/// Takes the lines that probes have logged.
+pub(crate) fn probe_lines() -> Vec<Line> {
     LINES.take()
 }
 

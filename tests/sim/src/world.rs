@@ -17,6 +17,7 @@ use crate::clock::Reading;
 use crate::cluster::Order;
 use crate::commands::Model;
 use crate::database::Database;
+use crate::jobs::Journal;
 use crate::plan::Plan;
 use crate::random::Random;
 use crate::truth::Truth;
@@ -101,6 +102,8 @@ pub struct World {
     pub(crate) truth: Truth,
     /// What the operator has asked for, in a plan with commands.
     pub(crate) model: Option<Model>,
+    /// The ticks of the jobs, in a scenario that checks them.
+    pub(crate) journal: Option<Journal>,
     /// How often each kind of fault took effect.
     pub fired: BTreeMap<&'static str, u64>,
     pub(crate) wakes: Vec<(usize, Waker)>,
@@ -168,6 +171,7 @@ impl World {
             dated_bucket: None,
             truth: Truth::new(plan),
             model: plan.setup.as_ref().map(|setup| Model::new(plan, setup)),
+            journal: None,
             random: random.fork(),
             machines: Vec::new(),
             fired: BTreeMap::new(),

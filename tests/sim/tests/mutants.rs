@@ -405,3 +405,43 @@ fn refused_records_are_restored() {
         &["R6", "has lost"],
     );
 }
+
+#[test]
+fn a_job_with_effects_gets_its_old_configuration() {
+    let words = ["J1: "];
+    caught_by(
+        Suite::Jobs,
+        Mutant::RollsBackConfiguration,
+        as_it_is,
+        &words,
+    );
+}
+
+#[test]
+fn a_job_starts_again_after_a_withdrawal() {
+    let words = ["J2: "];
+    caught_by(
+        Suite::Jobs,
+        Mutant::RestartsUnchangedVersion,
+        as_it_is,
+        &words,
+    );
+}
+
+#[test]
+fn a_job_writes_under_its_old_lease() {
+    let words = ["J3: "];
+    caught_by(Suite::Jobs, Mutant::WritesUnderOldLease, as_it_is, &words);
+}
+
+#[test]
+fn a_job_loses_its_run_to_a_new_leader() {
+    let words = ["J4: ", "J6: ", "J8: "];
+    caught_by(Suite::Jobs, Mutant::ForgetsOpenRun, as_it_is, &words);
+}
+
+#[test]
+fn a_job_starts_after_its_deadline() {
+    let words = ["J7: "];
+    caught_by(Suite::Jobs, Mutant::IgnoresDeadline, as_it_is, &words);
+}

@@ -31,6 +31,7 @@ use crate::run::Outcome;
 use crate::world::{Port, Shared, nanos};
 use crate::{node, operator};
 
+pub use disaster::jobs::first_run_ids;
 pub use programs::Machine;
 
 /// The operator's identity in revisions and requests.

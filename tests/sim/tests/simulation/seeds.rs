@@ -6,6 +6,7 @@ use std::time::Duration;
 use aedile_tests_sim::campaign::{Campaign, Ended, KINDS, Suite, number};
 use aedile_tests_sim::plan::{Fault, Plan};
 use aedile_tests_sim::run::run;
+use aedile_tests_sim::script::first_run_ids;
 use aedile_tests_support::evidence::{LongRun, Outcome};
 
 /// The default number of seeds, chosen to keep an unoptimised `cargo test` short.
@@ -90,6 +91,25 @@ fn random_disasters_lose_no_acknowledged_record_unreported() {
 fn random_standalone_clusters_keep_their_jobs_and_a_bounded_log() {
     let claim = "Simulated standalone clusters keep their jobs and keys, with a bounded log";
     campaign(Suite::Standalone, "standalone", claim);
+}
+
+#[test]
+fn random_jobs_keep_their_settings_and_their_runs() {
+    let claim = "Simulated jobs keep their settings, writes, run ids, attempts and deadlines";
+    campaign(Suite::Jobs, "jobs", claim);
+}
+
+#[test]
+fn clusters_with_the_same_jobs_share_no_run_id() {
+    let [one, two] = [1, 2].map(first_run_ids);
+    assert_eq!((one.len(), two.len()), (6, 6));
+    assert!(one.is_disjoint(&two), "{one:?} and {two:?}");
+}
+
+#[test]
+fn a_seed_with_jobs_repeats() {
+    let plan = Suite::Jobs.plan(number("AEDILE_SIM_SEED").unwrap_or(1));
+    assert_eq!(Suite::Jobs.run(&plan, false), Suite::Jobs.run(&plan, false));
 }
 
 #[test]

@@ -273,8 +273,6 @@ pub(in crate::commands) fn build(version: u8) -> Vec<u8> {
         "grants": GRANTS,
         "schedule": {"interval": format!("{interval}s")},
     });
-    let component = include_str!("component.wat")
-        .replace("(;manifest;)", &format!("{:?}", manifest.to_string()))
-        .replace("(;code;)", &code);
-    aedile_tests_support::guests::module(name, &component)
+    let component = include_str!("component.wat").replace("(;code;)", &code);
+    crate::component::build(&component, &manifest)
 }

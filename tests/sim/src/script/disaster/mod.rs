@@ -5,6 +5,7 @@
 mod decisions;
 mod failover;
 mod health;
+pub(crate) mod jobs;
 mod ledger;
 mod log_damage;
 mod nodes;

@@ -64,6 +64,18 @@ pub(crate) fn run(plan: &Plan) -> Outcome {
     })
 }
 
+impl Scenario {
+    /// Does what `run --standalone` does before it starts a node.
+    pub(super) fn declare_standalone(&mut self) -> Result<(), Error> {
+        self.command(async |cluster| {
+            let mut node = Node::new("first", cluster.url, cluster.storage.expect("a store"));
+            (node.clock, node.standalone) = (cluster.clock, true);
+            node.open().await?.log.close().await;
+            Ok(())
+        })
+    }
+}
+
 struct Jobs<'a> {
     scenario: &'a mut Scenario,
     version: usize,
@@ -75,11 +87,15 @@ impl Jobs<'_> {
             self.start();
             self.swap();
             let before = self.kept();
-            self.declare().expect("only Aedile has used the database");
+            self.scenario
+                .declare_standalone()
+                .expect("only Aedile has used the database");
             assert_eq!(self.kept(), before, "the choice has changed the job");
             self.scenario.fired("a used database became standalone");
         } else {
-            self.declare().expect("the database is new");
+            self.scenario
+                .declare_standalone()
+                .expect("the database is new");
             self.start();
             self.swap();
         }
@@ -128,19 +144,9 @@ impl Jobs<'_> {
             .collect()
     }
 
-    /// Does what `run --standalone` does before it starts a node.
-    fn declare(&mut self) -> Result<(), Error> {
-        self.scenario.command(async |cluster| {
-            let mut node = Node::new("first", cluster.url, cluster.storage.expect("a store"));
-            (node.clock, node.standalone) = (cluster.clock, true);
-            node.open().await?.log.close().await;
-            Ok(())
-        })
-    }
-
     fn assert_refused(&mut self) {
         let before = self.scenario.tables().last();
-        let refusal = self.declare();
+        let refusal = self.scenario.declare_standalone();
         assert!(
             matches!(refusal, Err(Error::Unsafe(_) | Error::Invalid(_))),
             "{refusal:?}"

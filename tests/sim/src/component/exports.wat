@@ -1,0 +1,15 @@
+;; Exports the functions of the core instance `$probe`.
+(type $report (record (field "summary" string) (field "done" u64) (field "failed" u64) (field "more" bool)))
+(type $retry (record (field "after-ms" u64) (field "reason" string)))
+(type $failure (variant (case "retry" $retry) (case "reject" string)))
+(func $validate (param "config" string) (result (result (error string)))
+    (canon lift (core func $probe "validate-config") (memory $memory) (realloc $realloc)))
+(func $tick (result (result $report (error $failure)))
+    (canon lift (core func $probe "tick") (memory $memory)))
+(instance $maintenance
+    (export "report" (type $report))
+    (export "retry" (type $retry))
+    (export "failure" (type $failure))
+    (export "validate-config" (func $validate))
+    (export "tick" (func $tick)))
+(export "aedile:maintenance/maintenance@0.1.0" (instance $maintenance))
