@@ -65,7 +65,7 @@ pub(crate) enum Failure {
 pub(crate) struct CircuitBreaker {
     /// Failures in a row.
     pub(crate) failures: u32,
-    /// Those of them that belong to runs which were given up.
+    /// Those of them that belong to runs which have ended.
     earlier_failures: u32,
     /// Consecutive failures that count towards quarantine.
     pub(crate) faults: u32,
@@ -83,7 +83,7 @@ impl CircuitBreaker {
 
     /// Lets the next run start its backoff and its count towards quarantine afresh. The plugin is
     /// still failing.
-    pub(crate) fn run_given_up(&mut self) {
+    pub(crate) fn run_ended(&mut self) {
         self.earlier_failures = self.failures;
         self.faults = 0;
         self.quarantined = false;
@@ -191,7 +191,7 @@ mod tests {
                     most
                 ));
             }
-            record.run_given_up();
+            record.run_ended();
         }
         assert_eq!(record.failures, 6);
     }

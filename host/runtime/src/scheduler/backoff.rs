@@ -1,13 +1,14 @@
-//! Ends a backoff early once an operator has repaired the plugin's stored state.
+//! Ends a backoff early once an operator has repaired the plugin's stored state, or another leader
+//! has ended its run.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_clock::BootInstant;
+use aedile_clock::{BootInstant, UnixMillis};
 
 use super::status::TickStatus;
-use super::{TermContext, TickResult};
+use super::{TermContext, TickResult, cron, last_run};
 use crate::backend::Backend as _;
 use crate::control::state_version;
 use crate::guard::keys::PLUGINS;
@@ -22,6 +23,8 @@ pub(super) struct Backoff {
     pub(super) until: BootInstant,
     /// A hash of the stored state as the plugin left it, if the failure may need an operator.
     pub(super) stored_state: Option<u64>,
+    /// The last run that had ended before the failure.
+    pub(super) follows: Option<UnixMillis>,
 }
 
 /// Follows one plugin's backoff.
@@ -34,11 +37,17 @@ pub(super) struct BackoffWatch {
 
 impl BackoffWatch {
     pub(super) fn new(term: Arc<TermContext>, plugin: String) -> Self {
-        Self {
+        let watch = Self {
             term,
             plugin,
             next_check: BootInstant::default(),
+        };
+        let (health, plugin) = (&watch.term.health, &watch.plugin);
+        if (health.backoff(plugin)).is_some_and(|backoff| backoff.follows != watch.last_ended_run())
+        {
+            health.run_ended(plugin);
         }
+        watch
     }
 
     /// The end of the backoff, if there is one.
@@ -71,6 +80,8 @@ impl BackoffWatch {
     pub(super) fn ticked(&self, ticked: &TickResult) -> Option<BootInstant> {
         let health = &self.term.health;
         let backoff = health.backoff(&self.plugin)?;
+        let follows = self.last_ended_run();
+        health.change_backoff(&self.plugin, |backoff| backoff.follows = follows);
         let needs_operator =
             ticked.trigger == Some(RunTrigger::Schedule) && ticked.status() == TickStatus::Failed;
         if needs_operator || backoff.stored_state.is_some() {
@@ -78,6 +89,12 @@ impl BackoffWatch {
             health.change_backoff(&self.plugin, |backoff| backoff.stored_state = stored_state);
         }
         Some(backoff.until)
+    }
+
+    fn last_ended_run(&self) -> Option<UnixMillis> {
+        let state = &self.term.guards.backend.latest().state;
+        let on_interval = last_run::read_any(state, &self.plugin).map(|(time, _)| time);
+        on_interval.max(cron::noted(state, &self.plugin, UnixMillis(i64::MAX)))
     }
 
     fn stored_state(&self) -> u64 {

@@ -153,12 +153,12 @@ impl PluginHealthRegistry {
         self.notify_changed();
     }
 
-    /// Lets the next run start on time after one was given up. Returns the plugin's last error.
-    pub(super) fn run_given_up(&self, name: &str) -> Option<String> {
+    /// Lets the next run start on time after a failing one has ended. Returns the plugin's last error.
+    pub(super) fn run_ended(&self, name: &str) -> Option<String> {
         let mut entries = self.entries();
         let entry = entries.get_mut(name)?;
         entry.backoff = None;
-        entry.breaker.run_given_up();
+        entry.breaker.run_ended();
         entry.breaker.error.clone()
     }
 
@@ -225,6 +225,7 @@ impl PluginHealthRegistry {
                         entry.backoff = Some(Backoff {
                             until: self.clock.boot() + wait,
                             stored_state: None,
+                            follows: None,
                         });
                     }
                 }

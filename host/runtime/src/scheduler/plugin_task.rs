@@ -267,7 +267,7 @@ impl PluginTask {
         let error = self
             .term
             .health
-            .run_given_up(plugin)
+            .run_ended(plugin)
             .filter(|_| ending != Ending::Missed);
         let cause = error.map(|error| format!(" ({error})")).unwrap_or_default();
         let summary =
