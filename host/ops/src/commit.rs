@@ -6,7 +6,8 @@ use aedile_runtime::control::{
     self, Action, ControlError, Record, Revision, WriteOutcome, missing_grants,
 };
 use aedile_runtime::internal::{
-    Versions, WriteOptions, record_cancellations, requested_grants, write_revision,
+    Versions, WriteOptions, reconfigures_effects, record_cancellations, requested_grants,
+    rests_after_failure, write_revision,
 };
 
 use crate::module_use::Reservation;
@@ -79,12 +80,15 @@ impl Editor<'_> {
             report
                 .notes
                 .extend(dropped_limits(report.previous_run_limits, &report.record));
+            report.reconfigures_effects = reconfigures_effects(&live.record, &report.record);
+            report.rests = rests_after_failure(&self.log.view().state, self.name, next.run_limits);
             let has_attempts = live
                 .run_limits
                 .attempts
                 .or(next.run_limits.attempts)
                 .is_some();
-            if has_attempts && next.record.enabled && !next.record.removed {
+            let waits = report.rests || (has_attempts && next.record.schedule.cron.is_some());
+            if waits && next.record.enabled && !next.record.removed {
                 report.notes.push(format!("a change does not repeat a run that has failed; to run the job now: aedile plugin run {}", self.name));
             }
         }

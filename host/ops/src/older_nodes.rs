@@ -11,7 +11,7 @@ type Release = [u64; 3];
 
 /// The first release whose nodes know the rules for a live version beside a candidate.
 const CANDIDATE_RULES: Release = [0, 1, 3];
-/// The first release whose nodes obey run limits, and fence a change of lease.
+/// The first release whose nodes obey run limits, keep a configuration, and fence a change of lease.
 const JOB_RULES: Release = [0, 1, 4];
 
 /// One note for each such node and each part that it does not honour.
@@ -43,6 +43,12 @@ fn gaps(report: &Report) -> Vec<(Release, &'static str)> {
         gaps.push((
             JOB_RULES,
             "ignores `attempts` and `deadline` while it leads",
+        ));
+    }
+    if report.reconfigures_effects {
+        gaps.push((
+            JOB_RULES,
+            "can bring back the earlier configuration if the new version fails or does not load",
         ));
     }
     if report.changes_lease {

@@ -139,6 +139,12 @@ pub struct Report {
     /// Whether it moves the plugin to another lease, at the latest when its canary is promoted.
     #[serde(skip)]
     pub(crate) changes_lease: bool,
+    /// Whether it gives a plugin that can delete or send another configuration.
+    #[serde(skip)]
+    pub(crate) reconfigures_effects: bool,
+    /// Whether the plugin's last run has failed, so that the change does not make its interval due.
+    #[serde(skip)]
+    pub(crate) rests: bool,
     /// Whether the plugin had a candidate before the change.
     #[serde(skip)]
     pub(crate) had_candidate: bool,
@@ -209,6 +215,8 @@ impl Report {
             reloads: false,
             stops_plugin: false,
             changes_lease: false,
+            reconfigures_effects: false,
+            rests: false,
             had_candidate: false,
             live_beside_candidate: None,
             needs_approval: None,

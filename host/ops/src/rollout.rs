@@ -415,13 +415,13 @@ fn why_stopped<'a>(node: &'a Heartbeat, name: &str) -> Option<&'a str> {
 /// Whether a node will tick the subject of a change before `deadline`, in Unix milliseconds.
 fn ticks_before(plugin: &PluginStatus, report: &Report, deadline: i64) -> bool {
     let wanted = plugin.wanted.as_ref().map(|wanted| &wanted.state);
-    let is_interval = plugin.schedule.starts_with("every");
+    let becomes_due = plugin.schedule.starts_with("every") && !report.rests;
     let starts_at_once = match (wanted, Subject::of(report)) {
         (_, Subject::Live(_)) if plugin.state == PluginState::Absent => return false,
-        (_, Subject::Live(_)) => is_interval && !report.live_changes.is_empty(),
+        (_, Subject::Live(_)) => becomes_due && !report.live_changes.is_empty(),
         (Some(WantedState::Canary { done, .. }), _) => *done == 0,
         (Some(state), _) if cannot_load(state) => return false,
-        _ => is_interval,
+        _ => becomes_due,
     };
     match plugin.state {
         PluginState::Running

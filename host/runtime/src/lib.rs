@@ -132,7 +132,7 @@ pub mod internal {
     pub use crate::control::rollback::withheld_rollback;
     pub use crate::control::run_now::submit_run;
     pub use crate::control::settings::{check_declared_lease, check_scope};
-    pub use crate::control::stand_in::NO_STAND_IN;
+    pub use crate::control::stand_in::{NO_STAND_IN, reconfigures_effects};
     pub use crate::control::state_version::{
         key as state_version_key, read as state_version, write as put_state_version,
     };
@@ -156,6 +156,7 @@ pub mod internal {
     pub use crate::node::observer::{archive_health, are_parts_blocked, own_heartbeat};
     pub use crate::plan::preflight::preflight_with;
     pub use crate::scheduler::backups::BACKUP_GRANT;
+    pub use crate::scheduler::last_run::rests_after_failure;
     pub use crate::scheduler::policy::{
         CanaryStatus, Due, Inputs, LoadedVersions, Next, Policy, Queue, ScheduleChange, Ticked,
         Trigger,

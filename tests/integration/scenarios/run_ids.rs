@@ -167,3 +167,42 @@ fn an_accepted_clock_jump_starts_the_overdue_run_once() {
         );
     }
 }
+
+#[test]
+fn no_revision_repeats_a_failed_run_on_an_interval() {
+    let mut cluster = Cluster::new(Base, 4);
+    cluster.leading("a", "");
+    let deploy = |cluster: &mut Cluster, then| {
+        let file = cluster.module(&job(then));
+        let flags = "--grant commands.put-kv --every 5m --attempts 3 --force";
+        cluster.aedile(0, &format!("plugin deploy {file} {flags}"));
+    };
+    deploy(&mut cluster, "");
+    cluster.wait_for_key(&key("job", "id"));
+    deploy(&mut cluster, "unreachable");
+    cluster.advance(secs(100));
+    assert_eq!(cluster.newest("job").unwrap().record.of, Some(1));
+    let report = cluster.json(0, "plugin set job --fenced --wait");
+    assert!(report["notes"].to_string().contains("plugin run job"));
+    cluster.advance(secs(240));
+    assert_eq!(
+        history(&mut cluster, "outcome"),
+        ["done", "trap", "trap", "trap", "failed"]
+    );
+    cluster.advance(secs(60));
+    assert_eq!(history(&mut cluster, "outcome")[5..], ["done"]);
+}
+
+#[test]
+fn a_restored_database_uses_no_attempt_before_it_is_in_use() {
+    const LINEAGE: &str = "aedile/backup/lineage";
+    let mut cluster = Cluster::new(Base, 4);
+    cluster.put(LINEAGE, r#"{"rehearsal": true}"#);
+    cluster.install(&job(""), &(daily_in(&cluster, 10) + "attempts = 1"));
+    cluster.leading("a", FROM_FILES);
+    cluster.advance(secs(30));
+    assert!(history(&mut cluster, "outcome").is_empty());
+    cluster.put(LINEAGE, "{}");
+    cluster.advance(secs(3));
+    assert_eq!(history(&mut cluster, "outcome"), ["done"]);
+}

@@ -184,6 +184,7 @@ fn a_builtins_revisions_start_from_its_configured_limits() {
 #[test]
 fn older_nodes_are_named_only_if_they_would_not_honour_the_change() {
     let mut cluster = limited();
+    cluster.aedile(0, "plugin grant job http.send");
     let old = NodeRecord {
         node: "elder".to_owned(),
         started: cluster.now(),
@@ -200,6 +201,7 @@ fn older_nodes_are_named_only_if_they_would_not_honour_the_change() {
         ("--attempts none --deadline none", false),
         ("--lease reports", true),
         ("--fenced", false),
+        (r#"--plugin-config {"days":365}"#, true),
         ("--lease shared", true),
     ] {
         let notes = cluster.json(0, &format!("plugin set job {flags}"))["notes"].to_string();

@@ -144,6 +144,7 @@ impl World {
             stopped: false,
             queue: self.queue(),
             backoff: self.backoff.map(instant),
+            is_held: false,
             run_ends: None,
         };
         self.policy.next(&inputs, instant(self.now))

@@ -135,6 +135,15 @@ pub fn revision(state: &State, name: &str, number: u64) -> Option<Result<Revisio
     (number >= first_number(state, name)).then(|| read(name, &key, value))
 }
 
+/// Whether an operator has removed the plugin after revision `number`.
+pub(crate) fn is_removed_since(state: &State, name: &str, number: u64) -> bool {
+    let first = first_number(state, name).max(number.saturating_add(1));
+    let since = (first..u64::MAX).map_while(|number| revision(state, name, number));
+    since
+        .flatten()
+        .any(|later| later.record.action == Action::Remove)
+}
+
 /// The default rollback target for revision `number`: the latest earlier revision with
 /// different settings. Skips unreadable revisions, removals, canaries, and revisions
 /// between a rollback and its target. One that lacked a grant comes last.

@@ -6,7 +6,7 @@ use aedile_clock::{Mutant, mutant};
 use aedile_state::State;
 
 use crate::control::health::{has_passed_probation, is_healthy, knows_state};
-use crate::control::stand_in::Behaviour;
+use crate::control::stand_in::reconfigures_effects;
 use crate::control::unchanged::{continued_revision, equivalent_revisions};
 use crate::control::versions::Versions;
 use crate::control::{self, Action, ModuleRef, Record, Revision};
@@ -92,9 +92,7 @@ pub(crate) fn manual_rollback(
         None => (true, format!("aedile plugin remove {name}")),
     };
     let restored = builtin.filter(|_| is_local).unwrap_or(target);
-    let is_safe =
-        Behaviour::of_record(restored).may_stand_in_for(Behaviour::of_record(&live.record));
-    (!is_safe && !mutant(Mutant::RollsBackConfiguration)).then(|| {
+    (reconfigures_effects(&live.record, restored) && !mutant(Mutant::RollsBackConfiguration)).then(|| {
         format!(
             "it is not rolled back automatically, because it has effects and its configuration has \
              changed; to restore the earlier one, run `{command}`"

@@ -54,3 +54,8 @@ impl<'a> Behaviour<'a> {
             || granted.any(|grant| grant.as_ref().is_none_or(has_effects))
     }
 }
+
+/// Whether the two have different configurations, and either has effects.
+pub fn reconfigures_effects(one: &Record, other: &Record) -> bool {
+    !Behaviour::of_record(one).may_stand_in_for(Behaviour::of_record(other))
+}

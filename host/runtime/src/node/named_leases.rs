@@ -44,10 +44,14 @@ impl NamedLeases {
     /// Contend for the leases that the enabled plugins name, and for no others.
     pub(crate) fn reconcile(&mut self) {
         let set = self.context.plugins.set.borrow().clone();
+        let users = self.context.plugins.health.lease_users(&set);
         let mut wanted: BTreeSet<&str> = BTreeSet::new();
         if self.context.deps.options.contends {
-            let enabled = set.plugins.values().filter(|of| of.settings.enabled);
-            wanted.extend(enabled.filter_map(|of| of.settings.lease.as_deref()));
+            wanted.extend(
+                users
+                    .iter()
+                    .filter_map(|loaded| loaded.settings.lease.as_deref()),
+            );
         }
         for (lease, task) in &self.tasks {
             if !wanted.contains(&**lease) {

@@ -313,6 +313,19 @@ impl PluginHealthRegistry {
         self.notify_changed();
     }
 
+    /// The plugins that need a lease: the enabled ones, and their versions whose tick is in progress.
+    /// A change of lease thus lets that tick finish.
+    pub(crate) fn lease_users(&self, set: &PluginSet) -> Vec<Arc<LoadedPlugin>> {
+        let entries = self.entries();
+        let enabled = set
+            .plugins
+            .values()
+            .filter(|loaded| loaded.settings.enabled);
+        let ticking =
+            (enabled.clone()).filter_map(|loaded| entries.get(loaded.name())?.running.as_ref());
+        enabled.chain(ticking).cloned().collect()
+    }
+
     /// Whether `lease` has enabled plugins and all of them are quarantined.
     pub(crate) fn all_quarantined(&self, set: &PluginSet, lease: Option<&str>) -> bool {
         let entries = self.entries();

@@ -8,11 +8,15 @@ use aedile_clock::UnixMillis;
 use aedile_state::{Command, State};
 
 use super::TickResult;
+use crate::control::read::is_removed_since;
 use crate::control::unchanged::equivalent_revisions;
+use crate::model::run_limits::RunLimits;
 use crate::source::LoadedPlugin;
 
 /// Key prefix of the last runs on an interval. A value is `START_MS VERSION`.
 const PREFIX: &str = "aedile/plugin-interval/";
+/// Followed by a revision, this takes the place of the version if the run has used all its attempts.
+const FAILED: &str = "failed ";
 
 /// Shorter intervals are never recorded: a handover takes about as long.
 const MIN_INTERVAL: Duration = Duration::from_secs(10);
@@ -52,10 +56,25 @@ pub(super) fn is_version(state: &State, loaded: &LoadedPlugin, recorded: &str) -
         .any(|revision| version_as(loaded, revision) == recorded)
 }
 
-/// The start of this version's last recorded tick on an interval.
+/// What is recorded as the version of a run that became due in `revision`, and has failed.
+pub(super) fn failed_in(revision: u64) -> String {
+    format!("{FAILED}{revision}")
+}
+
+/// Whether the plugin has `attempts`, and its last run on an interval has used them all. No change
+/// then makes it due, because that would be one more attempt under a new id.
+pub fn rests_after_failure(state: &State, name: &str, limits: RunLimits) -> bool {
+    let revision =
+        read_any(state, name).and_then(|(_, version)| version.strip_prefix(FAILED)?.parse().ok());
+    limits.attempts.is_some()
+        && revision.is_some_and(|number| !is_removed_since(state, name, number))
+}
+
+/// The start of the last recorded tick on an interval, if it counts for this version.
 pub(super) fn read(state: &State, loaded: &LoadedPlugin) -> Option<UnixMillis> {
     let (time, recorded) = read_any(state, loaded.name())?;
-    is_version(state, loaded, recorded).then_some(time)
+    let rests = rests_after_failure(state, loaded.name(), loaded.run_limits);
+    (rests || is_version(state, loaded, recorded)).then_some(time)
 }
 
 /// The start of the last recorded tick on an interval, and its version.
@@ -77,6 +96,13 @@ pub(super) fn damaged_key(state: &State, name: &str) -> Option<String> {
 /// The command that records the start of a run's last tick on an interval.
 pub(super) fn record(name: &str, version: &str, at: UnixMillis) -> Command {
     put(PREFIX, name, format!("{} {version}", at.0))
+}
+
+/// The command that records a run of a revision that this one continues as this one's.
+pub(super) fn carry_over(state: &State, loaded: &LoadedPlugin) -> Option<Command> {
+    let ((time, recorded), own) = (read_any(state, loaded.name())?, version(loaded));
+    (recorded != own && is_version(state, loaded, recorded))
+        .then(|| record(loaded.name(), &own, time))
 }
 
 /// The command that removes a plugin's last run on an interval, if one is recorded.

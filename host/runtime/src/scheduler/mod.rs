@@ -14,7 +14,7 @@ mod drain;
 mod health;
 #[cfg(test)]
 mod health_tests;
-mod last_run;
+pub(crate) mod last_run;
 mod metrics;
 mod open_run;
 mod ownership;

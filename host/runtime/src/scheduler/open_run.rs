@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::policy::attempts::{Attempts, Event};
 use super::unsaved::Unsaved;
-use crate::control::{self, Action};
+use crate::control;
 use crate::model::elapsed;
 use crate::model::run_id::RunIdentity;
 use crate::model::timetable::Timetable;
@@ -29,7 +29,7 @@ pub(super) struct OpenRun {
     /// Its cron schedule; `None` on an interval.
     cron: Option<String>,
     /// The plugin's latest revision when it became due.
-    revision: u64,
+    pub(super) revision: u64,
     /// Whether a tick has read its id.
     pub(super) is_read: bool,
     pub(super) attempts: Attempts,
@@ -154,14 +154,9 @@ impl OpenRun {
 
     /// Whether the plugin still has the schedule of this run, and has not been removed since.
     pub(super) fn belongs_to(&self, state: &State, loaded: &LoadedPlugin) -> bool {
-        let name = loaded.name();
-        let first = control::first_number(state, name).max(self.revision.saturating_add(1));
-        let since = (first..u64::MAX).map_while(|number| control::revision(state, name, number));
         self.cron == cron_of(loaded)
             && !matches!(loaded.timetable, Timetable::OnDemand)
-            && since
-                .flatten()
-                .all(|later| later.record.action != Action::Remove)
+            && !control::read::is_removed_since(state, loaded.name(), self.revision)
     }
 
     /// Whether the run must be seen to its end under its own id, even after a disable.

@@ -29,6 +29,7 @@ use crate::control::SHARED_LEASE;
 use crate::control::rollback::is_withdrawn;
 use crate::control::stop_file::StopList;
 use crate::control::unchanged::equivalent_revisions;
+use crate::model::lineage;
 use crate::model::timetable::Timetable;
 use crate::model::trigger::RunTrigger;
 use crate::model::watchdog::{STALL_LIMIT, Watched};
@@ -61,10 +62,8 @@ pub(super) async fn run_plugin(
     stop: CancellationToken,
 ) {
     let owner = term.leader().queue_owner();
-    if Box::pin(ownership::acquire(&owner, &name, &stop))
-        .await
-        .is_none()
-    {
+    let acquiring = Box::pin(ownership::acquire(&owner, &name, &stop));
+    if acquiring.await.is_none() {
         return;
     }
     let backend = &term.guards.backend;
@@ -218,20 +217,19 @@ impl PluginTask {
     }
 
     /// Destructive work is refused until the dialect is confirmed. A plugin on an interval then
-    /// catches up at once.
+    /// catches up at once, unless its attempts are limited.
     fn follow_dialect(&mut self, policy: &mut Policy, loaded: &LoadedPlugin) {
         let is_confirmed = self.views.borrow_and_update().state.is_dialect_confirmed();
         let awaited = std::mem::replace(&mut self.awaits_dialect, !is_confirmed);
         if awaited
             && is_confirmed
             && loaded.timetable.interval().is_some()
+            && loaded.run_limits.is_empty()
             && loaded.manifest().grants.iter().any(Grant::destructive)
         {
             policy.set_due(Due::At(self.term.clock.boot()));
             self.term.health.end_backoff(&self.name);
-            if loaded.run_limits.is_empty() {
-                self.schedule.end_delay();
-            }
+            self.schedule.end_delay();
         }
     }
 
@@ -264,20 +262,18 @@ impl PluginTask {
             return;
         }
         let (plugin, reason) = (&self.name, ending.reason());
-        let error = self
-            .term
-            .health
-            .run_ended(plugin)
-            .filter(|_| ending != Ending::Missed);
-        let cause = error.map(|error| format!(" ({error})")).unwrap_or_default();
+        let cause = match (ending, self.term.health.run_ended(plugin)) {
+            (Ending::Missed, _) => String::new(),
+            (_, Some(error)) => format!(" ({error})"),
+            (_, None) => ", but may have done some of its work".to_owned(),
+        };
         let summary =
             format!("{reason}{cause}; to run the job now, use `aedile plugin run {plugin}`");
         tracing::error!(plugin, run_id = run.id, "{summary}");
-        (self
-            .runner
-            .history()
-            .given_up(loaded, run, ending.outcome(), summary))
-        .await;
+        let history = self.runner.history();
+        history
+            .given_up(loaded, run, ending.outcome(), summary)
+            .await;
     }
 
     async fn inputs(&mut self, loaded: &LoadedPlugin, set: &PluginSet) -> Inputs {
@@ -288,6 +284,8 @@ impl PluginTask {
         let stopped = is_listed
             || !self.has_caught_up
             || is_withdrawn(&view.state, &self.name, loaded.revision);
+        // A restored database refuses every effect until it is in use, which would waste the attempts.
+        let is_held = loaded.run_limits.attempts.is_some() && lineage::is_pending(&view.state);
         drop(view);
         let queue = if stopped {
             self.runner.interrupt().await;
@@ -300,6 +298,7 @@ impl PluginTask {
             stopped,
             queue,
             backoff: self.backoff.end().max(self.schedule.retry_at()),
+            is_held,
             run_ends: self.schedule.ending(loaded).map(|(_, time)| time),
         }
     }

@@ -100,6 +100,8 @@ pub struct Inputs {
     pub queue: Queue,
     /// The end of the backoff after a scheduled tick has failed.
     pub backoff: Option<BootInstant>,
+    /// Whether scheduled ticks must wait, although requests need not.
+    pub is_held: bool,
     /// When the scheduled run reaches one of its limits.
     pub run_ends: Option<BootInstant>,
 }
@@ -284,7 +286,10 @@ impl Policy {
 
     /// When a scheduled tick may start.
     fn run_time(&self, inputs: &Inputs) -> Option<BootInstant> {
-        if matches!(inputs.queue, Queue::Running(_)) || self.recheck_time().is_some() {
+        if inputs.is_held
+            || matches!(inputs.queue, Queue::Running(_))
+            || self.recheck_time().is_some()
+        {
             return None;
         }
         self.next_run(inputs.backoff)

@@ -85,8 +85,7 @@ pub(crate) async fn mark_healthy<B: Backend>(
         return;
     };
     // The marker lets a prune delete the revisions that this one continues.
-    let last_run = last_run::read(state, loaded)
-        .map(|at| last_run::record(name, &last_run::version(loaded), at));
+    let last_run = last_run::carry_over(state, loaded);
     let commands = last_run.into_iter().chain([mark]).collect();
     match guards.propose("aedile", commands).await {
         Ok(answers) if !answers.contains(&Answer::Unknown) => {

@@ -205,13 +205,7 @@ impl RunRecorder {
             not_exercised: not_exercised.to_vec(),
             ..RunDetail::default()
         };
-        let record = RunRecord {
-            outcome: outcome.to_owned(),
-            summary,
-            detail: serde_json::json!(detail),
-            ..self.record(loaded)
-        };
-        self.write(record).await;
+        self.write_event(loaded, outcome, summary, &detail).await;
     }
 
     /// Records a scheduled run that has reached one of its limits.
@@ -229,6 +223,17 @@ impl RunRecorder {
             trigger: Some(RunTrigger::Schedule),
             ..RunDetail::default()
         };
+        self.write_event(loaded, outcome, summary, &detail).await;
+    }
+
+    /// Writes an entry that has no live ticks.
+    async fn write_event(
+        &self,
+        loaded: &LoadedPlugin,
+        outcome: &str,
+        summary: String,
+        detail: &RunDetail,
+    ) {
         let record = RunRecord {
             outcome: outcome.to_owned(),
             summary,

@@ -36,6 +36,7 @@ fn inputs(queue: Queue) -> Inputs {
         stopped: false,
         queue,
         backoff: None,
+        is_held: false,
         run_ends: None,
     }
 }

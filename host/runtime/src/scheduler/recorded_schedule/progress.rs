@@ -119,7 +119,9 @@ impl RecordedSchedule {
         }
         if change == ScheduleChange::RunCompleted {
             let is_worth_recording = (loaded.timetable.interval()).is_none_or(|interval| {
-                self.stored.is_some() || last_run::is_worth_recording(interval, ticked)
+                self.stored.is_some()
+                    || !loaded.run_limits.is_empty()
+                    || last_run::is_worth_recording(interval, ticked)
             });
             let last = started.filter(|_| is_worth_recording);
             self.end_run(loaded, last.map(|started| last_tick(loaded, started)));
@@ -151,14 +153,18 @@ impl RecordedSchedule {
 
     /// Records that the run has failed or was missed. Returns when the next one is due.
     pub(crate) async fn give_up(&mut self, loaded: &LoadedPlugin, ending: Ending) -> Due {
-        let last = self.run.as_ref().and_then(|run| run.last_tick.clone());
         // Later cron times have deadlines of their own.
-        let last = last.filter(|_| ending == Ending::Exhausted);
+        let exhausted = self.run.as_ref().filter(|_| ending == Ending::Exhausted);
+        let last = exhausted.and_then(|run| {
+            Some(LastTick {
+                started: run.last_started()?.0,
+                version: last_run::failed_in(run.revision),
+            })
+        });
         self.end_run(loaded, last.clone());
         self.save(loaded).await;
-        let (state, now) = (&self.guards.backend.latest().state, self.boot());
-        last.filter(|tick| last_run::is_version(state, loaded, &tick.version))
-            .and_then(|tick| self.interval_end(loaded, UnixMillis(tick.started), self.time_at(now)))
+        let now = self.boot();
+        last.and_then(|tick| self.interval_end(loaded, UnixMillis(tick.started), self.time_at(now)))
             .map_or(Due::Recheck { at: now, run: None }, Due::At)
     }
 
