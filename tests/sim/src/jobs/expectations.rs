@@ -231,8 +231,14 @@ impl Rules<'_> {
     }
 
     fn after_run(&self, reason: Reason, run: &OpenRun, last: &Tick) -> Vec<Expectation> {
+        // A cron schedule starts again when its job is enabled.
+        let enables = self
+            .era
+            .changes()
+            .filter(|(old, new)| new.enabled && !old.enabled && new.at <= last.began);
+        let started = enables.last().map_or(Time::ZERO, |(_, new)| new.at);
         let covered = match run.cron_time {
-            Some(time) if run.id.is_some() => vec![time],
+            Some(time) if run.id.is_some() => vec![time, time.max(started)],
             // The manual leaves open whether the last tick covers the times that pass during it.
             Some(time) => vec![last.began.max(time), self.era.end_of(last).max(time)],
             None => vec![self.era.start_of(last)],

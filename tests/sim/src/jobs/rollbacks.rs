@@ -106,6 +106,15 @@ fn check_probation(era: &Era, old: &Revision, new: &Revision, findings: &mut Fin
         findings.events.push("J1: a failing configuration stayed");
         return check_report(era, latest, failed, findings);
     }
+    let was_given_up = era.changes().any(|(before, rollback)| {
+        rollback.is_automatic_rollback()
+            && (new.number..=latest.number).contains(&rollback.number)
+            && before.candidate == Some(old.live)
+    });
+    if was_given_up {
+        // The old version has since failed as a canary, so the leader never restores it.
+        return;
+    }
     let was_revised = latest.number != new.number;
     if next(era, latest, |later| later.at <= failed + DECIDING)
         .is_none_or(|rollback| rollback.live.module != old.live.module)
