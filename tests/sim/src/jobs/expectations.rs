@@ -397,7 +397,10 @@ impl Rules<'_> {
                 new.at <= tick.began && old.live != new.live && tick.version == new.live
             })
         };
-        let applies = expected.reason.is_delay() || !self.is_cron();
+        let applies = match expected.reason {
+            Reason::Exhausted => false,
+            reason => reason.is_delay() || !self.is_cron(),
+        };
         self.era
             .changes_in(expected.since..now)
             .filter(move |(old, new)| applies && new.differs_from(old) && !has_run(old, new))
