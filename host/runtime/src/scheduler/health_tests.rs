@@ -29,7 +29,8 @@ async fn overtaken() -> (PluginHealthRegistry, [Arc<LoadedPlugin>; 2]) {
     loaded.revision = Some(1);
     let one = Arc::new(loaded.clone());
     loaded.revision = Some(2);
-    loaded.config.push(' ');
+    loaded.settings.config["changed"] = true.into();
+    loaded.config = loaded.settings.config.to_string();
     let two = Arc::new(loaded);
     let policy = FailurePolicy {
         failures: 1,
@@ -84,4 +85,19 @@ async fn a_superseded_failure_does_not_count_against_the_next_revision() {
         Verdict::Failed("why".to_owned())
     );
     assert!(health.backoff(two.name()).is_some());
+}
+
+#[tokio::test]
+async fn a_tick_keeps_its_lease_through_a_move_but_not_a_disable() {
+    let (health, [one, two]) = overtaken().await;
+    let mut moved = LoadedPlugin::clone(&two);
+    moved.settings.lease = Some("sweeps".to_owned());
+    let needs_old_lease = |next: &LoadedPlugin| {
+        let users = health.lease_users(&set(&Arc::new(next.clone())));
+        users.iter().any(|loaded| loaded.is_led_by(None))
+    };
+    assert!(needs_old_lease(&moved));
+    assert!(!needs_old_lease(&moved.disabled()));
+    health.ended(&one, &TickResult::for_test("", None, false), &entropy());
+    assert!(!needs_old_lease(&moved));
 }

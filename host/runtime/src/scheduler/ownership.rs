@@ -43,7 +43,7 @@ enum Claim {
 }
 
 /// What a lease does next in order to tick a plugin.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Step<'a> {
     Tick,
     Wait,
@@ -73,7 +73,7 @@ impl<'a> Claims<'a> {
         self.0.get(lease).copied().unwrap_or(Claim::Released)
     }
 
-    /// `is_active` says whether a lease had a holder at some time after these claims were read.
+    /// `is_active` says whether a lease had a holder between two readings of these claims.
     fn step(&self, own: &'a str, is_active: impl Fn(&str) -> bool) -> Step<'a> {
         let leases = self.0.keys().copied();
         let mut rivals = leases.filter(|lease| *lease != own && self.of(lease) == Claim::Held);
@@ -152,16 +152,19 @@ pub(super) async fn acquire(
 
 /// Takes every step that needs no waiting. Returns whether the plugin may tick.
 async fn advance(owner: &QueueOwner, plugin: &str) -> Result<bool, BackendError> {
-    let guards = &owner.guards;
+    let (guards, prefix) = (&owner.guards, prefix(plugin));
     loop {
         let view = guards.backend.fresh().await?;
         let active = guards
             .until_term_ends(active_leases(&guards.backend.log))
             .await?;
         let active = active.map_err(|error| BackendError::Unavailable(chain(&error)))?;
-        match Claims::read(&view.state, &prefix(plugin))
-            .step(owner.lease_name(), |lease| active.contains(lease))
-        {
+        let claims = Claims::read(&view.state, &prefix);
+        // A term that has ended meanwhile may first have released this lease's claim.
+        if claims != Claims::read(&guards.backend.fresh().await?.state, &prefix) {
+            continue;
+        }
+        match claims.step(owner.lease_name(), |lease| active.contains(lease)) {
             Step::Tick => return Ok(true),
             Step::Wait => return Ok(false),
             Step::Set(lease, claim) => {

@@ -104,10 +104,13 @@ impl Sim {
         world.unjudged = world.now + nanos(grace);
     }
 
-    /// Tells the invariants that a plugin runs under a named lease.
+    /// Tells the invariants under which lease a plugin runs.
     pub fn expect_lease(&mut self, plugin: &str, lease: &str) {
         let leases = &mut self.0.shared.lock().plugin_leases;
-        leases.insert(plugin.to_owned(), lease.to_owned());
+        match lease {
+            aedile_runtime::control::SHARED_LEASE => leases.remove(plugin),
+            named => leases.insert(plugin.to_owned(), named.to_owned()),
+        };
     }
 
     /// Tells the invariants that an operator gives up an object's mark and leaves its bytes.

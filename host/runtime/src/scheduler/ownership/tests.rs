@@ -9,6 +9,7 @@ enum Term {
     Vacant,
     Idle,
     HasRead(Claims<'static>),
+    HasDecided(Claims<'static>, Step<'static>),
     Writing(&'static str, Claim),
     Ticking,
 }
@@ -22,8 +23,15 @@ fn act((mut claims, mut terms): World, index: usize) -> World {
     };
     terms[index] = match &terms[index] {
         Term::Vacant | Term::Ticking => Term::Idle,
+        Term::Idle if claims.step(LEASES[index], |_| true) == Step::Tick => Term::Ticking,
         Term::Idle => Term::HasRead(claims.clone()),
         Term::HasRead(seen) => match seen.step(LEASES[index], is_active) {
+            // This only keeps the number of states down.
+            Step::Wait => Term::Idle,
+            step => Term::HasDecided(seen.clone(), step),
+        },
+        Term::HasDecided(seen, _) if *seen != claims => Term::Idle,
+        &Term::HasDecided(_, step) => match step {
             Step::Tick => Term::Ticking,
             Step::Wait => Term::Idle,
             Step::Set(lease, claim) => Term::Writing(lease, claim),
