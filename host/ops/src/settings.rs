@@ -7,6 +7,7 @@ use aedile_engine::{Grant, Limits, UnknownGrant, value};
 use aedile_runtime::control::{self, LimitChanges, Record, SHARED_LEASE, Schedule};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
+use utoipa::openapi::schema::{ObjectBuilder, SchemaType, Type};
 
 use crate::Error;
 use crate::revoke::KEY_PREFIX;
@@ -39,7 +40,7 @@ pub struct Settings {
         deserialize_with = "count_as_text",
         skip_serializing_if = "Option::is_none"
     )]
-    #[schema(value_type = Option<Count>, inline, nullable = false)]
+    #[schema(schema_with = attempts_schema)]
     pub attempts: Option<String>,
     /// How long after its cron time an attempt may start, such as `2h`, or `none`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -60,11 +61,18 @@ pub struct Settings {
 }
 
 /// A whole number, or `none`.
-#[derive(Deserialize, utoipa::ToSchema)]
+#[derive(Deserialize)]
 #[serde(untagged, expecting = "`attempts` must be a whole number, or \"none\"")]
 enum Count {
     Number(i64),
     Text(String),
+}
+
+fn attempts_schema() -> ObjectBuilder {
+    let text = "The consecutive failures after which a scheduled run has failed, or `none`.";
+    ObjectBuilder::new()
+        .schema_type(SchemaType::from_iter([Type::Integer, Type::String]))
+        .description(Some(text))
 }
 
 fn count_as_text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {

@@ -86,8 +86,7 @@ fn single_alternative(alternatives: &Value) -> Option<Value> {
 
 /// Turns a tagged enum into one object that requires the fields common to all variants.
 fn flatten_variants(schema: Value) -> Value {
-    let are_objects = |variants: &&Vec<Value>| variants.iter().any(|one| one["type"] == "object");
-    let Some(variants) = schema["oneOf"].as_array().filter(are_objects) else {
+    let Some(variants) = schema["oneOf"].as_array() else {
         return schema;
     };
     let mut object = json!({});
