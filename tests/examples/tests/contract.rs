@@ -174,30 +174,36 @@ impl Guest {
                 .map(ToString::to_string)
                 .collect(),
         };
-        let deploy = async |case: &str, canary| {
+        let deploy = async |case: &str, canary, fenced| {
             let deployed = pair.operator.deploy(&module, |record| {
                 record.config.insert("case".to_owned(), case.into());
                 record.canary = canary;
+                record.fenced = fenced;
             });
             deployed.await
         };
-        deploy("bucket", 0).await;
+        deploy("bucket", 0, false).await;
         pair.wait_for_run("ok").await;
         let file = pico.dir().join("objects/aedile/data/contract/file");
         assert_eq!(std::fs::read(file).unwrap(), [0, 255]);
 
-        for (case, canary, cause) in [
-            ("crash", 3, "boom"),
-            ("outside", 3, "../file"),
-            ("crash", 0, "boom"),
+        // The plugin has effects, so a live version goes back only to the same configuration.
+        for (live, case, canary, cause) in [
+            ("bucket", "crash", 3, "boom"),
+            ("bucket", "outside", 3, "../file"),
+            ("crash", "crash", 0, "boom"),
         ] {
-            let broken = deploy(case, canary).await;
+            if live == case {
+                deploy(live, 0, false).await;
+            }
+            let broken = deploy(case, canary, true).await;
             let (restored, _) = until("a rollback", BOUND, async || {
                 let newest = pair.operator.newest("contract").await;
                 newest.filter(|newest| newest.number > broken)
             })
             .await;
-            assert_eq!(restored.record.config["case"], "bucket");
+            assert_eq!(restored.record.config["case"], live);
+            assert!(!restored.record.fenced);
             assert_contains(&restored.record.why, cause);
         }
     }

@@ -32,7 +32,7 @@ const FIRST_RELEASE: [u64; 3] = [0, 1, 4];
 
 /// The range of delays between two looks at the other leases.
 const FIRST_DELAY: Duration = Duration::from_millis(50);
-const MAX_DELAY: Duration = Duration::from_secs(1);
+const MAX_DELAY: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Claim {
