@@ -12,7 +12,8 @@ use aedile_state::{State, StreamId, codec};
 use aedile_tests_support::databases::{Database, Kind, Raw};
 use aedile_tests_support::for_each_database;
 use aedile_tests_support::logs::{
-    BOUND, clock, create_stream, id, lagging, open, propose, put, register, until,
+    BOUND, busy::deadlock_as_conflict, clock, create_stream, id, lagging, open, propose, put,
+    register, until,
 };
 
 for_each_database!(
@@ -50,7 +51,8 @@ async fn inserts(mut raw: Raw, stop: Arc<AtomicBool>) -> (usize, usize) {
         let seen = raw.last().await.unwrap();
         clock().sleep(Duration::from_millis(20)).await;
         let payload = codec::encode_batch(&[put("/peer", &seen.to_string())]);
-        if raw.append(seen + 1, &payload).await.unwrap() {
+        let appended = raw.append(seen + 1, &payload).await;
+        if appended.or_else(deadlock_as_conflict).unwrap() {
             if raw.snapshot_index().await.unwrap() > seen {
                 below += 1;
             } else {

@@ -69,7 +69,7 @@ impl BusyWriter {
 }
 
 /// InnoDB aborts one of two inserts that waited for a row that was then withdrawn.
-fn deadlock_as_conflict(error: sqlx::Error) -> Result<bool, sqlx::Error> {
+pub fn deadlock_as_conflict(error: sqlx::Error) -> Result<bool, sqlx::Error> {
     let code = error.as_database_error().and_then(|error| error.code());
     if code.as_deref() == Some("40001") {
         Ok(false)
