@@ -1116,7 +1116,7 @@ typedef struct aedile_maintenance_run_info_t {
   // What started the run.
   aedile_maintenance_run_trigger_t   trigger;
   // Milliseconds since the Unix epoch. This is the cron time, also for a request that stands
-  // in for one. For an interval, it is the start of the tick that first read it. Other
+  // in for one. For an interval, it is the start of its first tick. Other
   // requests and passes have none.
   plugin_option_s64_t   scheduled_at;
 } aedile_maintenance_run_info_t;

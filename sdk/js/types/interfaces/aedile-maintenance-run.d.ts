@@ -47,7 +47,7 @@ declare module 'aedile:maintenance/run@0.1.0' {
     trigger: Trigger,
     /**
      * Milliseconds since the Unix epoch. This is the cron time, also for a request that stands
-     * in for one. For an interval, it is the start of the tick that first read it. Other
+     * in for one. For an interval, it is the start of its first tick. Other
      * requests and passes have none.
      */
     scheduledAt?: bigint,
