@@ -1,4 +1,4 @@
-//! What an operator is told about a cron schedule.
+//! Warnings and previews for cron schedules.
 
 use crate::cluster::Cluster;
 

@@ -203,7 +203,7 @@ impl Choice {
         in_force.is_none_or(|in_force| version.may_stand_in_for(in_force))
     }
 
-    /// Whether `running` may go on until a load ends.
+    /// Whether `running` may keep running until a load finishes.
     pub(super) fn keeps(
         &self,
         running: &LoadedPlugin,
