@@ -7,6 +7,9 @@ use aedile_clock::BootInstant;
 use aedile_log::{NodeRecord, RunRecord};
 use aedile_runtime::LeaseStatus;
 
+/// How many runs, and how many terms, the cache holds. A node remembers at least as many of its own.
+pub(crate) const MAX_RUNS: usize = 200;
+
 /// The result of the last successful poll.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClusterCache {
@@ -23,6 +26,9 @@ pub(crate) struct ClusterCache {
     pub(crate) leases: Vec<LeaseStatus>,
     /// Lease history records.
     pub(crate) terms: Vec<RunRecord>,
+    /// The id of the newest run before this poll. Rows can commit out of order, but those up to this
+    /// one have had their time.
+    pub(crate) settled: Option<i64>,
     /// Index of the last log row.
     pub(crate) tip: u64,
     /// The previous poll's `tip`, which this node should have applied by now.
@@ -30,17 +36,28 @@ pub(crate) struct ClusterCache {
 }
 
 impl ClusterCache {
-    /// Sets `due` from the previous poll.
+    /// Sets `due` and `settled` from the previous poll.
     pub(crate) fn after(self, before: &Self) -> Self {
         // The log can shrink when a backup is restored; do not wait for removed rows.
         let due = before.tip.min(self.tip);
-        Self { due, ..self }
+        let settled = before.newest_run().min(self.newest_run());
+        Self {
+            due,
+            settled,
+            ..self
+        }
+    }
+
+    fn newest_run(&self) -> Option<i64> {
+        self.runs.first().map(|run| run.id)
     }
 
     /// Records a failed poll. The cached data is kept, and all known rows become due.
     pub(crate) fn failed(&mut self, error: String) {
         self.error = Some(error);
         self.due = self.tip;
+        // Another server may take over.
+        self.settled = None;
     }
 
     /// Number of known log rows after `applied`; `None` before the first successful poll.

@@ -5,9 +5,10 @@
 //!
 //! # Guarantees
 //!
-//! 1. **GET requests do not query the database.** They are served from memory. One task
+//! 1. **Status requests do not query the database.** They are served from memory. One task
 //!    polls the database at a fixed interval, and responses state the age of that data
-//!    (`dashboards_cause_no_database_queries`).
+//!    (`dashboards_cause_no_database_queries`). Only requested runs and older runs are
+//!    read on demand (`a_poller_hides_no_other_run`).
 //! 2. **Changes require the token**, and so does listening on a non-loopback address
 //!    (`nothing_changes_without_the_token`).
 //! 3. **Third-party pages cannot use the API through a browser**
@@ -45,6 +46,7 @@ mod program;
 mod rate_limit;
 mod ready;
 mod response;
+mod run_searches;
 mod server;
 #[cfg(feature = "simulation")]
 mod simulation;

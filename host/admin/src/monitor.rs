@@ -3,16 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_log::{Log, LogError};
+use aedile_log::internal::{Condition, RowKind, RunHistory};
+use aedile_log::{Log, LogError, Records, RunRecord};
 use aedile_runtime::{LeaseStatus, ReclaimedTotals, Status};
 
-use crate::cluster_cache::ClusterCache;
+use crate::cluster_cache::{ClusterCache, MAX_RUNS};
 use crate::history::Point;
 use crate::metrics;
 use crate::state::AppState;
 
-/// Maximum number of runs, and of terms, read per poll.
-const MAX_RUNS: u32 = 200;
 /// The lease that PicoMQ nodes contend for too.
 const SHARED: &str = "shared";
 /// Time limit for one poll.
@@ -134,7 +133,7 @@ async fn refresh_nodes(app: &AppState, log: &Log) -> Result<(), LogError> {
     let now = log.database_now().await?.0;
     let leases = log.records().leases().await?.into_iter();
     let nodes = log.records().nodes().await?;
-    let runs = log.records().runs(MAX_RUNS).await?;
+    let runs = log.records().runs(MAX_RUNS as u32).await?;
     app.cache.send_modify(|cache| {
         let cache = Arc::make_mut(cache);
         cache.now = now;
@@ -145,6 +144,22 @@ async fn refresh_nodes(app: &AppState, log: &Log) -> Result<(), LogError> {
     Ok(())
 }
 
+/// Reads only the new records, because the newest of all leases are found by sorting them all.
+async fn terms(records: &Records, before: &ClusterCache) -> Result<Vec<RunRecord>, LogError> {
+    let is_new = before.settled.map(Condition::After);
+    let query = RowKind::Terms.matching(is_new.as_slice());
+    let mut terms = RunHistory::Records(records).newest(query, MAX_RUNS).await?;
+    terms.extend(
+        before
+            .terms
+            .iter()
+            .filter(|term| Some(term.id) <= before.settled)
+            .cloned(),
+    );
+    terms.truncate(MAX_RUNS);
+    Ok(terms)
+}
+
 async fn poll(app: &AppState, log: &Log) -> Result<ClusterCache, LogError> {
     let before = app.clock.unix().0;
     let now = log.database_now().await?.0;
@@ -152,8 +167,8 @@ async fn poll(app: &AppState, log: &Log) -> Result<ClusterCache, LogError> {
     let records = log.records();
     let leases = records.leases().await?;
     let nodes = records.nodes().await?;
-    let runs = records.runs(MAX_RUNS).await?;
-    let terms = records.terms(MAX_RUNS).await?;
+    let runs = records.runs(MAX_RUNS as u32).await?;
+    let terms = terms(&records, &app.cache()).await?;
     let tip = log.tip().await?;
     Ok(ClusterCache {
         at: Some(app.clock.boot()),
@@ -169,5 +184,6 @@ async fn poll(app: &AppState, log: &Log) -> Result<ClusterCache, LogError> {
             .collect(),
         tip,
         due: 0,
+        settled: None,
     })
 }

@@ -14,6 +14,7 @@ use crate::cluster_cache::ClusterCache;
 use crate::history::History;
 use crate::options::AdminOptions;
 use crate::rate_limit::RateLimit;
+use crate::run_searches::RunSearches;
 
 /// Maximum number of concurrent requests.
 const REQUESTS: usize = 64;
@@ -41,6 +42,7 @@ pub(crate) struct AppState {
     pub(crate) options: AdminOptions,
     /// The result of the latest database poll.
     pub(crate) cache: watch::Sender<Arc<ClusterCache>>,
+    pub(crate) run_searches: RunSearches,
     /// The latest server-sent event.
     pub(crate) events: watch::Sender<Bytes>,
     pub(crate) usage: watch::Sender<UsageRefresh>,
@@ -66,6 +68,7 @@ impl AppState {
             observer,
             options,
             cache: watch::Sender::default(),
+            run_searches: RunSearches::new(),
             events: watch::Sender::default(),
             usage: watch::Sender::default(),
             history: Mutex::default(),

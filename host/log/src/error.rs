@@ -5,7 +5,7 @@ use std::time::Duration;
 use aedile_state::{DecodeError, Dialect, DialectSet};
 
 /// An error of the log client.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LogError {
     /// The URL is invalid or names an unsupported database.

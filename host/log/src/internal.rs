@@ -10,6 +10,10 @@ use aedile_state::{Action, Command, Entry};
 use crate::store::{self, Access, Store};
 use crate::{Log, LogError, LogOptions, MetaUrl, RUNS_KEPT, Reader, RunRecord, View, schema};
 
+pub use crate::history::index::{IndexState, index_history};
+pub use crate::history::query::{Condition, HistoryQuery, RowKind};
+pub use crate::history::read::RunHistory;
+pub use crate::history::writer::record_runs;
 #[cfg(feature = "simulation")]
 pub use crate::store::simulated::route;
 
@@ -141,40 +145,6 @@ async fn rows(store: &dyn Store, mut next: u64, last: u64) -> Result<Rows, LogEr
 /// name. They are kept apart from the plugin's runs, which would soon displace them.
 pub const OF_REQUEST: &str = "request:";
 
-/// A query for the outcomes of requested runs, newest first.
-#[derive(Clone, Copy, Debug)]
-pub struct RequestRows<'a> {
-    /// Only those of this plugin. It must be a valid name.
-    pub plugin: Option<&'a str>,
-    /// Only those with this valid id, which is stored as [`RunRecord::digest`].
-    pub id: Option<&'a str>,
-    /// The maximum number of rows.
-    pub limit: u32,
-}
-
-impl RequestRows<'_> {
-    /// Reads through a log client.
-    ///
-    /// # Errors
-    /// The database fails.
-    pub async fn of_log(self, log: &Log) -> Result<Vec<RunRecord>, LogError> {
-        log.store().requests(self).await
-    }
-
-    /// Reads through a read-only connection. A missing table counts as empty.
-    ///
-    /// # Errors
-    /// The database fails.
-    pub async fn of_reader(self, reader: &Reader) -> Result<Vec<RunRecord>, LogError> {
-        if !reader.present("aedile_run").await? {
-            return Ok(Vec::new());
-        }
-        reader
-            .read(|store| async move { store.requests(self).await })
-            .await
-    }
-}
-
 /// The prefix of [`RunRecord::plugin`] in a database's notes about its backups.
 pub const OF_BACKUP: &str = "backup:";
 
@@ -183,7 +153,9 @@ pub const OF_BACKUP: &str = "backup:";
 /// # Errors
 /// The database fails.
 pub async fn backup_notes_of_log(log: &Log) -> Result<Vec<RunRecord>, LogError> {
-    log.store().history(OF_BACKUP, RUNS_KEPT).await
+    RunHistory::Records(&log.records())
+        .newest(RowKind::BackupNotes.all(), RUNS_KEPT as usize)
+        .await
 }
 
 /// [`backup_notes_of_log`] through a read-only connection.
@@ -191,7 +163,9 @@ pub async fn backup_notes_of_log(log: &Log) -> Result<Vec<RunRecord>, LogError> 
 /// # Errors
 /// The database fails.
 pub async fn backup_notes_of_reader(reader: &Reader) -> Result<Vec<RunRecord>, LogError> {
-    reader.history(OF_BACKUP, RUNS_KEPT).await
+    RunHistory::Reader(reader)
+        .newest(RowKind::BackupNotes.all(), RUNS_KEPT as usize)
+        .await
 }
 
 /// The applied rows from `first` to `last` inclusive, if the client still has them in memory.

@@ -50,7 +50,8 @@
 //!
 //! `store` holds the SQL. The read path is `tailer`, `applier` and `selfcheck`. The write
 //! path is `log`, `proposer` and `appender`. `pending` connects the two by matching applied
-//! rows to the callers that wait for an [`Answer`].
+//! rows to the callers that wait for an [`Answer`]. `history` reads the run history, and
+//! writes it from a task of its own.
 
 mod appender;
 mod applier;
@@ -59,6 +60,7 @@ mod convert;
 mod error;
 mod fence;
 mod forecast;
+mod history;
 #[doc(hidden)]
 pub mod internal;
 mod journal;

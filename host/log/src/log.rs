@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::appender::{Appender, History};
 use crate::applier::Applier;
+use crate::history::writer::HistoryWriter;
 use crate::journal::Journal;
 use crate::pending::{Pending, Waiter};
 use crate::proposer::{Proposal, Proposer, first_row};
@@ -46,6 +47,7 @@ struct Inner {
     dialect: DialectOptions,
     verification: watch::Receiver<Option<Verification>>,
     queue: mpsc::Sender<Proposal>,
+    history: HistoryWriter,
     wake_tailer: Arc<Notify>,
     catch_ups: Arc<CatchUps>,
     journal: Journal,
@@ -194,7 +196,10 @@ impl Log {
             cancel: cancel.clone(),
         };
         let journal = applier.journal.clone();
+        let (history, writing) =
+            HistoryWriter::start(url, store.clone(), clock.clone(), cancel.clone());
         let tasks = vec![
+            writing,
             tokio::spawn(proposer.run(queued)),
             tokio::spawn(tailer.run(applier, recorded)),
         ];
@@ -207,6 +212,7 @@ impl Log {
                 dialect,
                 verification,
                 queue,
+                history,
                 wake_tailer,
                 catch_ups,
                 journal,
@@ -472,7 +478,10 @@ impl Log {
 
     /// The tables for nodes and runs.
     pub fn records(&self) -> Records {
-        Records::new(self.inner.store.clone())
+        Records {
+            store: self.inner.store.clone(),
+            writer: self.inner.history.clone(),
+        }
     }
 
     /// End the tasks, wait for them, and close every connection. Proposals that

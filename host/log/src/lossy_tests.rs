@@ -14,8 +14,8 @@ use sqlx::{Connection as _, SqliteConnection};
 use tempfile::TempDir;
 use tokio::sync::Notify;
 
-use crate::internal::RequestRows;
-use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, RunRecord};
+use crate::history::HistoryStore;
+use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord};
 use crate::schema::Table;
 use crate::store::{self, Access, Append, AppendError, Fetch, Position, Row, Store, Tip};
 use crate::{Answer, Fence, Log, LogError, LogHealth, LogOptions, MetaUrl};
@@ -228,20 +228,11 @@ impl Store for Lossy {
     async fn heartbeat(&self, record: &NodeRecord) -> Result<(), LogError> {
         self.inner.heartbeat(record).await
     }
-    async fn add_run(&self, record: &RunRecord) -> Result<(), LogError> {
-        self.inner.add_run(record).await
+    fn history(&self) -> &dyn HistoryStore {
+        self.inner.history()
     }
     async fn nodes(&self) -> Result<Vec<NodeRecord>, LogError> {
         self.inner.nodes().await
-    }
-    async fn runs(&self, before: i64, limit: u32) -> Result<Vec<RunRecord>, LogError> {
-        self.inner.runs(before, limit).await
-    }
-    async fn requests(&self, wanted: RequestRows<'_>) -> Result<Vec<RunRecord>, LogError> {
-        self.inner.requests(wanted).await
-    }
-    async fn history(&self, prefix: &'static str, limit: u32) -> Result<Vec<RunRecord>, LogError> {
-        self.inner.history(prefix, limit).await
     }
     async fn leases(&self) -> Result<Vec<LeaseRecord>, LogError> {
         self.inner.leases().await

@@ -10,7 +10,10 @@ use aedile_clock::{SharedClock, UnixMillis};
 use tokio::sync::Mutex;
 
 use crate::applier::Applier;
-use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, OF_LEASE, Records, RunRecord};
+use crate::history::query::RowKind;
+use crate::history::read::RunHistory;
+use crate::history::writer::write_directly;
+use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, RunRecord, take_divergence};
 use crate::schema::{self, TableState};
 use crate::store::{self, Access, Store};
 use crate::view::View;
@@ -193,12 +196,9 @@ impl Reader {
     /// # Errors
     /// The database is unreachable or rejects the statement.
     pub async fn runs_before(&self, before: i64, limit: u32) -> Result<Vec<RunRecord>, LogError> {
-        if self.present("aedile_run").await? {
-            self.read(|store| async move { store.runs(before, limit).await })
-                .await
-        } else {
-            Ok(Vec::new())
-        }
+        let mut query = RowKind::Runs(None).all();
+        query.before = (before < i64::MAX).then_some(before);
+        RunHistory::Reader(self).newest(query, limit as usize).await
     }
 
     /// Lists the lease history, like [`crate::Records::terms`]. A missing table counts as
@@ -207,20 +207,9 @@ impl Reader {
     /// # Errors
     /// The database is unreachable or rejects the statement.
     pub async fn terms(&self, limit: u32) -> Result<Vec<RunRecord>, LogError> {
-        self.history(OF_LEASE, limit).await
-    }
-
-    pub(crate) async fn history(
-        &self,
-        prefix: &'static str,
-        limit: u32,
-    ) -> Result<Vec<RunRecord>, LogError> {
-        if self.present("aedile_run").await? {
-            self.read(|store| async move { store.history(prefix, limit).await })
-                .await
-        } else {
-            Ok(Vec::new())
-        }
+        RunHistory::Reader(self)
+            .newest(RowKind::Terms.all(), limit as usize)
+            .await
     }
 
     /// Lists the nodes that have diverged. A missing table counts as empty.
@@ -294,12 +283,12 @@ pub async fn add_record(
     clock: &SharedClock,
 ) -> Result<(), LogError> {
     let store = store::connect(url, Access::Write, &LogOptions::default(), clock).await?;
-    let added = store.add_run(record).await;
+    let added = write_directly(store.history(), record).await;
     store.close().await;
     added
 }
 
-/// Like [`Records::clear_divergence`], without reading the log.
+/// Like [`crate::Records::clear_divergence`], without reading the log.
 ///
 /// # Errors
 /// [`LogError::MissingTable`] if no node has started yet, or a database error.
@@ -318,7 +307,7 @@ pub async fn clear_divergence(
         });
     }
     let store = store::connect(url, Access::Write, &LogOptions::default(), clock).await?;
-    let cleared = Records::new(store.clone()).clear_divergence(node).await;
+    let cleared = take_divergence(store.as_ref(), node).await;
     store.close().await;
     cleared
 }

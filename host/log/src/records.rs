@@ -8,6 +8,9 @@ use std::time::Duration;
 use aedile_clock::UnixMillis;
 
 use crate::LogError;
+use crate::history::query::RowKind;
+use crate::history::read::RunHistory;
+use crate::history::writer::{HistoryWriter, IfAbandoned, write_directly};
 use crate::store::Store;
 
 /// The number of runs retained per plugin.
@@ -100,14 +103,11 @@ pub struct DivergenceRecord {
 /// Reads and writes the client's own tables.
 #[derive(Clone)]
 pub struct Records {
-    store: Arc<dyn Store>,
+    pub(crate) store: Arc<dyn Store>,
+    pub(crate) writer: HistoryWriter,
 }
 
 impl Records {
-    pub(crate) fn new(store: Arc<dyn Store>) -> Self {
-        Self { store }
-    }
-
     /// Writes a node's heartbeat and deletes those older than [`NODE_KEPT`]. The database
     /// sets `seen`.
     ///
@@ -117,12 +117,19 @@ impl Records {
         self.store.heartbeat(record).await
     }
 
-    /// Adds a run to the history and keeps the plugin's newest [`RUNS_KEPT`] runs.
+    /// Adds a run to the history and keeps the plugin's newest [`RUNS_KEPT`] runs. Older ones are
+    /// no longer listed, and are deleted in batches. Concurrent calls share a statement.
     ///
     /// # Errors
     /// The database is unreachable or rejects the statement.
     pub async fn run(&self, record: &RunRecord) -> Result<(), LogError> {
-        self.store.add_run(record).await
+        // This handle can outlive its log.
+        if self.writer.has_ended() {
+            return write_directly(self.store.history(), record).await;
+        }
+        self.writer
+            .write(vec![record.clone()], IfAbandoned::Withdraw)
+            .await
     }
 
     /// Lists the nodes that wrote a heartbeat within [`NODE_KEPT`].
@@ -138,7 +145,9 @@ impl Records {
     /// # Errors
     /// The database is unreachable or rejects the statement.
     pub async fn runs(&self, limit: u32) -> Result<Vec<RunRecord>, LogError> {
-        self.store.runs(i64::MAX, limit).await
+        RunHistory::Records(self)
+            .newest(RowKind::Runs(None).all(), limit as usize)
+            .await
     }
 
     /// Lists the lease history, newest first: the records with the [`OF_LEASE`] prefix.
@@ -146,7 +155,9 @@ impl Records {
     /// # Errors
     /// The database is unreachable or rejects the statement.
     pub async fn terms(&self, limit: u32) -> Result<Vec<RunRecord>, LogError> {
-        self.store.history(OF_LEASE, limit).await
+        RunHistory::Records(self)
+            .newest(RowKind::Terms.all(), limit as usize)
+            .await
     }
 
     /// Removes and returns a node's divergence record, if any. A running node reloads the
@@ -155,12 +166,7 @@ impl Records {
     /// # Errors
     /// The database is unreachable or rejects the statement.
     pub async fn clear_divergence(&self, node: &str) -> Result<Option<DivergenceRecord>, LogError> {
-        let all = self.store.divergences().await?;
-        let recorded = all.into_iter().find(|recorded| recorded.node == node);
-        Ok(match recorded {
-            Some(recorded) if self.store.clear_divergence(node).await? => Some(recorded),
-            _ => None,
-        })
+        take_divergence(self.store.as_ref(), node).await
     }
 
     /// Lists all leases.
@@ -170,6 +176,19 @@ impl Records {
     pub async fn leases(&self) -> Result<Vec<LeaseRecord>, LogError> {
         self.store.leases().await
     }
+}
+
+/// See [`Records::clear_divergence`].
+pub(crate) async fn take_divergence(
+    store: &dyn Store,
+    node: &str,
+) -> Result<Option<DivergenceRecord>, LogError> {
+    let all = store.divergences().await?;
+    let recorded = all.into_iter().find(|recorded| recorded.node == node);
+    Ok(match recorded {
+        Some(recorded) if store.clear_divergence(node).await? => Some(recorded),
+        _ => None,
+    })
 }
 
 impl fmt::Debug for Records {

@@ -15,7 +15,34 @@ pub(crate) struct Table {
     pub(crate) columns: &'static [Column],
     /// The first row: columns and values.
     pub(crate) seed: Option<&'static str>,
+    index: Option<Index>,
 }
+
+/// A secondary index on a text column and an integer column.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Index {
+    pub(crate) name: &'static str,
+    text: &'static str,
+    integer: &'static str,
+}
+
+impl Index {
+    /// The column list. MariaDB indexes only a prefix of a text, and this one fits every row format.
+    pub(crate) fn columns(&self, backend: Backend) -> String {
+        let prefix = match backend {
+            Backend::Sqlite | Backend::Postgres => "",
+            Backend::Mariadb => "(191)",
+        };
+        format!("({}{prefix}, {})", self.text, self.integer)
+    }
+}
+
+/// The index of [`AEDILE_RUN`].
+pub(crate) const RUN_INDEX: Index = Index {
+    name: "aedile_run_plugin_id",
+    text: "plugin",
+    integer: "id",
+};
 
 const KEY: &str = "INTEGER PRIMARY KEY";
 
@@ -34,6 +61,7 @@ const META_LOG: Table = Table {
         ("payload", "BLOB NOT NULL", "BYTEA NOT NULL"),
     ],
     seed: None,
+    index: None,
 };
 
 /// The snapshot: one row.
@@ -45,6 +73,7 @@ const META_SNAPSHOT: Table = Table {
         ("payload", "BLOB NOT NULL", "BYTEA NOT NULL"),
     ],
     seed: None,
+    index: None,
 };
 
 /// The lease that PicoMQ nodes contend for too: one row.
@@ -57,6 +86,7 @@ const META_LEASE: Table = Table {
         ("expires_at_ms", "INTEGER NOT NULL", "BIGINT NOT NULL"),
     ],
     seed: Some("(id, holder, epoch, expires_at_ms) VALUES (0, '', 0, 0)"),
+    index: None,
 };
 
 /// Further leases, by name.
@@ -73,10 +103,11 @@ const AEDILE_LEASE: Table = Table {
         ("expires_at_ms", "INTEGER NOT NULL", "BIGINT NOT NULL"),
     ],
     seed: None,
+    index: None,
 };
 
 /// History of runs.
-const AEDILE_RUN: Table = Table {
+pub(crate) const AEDILE_RUN: Table = Table {
     name: "aedile_run",
     columns: &[
         ("id", KEY, "BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY"),
@@ -92,6 +123,7 @@ const AEDILE_RUN: Table = Table {
         ("detail", "TEXT NOT NULL", "TEXT NOT NULL"),
     ],
     seed: None,
+    index: Some(RUN_INDEX),
 };
 
 /// Node heartbeats.
@@ -110,6 +142,7 @@ const AEDILE_NODE: Table = Table {
         ("status", "TEXT NOT NULL", "TEXT NOT NULL"),
     ],
     seed: None,
+    index: None,
 };
 
 /// Nodes whose state contradicts the cluster's snapshot, until cleared.
@@ -127,6 +160,7 @@ const AEDILE_DIVERGENCE: Table = Table {
         ("found_ms", "INTEGER NOT NULL", "BIGINT NOT NULL"),
     ],
     seed: None,
+    index: None,
 };
 
 /// The last verification of the dialect: one row. Optional, and created on first use.
@@ -139,6 +173,7 @@ pub(crate) const AEDILE_DIALECT: Table = Table {
         ("verified_ms", "INTEGER NOT NULL", "BIGINT NOT NULL"),
     ],
     seed: None,
+    index: None,
 };
 
 /// PicoMQ's tables: what a log consists of.
@@ -164,7 +199,7 @@ pub(crate) fn own_tables() -> impl Iterator<Item = &'static Table> {
 }
 
 impl Table {
-    /// The statement that creates it.
+    /// The simple query that creates it with its index.
     pub(crate) fn ddl(&self, backend: Backend) -> String {
         let columns: Vec<String> = self
             .columns
@@ -175,11 +210,19 @@ impl Table {
             Backend::Sqlite | Backend::Postgres => ("", ""),
             Backend::Mariadb => (MARIADB_DDL_TIMEOUT, aedile_sql::mariadb::TABLE_OPTIONS),
         };
-        format!(
-            "{prefix}CREATE TABLE IF NOT EXISTS {} ({}){options}",
-            self.name,
-            columns.join(", ")
-        )
+        let table = self.name;
+        let mut columns = columns.join(", ");
+        let mut then = String::new();
+        if let Some(index) = &self.index {
+            let (name, key) = (index.name, index.columns(backend));
+            match backend {
+                Backend::Mariadb => columns += &format!(", INDEX {name} {key}"),
+                Backend::Sqlite | Backend::Postgres => {
+                    then = format!("; CREATE INDEX IF NOT EXISTS {name} ON {table} {key}");
+                }
+            }
+        }
+        format!("{prefix}CREATE TABLE IF NOT EXISTS {table} ({columns}){options}{then}")
     }
 
     /// The statement that adds its first row if it is not there.

@@ -1,7 +1,9 @@
 //! An object's current state and its history in the log.
 
+use std::ops::ControlFlow;
 use std::time::Duration;
 
+use aedile_log::internal::{RowKind, RunHistory};
 use aedile_log::{Change, LogError, Reader, Trace};
 use aedile_runtime::Status;
 use aedile_runtime::explain::{Aside, Explained, ObjectHistory, explain};
@@ -15,8 +17,9 @@ use aedile_state::{Command, NOOP, ObjectId, Operation, State};
 use aedile_storage::{KeyKind, key_kind, object_key};
 
 use crate::in_force::Nodes;
+use crate::runs::search::HAS_DELETIONS;
 use crate::task::{Explanation, Step, Timeline};
-use crate::{Cluster, Error, format, runs};
+use crate::{Cluster, Error, format};
 
 /// An explanation, with what is needed to present it.
 #[derive(Debug)]
@@ -141,11 +144,14 @@ async fn read(
     let running = (records.iter().filter(|node| !is_gone(node, now)))
         .filter_map(|node| serde_json::from_value(node.status.clone()).ok());
     let mut of = node_reports(&Vec::from_iter(running), id);
-    runs::each(reader, |run| {
+    let query = RowKind::Runs(None).matching(&[HAS_DELETIONS]);
+    let collect = |run| {
         of.deletions.extend(deletions([&run], id));
-        false
-    })
-    .await?;
+        ControlFlow::Continue(())
+    };
+    RunHistory::Reader(reader)
+        .scan(query, usize::MAX, collect)
+        .await?;
     if let Some(parked) = Parked::read(&trace.view.state).get(id) {
         of.aside = Some(Aside {
             reason: parked.reason.clone(),

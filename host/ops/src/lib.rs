@@ -77,6 +77,7 @@ pub mod internal {
     pub use crate::account::{Account, CanaryProgress, Candidate, PluginVersions, Version};
     pub use crate::removal::modules::{PrunedModules, prune_with_modules};
     pub use crate::runs::requested::{RequestPage, RunTarget, follow_request, request_page};
+    pub use crate::runs::search::{RunSearch, known_plugins};
     pub use crate::settings::split_grants;
     pub use crate::standalone::{is_unused_builtin, picomq_arrival};
     pub use crate::status::node_reports;

@@ -108,6 +108,7 @@ impl Node {
                 Box::pin(standalone::declare(&log, &store, node, builtins)).await?;
             }
             review::before_start(&self.settings(), &log.view())?;
+            aedile_log::internal::index_history(&log);
             Ok(Keeper::start(self.lease.clone(), clock.clone())?)
         };
         match keeper.await {

@@ -149,7 +149,7 @@ pub mod internal {
         STALE_RESTORE, is_pending, node_epochs, why_pending,
     };
     pub use crate::model::release::predates;
-    pub use crate::model::run_detail::{IdRange, RunDetail, is_run};
+    pub use crate::model::run_detail::{IdRange, NORMAL_OUTCOMES, RunDetail, is_run};
     pub use crate::model::store_record::{KEY as STORE_KEY, confirmed_at, record_store};
     pub use crate::model::timetable::{cron_local_time, cron_zone, zone_rules};
     pub use crate::model::trigger::{Items, RunTrigger};

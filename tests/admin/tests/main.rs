@@ -8,6 +8,7 @@ mod browser;
 mod cost;
 mod disk_full;
 mod fuzz;
+mod history;
 mod monitoring;
 mod prometheus;
 mod schema;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
-use aedile_log::internal::{OF_REQUEST, RequestRows};
+use aedile_log::internal::OF_REQUEST;
 use aedile_log::{
     Answer, Log, LogError, LogOptions, NODE_KEPT, NodeRecord, RUNS_KEPT, Reader, RunRecord,
 };
@@ -447,24 +447,6 @@ async fn records_are_kept_within_bounds(kind: Kind) {
             ..run.clone()
         };
         records.run(&outcome).await.unwrap();
-    }
-    for (plugin, id, expected) in [
-        (None, None, "cba"),
-        (Some("cleaner"), None, "ba"),
-        (Some("cleaner"), Some("a"), "a"),
-    ] {
-        let rows = RequestRows {
-            plugin,
-            id,
-            limit: u32::MAX,
-        }
-        .of_reader(&reader)
-        .await
-        .unwrap();
-        assert_eq!(
-            String::from_iter(rows.into_iter().map(|row| row.digest)),
-            expected
-        );
     }
     let more = 5;
     for number in 0..u64::from(RUNS_KEPT) + more {

@@ -238,6 +238,16 @@ impl aedile_log::simulation::Database for LogLink {
             .map_err(|_| Failure::Lost)
     }
 
+    async fn add_runs(&self, runs: Vec<RunRecord>) -> Result<(), Failure> {
+        let machine = self.0.machine;
+        let write = move |world: &mut World| {
+            let mut statements = runs.into_iter().map(Statement::Run);
+            statements.try_for_each(|statement| world.statement(machine, &statement).map(drop))
+        };
+        let written = self.0.ask(Server::Database, write).await;
+        written.unwrap_or(Err(Failure::Lost))
+    }
+
     async fn history(&self) -> Result<Vec<RunRecord>, Failure> {
         let read = |world: &mut World| world.database.runs.clone();
         self.0

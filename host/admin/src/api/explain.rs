@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
+use aedile_ops::internal::RunSearch;
 use aedile_runtime::explain::{Aside, Explained, ObjectHistory, explain};
 use aedile_runtime::runs::deletions;
 use aedile_state::ObjectId;
 use axum::extract::State;
 
 use super::name::Name;
-use super::runs;
+use crate::cluster_cache::MAX_RUNS;
 use crate::response::{Json, Problem};
+use crate::run_searches;
 use crate::state::AppState;
 
 /// `GET /api/v1/objects/{object}`.
@@ -22,7 +24,9 @@ pub(super) async fn object(
         .map_err(|_| Problem::bad("the object ID must be a non-negative integer".to_owned()))?;
     let id = ObjectId(id);
     let aside = app.observer.set_aside(id);
-    let runs = runs::all(&app);
+    let runs = run_searches::find(&app, &RunSearch::Deleting, MAX_RUNS)
+        .await
+        .runs;
     let history = ObjectHistory {
         aside: aside.map(|(reason, waits)| Aside { reason, waits }),
         held: app.observer.held(id),

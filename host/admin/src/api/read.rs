@@ -37,6 +37,16 @@ pub(crate) struct Freshness {
     error: Option<String>,
 }
 
+impl Freshness {
+    /// Reports the failure of a query like that of a poll.
+    pub(super) fn or_error(self, error: Option<String>) -> Self {
+        Self {
+            error: self.error.or(error),
+            ..self
+        }
+    }
+}
+
 pub(crate) fn freshness(app: &AppState) -> Freshness {
     let cache = app.cache();
     Freshness {

@@ -1,12 +1,12 @@
 //! Run history. Local runs appear immediately, other nodes' runs after the next poll.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use aedile_log::RunRecord;
+use aedile_ops::internal::RunSearch;
 use aedile_runtime::Reclaimed;
-use aedile_runtime::internal::{RunDetail, RunTrigger, is_run};
-use aedile_runtime::runs::{Choice, Run, name};
+use aedile_runtime::internal::{RunDetail, RunTrigger};
+use aedile_runtime::runs::{Choice, Run};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use serde::{Deserialize, Serialize};
@@ -16,6 +16,7 @@ use utoipa::{IntoParams, ToSchema};
 use super::name::Name;
 use super::read::{Freshness, freshness};
 use crate::response::{Json, Problem};
+use crate::run_searches::find;
 use crate::state::AppState;
 
 /// Default number of runs in a response.
@@ -31,16 +32,6 @@ pub(super) fn limit(given: Option<usize>) -> Result<usize, Problem> {
             "`limit` must be between 1 and {MAX_LIMIT}"
         ))),
     }
-}
-
-/// Every run that this node knows of, newest first.
-pub(super) fn all(app: &AppState) -> Vec<Arc<RunRecord>> {
-    let mut seen = HashSet::new();
-    let mut runs = app.observer.runs();
-    runs.extend(app.cache().runs.iter().cloned());
-    runs.retain(|run| seen.insert(name(run)));
-    runs.sort_by_key(|run| std::cmp::Reverse((run.started, run.ended)));
-    runs
 }
 
 /// Query parameters of `GET /api/v1/runs`.
@@ -112,21 +103,15 @@ pub(super) async fn list(
 ) -> Result<Json<Runs>, Problem> {
     let Query(query) = query?;
     let limit = limit(query.limit)?;
-    let runs = all(&app);
     let choice = Choice {
         plugin: query.plugin,
         failed: query.failed,
         since: query.since,
     };
-    let runs = runs
-        .iter()
-        .filter(|run| choice.takes(run))
-        .take(limit)
-        .map(|run| ListedRun::new(run))
-        .collect();
+    let found = find(&app, &RunSearch::Chosen(choice), limit).await;
     Ok(Json(Runs {
-        runs,
-        database: freshness(&app),
+        runs: found.runs.iter().map(|run| ListedRun::new(run)).collect(),
+        database: freshness(&app).or_error(found.error),
     }))
 }
 
@@ -151,17 +136,15 @@ pub(super) async fn one(
     State(app): State<Arc<AppState>>,
     Name(wanted): Name,
 ) -> Result<Json<DetailedRun>, Problem> {
-    let runs = all(&app);
-    let run = runs
-        .iter()
-        .find(|run| is_run(run, &wanted))
-        .ok_or_else(|| {
-            Problem::new(
-                404,
-                "unknown-run",
-                "run not found on this node; see /api/v1/runs for recent runs".to_owned(),
-            )
-        })?;
+    let found = find(&app, &RunSearch::Named(wanted), 1).await;
+    let run = found.runs.first().ok_or_else(|| match found.error {
+        Some(error) => Problem::new(503, "database", error),
+        None => Problem::new(
+            404,
+            "unknown-run",
+            "run not found; see /api/v1/runs for recent runs".to_owned(),
+        ),
+    })?;
     Ok(Json(DetailedRun {
         run: Run::new(run),
         run_id: RunDetail::of(run).run_id,

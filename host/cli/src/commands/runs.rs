@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use aedile_log::internal::RunHistory;
 use aedile_log::{LogError, Reader, RunRecord};
-use aedile_ops::runs::each;
+use aedile_ops::internal::{RunSearch, known_plugins};
 use aedile_runtime::Reclaimed;
 use aedile_runtime::activity::{self, LogLine, Running};
 use aedile_runtime::internal::{Items, RunDetail, RunTrigger};
@@ -65,29 +66,27 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     let reader = commands::reader(config, &commands::clock()).await?;
     let now = reader.database_now().await?.0;
     choice.since = config.since(settings::SINCE, now)?;
-    let mut found = Vec::new();
-    let mut names = BTreeSet::new();
-    let read = each(&reader, |run| {
-        names.insert(run.plugin.clone());
-        if choice.takes(&run) {
-            found.push(run);
-        }
+    let read = async {
+        let history = RunHistory::Reader(&reader);
         // Read one extra run to detect truncation.
-        limit.is_some_and(|limit| found.len() > limit)
-    });
+        let wanted = limit.map_or(usize::MAX, |limit| limit + 1);
+        let found = RunSearch::Chosen(choice.clone())
+            .read(history, None, wanted)
+            .await?;
+        let nodes = reader.nodes().await?;
+        if let Some(plugin) = choice.plugin.as_deref()
+            && found.is_empty()
+        {
+            check_name(plugin, &known_plugins(history, &nodes, plugin).await?)?;
+        }
+        anyhow::Ok((found, nodes))
+    };
     let read = read.await;
-    let nodes = reader.nodes().await;
     reader.close().await;
-    read?;
-    let mut running = activity::running(&nodes?, now);
-    names.extend(running.iter().map(|run| run.plugin.clone()));
+    let (mut found, nodes) = read?;
+    let mut running = activity::running(&nodes, now);
     running
         .retain(|run| !choice.failed && choice.plugin.as_ref().is_none_or(|of| *of == run.plugin));
-    if let Some(plugin) = choice.plugin.as_deref()
-        && found.is_empty()
-    {
-        check_name(plugin, &names)?;
-    }
     let more = limit.is_some_and(|limit| found.len() > limit);
     found.truncate(limit.unwrap_or(usize::MAX));
     if json {
@@ -218,20 +217,14 @@ pub(crate) async fn show(config: &Config, wanted: &str) -> anyhow::Result<Exit> 
 
 /// Finds a run by number or name, or its latest entry by its id.
 async fn find(reader: &Reader, wanted: &str) -> Result<Option<RunRecord>, LogError> {
-    if let Ok(id) = wanted.parse::<i64>() {
-        let page = reader.runs_before(id.saturating_add(1), 1).await?;
-        return Ok(page.into_iter().find(|run| run.id == id));
-    }
-    let mut found = None;
-    each(reader, |run| {
-        let matches = aedile_runtime::internal::is_run(&run, wanted);
-        if matches {
-            found = Some(run);
-        }
-        matches
-    })
-    .await?;
-    Ok(found)
+    let search = match wanted.parse() {
+        Ok(number) => RunSearch::Numbered(number),
+        Err(_) => RunSearch::Named(wanted.to_owned()),
+    };
+    Ok(search
+        .read(RunHistory::Reader(reader), None, 1)
+        .await?
+        .pop())
 }
 
 fn print_one(run: &RunRecord, now: i64) {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use aedile_clock::UnixMillis;
 use aedile_sql::Syntax;
 use async_trait::async_trait;
-use sqlx::{ColumnIndex, Database, Decode, Encode, Executor, Row as _, Type};
+use sqlx::{AssertSqlSafe, ColumnIndex, Database, Decode, Encode, Executor, Row as _, Type};
 
 use super::pool::{Pool, run_idempotent, run_once};
 use super::statement::{self, EncodedStatement, Value};
@@ -16,10 +16,8 @@ use super::{
     Append, AppendError, Bounds, FETCH_BYTES, Fetch, Position, Row, Store, Timeouts, Tip, classify,
     fault, rows,
 };
-use crate::internal::{OF_REQUEST, RequestRows};
-use crate::records::{
-    DivergenceRecord, LeaseRecord, NODE_KEPT, NodeRecord, PICOMQ_LEASE, RUNS_KEPT, RunRecord,
-};
+use crate::history::HistoryStore;
+use crate::records::{DivergenceRecord, LeaseRecord, NODE_KEPT, NodeRecord, PICOMQ_LEASE};
 use crate::schema::{AEDILE_DIALECT, Table};
 use crate::url::Backend;
 use crate::{Fence, LogError, Verification};
@@ -190,7 +188,7 @@ macro_rules! change {
     }};
 }
 
-pub(super) use fetch_rows;
+pub(super) use {change, fetch_rows};
 
 #[async_trait]
 impl<S> Store for S
@@ -212,10 +210,14 @@ where
         let statements = std::iter::once(table.ddl(S::BACKEND)).chain(table.seeding(S::BACKEND));
         for statement in statements {
             // Use the long timeout: this may wait for other nodes creating the table.
-            match fetch_rows!(self, snapshot, &statement, &[]) {
+            let client = self.client();
+            match run_idempotent!(client, client.timeouts.snapshot, |connection| {
+                let settings = client.pool.settings().unwrap_or_default();
+                connection.execute(AssertSqlSafe(format!("{settings}{statement}")))
+            }) {
                 Ok(_) => {}
                 Err(error) if fault::is_concurrent_create(&error) => {}
-                Err(error) => return Err(self.client().fail("creating a table")(error)),
+                Err(error) => return Err(client.fail("creating a table")(error)),
             }
         }
         Ok(())
@@ -391,66 +393,14 @@ where
         Ok(())
     }
 
-    async fn add_run(&self, record: &RunRecord) -> Result<(), LogError> {
-        const ADD: &str = "INSERT INTO aedile_run (plugin, version, digest, node, epoch, \
-             started_ms, ended_ms, outcome, summary, detail) \
-             VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)";
-        // MySQL requires a derived table to select from the table being deleted from.
-        const DROP: &str = "DELETE FROM aedile_run WHERE plugin = $1 AND id <= \
-             (SELECT id FROM (SELECT id FROM aedile_run WHERE plugin = $1 \
-             ORDER BY id DESC LIMIT 1 OFFSET $2) AS oldest)";
-        let values = [
-            (&record.plugin).into(),
-            (&record.version).into(),
-            (&record.digest).into(),
-            (&record.node).into(),
-            record.epoch.into(),
-            record.started.into(),
-            record.ended.into(),
-            (&record.outcome).into(),
-            (&record.summary).into(),
-            Value::Text(record.detail.to_string()),
-        ];
-        change!(self.history_client, small, "recording a run", ADD, &values);
-        let values = [(&record.plugin).into(), i64::from(RUNS_KEPT).into()];
-        change!(self.history_client, small, "pruning runs", DROP, &values);
-        Ok(())
+    fn history(&self) -> &dyn HistoryStore {
+        self
     }
 
     async fn nodes(&self) -> Result<Vec<NodeRecord>, LogError> {
         fetch_rows!(self, small, rows::NODES, &[])
             .and_then(|found| found.iter().map(rows::node).collect())
             .map_err(self.client().fail("listing nodes"))
-    }
-
-    async fn runs(&self, before: i64, limit: u32) -> Result<Vec<RunRecord>, LogError> {
-        const SQL: &str = "SELECT * FROM aedile_run WHERE id < $1 AND plugin NOT LIKE '%:%' \
-             ORDER BY id DESC LIMIT $2";
-        let values = [Value::Integer(before), i64::from(limit).into()];
-        fetch_rows!(self, small, SQL, &values)
-            .and_then(|found| found.iter().map(rows::run).collect())
-            .map_err(self.client().fail("accessing the run history"))
-    }
-
-    async fn requests(&self, wanted: RequestRows<'_>) -> Result<Vec<RunRecord>, LogError> {
-        const SQL: &str = "SELECT * FROM aedile_run WHERE plugin LIKE $1 AND digest LIKE $2 \
-             ORDER BY id DESC LIMIT $3";
-        let values = [
-            Value::Text(format!("{OF_REQUEST}{}", wanted.plugin.unwrap_or("%"))),
-            Value::Text(wanted.id.unwrap_or("%").to_owned()),
-            i64::from(wanted.limit).into(),
-        ];
-        fetch_rows!(self, small, SQL, &values)
-            .and_then(|found| found.iter().map(rows::run).collect())
-            .map_err(self.client().fail("reading requested runs"))
-    }
-
-    async fn history(&self, prefix: &'static str, limit: u32) -> Result<Vec<RunRecord>, LogError> {
-        const SQL: &str = "SELECT * FROM aedile_run WHERE plugin LIKE $1 ORDER BY id DESC LIMIT $2";
-        let values = [Value::Text(format!("{prefix}%")), i64::from(limit).into()];
-        fetch_rows!(self, small, SQL, &values)
-            .and_then(|found| found.iter().map(rows::run).collect())
-            .map_err(self.client().fail("reading the history"))
     }
 
     async fn leases(&self) -> Result<Vec<LeaseRecord>, LogError> {

@@ -215,7 +215,7 @@ pub(crate) fn is_busy(error: &dyn DatabaseError) -> bool {
 }
 
 /// Whether the statement timed out waiting for another client's lock.
-fn is_lock_timeout(error: &dyn DatabaseError) -> bool {
+pub(super) fn is_lock_timeout(error: &dyn DatabaseError) -> bool {
     is_busy(error)
         || error.code().as_deref() == Some("55P03")
         || mariadb::error_number(error) == Some(MARIADB_LOCK_TIMEOUT)

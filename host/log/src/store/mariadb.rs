@@ -29,6 +29,9 @@ const READ_ONLY: &str = "SELECT CAST(@@global.read_only AS CHAR) NOT IN ('0', 'O
 /// How many consecutive indexes one request tries to claim.
 const CLAIMS: usize = 8;
 
+/// How many lock timeouts a read of the schema sits out. Only another client's DDL blocks it.
+const DDL_WAITS: usize = 30;
+
 /// A MariaDB or MySQL server.
 pub(super) struct Mariadb {
     client: Client<sqlx::MySql>,
@@ -275,15 +278,21 @@ impl Dialect for Mariadb {
 
     async fn columns(&self, table: &Table) -> Result<Vec<(String, String)>, LogError> {
         let client = &self.client;
+        let mut waits = 0..DDL_WAITS;
         // Filter by constants only, or the server scans every table.
-        let found: Vec<(String, String, String)> =
-            run_idempotent!(client, client.timeouts.small, |connection| sqlx::query_as(
-                "SELECT column_name, data_type, column_key FROM information_schema.columns \
+        let found: Vec<(String, String, String)> = loop {
+            let found =
+                run_idempotent!(client, client.timeouts.small, |connection| sqlx::query_as(
+                    "SELECT column_name, data_type, column_key FROM information_schema.columns \
                  WHERE table_schema = DATABASE() AND table_name = ? ORDER BY ordinal_position",
-            )
-            .bind(table.name)
-            .fetch_all(connection))
-            .map_err(client.fail("reading the schema"))?;
+                )
+                .bind(table.name)
+                .fetch_all(connection));
+            match found.map_err(client.fail("reading the schema")) {
+                Err(LogError::Locked { .. }) if waits.next().is_some() => {}
+                found => break found?,
+            }
+        };
         let is_key = |key: &str| key == "PRI";
         let alone = found.iter().filter(|(.., key)| is_key(key)).count() == 1;
         let described = found.into_iter().map(|(name, kind, key)| {
@@ -314,6 +323,8 @@ impl Dialect for Mariadb {
             Ok(_) => Ok(()),
             // Creating the table will test write access.
             Err(error) if fault::is_missing_table(&error) => Ok(()),
+            // Another client may be creating it. The server checks privileges before it waits.
+            Err(sqlx::Error::Database(error)) if fault::is_lock_timeout(&*error) => Ok(()),
             Err(error) => Err(client.fail("checking write access")(error)),
         }
     }

@@ -2,6 +2,7 @@
 
 mod common;
 mod fault;
+mod history;
 mod mariadb;
 mod pool;
 mod position;
@@ -20,8 +21,8 @@ use std::time::Duration;
 use aedile_clock::{SharedClock, UnixMillis};
 use async_trait::async_trait;
 
-use crate::internal::RequestRows;
-use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, RunRecord};
+use crate::history::HistoryStore;
+use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord};
 use crate::schema::Table;
 use crate::url::Backend;
 use crate::{Fence, LogError, LogOptions, MetaUrl, Verification};
@@ -215,20 +216,11 @@ pub(crate) trait Store: Send + Sync {
     /// Writes a node's heartbeat and deletes expired ones.
     async fn heartbeat(&self, record: &NodeRecord) -> Result<(), LogError>;
 
-    /// Add a run and drop the oldest of its plugin.
-    async fn add_run(&self, record: &RunRecord) -> Result<(), LogError>;
+    /// The run history.
+    fn history(&self) -> &dyn HistoryStore;
 
     /// All nodes.
     async fn nodes(&self) -> Result<Vec<NodeRecord>, LogError>;
-
-    /// The runs with an id below `before`, newest first.
-    async fn runs(&self, before: i64, limit: u32) -> Result<Vec<RunRecord>, LogError>;
-
-    /// Outcomes of requested runs, newest first.
-    async fn requests(&self, wanted: RequestRows<'_>) -> Result<Vec<RunRecord>, LogError>;
-
-    /// The newest records of the run history whose plugin starts with `prefix`, newest first.
-    async fn history(&self, prefix: &'static str, limit: u32) -> Result<Vec<RunRecord>, LogError>;
 
     /// All leases.
     async fn leases(&self) -> Result<Vec<LeaseRecord>, LogError>;

@@ -1,5 +1,7 @@
 //! A backend for simulations. Store methods become [`Statement`]s with the usual timeouts.
 
+mod history;
+
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +13,7 @@ use async_trait::async_trait;
 use super::{
     Append, AppendContext, AppendError, Bounds, Fetch, Position, Row, Store, Timeouts, Tip,
 };
-use crate::internal::{OF_REQUEST, RequestRows};
+use crate::history::HistoryStore;
 use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, RunRecord};
 use crate::schema::Table;
 use crate::{Fence, Log, LogError, LogOptions, MetaUrl, Verification};
@@ -161,6 +163,16 @@ pub trait Database: Send + Sync + 'static {
         Ok(Vec::new())
     }
 
+    /// Adds runs. Override this to add them atomically in one request, as a real database does.
+    #[doc(hidden)]
+    async fn add_runs(&self, runs: Vec<RunRecord>) -> Result<(), Failure> {
+        for (added, run) in runs.into_iter().enumerate() {
+            let reply = self.carry_out(Statement::Run(run)).await;
+            reply.map_err(|failure| if added == 0 { failure } else { Failure::Lost })?;
+        }
+        Ok(())
+    }
+
     /// Reads all runs and lease terms, oldest first. By default none is kept.
     async fn history(&self) -> Result<Vec<RunRecord>, Failure> {
         Ok(Vec::new())
@@ -280,17 +292,6 @@ impl Simulated {
             timeouts: Timeouts::of(options),
             clock: clock.clone(),
         })
-    }
-
-    /// The newest records of the history that are `wanted`, newest first.
-    async fn newest(
-        &self,
-        limit: u32,
-        wanted: impl Fn(&RunRecord) -> bool,
-    ) -> Result<Vec<RunRecord>, LogError> {
-        let history = self.bounded(self.timeouts.small, self.database.history());
-        let newest_first = history.await?.into_iter().rev();
-        Ok(newest_first.filter(wanted).take(limit as usize).collect())
     }
 
     /// Waits for the reply to an append.
@@ -461,31 +462,12 @@ impl Store for Simulated {
         self.done(Statement::Heartbeat(record.clone())).await
     }
 
-    async fn add_run(&self, record: &RunRecord) -> Result<(), LogError> {
-        self.done(Statement::Run(record.clone())).await
+    fn history(&self) -> &dyn HistoryStore {
+        self
     }
 
     async fn nodes(&self) -> Result<Vec<NodeRecord>, LogError> {
         self.bounded(self.timeouts.small, self.database.nodes())
-            .await
-    }
-
-    async fn runs(&self, before: i64, limit: u32) -> Result<Vec<RunRecord>, LogError> {
-        let is_run = |run: &RunRecord| run.id < before && !run.plugin.contains(':');
-        self.newest(limit, is_run).await
-    }
-
-    async fn requests(&self, wanted: RequestRows<'_>) -> Result<Vec<RunRecord>, LogError> {
-        let is_wanted = |row: &RunRecord| {
-            let plugin = row.plugin.strip_prefix(OF_REQUEST);
-            plugin.is_some_and(|plugin| wanted.plugin.is_none_or(|name| name == plugin))
-                && wanted.id.is_none_or(|id| id == row.digest)
-        };
-        self.newest(wanted.limit, is_wanted).await
-    }
-
-    async fn history(&self, prefix: &'static str, limit: u32) -> Result<Vec<RunRecord>, LogError> {
-        self.newest(limit, |run| run.plugin.starts_with(prefix))
             .await
     }
 

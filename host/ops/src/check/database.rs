@@ -3,7 +3,10 @@
 use std::path::Path;
 
 use aedile_clock::SharedClock;
-use aedile_log::{LogError, LogErrorKind, MetaUrl, Reader, Verification, View, write_obstacle};
+use aedile_log::internal::IndexState;
+use aedile_log::{
+    Backend, LogError, LogErrorKind, MetaUrl, Reader, Verification, View, write_obstacle,
+};
 use aedile_runtime::LeaseStatus;
 use aedile_runtime::compat::{DialectStatus, LeasePolicy, picomq_lease};
 use aedile_runtime::control::SHARED_LEASE;
@@ -61,6 +64,7 @@ pub(super) async fn check(
         }
         let state = view.as_ref().map(|view| &view.state);
         privileges::check(node, url, &tables, state, clock, findings).await;
+        history_index(&reader, url.backend(), findings).await;
     }
     divergences(&reader, findings).await;
     match (leases(node, &reader, policy, clock, findings).await, &view) {
@@ -138,6 +142,28 @@ async fn content(
     );
     findings.ok(TOPIC, text);
     Some((view, verification))
+}
+
+async fn history_index(reader: &Reader, backend: Backend, findings: &mut Findings) {
+    match IndexState::read(reader).await {
+        Ok(None | Some(IndexState::Usable)) => {}
+        Ok(Some(IndexState::Building)) => findings.ok(TOPIC, "the run history is being indexed"),
+        Ok(Some(state)) => {
+            let text = "aedile_run has no usable index on (plugin, id), so a long history is slow";
+            let fix = format!(
+                "a node adds it if its role may; otherwise run as the table's owner: {};",
+                state.remedy(backend).join("; ")
+            );
+            findings.warn(TOPIC, text, &fix);
+        }
+        Err(error) => {
+            findings.warn(
+                TOPIC,
+                format!("the index of the run history is unverified: {error}"),
+                "",
+            );
+        }
+    }
 }
 
 async fn divergences(reader: &Reader, findings: &mut Findings) {

@@ -1,9 +1,12 @@
 //! Follows a plugin's run history, and runs a plugin on request.
 
 pub(crate) mod requested;
+pub(crate) mod search;
 
+use std::ops::ControlFlow;
 use std::time::Duration;
 
+use aedile_log::internal::{Condition, RowKind, RunHistory};
 use aedile_log::{LogError, Reader, RunRecord};
 use aedile_runtime::control;
 pub use aedile_runtime::control::{RequestedRun, RunState, WaitKind, WaitReason};
@@ -17,11 +20,6 @@ use crate::{Cluster, Error, check_name};
 
 /// How often to look for new runs.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(250);
-
-/// Runs per query.
-const PAGE: u32 = 64;
-/// Ids to read again, because concurrent inserts can become visible out of order.
-const OVERLAP: i64 = 32;
 
 /// A cursor over one plugin's runs, on all nodes.
 #[derive(Debug)]
@@ -50,22 +48,12 @@ impl RunFeed {
     /// # Errors
     /// The database cannot be read. The cursor does not move, so a retry misses nothing.
     pub async fn poll(&mut self, limit: usize) -> Result<Vec<RunRecord>, Error> {
-        let mut runs = Vec::new();
-        let mut before = i64::MAX;
-        let mut seen = self.seen;
-        while before > self.seen && runs.len() < limit {
-            let page = self.reader.runs_before(before, PAGE).await?;
-            before = page.get(PAGE as usize - 1).map_or(0, |last| last.id);
-            for run in page.into_iter().filter(|run| run.id > self.seen) {
-                seen = seen.max(run.id - OVERLAP);
-                if run.plugin == self.plugin {
-                    seen = seen.max(run.id);
-                    runs.push(run);
-                }
-            }
-        }
-        self.seen = seen;
-        runs.truncate(limit);
+        let unseen = [Condition::After(self.seen)];
+        let query = RowKind::Runs(Some(&self.plugin)).matching(&unseen);
+        let mut runs = RunHistory::Reader(&self.reader)
+            .newest(query, limit)
+            .await?;
+        self.seen = runs.first().map_or(self.seen, |newest| newest.id);
         runs.reverse();
         Ok(runs)
     }
@@ -89,9 +77,6 @@ impl RunFeed {
     }
 }
 
-/// Number of runs per query.
-const SEARCH_PAGE: u32 = 500;
-
 /// Visits the runs, newest first, until `visit` returns `true`.
 ///
 /// # Errors
@@ -100,18 +85,14 @@ pub async fn each(
     reader: &Reader,
     mut visit: impl FnMut(RunRecord) -> bool,
 ) -> Result<(), LogError> {
-    let mut before = i64::MAX;
-    loop {
-        let page = reader.runs_before(before, SEARCH_PAGE).await?;
-        let last = page.len() < SEARCH_PAGE as usize;
-        for run in page {
-            before = run.id;
-            if visit(run) {
-                return Ok(());
-            }
+    let step = |run| {
+        if visit(run) {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
         }
-        if last {
-            return Ok(());
-        }
-    }
+    };
+    RunHistory::Reader(reader)
+        .scan(RowKind::Runs(None).all(), usize::MAX, step)
+        .await
 }

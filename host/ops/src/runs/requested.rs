@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, UnixMillis};
-use aedile_log::{Log, RUNS_KEPT, RunRecord};
+use aedile_log::internal::{Condition, RowKind, RunHistory};
+use aedile_log::{Log, RunRecord};
 use aedile_runtime::control::{self, RequestedRun, RunState};
 use aedile_runtime::internal::{
     Items, RequestFilter, RunDetail, Tables, cancel_run, plugin_of, resume_run,
@@ -11,7 +12,7 @@ use aedile_runtime::internal::{
 use aedile_runtime::runs::{self, Run};
 use aedile_state::State;
 
-use super::{PAGE, POLL_INTERVAL};
+use super::POLL_INTERVAL;
 use crate::{Author, Cluster, Editor, Error, ErrorKind, check_name};
 
 /// How long a lookup waits for the end of the log.
@@ -214,12 +215,15 @@ impl<'a> RunQueue<'a> {
         &self,
         request: &RequestedRun,
     ) -> Result<RequestedRun, Error> {
-        let mut candidates = self.log.records().runs(RUNS_KEPT).await?;
+        let since = [Condition::EndedSince(UnixMillis(request.at))];
+        let query = RowKind::Runs(Some(&request.plugin)).matching(&since);
+        let records = self.log.records();
+        let mut candidates = RunHistory::Records(&records)
+            .newest(query, usize::MAX)
+            .await?;
         candidates.retain(|run| {
             let detail = RunDetail::of(run);
-            run.plugin == request.plugin
-                && run.ended.0 >= request.at
-                && detail.requests.is_none()
+            detail.requests.is_none()
                 && detail.asked_by.contains(&request.who)
                 && !matches!(run.outcome.as_str(), "more" | "lease-lost")
         });
@@ -267,11 +271,14 @@ impl<'a> RunQueue<'a> {
                     .requests
                     .is_none_or(|ids| ids.contains(&request.id))
         };
-        for limit in [PAGE, RUNS_KEPT] {
-            let recent = self.log.records().runs(limit).await.unwrap_or_default();
-            if let Some(run) = recent.into_iter().find(is_own) {
-                return Some(run);
-            }
+        let started = [Condition::StartedAt(UnixMillis(last.started))];
+        let query = RowKind::Runs(Some(&last.plugin)).matching(&started);
+        let records = self.log.records();
+        let found = RunHistory::Records(&records)
+            .newest_where(query, 1, is_own)
+            .await;
+        if let Some(run) = found.unwrap_or_default().pop() {
+            return Some(run);
         }
         Some(RunRecord {
             id: 0,

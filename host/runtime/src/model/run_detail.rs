@@ -11,6 +11,9 @@ use super::readable_fields;
 use super::reclaimed::Reclaimed;
 use super::trigger::RunTrigger;
 
+/// The outcomes that are not failures in themselves.
+pub const NORMAL_OUTCOMES: [&str; 5] = ["done", "more", "lease-lost", "canary", "promoted"];
+
 /// Details of a run. All fields are optional, and older versions record fewer.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Detail))]

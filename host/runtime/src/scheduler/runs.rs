@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, SharedClock, UnixMillis};
+use aedile_log::internal::record_runs;
 use aedile_log::{Log, RunRecord};
 
 use super::{LeaderIdentity, PluginHealthRegistry, TickResult};
@@ -26,8 +27,8 @@ use crate::source::{Canary, LoadedPlugin};
 const MAX_STREAK: Duration = Duration::from_secs(5);
 /// A tick of this length is a run by itself.
 const LONG_TICK: Duration = Duration::from_secs(1);
-/// A record that takes longer to write is dropped.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a plugin waits for its record. After that, it is written in the background.
+const WRITE_WAIT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 struct Streak {
@@ -262,17 +263,11 @@ impl RunRecorder {
 
     async fn write(&self, record: RunRecord) {
         self.health.record_run(record.clone());
-        let records = self.log.records();
-        let error = match self
-            .clock
-            .timeout(WRITE_TIMEOUT, records.run(&record))
-            .await
-        {
-            Ok(Ok(())) => return,
-            Ok(Err(error)) => chain(&error),
-            Err(elapsed) => elapsed.to_string(),
-        };
-        tracing::warn!(plugin = record.plugin, %error, "failed to record a run");
+        let plugin = record.plugin.clone();
+        let write = record_runs(&self.log, vec![record]);
+        if let Ok(Err(error)) = self.clock.timeout(WRITE_WAIT, write).await {
+            tracing::warn!(plugin, error = %chain(&error), "failed to record a run");
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use aedile_log::internal::RequestRows;
+use aedile_log::internal::{Condition, HistoryQuery, RowKind, RunHistory};
 use aedile_log::{Log, LogError, Reader};
 use aedile_state::State;
 
@@ -74,16 +74,7 @@ impl Tables<'_> {
             }
         }
         let leases = self.leases_for(&pending).await?;
-        let rows = match filter.state {
-            Some(wanted) if wanted.is_final() => usize::MAX,
-            _ => (filter.offset.saturating_add(filter.limit)).saturating_add(ORDER_MARGIN),
-        };
-        let rows = RequestRows {
-            plugin,
-            id: None,
-            limit: u32::try_from(rows).unwrap_or(u32::MAX),
-        };
-        let archived = self.read(rows).await?;
+        let archived = self.archived_page(filter).await?;
         let decided = state
             .kv_scan(OUTCOME, None)
             .filter_map(|(key, _)| finish::outcome(state, &key[OUTCOME.len()..]))
@@ -144,18 +135,38 @@ impl Tables<'_> {
         let Some(plugin) = plugin_of(id) else {
             return Ok(None);
         };
-        let rows = RequestRows {
-            plugin: Some(plugin),
-            id: Some(id),
-            limit: u32::MAX,
-        };
-        Ok(self.read(rows).await?.pop())
+        let ids = [id];
+        let has_id = [Condition::DigestIn(&ids)];
+        let query = RowKind::Requests(Some(plugin)).matching(&has_id);
+        Ok(self.read(query, usize::MAX).await?.pop())
     }
 
-    async fn read(self, rows: RequestRows<'_>) -> Result<Vec<RequestedRun>, LogError> {
+    /// The outcomes that a page needs: those in the wanted state, and then the newest of any state,
+    /// which overrule what the replicated state still says about them.
+    async fn archived_page(self, filter: RequestFilter<'_>) -> Result<Vec<RequestedRun>, LogError> {
+        let kind = RowKind::Requests(filter.plugin);
+        let limit = (filter.offset.saturating_add(filter.limit)).saturating_add(ORDER_MARGIN);
+        let mut runs = Vec::new();
+        if let Some(state) = filter.state.filter(|state| state.is_final()) {
+            let has_state = [Condition::SummaryEndsWith(state.as_str())];
+            runs = self.read(kind.matching(&has_state), limit).await?;
+        }
+        runs.extend(self.read(kind.all(), limit).await?);
+        Ok(runs)
+    }
+
+    async fn read(
+        self,
+        query: HistoryQuery<'_>,
+        limit: usize,
+    ) -> Result<Vec<RequestedRun>, LogError> {
         let rows = match self {
-            Self::Log(log) => rows.of_log(log).await?,
-            Self::Reader(reader) => rows.of_reader(reader).await?,
+            Self::Log(log) => {
+                RunHistory::Records(&log.records())
+                    .newest(query, limit)
+                    .await?
+            }
+            Self::Reader(reader) => RunHistory::Reader(reader).newest(query, limit).await?,
         };
         Ok(rows
             .into_iter()

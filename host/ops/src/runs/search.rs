@@ -1,0 +1,118 @@
+//! Finds runs. The database narrows each search down, and [`RunSearch::takes`] has the last word.
+
+use std::collections::BTreeSet;
+
+use aedile_clock::UnixMillis;
+use aedile_log::internal::{Condition, RowKind, RunHistory};
+use aedile_log::{LogError, NodeRecord, RunRecord};
+use aedile_runtime::internal::{Heartbeat, NORMAL_OUTCOMES, RunDetail, is_run};
+use aedile_runtime::runs::Choice;
+
+/// How many of the newest runs contribute to [`known_plugins`].
+const RECENT_RUNS: usize = 200;
+
+/// Selects the runs that have tried to delete an object.
+pub(crate) const HAS_DELETIONS: Condition<'static> = Condition::DetailContains(r#""objects":{""#);
+
+/// A question to the run history.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RunSearch {
+    /// The runs that match a filter.
+    Chosen(Choice),
+    /// The entry with this number.
+    Numbered(i64),
+    /// The entry with this name, or the entries of the run with this id.
+    Named(String),
+    /// The runs that have tried to delete an object.
+    Deleting,
+}
+
+impl RunSearch {
+    /// Whether a run matches.
+    pub fn takes(&self, run: &RunRecord) -> bool {
+        match self {
+            Self::Chosen(choice) => choice.takes(run),
+            Self::Numbered(id) => run.id == *id,
+            Self::Named(wanted) => is_run(run, wanted),
+            Self::Deleting => !RunDetail::of(run).objects.is_empty(),
+        }
+    }
+
+    /// The newest `limit` matches with a number above `after`, newest first.
+    ///
+    /// # Errors
+    /// The database fails.
+    pub async fn read(
+        &self,
+        history: RunHistory<'_>,
+        after: Option<i64>,
+        limit: usize,
+    ) -> Result<Vec<RunRecord>, LogError> {
+        for (plugin, mut conditions) in self.queries() {
+            conditions.extend(after.map(Condition::After));
+            let query = RowKind::Runs(plugin).matching(&conditions);
+            let found = history
+                .newest_where(query, limit, |run| self.takes(run))
+                .await?;
+            if !found.is_empty() {
+                return Ok(found);
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    /// The alternatives to try, each with the plugin that it is confined to.
+    fn queries(&self) -> Vec<(Option<&str>, Vec<Condition<'_>>)> {
+        match self {
+            Self::Chosen(choice) => {
+                let since = choice.since.map(UnixMillis).map(Condition::EndedSince);
+                let failed = choice
+                    .failed
+                    .then_some(Condition::MayHaveFailed(&NORMAL_OUTCOMES));
+                vec![(
+                    choice.plugin.as_deref(),
+                    since.into_iter().chain(failed).collect(),
+                )]
+            }
+            Self::Numbered(id) => vec![(None, vec![Condition::Id(*id)])],
+            Self::Named(id) if id.bytes().all(|digit| digit.is_ascii_hexdigit()) => {
+                vec![(None, vec![Condition::DetailContains(id)])]
+            }
+            Self::Named(name) => readings(name)
+                .map(|(plugin, started)| (Some(plugin), vec![Condition::StartedAt(started)]))
+                .collect(),
+            Self::Deleting => vec![(None, vec![HAS_DELETIONS])],
+        }
+    }
+}
+
+/// The plugin and start time that `plugin.epoch.started.node` can stand for. An instance's name has
+/// a dot of its own.
+fn readings(name: &str) -> impl Iterator<Item = (&str, UnixMillis)> {
+    name.match_indices('.').take(2).filter_map(|(dot, _)| {
+        let mut numbers = name[dot + 1..].split('.');
+        let _epoch: u64 = numbers.next()?.parse().ok()?;
+        Some((&name[..dot], UnixMillis(numbers.next()?.parse().ok()?)))
+    })
+}
+
+/// The plugins that nodes report or that have run lately, and `wanted` if it has ever run.
+///
+/// # Errors
+/// The database fails.
+pub async fn known_plugins(
+    history: RunHistory<'_>,
+    nodes: &[NodeRecord],
+    wanted: &str,
+) -> Result<BTreeSet<String>, LogError> {
+    let own = history.newest(RowKind::Runs(Some(wanted)).all(), 1).await?;
+    let recent = history
+        .newest(RowKind::Runs(None).all(), RECENT_RUNS)
+        .await?;
+    let recorded = own.into_iter().chain(recent).map(|run| run.plugin);
+    let reported = nodes
+        .iter()
+        .flat_map(|node| Heartbeat::of(node).status.plugins);
+    Ok(recorded.chain(reported.map(|plugin| plugin.name)).collect())
+}
