@@ -63,6 +63,7 @@ mod detect;
 mod dialect;
 mod entry;
 mod ids;
+mod key_watch;
 mod map;
 mod mode;
 mod outcome;
@@ -98,7 +99,9 @@ pub use state::State;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::apply::repair::Repair;
+    pub use crate::key_watch::KeyWatch;
     pub use crate::mode::{Mode, STANDALONE_KEY};
+    pub use crate::query::keys_descending;
     pub use crate::registry::description::Description;
     pub use crate::registry::name_record::NameRecord;
     pub use crate::registry::records as names;

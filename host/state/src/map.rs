@@ -4,6 +4,7 @@
 //! Two optimizations matter for large catalogs: in-order inserts fill nodes completely, and
 //! sorted input such as a snapshot is bulk-loaded.
 
+mod diff;
 mod iter;
 
 use std::borrow::Borrow;
@@ -139,6 +140,20 @@ impl<K, V> Node<K, V> {
         }
     }
 
+    fn last_key_where(&self, is_low: &impl Fn(&K) -> bool) -> Option<&K> {
+        match self {
+            Self::Leaf(leaf) => leaf.keys[..leaf.keys.partition_point(is_low)].last(),
+            // A child's keys can all be above its bound, so the answer may be in the previous one.
+            Self::Branch(branch) => {
+                let children = &branch.items[..=branch.keys.get(1..)?.partition_point(is_low)];
+                children
+                    .iter()
+                    .rev()
+                    .find_map(|child| child.last_key_where(is_low))
+            }
+        }
+    }
+
     fn is(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Leaf(a), Self::Leaf(b)) => Arc::ptr_eq(a, b),
@@ -244,13 +259,12 @@ impl<K, V> SortedMap<K, V> {
     }
 
     pub(crate) fn last_key(&self) -> Option<&K> {
-        let mut node = &self.root;
-        loop {
-            match node {
-                Node::Leaf(leaf) => return leaf.keys.last(),
-                Node::Branch(branch) => node = branch.items.last()?,
-            }
-        }
+        self.last_key_where(|_| true)
+    }
+
+    /// The last key that satisfies a predicate, which must hold up to some point in key order.
+    pub(crate) fn last_key_where(&self, is_low: impl Fn(&K) -> bool) -> Option<&K> {
+        self.root.last_key_where(&is_low)
     }
 }
 

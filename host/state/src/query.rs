@@ -429,3 +429,13 @@ impl State {
         picked.into_iter().collect()
     }
 }
+
+/// The keys that begin with `prefix`, from the last to the first.
+pub fn keys_descending(state: &State, prefix: String) -> impl Iterator<Item = &str> {
+    let last = state
+        .kv
+        .last_key_where(|key| **key < *prefix || key.starts_with(&prefix));
+    std::iter::successors(last, |later| state.kv.last_key_where(|key| key < *later))
+        .map(|key| &**key)
+        .take_while(move |key| key.starts_with(&prefix))
+}

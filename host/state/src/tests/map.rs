@@ -1,6 +1,6 @@
 //! Compares `SortedMap` with `BTreeMap`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use proptest::prelude::*;
@@ -99,8 +99,15 @@ proptest! {
             pair.check();
         }
         earlier.iter().for_each(Pair::check);
+        for old in &earlier {
+            let mut keys = BTreeSet::from_iter(old.theirs.keys().chain(pair.theirs.keys()));
+            keys.retain(|key| old.theirs.get(key) != pair.theirs.get(key));
+            prop_assert_eq!(old.ours.changed_keys(&pair.ours, usize::eq), Vec::from_iter(keys));
+        }
         for (a, b) in probes {
             prop_assert_eq!(pair.ours.get(&a), pair.theirs.get(&a));
+            let below = pair.theirs.range(..a).next_back().map(|(key, _)| key);
+            prop_assert_eq!(pair.ours.last_key_where(|key| *key < a), below);
             let from = a.min(b);
             let to = a.max(b);
             prop_assert!(pair.ours.range(from..=to).eq(pair.theirs.range(from..=to)));
@@ -199,4 +206,28 @@ fn a_clone_is_known_for_one() {
         let map: SortedMap<_, _> = (0..count).map(|key| (key, Unseen)).collect();
         assert!(map == map.clone());
     }
+}
+
+#[test]
+fn a_difference_compares_only_the_leaves_near_a_change() {
+    let before: SortedMap<u32, u32> = (0..100_000).map(|key| (2 * key, 0)).collect();
+    let mut after = before.clone();
+    after.insert(7, 1);
+    after.insert(90_000, 1);
+    let removed = (64_000..64_000 + 4 * WIDTH as u32).step_by(2);
+    removed
+        .clone()
+        .for_each(|key| assert!(after.remove(&key).is_some()));
+    let comparisons = std::cell::Cell::new(0);
+    let changed = before.changed_keys(&after, |old, new| {
+        comparisons.set(comparisons.get() + 1);
+        old == new
+    });
+    assert!(
+        changed
+            .into_iter()
+            .copied()
+            .eq([7].into_iter().chain(removed).chain([90_000]))
+    );
+    assert!(comparisons.get() <= 6 * WIDTH, "{comparisons:?}");
 }
