@@ -34,7 +34,7 @@ pub struct Engine {
 /// Engine state, kept alive by every loaded plugin.
 pub(crate) struct Shared {
     /// Declared first so that it is dropped before `wasm`. `None` in a simulation.
-    _ticker: Option<Ticker>,
+    pub(crate) ticker: Option<Ticker>,
     pub(crate) wasm: wasmtime::Engine,
     linker: Arc<Linker<Context>>,
     pub(crate) options: EngineOptions,
@@ -117,7 +117,7 @@ impl Engine {
         let shared = &self.shared;
         Self {
             shared: Arc::new(Shared {
-                _ticker: None,
+                ticker: None,
                 wasm: shared.wasm.clone(),
                 linker: shared.linker.clone(),
                 options: shared.options.clone(),
@@ -150,7 +150,7 @@ impl Engine {
         let compilations = [(); 2].map(|()| Arc::new(Semaphore::new(options.compilations)));
         Ok(Self {
             shared: Arc::new(Shared {
-                _ticker: ticker,
+                ticker,
                 wasm,
                 linker: Arc::new(linker),
                 compiler: Compiler::new(compile, options.count_fuel),

@@ -28,7 +28,7 @@ use crate::host::Host;
 use crate::limits::Limits;
 use crate::text::sanitize;
 use crate::tick::{Control, Metrics, TickEnd, Usage};
-use crate::ticker::PERIOD;
+use crate::ticker::{PERIOD, Ticker};
 use crate::wit::{Failure, Report};
 use abort::{AbortReason, classify};
 pub(crate) use context::Context;
@@ -116,6 +116,7 @@ async fn run_in_store(
     call: Call,
     context: Context,
 ) -> CallOutcome {
+    let _running = shared.ticker.as_ref().map(Ticker::begin_call);
     let watchdog = Watchdog {
         shared: shared.clone(),
         limits: context.limits.clone(),
