@@ -153,7 +153,9 @@ pub mod internal {
     pub use crate::model::store_record::{KEY as STORE_KEY, confirmed_at, record_store};
     pub use crate::model::timetable::{cron_local_time, cron_zone, zone_rules};
     pub use crate::model::trigger::{Items, RunTrigger};
-    pub use crate::node::observer::{archive_health, are_parts_blocked, own_heartbeat};
+    pub use crate::node::observer::{
+        archive_health, are_parts_blocked, is_loaded, own_heartbeat, own_run_limits,
+    };
     pub use crate::plan::preflight::preflight_with;
     pub use crate::scheduler::backups::BACKUP_GRANT;
     pub use crate::scheduler::last_run::rests_after_failure;

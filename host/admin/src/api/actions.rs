@@ -5,7 +5,7 @@ use std::sync::Arc;
 use aedile_ops::task::{Failure, Task};
 use aedile_ops::{Author, Change, Difference, Edit, Editor, Error, Outcome};
 use aedile_runtime::control;
-use aedile_runtime::internal::{configured_run_limits, own_heartbeat};
+use aedile_runtime::internal::own_run_limits;
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -125,7 +125,7 @@ pub(super) fn editor<'a>(
 ) -> Result<Editor<'a>, Problem> {
     require_plugin(app, name)?;
     let defaults = app.observer.by_itself(name);
-    let run_limits = configured_run_limits(&own_heartbeat(&app.observer), name);
+    let run_limits = own_run_limits(&app.observer, name);
     let editor = Editor::new(app.observer.log(), name, author, defaults)?;
     Ok(editor.with_default_run_limits(run_limits))
 }

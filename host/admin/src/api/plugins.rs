@@ -6,7 +6,7 @@ use std::sync::Arc;
 use aedile_ops::internal::{Candidate, PluginVersions, Version};
 use aedile_runtime::control::{self, Damaged, Record};
 use aedile_runtime::internal::{
-    ClusterPlugin, Heartbeat, RunningSettings, configured_run_limits, own_heartbeat,
+    ClusterPlugin, Heartbeat, RunningSettings, is_loaded, own_heartbeat, own_run_limits,
 };
 use aedile_runtime::{PluginStatus, RunLimits};
 use axum::extract::State;
@@ -101,7 +101,7 @@ fn describe(app: &AppState, wanted: impl Fn(&str) -> bool) -> Vec<Plugin> {
         let builtin = app.observer.by_itself(&name);
         let builtin = builtin
             .as_ref()
-            .map(|record| (record, configured_run_limits(&own, &name)));
+            .map(|record| (record, own_run_limits(&app.observer, &name)));
         let PluginVersions {
             live, candidate, ..
         } = PluginVersions::of(state, &name, builtin, cluster);
@@ -169,6 +169,9 @@ pub(super) async fn history(
 
 /// Fails with 404 and spelling suggestions if the plugin does not exist.
 pub(super) fn require_plugin(app: &AppState, name: &str) -> Result<(), Problem> {
+    if is_loaded(&app.observer, name) {
+        return Ok(());
+    }
     let names = names(app);
     if names.iter().any(|known| known == name) {
         return Ok(());

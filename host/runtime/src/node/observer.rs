@@ -15,6 +15,7 @@ use crate::control::hold::Target;
 use crate::control::{self, Record};
 use crate::model::activity::Running;
 use crate::model::heartbeat::{ArchiveHealth, Heartbeat};
+use crate::model::run_limits::RunLimits;
 use crate::model::status::{Status, UndeleteWindow};
 use crate::node::context::NodeContext;
 use crate::node::status::StatusBuilder;
@@ -179,6 +180,23 @@ impl Observer {
 /// The heartbeat that the node would write now.
 pub fn own_heartbeat(observer: &Observer) -> Heartbeat {
     super::heartbeat::compose(&observer.context, observer.status())
+}
+
+/// Whether the node has loaded a plugin.
+pub fn is_loaded(observer: &Observer, name: &str) -> bool {
+    observer
+        .context
+        .plugins
+        .set
+        .borrow()
+        .plugins
+        .contains_key(name)
+}
+
+/// The run limits that the node's configuration gives a built-in plugin.
+pub fn own_run_limits(observer: &Observer, name: &str) -> RunLimits {
+    let configured = &observer.context.deps.services.builtin_run_limits;
+    configured.get(name).copied().unwrap_or_default()
 }
 
 /// What the node would report about the archive along with this status.
