@@ -30,6 +30,7 @@ mod freeze;
 pub(crate) mod health;
 pub mod hold;
 pub(crate) mod instance;
+pub(crate) mod key_subject;
 pub(crate) mod lease_history;
 mod local;
 pub(crate) mod node_config;

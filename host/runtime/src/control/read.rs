@@ -1,6 +1,7 @@
 //! Reads plugin revisions from the replicated state.
 
 use aedile_state::State;
+use aedile_state::internal::keys_descending;
 
 use super::approval::is_approved;
 use super::{Action, PREFIX, Record, VERSION, is_plugin_name, revision_key, run_limits};
@@ -107,20 +108,14 @@ pub fn history(state: &State, name: &str) -> Vec<Result<Revision, Damaged>> {
 /// The latest revision of a plugin, if it has any. If that revision is unreadable, the
 /// desired settings are unknown.
 pub fn latest(state: &State, name: &str) -> Option<Result<Revision, Damaged>> {
-    state
-        .kv_scan(&format!("{PREFIX}{name}/rev/"), None)
-        .filter(|(key, _)| number(name, key).is_some())
-        .last()
-        .map(|(key, value)| read(name, key, value))
+    let key = revision_key(name, numbers(state, name).next()?);
+    Some(read(name, &key, state.kv_get(&key)?))
 }
 
 /// The numbers of a plugin's revisions, readable or not, newest first.
-pub(super) fn numbers(state: &State, name: &str) -> impl Iterator<Item = u64> + use<> {
-    let prefix = format!("{PREFIX}{name}/rev/");
-    let keys = state.kv_scan(&prefix, None);
-    Vec::from_iter(keys.filter_map(|(key, _)| number(name, key)))
-        .into_iter()
-        .rev()
+pub(super) fn numbers(state: &State, name: &str) -> impl Iterator<Item = u64> {
+    let keys = keys_descending(state, format!("{PREFIX}{name}/rev/"));
+    keys.filter_map(|key| number(name, key))
 }
 
 /// The number of a plugin's latest revision, even if that is unreadable; 0 if it has none.

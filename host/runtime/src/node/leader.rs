@@ -333,6 +333,7 @@ impl Leader {
             }),
             health: context.plugins.health.clone(),
             watchdog: context.watchdog.clone(),
+            wakeups: Arc::default(),
             stops: context.plugins.stops.subscribe(),
             builtins,
             loader,

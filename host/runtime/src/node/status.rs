@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use aedile_log::{LogHealth, View};
 use aedile_state::{ObjectId, Operation};
@@ -14,6 +15,15 @@ use crate::guard::{DeferReason, window_cutoff};
 use crate::model::report::left;
 use crate::model::status::{Backlog, OrphanStatus, Role, Status, StopFile, UndeleteWindow};
 use crate::source::PluginSet;
+
+/// The minimum time between two builds of the status in the background. It grows with the number of
+/// plugins, as the cost of a build does, so that the share of CPU time stays the same.
+pub(super) fn build_interval(context: &NodeContext, shortest: Duration) -> Duration {
+    const PER_PLUGIN: Duration = Duration::from_millis(2);
+    const LONGEST: Duration = Duration::from_secs(2);
+    let plugins = u32::try_from(context.plugins.set.borrow().plugins.len()).unwrap_or(u32::MAX);
+    (PER_PLUGIN * plugins).min(LONGEST).max(shortest)
+}
 
 /// Answers status queries against one view of the log. Performs no I/O.
 pub(crate) struct StatusBuilder<'a> {

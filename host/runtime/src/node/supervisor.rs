@@ -13,7 +13,7 @@ use crate::node::context::NodeContext;
 use crate::node::heartbeat::HeartbeatWriter;
 use crate::node::leader::{EndCause, Leader, POLL_INTERVAL};
 use crate::node::named_leases::NamedLeases;
-use crate::node::status::StatusBuilder;
+use crate::node::status::{StatusBuilder, build_interval};
 use crate::node::store_health::StoreAccess;
 use crate::node::{archive_monitor, backlog_monitor, store_monitor};
 
@@ -90,6 +90,13 @@ impl Supervisor {
             let now = leadership.borrow_and_update().clone();
             self.leader.follow(now).await;
             self.publish();
+            // Every tick is a change, and a round looks at every plugin.
+            let next_round = clock.boot() + PUBLISH_INTERVAL;
+            let changed = async {
+                changes.another().await;
+                clock.sleep_until(next_round).await;
+                changes.mark_unchanged();
+            };
             tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
@@ -103,7 +110,7 @@ impl Supervisor {
                     let set = set.borrow_and_update().clone();
                     self.context.plugins.health.install(&set);
                 }
-                () = changes.another() => {}
+                () = changed => {}
                 () = stops.another() => self.context.plugins.health.notify_changed(),
                 () = self.leader.ended() => {}
                 () = clock.sleep(POLL_INTERVAL) => {}
@@ -128,7 +135,7 @@ impl Supervisor {
         let now = self.context.deps.clock.boot();
         if self
             .published
-            .is_none_or(|last| now.since(last) >= PUBLISH_INTERVAL)
+            .is_none_or(|last| now.since(last) >= build_interval(&self.context, PUBLISH_INTERVAL))
         {
             self.published = Some(now);
             self.status

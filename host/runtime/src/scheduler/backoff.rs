@@ -3,7 +3,6 @@
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
-use std::time::Duration;
 
 use aedile_clock::{BootInstant, UnixMillis};
 
@@ -13,9 +12,6 @@ use crate::backend::Backend as _;
 use crate::control::state_version;
 use crate::guard::keys::PLUGINS;
 use crate::model::trigger::RunTrigger;
-
-/// How often the stored state is compared. Views change too often to do it for each.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The delay after a failed scheduled tick. It carries over to this node's next term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,16 +28,11 @@ pub(super) struct Backoff {
 pub(super) struct BackoffWatch {
     term: Arc<TermContext>,
     plugin: String,
-    next_check: BootInstant,
 }
 
 impl BackoffWatch {
     pub(super) fn new(term: Arc<TermContext>, plugin: String) -> Self {
-        let watch = Self {
-            term,
-            plugin,
-            next_check: BootInstant::default(),
-        };
+        let watch = Self { term, plugin };
         let (health, plugin) = (&watch.term.health, &watch.plugin);
         if (health.backoff(plugin)).is_some_and(|backoff| backoff.follows != watch.last_ended_run())
         {
@@ -51,22 +42,13 @@ impl BackoffWatch {
     }
 
     /// The end of the backoff, if there is one.
-    pub(super) fn end(&mut self) -> Option<BootInstant> {
-        if self.next_check <= self.term.clock.boot() {
-            self.check();
-        }
+    pub(super) fn end(&self) -> Option<BootInstant> {
+        self.check();
         Some(self.term.health.backoff(&self.plugin)?.until)
     }
 
-    /// When [`Self::end`] may next give an earlier answer.
-    pub(super) fn next_check(&self) -> Option<BootInstant> {
-        let backoff = self.term.health.backoff(&self.plugin)?;
-        backoff.stored_state.map(|_| self.next_check)
-    }
-
     /// Ends the backoff if the stored state has changed.
-    pub(super) fn check(&mut self) {
-        self.next_check = self.term.clock.boot() + CHECK_INTERVAL;
+    pub(super) fn check(&self) {
         let backoff = self.term.health.backoff(&self.plugin);
         if let Some(before) = backoff.and_then(|backoff| backoff.stored_state)
             && before != self.stored_state()
@@ -92,13 +74,13 @@ impl BackoffWatch {
     }
 
     fn last_ended_run(&self) -> Option<UnixMillis> {
-        let state = &self.term.guards.backend.latest().state;
+        let state = &self.term.backend().latest().state;
         let on_interval = last_run::read_any(state, &self.plugin).map(|(time, _)| time);
         on_interval.max(cron::noted(state, &self.plugin, UnixMillis(i64::MAX)))
     }
 
     fn stored_state(&self) -> u64 {
-        let state = &self.term.guards.backend.latest().state;
+        let state = &self.term.backend().latest().state;
         let mut hasher = DefaultHasher::new();
         state_version::read(state, &self.plugin).hash(&mut hasher);
         for entry in state.kv_scan(&format!("{PLUGINS}{}/", self.plugin), None) {

@@ -147,11 +147,17 @@ pub(crate) fn done(
                     && it.schedule.cron == newest.schedule.cron
             };
             // A canary's schedule is not in force.
-            records
+            let mut earlier = records
                 .filter(|it| it.canary == 0 || !it.enabled)
-                .take_while(keeps_it)
-                .last()
-                .map_or(newest.at_ms, |oldest| oldest.at_ms)
+                .take_while(keeps_it);
+            let mut since = newest.at_ms;
+            // Revisions from before the last run cannot change the result.
+            while noted < Some(UnixMillis(since))
+                && let Some(record) = earlier.next()
+            {
+                since = record.at_ms;
+            }
+            since
         });
     let set = set
         .map(UnixMillis)

@@ -112,13 +112,18 @@ impl PluginHealthRegistry {
         let mut entries = self.entries();
         entries.retain(|name, entry| set.plugins.contains_key(name) || entry.running.is_some());
         for (name, loaded) in &set.plugins {
-            let entry = entries.entry(name.clone()).or_default();
-            if !entry.describes(loaded) {
-                entry.replace(loaded);
-            }
-            entry.canary.track(loaded.canary.as_deref());
+            entries.entry(name.clone()).or_default().install(loaded);
         }
         drop(entries);
+        self.notify_changed();
+    }
+
+    /// [`Self::install`] for one plugin.
+    pub(super) fn install_one(&self, loaded: &LoadedPlugin) {
+        self.entries()
+            .entry(loaded.name().to_owned())
+            .or_default()
+            .install(loaded);
         self.notify_changed();
     }
 
@@ -317,12 +322,10 @@ impl PluginHealthRegistry {
     /// A change of lease thus lets that tick finish.
     pub(crate) fn lease_users(&self, set: &PluginSet) -> Vec<Arc<LoadedPlugin>> {
         let entries = self.entries();
-        let enabled = set
-            .plugins
-            .values()
-            .filter(|loaded| loaded.settings.enabled);
-        let ticking =
-            (enabled.clone()).filter_map(|loaded| entries.get(loaded.name())?.running.as_ref());
+        let is_enabled = |loaded: &Arc<LoadedPlugin>| loaded.settings.enabled;
+        let enabled = set.plugins.values().filter(|loaded| is_enabled(loaded));
+        let ticking = (entries.values().filter_map(|entry| entry.running.as_ref()))
+            .filter(|running| set.plugins.get(running.name()).is_some_and(is_enabled));
         enabled.chain(ticking).cloned().collect()
     }
 
@@ -444,6 +447,13 @@ fn shows_health(loaded: &LoadedPlugin, ticked: &TickResult) -> bool {
 }
 
 impl Entry {
+    fn install(&mut self, loaded: &LoadedPlugin) {
+        if !self.describes(loaded) {
+            self.replace(loaded);
+        }
+        self.canary.track(loaded.canary.as_deref());
+    }
+
     fn describes(&self, loaded: &LoadedPlugin) -> bool {
         self.run_limits == loaded.run_limits
             && self.digest == loaded.plugin.digest()

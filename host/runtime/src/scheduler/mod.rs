@@ -14,6 +14,7 @@ mod drain;
 mod health;
 #[cfg(test)]
 mod health_tests;
+mod housekeeping;
 pub(crate) mod last_run;
 mod metrics;
 mod open_run;
@@ -34,6 +35,7 @@ mod step_down;
 mod term;
 mod tick;
 mod unsaved;
+mod wakeups;
 
 pub(crate) use drain::{PluginPass, Ticker, drain, left_over};
 pub(crate) use health::PluginHealthRegistry;

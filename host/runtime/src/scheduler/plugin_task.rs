@@ -23,6 +23,7 @@ use super::requests::is_being_replaced;
 use super::runner::Runner;
 use super::status::TickStatus;
 use super::term::GRACE;
+use super::wakeups::Alarm;
 use super::{TermContext, TickResult, ownership, rollout};
 use crate::backend::{Backend as _, ClockJump};
 use crate::control::SHARED_LEASE;
@@ -35,6 +36,9 @@ use crate::model::trigger::RunTrigger;
 use crate::model::watchdog::{STALL_LIMIT, Watched};
 use crate::source::{LoadedPlugin, PluginSet};
 
+/// A waiting task wakes this often, which shows the watchdog that it is only idle.
+const IDLE_WAKEUP: Duration = Duration::from_secs(45);
+
 struct PluginTask {
     term: Arc<TermContext>,
     name: String,
@@ -43,6 +47,7 @@ struct PluginTask {
     set: watch::Receiver<Arc<PluginSet>>,
     stops: watch::Receiver<Arc<StopList>>,
     views: watch::Receiver<Arc<View>>,
+    alarm: Alarm,
     runner: Runner,
     schedule: RecordedSchedule,
     backoff: BackoffWatch,
@@ -66,11 +71,12 @@ pub(super) async fn run_plugin(
     if acquiring.await.is_none() {
         return;
     }
-    let backend = &term.guards.backend;
+    let backend = term.backend();
     let watched = term
         .watchdog
         .register(format!("the task of plugin `{name}`"));
     let mut task = PluginTask {
+        alarm: term.wakeups.register(&name),
         runner: Runner::new(&term.leader(), &name),
         stops: term.stops.clone(),
         views: backend.log.views(),
@@ -91,7 +97,7 @@ impl PluginTask {
     async fn run(&mut self, watched: &Watched<'_>) {
         let mut previous = None;
         while let Some((loaded, _)) = self.current() {
-            watched.set_limit(longest_tick(&loaded) + STALL_LIMIT);
+            watched.set_limit(longest_tick(&loaded).max(IDLE_WAKEUP) + STALL_LIMIT);
             let mut policy = self.begin(&loaded, previous.take());
             let ended = self.run_version(&mut policy, &loaded).await;
             self.runner.interrupt().await;
@@ -115,7 +121,7 @@ impl PluginTask {
     }
 
     fn may_tick(&self) -> bool {
-        let backend = &self.term.guards.backend;
+        let backend = self.term.backend();
         let lease = self.term.lease.as_deref().unwrap_or(SHARED_LEASE);
         !self.stop.is_cancelled()
             && backend.authority().is_some()
@@ -124,7 +130,7 @@ impl PluginTask {
 
     /// Runs a version until another replaces it. Returns `None` if the task must end.
     async fn run_version(&mut self, policy: &mut Policy, loaded: &Arc<LoadedPlugin>) -> Option<()> {
-        let mut decisions = DecisionWatch::new(loaded, &self.term.guards.backend.latest());
+        let mut decisions = DecisionWatch::new(loaded, &self.term.backend().latest());
         loop {
             let (current, set) = self.current()?;
             if !Arc::ptr_eq(&current, loaded) {
@@ -132,7 +138,7 @@ impl PluginTask {
             }
             self.follow_dialect(policy, loaded);
             self.follow_clock(policy, loaded).await;
-            let backend = &self.term.guards.backend;
+            let backend = self.term.backend();
             if let Some(time) = decisions.as_mut().and_then(|watch| watch.due(backend)) {
                 policy.bring_forward(time);
             }
@@ -143,7 +149,7 @@ impl PluginTask {
                     // The set keeps the modules of all plugins in memory.
                     drop(set);
                     policy.idled();
-                    self.wait(until).await?;
+                    self.wait(until, decisions.as_ref()).await?;
                     if !self.schedule.is_saved() {
                         self.schedule.save(loaded).await;
                     }
@@ -180,9 +186,9 @@ impl PluginTask {
     ) -> Policy {
         let term = &self.term;
         // The health record must describe this version before its first tick.
-        let set = self.set.borrow().clone();
-        term.health.install(&set);
-        let state = &term.guards.backend.latest().state;
+        let newest = self.set.borrow().plugins.get(&self.name).cloned();
+        term.health.install_one(newest.as_deref().unwrap_or(loaded));
+        let state = &term.backend().latest().state;
         let continues = |earlier: Option<u64>| {
             equivalent_revisions(state, &self.name, loaded.revision.unwrap_or(0))
                 .any(|number| number == earlier.unwrap_or(0))
@@ -235,7 +241,7 @@ impl PluginTask {
 
     /// Finds the next run again once a jump of the database clock has begun, ended or been accepted.
     async fn follow_clock(&mut self, policy: &mut Policy, loaded: &LoadedPlugin) {
-        let backend = &self.term.guards.backend;
+        let backend = self.term.backend();
         let standing = backend.clock_guard.standing(&backend.latest().state);
         if std::mem::replace(&mut self.clock_standing, standing) == standing {
             return;
@@ -278,7 +284,7 @@ impl PluginTask {
 
     async fn inputs(&mut self, loaded: &LoadedPlugin, set: &PluginSet) -> Inputs {
         let is_listed = self.stops.borrow_and_update().stops(&self.name);
-        let view = self.term.guards.backend.latest();
+        let view = self.term.backend().latest();
         // A follower may have been far behind the log, so what it had loaded can be long outdated.
         self.has_caught_up = self.has_caught_up || !is_being_replaced(loaded, set, &view.state);
         let stopped = is_listed
@@ -304,23 +310,24 @@ impl PluginTask {
     }
 
     /// Waits until `until`, or until an input may have changed. Returns `None` if the task must end.
-    async fn wait(&mut self, until: Option<BootInstant>) -> Option<()> {
-        let term = &self.term;
-        // Waking up shows the watchdog that this task is only idle.
-        let latest = term.clock.boot() + STALL_LIMIT / 2;
-        let next_save = (!self.schedule.is_saved()).then(|| term.clock.boot() + RETRY_DELAY);
-        let times = [until, self.backoff.next_check(), next_save]
+    async fn wait(
+        &mut self,
+        until: Option<BootInstant>,
+        decisions: Option<&DecisionWatch>,
+    ) -> Option<()> {
+        let now = self.term.clock.boot();
+        let next_save = (!self.schedule.is_saved()).then(|| now + RETRY_DELAY);
+        let deadline = until
             .into_iter()
-            .flatten();
+            .chain(next_save)
+            .fold(now + IDLE_WAKEUP, Ord::min);
         tokio::select! {
             biased;
             () = self.stop.cancelled() => None,
-            () = term.guards.backend.authority.ended() => None,
-            changed = self.set.changed() => changed.ok(),
             changed = self.stops.changed() => changed.ok(),
-            () = term.clock.sleep_until(times.fold(latest, Ord::min)) => Some(()),
-            // Under load a new view is always ready, so views are polled last.
-            changed = self.views.changed() => changed.ok(),
+            () = self.alarm.wait(deadline) => Some(()),
+            // Any row can make a backup due.
+            () = self.views.another(), if decisions.is_some() => Some(()),
         }
     }
 

@@ -1,10 +1,11 @@
 //! Ends the requests that will never run, and clears ended ones from the replicated state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, watch};
+use aedile_state::internal::KeyWatch;
 
 use super::requests::QueueOwner;
 use crate::control::requested::finish::{self, KeyWriter as _};
@@ -23,10 +24,16 @@ const ABSENCE: Duration = Duration::from_secs(120);
 /// on that table, and the state must not grow without it.
 const HISTORY_OUTAGE: Duration = Duration::from_secs(600);
 
+/// The most outcomes that move to the history together.
+const ARCHIVE_BATCH: usize = 128;
+
 pub(super) const FILE_REMOVED: &str = "the plugin's file was removed";
 
 pub(super) struct Sweep<'a> {
     owner: &'a QueueOwner,
+    changes: KeyWatch,
+    /// The keys of all requests. In the state they lie between the plugins' revisions.
+    keys: BTreeSet<Arc<str>>,
     /// Since when this node has lacked each plugin that has requests.
     absent: BTreeMap<String, BootInstant>,
     history_failing_since: Option<BootInstant>,
@@ -50,17 +57,28 @@ impl<'a> Sweep<'a> {
     pub(super) fn new(owner: &'a QueueOwner) -> Self {
         Self {
             owner,
+            changes: KeyWatch::default(),
+            keys: BTreeSet::new(),
             absent: BTreeMap::new(),
             history_failing_since: None,
         }
     }
 
+    /// The plugins that have any key of a request.
+    fn plugins(&mut self) -> BTreeSet<String> {
+        let state = &self.owner.log().view().state;
+        self.keys.extend(self.changes.advance(state));
+        self.keys
+            .retain(|key| queue::plugin_of_key(key).is_some() && state.kv_get(key).is_some());
+        let plugins = self.keys.iter().filter_map(|key| queue::plugin_of_key(key));
+        plugins.map(str::to_owned).collect()
+    }
+
     pub(super) async fn round(&mut self, set: &PluginSet) {
-        let view = self.owner.log().view();
-        let plugins = queue::plugins(&view.state);
+        let plugins = self.plugins();
         self.absent
             .retain(|name, _| plugins.contains(name.as_str()));
-        for plugin in plugins {
+        for plugin in &plugins {
             let enabled = set
                 .plugins
                 .get(plugin)
@@ -99,8 +117,8 @@ impl<'a> Sweep<'a> {
         finish::end_cancelled(owner, plugin).await?;
         let view = owner.log().view();
         let mut deletes = Vec::new();
-        for id in finish::ended_ids(&view.state, plugin) {
-            match finish::archive(owner.log(), &view.state, &id).await {
+        for ids in finish::ended_ids(&view.state, plugin).chunks(ARCHIVE_BATCH) {
+            match finish::archive(owner.log(), &view.state, plugin, ids).await {
                 Ok(()) => self.history_failing_since = None,
                 Err(error) => {
                     let now = owner.clock.boot();
@@ -115,10 +133,10 @@ impl<'a> Sweep<'a> {
                     if now.since(since) < HISTORY_OUTAGE {
                         break;
                     }
-                    tracing::warn!(id, "dropping an outcome that the history does not accept");
+                    tracing::warn!(?ids, "dropping outcomes that the history does not accept");
                 }
             }
-            deletes.extend(finish::forget(&view.state, &id));
+            deletes.extend(ids.iter().flat_map(|id| finish::forget(&view.state, id)));
         }
         owner.write(deletes).await
     }

@@ -408,12 +408,16 @@ impl Requests {
             return true;
         }
         let now = self.now().await;
-        self.owner
-            .persist(
-                &self.plugin,
-                outcomes.into_iter().map(|it| decide(it, now)).collect(),
-            )
-            .await
+        let view = self.owner.log().view();
+        let mut commands = Vec::new();
+        for outcome in outcomes {
+            // Every look at the queue would pass an ended request until the next sweep.
+            let dequeue =
+                queue::key_of(&view.state, &outcome.id).map(|key| Command::DeleteKv { key });
+            commands.push(decide(outcome, now));
+            commands.extend(dequeue);
+        }
+        self.owner.persist(&self.plugin, commands).await
     }
 
     async fn save(&self, requests: &[Pending]) -> bool {

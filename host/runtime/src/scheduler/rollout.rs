@@ -86,8 +86,7 @@ pub(super) async fn judge(
         return;
     };
     let name = loaded.name();
-    let is_on_probation =
-        || !has_passed_probation(&term.guards.backend.latest().state, name, revision);
+    let is_on_probation = || !has_passed_probation(&term.backend().latest().state, name, revision);
     match term.health.judge(loaded, ticked, term.roll_back_after) {
         verdict @ (Verdict::Idle | Verdict::Healthy) => {
             probation::mark_healthy(&term.guards, loaded, verdict).await;

@@ -307,8 +307,9 @@ impl Sources {
                         return;
                     }
                     let view = views.borrow_and_update().clone();
-                    self.deployed.refresh(&view.state);
-                    self.publish(&set, &views);
+                    if self.deployed.refresh(&view.state) || !set.borrow().orphaned_requests.is_empty() {
+                        self.publish(&set, &views);
+                    }
                     tokio::select! {
                         biased;
                         () = stop.cancelled() => return,
@@ -375,6 +376,13 @@ impl PluginSet {
             }
         }
         keys
+    }
+
+    /// Whether a plugin's task could act differently on the two sets.
+    pub(crate) fn differs_for(&self, name: &str, other: &Self) -> bool {
+        self.plugins.get(name).map(Arc::as_ptr) != other.plugins.get(name).map(Arc::as_ptr)
+            || self.deployed.get(name) != other.deployed.get(name)
+            || self.orphaned_requests != other.orphaned_requests
     }
 
     fn same(&self, other: &Self) -> bool {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use aedile_clock::UnixMillis;
-use aedile_log::internal::OF_REQUEST;
+use aedile_log::internal::{Condition, OF_REQUEST, RowKind, RunHistory, record_runs};
 use aedile_log::{Answer, Log, LogError, RunRecord};
 use aedile_state::{Command, State};
 use async_trait::async_trait;
@@ -118,8 +118,9 @@ pub(crate) async fn end_cancelled(
 pub(crate) fn ended_ids(state: &State, plugin: &str) -> Vec<String> {
     let mut ids = BTreeSet::new();
     for prefix in BY_ID {
+        let own = format!("{prefix}{plugin}-");
         let all = state
-            .kv_scan(prefix, None)
+            .kv_scan(&own, None)
             .map(|(key, _)| &key[prefix.len()..]);
         ids.extend(
             all.filter(|id| plugin_of(id) == Some(plugin))
@@ -139,15 +140,29 @@ pub(super) fn outcome(state: &State, id: &str) -> Option<RequestedRun> {
     serde_json::from_slice(state.kv_get(&format!("{OUTCOME}{id}"))?).ok()
 }
 
-/// Copies a request's outcome to the history, unless that has one.
-pub(crate) async fn archive(log: &Log, state: &State, id: &str) -> Result<(), LogError> {
-    let Some(outcome) = outcome(state, id) else {
-        return Ok(());
-    };
-    if Tables::Log(log).archived(id).await?.is_some() {
+/// Copies the outcomes of a plugin's requests to the history, except those that it has.
+pub(crate) async fn archive(
+    log: &Log,
+    state: &State,
+    plugin: &str,
+    ids: &[String],
+) -> Result<(), LogError> {
+    let mut outcomes = Vec::from_iter(ids.iter().filter_map(|id| outcome(state, id)));
+    if outcomes.is_empty() {
         return Ok(());
     }
-    let row = RunRecord {
+    let ids = Vec::from_iter(ids.iter().map(String::as_str));
+    let has_id = [Condition::DigestIn(&ids)];
+    let query = RowKind::Requests(Some(plugin)).matching(&has_id);
+    let archived = RunHistory::Records(&log.records())
+        .newest(query, usize::MAX)
+        .await?;
+    outcomes.retain(|outcome| archived.iter().all(|row| row.digest != outcome.id));
+    record_runs(log, outcomes.iter().map(history_row).collect()).await
+}
+
+fn history_row(outcome: &RequestedRun) -> RunRecord {
+    RunRecord {
         id: 0,
         plugin: format!("{OF_REQUEST}{}", outcome.plugin),
         version: String::new(),
@@ -158,10 +173,9 @@ pub(crate) async fn archive(log: &Log, state: &State, id: &str) -> Result<(), Lo
         ended: UnixMillis(outcome.ended.unwrap_or(outcome.at)),
         // Earlier releases list the row as a run, and take any other word for a failure.
         outcome: "done".to_owned(),
-        summary: format!("{id} {}", outcome.state.as_str()),
+        summary: format!("{} {}", outcome.id, outcome.state.as_str()),
         detail: serde_json::json!(outcome),
-    };
-    log.records().run(&row).await
+    }
 }
 
 /// The commands that delete what remains of an ended request.

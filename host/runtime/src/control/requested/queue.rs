@@ -7,8 +7,9 @@ use aedile_state::{Command, State};
 use serde::{Deserialize, Serialize};
 
 use super::{RequestedRun, RunState};
+use crate::control::key_subject::{Topic, subject};
 use crate::control::read::read;
-use crate::control::{Action, ChangeError, PREFIX, is_plugin_name, revision_key};
+use crate::control::{Action, ChangeError, PREFIX, revision_key};
 use crate::model::run_id::RunIdentity;
 use crate::model::runs::Run;
 use crate::model::status::LeaseStatus;
@@ -20,7 +21,7 @@ pub(super) const OUTCOME: &str = "aedile/plugin-run/outcome/";
 const INTERRUPTED: &str = "aedile/plugin-run/interrupted/";
 pub(crate) const SUSPENDED: &str = "aedile/plugin-run/suspended/";
 /// The prefixes of the keys that end in a request's id.
-pub(super) const BY_ID: [&str; 5] = [PROGRESS, CANCEL, OUTCOME, INTERRUPTED, SUSPENDED];
+pub(crate) const BY_ID: [&str; 5] = [PROGRESS, CANCEL, OUTCOME, INTERRUPTED, SUSPENDED];
 
 /// The interrupted terms that are remembered for a request. The latest may not have got its claim.
 const MAX_INTERRUPTIONS: usize = 4;
@@ -123,16 +124,16 @@ pub(super) fn has_outcome(state: &State, id: &str) -> bool {
 
 /// The plugins that have any key of a request.
 pub(crate) fn plugins(state: &State) -> BTreeSet<&str> {
-    let queued = state.kv_scan(PREFIX, None).filter_map(|(key, _)| {
-        let (plugin, rest) = key[PREFIX.len()..].split_once('/')?;
-        (rest.starts_with("run/") && is_plugin_name(plugin)).then_some(plugin)
-    });
-    let mut plugins: BTreeSet<&str> = queued.collect();
-    for prefix in BY_ID {
-        let keys = state.kv_scan(prefix, None);
-        plugins.extend(keys.filter_map(|(key, _)| super::plugin_of(&key[prefix.len()..])));
-    }
-    plugins
+    let entries = BY_ID
+        .into_iter()
+        .chain([PREFIX])
+        .flat_map(|prefix| state.kv_scan(prefix, None));
+    entries.filter_map(|(key, _)| plugin_of_key(key)).collect()
+}
+
+/// The plugin of a request, given any of that request's keys.
+pub(crate) fn plugin_of_key(key: &str) -> Option<&str> {
+    subject(key).and_then(|(plugin, topic)| (topic == Topic::Requests).then_some(plugin))
 }
 
 /// A plugin's queue, oldest first.
@@ -152,11 +153,15 @@ pub(crate) fn keys<'a>(state: &'a State, plugin: &str) -> impl Iterator<Item = S
     std::iter::successors(after(None), move |key| after(Some(key)))
 }
 
-/// The pending request with this id.
-pub(crate) fn find(state: &State, wanted: &str) -> Option<Pending> {
+/// The key of the request with this id, while that is in its queue.
+pub(crate) fn key_of(state: &State, wanted: &str) -> Option<String> {
     let plugin = super::plugin_of(wanted)?;
-    let key = keys(state, plugin).find(|key| id(plugin, key) == wanted)?;
-    Pending::read(state, plugin, &key)
+    keys(state, plugin).find(|key| id(plugin, key) == wanted)
+}
+
+/// The pending request with this id.
+pub(crate) fn find(state: &State, id: &str) -> Option<Pending> {
+    Pending::read(state, super::plugin_of(id)?, &key_of(state, id)?)
 }
 
 /// The number of a plugin's requests that have yet to run.
@@ -191,6 +196,9 @@ pub(crate) fn check_room(state: &State, plugin: &str) -> Result<(), ChangeError>
 
 impl Pending {
     pub(crate) fn read(state: &State, plugin: &str, key: &str) -> Option<Self> {
+        if has_outcome(state, &id(plugin, key)) {
+            return None;
+        }
         let stored = serde_json::from_slice(state.kv_get(key)?);
         let mut request = Self {
             is_damaged: stored.is_err(),
@@ -208,7 +216,7 @@ impl Pending {
             request.progress.refund_attempt();
             request.progress.items = interruption.items;
         }
-        request.is_queued(state).then_some(request)
+        Some(request)
     }
 
     pub(crate) fn new(plugin: &str, key: String, stored: StoredRequest) -> Self {

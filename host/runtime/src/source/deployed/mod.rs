@@ -17,6 +17,7 @@ use std::sync::Arc;
 use aedile_clock::{BootInstant, SharedClock};
 use aedile_engine::Plugin;
 use aedile_state::State;
+use aedile_state::internal::KeyWatch;
 use tokio::sync::mpsc;
 use tokio::task::{Id, JoinSet};
 
@@ -28,6 +29,7 @@ use self::select::{Failed, LoadState};
 use super::Problem;
 use super::failure::backoff;
 use super::load::LoadedPlugin;
+use crate::control::key_subject::{Topic, subject};
 use crate::control::{self, ModuleRef, StoredModule};
 use crate::model::entropy::Entropy;
 use crate::model::status::{RolledBack, Wanted};
@@ -55,6 +57,7 @@ pub(crate) struct Deployments {
     loader: Arc<RevisionLoader>,
     clock: SharedClock,
     entropy: Entropy,
+    keys: KeyWatch,
     plugins: BTreeMap<String, Deployment>,
     tasks: JoinSet<Fetched>,
     running: HashMap<Id, (String, u64)>,
@@ -77,6 +80,7 @@ impl Deployments {
             loader: Arc::new(loader),
             clock,
             entropy: Entropy::new(seed),
+            keys: KeyWatch::default(),
             plugins: BTreeMap::new(),
             tasks: JoinSet::new(),
             running: HashMap::new(),
@@ -89,8 +93,15 @@ impl Deployments {
         self.loader.clone()
     }
 
-    /// Reads new revisions and starts loading them. Cheap if there are none.
-    pub(crate) fn refresh(&mut self, state: &State) {
+    /// Reads new revisions and starts loading them. Returns whether any revision has changed.
+    pub(crate) fn refresh(&mut self, state: &State) -> bool {
+        let changed = self.keys.advance(state);
+        if !changed
+            .iter()
+            .any(|key| matches!(subject(key), Some((_, Topic::Revisions))))
+        {
+            return false;
+        }
         let names = control::names(state);
         // A log restored from a backup may have fewer plugins.
         self.plugins
@@ -107,6 +118,7 @@ impl Deployments {
             }
         }
         self.advance();
+        true
     }
 
     /// Selects the revisions to run and starts the loads that they need.
