@@ -53,6 +53,7 @@
 //! rows to the callers that wait for an [`Answer`]. `history` reads the run history, and
 //! writes it from a task of its own.
 
+mod activity;
 mod appender;
 mod applier;
 pub mod bench;

@@ -225,14 +225,14 @@ impl Store for Lossy {
     async fn now(&self) -> Result<UnixMillis, LogError> {
         self.inner.now().await
     }
-    async fn heartbeat(&self, record: &NodeRecord) -> Result<(), LogError> {
-        self.inner.heartbeat(record).await
+    async fn heartbeat(&self, table: &Table, record: &NodeRecord) -> Result<(), LogError> {
+        self.inner.heartbeat(table, record).await
     }
     fn history(&self) -> &dyn HistoryStore {
         self.inner.history()
     }
-    async fn nodes(&self) -> Result<Vec<NodeRecord>, LogError> {
-        self.inner.nodes().await
+    async fn nodes(&self, table: &Table) -> Result<Vec<NodeRecord>, LogError> {
+        self.inner.nodes(table).await
     }
     async fn leases(&self) -> Result<Vec<LeaseRecord>, LogError> {
         self.inner.leases().await

@@ -176,7 +176,8 @@ impl Reader {
     /// The database is unreachable or rejects the statement.
     pub async fn nodes(&self) -> Result<Vec<NodeRecord>, LogError> {
         if self.present("aedile_node").await? {
-            self.read(|store| async move { store.nodes().await }).await
+            self.read(|store| async move { crate::activity::nodes(store.as_ref()).await })
+                .await
         } else {
             Ok(Vec::new())
         }

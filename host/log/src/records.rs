@@ -11,6 +11,7 @@ use crate::LogError;
 use crate::history::query::RowKind;
 use crate::history::read::RunHistory;
 use crate::history::writer::{HistoryWriter, IfAbandoned, write_directly};
+use crate::schema::AEDILE_NODE;
 use crate::store::Store;
 
 /// The number of runs retained per plugin.
@@ -114,7 +115,7 @@ impl Records {
     /// # Errors
     /// The database is unreachable or rejects the statement.
     pub async fn heartbeat(&self, record: &NodeRecord) -> Result<(), LogError> {
-        self.store.heartbeat(record).await
+        self.store.heartbeat(&AEDILE_NODE, record).await
     }
 
     /// Adds a run to the history and keeps the plugin's newest [`RUNS_KEPT`] runs. Older ones are
@@ -137,7 +138,7 @@ impl Records {
     /// # Errors
     /// The database is unreachable or rejects the statement.
     pub async fn nodes(&self) -> Result<Vec<NodeRecord>, LogError> {
-        self.store.nodes().await
+        crate::activity::nodes(self.store.as_ref()).await
     }
 
     /// Lists the most recent runs, newest first.

@@ -127,7 +127,7 @@ pub(crate) const AEDILE_RUN: Table = Table {
 };
 
 /// Node heartbeats.
-const AEDILE_NODE: Table = Table {
+pub(crate) const AEDILE_NODE: Table = Table {
     name: "aedile_node",
     columns: &[
         (
@@ -143,6 +143,12 @@ const AEDILE_NODE: Table = Table {
     ],
     seed: None,
     index: None,
+};
+
+/// Amendments to large heartbeats. Optional, and created on first use.
+pub(crate) const AEDILE_ACTIVITY: Table = Table {
+    name: "aedile_activity",
+    ..AEDILE_NODE
 };
 
 /// Nodes whose state contradicts the cluster's snapshot, until cleared.
@@ -195,7 +201,7 @@ pub(crate) fn own_tables() -> impl Iterator<Item = &'static Table> {
     let required = TABLES
         .into_iter()
         .filter(|table| !LOG_TABLES.contains(table));
-    required.chain([&AEDILE_DIALECT])
+    required.chain([&AEDILE_DIALECT, &AEDILE_ACTIVITY])
 }
 
 impl Table {

@@ -13,6 +13,7 @@ mod lease_named;
 mod lease_pooler;
 mod lease_rules;
 mod lease_time;
+mod log_activity;
 mod log_contended;
 mod log_cut;
 mod log_faults;

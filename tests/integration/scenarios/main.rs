@@ -16,6 +16,7 @@ mod holds;
 mod leases;
 mod lifecycle;
 mod load_failures;
+mod many_jobs;
 mod modules;
 mod parked;
 mod plugin_files;

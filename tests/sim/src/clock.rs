@@ -37,6 +37,8 @@ pub(crate) struct Reading {
     random: AtomicU64,
     /// How often the boot-time clock was read since the time last moved.
     reads: AtomicU64,
+    /// How often it was read before that.
+    pub(crate) earlier_reads: AtomicU64,
 }
 
 /// The limit on clock reads at one instant. Exceeding it indicates a busy loop.
@@ -53,7 +55,8 @@ impl Reading {
 
     pub(crate) fn advance(&self, now: Nanos) {
         if self.now.swap(now, Relaxed) < now {
-            self.reads.store(0, Relaxed);
+            self.earlier_reads
+                .fetch_add(self.reads.swap(0, Relaxed), Relaxed);
         }
     }
 

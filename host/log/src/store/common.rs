@@ -359,9 +359,9 @@ where
             .map_err(self.client().fail("reading the clock"))
     }
 
-    async fn heartbeat(&self, record: &NodeRecord) -> Result<(), LogError> {
+    async fn heartbeat(&self, table: &Table, record: &NodeRecord) -> Result<(), LogError> {
         let sql = S::upsert(
-            "aedile_node",
+            table.name,
             &[
                 "node",
                 "started_ms",
@@ -381,7 +381,7 @@ where
         ];
         change!(self, small, "writing a heartbeat", &sql, &values);
         // Rows would pile up if each start has a new node name, as in containers.
-        let sql = format!("DELETE FROM aedile_node WHERE seen_ms < {} - $1", S::NOW);
+        let sql = format!("DELETE FROM {} WHERE seen_ms < {} - $1", table.name, S::NOW);
         let kept = i64::try_from(NODE_KEPT.as_millis()).unwrap_or(i64::MAX);
         change!(
             self,
@@ -397,8 +397,9 @@ where
         self
     }
 
-    async fn nodes(&self) -> Result<Vec<NodeRecord>, LogError> {
-        fetch_rows!(self, small, rows::NODES, &[])
+    async fn nodes(&self, table: &Table) -> Result<Vec<NodeRecord>, LogError> {
+        let sql = format!("SELECT * FROM {} ORDER BY node", table.name);
+        fetch_rows!(self, small, &sql, &[])
             .and_then(|found| found.iter().map(rows::node).collect())
             .map_err(self.client().fail("listing nodes"))
     }

@@ -213,14 +213,14 @@ pub(crate) trait Store: Send + Sync {
     /// The database's clock.
     async fn now(&self) -> Result<UnixMillis, LogError>;
 
-    /// Writes a node's heartbeat and deletes expired ones.
-    async fn heartbeat(&self, record: &NodeRecord) -> Result<(), LogError>;
+    /// Writes a node's row in the table of heartbeats or of activity, and deletes expired ones.
+    async fn heartbeat(&self, table: &Table, record: &NodeRecord) -> Result<(), LogError>;
 
     /// The run history.
     fn history(&self) -> &dyn HistoryStore;
 
-    /// All nodes.
-    async fn nodes(&self) -> Result<Vec<NodeRecord>, LogError>;
+    /// All rows of that table.
+    async fn nodes(&self, table: &Table) -> Result<Vec<NodeRecord>, LogError>;
 
     /// All leases.
     async fn leases(&self) -> Result<Vec<LeaseRecord>, LogError>;

@@ -11,9 +11,6 @@ use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, RunRecord};
 /// its time.
 pub(super) type Fetched = (Option<i64>, Option<i64>, Option<Vec<u8>>, i64, i64);
 
-pub(super) const NODES: &str =
-    "SELECT node, started_ms, seen_ms, version, applied_idx, status FROM aedile_node ORDER BY node";
-
 pub(super) const DIVERGENCES: &str =
     "SELECT node, idx, section, reason, found_ms FROM aedile_divergence ORDER BY node";
 

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::history::HistoryStore;
 use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, RunRecord};
-use crate::schema::Table;
+use crate::schema::{AEDILE_ACTIVITY, Table};
 use crate::{Fence, Log, LogError, LogOptions, MetaUrl, Verification};
 
 /// A placeholder URL for error messages.
@@ -178,6 +178,9 @@ pub trait Database: Send + Sync + 'static {
         Ok(Vec::new())
     }
 }
+
+/// A simulated database keeps activity rows among the heartbeats, under names with this prefix.
+const ACTIVITY_ROW: &str = "activity:";
 
 thread_local! {
     static DATABASES: RefCell<BTreeMap<String, Arc<dyn Database>>> = RefCell::default();
@@ -458,17 +461,33 @@ impl Store for Simulated {
         }
     }
 
-    async fn heartbeat(&self, record: &NodeRecord) -> Result<(), LogError> {
-        self.done(Statement::Heartbeat(record.clone())).await
+    async fn heartbeat(&self, table: &Table, record: &NodeRecord) -> Result<(), LogError> {
+        let prefix = if *table == AEDILE_ACTIVITY {
+            ACTIVITY_ROW
+        } else {
+            ""
+        };
+        let node = format!("{prefix}{}", record.node);
+        self.done(Statement::Heartbeat(NodeRecord {
+            node,
+            ..record.clone()
+        }))
+        .await
     }
 
     fn history(&self) -> &dyn HistoryStore {
         self
     }
 
-    async fn nodes(&self) -> Result<Vec<NodeRecord>, LogError> {
-        self.bounded(self.timeouts.small, self.database.nodes())
-            .await
+    async fn nodes(&self, table: &Table) -> Result<Vec<NodeRecord>, LogError> {
+        let mut rows = self
+            .bounded(self.timeouts.small, self.database.nodes())
+            .await?;
+        rows.retain(|row| row.node.starts_with(ACTIVITY_ROW) == (*table == AEDILE_ACTIVITY));
+        for row in &mut rows {
+            row.node = row.node.trim_start_matches(ACTIVITY_ROW).to_owned();
+        }
+        Ok(rows)
     }
 
     async fn leases(&self) -> Result<Vec<LeaseRecord>, LogError> {

@@ -13,9 +13,10 @@ use crate::model::error::chain;
 use crate::model::heartbeat::{Heartbeat, Permissions};
 use crate::model::status::{PluginState, Role, Status, StopFile, WantedState};
 use crate::model::timetable::zone_rules;
+use crate::node::activity_row::ActivityRow;
 use crate::node::context::NodeContext;
 use crate::node::row_name::RowName;
-use crate::node::status::StatusBuilder;
+use crate::node::status::{StatusBuilder, build_interval};
 
 /// The usual minimum time between heartbeats.
 const MIN_INTERVAL: Duration = Duration::from_secs(2);
@@ -24,7 +25,7 @@ const MIN_INTERVAL: Duration = Duration::from_secs(2);
 const BURST: u32 = 8;
 /// Changes within this time share a heartbeat.
 const COALESCE: Duration = Duration::from_millis(50);
-const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Writes a heartbeat periodically, and soon after the role, the plugins or their activity change.
 #[derive(Debug)]
@@ -32,10 +33,12 @@ pub(crate) struct HeartbeatWriter {
     context: Arc<NodeContext>,
     row: RowName,
     last: Option<BootInstant>,
+    activity_row: ActivityRow,
     /// When the early heartbeats so far would have ended at one per [`MIN_INTERVAL`].
     paced_until: BootInstant,
     written: Option<Summary>,
     reported: BTreeMap<String, Activity>,
+    reported_at: BootInstant,
     /// Consecutive failed writes.
     failures: u32,
 }
@@ -74,6 +77,8 @@ impl HeartbeatWriter {
             context,
             row: RowName::default(),
             last: None,
+            activity_row: ActivityRow::default(),
+            reported_at: BootInstant::default(),
             paced_until: BootInstant::default(),
             written: None,
             reported: BTreeMap::new(),
@@ -90,16 +95,21 @@ impl HeartbeatWriter {
             self.write_lease_history().await;
             self.beat_if_due().await;
             let clock = &self.context.deps.clock;
+            let next_build = clock.boot() + build_interval(&self.context, Duration::ZERO);
+            let plugins_changed = async {
+                changes.another().await;
+                clock.sleep_until(next_build).await;
+            };
             let changed = async {
                 tokio::select! {
                     biased;
-                    () = changes.another() => {}
+                    () = plugins_changed => {}
                     () = leadership.another() => {}
                 }
                 clock.sleep(COALESCE).await;
             };
             // A change that had to wait is reported as soon as the pause has ended.
-            let pause = MIN_INTERVAL.saturating_sub(self.since_last());
+            let pause = (self.reported_at + MIN_INTERVAL).since(clock.boot());
             let pause = if pause.is_zero() { MIN_INTERVAL } else { pause };
             tokio::select! {
                 biased;
@@ -135,21 +145,35 @@ impl HeartbeatWriter {
         }
         let status = StatusBuilder::new(&self.context).build();
         let due = since >= due_after(self.failures, self.context.deps.options.heartbeat);
-        let changed = self.written.as_ref() != Some(&summarize(&self.context, &status))
-            || (!is_early && self.has_new_activity());
+        let changed = self.written.as_ref() != Some(&summarize(&self.context, &status));
         if (due && !is_early) || (self.failures == 0 && changed) {
             // Only early heartbeats use up the burst, so steady activity does not.
             if is_early {
                 self.paced_until = self.paced_until.max(now) + MIN_INTERVAL;
             }
-            self.beat(status).await;
-            self.check_clock().await;
+        } else if self.failures > 0 || self.report_activity().await {
+            return;
         }
+        self.beat(status).await;
+        self.check_clock().await;
+    }
+
+    /// Reports new activity, at most once per [`MIN_INTERVAL`]. Returns false if that takes a heartbeat.
+    async fn report_activity(&mut self) -> bool {
+        let now = self.context.deps.clock.boot();
+        if now.since(self.reported_at) < MIN_INTERVAL {
+            return true;
+        }
+        let current = self.context.plugins.health.activities.report();
+        if !self.is_new(&current) {
+            return true;
+        }
+        (self.reported, self.reported_at) = (current, now);
+        self.activity_row.write(&self.context, &self.reported).await
     }
 
     /// Whether a run is in progress or has just ended, or a plugin has logged.
-    fn has_new_activity(&self) -> bool {
-        let current = self.context.plugins.health.activities.report();
+    fn is_new(&self, current: &BTreeMap<String, Activity>) -> bool {
         let mut all = current.values().chain(self.reported.values());
         all.any(|activity| activity.running.is_some())
             || current.iter().any(|(plugin, activity)| {
@@ -186,7 +210,7 @@ impl HeartbeatWriter {
         let _ = clock
             .timeout(WRITE_TIMEOUT, self.row.check(&self.context, &status))
             .await;
-        self.last = Some(clock.boot());
+        self.reported_at = *self.last.insert(clock.boot());
         let Some(row) = self.row.name(&status) else {
             return;
         };
@@ -201,7 +225,7 @@ impl HeartbeatWriter {
             }
         };
         self.reported = heartbeat.activity;
-        let record = NodeRecord {
+        let mut record = NodeRecord {
             node: row,
             started: self.context.started,
             // The database fills in its own time.
@@ -210,6 +234,8 @@ impl HeartbeatWriter {
             applied_index: heartbeat.status.applied_index,
             status: text,
         };
+        self.activity_row
+            .attach(&mut record, heartbeat.status.plugins.len());
         let records = self.context.deps.log.records();
         let error = match self
             .context

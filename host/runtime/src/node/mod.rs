@@ -1,5 +1,6 @@
 //! A running node: elections, terms, heartbeats and status.
 
+mod activity_row;
 mod archive_health;
 mod archive_monitor;
 mod backlog_monitor;

@@ -56,6 +56,14 @@ impl Sim {
         self.0.hosts[machine].up.is_some()
     }
 
+    /// How often a machine has read its boot-time clock before this instant.
+    pub fn clock_reads(&self, machine: usize) -> u64 {
+        let reading = &self.0.shared.lock().machines[machine].reading;
+        reading
+            .earlier_reads
+            .load(std::sync::atomic::Ordering::Relaxed)
+    }
+
     /// What the last program that was launched on a machine has logged.
     pub fn log(&self, machine: usize) -> String {
         logs::read(machine)
