@@ -27,6 +27,7 @@ mod run_ids;
 mod run_limit_settings;
 mod scheduling;
 mod settings;
+mod shared_modules;
 mod status;
 mod store;
 mod swaps;

@@ -38,6 +38,8 @@ pub(crate) struct Bucket {
     pub(crate) delete_requests: u64,
     /// How many requests have read or listed the archive.
     pub(crate) archive_reads: u64,
+    /// How many requests have read or listed modules.
+    pub(crate) module_reads: u64,
     /// How often each data object's delete has reached the store.
     pub(crate) delete_attempts: BTreeMap<u64, u32>,
     /// Limits the rate of bulk deletes.
@@ -214,6 +216,7 @@ impl World {
                 .field("prefix")
                 .unwrap_or_else(|| request.key.clone());
             self.bucket.archive_reads += u64::from(key.starts_with("aedile/backup/"));
+            self.bucket.module_reads += u64::from(key.starts_with("aedile/modules/"));
             let date = leftovers::date(self.now).format("%a, %d %b %Y %H:%M:%S GMT");
             self.bucket.read(request).with("date", date.to_string())
         }

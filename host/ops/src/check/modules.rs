@@ -1,5 +1,8 @@
 //! Checks that the store has the modules that are deployed.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
 use aedile_runtime::control::{self, ModuleRef};
 use aedile_runtime::internal::Versions;
 use aedile_state::State;
@@ -10,8 +13,9 @@ use crate::{ErrorKind, describe};
 
 const TOPIC: &str = "plugins";
 
-/// Reads the module of each live version and candidate. A node that starts needs the live ones.
+/// Reads the module of each live version and candidate, once. A node that starts needs the live ones.
 pub(super) async fn check(state: &State, store: &Store, findings: &mut Findings) {
+    let mut failures: BTreeMap<_, Option<ModuleError>> = BTreeMap::new();
     for name in control::names(state) {
         let Versions {
             live, candidate, ..
@@ -25,13 +29,17 @@ pub(super) async fn check(state: &State, store: &Store, findings: &mut Findings)
                 continue;
             };
             let read = async { store.module(&stored.digest.parse()?, stored.size).await };
-            let Err::<_, ModuleError>(error) = read.await else {
+            let failure = match failures.entry((stored.digest.clone(), stored.size)) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(unread) => unread.insert(read.await.err()),
+            };
+            let Some(error) = &*failure else {
                 continue;
             };
             let number = revision.number;
             let text = format!(
                 "revision {number} of {name} cannot be loaded: {}",
-                describe(&error)
+                describe(error)
             );
             let fix = "deploy the same module again";
             if error.transient() {

@@ -9,6 +9,7 @@ use futures_util::{StreamExt as _, stream};
 
 use super::PluginSettings;
 use super::failure::{LoadFailure, LoadFault, Persistence, backoff};
+use super::shared::SharedModule;
 use crate::control::settings::{check_declared_lease, check_scope, grant_argument};
 use crate::control::stand_in::Behaviour;
 use crate::model::error::chain;
@@ -29,6 +30,8 @@ pub(crate) struct LoadedPlugin {
     /// The name in the manifest, with a suffix for an instance.
     pub(crate) name: String,
     pub(crate) plugin: Plugin,
+    /// Keeps a stored module available to other revisions and instances.
+    pub(crate) _shared: Option<Arc<SharedModule>>,
     pub(crate) settings: PluginSettings,
     /// The configuration as JSON text.
     pub(crate) config: String,
@@ -114,14 +117,18 @@ pub(super) async fn load_builtins(
     builtins: &[Builtin],
 ) -> Vec<Result<Arc<LoadedPlugin>, LoadFailure>> {
     let loads = stream::iter(builtins.to_vec()).map(|builtin: Builtin| async move {
-for before in 0..BUILTIN_RETRIES {
-match load_builtin(engine, builtin.clone()).await {
-Err(failure) if failure.persistence == Persistence::Temporary => {
-tracing::warn!(plugin = builtin.name, reason = %failure.text, "plugin is not available yet");
-clock.sleep(backoff(before)).await; }
-outcome => return outcome,
-} }
-load_builtin(engine, builtin).await });
+        for before in 0..BUILTIN_RETRIES {
+            match load_builtin(engine, builtin.clone()).await {
+                Err(failure) if failure.persistence == Persistence::Temporary => {
+                    let (plugin, reason) = (&builtin.name, failure.text);
+                    tracing::warn!(plugin, %reason, "plugin is not available yet");
+                    clock.sleep(backoff(before)).await;
+                }
+                outcome => return outcome,
+            }
+        }
+        load_builtin(engine, builtin).await
+    });
     loads
         .buffered(engine.options().compilations)
         .collect()
@@ -233,6 +240,7 @@ pub(crate) async fn ready(
     Ok(LoadedPlugin {
         name: plugin.manifest().name.clone(),
         plugin,
+        _shared: None,
         settings,
         config,
         timetable,

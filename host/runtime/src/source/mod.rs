@@ -6,6 +6,7 @@ pub(crate) mod failure;
 mod load;
 mod settings;
 mod settings_file;
+mod shared;
 mod watch;
 
 pub(crate) use deployed::RevisionLoader;

@@ -35,6 +35,11 @@ impl Sim {
         self.0.shared.lock().bucket.archive_reads
     }
 
+    /// How many requests have read or listed modules.
+    pub fn module_reads(&self) -> u64 {
+        self.0.shared.lock().bucket.module_reads
+    }
+
     /// The stored keys with a prefix, in order.
     pub fn keys(&self, prefix: &str) -> Vec<String> {
         self.0.shared.lock().bucket.keys(prefix)

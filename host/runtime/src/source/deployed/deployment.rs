@@ -1,9 +1,9 @@
 //! One deployed plugin: its recent revisions and the one that runs.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aedile_clock::BootInstant;
-use aedile_engine::Plugin;
 use aedile_state::State;
 
 use super::Deployed;
@@ -12,13 +12,17 @@ use super::select::{Base, Choice, Entry, LoadState, choose, versions};
 use crate::control::rollback::AUTOMATIC_AUTHOR;
 use crate::control::stand_in::NO_STAND_IN;
 use crate::control::versions::{Versions, recent};
-use crate::control::{self, Action, ModuleRef, StoredModule, grant_command, revision_key};
+use crate::control::{self, Action, grant_command, revision_key};
 use crate::model::report::Problem;
 use crate::model::status::{RolledBack, Wanted, WantedState};
 use crate::source::load::{Canary, LoadedPlugin};
+use crate::source::shared::{Claim, SharedModules};
 
 /// How many revisions to search for one that can run.
 const DEPTH: usize = 64;
+
+/// The retry time of a failed revision that is being loaded again.
+const RETRY_UNDER_WAY: BootInstant = BootInstant::from_boot(std::time::Duration::MAX);
 
 /// The running plugin and the inputs it was built from.
 #[derive(Clone, Debug)]
@@ -96,8 +100,9 @@ impl Deployment {
         &mut self,
         name: &str,
         builtin: Option<&Arc<LoadedPlugin>>,
+        modules: &SharedModules,
         now: BootInstant,
-    ) -> Vec<Job> {
+    ) -> Vec<(Job, Option<Claim>)> {
         let embedded = builtin.map(Arc::as_ref);
         let choice = choose(&self.entries, &self.versions, now, embedded);
         let is_stopped = choice.withholds_fallback && choice.base == Base::Nothing;
@@ -125,34 +130,61 @@ impl Deployment {
                 .filter(may_continue)
                 .filter(|base| choice.keeps(base, &self.entries, embedded)),
         };
+        // Claimed first, because a promotion needs the module of the canary that is forgotten below.
+        let jobs = choice
+            .load
+            .iter()
+            .filter_map(|&index| self.start(name, index));
+        let claimed = jobs.map(|job| {
+            let claim = modules.claim(&job.record.module);
+            (job, claim)
+        });
+        let loads = claimed.collect();
         self.run(&choice, base);
         self.forget();
-        choice
-            .load
-            .into_iter()
-            .filter_map(|index| {
-                let entry = &mut self.entries[index];
-                let Ok(record) = &entry.record else {
-                    return None;
-                };
-                let job = Job {
-                    name: name.to_owned(),
-                    number: entry.number,
-                    record: record.clone(),
-                    local: entry.local,
-                    run_limits: entry.run_limits,
-                    compiled: None,
-                };
-                match &mut entry.load_state {
-                    // Keep reporting the failure during the retry.
-                    LoadState::Failed(failed) => {
-                        failed.retry_at = BootInstant::from_boot(std::time::Duration::MAX);
-                    }
-                    load_state => *load_state = LoadState::Fetching,
-                }
-                Some(job)
-            })
-            .collect()
+        loads
+    }
+
+    /// Marks an entry as loading.
+    fn start(&mut self, name: &str, index: usize) -> Option<Job> {
+        let entry = &mut self.entries[index];
+        let job = Job {
+            name: name.to_owned(),
+            number: entry.number,
+            record: entry.record.clone().ok()?,
+            local: entry.local,
+            run_limits: entry.run_limits,
+        };
+        match &mut entry.load_state {
+            // Keep reporting the failure during the retry.
+            LoadState::Failed(failed) => failed.retry_at = RETRY_UNDER_WAY,
+            load_state => *load_state = LoadState::Fetching,
+        }
+        Some(job)
+    }
+
+    /// The digest of the module whose retry is due, if any.
+    pub(super) fn due_module(&self, now: BootInstant) -> Option<String> {
+        let due = self.retry_at.filter(|&time| time <= now)?;
+        let is_due = |entry: &&Entry| match &entry.load_state {
+            LoadState::Failed(failed) => failed.retry_at == due,
+            _ => false,
+        };
+        let record = self.entries.iter().find(is_due)?.record.as_ref().ok()?;
+        record.module.digest().map(str::to_owned)
+    }
+
+    /// Makes the failed revisions of these modules due, so that one fetch serves all instances.
+    pub(super) fn join_retries(&mut self, digests: &BTreeSet<String>, now: BootInstant) {
+        for entry in &mut self.entries {
+            if let (Ok(record), LoadState::Failed(failed)) = (&entry.record, &mut entry.load_state)
+                && failed.retry_at != RETRY_UNDER_WAY
+                && let Some(digest) = record.module.digest()
+                && digests.contains(digest)
+            {
+                failed.retry_at = now;
+            }
+        }
     }
 
     fn ready(&self, index: usize) -> Option<Arc<LoadedPlugin>> {
@@ -262,19 +294,6 @@ impl Deployment {
             Some(LoadState::Failed(failed)) => failed.tries,
             _ => 0,
         }
-    }
-
-    /// The compiled modules.
-    pub(super) fn compiled(&self) -> impl Iterator<Item = (&StoredModule, &Plugin)> {
-        self.entries.iter().filter_map(|entry| {
-            let module = entry.record.as_ref().ok().map(|record| &record.module);
-            match (module, &entry.load_state) {
-                (Some(ModuleRef::Stored(stored)), LoadState::Ready(loaded)) => {
-                    Some((stored, &loaded.plugin))
-                }
-                _ => None,
-            }
-        })
     }
 
     pub(super) fn chosen(&self) -> Option<&Arc<LoadedPlugin>> {

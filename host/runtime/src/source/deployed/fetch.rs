@@ -1,24 +1,22 @@
-//! Fetches, verifies and compiles the module of a revision.
+//! Loads a revision: obtains its module, and checks its name, grants and settings.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use aedile_engine::internal::check_deployable;
-use aedile_engine::{Engine, Grants, Plugin};
-use aedile_storage::{ModuleDigest, ModuleError, Store};
+use aedile_engine::{Engine, Grants, Manifest, Plugin};
+use aedile_storage::Store;
 use aedile_supply::Trust;
-use bytes::Bytes;
 use tokio::sync::mpsc;
 
 use super::select::LoadState;
 use crate::control::instance::module_of;
-use crate::control::{ModuleRef, Record, StoredModule, missing_grants};
-use crate::model::error::chain;
+use crate::control::{Record, missing_grants};
 use crate::model::options::Builtin;
 use crate::model::run_limits::RunLimits;
 use crate::model::settings::PluginSettings;
 use crate::source::failure::{LoadFailure, Persistence};
 use crate::source::load::{LoadedPlugin, ready};
+use crate::source::shared::{Claim, SharedModules, deployable_manifest};
 
 /// Loads revisions.
 #[derive(Debug)]
@@ -31,6 +29,7 @@ pub(crate) struct RevisionLoader {
     pub(crate) builtins: BTreeMap<String, Arc<LoadedPlugin>>,
     /// Built-in modules that only a revision can start.
     standby: Vec<Builtin>,
+    pub(super) modules: SharedModules,
 }
 
 /// A revision to load.
@@ -42,8 +41,6 @@ pub(super) struct Job {
     /// Whether the revision leaves the settings to this node's configuration.
     pub(super) local: bool,
     pub(super) run_limits: RunLimits,
-    /// Its module, if it is compiled already.
-    pub(super) compiled: Option<Plugin>,
 }
 
 /// Why a revision was not loaded.
@@ -77,13 +74,15 @@ fn refused(reason: impl std::fmt::Display) -> FetchError {
 }
 
 impl RevisionLoader {
-    /// Loads a revision, and notifies `compiling` once the module is fetched.
+    /// Loads a revision, and notifies `compiling` once the module is fetched. A built-in module has
+    /// no `claim`.
     pub(super) async fn load(
         &self,
         job: &Job,
+        claim: Option<Claim>,
         compiling: &mpsc::UnboundedSender<(String, u64)>,
     ) -> Result<Arc<LoadedPlugin>, FetchError> {
-        let loaded = self.prepare(job, compiling).await?;
+        let loaded = self.prepare(job, claim, compiling).await?;
         tracing::info!(
             plugin = job.name,
             revision = job.number,
@@ -102,16 +101,18 @@ impl RevisionLoader {
         record: &Record,
         local: bool,
     ) -> bool {
-        let is_same = record.module.digest() == Some(running.plugin.digest());
+        let claim = self.modules.claim(&record.module);
         let job = Job {
             name: running.name().to_owned(),
             number: record.of.unwrap_or(0),
             record: record.clone(),
             local,
             run_limits: RunLimits::default(),
-            compiled: is_same.then(|| running.plugin.clone()),
         };
-        match self.prepare(&job, &mpsc::unbounded_channel().0).await {
+        match self
+            .prepare(&job, claim, &mpsc::unbounded_channel().0)
+            .await
+        {
             Ok(_) => true,
             Err(FetchError::Failed { transient, .. }) => transient,
             Err(FetchError::Permanent(_)) => false,
@@ -121,6 +122,7 @@ impl RevisionLoader {
     async fn prepare(
         &self,
         job: &Job,
+        claim: Option<Claim>,
         compiling: &mpsc::UnboundedSender<(String, u64)>,
     ) -> Result<LoadedPlugin, FetchError> {
         let Job {
@@ -140,31 +142,29 @@ impl RevisionLoader {
             }
             _ => (record.settings().map_err(refused)?, job.run_limits),
         };
-        let (plugin, origin) = match (&record.module, &job.compiled) {
-            (ModuleRef::Embedded, _) => {
+        let loaded = match claim {
+            None => {
                 let plugin = self.embedded(job, compiling).await?;
-                (plugin, format!("built-in, revision {number}"))
+                let origin = format!("built-in, revision {number}");
+                ready(plugin, settings, origin, Some(*number)).await?
             }
-            (ModuleRef::Stored(_), Some(plugin)) => {
-                approve(&plugin.manifest().grants, record)?;
-                (plugin.clone(), format!("revision {number}"))
-            }
-            (ModuleRef::Stored(stored), None) => {
-                let bytes = self.fetch(stored).await?;
-                let verdict = self
-                    .trust
-                    .check(&bytes, stored.signature.as_deref())
-                    .map_err(|error| refused(chain(&error)))?;
-                tracing::debug!(plugin = name, revision = number, signature = %verdict, "verified");
-                let plugin = self.compile(job, bytes, compiling).await?;
-                (plugin, format!("revision {number}"))
+            Some(claim) => {
+                let manifest = claim.verify(&self.store, &self.trust, &self.engine).await?;
+                admit(job, manifest, compiling)?;
+                let (plugin, module) = claim.compile(&self.store, &self.engine).await?;
+                let origin = format!("revision {number}");
+                let validation = ready(plugin, settings, origin, Some(*number));
+                let loaded = module.in_turn(validation).await?;
+                LoadedPlugin {
+                    _shared: Some(module),
+                    ..loaded
+                }
             }
         };
-        let loaded = ready(plugin, settings, origin, Some(*number)).await;
         Ok(LoadedPlugin {
             name: name.clone(),
             run_limits,
-            ..loaded?
+            ..loaded
         })
     }
 
@@ -191,52 +191,32 @@ impl RevisionLoader {
                  there, or run `aedile plugin set {name} --plugin-config FILE`"
             ))),
             Some(builtin) => {
-                self.compile(job, Bytes::copy_from_slice(&builtin.bytes), compiling)
-                    .await
+                let manifest = deployable_manifest(&self.engine, &builtin.bytes)?;
+                admit(job, &manifest, compiling)?;
+                let grants = Grants::from_iter(manifest.grants);
+                let compiled = self.engine.load(builtin.bytes.clone(), &grants).await;
+                Ok(compiled.map_err(LoadFailure::from)?)
             }
         }
     }
+}
 
-    async fn fetch(&self, stored: &StoredModule) -> Result<Bytes, FetchError> {
-        let digest: ModuleDigest = stored.digest.parse().map_err(refused)?;
-        self.store
-            .module(&digest, stored.size)
-            .await
-            .map_err(|error| match error {
-                ModuleError::TooLarge { .. } | ModuleError::BadDigest { .. } => refused(error),
-                // Keep retrying: a new upload fixes this without any change to the log.
-                error => FetchError::Failed {
-                    transient: error.transient(),
-                    reason: chain(&error),
-                },
-            })
+/// Checks that the revision may use a module with this manifest, and notifies `compiling`.
+fn admit(
+    job: &Job,
+    manifest: &Manifest,
+    compiling: &mpsc::UnboundedSender<(String, u64)>,
+) -> Result<(), FetchError> {
+    if manifest.name != module_of(&job.name) {
+        return Err(refused(format!(
+            "its manifest names it `{}`; deploy it under that name",
+            manifest.name
+        )));
     }
-
-    async fn compile(
-        &self,
-        job: &Job,
-        bytes: Bytes,
-        compiling: &mpsc::UnboundedSender<(String, u64)>,
-    ) -> Result<Plugin, FetchError> {
-        let inspection = self
-            .engine
-            .inspect(&bytes)
-            .map_err(|error| refused(chain(&error)))?;
-        check_deployable(&bytes).map_err(refused)?;
-        if inspection.manifest.name != module_of(&job.name) {
-            return Err(refused(format!(
-                "its manifest names it `{}`; deploy it under that name",
-                inspection.manifest.name
-            )));
-        }
-        approve(&inspection.manifest.grants, &job.record)?;
-        // The receiver is dropped when the node stops.
-        let _ = compiling.send((job.name.clone(), job.number));
-        let grants: Grants = inspection.manifest.grants.into_iter().collect();
-        let bytes: Arc<[u8]> = bytes.as_ref().into();
-        let compiled = self.engine.load(bytes, &grants).await;
-        Ok(compiled.map_err(LoadFailure::from)?)
-    }
+    approve(&manifest.grants, &job.record)?;
+    // The receiver is dropped when the node stops.
+    let _ = compiling.send((job.name.clone(), job.number));
+    Ok(())
 }
 
 /// Checks that `record` gives every grant that the module requests.
@@ -261,6 +241,7 @@ impl RevisionLoader {
             store,
             trust,
             standby: standby.to_vec(),
+            modules: SharedModules::default(),
             builtins: builtins
                 .iter()
                 .map(|loaded| (loaded.name().to_owned(), loaded.clone()))

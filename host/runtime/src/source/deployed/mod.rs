@@ -2,8 +2,7 @@
 //!
 //! Each plugin runs its latest loadable revision. The current version keeps running until a
 //! newer one is ready, so several quick deploys cause a single swap, unless it may not
-//! [stand in](crate::control::stand_in). Revisions share a compiled module, which is dropped with the
-//! last revision that uses it.
+//! [stand in](crate::control::stand_in). Revisions and instances [share](super::shared) a module.
 
 mod deployment;
 mod fetch;
@@ -15,11 +14,10 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use aedile_clock::{BootInstant, SharedClock};
-use aedile_engine::Plugin;
 use aedile_state::State;
 use aedile_state::internal::KeyWatch;
 use tokio::sync::mpsc;
-use tokio::task::{Id, JoinSet};
+use tokio::task::{Id, JoinError, JoinSet};
 
 pub(crate) use fetch::RevisionLoader;
 
@@ -29,8 +27,8 @@ use self::select::{Failed, LoadState};
 use super::Problem;
 use super::failure::backoff;
 use super::load::LoadedPlugin;
+use crate::control;
 use crate::control::key_subject::{Topic, subject};
-use crate::control::{self, ModuleRef, StoredModule};
 use crate::model::entropy::Entropy;
 use crate::model::status::{RolledBack, Wanted};
 
@@ -39,11 +37,6 @@ use crate::model::status::{RolledBack, Wanted};
 pub(crate) struct Deployed {
     pub(crate) wanted: Wanted,
     pub(crate) rolled_back: Option<RolledBack>,
-}
-
-/// The cache key of a compiled module.
-fn key(stored: &StoredModule) -> (String, Option<String>) {
-    (stored.digest.clone(), stored.signature.clone())
 }
 
 /// The result of a load task.
@@ -124,33 +117,24 @@ impl Deployments {
     /// Selects the revisions to run and starts the loads that they need.
     fn advance(&mut self) {
         let now = self.clock.boot();
-        let compiled = self.compiled();
+        let plugins = self.plugins.values();
+        let retried = plugins
+            .filter_map(|deployment| deployment.due_module(now))
+            .collect();
         for (name, deployment) in &mut self.plugins {
             let builtin = self.loader.builtins.get(name);
-            for mut job in deployment.settle(name, builtin, now) {
-                if let ModuleRef::Stored(stored) = &job.record.module {
-                    job.compiled = compiled.get(&key(stored)).cloned();
-                }
+            deployment.join_retries(&retried, now);
+            for (job, claim) in deployment.settle(name, builtin, &self.loader.modules, now) {
                 let loader = self.loader.clone();
                 let compiling = self.compiling.clone();
                 let index = (job.name.clone(), job.number);
                 let task = self.tasks.spawn(async move {
-                    let outcome = loader.load(&job, &compiling).await;
+                    let outcome = loader.load(&job, claim, &compiling).await;
                     Fetched { job, outcome }
                 });
                 self.running.insert(task.id(), index);
             }
         }
-    }
-
-    /// The compiled modules by digest and signature. A different signature must be verified
-    /// again.
-    fn compiled(&self) -> BTreeMap<(String, Option<String>), Plugin> {
-        self.plugins
-            .values()
-            .flat_map(Deployment::compiled)
-            .map(|(stored, plugin)| (key(stored), plugin.clone()))
-            .collect()
     }
 
     /// Waits until a load makes progress or a retry is due. Cancel safe.
@@ -166,23 +150,34 @@ impl Deployments {
         tokio::select! {
             biased;
             // Polled first, because a task sends this before it ends.
-            Some((name, number)) = self.stages.recv() => {
-                if let Some(deployment) = self.plugins.get_mut(&name) {
-                    deployment.compiling(number);
-                }
-            }
-            Some(ended) = self.tasks.join_next_with_id(), if !self.tasks.is_empty() => {
-                let (id, outcome) = match ended {
-                    Ok((id, fetched)) => (id, Ok(fetched)),
-                    Err(error) => (error.id(), Err(error.to_string())),
-                };
-                if let Some((name, number)) = self.running.remove(&id) {
-                    self.ended(&name, number, outcome);
-                }
-            }
+            Some((name, number)) = self.stages.recv() => self.fetched(&name, number),
+            Some(task) = self.tasks.join_next_with_id(), if !self.tasks.is_empty() => self.joined(task),
             () = retry => {}
         }
+        // Advancing visits every plugin, so one pass serves all the loads that have made progress.
+        while let Ok((name, number)) = self.stages.try_recv() {
+            self.fetched(&name, number);
+        }
+        while let Some(task) = self.tasks.try_join_next_with_id() {
+            self.joined(task);
+        }
         self.advance();
+    }
+
+    fn fetched(&mut self, name: &str, number: u64) {
+        if let Some(deployment) = self.plugins.get_mut(name) {
+            deployment.compiling(number);
+        }
+    }
+
+    fn joined(&mut self, task: Result<(Id, Fetched), JoinError>) {
+        let (id, outcome) = match task {
+            Ok((id, fetched)) => (id, Ok(fetched)),
+            Err(error) => (error.id(), Err(error.to_string())),
+        };
+        if let Some((name, number)) = self.running.remove(&id) {
+            self.ended(&name, number, outcome);
+        }
     }
 
     fn ended(&mut self, name: &str, number: u64, outcome: Result<Fetched, String>) {
