@@ -24,6 +24,9 @@ pub(crate) const PICOMQ: RealServer = RealServer {
     variable: "AEDILE_BENCH_PICOMQ",
 };
 
+/// The environment variable that selects parts of the `jobs` benchmark.
+pub const PARTS_VARIABLE: &str = "AEDILE_BENCH_PARTS";
+
 /// The command that repeats the benchmark `name` with the given environment. It has placeholders
 /// for local paths, and for values that can contain a password.
 ///
@@ -47,6 +50,9 @@ pub fn command(
     }
     if name == "redrive" && variable(PICOMQ.variable).is_some() {
         words.push(format!("{}=PATH", PICOMQ.variable));
+    }
+    if let ("jobs", Some(parts)) = (name, variable(PARTS_VARIABLE)) {
+        words.push(format!("{PARTS_VARIABLE}={parts}"));
     }
     for database in ["AEDILE_TEST_POSTGRES_URL", "AEDILE_TEST_MARIADB_URL"] {
         if variable(database).is_some() {

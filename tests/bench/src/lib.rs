@@ -24,6 +24,7 @@ mod node;
 mod numbers;
 mod other;
 mod polling;
+mod process;
 mod raw;
 mod report;
 mod stores;
@@ -32,6 +33,6 @@ mod world;
 
 pub use benchmarks::{ALL, Bench};
 pub use context::{Context, Scale};
-pub use invocation::{RealServer, command};
+pub use invocation::{PARTS_VARIABLE, RealServer, command};
 pub use measurement::{Bar, Measurement, Samples, Unit};
 pub use report::{Page, table};

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use aedile_tests_bench::child::{self, Task};
-use aedile_tests_bench::{ALL, Context, Page, Scale, command, table};
+use aedile_tests_bench::{ALL, Bench, Context, PARTS_VARIABLE, Page, Scale, command, table};
 use aedile_tests_support::{evidence, tools};
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
@@ -50,17 +50,14 @@ async fn main() -> anyhow::Result<()> {
             names.join(", ")
         );
     }
-    // Each section says that `make bench` repeats it, which holds only for that build.
-    let is_release = !cfg!(debug_assertions) && variable("AEDILE_TEST_BINARY").is_some();
-    anyhow::ensure!(
-        is_release || !arguments.write,
-        "--write needs the release builds; run `make bench BENCH='NAME --write'`"
-    );
     let commit = evidence::commit();
     let context = Context::new(arguments.scale, std::env::current_exe()?);
     let chosen = ALL.iter().filter(|bench| {
         arguments.names.is_empty() || arguments.names.iter().any(|name| name == bench.name)
     });
+    if arguments.write {
+        chosen.clone().try_for_each(check_publishable)?;
+    }
     let mut missed = 0;
     for bench in chosen {
         let published = || Page::parse(&tools::text(bench.page()));
@@ -101,6 +98,22 @@ async fn main() -> anyhow::Result<()> {
     if missed > 0 {
         println!("targets missed: {missed}");
     }
+    Ok(())
+}
+
+/// Each section says that `make bench` repeats it, which holds only for a whole run of that build.
+fn check_publishable(bench: &Bench) -> anyhow::Result<()> {
+    let is_release = variable("AEDILE_TEST_BINARY").is_some_and(|binary| {
+        !cfg!(debug_assertions) || (bench.is_external() && binary.ends_with("release/aedile"))
+    });
+    anyhow::ensure!(
+        is_release,
+        "--write needs the release builds; run `make bench BENCH='NAME --write'`"
+    );
+    anyhow::ensure!(
+        variable(PARTS_VARIABLE).is_none(),
+        "--write needs all parts; unset {PARTS_VARIABLE}"
+    );
     Ok(())
 }
 

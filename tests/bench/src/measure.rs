@@ -8,10 +8,20 @@ use crate::Samples;
 /// samples of both.
 pub(crate) async fn alternate(
     rounds: usize,
-    mut product: impl AsyncFnMut() -> anyhow::Result<f64>,
-    mut baseline: impl AsyncFnMut() -> anyhow::Result<f64>,
+    product: impl AsyncFnMut() -> anyhow::Result<f64>,
+    baseline: impl AsyncFnMut() -> anyhow::Result<f64>,
 ) -> anyhow::Result<(Samples, Samples)> {
-    let (mut products, mut baselines) = (Samples::default(), Samples::default());
+    let (products, baselines) = in_turns(rounds, product, baseline).await?;
+    Ok((Samples::from_iter(products), Samples::from_iter(baselines)))
+}
+
+/// Like [`alternate`], for any kind of result.
+pub(crate) async fn in_turns<T>(
+    rounds: usize,
+    mut product: impl AsyncFnMut() -> anyhow::Result<T>,
+    mut baseline: impl AsyncFnMut() -> anyhow::Result<T>,
+) -> anyhow::Result<(Vec<T>, Vec<T>)> {
+    let (mut products, mut baselines) = (Vec::new(), Vec::new());
     for round in 0..rounds {
         if round % 2 == 0 {
             products.push(product().await?);

@@ -17,6 +17,7 @@ use aedile_tests_support::operator::Operator;
 use aedile_tests_support::picomq::Picomq;
 use anyhow::Context as _;
 
+use crate::process::{cpu_time, ended_children_time, mebibytes};
 use crate::{Bar, Context, Measurement, Samples, Scale, Unit};
 
 pub(super) const ABOUT: &str = "The modules are those of `plugin new`. A cold compile loads one into \
@@ -29,8 +30,6 @@ is one `plugin build` and cold compile. CPU time includes the child processes th
 
 const NAME: &str = "job";
 const AFTER_REMOVAL: Duration = Duration::from_secs(3);
-/// The unit of the times in `/proc`.
-const CLOCK_TICKS_PER_SECOND: f64 = 100.0;
 
 pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
     if context.scale == Scale::Toy {
@@ -83,12 +82,7 @@ async fn cost<T>(
 }
 
 fn cpu_seconds(process: u32) -> anyhow::Result<f64> {
-    let stat = fs::read_to_string(format!("/proc/{process}/stat"))?;
-    let (_, fields) = stat.rsplit_once(')').context("a process name")?;
-    // utime, stime, cutime and cstime.
-    let times = fields.split_whitespace().skip(11).take(4);
-    let ticks: f64 = times.map(str::parse::<f64>).sum::<Result<_, _>>()?;
-    Ok(ticks / CLOCK_TICKS_PER_SECOND)
+    Ok((cpu_time(process)? + ended_children_time(process)?).as_secs_f64())
 }
 
 /// Changes the template's summary once for each round, while `plugin dev` watches.
@@ -112,7 +106,7 @@ async fn edits(context: &Context, project: &Path, source: &str) -> anyhow::Resul
 }
 
 /// Creates a project in `dir`, with the toolchains that the tests use.
-fn template(dir: &Path, language: &str) -> anyhow::Result<PathBuf> {
+pub(super) fn template(dir: &Path, language: &str) -> anyhow::Result<PathBuf> {
     let project = dir.join(NAME);
     let path = project.to_str().context("a path in UTF-8")?;
     binary::run_for(
@@ -129,7 +123,7 @@ fn template(dir: &Path, language: &str) -> anyhow::Result<PathBuf> {
     Ok(project)
 }
 
-fn build(project: &Path) -> anyhow::Result<Module> {
+pub(super) fn build(project: &Path) -> anyhow::Result<Module> {
     let path = project.to_str().context("a path in UTF-8")?;
     binary::run_for(0, &["plugin", "build", path]);
     Ok(Module {
@@ -220,12 +214,5 @@ async fn load(context: &Context, module: &Module, dir: &Path) -> anyhow::Result<
 
 /// The node's resident size in MiB.
 fn resident(node: &Node) -> anyhow::Result<f64> {
-    let status = fs::read_to_string(format!("/proc/{}/status", node.id()))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let kibibytes: f64 = line
-        .context("VmRSS")?
-        .trim()
-        .trim_end_matches(" kB")
-        .parse()?;
-    Ok(kibibytes / 1024.0)
+    mebibytes(node.id(), "VmRSS")
 }

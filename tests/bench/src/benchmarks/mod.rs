@@ -9,6 +9,7 @@ mod distant;
 pub(crate) mod engine;
 mod foreground;
 mod growth;
+mod jobs;
 mod languages;
 mod metrics;
 mod orphans;
@@ -44,11 +45,16 @@ pub struct Bench {
 }
 
 impl Bench {
+    /// Whether it measures only other processes, so that the harness's own build does not matter.
+    pub fn is_external(&self) -> bool {
+        self.name == "jobs"
+    }
+
     /// The page that publishes its results, relative to the repository's root.
     pub fn page(&self) -> &'static str {
         match self.name {
             "pass" | "quota" | "recovery" | "foreground" | "takeover" | "deploy" | "redrive"
-            | "languages" => "docs/design/benchmarks.md",
+            | "languages" | "jobs" => "docs/design/benchmarks.md",
             _ => "tests/bench/README.md",
         }
     }
@@ -165,6 +171,11 @@ pub const ALL: &[Bench] = &[
         name: "languages",
         about: languages::ABOUT,
         run: |context| Box::pin(languages::run(context)),
+    },
+    Bench {
+        name: "jobs",
+        about: jobs::ABOUT,
+        run: |context| Box::pin(jobs::run(context)),
     },
     Bench {
         name: "metrics",
