@@ -96,7 +96,8 @@ pub(super) async fn run_plugin(
 impl PluginTask {
     async fn run(&mut self, watched: &Watched<'_>) {
         let mut previous = None;
-        while let Some((loaded, _)) = self.current() {
+        // A `_` in the loop's pattern would keep the set, and every module in it, while the version runs.
+        while let Some(loaded) = self.current().map(|(loaded, _)| loaded) {
             watched.set_limit(longest_tick(&loaded).max(IDLE_WAKEUP) + STALL_LIMIT);
             let mut policy = self.begin(&loaded, previous.take());
             let ended = self.run_version(&mut policy, &loaded).await;
