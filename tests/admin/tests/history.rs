@@ -12,7 +12,8 @@ use crate::start;
 
 const RUN_ID: &str = "cc3ed88a824c1035456fb71e59202390";
 
-fn run(plugin: &str, time: i64, outcome: &str, detail: Value) -> RunRecord {
+fn run(plugin: &str, time: i64, outcome: &str, mut detail: Value) -> RunRecord {
+    detail["trigger"] = "schedule".into();
     RunRecord {
         id: 0,
         plugin: plugin.to_owned(),

@@ -29,9 +29,6 @@ const READ_ONLY: &str = "SELECT CAST(@@global.read_only AS CHAR) NOT IN ('0', 'O
 /// How many consecutive indexes one request tries to claim.
 const CLAIMS: usize = 8;
 
-/// How many lock timeouts a read of the schema sits out. Only another client's DDL blocks it.
-const DDL_WAITS: usize = 30;
-
 /// A MariaDB or MySQL server.
 pub(super) struct Mariadb {
     client: Client<sqlx::MySql>,
@@ -278,21 +275,16 @@ impl Dialect for Mariadb {
 
     async fn columns(&self, table: &Table) -> Result<Vec<(String, String)>, LogError> {
         let client = &self.client;
-        let mut waits = 0..DDL_WAITS;
-        // Filter by constants only, or the server scans every table.
-        let found: Vec<(String, String, String)> = loop {
-            let found =
-                run_idempotent!(client, client.timeouts.small, |connection| sqlx::query_as(
-                    "SELECT column_name, data_type, column_key FROM information_schema.columns \
+        // Filter by constants only, or the server scans every table. It waits two lock timeouts for
+        // a table that another client is creating, and then reports it as missing.
+        let found: Vec<(String, String, String)> =
+            run_idempotent!(client, client.timeouts.fetch, |connection| sqlx::query_as(
+                "SELECT column_name, data_type, column_key FROM information_schema.columns \
                  WHERE table_schema = DATABASE() AND table_name = ? ORDER BY ordinal_position",
-                )
-                .bind(table.name)
-                .fetch_all(connection));
-            match found.map_err(client.fail("reading the schema")) {
-                Err(LogError::Locked { .. }) if waits.next().is_some() => {}
-                found => break found?,
-            }
-        };
+            )
+            .bind(table.name)
+            .fetch_all(connection))
+            .map_err(client.fail("reading the schema"))?;
         let is_key = |key: &str| key == "PRI";
         let alone = found.iter().filter(|(.., key)| is_key(key)).count() == 1;
         let described = found.into_iter().map(|(name, kind, key)| {
@@ -317,7 +309,7 @@ impl Dialect for Mariadb {
         // Needs the INSERT privilege but writes nothing. It names no column, because the
         // schema is validated later.
         const NOTHING: &str = "INSERT INTO meta_log SELECT * FROM meta_log WHERE 1 = 0";
-        match run_idempotent!(client, client.timeouts.small, |connection| {
+        match run_idempotent!(client, client.timeouts.fetch, |connection| {
             sqlx::query(NOTHING).execute(connection)
         }) {
             Ok(_) => Ok(()),
