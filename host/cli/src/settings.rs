@@ -153,7 +153,7 @@ settings! {
          neither --meta-url nor --storage, creates the local directory.";
     SNAPSHOT_EVERY = "snapshot-every", "AEDILE_SNAPSHOT_EVERY", Some("ROWS"), file: true, secret: false,
         scope: Node, heading: "PicoMQ",
-        "Number of log rows between metadata snapshots [default: never, or 1024 if standalone]",
+        "Number of log rows between metadata snapshots [default: never, or by size if standalone]",
         "Leave this unset when PicoMQ nodes are running, because they write the snapshots.";
     DELETE_RATE = "delete-rate", "AEDILE_DELETE_RATE", Some("KEYS"), file: true, secret: false,
         scope: Node, heading: "Deletion",

@@ -100,6 +100,8 @@ pub enum Mutant {
     ForgetsOpenRun,
     /// An attempt starts after its run's deadline.
     IgnoresDeadline,
+    /// The byte limit of a standalone log does not wait for the archive.
+    TruncatesUnarchived,
 }
 
 /// Whether the bug is active. Always `false` outside the simulation build.

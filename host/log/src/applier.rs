@@ -1,16 +1,18 @@
 //! Validates fetched rows and applies them to the view.
 //!
 //! A lagging node can insert below a snapshot, and a restored backup can end before the
-//! applied index. To detect both, each poll reads the snapshot index, the last applied row
-//! and the rows after it in one statement.
+//! applied index. To detect both, each poll reads the snapshot index, an excerpt of the last
+//! applied row and the rows after it in one statement.
 
 use aedile_clock::{BootInstant, UnixMillis, Workers};
 use aedile_state::State;
 
 use crate::appender::Observation;
+use crate::excerpt::Excerpt;
 use crate::pending::{Delivery, Pending};
 use crate::selfcheck::{self, Comparison, MAX_VIEWS, RecentViews};
 use crate::snapshot_reads::SnapshotReads;
+use crate::snapshots::Backlog;
 use crate::speculative::{self, SpeculativeApply};
 use crate::store::{Anchor, Fetch, Fingerprint, Row, Store};
 use crate::verification;
@@ -28,6 +30,9 @@ pub(crate) struct Applier {
     pub(crate) verification: Option<Verification>,
     /// The bytes of the last applied row; none if a snapshot was installed.
     last: Option<Vec<u8>>,
+    /// The number of polls since that row was applied.
+    polls: u64,
+    backlog: Backlog,
     /// The newest snapshot that was ever seen; 0 if none was.
     seen: u64,
     /// The newest snapshot that was installed or queued for comparison.
@@ -97,6 +102,19 @@ impl Applier {
         self.seen
     }
 
+    /// The size of the applied rows above that snapshot.
+    pub(crate) fn logged_bytes(&mut self) -> u64 {
+        self.backlog
+            .keep_last(self.view.index.saturating_sub(self.seen))
+    }
+
+    /// Drops what is kept about the earlier rows, but not the position.
+    pub(crate) fn forget_past(&mut self) {
+        self.journal.clear();
+        self.recent = RecentViews::default();
+        self.backlog = Backlog::default();
+    }
+
     /// What the appender needs to know about the view and the database clock.
     pub(crate) fn observe(&mut self, now: BootInstant) -> Observation {
         let time = self.time.as_mut();
@@ -151,7 +169,7 @@ impl Applier {
             _ => None,
         };
         let same = match (&found, &self.last) {
-            (Some(found), Some(last)) => found == last,
+            (Some(found), Some(last)) => **found == *fetch.excerpt.of(last),
             // The view came from a snapshot, so there is no payload to compare.
             (Some(_), None) => snapshot <= applied,
             (None, _) => false,
@@ -165,7 +183,7 @@ impl Applier {
         if let Some(server) = fetch.server {
             let before = self.server.replace(server);
             self.history_unconfirmed |= before.is_some_and(|before| before != server);
-            self.history_unconfirmed &= found.is_none() || found != self.last;
+            self.history_unconfirmed &= !same || self.last.is_none();
         }
         let history_unconfirmed = self.history_unconfirmed && applied > 0;
         if (snapshot > applied && !same)
@@ -234,7 +252,9 @@ impl Applier {
         pending.applied(index, &payload, &mut answers, delivery);
         self.view.index = index;
         self.journal.push(index, &payload);
+        self.backlog.push(&payload);
         self.last = Some(payload);
+        self.polls = 0;
         Ok(count)
     }
 
@@ -269,8 +289,7 @@ impl Applier {
         self.seen = index;
         self.compared = index;
         self.history_unconfirmed = false;
-        self.journal.clear();
-        self.recent = RecentViews::default();
+        self.forget_past();
         self.speculative.clear();
         if let Some(stored) = stored {
             self.verify(stored);
@@ -286,6 +305,15 @@ impl Applier {
     ) -> Result<(), LogError> {
         let installed = self.install(store, 1).await?;
         debug_assert!(!matches!(installed, Install::Contradicts(..)));
+        self.catch_up(store, options).await
+    }
+
+    /// Applies all rows after the view.
+    pub(crate) async fn catch_up(
+        &mut self,
+        store: &dyn Store,
+        options: &LogOptions,
+    ) -> Result<(), LogError> {
         let pending = Pending::default();
         loop {
             match self.step(store, options, &pending).await? {
@@ -315,7 +343,9 @@ impl Applier {
     ) -> Result<Progress, LogError> {
         self.recent.trim();
         let from = self.view.index;
-        let fetch = store.fetch(from, options.fetch).await?;
+        self.polls += 1;
+        let excerpt = Excerpt::for_poll(self.last.as_deref().unwrap_or_default(), self.polls);
+        let fetch = store.poll(from, excerpt, options.fetch).await?;
         self.time = fetch.now.map(|now| (now, None));
         let all = fetch.reached_end(from, options.fetch);
         self.process(store, fetch, all, pending).await
@@ -336,7 +366,8 @@ impl Applier {
             .rows
             .first()
             .is_some_and(|(index, _)| *index == applied);
-        if applied > 0 && !follows {
+        let is_conclusive = (self.last.as_ref()).is_none_or(|last| fetch.excerpt.identifies(last));
+        if applied > 0 && !(follows && is_conclusive) {
             return None;
         }
         // The append's result is stale: a later poll saw a newer snapshot.
@@ -505,6 +536,7 @@ mod tests {
         Fetch {
             server: Some(1),
             now: None,
+            excerpt: Excerpt::Whole,
             snapshot,
             rows: rows
                 .iter()

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use aedile_clock::SharedClock;
+use aedile_state::internal::key_bytes;
 use aedile_state::{Action, Command, Entry};
 
 use crate::store::{self, Access, Store};
@@ -15,6 +16,8 @@ pub use crate::history::index::{IndexState, index_history};
 pub use crate::history::query::{Condition, HistoryQuery, RowKind};
 pub use crate::history::read::RunHistory;
 pub use crate::history::writer::record_runs;
+pub use crate::reader::follow::following;
+pub use crate::snapshots::{ArchiveRequest, SnapshotControl, SnapshotRole};
 #[cfg(feature = "simulation")]
 pub use crate::store::simulated::route;
 
@@ -125,7 +128,12 @@ pub async fn rows_of_reader(reader: &Reader, first: u64, last: u64) -> Result<Ro
 async fn rows(store: &dyn Store, mut next: u64, last: u64) -> Result<Rows, LogError> {
     let mut rows = Rows::new();
     while next <= last {
-        let fetch = store.fetch(next, LogOptions::default().fetch).await?;
+        let remaining = u32::try_from(last - next)
+            .unwrap_or(u32::MAX)
+            .saturating_add(1);
+        let fetch = store
+            .fetch(next, remaining.min(LogOptions::default().fetch))
+            .await?;
         let Some((end, _)) = fetch.rows.last() else {
             break;
         };
@@ -172,6 +180,22 @@ pub async fn backup_notes_of_reader(reader: &Reader) -> Result<Vec<RunRecord>, L
 /// The applied rows from `first` to `last` inclusive, if the client still has them in memory.
 pub fn recent_rows(log: &Log, first: u64, last: u64) -> Option<Vec<Arc<[u8]>>> {
     log.journal().get(first, last)
+}
+
+/// The handle with which a node directs a client's snapshots.
+pub fn snapshot_control(log: &Log) -> &SnapshotControl {
+    log.snapshots()
+}
+
+/// Checks, without writing, that the server accepts a snapshot as large as this view's keys.
+///
+/// # Errors
+/// [`LogError::TooLarge`] if it does not, or a database error.
+pub async fn check_snapshot_size(reader: &Reader, view: &View) -> Result<(), LogError> {
+    let bytes = usize::try_from(key_bytes(&view.state)).unwrap_or(usize::MAX);
+    reader
+        .read(|store| async move { store.check_snapshot_size(bytes).await })
+        .await
 }
 
 /// Whether a restore that lacks this entry loses nothing.

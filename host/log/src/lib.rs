@@ -59,6 +59,7 @@ mod applier;
 pub mod bench;
 mod convert;
 mod error;
+mod excerpt;
 mod fence;
 mod forecast;
 mod history;

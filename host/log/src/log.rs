@@ -21,7 +21,7 @@ use crate::proposer::{Proposal, Proposer, first_row};
 use crate::records::Records;
 use crate::selfcheck::SelfCheck;
 use crate::sender::{Encoding, write_obstacle};
-use crate::snapshots::Snapshots;
+use crate::snapshots::{SnapshotControl, Snapshots};
 use crate::store::{self, Access, Store};
 use crate::tailer::{CatchUps, Tailer, diverged};
 use crate::view::{Answer, LogHealth, View};
@@ -51,6 +51,7 @@ struct Inner {
     wake_tailer: Arc<Notify>,
     catch_ups: Arc<CatchUps>,
     journal: Journal,
+    snapshots: SnapshotControl,
     views: watch::Receiver<Arc<View>>,
     health: watch::Receiver<LogHealth>,
     cancel: CancellationToken,
@@ -173,13 +174,7 @@ impl Log {
             own_epoch: 0,
         };
         let tailer = Tailer {
-            snapshots: Snapshots::start(
-                store.clone(),
-                &options,
-                clock.clone(),
-                applier.snapshot(),
-                own.clone(),
-            ),
+            snapshots: Snapshots::start(store.clone(), &options, clock.clone(), own.clone()),
             check: SelfCheck::start(store.clone(), clock.clone(), own),
             store: store.clone(),
             options: options.clone(),
@@ -198,6 +193,7 @@ impl Log {
         let journal = applier.journal.clone();
         let (history, writing) =
             HistoryWriter::start(url, store.clone(), clock.clone(), cancel.clone());
+        let snapshots = tailer.snapshots.control.clone();
         let tasks = vec![
             writing,
             tokio::spawn(proposer.run(queued)),
@@ -216,6 +212,7 @@ impl Log {
                 wake_tailer,
                 catch_ups,
                 journal,
+                snapshots,
                 views,
                 health,
                 cancel,
@@ -230,6 +227,10 @@ impl Log {
 
     pub(crate) fn journal(&self) -> &Journal {
         &self.inner.journal
+    }
+
+    pub(crate) fn snapshots(&self) -> &SnapshotControl {
+        &self.inner.snapshots
     }
 
     /// The newest view.

@@ -14,10 +14,11 @@ use sqlx::{Connection as _, SqliteConnection};
 use tempfile::TempDir;
 use tokio::sync::Notify;
 
+use crate::excerpt::Excerpt;
 use crate::history::HistoryStore;
 use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord};
 use crate::schema::Table;
-use crate::store::{self, Access, Append, AppendError, Fetch, Position, Row, Store, Tip};
+use crate::store::{self, Access, Append, AppendError, Fetch, Position, Row, RowSize, Store, Tip};
 use crate::{Answer, Fence, Log, LogError, LogHealth, LogOptions, MetaUrl};
 
 /// The fault to inject into an append.
@@ -196,11 +197,17 @@ impl Store for Lossy {
     async fn tip(&self) -> Result<Tip, LogError> {
         self.inner.tip().await
     }
-    async fn fetch(&self, from: u64, limit: u32) -> Result<Fetch, LogError> {
+    async fn row_sizes(&self, first: u64, last: u64) -> Result<Vec<RowSize>, LogError> {
+        self.inner.row_sizes(first, last).await
+    }
+    async fn truncate(&self, index: u64) -> Result<(), LogError> {
+        self.inner.truncate(index).await
+    }
+    async fn poll(&self, from: u64, excerpt: Excerpt, limit: u32) -> Result<Fetch, LogError> {
         self.fetches.fetch_add(1, Ordering::SeqCst);
         until(|| !self.fetches_blocked.load(Ordering::SeqCst)).await;
         let _lock = self.fetch_lock.lock().await;
-        let fetch = self.inner.fetch(from, limit).await?;
+        let fetch = self.inner.poll(from, excerpt, limit).await?;
         let server = Some(self.server.load(Ordering::SeqCst));
         Ok(Fetch { server, ..fetch })
     }

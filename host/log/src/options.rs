@@ -51,7 +51,8 @@ pub struct LogOptions {
     /// The maximum number of rows per fetch. Default 1024.
     pub fetch: u32,
     /// The number of rows between snapshots. Default `None`, which leaves snapshots to
-    /// PicoMQ, and means 1024 in a standalone database.
+    /// PicoMQ. In a standalone database it means 1024, or more until the rows outweigh the state.
+    /// A node then also limits the log in bytes.
     pub snapshot_every: Option<u64>,
     /// The number of rows retained below this client's snapshots, so that a lagging writer
     /// gets a conflict and a lagging reader needs no snapshot. Default 1024.

@@ -11,6 +11,7 @@ use aedile_clock::{BootInstant, watch};
 use tokio::sync::{Notify, oneshot};
 
 use crate::LogError;
+use crate::excerpt::Excerpt;
 use crate::store::{AppendContext, Fetch};
 use crate::view::Answer;
 
@@ -204,6 +205,7 @@ impl Pending {
             server: None,
             now: None,
             snapshot: context.snapshot,
+            excerpt: Excerpt::Suffix,
             rows: before.into_iter().chain(own).collect(),
         })
     }

@@ -1,5 +1,6 @@
 //! Access to a metadata database without a running log client.
 
+pub(crate) mod follow;
 pub(crate) mod trace;
 
 use std::fmt;
@@ -28,6 +29,8 @@ pub struct Reader {
     options: LogOptions,
     dialect: DialectOptions,
     clock: SharedClock,
+    /// `None` unless the reader is [`follow::following`].
+    bookmark: Option<Box<follow::Bookmark>>,
 }
 
 /// The maximum number of attempts when the data changes during a read.
@@ -47,6 +50,7 @@ impl Reader {
             options,
             dialect: DialectOptions::default(),
             clock: clock.clone(),
+            bookmark: None,
         })
     }
 
@@ -103,12 +107,7 @@ impl Reader {
     /// As [`Reader::view`].
     pub async fn verified_view(&self) -> Result<(View, Option<Verification>), LogError> {
         self.check_log().await?;
-        self.read(|store| async move {
-            let mut applier = Applier::new(self.clock.workers(), self.dialect);
-            applier.load(store.as_ref(), &self.options).await?;
-            Ok((applier.view, applier.verification))
-        })
-        .await
+        self.read(|store| self.load(store)).await
     }
 
     /// [`Reader::view`], or the state before the first missing row if the log has a hole.

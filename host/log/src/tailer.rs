@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, watch};
+use aedile_state::internal::Mode;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -15,7 +16,7 @@ use crate::pending::Pending;
 use crate::records::DivergenceRecord;
 use crate::selfcheck::{Mismatch, SelfCheck};
 use crate::snapshot_reads::SnapshotReads;
-use crate::snapshots::Snapshots;
+use crate::snapshots::{SnapshotRole, Snapshots};
 use crate::store::Store;
 use crate::view::{LogHealth, View};
 use crate::{DialectOptions, LogError, LogOptions, Verification, metrics, verification};
@@ -128,13 +129,21 @@ impl Tailer {
         // A poll is never cancelled between statements; each has a timeout.
         while running && !self.cancel.is_cancelled() {
             self.pending.expire(self.clock.boot());
-            match self.poll(&mut applier).await {
-                PollOutcome::More => {
+            let outcome = self.poll(&mut applier).await;
+            // Without PicoMQ, the leader's own calls predict no other rows, and no snapshot
+            // removes rows before they can be read.
+            let expects_picomq = Mode::of(&applier.view.state).has_streams();
+            let is_eager =
+                expects_picomq || self.snapshots.role(&applier.view) != SnapshotRole::Writer;
+            match outcome {
+                PollOutcome::More if is_eager => {
                     wait = self.options.poll_min;
                     continue;
                 }
+                PollOutcome::More => continue,
+                PollOutcome::Appended if is_eager => wait = self.options.poll_min,
                 PollOutcome::Advanced => wait = self.options.poll_min,
-                PollOutcome::Idle | PollOutcome::Unreachable => {}
+                PollOutcome::Appended | PollOutcome::Idle | PollOutcome::Unreachable => {}
                 PollOutcome::Final => break,
                 PollOutcome::Diverged(recorded) => {
                     running = self
@@ -150,12 +159,12 @@ impl Tailer {
                 timed,
                 self.clock.boot(),
             );
-            let reachable = *self.health.borrow() == LogHealth::Healthy;
-            if reachable && limit.is_zero() {
+            let is_forecast = expects_picomq && *self.health.borrow() == LogHealth::Healthy;
+            if is_forecast && limit.is_zero() {
                 tokio::task::yield_now().await;
                 continue;
             }
-            let pause = if reachable { wait.min(limit) } else { wait };
+            let pause = if is_forecast { wait.min(limit) } else { wait };
             let mut due = std::pin::pin!(self.clock.sleep(pause));
             loop {
                 tokio::select! {
@@ -163,7 +172,9 @@ impl Tailer {
                     () = self.cancel.cancelled() => {}
                     // Leave the change for the next poll to consume.
                     Ok(()) = self.check.found.changed() => self.check.found.mark_changed(),
-                    () = self.wake_tailer.notified() => wait = self.options.poll_min,
+                    () = self.wake_tailer.notified() => if is_eager {
+                        wait = self.options.poll_min;
+                    },
                     // Checked first so that a stream of appends cannot starve it.
                     () = &mut due => wait = (wait * 2).min(self.options.poll_max),
                     () = self.pending.expected() => {
@@ -237,6 +248,7 @@ impl Tailer {
         self.check.found.mark_unchanged();
         self.check.verified.mark_unchanged();
         self.reloads.fetch_add(1, Ordering::SeqCst);
+        self.snapshots.view_replaced();
         self.publish(applier);
         self.health.send_replace(LogHealth::Healthy);
         tracing::info!(
@@ -309,6 +321,10 @@ impl Tailer {
                     self.pending.answered(applier.view.index);
                 } else {
                     self.observe(applier);
+                    // An independent client writes nothing while the log is idle.
+                    if self.snapshots.role(&applier.view) != SnapshotRole::Independent {
+                        self.offer(applier);
+                    }
                 }
                 if let Some(view) = applier.take_due() {
                     self.check.offer(view);
@@ -323,13 +339,14 @@ impl Tailer {
                     _ if own && requested != self.catch_ups.last() => PollOutcome::More,
                     // One wake-up may stand for several appends.
                     _ if own && self.pending.has_landed() => PollOutcome::More,
-                    _ if own => PollOutcome::Advanced,
+                    _ if own => PollOutcome::Appended,
                     (0, _) => PollOutcome::Idle,
                     (_, true) => PollOutcome::Advanced,
                     (_, false) => PollOutcome::More,
                 }
             }
             Ok(Progress::Installed) => {
+                self.snapshots.view_replaced();
                 self.mark_reachable();
                 self.publish(applier);
                 self.pending.covered(applier.view.index);
@@ -415,8 +432,12 @@ impl Tailer {
         self.verified.send_replace(applier.verification);
         self.views.send_replace(Arc::new(applier.view.clone()));
         self.observe(applier);
-        self.snapshots
-            .offer(&applier.view, applier.server(), applier.snapshot());
+        self.offer(applier);
+    }
+
+    fn offer(&self, applier: &mut Applier) {
+        let view = self.views.borrow().clone();
+        self.snapshots.offer(view, applier);
     }
 }
 
@@ -427,6 +448,8 @@ enum PollOutcome {
     More,
     /// Rows were applied up to the end of the log.
     Advanced,
+    /// This client's own rows were applied without a fetch.
+    Appended,
     Idle,
     Unreachable,
     Final,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use aedile_clock::{SharedClock, SystemClock};
 use aedile_engine::{Engine, EngineOptions};
+use aedile_log::internal::{SnapshotRole, snapshot_control};
 use aedile_log::{DialectOptions, Log, LogError, LogErrorKind, LogOptions, MetaUrl, Reader};
 use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule};
 use aedile_runtime::internal::{Versions, instance_of};
@@ -316,6 +317,7 @@ impl Cluster {
         }
         let options = LogOptions::default();
         let log = Log::open_with(&self.url, options, self.dialect, self.clock.clone()).await?;
+        snapshot_control(&log).set_role(SnapshotRole::Standby);
         if let Some(warning) = review::guess_warning(&log.view().state) {
             tracing::warn!("{warning}");
         }

@@ -105,5 +105,6 @@ pub mod internal {
     pub use crate::registry::description::Description;
     pub use crate::registry::name_record::NameRecord;
     pub use crate::registry::records as names;
+    pub use crate::sizes::key_bytes;
     pub use crate::succession::{contradiction, is_deleted};
 }

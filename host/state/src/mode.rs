@@ -28,4 +28,37 @@ impl Mode {
             (_, Some(_)) => Self::FormerlyStandalone,
         }
     }
+
+    /// Whether the cluster can have streams, with their objects and write-ahead logs.
+    pub fn has_streams(self) -> bool {
+        match self {
+            Self::Undecided | Self::Picomq | Self::FormerlyStandalone => true,
+            Self::Standalone => false,
+        }
+    }
+
+    /// Whether Aedile truncates the log without being configured to.
+    pub fn truncates_log(self) -> bool {
+        match self {
+            Self::Standalone => true,
+            Self::Undecided | Self::Picomq | Self::FormerlyStandalone => false,
+        }
+    }
+
+    /// Whether Aedile writes snapshots if an interval is configured.
+    pub fn allows_snapshots(self) -> bool {
+        match self {
+            Self::Undecided | Self::Picomq | Self::Standalone => true,
+            Self::FormerlyStandalone => false,
+        }
+    }
+
+    /// Whether the database may be backed up. An undecided one may have replaced a lost one, and
+    /// its dialect is a guess.
+    pub fn allows_backups(self) -> bool {
+        match self {
+            Self::Picomq | Self::Standalone | Self::FormerlyStandalone => true,
+            Self::Undecided => false,
+        }
+    }
 }

@@ -110,3 +110,13 @@ impl State {
         self
     }
 }
+
+/// The size of a key and its value in a snapshot, with their lengths.
+pub(crate) fn entry_bytes(key: &str, value: &[u8]) -> u64 {
+    (2 * size_of::<u32>() + key.len() + value.len()) as u64
+}
+
+/// The size of all keys in a snapshot. A standalone database has nothing else.
+pub fn key_bytes(state: &crate::State) -> u64 {
+    state.kv_bytes
+}

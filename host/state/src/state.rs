@@ -179,6 +179,8 @@ pub struct State {
     /// Derived: the total size of the marked objects.
     pub(crate) marked_bytes: Local<MarkedBytes>,
     pub(crate) kv: SortedMap<Arc<str>, Arc<[u8]>>,
+    /// Derived: the size of `kv` in a snapshot.
+    pub(crate) kv_bytes: u64,
 }
 
 impl State {

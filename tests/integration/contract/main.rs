@@ -20,6 +20,7 @@ mod log_faults;
 mod log_fence;
 mod log_guards;
 mod log_history;
+mod log_large_rows;
 mod log_peer;
 mod log_pooler;
 mod log_propose;

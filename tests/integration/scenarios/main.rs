@@ -31,5 +31,6 @@ mod shared_modules;
 mod status;
 mod store;
 mod swaps;
+mod truncation;
 mod usage;
 mod verdicts;

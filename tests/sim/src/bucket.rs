@@ -169,12 +169,12 @@ impl World {
     }
 
     fn serve(&mut self, request: &Request) -> Response {
-        if let Some(bucket) = &mut self.dated_bucket {
-            return bucket.serve(request, &leftovers::date(self.now).to_rfc3339());
-        }
         if self.bucket.down {
             self.fired("store down");
             return Response::error(500, "InternalError");
+        }
+        if let Some(bucket) = &mut self.dated_bucket {
+            return bucket.serve(request, &leftovers::date(self.now).to_rfc3339());
         }
         if let Some((prefix, code)) = self.bucket.denied
             && request.key.starts_with(prefix)

@@ -83,6 +83,10 @@ impl Tables {
         self.snapshot.as_ref().map(|(index, _)| *index)
     }
 
+    pub(crate) fn log_bytes(&self) -> usize {
+        self.rows.values().map(|row| row.len()).sum()
+    }
+
     pub(crate) fn last(&self) -> u64 {
         let row = self.rows.get_max().map_or(0, |(index, _)| *index);
         row.max(self.snapshot_index().unwrap_or(0))
@@ -103,6 +107,10 @@ pub(crate) struct Database {
     pub(crate) off_ms: i64,
     /// The number of heartbeats that nodes have written.
     pub(crate) heartbeats: u64,
+    /// The number of snapshots that Aedile's clients have sent, whether or not they were stored.
+    pub(crate) snapshots_sent: u64,
+    /// The size of the largest snapshot that is accepted.
+    pub(crate) snapshot_limit: Option<usize>,
     /// Each node's last heartbeat.
     pub(crate) nodes: BTreeMap<String, NodeRecord>,
     /// The run history, oldest first.
@@ -235,9 +243,19 @@ impl Database {
                 server,
                 index,
                 payload,
-            } => Reply::Told(
-                *server == self.failovers && self.store_snapshot(*index, payload.as_slice().into()),
-            ),
+            } => {
+                self.snapshots_sent += 1;
+                if self
+                    .snapshot_limit
+                    .is_some_and(|limit| payload.len() > limit)
+                {
+                    return Err(Failure::Refused);
+                }
+                Reply::Told(
+                    *server == self.failovers
+                        && self.store_snapshot(*index, payload.as_slice().into()),
+                )
+            }
             Statement::Truncate(up_to) => {
                 if self.tables.snapshot_index() >= Some(*up_to) {
                     self.truncate(*up_to);

@@ -326,7 +326,11 @@ async fn start(
     let options = LogOptions {
         node: config.name.clone(),
         snapshot_every: (!plan.stock).then_some(40),
-        snapshot_tail: 16,
+        snapshot_tail: if plan.stock {
+            LogOptions::default().snapshot_tail
+        } else {
+            16
+        },
         ..LogOptions::default()
     };
     let log = log(port, clock, options).await?;

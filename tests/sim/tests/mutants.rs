@@ -387,6 +387,16 @@ fn suspended_request_runs() {
 }
 
 #[test]
+fn truncation_does_not_wait_for_the_archive() {
+    caught_by(
+        Suite::Standalone,
+        Mutant::TruncatesUnarchived,
+        as_it_is,
+        &["unarchived rows"],
+    );
+}
+
+#[test]
 fn repeated_restore_drops_new_writes() {
     caught_by(
         Suite::Disasters,

@@ -56,6 +56,7 @@ struct Faults {
     reply: AtomicUsize,
     request: AtomicUsize,
     lost: AtomicUsize,
+    downloaded: AtomicUsize,
     /// Whether to detain the next append.
     detain: AtomicBool,
     /// Releases the detained append.
@@ -225,6 +226,11 @@ impl Proxy {
         self.faults.shut.send_replace(true);
     }
 
+    /// The number of bytes that the server has sent.
+    pub fn downloaded(&self) -> usize {
+        self.faults.downloaded.load(Ordering::SeqCst)
+    }
+
     /// The number of appends whose request or reply was dropped.
     pub fn lost(&self) -> usize {
         self.faults.lost.load(Ordering::SeqCst)
@@ -368,6 +374,9 @@ impl Connection<'_> {
             .read(&mut from, &mut buffer, &self.faults.replies_from)
             .await?
         {
+            self.faults
+                .downloaded
+                .fetch_add(message.len(), Ordering::SeqCst);
             if !self.swallow.load(Ordering::SeqCst) {
                 self.send(&queue, message).await?;
                 continue;

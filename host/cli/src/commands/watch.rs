@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, SharedClock};
+use aedile_log::internal::following;
 use aedile_log::{LogError, LogErrorKind, Reader};
 use aedile_ops::status::ClusterStatus;
 use serde_json::{Value, json};
@@ -38,7 +39,7 @@ impl Watch<'_> {
     async fn read(&mut self) -> anyhow::Result<ClusterStatus> {
         let reader = match self.reader.take() {
             Some(reader) => reader,
-            None => commands::reader(self.config, &self.clock).await?,
+            None => following(commands::reader(self.config, &self.clock).await?),
         };
         let report =
             ClusterStatus::read(&reader, self.limit, &in_force::own_plugins(self.config)).await?;

@@ -13,9 +13,10 @@ use sqlx::{AssertSqlSafe, ColumnIndex, Database, Decode, Encode, Executor, Row a
 use super::pool::{Pool, run_idempotent, run_once};
 use super::statement::{self, EncodedStatement, Value};
 use super::{
-    Append, AppendError, Bounds, FETCH_BYTES, Fetch, Position, Row, Store, Timeouts, Tip, classify,
-    fault, rows,
+    Append, AppendError, Bounds, FETCH_BYTES, Fetch, Position, Row, RowSize, Store, Timeouts, Tip,
+    classify, fault, rows,
 };
+use crate::excerpt::Excerpt;
 use crate::history::HistoryStore;
 use crate::records::{DivergenceRecord, LeaseRecord, NODE_KEPT, NodeRecord, PICOMQ_LEASE};
 use crate::schema::{AEDILE_DIALECT, Table};
@@ -266,7 +267,7 @@ where
         rows::tip(found.map_err(self.client().fail("reading the last log index"))?)
     }
 
-    async fn fetch(&self, from: u64, limit: u32) -> Result<Fetch, LogError> {
+    async fn poll(&self, from: u64, excerpt: Excerpt, limit: u32) -> Result<Fetch, LogError> {
         // The last row that starts within the fetch's size limit.
         const LAST: &str = "SELECT MAX(idx) FROM (SELECT idx, bytes, SUM(bytes) OVER (ORDER BY idx) AS total \
              FROM (SELECT idx, CASE WHEN idx > $1 THEN LENGTH(payload) ELSE 0 END AS bytes \
@@ -276,10 +277,12 @@ where
             "SELECT s.applied_idx, l.idx, l.payload, s.server, s.now_ms \
              FROM (SELECT (SELECT applied_idx FROM meta_snapshot WHERE id = 0) AS applied_idx, \
              {} AS server, {} AS now_ms) s \
-             LEFT JOIN (SELECT idx, payload FROM meta_log WHERE idx >= $1 AND idx <= ({LAST}) \
+             LEFT JOIN (SELECT idx, CASE WHEN idx = $1 THEN {known} ELSE payload END AS payload \
+             FROM meta_log WHERE idx >= $1 AND idx <= ({LAST}) \
              ORDER BY idx LIMIT $2) l ON true ORDER BY l.idx",
             S::SERVER,
-            S::NOW
+            S::NOW,
+            known = excerpt.sql(S::SYNTAX, "payload"),
         );
         let bytes = i64::try_from(FETCH_BYTES).unwrap_or(i64::MAX);
         let values = [from.into(), i64::from(limit).into(), bytes.into()];
@@ -295,7 +298,22 @@ where
             };
             found.iter().map(fetched).collect()
         });
-        rows::fetch(found.map_err(self.client().fail("reading the log"))?)
+        let found = found.map_err(self.client().fail("reading the log"))?;
+        rows::fetch(found, excerpt.available_in(S::SYNTAX))
+    }
+
+    async fn row_sizes(&self, first: u64, last: u64) -> Result<Vec<RowSize>, LogError> {
+        // The second term gives the length 64 bits in every database.
+        const SQL: &str = "SELECT idx, LENGTH(payload) + 0 * idx FROM meta_log \
+             WHERE idx >= $1 AND idx <= $2 ORDER BY idx DESC";
+        fetch_rows!(self, snapshot, SQL, &[first.into(), last.into()])
+            .and_then(|found| {
+                found
+                    .iter()
+                    .map(|row| Ok(rows::size(row.try_get(0)?, row.try_get(1)?)))
+                    .collect()
+            })
+            .map_err(self.client().fail("measuring the log"))
     }
 
     async fn snapshot(&self) -> Result<Option<Row>, LogError> {
@@ -327,25 +345,27 @@ where
         payload: Vec<u8>,
         truncate: u64,
     ) -> Result<bool, LogError> {
-        self.fits("a snapshot", payload.len()).await?;
+        self.check_snapshot_size(payload.len()).await?;
         let values = [index.into(), Value::Bytes(payload), server.into()];
         for statement in S::STORE_SNAPSHOT {
             let statement = statement.replace("{server}", S::SERVER);
             if change!(self, snapshot, "storing a snapshot", &statement, &values) > 0 {
-                // A server that takes over in between may not have the snapshot.
-                const SQL: &str = "DELETE FROM meta_log WHERE idx <= $1 AND EXISTS \
-                     (SELECT 1 FROM meta_snapshot WHERE id = 0 AND applied_idx >= $1)";
-                change!(
-                    self,
-                    snapshot,
-                    "truncating the log",
-                    SQL,
-                    &[truncate.into()]
-                );
+                self.truncate(truncate).await?;
                 return Ok(true);
             }
         }
         Ok(false)
+    }
+
+    async fn truncate(&self, index: u64) -> Result<(), LogError> {
+        const SQL: &str = "DELETE FROM meta_log WHERE idx <= $1 AND EXISTS \
+             (SELECT 1 FROM meta_snapshot WHERE id = 0 AND applied_idx >= $1)";
+        change!(self, snapshot, "truncating the log", SQL, &[index.into()]);
+        Ok(())
+    }
+
+    async fn check_snapshot_size(&self, bytes: usize) -> Result<(), LogError> {
+        self.fits("a snapshot", bytes).await
     }
 
     async fn now(&self) -> Result<UnixMillis, LogError> {

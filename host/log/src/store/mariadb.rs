@@ -14,6 +14,7 @@ use super::common::{APPEND, Client, Dialect};
 use super::pool::{Pool, ReadOnlyServer, Session, run_idempotent, run_once};
 use super::position::{ALLOWED, Claim, declined, next_index_sql};
 use super::{Access, Append, AppendError, Bounds, Timeouts, fault, rows, to_column};
+use crate::excerpt::Excerpt;
 use crate::schema::{KEY_MARK, Table};
 use crate::url::Backend;
 use crate::{Fence, LogError, LogOptions, MetaUrl};
@@ -134,11 +135,12 @@ fn append_statement(first: u64, rows: &[Arc<[u8]>], fence: Option<&Fence>) -> St
     let before = first - 1;
     let last = first + rows.len() as u64 - 1;
     let (check, is_current, description) = fence_check(fence);
+    let suffix = Excerpt::Suffix.sql(Syntax::Mariadb, "predecessor.payload");
     // A missing snapshot counts as one at index 0. The check's result is saved as the
     // session's last insert id, so the server can skip the `DELETE` without a scan.
     let _ = write!(
         sql,
-        "; {check}SELECT snapshot.applied_idx, predecessor.payload, \
+        "; {check}SELECT snapshot.applied_idx, {suffix}, \
          LAST_INSERT_ID(IFNULL(snapshot.applied_idx, 0) \
          BETWEEN IF(predecessor.idx IS NULL, {before}, 0) AND {before}), {is_current} \
          FROM meta_log own LEFT JOIN meta_log predecessor ON predecessor.idx = {before} \

@@ -21,6 +21,7 @@ use std::time::Duration;
 use aedile_clock::{SharedClock, UnixMillis};
 use async_trait::async_trait;
 
+use crate::excerpt::Excerpt;
 use crate::history::HistoryStore;
 use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord};
 use crate::schema::Table;
@@ -84,6 +85,13 @@ impl Tip {
 /// A row of the log.
 pub(crate) type Row = (u64, Vec<u8>);
 
+/// The size of a row's payload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct RowSize {
+    pub(crate) index: u64,
+    pub(crate) bytes: u64,
+}
+
 /// A fetch stops once its new rows reach this size. Otherwise a fetch of large rows could
 /// time out on every attempt.
 pub(crate) const FETCH_BYTES: usize = 16 << 20;
@@ -100,6 +108,8 @@ pub(crate) struct Fetch {
     pub(crate) snapshot: Option<u64>,
     /// The rows from the requested index, inclusive, in ascending order.
     pub(crate) rows: Vec<Row>,
+    /// What `rows` has of the row at the requested index.
+    pub(crate) excerpt: Excerpt,
 }
 
 impl Fetch {
@@ -117,7 +127,7 @@ impl Fetch {
 pub(crate) struct AppendContext {
     /// Index of the snapshot.
     pub(crate) snapshot: Option<u64>,
-    /// The payload of the preceding row, unless it was truncated.
+    /// The [`Excerpt::Suffix`] of the preceding row, unless it was truncated.
     pub(crate) before: Option<Vec<u8>>,
 }
 
@@ -186,7 +196,15 @@ pub(crate) trait Store: Send + Sync {
     /// Reads the snapshot index and the rows starting at `from` in one statement, up to
     /// `limit` rows and about [`FETCH_BYTES`]. The size limit never excludes the first two
     /// rows.
-    async fn fetch(&self, from: u64, limit: u32) -> Result<Fetch, LogError>;
+    async fn fetch(&self, from: u64, limit: u32) -> Result<Fetch, LogError> {
+        self.poll(from, Excerpt::Whole, limit).await
+    }
+
+    /// Like [`Store::fetch`], with only an excerpt of the row at `from`.
+    async fn poll(&self, from: u64, excerpt: Excerpt, limit: u32) -> Result<Fetch, LogError>;
+
+    /// The sizes of the rows from `first` to `last` inclusive, newest first.
+    async fn row_sizes(&self, first: u64, last: u64) -> Result<Vec<RowSize>, LogError>;
 
     /// The snapshot.
     async fn snapshot(&self) -> Result<Option<Row>, LogError>;
@@ -209,6 +227,15 @@ pub(crate) trait Store: Send + Sync {
         payload: Vec<u8>,
         truncate: u64,
     ) -> Result<bool, LogError>;
+
+    /// Deletes the rows up to `index`, if the snapshot covers them. A server that has just taken
+    /// over may not have it.
+    async fn truncate(&self, index: u64) -> Result<(), LogError>;
+
+    /// Fails with [`LogError::TooLarge`] if the server would refuse a snapshot of this size.
+    async fn check_snapshot_size(&self, _bytes: usize) -> Result<(), LogError> {
+        Ok(())
+    }
 
     /// The database's clock.
     async fn now(&self) -> Result<UnixMillis, LogError>;

@@ -18,12 +18,10 @@ use aedile_state::codec;
 
 use super::Append;
 use super::common::Dialect;
+use crate::excerpt::Excerpt;
 
 /// The snapshot's index, or 0.
 const SNAPSHOT: &str = "COALESCE((SELECT applied_idx FROM meta_snapshot WHERE id = 0), 0)";
-
-/// The size of a [`Fingerprint`]. It covers a nonce and the command that may follow it.
-const FINGERPRINT_BYTES: usize = 512;
 
 /// The largest row that claims its own index. PostgreSQL compresses larger rows between
 /// choosing the index and taking it, and would lose every race against a busy writer.
@@ -56,7 +54,7 @@ impl Fingerprint {
     pub(crate) fn of(payload: &[u8]) -> Self {
         Self {
             length: payload.len(),
-            suffix: payload[payload.len().saturating_sub(FINGERPRINT_BYTES)..].to_vec(),
+            suffix: Excerpt::Suffix.of(payload).into_owned(),
         }
     }
 

@@ -15,6 +15,7 @@ use super::pool::{Pool, PoolerMode, ReadOnlyServer, Session, run_idempotent, run
 use super::position::{ALLOWED, Claim, declined, next_index_sql};
 use super::statement::Value;
 use super::{Access, Append, AppendError, Bounds, Timeouts, rows, to_column};
+use crate::excerpt::Excerpt;
 use crate::schema::Table;
 use crate::url::Backend;
 use crate::{Fence, LogError, LogOptions, MetaUrl};
@@ -229,15 +230,14 @@ fn append_statement(first: u64, rows: &[Arc<[u8]>], fence: Option<&Fence>) -> St
         );
     }
     let before = first - 1;
+    let suffix = Excerpt::Suffix.sql(Syntax::Postgres, "payload");
+    // A missing snapshot counts as one at index 0. `OFFSET` keeps the planner from copying the subqueries.
     let _ = write!(
         sql,
-        "; SELECT (SELECT applied_idx FROM meta_snapshot WHERE id = 0), \
-         (SELECT payload FROM meta_log WHERE idx = {before}), \
-         1 / (CASE WHEN EXISTS (SELECT 1 FROM meta_snapshot WHERE id = 0 AND applied_idx >= {first}) \
-           OR NOT (EXISTS (SELECT 1 FROM meta_log WHERE idx = {before}) \
-           OR EXISTS (SELECT 1 FROM meta_snapshot WHERE id = 0 AND applied_idx = {before}) \
-           OR ({first} = 1 AND NOT EXISTS (SELECT 1 FROM meta_snapshot WHERE id = 0))) \
-         THEN 0 ELSE 1 END)"
+        "; SELECT snapshot, predecessor, 1 / (COALESCE(snapshot, 0) \
+           BETWEEN CASE WHEN predecessor IS NULL THEN {before} ELSE 0 END AND {before})::int \
+         FROM (SELECT (SELECT applied_idx FROM meta_snapshot WHERE id = 0) AS snapshot, \
+           (SELECT {suffix} FROM meta_log WHERE idx = {before}) AS predecessor OFFSET 0) context"
     );
     if let Some(fence) = fence {
         let _ = write!(sql, "; DO $check$ BEGIN {} END $check$", fence_check(fence));

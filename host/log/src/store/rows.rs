@@ -3,8 +3,9 @@
 use aedile_clock::UnixMillis;
 use sqlx::{ColumnIndex, Decode, Row as SqlRow, Type};
 
-use super::{Append, AppendContext, AppendError, Fetch, Row, Tip, from_column};
+use super::{Append, AppendContext, AppendError, Fetch, Row, RowSize, Tip, from_column};
 use crate::LogError;
+use crate::excerpt::Excerpt;
 use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, RunRecord};
 
 /// A row of a fetch: the snapshot's index, a row of the log if there is one, the server and
@@ -38,12 +39,13 @@ pub(super) fn tip((row, snapshot): (Option<i64>, Option<i64>)) -> Result<Tip, Lo
     })
 }
 
-pub(super) fn fetch(found: Vec<Fetched>) -> Result<Fetch, LogError> {
+pub(super) fn fetch(found: Vec<Fetched>, excerpt: Excerpt) -> Result<Fetch, LogError> {
     let mut fetch = Fetch {
         server: found.first().map(|row| row.3),
         now: found.first().map(|row| UnixMillis(row.4)),
         snapshot: index("meta_snapshot", found.first().and_then(|row| row.0))?,
         rows: Vec::with_capacity(found.len()),
+        excerpt,
     };
     for (_, idx, payload, ..) in found {
         if let (Some(idx), Some(payload)) = (idx, payload) {
@@ -51,6 +53,13 @@ pub(super) fn fetch(found: Vec<Fetched>) -> Result<Fetch, LogError> {
         }
     }
     Ok(fetch)
+}
+
+pub(super) fn size(index: i64, bytes: i64) -> RowSize {
+    RowSize {
+        index: count(index),
+        bytes: count(bytes),
+    }
 }
 
 /// Decodes a committed append's context. If it is invalid, the next poll reports the cause.

@@ -11,8 +11,9 @@ use aedile_clock::{SharedClock, UnixMillis};
 use async_trait::async_trait;
 
 use super::{
-    Append, AppendContext, AppendError, Bounds, Fetch, Position, Row, Store, Timeouts, Tip,
+    Append, AppendContext, AppendError, Bounds, Fetch, Position, Row, RowSize, Store, Timeouts, Tip,
 };
+use crate::excerpt::Excerpt;
 use crate::history::HistoryStore;
 use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, RunRecord};
 use crate::schema::{AEDILE_ACTIVITY, Table};
@@ -265,6 +266,7 @@ fn fetched(reply: Reply) -> Result<Fetch, LogError> {
         Reply::Rows(server, snapshot, rows) => Ok(Fetch {
             server: Some(server),
             now: None,
+            excerpt: Excerpt::Whole,
             snapshot,
             rows,
         }),
@@ -276,7 +278,10 @@ fn appended(first: u64, reply: Reply) -> Result<Append, AppendError> {
     match reply {
         Reply::Landed(snapshot, before) => Ok(Append::Landed(
             first,
-            Some(AppendContext { snapshot, before }),
+            Some(AppendContext {
+                snapshot,
+                before: before.map(|row| Excerpt::Suffix.of(&row).into_owned()),
+            }),
         )),
         Reply::Conflict => Ok(Append::Conflict),
         Reply::FencedOut(description) => Ok(Append::FencedOut(description)),
@@ -396,9 +401,23 @@ impl Store for Simulated {
         }
     }
 
-    async fn fetch(&self, from: u64, limit: u32) -> Result<Fetch, LogError> {
+    async fn poll(&self, from: u64, excerpt: Excerpt, limit: u32) -> Result<Fetch, LogError> {
         let statement = Statement::Fetch { from, limit };
-        fetched(self.within(self.timeouts.fetch, statement).await?)
+        let mut fetch = fetched(self.within(self.timeouts.fetch, statement).await?)?;
+        if let Some((_, row)) = fetch.rows.first_mut().filter(|(index, _)| *index == from) {
+            *row = excerpt.of(row).into_owned();
+        }
+        Ok(Fetch { excerpt, ..fetch })
+    }
+
+    async fn row_sizes(&self, first: u64, last: u64) -> Result<Vec<RowSize>, LogError> {
+        let limit = u32::try_from(last + 1 - first).unwrap_or(u32::MAX);
+        let rows = self.fetch(first, limit).await?.rows.into_iter().rev();
+        let sizes = rows.map(|(index, row)| RowSize {
+            index,
+            bytes: row.len() as u64,
+        });
+        Ok(sizes.filter(|row| row.index <= last).collect())
     }
 
     async fn snapshot(&self) -> Result<Option<Row>, LogError> {
@@ -450,8 +469,14 @@ impl Store for Simulated {
         if !self.update(limit, statement).await? {
             return Ok(false);
         }
-        self.update(limit, Statement::Truncate(truncate)).await?;
+        self.truncate(truncate).await?;
         Ok(true)
+    }
+
+    async fn truncate(&self, index: u64) -> Result<(), LogError> {
+        self.update(self.timeouts.snapshot, Statement::Truncate(index))
+            .await
+            .map(drop)
     }
 
     async fn now(&self) -> Result<UnixMillis, LogError> {

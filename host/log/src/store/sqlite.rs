@@ -17,6 +17,7 @@ use super::pool::{Pool, run_idempotent, run_once};
 use super::position::{ALLOWED, declined, next_index_sql};
 use super::sqlite_file::{ReadFile, WrittenFile, file_id};
 use super::{Access, Append, AppendError, Bounds, Timeouts, rows, to_column};
+use crate::excerpt::Excerpt;
 use crate::schema::Table;
 use crate::url::Backend;
 use crate::{Fence, LogError, LogOptions, MetaUrl};
@@ -137,6 +138,7 @@ fn append_statement(rows: usize, fence: Option<&Fence>) -> String {
     let values: Vec<String> = (0..rows)
         .map(|row| format!("SELECT ?1 + {row} AS idx, ?{} AS payload", row + 2))
         .collect();
+    let suffix = Excerpt::Suffix.sql(Syntax::Sqlite, "payload");
     format!(
         "INSERT INTO meta_log (idx, payload) \
          SELECT idx, payload FROM ({}) \
@@ -145,7 +147,7 @@ fn append_statement(rows: usize, fence: Option<&Fence>) -> String {
               OR EXISTS (SELECT 1 FROM meta_snapshot WHERE id = 0 AND applied_idx = ?1 - 1) \
               OR (?1 = 1 AND NOT EXISTS (SELECT 1 FROM meta_snapshot WHERE id = 0))){} \
          RETURNING (SELECT applied_idx FROM meta_snapshot WHERE id = 0), \
-         CASE idx WHEN ?1 THEN (SELECT payload FROM meta_log WHERE idx = ?1 - 1) END",
+         CASE idx WHEN ?1 THEN (SELECT {suffix} FROM meta_log WHERE idx = ?1 - 1) END",
         values.join(" UNION ALL "),
         fence
             .map(|fence| format!(" AND EXISTS ({})", fence_statement(fence, rows + 2)))

@@ -7,6 +7,7 @@ mod privileges;
 mod recovery;
 mod schedules;
 mod storage;
+mod truncation;
 pub(crate) mod wal;
 
 use std::error::Error as StdError;
@@ -56,6 +57,9 @@ pub struct NodeSettings {
 pub async fn run(node: &NodeSettings, clock: &SharedClock) -> Findings {
     let mut findings = Findings::default();
     let database = database::check(node, clock, &mut findings).await;
+    if let database::Database::Open(open) = &database {
+        truncation::check(node, &open.0, &open.1, &mut findings).await;
+    }
     if let Err(error) = storage::check(node, clock, &database, &mut findings).await {
         findings.error("storage", &error);
     }

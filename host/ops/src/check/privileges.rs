@@ -101,7 +101,8 @@ pub(super) async fn check(
             Some(LeasePolicy::OnRequest) if node.take_over => &["aedile_lease", "meta_lease"],
             Some(_) => &["aedile_lease"],
         },
-        writes_snapshots: node.writes_snapshots || state.map(Mode::of) == Some(Mode::Standalone),
+        writes_snapshots: node.writes_snapshots
+            || state.map(Mode::of).is_some_and(Mode::truncates_log),
     };
     let checked = async {
         let Some(mut role) = Privileges::connect(url.address(), clock).await? else {

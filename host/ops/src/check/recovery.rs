@@ -77,7 +77,7 @@ pub(super) async fn check(
         }
         return Ok(());
     }
-    if mode != Mode::Standalone {
+    if mode.has_streams() {
         super::wal::check(node.wal.as_ref(), reader, state, store, findings).await;
     }
     let builtins = in_force::builtins(&node.runtime.builtins, &node.services.standby, state);
@@ -89,7 +89,7 @@ pub(super) async fn check(
             findings.warn(BACKUP, format!("the backups are unknown: {error}"), fix);
         }
     }
-    if mode == Mode::Standalone {
+    if !mode.has_streams() {
         return Ok(());
     }
     let record = archive::recorded_parts(store, state).await;

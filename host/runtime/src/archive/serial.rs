@@ -20,7 +20,7 @@ fn serial(state: &State) -> u64 {
 
 /// The commands that must precede a backup of `state`, if it is standalone.
 pub fn raise_serial(state: &State) -> Option<Vec<Command>> {
-    (Mode::of(state) == Mode::Standalone).then(|| {
+    (!Mode::of(state).has_streams()).then(|| {
         let next = Command::PutKv {
             key: format!("{PREFIX}{}", serial(state).saturating_add(1)),
             value: Vec::new(),

@@ -9,6 +9,7 @@ use aedile_log::View;
 use aedile_state::internal::Mode;
 use aedile_storage::internal::{self as storage, ARCHIVE_PREFIX};
 use aedile_storage::{StorageError, Store};
+use tokio::sync::Semaphore;
 
 use crate::archive::chain::Chain;
 use crate::archive::continuity::find_fork;
@@ -36,10 +37,26 @@ const PRUNE_FILES: usize = 200;
 /// The most files that one call reads again, and the most bytes on average.
 const VERIFIED_FILES: usize = 2;
 const VERIFIED_BYTES: u64 = 256 << 10;
+/// A truncation starts a new chain once the segments exceed this size, and this multiple of their
+/// snapshot. The plugin does so earlier, unless it runs rarely.
+const LONG_CHAIN_BYTES: u64 = 64 << 20;
+const LONG_CHAIN_FACTOR: u64 = 8;
+
+/// What a backup must add to the archive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Goal {
+    /// Every change. Routine rows can wait.
+    Changes,
+    /// Every change, and every row up to this index.
+    Row(u64),
+    NewChain,
+}
 
 /// A term's work on the archive.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct ArchiveWriter {
+    /// The plugin and the log's truncation take turns, so that they extend the same chain.
+    turn: Semaphore,
     /// A call takes it out, so a cancelled call causes a reload.
     progress: Mutex<Progress>,
     health: Mutex<Option<(BootInstant, ArchiveHealth)>>,
@@ -96,6 +113,16 @@ impl From<ArchiveError> for Failure {
     }
 }
 
+impl Default for ArchiveWriter {
+    fn default() -> Self {
+        Self {
+            turn: Semaphore::new(1),
+            progress: Mutex::default(),
+            health: Mutex::default(),
+        }
+    }
+}
+
 impl ArchiveWriter {
     /// The time and the result of the last attempt to bring the archive up to date.
     pub(crate) fn health(&self) -> Option<(BootInstant, ArchiveHealth)> {
@@ -108,15 +135,52 @@ impl ArchiveWriter {
         guards: &Guards<impl Backend>,
         snapshot: bool,
     ) -> Result<Archive, BackendError> {
+        let goal = if snapshot {
+            Goal::NewChain
+        } else {
+            Goal::Changes
+        };
+        Ok(self.extend(guards, goal).await?.0)
+    }
+
+    /// Succeeds once an intact chain, which the database continues, reaches the row `index`.
+    pub(crate) async fn cover(
+        &self,
+        guards: &Guards<impl Backend>,
+        index: u64,
+    ) -> Result<(), BackendError> {
+        let (archive, reached) = self.extend(guards, Goal::Row(index)).await?;
+        if reached < Some(index) {
+            let reason =
+                (archive.problem).unwrap_or_else(|| "the database did not answer".to_owned());
+            return Err(BackendError::Unavailable(reason));
+        }
+        if archive.segment_bytes > LONG_CHAIN_BYTES.max(LONG_CHAIN_FACTOR * archive.snapshot_bytes)
+        {
+            self.extend(guards, Goal::NewChain).await?;
+        }
+        Ok(())
+    }
+
+    /// Also returns the last archived row, if this attempt has succeeded.
+    async fn extend(
+        &self,
+        guards: &Guards<impl Backend>,
+        goal: Goal,
+    ) -> Result<(Archive, Option<u64>), BackendError> {
+        let _turn = guards.until_term_ends(self.turn.acquire()).await?;
         let mut progress = std::mem::take(&mut *lock(&self.progress));
         let mut wrote_snapshot = false;
+        let mut reached = None;
         if progress.paused_until <= Some(guards.boot()) && !guards.backend.is_dry_run() {
             guards.authority()?;
             let result = guards
-                .until_term_ends(Box::pin(progress.write(guards, snapshot)))
+                .until_term_ends(Box::pin(progress.write(guards, goal)))
                 .await?;
             guards.authority()?;
             wrote_snapshot = matches!(result, Ok(true));
+            let head = progress.head.as_ref().filter(|_| result.is_ok());
+            reached = head.and_then(|head| Some(head.tip.as_ref()?.last));
             progress.record(result.err(), guards.boot());
             *lock(&self.health) = Some((guards.boot(), progress.health.clone()));
         }
@@ -133,7 +197,7 @@ impl ArchiveWriter {
             problem: progress.health.problem.clone(),
         };
         *lock(&self.progress) = progress;
-        Ok(archive)
+        Ok((archive, reached))
     }
 
     /// Deletes old chains, if this term has brought the archive up to date. Returns their number.
@@ -142,6 +206,7 @@ impl ArchiveWriter {
         guards: &Guards<impl Backend>,
         keep: Duration,
     ) -> Result<u32, BackendError> {
+        let _turn = guards.until_term_ends(self.turn.acquire()).await?;
         let mut progress = std::mem::take(&mut *lock(&self.progress));
         let pruning = Box::pin(progress.prune(guards, keep.max(MIN_KEEP)));
         let pruned = guards.until_term_ends(pruning).await?;
@@ -160,11 +225,7 @@ impl ArchiveWriter {
 
 impl Progress {
     /// Returns whether it wrote a snapshot.
-    async fn write(
-        &mut self,
-        guards: &Guards<impl Backend>,
-        snapshot: bool,
-    ) -> Result<bool, Failure> {
+    async fn write(&mut self, guards: &Guards<impl Backend>, goal: Goal) -> Result<bool, Failure> {
         let backend = &guards.backend;
         let continuity = guards.trust.continuity();
         let is_intact = match self.head {
@@ -190,12 +251,11 @@ impl Progress {
         if let Some(reason) = head.refusal(&view.state) {
             return Err(Failure::Other(reason));
         }
-        // Such a database may have replaced a lost one, and its dialect is a guess.
-        if Mode::of(&view.state) == Mode::Undecided {
+        if !Mode::of(&view.state).allows_backups() {
             return Ok(false);
         }
         let plan = |view: &View, time| match head.continuable(&view.state, time) {
-            Some(archived) if !snapshot => rows_after(archived, backend, view),
+            Some(archived) if goal != Goal::NewChain => rows_after(archived, goal, backend, view),
             _ => Some(new_chain(backend, view)),
         };
         let mut addition = plan(&view, time);
@@ -314,7 +374,7 @@ impl Progress {
 }
 
 /// The segment with the rows after `archived`, or a snapshot if those are gone. `None` if they can wait.
-fn rows_after(archived: u64, backend: &impl Backend, view: &View) -> Option<Addition> {
+fn rows_after(archived: u64, goal: Goal, backend: &impl Backend, view: &View) -> Option<Addition> {
     if archived == view.index {
         return None;
     }
@@ -322,7 +382,8 @@ fn rows_after(archived: u64, backend: &impl Backend, view: &View) -> Option<Addi
         return Some(new_chain(backend, view));
     };
     let has_change = rows.iter().any(|row| is_change(view.state.dialect(), row));
-    (rows.len() >= ROUTINE_ROWS || has_change).then_some(Addition::Segment(rows))
+    let is_required = matches!(goal, Goal::Row(index) if index > archived);
+    (is_required || rows.len() >= ROUTINE_ROWS || has_change).then_some(Addition::Segment(rows))
 }
 
 fn new_chain(backend: &impl Backend, view: &View) -> Addition {

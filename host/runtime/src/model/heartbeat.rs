@@ -30,6 +30,9 @@ pub struct Heartbeat {
     /// What it knows about the archive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive: Option<ArchiveHealth>,
+    /// Why it cannot keep the log within its limits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub truncation_problem: Option<String>,
     /// Why canaries fail or wait, by plugin. Releases up to 0.1.2 omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) canary_errors: Option<BTreeMap<String, String>>,

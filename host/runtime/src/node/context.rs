@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::lease_state::LeaseState;
 use super::store_health::StoreHealth;
+use super::truncation::Unarchived;
 use crate::backend::services::Services;
 use crate::backend::{ClockGuard, Live, fence};
 use crate::capability::Capabilities;
@@ -92,6 +93,7 @@ pub(crate) struct NodeContext {
     pub(crate) store_health: StoreHealth,
     /// What the archive monitor has last found.
     pub(crate) observed_archive: Mutex<Option<ArchiveHealth>>,
+    pub(crate) unarchived: Unarchived,
     pub(crate) clock_guard: Arc<ClockGuard>,
     pub(crate) deferred: Arc<DeferredDeletes>,
     pub(crate) parked: ParkedIndex,
@@ -119,6 +121,7 @@ impl NodeContext {
             leases,
             store_health: StoreHealth::default(),
             observed_archive: Mutex::default(),
+            unarchived: Unarchived::default(),
             clock_guard: Arc::default(),
             deferred: Arc::new(DeferredDeletes::new(tries)),
             parked: ParkedIndex::default(),

@@ -55,6 +55,7 @@ struct Summary {
     stop_file: Option<StopFile>,
     store_suspect: Option<String>,
     backup_fails: bool,
+    truncation_fails: bool,
 }
 
 #[derive(Debug, PartialEq)]
@@ -271,6 +272,7 @@ pub(super) fn compose(context: &NodeContext, status: Status) -> Heartbeat {
     });
     let deps = &context.deps;
     Heartbeat {
+        truncation_problem: super::truncation::problem(context),
         archive: super::archive_health::of(context, &status),
         status,
         config: deps.services.node_config(&deps.options).report(),
@@ -320,6 +322,7 @@ fn summarize(context: &NodeContext, status: &Status) -> Summary {
         problems: status.problems.len(),
         stop_file: status.stop_file.clone(),
         store_suspect: status.store_suspect.clone(),
+        truncation_fails: super::truncation::problem(context).is_some(),
         backup_fails: super::archive_health::of(context, status)
             .is_some_and(|it| it.problem.is_some()),
     }

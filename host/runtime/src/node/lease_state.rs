@@ -58,6 +58,11 @@ impl LeaseState {
         self.term_count.load(Ordering::Relaxed)
     }
 
+    /// The capabilities of this lease's term, if the node holds it.
+    pub(crate) fn term(&self, lease: &Option<String>) -> Option<Arc<Capabilities<Live>>> {
+        lock(&self.active).get(lease).cloned()
+    }
+
     /// The first result of `query` among the terms in progress, starting with the shared lease.
     pub(crate) fn find_in_terms<T>(
         &self,

@@ -18,3 +18,4 @@ mod status;
 mod store_health;
 mod store_monitor;
 mod supervisor;
+mod truncation;

@@ -19,6 +19,7 @@ use crate::model::report::{Outcome, PassTotals};
 use crate::node::context::NodeContext;
 use crate::node::election::Election;
 use crate::node::lease_state::{PICOMQ_HOLDER_HINT, frozen_message};
+use crate::node::truncation;
 use crate::scheduler::{Leader, LeaderIdentity, Pass, left_over};
 
 /// Acquire the lease, drain, release.
@@ -65,7 +66,8 @@ pub(crate) async fn run(
     let term = held.term.clone();
     let new_record = || record(None, node, &term.holder, term.epoch, clock.unix());
     context.leases.history.enqueue(new_record());
-    let outcome = lead(context, &held.capabilities, &held.term, stop).await;
+    let work = Box::pin(lead(context, &held.capabilities, &held.term, stop));
+    let outcome = truncation::during_pass(context, &held.capabilities, stop, work).await;
     if let Err(BackendError::Unavailable(reason)) = held.capabilities.guards.record_fork().await {
         tracing::warn!(%reason, "failed to note the fork in the database");
     }

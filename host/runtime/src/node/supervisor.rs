@@ -15,7 +15,7 @@ use crate::node::leader::{EndCause, Leader, POLL_INTERVAL};
 use crate::node::named_leases::NamedLeases;
 use crate::node::status::{StatusBuilder, build_interval};
 use crate::node::store_health::StoreAccess;
-use crate::node::{archive_monitor, backlog_monitor, store_monitor};
+use crate::node::{archive_monitor, backlog_monitor, store_monitor, truncation};
 
 /// Minimum time between status updates.
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(200);
@@ -76,8 +76,9 @@ impl Supervisor {
             );
             let store = store_monitor::follow(&context, takes_over);
             let archive = archive_monitor::follow(&context);
-            futures_util::future::join4(holds, store, archive, backlog_monitor::follow(&context))
-                .await
+            let backlog = backlog_monitor::follow(&context);
+            let truncation = truncation::follow(&context);
+            futures_util::future::join5(holds, store, archive, backlog, truncation).await
         }));
         self.context
             .plugins

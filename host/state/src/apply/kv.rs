@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::{changed, changed_if, unchanged};
+use crate::sizes::entry_bytes;
 use crate::state::State;
 use crate::{Applied, Rejection, Value};
 
@@ -21,8 +22,11 @@ impl State {
     }
 
     pub(super) fn put_kv(&mut self, key: &str, value: &[u8]) -> Applied {
-        let differs = self.kv.get(key).is_none_or(|known| **known != *value);
+        let known = self.kv.get(key);
+        let differs = known.is_none_or(|known| **known != *value);
         if differs {
+            self.kv_bytes -= known.map_or(0, |known| entry_bytes(key, known));
+            self.kv_bytes += entry_bytes(key, value);
             self.kv.insert(Arc::from(key), Arc::from(value));
         }
         changed_if(differs, bytes(value))
@@ -32,13 +36,15 @@ impl State {
         if let Some(known) = self.kv.get(key) {
             return unchanged(bytes(known));
         }
-        self.kv.insert(Arc::from(key), Arc::from(value));
-        changed(bytes(value))
+        self.put_kv(key, value)
     }
 
     pub(super) fn delete_kv(&mut self, key: &str) -> Applied {
         match self.kv.remove(key) {
-            Some(value) => changed(bytes(&value)),
+            Some(value) => {
+                self.kv_bytes -= entry_bytes(key, &value);
+                changed(bytes(&value))
+            }
             None => unchanged(Value::Bytes(None)),
         }
     }

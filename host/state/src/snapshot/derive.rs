@@ -2,6 +2,7 @@
 
 use crate::map::SortedMap;
 use crate::records::{StreamState, is_composite};
+use crate::sizes::entry_bytes;
 use crate::sizes::{Local, MarkSize};
 use crate::{NEVER_OPENED, NodeId, State};
 
@@ -52,6 +53,11 @@ impl State {
             }
         }
         self.live_bytes = bytes;
+        self.kv_bytes = self
+            .kv
+            .iter()
+            .map(|(key, value)| entry_bytes(key, value))
+            .sum();
         self.composites = index(composites.into_iter());
     }
 }

@@ -29,11 +29,7 @@ pub(super) fn encode(state: &State) -> Vec<u8> {
 
 /// The payload's size, so that it is allocated once.
 fn capacity(state: &State) -> usize {
-    let texts: usize = state
-        .kv
-        .iter()
-        .map(|(key, value)| 8 + key.len() + value.len())
-        .sum();
+    let texts = usize::try_from(state.kv_bytes).unwrap_or(0);
     let mut node_section = Vec::new();
     nodes(&mut node_section, state);
     // A size for each range of a stream-set object, and a time for each object.

@@ -33,6 +33,7 @@ use crate::{node, operator};
 
 pub use disaster::jobs::first_run_ids;
 pub use programs::Machine;
+pub use servers::LogSize;
 
 /// The operator's identity in revisions and requests.
 pub const OPERATOR: &str = "operator@test";

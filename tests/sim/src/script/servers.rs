@@ -10,7 +10,34 @@ use super::Sim;
 use crate::leftovers::Kind;
 use crate::world::{Server, nanos};
 
+/// What the database holds of the log.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct LogSize {
+    /// The size of its rows.
+    pub bytes: usize,
+    /// The index of its snapshot; 0 without one.
+    pub snapshot: u64,
+    /// How many snapshots Aedile has tried to store.
+    pub snapshots_sent: u64,
+}
+
 impl Sim {
+    /// Measures the log.
+    pub fn log_size(&self) -> LogSize {
+        let database = &self.0.shared.lock().database;
+        LogSize {
+            bytes: database.tables.log_bytes(),
+            snapshot: database.tables.snapshot_index().unwrap_or(0),
+            snapshots_sent: database.snapshots_sent,
+        }
+    }
+
+    /// Makes the database refuse snapshots above this size.
+    pub fn limit_snapshots(&mut self, bytes: Option<usize>) {
+        self.0.shared.lock().database.snapshot_limit = bytes;
+    }
+
     /// Makes the store throttle bulk deletes beyond this rate.
     pub fn limit_deletes(&mut self, keys_per_second: u64) {
         self.0.shared.lock().bucket.quota = Some(Quota::new(keys_per_second as f64));

@@ -10,6 +10,7 @@ use aedile_clock::{SharedClock, watch};
 use aedile_engine::Engine;
 use aedile_lease::{Freezer, Keeper};
 use aedile_log::Log;
+use aedile_log::internal::{SnapshotRole, snapshot_control};
 use aedile_storage::Store;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 use tokio::task::JoinHandle;
@@ -225,6 +226,7 @@ async fn open(
     lifetime: Lifetime,
 ) -> Result<(Sources, PluginSet), RuntimeError> {
     options.validate()?;
+    snapshot_control(&parts.log).set_role(SnapshotRole::Standby);
     let state = parts.log.view().state.clone();
     if parts.keeper.options().take_over {
         LeasePolicy::of(state.dialect()).check_take_over()?;

@@ -1,5 +1,7 @@
 //! A cluster without PicoMQ: swaps, failovers, a growing log, and lost or outdated databases.
 
+mod large_values;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -19,21 +21,25 @@ use crate::world::Server;
 const NODES: usize = 2;
 const ACTIONS: usize = 6;
 /// The manual's interval between snapshots, and the rows that are kept below one.
-const MAX_ROWS: usize = 2 * 1024;
+const ROW_LIMIT: u64 = 1024;
+const MAX_ROWS: usize = 2 * ROW_LIMIT as usize;
 /// Longer than the manual's interval between backups.
 const BACKUP_DELAY: Duration = Duration::from_secs(75);
 const VERSION_KEY: &str = "aedile/kv/job/version";
 
 /// The events that a long campaign must include.
-pub(crate) const KINDS: [&str; 8] = [
+pub(crate) const KINDS: [&str; 11] = [
     "PicoMQ started on a standalone database",
     "a job was swapped",
     "a restore to an earlier time was undone",
+    "a time before a truncation was restored",
     "a used database became standalone",
     "an outdated database outgrew its backups",
     "the database was lost after a clean stop",
     "the database was lost in a crash",
     "the log was truncated",
+    "the log was truncated by its size",
+    "the store failed while the log exceeded its size",
 ];
 
 /// Each writes its own index to [`VERSION_KEY`].
@@ -100,12 +106,13 @@ impl Jobs<'_> {
             self.swap();
         }
         for _ in 0..ACTIONS {
-            match self.scenario.random.below(9) {
+            match self.scenario.random.below(11) {
                 0 | 1 => self.swap(),
                 2 | 3 => self.disturb(),
                 4 | 5 => self.grow(),
                 6 => self.lose_database(),
                 7 => self.set_database_back(),
+                8 | 9 => self.rewrite_large_value(),
                 _ => self.go_back_and_undo(),
             }
             self.scenario
@@ -215,17 +222,21 @@ impl Jobs<'_> {
         self.advance(time + Duration::from_secs(10));
     }
 
+    fn insert(&mut self, command: Command) {
+        let row = codec::encode_batch(&[command]);
+        let database = &mut self.scenario.picomq.sim.0.shared.lock().database;
+        assert!(database.insert(database.tables.last() + 1, row.into()));
+    }
+
     /// Appends rows as a busy job would.
     fn write(&mut self, rows: usize) {
         for _ in 0..rows.div_ceil(100) {
             for _ in 0..100 {
                 let draw = self.scenario.random.draw();
-                let row = codec::encode_batch(&[Command::PutKv {
+                self.insert(Command::PutKv {
                     key: format!("aedile/kv/job/{}", draw % 20),
                     value: draw.to_be_bytes().into(),
-                }]);
-                let database = &mut self.scenario.picomq.sim.0.shared.lock().database;
-                assert!(database.insert(database.tables.last() + 1, row.into()));
+                });
             }
             self.advance(Duration::from_millis(100));
         }
