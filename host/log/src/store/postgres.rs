@@ -20,9 +20,9 @@ use crate::schema::Table;
 use crate::url::Backend;
 use crate::{Fence, LogError, LogOptions, MetaUrl};
 
-/// Division by zero, raised when an append's index is invalid. A custom code would need a
-/// PL/pgSQL block, which the server would compile for every append.
-const INVALID_INDEX: &str = "22012";
+/// Division by zero, raised when an append's index or fence is invalid. A custom code would need
+/// a PL/pgSQL block, which the server would compile for every append.
+const CHECK_FAILED: &str = "22012";
 
 /// Raised by the check of an append whose fence does not hold.
 const FENCED_OUT: &str = "AE002";
@@ -132,7 +132,7 @@ impl Postgres {
                 let row = row.and_then(T::from_row).map_err(client.fail(APPEND));
                 outcome(row.map_err(AppendError::Unknown)?)
             }
-            Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(INVALID_INDEX) => {
+            Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(CHECK_FAILED) => {
                 Ok(Append::Conflict)
             }
             Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(FENCED_OUT) => {
@@ -215,7 +215,8 @@ async fn own_session(
 /// statement also returns the append's context, which saves a poll.
 ///
 /// The fence is checked last, with a row lock that serializes it with a takeover. Without
-/// the lock, a takeover could commit between the check and the append's commit.
+/// the lock, a takeover could commit between the check and the append's commit. A fence that
+/// does not hold counts as a conflict, and the next attempt reports it.
 fn append_statement(first: u64, rows: &[Arc<[u8]>], fence: Option<&Fence>) -> String {
     let bytes: usize = rows.iter().map(|row| row.len() * 2 + 32).sum();
     let mut sql = String::with_capacity(bytes + 1024);
@@ -240,7 +241,11 @@ fn append_statement(first: u64, rows: &[Arc<[u8]>], fence: Option<&Fence>) -> St
            (SELECT {suffix} FROM meta_log WHERE idx = {before}) AS predecessor OFFSET 0) context"
     );
     if let Some(fence) = fence {
-        let _ = write!(sql, "; DO $check$ BEGIN {} END $check$", fence_check(fence));
+        let _ = write!(
+            sql,
+            "; SELECT 1 / count(*) FROM (SELECT {}) term",
+            lock_term(fence)
+        );
     }
     sql
 }
@@ -284,21 +289,35 @@ fn append_at_end_statement(bounds: &Bounds, rows: &[Arc<[u8]>], fence: Option<&F
 
 /// Statements that raise an error unless the fence's term is current.
 fn fence_check(fence: &Fence) -> String {
-    let text = |text: &str| Syntax::Postgres.encode(Literal::HexText(text));
-    let row = match &fence.name {
-        None => "meta_lease WHERE id = 0".to_owned(),
-        Some(name) => format!("aedile_lease WHERE name = {}", text(name)),
-    };
     format!(
-        "PERFORM 1 FROM {row} AND holder = {} AND epoch = {} AND expires_at_ms >= {} FOR SHARE; \
-         IF NOT FOUND THEN RAISE EXCEPTION '%', coalesce((SELECT {} FROM {row}), '{}') \
+        "PERFORM {}; IF NOT FOUND THEN RAISE EXCEPTION '%', coalesce((SELECT {} FROM {}), '{}') \
          USING ERRCODE = '{FENCED_OUT}'; END IF;",
-        text(&fence.holder),
-        to_column(fence.epoch),
-        Postgres::NOW,
+        lock_term(fence),
         rows::LEASE_TEXT,
+        lease_row(fence),
         rows::NO_LEASE,
     )
+}
+
+/// A query, without its first keyword, that locks and returns one row if the fence's term is current.
+fn lock_term(fence: &Fence) -> String {
+    format!(
+        "1 FROM {} AND holder = {} AND epoch = {} AND expires_at_ms >= {} FOR SHARE",
+        lease_row(fence),
+        Syntax::Postgres.encode(Literal::HexText(&fence.holder)),
+        to_column(fence.epoch),
+        Postgres::NOW,
+    )
+}
+
+fn lease_row(fence: &Fence) -> String {
+    match &fence.name {
+        None => "meta_lease WHERE id = 0".to_owned(),
+        Some(name) => format!(
+            "aedile_lease WHERE name = {}",
+            Syntax::Postgres.encode(Literal::HexText(name))
+        ),
+    }
 }
 
 #[async_trait]
