@@ -61,8 +61,10 @@ fn rows_are_archived_first_whatever_the_schedule_and_lease_of_backups() {
         cluster.aedile(0, &format!("plugin set backup {setting} --wait"));
         rewrite(&mut cluster, LARGE_ROWS, LARGE);
         until_bounded(&mut cluster);
-        let [_, archived] = cluster.backups().chains.pop().unwrap().rows.unwrap();
-        assert!(archived >= cluster.log_size().snapshot, "{setting}");
+        let snapshot = cluster.log_size().snapshot;
+        let chains = cluster.backups().chains;
+        let [_, archived] = chains[0].rows.unwrap();
+        assert!(archived >= snapshot, "{setting}: {snapshot}, {chains:?}");
     }
 }
 
