@@ -10,11 +10,11 @@ use aedile_clock::BootInstant;
 use aedile_log::internal::RunHistory;
 use aedile_log::{LogError, RunRecord};
 use aedile_ops::internal::RunSearch;
+use aedile_runtime::Observer;
 use aedile_runtime::runs::name;
 use tokio::sync::Semaphore;
 
-use crate::cluster_cache::MAX_RUNS;
-use crate::state::AppState;
+use crate::cluster_cache::{ClusterCache, MAX_RUNS};
 
 /// How many answers are kept.
 const ANSWERS: usize = 16;
@@ -52,43 +52,48 @@ pub(crate) struct Found {
     pub(crate) error: Option<String>,
 }
 
-/// Finds the newest `limit` matches, including this node's runs that are not recorded yet.
-pub(crate) async fn find(app: &AppState, search: &RunSearch, limit: usize) -> Found {
-    let cache = app.cache();
-    let mut runs = app.observer.runs();
-    let knows_every_run = cache.at.is_some() && runs.len().max(cache.runs.len()) < MAX_RUNS;
-    runs.retain(|run| search.takes(run));
-    let own = runs.len();
-    runs.extend(cache.runs.iter().filter(|run| search.takes(run)).cloned());
-    let has_enough = match search {
-        RunSearch::Named(_) => !runs.is_empty(),
-        // This node's own runs may date from a term long ago.
-        _ => runs.len() - own >= limit,
-    };
-    let mut error = None;
-    if !knows_every_run && !has_enough {
-        match app.run_searches.ask(app, search, limit).await {
-            Ok(stored) => runs.extend(stored),
-            Err(reason) => {
-                let earlier = app.run_searches.earlier(search, limit);
-                runs.extend(earlier.into_iter().flat_map(|answer| answer.runs));
-                error = Some(reason);
-            }
-        }
-    }
-    let mut seen = HashSet::new();
-    runs.retain(|run| seen.insert(name(run)));
-    runs.sort_by_key(|run| Reverse((run.started, run.ended)));
-    runs.truncate(limit);
-    Found { runs, error }
-}
-
 impl RunSearches {
     pub(crate) fn new() -> Self {
         Self {
             answers: Mutex::default(),
             turn: Semaphore::new(1),
         }
+    }
+
+    /// Finds the newest `limit` matches, including this node's runs that are not recorded yet.
+    pub(crate) async fn find(
+        &self,
+        node: &Observer,
+        cache: &ClusterCache,
+        search: &RunSearch,
+        limit: usize,
+    ) -> Found {
+        let mut runs = node.runs();
+        let knows_every_run = cache.at.is_some() && runs.len().max(cache.runs.len()) < MAX_RUNS;
+        runs.retain(|run| search.takes(run));
+        let own = runs.len();
+        runs.extend(cache.runs.iter().filter(|run| search.takes(run)).cloned());
+        let has_enough = match search {
+            RunSearch::Named(_) => !runs.is_empty(),
+            // This node's own runs may date from a term long ago.
+            _ => runs.len() - own >= limit,
+        };
+        let mut error = None;
+        if !knows_every_run && !has_enough {
+            match self.ask(node, cache, search, limit).await {
+                Ok(stored) => runs.extend(stored),
+                Err(reason) => {
+                    let earlier = self.earlier(search, limit);
+                    runs.extend(earlier.into_iter().flat_map(|answer| answer.runs));
+                    error = Some(reason);
+                }
+            }
+        }
+        let mut seen = HashSet::new();
+        runs.retain(|run| seen.insert(name(run)));
+        runs.sort_by_key(|run| Reverse((run.started, run.ended)));
+        runs.truncate(limit);
+        Found { runs, error }
     }
 
     fn answers(&self) -> MutexGuard<'_, VecDeque<Answer>> {
@@ -105,16 +110,17 @@ impl RunSearches {
     /// Searches the database, unless the last poll has found it unavailable.
     async fn ask(
         &self,
-        app: &AppState,
+        node: &Observer,
+        cache: &ClusterCache,
         search: &RunSearch,
         limit: usize,
     ) -> Result<Vec<Arc<RunRecord>>, String> {
-        if let Some(error) = &app.cache().error {
+        if let Some(error) = &cache.error {
             return Err(error.clone());
         }
-        let answer = app
-            .clock
-            .timeout(TIMEOUT, self.refresh(app, search, limit))
+        let answer = node
+            .clock()
+            .timeout(TIMEOUT, self.refresh(node, cache, search, limit))
             .await;
         answer
             .map_err(|elapsed| elapsed.to_string())?
@@ -123,13 +129,14 @@ impl RunSearches {
 
     async fn refresh(
         &self,
-        app: &AppState,
+        node: &Observer,
+        cache: &ClusterCache,
         search: &RunSearch,
         limit: usize,
     ) -> Result<Vec<Arc<RunRecord>>, LogError> {
         let _turn = self.turn.acquire().await;
-        let now = app.clock.boot();
-        let settled = app.cache().settled;
+        let now = node.clock().boot();
+        let settled = cache.settled;
         let (mut known, after, expires) = match self.earlier(search, limit) {
             Some(answer) if now < answer.fresh_until => return Ok(answer.runs),
             Some(answer) if now < answer.expires => {
@@ -137,7 +144,7 @@ impl RunSearches {
             }
             _ => (Vec::new(), None, now + LIFETIME),
         };
-        let records = app.observer.log().records();
+        let records = node.log().records();
         let new = search
             .read(RunHistory::Records(&records), after, limit)
             .await?;
@@ -151,7 +158,7 @@ impl RunSearches {
             limit,
             runs: runs.clone(),
             settled,
-            fresh_until: app.clock.boot() + FRESH,
+            fresh_until: node.clock().boot() + FRESH,
             expires,
         });
         Ok(runs)

@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, watch};
+use aedile_ops::internal::RunSearch;
 use aedile_runtime::internal::{ClusterPlugin, cluster_plugins};
 use aedile_runtime::{Observer, Status};
 use bytes::Bytes;
@@ -14,7 +15,7 @@ use crate::cluster_cache::ClusterCache;
 use crate::history::History;
 use crate::options::AdminOptions;
 use crate::rate_limit::RateLimit;
-use crate::run_searches::RunSearches;
+use crate::run_searches::{Found, RunSearches};
 
 /// Maximum number of concurrent requests.
 const REQUESTS: usize = 64;
@@ -42,7 +43,7 @@ pub(crate) struct AppState {
     pub(crate) options: AdminOptions,
     /// The result of the latest database poll.
     pub(crate) cache: watch::Sender<Arc<ClusterCache>>,
-    pub(crate) run_searches: RunSearches,
+    run_searches: RunSearches,
     /// The latest server-sent event.
     pub(crate) events: watch::Sender<Bytes>,
     pub(crate) usage: watch::Sender<UsageRefresh>,
@@ -95,6 +96,13 @@ impl AppState {
     pub(crate) fn plugins(&self, own: &Status) -> Vec<ClusterPlugin> {
         let cache = self.cache();
         cluster_plugins(Some(own), &cache.nodes, &cache.leases, cache.now)
+    }
+
+    /// The newest `limit` runs that match.
+    pub(crate) async fn find_runs(&self, search: &RunSearch, limit: usize) -> Found {
+        self.run_searches
+            .find(&self.observer, &self.cache(), search, limit)
+            .await
     }
 
     /// Log rows seen by the last poll but not yet applied; `None` before the first poll.

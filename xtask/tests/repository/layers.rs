@@ -30,6 +30,7 @@ const ADMIN: Layers = &[
         "program",
     ],
     &["options", "cluster_cache", "history"],
+    &["run_searches"],
     &["state"],
     &["ready"],
     &["metrics"],

@@ -11,7 +11,6 @@ use axum::extract::State;
 use super::name::Name;
 use crate::cluster_cache::MAX_RUNS;
 use crate::response::{Json, Problem};
-use crate::run_searches;
 use crate::state::AppState;
 
 /// `GET /api/v1/objects/{object}`.
@@ -24,9 +23,7 @@ pub(super) async fn object(
         .map_err(|_| Problem::bad("the object ID must be a non-negative integer".to_owned()))?;
     let id = ObjectId(id);
     let aside = app.observer.set_aside(id);
-    let runs = run_searches::find(&app, &RunSearch::Deleting, MAX_RUNS)
-        .await
-        .runs;
+    let runs = app.find_runs(&RunSearch::Deleting, MAX_RUNS).await.runs;
     let history = ObjectHistory {
         aside: aside.map(|(reason, waits)| Aside { reason, waits }),
         held: app.observer.held(id),

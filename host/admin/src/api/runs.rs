@@ -16,7 +16,6 @@ use utoipa::{IntoParams, ToSchema};
 use super::name::Name;
 use super::read::{Freshness, freshness};
 use crate::response::{Json, Problem};
-use crate::run_searches::find;
 use crate::state::AppState;
 
 /// Default number of runs in a response.
@@ -108,7 +107,7 @@ pub(super) async fn list(
         failed: query.failed,
         since: query.since,
     };
-    let found = find(&app, &RunSearch::Chosen(choice), limit).await;
+    let found = app.find_runs(&RunSearch::Chosen(choice), limit).await;
     Ok(Json(Runs {
         runs: found.runs.iter().map(|run| ListedRun::new(run)).collect(),
         database: freshness(&app).or_error(found.error),
@@ -136,7 +135,7 @@ pub(super) async fn one(
     State(app): State<Arc<AppState>>,
     Name(wanted): Name,
 ) -> Result<Json<DetailedRun>, Problem> {
-    let found = find(&app, &RunSearch::Named(wanted), 1).await;
+    let found = app.find_runs(&RunSearch::Named(wanted), 1).await;
     let run = found.runs.first().ok_or_else(|| match found.error {
         Some(error) => Problem::new(503, "database", error),
         None => Problem::new(
