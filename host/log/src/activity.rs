@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::schema::{AEDILE_ACTIVITY, AEDILE_NODE};
 use crate::store::Store;
-use crate::{Log, LogError, NodeRecord};
+use crate::{Log, LogError, NodeRecord, Reader, TableState};
 
 const SERIAL: &str = "serial";
 const ACTIVITY: &str = "activity";
@@ -53,9 +53,7 @@ impl ActivityLink {
 /// The heartbeats, each with its latest activity.
 pub(crate) async fn nodes(store: &dyn Store) -> Result<Vec<NodeRecord>, LogError> {
     let mut nodes = store.nodes(&AEDILE_NODE).await?;
-    if nodes.iter().any(|node| node.status[SERIAL].is_u64())
-        && store.columns(&AEDILE_ACTIVITY).await?.is_some()
-    {
+    if nodes.iter().any(is_amendable) && store.columns(&AEDILE_ACTIVITY).await?.is_some() {
         // A login without access to the table still gets the heartbeats.
         for row in store.nodes(&AEDILE_ACTIVITY).await.unwrap_or_default() {
             if let Some(node) = nodes.iter_mut().find(|node| amends(&row, node)) {
@@ -67,10 +65,27 @@ pub(crate) async fn nodes(store: &dyn Store) -> Result<Vec<NodeRecord>, LogError
     Ok(nodes)
 }
 
+/// The state of the table, if any node has a heartbeat that is large enough to use it.
+///
+/// # Errors
+/// The database is unreachable or rejects the statement.
+pub async fn activity_table(reader: &Reader) -> Result<Option<TableState>, LogError> {
+    let is_used = reader.nodes().await?.iter().any(is_amendable);
+    let columns = reader.read(|store| async move { store.columns(&AEDILE_ACTIVITY).await });
+    Ok(is_used.then_some(TableState {
+        name: AEDILE_ACTIVITY.name,
+        of_log: false,
+        present: columns.await?.is_some(),
+    }))
+}
+
+fn is_amendable(heartbeat: &NodeRecord) -> bool {
+    heartbeat.status[SERIAL].is_u64()
+}
+
 fn amends(row: &NodeRecord, heartbeat: &NodeRecord) -> bool {
-    let serial = &heartbeat.status[SERIAL];
-    row.node == heartbeat.node
+    is_amendable(heartbeat)
+        && row.node == heartbeat.node
         && row.started == heartbeat.started
-        && serial.is_u64()
-        && row.status[SERIAL] == *serial
+        && row.status[SERIAL] == heartbeat.status[SERIAL]
 }

@@ -11,7 +11,7 @@ use aedile_state::{Action, Command, Entry};
 use crate::store::{self, Access, Store};
 use crate::{Log, LogError, LogOptions, MetaUrl, RUNS_KEPT, Reader, RunRecord, View, schema};
 
-pub use crate::activity::ActivityLink;
+pub use crate::activity::{ActivityLink, activity_table};
 pub use crate::history::index::{IndexState, index_history};
 pub use crate::history::query::{Condition, HistoryQuery, RowKind};
 pub use crate::history::read::RunHistory;

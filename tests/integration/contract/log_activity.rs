@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use aedile_clock::UnixMillis;
-use aedile_log::internal::ActivityLink;
+use aedile_log::internal::{ActivityLink, activity_table};
 use aedile_log::{LogOptions, NodeRecord, Reader};
 use aedile_tests_support::databases::{Database, Kind};
 use aedile_tests_support::for_each_database;
@@ -18,6 +18,7 @@ async fn activity_amends_only_its_own_heartbeat(kind: Kind) {
         .await
         .unwrap();
     let activity = async || reader.nodes().await.unwrap()[0].status["activity"].clone();
+    assert_eq!(activity_table(&reader).await.unwrap(), None);
     for (started, serial) in [(1, 1), (1, 2), (2, 2)] {
         let mut heartbeat = NodeRecord {
             node: "a".to_owned(),
@@ -30,6 +31,10 @@ async fn activity_amends_only_its_own_heartbeat(kind: Kind) {
         let link = ActivityLink::new(&mut heartbeat, serial);
         log.records().heartbeat(&heartbeat).await.unwrap();
         assert_eq!(activity().await, "own");
+        assert_eq!(
+            activity_table(&reader).await.unwrap().unwrap().present,
+            serial > 1
+        );
         ActivityLink::prepare_table(&log).await.unwrap();
         link.write(&log, json!("later")).await.unwrap();
         assert_eq!(activity().await, "later");

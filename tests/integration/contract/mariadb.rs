@@ -113,6 +113,15 @@ async fn whatever_the_servers_defaults_are_a_session_has_its_own() {
         .unwrap_err();
     assert!(error.to_string().contains("max_allowed_packet"), "{error}");
     propose(&log, put("/small", "x")).await;
+
+    // A session from before the limit was raised refuses once more, and is replaced.
+    raw.run("SET GLOBAL max_allowed_packet = 16777216")
+        .await
+        .unwrap();
+    let large = put("/large", &"x".repeat(2 << 20));
+    let _ = log.propose(vec![large.clone()]).await;
+    propose(&log, large).await;
+    assert!(log.view().state.kv_get("/large").is_some());
     log.close().await;
     node.stop().await;
 }

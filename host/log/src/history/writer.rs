@@ -21,7 +21,7 @@ const QUEUE: usize = 16_384;
 const INSERT_BATCH: usize = 128;
 /// How often an insert is tried that a lock or a deadlock has kept from taking effect.
 const ATTEMPTS: usize = 5;
-/// How long a closing client goes on with unfinished work.
+/// How long a closing client continues unfinished work.
 const CLOSING_TIME: Duration = Duration::from_secs(2);
 
 /// What becomes of a queued row when its caller stops waiting.
@@ -43,7 +43,7 @@ struct Queued {
 pub(crate) struct HistoryWriter {
     url: Arc<str>,
     queue: mpsc::Sender<Queued>,
-    /// Starts the work on the index, which clients that only pass by leave alone.
+    /// Starts the work on the index, which short-lived commands skip.
     pub(super) wants_index: Arc<Notify>,
 }
 

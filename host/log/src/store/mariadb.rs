@@ -373,6 +373,8 @@ impl Dialect for Mariadb {
         if i64::try_from(bytes + 1024).is_ok_and(|bytes| bytes <= limit) {
             return Ok(());
         }
+        // A session keeps the limit that it began with, even after an operator has raised it.
+        client.pool.discard_all();
         Err(LogError::TooLarge {
             url: client.url.clone(),
             what,

@@ -292,6 +292,13 @@ impl<D: Database> Pool<D> {
         }
     }
 
+    /// Makes every later checkout use a new session.
+    pub(super) fn discard_all(&self) {
+        let mut idle = self.idle();
+        self.generation.fetch_add(1, Ordering::SeqCst);
+        idle.clear();
+    }
+
     /// Closes idle connections. The others are closed when they are returned.
     pub(super) async fn close(&self) {
         self.permits.close();
@@ -348,9 +355,7 @@ impl<D: Database> PooledConnection<'_, D> {
             self.release();
         } else if !good {
             // The same fault has probably broken the other connections.
-            let mut idle = self.pool.idle();
-            self.pool.generation.fetch_add(1, Ordering::SeqCst);
-            idle.clear();
+            self.pool.discard_all();
         }
         answer
     }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use aedile_clock::SharedClock;
-use aedile_log::internal::IndexState;
+use aedile_log::internal::{IndexState, activity_table};
 use aedile_log::{
     Backend, LogError, LogErrorKind, MetaUrl, Reader, Verification, View, write_obstacle,
 };
@@ -58,11 +58,12 @@ pub(super) async fn check(
     let dialect = view.as_ref().map(|view| view.state.dialect());
     let policy = dialect.map(LeasePolicy::of);
     let mut otherwise = Database::Unreadable;
-    if let Ok(tables) = reader.tables().await {
+    if let Ok(mut tables) = reader.tables().await {
         if !tables.iter().any(|table| table.present) {
             otherwise = Database::Uninitialized;
         }
         let state = view.as_ref().map(|view| &view.state);
+        tables.extend(activity_table(&reader).await.unwrap_or_default());
         privileges::check(node, url, &tables, state, clock, findings).await;
         history_index(&reader, url.backend(), findings).await;
     }
@@ -151,7 +152,7 @@ async fn history_index(reader: &Reader, backend: Backend, findings: &mut Finding
         Ok(Some(state)) => {
             let text = "aedile_run has no usable index on (plugin, id), so a long history is slow";
             let fix = format!(
-                "a node adds it if its role may; otherwise run as the table's owner: {};",
+                "a node adds it if its role may; otherwise run each statement by itself, as the table's owner: {};",
                 state.remedy(backend).join("; ")
             );
             findings.warn(TOPIC, text, &fix);

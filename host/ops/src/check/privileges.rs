@@ -51,6 +51,7 @@ impl Usage {
         };
         let at_start: &[Privilege] = match (table.name, table.present) {
             ("meta_log" | "meta_lease", false) => &[Create, Select, Insert],
+            ("aedile_activity", _) => &[],
             (_, false) => &[Create, Select],
             ("aedile_run" | "aedile_node", true) => &[],
             (_, true) => &[Select],
@@ -74,6 +75,10 @@ impl Usage {
             }
             "aedile_run" => optional(&[Select, Insert, Delete], "the run history cannot be kept"),
             "aedile_node" => optional(upsert, "the node list cannot be kept"),
+            "aedile_activity" => optional(
+                if table.present { upsert } else { &[Create] },
+                "a node rewrites its heartbeat to report progress, and following a log can miss lines",
+            ),
             "aedile_divergence" => optional(upsert, "a divergence cannot be recorded or cleared"),
             _ => return needs,
         });

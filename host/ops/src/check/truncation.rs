@@ -20,11 +20,7 @@ pub(super) async fn check(
         && let Err(error @ LogError::TooLarge { .. }) = check_snapshot_size(reader, view).await
     {
         let text = format!("the log cannot be truncated: {error}");
-        return findings.warn(
-            TOPIC,
-            text,
-            "raise the limit and restart the nodes, or delete keys",
-        );
+        return findings.warn(TOPIC, text, "raise the limit, or delete keys");
     }
     let (Ok(nodes), Ok(now)) = (reader.nodes().await, reader.database_now().await) else {
         return;

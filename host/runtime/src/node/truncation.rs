@@ -47,8 +47,8 @@ pub(super) fn problem(context: &NodeContext) -> Option<String> {
     let (request, reason) = lock(&context.unarchived.0).clone()?;
     (control(context).request() == Some(request)).then(|| {
         format!(
-            "the log exceeds its size limit, and is truncated only by its number of rows, because \
-             they cannot be archived: {reason}"
+            "the log exceeds its size limit; only the row limit applies, because its rows \
+             cannot be archived: {reason}"
         )
     })
 }
