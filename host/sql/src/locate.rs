@@ -27,23 +27,39 @@ impl PostgresUrl {
         clock: &SharedClock,
         limit: Duration,
     ) -> Result<PgConnectOptions, sqlx::Error> {
-        let hosts = self.hosts()?;
-        let host = match &hosts[..] {
-            [only] => only,
-            hosts => primary(hosts, clock, limit).await?,
-        };
+        let host = self.primary(clock, limit).await?;
         let Some(path) = &self.0.search_path else {
-            return Ok(host.clone());
+            return Ok(host);
         };
         let decided = &self.0.sets_search_path;
         if decided.get().is_none() {
-            let needed = within(clock, limit, needs_search_path(host, path)).await?;
+            let needed = within(clock, limit, needs_search_path(&host, path)).await?;
             decided.get_or_init(|| needed);
         }
         Ok(match decided.get() {
-            Some(true) => host.clone().options([("search_path", path)]),
-            _ => host.clone(),
+            Some(true) => host.options([("search_path", path)]),
+            _ => host,
         })
+    }
+
+    /// Like [`Self::locate`], for a database without a log: the caller sets [`Self::search_path`].
+    ///
+    /// # Errors
+    /// A server that had to be asked could not be reached or refused the login.
+    pub async fn primary(
+        &self,
+        clock: &SharedClock,
+        limit: Duration,
+    ) -> Result<PgConnectOptions, sqlx::Error> {
+        match &self.hosts()?[..] {
+            [only] => Ok(only.clone()),
+            hosts => primary(hosts, clock, limit).await.cloned(),
+        }
+    }
+
+    /// The URL's schema parameter, unless `options` overrides it.
+    pub fn search_path(&self) -> Option<&str> {
+        self.0.search_path.as_deref()
     }
 }
 

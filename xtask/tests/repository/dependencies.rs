@@ -7,10 +7,11 @@ use cargo_metadata::{DependencyKind, Metadata, MetadataCommand};
 use xtask::{root, text};
 
 /// The host crates that each host crate may depend on. Every crate must be listed.
-const MAY_SEE: [(&str, &[&str]); 13] = [
+const MAY_SEE: [(&str, &[&str]); 14] = [
     ("aedile-clock", &[]),
     ("aedile-state", &[]),
     ("aedile-sql", &["aedile-clock"]),
+    ("aedile-database", &["aedile-clock", "aedile-sql"]),
     (
         "aedile-log",
         &["aedile-clock", "aedile-sql", "aedile-state"],
@@ -23,6 +24,7 @@ const MAY_SEE: [(&str, &[&str]); 13] = [
         "aedile-runtime",
         &[
             "aedile-clock",
+            "aedile-database",
             "aedile-state",
             "aedile-log",
             "aedile-lease",
@@ -82,7 +84,15 @@ const MAY_SEE: [(&str, &[&str]); 13] = [
 const ONLY: [(&str, &[&str]); 6] = [
     ("wasmtime", &["aedile-engine"]),
     ("anyhow", &["aedile"]),
-    ("sqlx", &["aedile-sql", "aedile-log", "aedile-lease"]),
+    (
+        "sqlx",
+        &[
+            "aedile-sql",
+            "aedile-database",
+            "aedile-log",
+            "aedile-lease",
+        ],
+    ),
     ("object_store", &["aedile-storage"]),
     ("oci-client", &["aedile-supply"]),
     ("axum", &["aedile-admin"]),

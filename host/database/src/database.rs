@@ -1,0 +1,151 @@
+//! A node's entry for a database, and how it is connected to.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aedile_clock::SharedClock;
+use aedile_sql::DatabaseUrl;
+use async_trait::async_trait;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::driver::mysql::Mysql;
+use crate::driver::postgres::Postgres;
+use crate::driver::sqlite::Sqlite;
+use crate::driver::{CONNECT_TIMEOUT, Connection};
+use crate::{Dialect, Error, ErrorKind, Metadata, Options, Trust, keys};
+
+/// Supplies the address for each new connection, so that a rotated password takes effect.
+#[async_trait]
+pub trait UrlSource: Debug + Send + Sync {
+    /// The current address.
+    ///
+    /// # Errors
+    /// Why it cannot be read. Plugins see the text, so it must contain no secret.
+    async fn url(&self) -> Result<DatabaseUrl, String>;
+}
+
+#[async_trait]
+impl UrlSource for DatabaseUrl {
+    async fn url(&self) -> Result<DatabaseUrl, String> {
+        Ok(self.clone())
+    }
+}
+
+/// A database that plugins may use. Clones share the limit on connections. It holds none itself.
+#[derive(Clone, Debug)]
+pub struct Database {
+    source: Arc<dyn UrlSource>,
+    pub(crate) options: Options,
+    metadata: Metadata,
+    permits: Arc<Semaphore>,
+}
+
+/// What [`Database::check`] has found.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Report {
+    /// The database's dialect.
+    pub dialect: Dialect,
+    /// Its version.
+    pub version: String,
+    /// Whether the login can use or create the table of keys. The error has the statements to run.
+    pub keys: Result<(), Error>,
+}
+
+impl Database {
+    /// An entry. Nothing is read or connected yet.
+    pub fn new(source: Arc<dyn UrlSource>, options: Options, metadata: Metadata) -> Self {
+        Self {
+            source,
+            options,
+            metadata,
+            permits: Arc::new(Semaphore::new(options.max_connections.into())),
+        }
+    }
+
+    /// The dialect, which needs no connection.
+    ///
+    /// # Errors
+    /// The address cannot be read.
+    pub async fn dialect(&self) -> Result<Dialect, Error> {
+        Ok(Dialect::of(&self.url().await?))
+    }
+
+    /// Connects as a session would, and writes nothing.
+    ///
+    /// # Errors
+    /// The database cannot be reached, or the login is refused.
+    pub async fn check(&self, clock: &SharedClock) -> Result<Report, Error> {
+        let check = async {
+            let mut connection = self.connect(clock, CONNECT_TIMEOUT).await?;
+            let keys = keys::check_access(&mut *connection).await;
+            let server = connection.server();
+            let (dialect, version) = (server.dialect, server.version.clone());
+            connection.close().await;
+            Ok(Report {
+                dialect,
+                version,
+                keys,
+            })
+        };
+        let checked = clock.timeout(CONNECT_TIMEOUT, check).await;
+        checked.map_err(Error::connection)?
+    }
+
+    async fn url(&self) -> Result<DatabaseUrl, Error> {
+        let url = self.source.url().await;
+        url.map_err(|reason| Error::new(ErrorKind::Unavailable, reason))
+    }
+
+    /// Waits for the right to hold a connection.
+    pub(crate) async fn reserve(
+        &self,
+        clock: &SharedClock,
+        limit: Duration,
+    ) -> Result<OwnedSemaphorePermit, Error> {
+        let permit = self.permits.clone().acquire_owned();
+        if let Ok(Ok(permit)) = clock.timeout(limit, permit).await {
+            return Ok(permit);
+        }
+        let message = format!(
+            "other jobs hold all connections to this database (max-connections = {})",
+            self.options.max_connections
+        );
+        Err(Error::new(ErrorKind::Unavailable, message))
+    }
+
+    /// Connects and checks the login. The caller limits the time.
+    pub(crate) async fn connect(
+        &self,
+        clock: &SharedClock,
+        statement_limit: Duration,
+    ) -> Result<Box<dyn Connection>, Error> {
+        let options = &self.options;
+        // A refused login is temporary too: the password may be in the middle of a rotation.
+        let unavailable = |error: Error| error.with_kind(ErrorKind::Unavailable);
+        let mut connection: Box<dyn Connection> = match self.url().await? {
+            DatabaseUrl::Postgres(url) => {
+                let host = url.primary(clock, CONNECT_TIMEOUT / 3).await;
+                let host = host.map_err(Error::connection)?;
+                let opened = Postgres::open(&host, url.search_path(), options, statement_limit);
+                Box::new(opened.await.map_err(unavailable)?)
+            }
+            DatabaseUrl::Mariadb(url) => {
+                let opened = Mysql::open(&url, options, statement_limit, clock);
+                Box::new(opened.await.map_err(unavailable)?)
+            }
+            DatabaseUrl::Sqlite(path) => {
+                self.metadata.check_file(&path).await?;
+                Box::new(Sqlite::open(path, *options).await.map_err(unavailable)?)
+            }
+        };
+        if options.trust == Trust::Restricted
+            && let Err(refusal) = self.metadata.check_login(&mut *connection, clock).await
+        {
+            connection.close().await;
+            return Err(refusal);
+        }
+        Ok(connection)
+    }
+}

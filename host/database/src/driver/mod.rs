@@ -1,0 +1,75 @@
+//! What differs between the databases.
+
+pub(crate) mod mysql;
+pub(crate) mod postgres;
+pub(crate) mod sqlite;
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+
+use crate::rules::Kind;
+use crate::{Column, Dialect, Error, Rows, Statement};
+
+/// The limit for the results of this crate's own statements.
+const OWN_RESULT_BYTES: usize = 1 << 20;
+
+/// The time limit for connecting to one host.
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The table of keys, in the target database.
+pub const KEY_TABLE: &str = "aedile_transaction_key";
+
+/// The purpose of a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Begin {
+    ReadOnly,
+    /// One statement that cannot commit by itself.
+    Single,
+    /// Any of a plugin's statements, of which none may commit.
+    Guarded,
+}
+
+/// What a connection has learned before a plugin could change its session.
+#[derive(Debug)]
+pub(crate) struct Server {
+    pub(crate) dialect: Dialect,
+    pub(crate) version: String,
+    /// The qualified and quoted name of [`KEY_TABLE`], which need not exist.
+    pub(crate) key_table: String,
+    /// The login, quoted as `GRANT` needs it.
+    pub(crate) login: String,
+}
+
+/// A connection. If one of its futures is dropped, it can only be closed.
+#[async_trait]
+pub(crate) trait Connection: Send {
+    fn server(&self) -> &Server;
+
+    /// Whether the last exchange was completed, so that another can follow.
+    fn is_ready(&self) -> bool;
+
+    /// Opens a transaction. A driver may defer that until the next statement.
+    async fn begin(&mut self, purpose: Begin) -> Result<(), Error>;
+
+    /// Runs a statement whose result may have up to `limit` bytes.
+    async fn run(&mut self, statement: &Statement, kind: Kind, limit: usize)
+    -> Result<Rows, Error>;
+
+    /// Lets the database check a statement without running it.
+    async fn prepare(&mut self, statement: &Statement, kind: Kind) -> Result<Vec<Column>, Error>;
+
+    /// Commits, provided that the final write, if any, succeeds.
+    async fn commit(&mut self, last: Option<&Statement>) -> Result<(), Error>;
+
+    /// Rolls back any open transaction. If that fails, the connection is no longer ready.
+    async fn rollback(&mut self);
+
+    /// Cancels a statement that is still running, and disconnects.
+    async fn close(self: Box<Self>);
+
+    /// Runs one of this crate's own statements.
+    async fn run_own(&mut self, statement: &Statement, kind: Kind) -> Result<Rows, Error> {
+        self.run(statement, kind, OWN_RESULT_BYTES).await
+    }
+}

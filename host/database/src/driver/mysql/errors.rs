@@ -1,0 +1,66 @@
+//! Classifies MySQL's errors, most of which share the SQLSTATEs `HY000` and `42000`.
+
+use crate::{Error, ErrorKind, Rows};
+
+/// The statement was parsed, but its kind cannot be prepared.
+pub(super) const NOT_PREPARABLE: u32 = 1295;
+
+/// The statement is not allowed in an XA transaction.
+const WRONG_XA_STATE: u32 = 1399;
+
+pub(super) fn convert(error: sqlx::Error) -> Error {
+    let Some(cause) = error.as_database_error() else {
+        return Error::connection(error);
+    };
+    let error = Error {
+        code: aedile_sql::mariadb::error_number(cause).map(u32::from),
+        ..Error::of_sqlstate(cause.code().as_deref().unwrap_or("HY000"), cause.message())
+    };
+    let kind = match error.code.unwrap_or_default() {
+        _ if ends_session(&error) => ErrorKind::Unavailable,
+        WRONG_XA_STATE => {
+            return error.with_note("the statement would commit the transaction; use autocommit");
+        }
+        // A changed record or table, a lock timeout, `NOWAIT`, or a deadlock.
+        1020 | 1412 | 1615 | 1205 | 3572 | 1213 | 1613 | 1614 => ErrorKind::Conflict,
+        // Killed, or past the time limit.
+        1317 | 1969 | 3024 => ErrorKind::Timeout,
+        // A full disk, a limit on resources, or a read-only server.
+        1021 | 1114 | 1226 | 1461 | 1290 | 1836 => ErrorKind::Unavailable,
+        // A failure during the commit itself.
+        1180 => ErrorKind::OutcomeUnknown,
+        // A privilege for a database, table, column, operation or routine.
+        1044 | 1045 | 1142 | 1143 | 1227 | 1370 => ErrorKind::Denied,
+        // A missing value, or MySQL's `CHECK`.
+        1364 | 3819 => ErrorKind::Constraint,
+        // An ambiguous column has the SQLSTATE of a constraint.
+        1052 => ErrorKind::Statement,
+        _ => error.kind,
+    };
+    error.with_kind(kind)
+}
+
+/// Whether the connection has broken, was killed or has timed out.
+pub(super) fn ends_session(error: &Error) -> bool {
+    let class = error.sqlstate.as_deref().and_then(|state| state.get(..2));
+    class == Some("08") || matches!(error.code, Some(1927 | 3169 | 4031))
+}
+
+/// `OPTIMIZE`, `ANALYZE`, `CHECK` and `REPAIR TABLE` report errors as rows, without their numbers.
+pub(super) fn check_report(report: &Rows) -> Result<(), Error> {
+    let names = report.columns.iter().map(|column| column.name.as_str());
+    if !names.eq(["Table", "Op", "Msg_type", "Msg_text"]) {
+        return Ok(());
+    }
+    let Some(message) = report.rows.iter().find_map(|row| {
+        let is_error = row.get(2)?.as_str()?.eq_ignore_ascii_case("error");
+        row.get(3)?.as_str().filter(|_| is_error)
+    }) else {
+        return Ok(());
+    };
+    let error = Error::of_sqlstate("HY000", message);
+    if message.contains("try restarting transaction") {
+        return Err(error.with_kind(ErrorKind::Conflict));
+    }
+    Err(error)
+}

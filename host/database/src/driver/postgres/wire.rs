@@ -1,0 +1,91 @@
+//! Sends and receives the protocol's messages.
+
+use bytes::BytesMut;
+use fallible_iterator::FallibleIterator as _;
+use postgres_protocol::message::backend::{DATA_ROW_TAG, ErrorResponseBody, Header, Message};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+
+use crate::value::Collector;
+use crate::{Error, ErrorKind};
+
+const READ_BYTES: usize = 16 << 10;
+
+/// The longest message other than a row. An error or a notice can quote a whole value.
+const MESSAGE_BYTES: usize = 16 << 20;
+
+pub(super) trait Socket: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Socket for T {}
+
+pub(super) struct Wire {
+    socket: Box<dyn Socket>,
+    input: BytesMut,
+    /// The messages that the next flush sends.
+    pub(super) output: BytesMut,
+}
+
+impl Wire {
+    pub(super) fn new(socket: Box<dyn Socket>) -> Self {
+        Self {
+            socket,
+            input: BytesMut::new(),
+            output: BytesMut::new(),
+        }
+    }
+
+    pub(super) async fn flush(&mut self) -> Result<(), Error> {
+        self.socket.write_all_buf(&mut self.output).await?;
+        Ok(self.socket.flush().await?)
+    }
+
+    /// The next message. A row that cannot fit into `result` is refused before it is read.
+    pub(super) async fn receive(&mut self, result: Option<&Collector>) -> Result<Message, Error> {
+        loop {
+            if let Some(header) = Header::parse(&self.input)? {
+                let length = header.len().unsigned_abs() as usize;
+                match (header.tag(), result) {
+                    // Bytes are sent as two digits each.
+                    (DATA_ROW_TAG, Some(result)) => result.check_room(length / 2)?,
+                    _ if length > MESSAGE_BYTES => {
+                        return Err(Error::connection("the server's message is too long"));
+                    }
+                    _ => {}
+                }
+            }
+            if let Some(message) = Message::parse(&mut self.input)? {
+                return Ok(message);
+            }
+            self.input.reserve(READ_BYTES);
+            if self.socket.read_buf(&mut self.input).await? == 0 {
+                return Err(Error::connection("the server closed it"));
+            }
+        }
+    }
+
+    /// Sends the last messages, and waits until the server has acted on them and disconnected.
+    pub(super) async fn finish(mut self) {
+        if self.flush().await.is_ok() {
+            while self.receive(None).await.is_ok() {}
+        }
+    }
+}
+
+/// Leaves out the error's detail, which quotes rows.
+pub(super) fn server_error(body: &ErrorResponseBody) -> Error {
+    let field = |tag: u8| {
+        let found = body
+            .fields()
+            .find(|field| Ok(field.type_() == tag))
+            .ok()??;
+        Some(String::from_utf8_lossy(found.value_bytes()).into_owned())
+    };
+    let [sqlstate, message, routine] = b"CMR".map(|tag| field(tag).unwrap_or_default());
+    let error = Error::of_sqlstate(&sqlstate, message);
+    match field(b'H') {
+        Some(hint) => error.with_note(hint),
+        None if sqlstate == "42P18" => error.with_note("add a cast, as in $1::text"),
+        // A table was altered after the statement had been prepared.
+        None if routine == "RevalidateCachedQuery" => error.with_kind(ErrorKind::Conflict),
+        None => error,
+    }
+}

@@ -1,0 +1,32 @@
+//! Runs plugins' SQL on an application's database. This crate is internal to Aedile, and its API
+//! may change in any release.
+//!
+//! - A [`Database`] is a node's entry. It bounds the connections, and refuses a login that can write
+//!   the cluster's [`Metadata`].
+//! - A [`Session`] serves the [`Call`]s of one tick on one connection, which it never passes on.
+//! - A transaction with a [`Key`] commits at most once, whoever holds the lease.
+//!
+//! `docs/reference/sql.md` describes the behaviour.
+
+mod call;
+mod database;
+mod driver;
+mod error;
+mod keys;
+mod lexer;
+mod link;
+mod metadata;
+mod options;
+mod rules;
+mod session;
+mod value;
+
+pub use call::{Answer, Budget, Call, Key, KeyScope, Origin, Reply, Statement};
+pub use database::{Database, Report, UrlSource};
+pub use driver::KEY_TABLE;
+pub use driver::sqlite::copy as copy_sqlite;
+pub use error::{Error, ErrorKind};
+pub use metadata::Metadata;
+pub use options::{Dialect, Options, PoolMode, Trust};
+pub use session::Session;
+pub use value::{Column, Rows, Value};

@@ -1,0 +1,240 @@
+//! A session's connection: opened on demand, limited in time, and closed when it fails.
+
+use std::time::Duration;
+
+use aedile_clock::SharedClock;
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::driver::{Begin, CONNECT_TIMEOUT, Connection};
+use crate::rules::{Kind, Place, refused_write};
+use crate::{Budget, Database, Dialect, Error, ErrorKind, Key, Reply, Rows, Statement, keys};
+
+/// How long cancelling and disconnecting may take. A handover waits for it.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Keys expire faster than a session can add them.
+const CLAIMS_PER_EXPIRY: usize = keys::EXPIRY_BATCH / 2;
+
+/// Work for the connection, which the session has admitted.
+pub(crate) enum Operation<'a> {
+    Run(&'a Statement, Kind, Place),
+    Prepare(&'a Statement, Kind),
+    CheckKeys,
+    Begin(Option<&'a Key>),
+    /// With the key and the result to store, and the rows that the transaction has changed.
+    Commit(Option<(&'a Key, Vec<u8>)>, u64),
+    Rollback,
+}
+
+/// Whether an operation can have committed anything.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Uncommitted,
+    Committing,
+}
+
+struct Open {
+    connection: Box<dyn Connection>,
+    key_retention: Duration,
+    claims: usize,
+    stage: Stage,
+    _permit: OwnedSemaphorePermit,
+}
+
+pub(crate) struct Link {
+    database: Database,
+    clock: SharedClock,
+    open: Option<Open>,
+    /// Kept for the tick, because statements are admitted before they are sent.
+    dialect: Option<Dialect>,
+    /// Whether later statements may rely on the session, so that no other can replace it.
+    has_state: bool,
+}
+
+impl Link {
+    pub(crate) fn new(database: Database, clock: SharedClock) -> Self {
+        Self {
+            database,
+            clock,
+            open: None,
+            dialect: None,
+            has_state: false,
+        }
+    }
+
+    pub(crate) async fn dialect(&mut self) -> Result<Dialect, Error> {
+        match self.dialect {
+            Some(dialect) => Ok(dialect),
+            None => Ok(*self.dialect.insert(self.database.dialect().await?)),
+        }
+    }
+
+    /// Performs an operation. After an error, no transaction is open.
+    pub(crate) async fn perform(
+        &mut self,
+        operation: Operation<'_>,
+        budget: Budget,
+    ) -> Result<Reply, Error> {
+        let started = self.clock.boot();
+        let open = match (self.open.take(), &operation) {
+            (Some(open), _) => open,
+            (None, Operation::Rollback) => return Ok(Reply::RolledBack),
+            (None, Operation::Commit(..) | Operation::Run(_, _, Place::Transaction)) => {
+                return Err(Error::connection("the transaction was rolled back"));
+            }
+            (None, _) => Box::pin(self.connect(budget.time)).await?,
+        };
+        let open = self.open.insert(open);
+        // A query in autocommit is run for its effect, such as a setting or an advisory lock.
+        let leaves_state = matches!(
+            operation,
+            Operation::Run(_, Kind::Session, _)
+                | Operation::Run(_, Kind::Read | Kind::Pragma, Place::Autocommit)
+        );
+        let time = budget.time.saturating_sub(self.clock.boot().since(started));
+        let attempt = open.attempt(operation, budget.result_bytes);
+        let attempt = self.clock.timeout(time, attempt).await;
+        let (stage, is_usable) = (open.stage, attempt.is_ok() && open.connection.is_ready());
+        if !is_usable {
+            self.close().await;
+        }
+        let result = attempt.unwrap_or_else(|_| {
+            let message = format!("no answer within {time:.1?}, which the tick's wall limit left");
+            Err(Error::of_sqlstate("57014", message))
+        });
+        self.has_state |= leaves_state && result.is_ok();
+        result.map_err(|error| match stage {
+            Stage::Committing if !is_usable => error
+                .with_kind(ErrorKind::OutcomeUnknown)
+                .with_note("the write may have been committed"),
+            _ => error,
+        })
+    }
+
+    async fn connect(&mut self, time: Duration) -> Result<Open, Error> {
+        if self.has_state {
+            return Err(Error::connection(
+                "this tick's session has ended, and a new one would lack its settings",
+            ));
+        }
+        let (clock, started) = (&self.clock, self.clock.boot());
+        let permit = self.database.reserve(clock, time).await?;
+        let time = time.saturating_sub(clock.boot().since(started));
+        let connect = self.database.connect(clock, time);
+        let connected = clock.timeout(time.min(CONNECT_TIMEOUT), connect).await;
+        let connection = connected.map_err(Error::connection)??;
+        let dialect = connection.server().dialect;
+        if *self.dialect.get_or_insert(dialect) != dialect {
+            return Err(Error::connection("the address now has another dialect"));
+        }
+        Ok(Open {
+            connection,
+            key_retention: self.database.options.key_retention,
+            claims: 0,
+            stage: Stage::Uncommitted,
+            _permit: permit,
+        })
+    }
+
+    /// Cancels a running statement and disconnects, which rolls back an open transaction.
+    pub(crate) async fn close(&mut self) {
+        if let Some(open) = self.open.take() {
+            let closed = self.clock.timeout(CLOSE_TIMEOUT, open.connection.close());
+            if closed.await.is_err() {
+                tracing::debug!("the database did not confirm the end of a session");
+            }
+        }
+    }
+}
+
+impl Open {
+    async fn attempt(&mut self, operation: Operation<'_>, limit: usize) -> Result<Reply, Error> {
+        self.stage = Stage::Uncommitted;
+        let result = self.dispatch(operation, limit).await;
+        if result.is_err() {
+            self.connection.rollback().await;
+        }
+        result
+    }
+
+    async fn dispatch(&mut self, operation: Operation<'_>, limit: usize) -> Result<Reply, Error> {
+        let connection = &mut *self.connection;
+        Ok(match operation {
+            Operation::Run(statement, kind, place) => {
+                Reply::Rows(self.run(statement, kind, place, limit).await?)
+            }
+            Operation::Prepare(statement, kind) => Reply::Rows(Rows {
+                columns: connection.prepare(statement, kind).await?,
+                ..Rows::default()
+            }),
+            Operation::CheckKeys => {
+                keys::check_access(connection).await?;
+                Reply::Started
+            }
+            Operation::Begin(None) => {
+                connection.begin(Begin::Guarded).await?;
+                Reply::Started
+            }
+            Operation::Begin(Some(key)) => self.claim(key).await?,
+            Operation::Commit(stored, changed) => {
+                let store = |(key, result)| keys::store_result(connection.server(), key, result);
+                let last = stored.map(store);
+                self.stage = Stage::Committing;
+                connection.commit(last.as_ref()).await?;
+                Reply::Committed { changed }
+            }
+            Operation::Rollback => {
+                connection.rollback().await;
+                Reply::RolledBack
+            }
+        })
+    }
+
+    async fn claim(&mut self, key: &Key) -> Result<Reply, Error> {
+        let connection = &mut *self.connection;
+        if self.claims.is_multiple_of(CLAIMS_PER_EXPIRY)
+            && let Err(error) = keys::expire(connection, key, self.key_retention).await
+        {
+            if !connection.is_ready() {
+                return Err(error);
+            }
+            let (plugin, sqlstate) = (&key.scope.plugin, error.sqlstate);
+            tracing::warn!(plugin, sqlstate, "cannot delete expired transaction keys");
+        }
+        self.claims += 1;
+        let stored = keys::claim(connection, key).await?;
+        Ok(stored.map_or(Reply::Started, Reply::Redundant))
+    }
+
+    async fn run(
+        &mut self,
+        statement: &Statement,
+        kind: Kind,
+        place: Place,
+        limit: usize,
+    ) -> Result<Rows, Error> {
+        let connection = &mut *self.connection;
+        match (place, kind) {
+            (Place::Transaction, _) => connection.run(statement, kind, limit).await,
+            (Place::ReadOnly, _) => {
+                connection.begin(Begin::ReadOnly).await?;
+                let rows = connection.run(statement, kind, limit).await;
+                connection.rollback().await;
+                rows.map_err(refused_write)
+            }
+            // With an explicit commit, nothing commits after its client has gone or has refused
+            // its result.
+            (Place::Autocommit, Kind::Read | Kind::Write) => {
+                connection.begin(Begin::Single).await?;
+                let rows = connection.run(statement, kind, limit).await?;
+                self.stage = Stage::Committing;
+                connection.commit(None).await?;
+                Ok(rows)
+            }
+            (Place::Autocommit, _) => {
+                self.stage = Stage::Committing;
+                connection.run(statement, kind, limit).await
+            }
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! The dialects, and the settings of a node's entry.
+
+use std::time::Duration;
+
+use aedile_sql::DatabaseUrl;
+
+/// A family of databases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Dialect {
+    /// PostgreSQL.
+    Postgres,
+    /// MySQL and MariaDB.
+    Mysql,
+    /// SQLite.
+    Sqlite,
+}
+
+impl Dialect {
+    /// The dialect of the database at this address.
+    pub fn of(url: &DatabaseUrl) -> Self {
+        match url {
+            DatabaseUrl::Postgres(_) => Self::Postgres,
+            DatabaseUrl::Mariadb(_) => Self::Mysql,
+            DatabaseUrl::Sqlite(_) => Self::Sqlite,
+        }
+    }
+
+    /// The name that plugins see.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Postgres => "postgres",
+            Self::Mysql => "mysql",
+            Self::Sqlite => "sqlite",
+        }
+    }
+
+    pub(crate) fn quote(self, identifier: &str) -> String {
+        match self {
+            Self::Mysql => format!("`{}`", identifier.replace('`', "``")),
+            Self::Postgres | Self::Sqlite => format!("\"{}\"", identifier.replace('"', "\"\"")),
+        }
+    }
+
+    /// The placeholder for the parameter at this position, which starts at 1.
+    pub(crate) fn placeholder(self, position: usize) -> String {
+        match self {
+            Self::Postgres => format!("${position}"),
+            Self::Mysql | Self::Sqlite => "?".to_owned(),
+        }
+    }
+}
+
+/// Whether a login that can write the cluster's metadata is accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Trust {
+    /// It is refused.
+    Restricted,
+    /// It is accepted. The metadata's own SQLite file is still refused.
+    Trusted,
+}
+
+/// For how long a pooler in front of PostgreSQL, if there is one, assigns a server connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum PoolMode {
+    /// For one transaction, so the session can have no state.
+    Transaction,
+    /// Until the client disconnects.
+    Session,
+}
+
+/// The settings of an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Options {
+    /// Whether the login may be an administrator of the cluster.
+    pub trust: Trust,
+    /// How many sessions may be connected at once.
+    pub max_connections: u16,
+    /// How long a statement may wait for a lock.
+    pub lock_timeout: Duration,
+    /// How long the server keeps a transaction whose client is silent.
+    pub idle_transaction_timeout: Duration,
+    /// The minimum time for which a key is kept.
+    pub key_retention: Duration,
+    /// What to assume if a pooler is detected.
+    pub pool_mode: PoolMode,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self {
+            trust: Trust::Restricted,
+            max_connections: 4,
+            lock_timeout: Duration::from_secs(2),
+            idle_transaction_timeout: Duration::from_secs(10),
+            // A key that names a month or a quarter must outlive it.
+            key_retention: Duration::from_hours(100 * 24),
+            pool_mode: PoolMode::Transaction,
+        }
+    }
+}

@@ -1,0 +1,308 @@
+//! The calls of one tick on one database. Live and dry sessions follow the same rules.
+
+use std::collections::HashSet;
+use std::{fmt, mem};
+
+use aedile_clock::SharedClock;
+
+use crate::error::READ_ONLY;
+use crate::link::{Link, Operation};
+use crate::rules::{self, Kind, Place};
+use crate::{
+    Answer, Budget, Call, Database, Dialect, Error, ErrorKind, Key, Origin, Reply, Rows, Statement,
+    keys, value,
+};
+
+/// The transaction as the plugin sees it.
+enum Transaction {
+    None,
+    Open {
+        key: Option<Key>,
+        changed: u64,
+    },
+    /// It was rolled back because of this error, but the plugin has not ended it.
+    Failed(Error),
+}
+
+/// Whether a dry session sees the tables and settings that a live one would.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Schema {
+    Same,
+    /// A statement that may change them was skipped, so an unknown name proves nothing.
+    Uncertain,
+}
+
+enum Target {
+    Live(Link),
+    Dry(Link, Schema),
+    /// A dry run without the node's entry.
+    Absent,
+}
+
+/// One tick's use of one database. It connects on demand, and must be [closed](Self::close).
+pub struct Session {
+    target: Target,
+    transaction: Transaction,
+    /// The keys that this tick has seen committed.
+    committed: HashSet<String>,
+}
+
+impl fmt::Debug for Session {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Session").finish_non_exhaustive()
+    }
+}
+
+impl Session {
+    /// A session that reads and writes.
+    pub fn live(database: Database, clock: SharedClock) -> Self {
+        Self::new(Target::Live(Link::new(database, clock)))
+    }
+
+    /// A session that reads, but only prepares its writes. Without a database, it invents every
+    /// answer. Its errors are never invented.
+    pub fn dry(database: Option<Database>, clock: SharedClock) -> Self {
+        Self::new(database.map_or(Target::Absent, |database| {
+            Target::Dry(Link::new(database, clock), Schema::Same)
+        }))
+    }
+
+    fn new(target: Target) -> Self {
+        Self {
+            target,
+            transaction: Transaction::None,
+            committed: HashSet::new(),
+        }
+    }
+
+    /// Whether the plugin has begun a transaction and not ended it.
+    pub fn in_transaction(&self) -> bool {
+        !matches!(self.transaction, Transaction::None)
+    }
+
+    /// Serves a call. If the future is dropped, the session must be closed without another call.
+    ///
+    /// # Errors
+    /// The call was refused or has failed. Either rolls back the open transaction.
+    pub async fn call(&mut self, call: Call, budget: Budget) -> Result<Answer, Error> {
+        let ends = matches!(call, Call::Commit(_) | Call::Rollback);
+        let result = self.dispatch(call, budget).await;
+        if let Err(error) = &result {
+            self.fail(error, budget).await;
+        }
+        if ends {
+            self.transaction = Transaction::None;
+        }
+        result
+    }
+
+    /// Rolls back the open transaction because a call in it was refused, so that the rest of it
+    /// cannot commit.
+    pub async fn fail(&mut self, cause: &Error, budget: Budget) {
+        if matches!(self.transaction, Transaction::Open { .. }) {
+            let error = cause.clone().with_note("the transaction was rolled back");
+            self.transaction = Transaction::Failed(error);
+            self.rollback(budget).await;
+        }
+    }
+
+    /// Cancels a running statement, rolls back an open transaction and disconnects. It takes at
+    /// most two seconds.
+    pub async fn close(mut self) {
+        if let Target::Live(link) | Target::Dry(link, _) = &mut self.target {
+            link.close().await;
+        }
+    }
+
+    async fn dispatch(&mut self, call: Call, budget: Budget) -> Result<Answer, Error> {
+        use Transaction::{Failed, None, Open};
+        match (call, &mut self.transaction) {
+            (Call::Rollback, _) => Ok(self.rollback(budget).await),
+            (_, Failed(error)) => Err(error.clone()),
+            (Call::Begin(_) | Call::Autocommit(_), Open { .. }) => Err(Error::invalid(
+                "a transaction is open on this database; commit it or roll it back first",
+            )),
+            (Call::Execute(_) | Call::Commit(_), None) => {
+                Err(Error::invalid("no transaction is open on this database"))
+            }
+            (Call::Begin(key), None) => self.begin(key, budget).await,
+            (Call::Commit(result), Open { key, changed }) => {
+                let (key, changed) = (key.take(), mem::take(changed));
+                self.commit(key, result, changed, budget).await
+            }
+            (Call::Query(sql), None) => self.run(sql, Intent::Read, Place::ReadOnly, budget).await,
+            (Call::Query(sql), _) => {
+                self.run(sql, Intent::Read, Place::Transaction, budget)
+                    .await
+            }
+            (Call::Execute(sql), _) => {
+                self.run(sql, Intent::Write, Place::Transaction, budget)
+                    .await
+            }
+            (Call::Autocommit(sql), _) => {
+                self.run(sql, Intent::Write, Place::Autocommit, budget)
+                    .await
+            }
+        }
+    }
+
+    async fn begin(&mut self, key: Option<Key>, budget: Budget) -> Result<Answer, Error> {
+        if let Some(key) = &key {
+            keys::check_name(&key.name)?;
+            if self.committed.contains(&key.name) {
+                return Err(Error::invalid(
+                    "this tick has already used the key; give each transaction its own, for \
+                     example by adding its cursor",
+                ));
+            }
+        }
+        let answer = match &mut self.target {
+            Target::Live(link) => real(link.perform(Operation::Begin(key.as_ref()), budget).await?),
+            Target::Dry(link, _) if key.is_some() => {
+                invented(link.perform(Operation::CheckKeys, budget).await?)
+            }
+            _ => invented(Reply::Started),
+        };
+        match answer.reply {
+            Reply::Started => self.transaction = Transaction::Open { key, changed: 0 },
+            _ => self.committed.extend(key.map(|key| key.name)),
+        }
+        Ok(answer)
+    }
+
+    async fn commit(
+        &mut self,
+        key: Option<Key>,
+        result: Vec<u8>,
+        changed: u64,
+        budget: Budget,
+    ) -> Result<Answer, Error> {
+        let stored = match &key {
+            Some(key) if !result.is_empty() => {
+                keys::check_result(&result)?;
+                Some((key, result))
+            }
+            _ => None,
+        };
+        let answer = match &mut self.target {
+            Target::Live(link) => real(
+                link.perform(Operation::Commit(stored, changed), budget)
+                    .await?,
+            ),
+            _ => invented(Reply::Committed { changed }),
+        };
+        self.committed.extend(key.map(|key| key.name));
+        Ok(answer)
+    }
+
+    async fn rollback(&mut self, budget: Budget) -> Answer {
+        if let Target::Live(link) = &mut self.target {
+            // A failure closes the connection, which has the same effect.
+            let _ = link.perform(Operation::Rollback, budget).await;
+        }
+        real(Reply::RolledBack)
+    }
+
+    async fn run(
+        &mut self,
+        mut statement: Statement,
+        intent: Intent,
+        place: Place,
+        budget: Budget,
+    ) -> Result<Answer, Error> {
+        let (link, dry) = match &mut self.target {
+            Target::Live(link) => (link, None),
+            Target::Dry(link, schema) => (link, Some(schema)),
+            Target::Absent => {
+                let mut admit = |dialect| admit(&mut statement, dialect, place);
+                admit(Dialect::Postgres).or_else(|_| admit(Dialect::Mysql))?;
+                return Ok(invented(Reply::Rows(Rows::default())));
+            }
+        };
+        let kind = match admit(&mut statement, link.dialect().await?, place) {
+            // A misspelt `SELECT` deserves the database's own message.
+            Err(refusal) if refusal.kind == ErrorKind::Denied => {
+                let prepared = link
+                    .perform(Operation::Prepare(&statement, Kind::Other), budget)
+                    .await;
+                let mistake = prepared.err().filter(is_syntax_error);
+                return Err(mistake.unwrap_or(refusal));
+            }
+            admitted => admitted?,
+        };
+        let Some(schema) = dry else {
+            let reply = link
+                .perform(Operation::Run(&statement, kind, place), budget)
+                .await?;
+            if let (Reply::Rows(rows), Transaction::Open { changed, .. }) =
+                (&reply, &mut self.transaction)
+            {
+                *changed += rows.changed;
+            }
+            return Ok(real(reply));
+        };
+        let answer = match rehearse(link, &statement, (intent, kind, place), budget).await {
+            Err(error) if *schema == Schema::Uncertain && may_depend_on_schema(&error) => {
+                invented(Reply::Rows(Rows::default()))
+            }
+            answer => answer?,
+        };
+        if matches!(kind, Kind::Session | Kind::Other) {
+            *schema = Schema::Uncertain;
+        }
+        Ok(answer)
+    }
+}
+
+/// What the plugin says that a statement does.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Intent {
+    Read,
+    Write,
+}
+
+fn admit(statement: &mut Statement, dialect: Dialect, place: Place) -> Result<Kind, Error> {
+    value::normalize(&mut statement.parameters, dialect)?;
+    rules::admit(&statement.text, dialect, place)
+}
+
+/// Runs a query read-only, and only prepares anything else.
+async fn rehearse(
+    link: &mut Link,
+    statement: &Statement,
+    (intent, kind, place): (Intent, Kind, Place),
+    budget: Budget,
+) -> Result<Answer, Error> {
+    if intent == Intent::Read && matches!(kind, Kind::Read | Kind::Pragma) {
+        let query = Operation::Run(statement, kind, Place::ReadOnly);
+        match link.perform(query, budget).await {
+            // In a live transaction, it may lock or write.
+            Err(error) if place == Place::Transaction && error.has_sqlstate(READ_ONLY) => {}
+            reply => return reply.map(real),
+        }
+    }
+    let prepared = link
+        .perform(Operation::Prepare(statement, kind), budget)
+        .await;
+    prepared.map(invented)
+}
+
+fn is_syntax_error(error: &Error) -> bool {
+    const MYSQL_PARSE_ERROR: u32 = 1064;
+    error.has_sqlstate("42601") || error.code == Some(MYSQL_PARSE_ERROR)
+}
+
+fn may_depend_on_schema(error: &Error) -> bool {
+    let is_refusal = matches!(error.kind, ErrorKind::Statement | ErrorKind::Denied);
+    is_refusal && !is_syntax_error(error) && !error.has_sqlstate(READ_ONLY)
+}
+
+fn real(reply: Reply) -> Answer {
+    let origin = Origin::Real;
+    Answer { reply, origin }
+}
+
+fn invented(reply: Reply) -> Answer {
+    let origin = Origin::Invented;
+    Answer { reply, origin }
+}
