@@ -16,6 +16,7 @@ pub(crate) mod generated {
             "aedile:maintenance/versions": async | trappable,
             "aedile:maintenance/backup": async | trappable,
             "aedile:maintenance/records": async | trappable,
+            "aedile:maintenance/sql": async | trappable,
             "aedile:maintenance/run.current": async | trappable,
             default: trappable,
         },
@@ -24,7 +25,8 @@ pub(crate) mod generated {
     });
 }
 
-/// The types of the package `aedile:maintenance`, named as in `wit/`. Those of `run` have a prefix.
+/// The types of the package `aedile:maintenance`, named as in `wit/`. Those of `run` and `sql`
+/// have a prefix.
 pub mod wit {
     pub use super::generated::aedile::maintenance::backup::Archive;
     pub use super::generated::aedile::maintenance::bucket::{BucketEntry, Copied};
@@ -38,6 +40,10 @@ pub mod wit {
         AppendError, NewRecord, RecordHeader, RecordPage, StreamRecord,
     };
     pub use super::generated::aedile::maintenance::run::{Info as RunInfo, Trigger as RunTrigger};
+    pub use super::generated::aedile::maintenance::sql::{
+        Column as SqlColumn, ResultSet as SqlResultSet, SqlError, SqlErrorKind, Start as SqlStart,
+        Value as SqlValue,
+    };
     pub use super::generated::aedile::maintenance::state::{
         Counts, KvEntry, Mark, Node, Object, ObjectKind, Reservation, Stream, StreamCursor,
         StreamObject,

@@ -132,6 +132,13 @@ pub(crate) const FUNCTIONS: &[Function] = &[
     row("records.append",               Access::Scoped,      Effects::Yes, WrongTime::Risky),
     row("records.create",   Access::SameAs("records.append"), Effects::Yes, WrongTime::Risky),
     row("nodes.status",                 Access::Function,    Effects::No,  WrongTime::Risky),
+    row("sql.dialect",      Access::SameAs("sql.query"),     Effects::No,  WrongTime::Risky),
+    row("sql.query",                    Access::Function,    Effects::No,  WrongTime::Risky),
+    row("sql.begin",        Access::SameAs("sql.execute"),   Effects::Yes, WrongTime::Risky),
+    row("sql.execute",                  Access::Destructive, Effects::Yes, WrongTime::Risky),
+    row("sql.commit",       Access::SameAs("sql.execute"),   Effects::Yes, WrongTime::Risky),
+    row("sql.rollback",     Access::SameAs("sql.execute"),   Effects::Yes, WrongTime::Risky),
+    row("sql.autocommit",   Access::SameAs("sql.execute"),   Effects::Yes, WrongTime::Risky),
 ];
 
 /// The row of a function, if the host has it.

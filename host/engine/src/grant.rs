@@ -47,6 +47,14 @@ impl Grant {
     pub const RUN_INPUT: Self = Self::Commands("run.input");
     /// `records.read`.
     pub const RECORDS_READ: Self = Self::Commands("records.read");
+    /// `records.append`.
+    pub const RECORDS_APPEND: Self = Self::Commands("records.append");
+    /// `http.send`.
+    pub const HTTP_SEND: Self = Self::Commands("http.send");
+    /// `sql.query`.
+    pub const SQL_QUERY: Self = Self::Commands("sql.query");
+    /// `sql.execute`.
+    pub const SQL_EXECUTE: Self = Self::Commands("sql.execute");
     /// `storage.find-orphans`.
     pub const FIND_ORPHANS: Self = Self::Storage("find-orphans");
 
@@ -98,12 +106,17 @@ impl Grant {
         text.split_once(':').map(|(_, prefix)| prefix)
     }
 
-    /// Whether the grant can remove live data from the catalog, move it, add to it, or delete
-    /// unmarked objects or backups. Operators should give such grants explicitly.
+    /// Whether the grant can remove live data from the catalog, move it, add to it, delete unmarked
+    /// objects or backups, or write to a database. Operators should give such grants explicitly.
     pub fn destructive(&self) -> bool {
         self.functions()
             .any(|row| matches!(row.access, Access::Destructive | Access::Scoped))
     }
+}
+
+/// The qualified name of every host function, with the grant that it needs, in the table's order.
+pub fn functions() -> impl Iterator<Item = (&'static str, Option<Grant>)> {
+    FUNCTIONS.iter().map(|row| (row.name, Grant::of_row(row)))
 }
 
 /// Whether the grant lets a plugin delete or send by its own rules.
@@ -240,6 +253,7 @@ mod tests {
             "Commands.put-kv",
             "commands.put-kv ",
             "records.create",
+            "sql.commit",
             "run.current",
             "records.read:/orders",
         ] {
@@ -313,7 +327,8 @@ mod tests {
                 "uploads.abort",
                 "versions.purge",
                 "backup.prune",
-                "records.append"
+                "records.append",
+                "sql.execute"
             ]
         );
     }

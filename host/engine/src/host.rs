@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
+use crate::sql::{SqlReply, SqlRequest};
 use crate::wit::{
     Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
     DeleteOutcome, ErrorKind, Extent, HostError, KvEntry, Level, Mark, NewRecord, Node, NodeStatus,
     Object, Put, ReadableStream, ReclaimedParts, RecordPage, Request, Reservation, Response,
-    RunInfo, Stored, Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamObject,
-    StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
+    RunInfo, SqlError, SqlErrorKind, Stored, Stream, StreamAt, StreamCursor, StreamDescription,
+    StreamEnd, StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version,
+    VersionPage,
 };
 
 /// A host call failure that ends the tick instead of being returned to the plugin.
@@ -73,7 +75,7 @@ fn unsupported<T>(function: &str) -> Result<T, CallError> {
 /// [`Limits::grace`](crate::Limits::grace), so a host that works in batches must check its
 /// authority before each batch.
 ///
-/// The provided methods fail with [`ErrorKind::Unsupported`].
+/// Unless they say otherwise, the provided methods fail with [`ErrorKind::Unsupported`].
 ///
 /// The host is returned in [`Tick::host`](crate::Tick::host) and can be downcast through
 /// [`Any`].
@@ -376,5 +378,15 @@ pub trait Host: Any + Send {
     /// `storage.reclaim-parts`.
     async fn reclaim_parts(&mut self) -> Reply<ReclaimedParts> {
         Ok(unsupported("storage.reclaim-parts"))
+    }
+
+    /// Every function of `sql`. By default, no database is listed.
+    ///
+    /// A statement may hold an application's locks, so this call gets no grace period: it is dropped
+    /// as soon as its tick must end. The host must then cancel the statement.
+    async fn sql(&mut self, request: SqlRequest) -> Result<Result<SqlReply, SqlError>, Fatal> {
+        let _ = request;
+        let message = "this host does not implement `sql`";
+        Ok(Err(SqlError::new(SqlErrorKind::UnlistedDatabase, message)))
     }
 }

@@ -66,6 +66,7 @@ mod options;
 mod plugin;
 mod run;
 pub mod series;
+mod sql;
 mod text;
 mod tick;
 mod ticker;
@@ -82,6 +83,7 @@ pub use load::{Inspection, Kind};
 pub use manifest::{Declarations, MANIFEST_SECTION, Manifest, ManifestError, Schedule};
 pub use options::{EngineOptions, OptionsError};
 pub use plugin::Plugin;
+pub use sql::{SqlCall, SqlReply, SqlRequest};
 pub use tick::{Control, Metrics, Tick, TickEnd, TickInput, Usage};
 
 /// The compiler's child process, for the `aedile` executable. Not a stable interface.
@@ -102,6 +104,6 @@ pub const SERVED: &str = "aedile:maintenance@0.1.0";
 pub mod internal {
     #[cfg(feature = "simulation")]
     pub use crate::engine::route;
-    pub use crate::grant::{can_act_on_age, has_effects};
+    pub use crate::grant::{can_act_on_age, functions, has_effects};
     pub use crate::manifest::check_deployable;
 }

@@ -24,7 +24,8 @@ pub struct Limits {
     /// counted. Up to 16 MiB.
     pub log_bytes: usize,
     /// Commands proposed. Each list item counts as one, except that `clean-destroyed`
-    /// counts one per thousand ids. An HTTP request also counts as one.
+    /// counts one per thousand ids. An HTTP request also counts as one. SQL calls do not
+    /// count; the time limits bound them.
     pub commands: u64,
     /// Storage requests. Each deleted item, listed page, head, read, write and copy counts as
     /// one.

@@ -32,6 +32,8 @@ fn needed(import: &Import) -> Option<Grant> {
         "run" if import.function == "current" => return None,
         whole @ ("state" | "metrics") => whole.to_owned(),
         "records" if import.function == "create" => "records.append".to_owned(),
+        "sql" if matches!(&*import.function, "dialect" | "query") => "sql.query".to_owned(),
+        "sql" => "sql.execute".to_owned(),
         interface => format!("{interface}.{}", import.function),
     };
     Some(name.parse().expect("each function has its grant"))

@@ -197,8 +197,8 @@ struct Watchdog {
 
 impl Watchdog {
     /// Awaits `call`. After an abort, an in-flight host call gets the grace period; then
-    /// `call` is dropped and the reason returned. A plugin that sleeps or waits for a CPU
-    /// permit has no host call in flight and is dropped immediately.
+    /// `call` is dropped and the reason returned. A plugin that sleeps, or waits for a CPU
+    /// permit or a SQL call, is dropped immediately.
     async fn supervise<F: Future>(&self, call: F) -> Result<F::Output, AbortReason> {
         let clock = &self.shared.clock;
         let started = clock.boot();

@@ -73,15 +73,15 @@ impl PermitSlot {
         self.long.load(Ordering::Relaxed)
     }
 
-    /// Whether the tick is sleeping or waiting for a permit, and so has no host call in flight.
+    /// Whether the tick waits for a permit or in [`Self::idle`], and so can be dropped at once.
     pub(crate) fn is_waiting(&self) -> bool {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         matches!(*state, PermitState::Waiting)
     }
 
-    /// Awaits `sleep` without a permit. Meanwhile the tick counts as waiting, so an abort
+    /// Awaits `wait` without a permit. Meanwhile the tick counts as waiting, so an abort
     /// takes effect without a grace period.
-    pub(crate) async fn idle(&self, sleep: impl Future<Output = ()>) {
+    pub(crate) async fn idle<T>(&self, wait: impl Future<Output = T>) -> T {
         struct Resume<'a>(&'a PermitSlot);
         impl Drop for Resume<'_> {
             fn drop(&mut self) {
@@ -91,7 +91,7 @@ impl PermitSlot {
         self.set(PermitState::Waiting);
         // A plugin that polls a timer drops this future before it completes.
         let _resume = Resume(self);
-        sleep.await;
+        wait.await
     }
 
     /// Yields to other tasks. A long-running tick then queues for a permit.

@@ -11,6 +11,7 @@ mod nodes;
 pub(crate) mod records;
 mod reply;
 mod run;
+mod sql;
 mod state;
 mod storage;
 mod streams;
