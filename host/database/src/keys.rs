@@ -55,20 +55,19 @@ impl Builder {
         placeholders.collect::<Vec<_>>().join(", ")
     }
 
-    fn same_owner(&mut self, key: &Key) -> String {
-        let cluster = self.bind(key.scope.cluster.as_str());
-        let plugin = self.bind(key.scope.plugin.as_str());
-        format!("cluster_id = {cluster} AND plugin = {plugin}")
-    }
-
-    fn same_key(&mut self, key: &Key) -> String {
-        let owner = self.same_owner(key);
-        format!("{owner} AND name = {}", self.bind(key.name.as_str()))
-    }
-
     fn finish(self, text: String) -> Statement {
         Statement::new(text, self.parameters)
     }
+}
+
+/// Stored keys have this form, so it must not change. A plugin's name has no slash.
+fn owner(key: &Key) -> String {
+    format!("{}/{}", key.scope.cluster, key.scope.plugin)
+}
+
+/// The primary key is one column. With several, PostgreSQL finds a key by scanning the other index.
+fn id(key: &Key) -> String {
+    format!("{}/{}", owner(key), key.name)
 }
 
 /// The database's time in Unix seconds.
@@ -84,18 +83,17 @@ fn now(dialect: Dialect) -> &'static str {
 fn definition(server: &Server) -> String {
     let (text, bytes, options) = match server.dialect {
         Dialect::Postgres => ("TEXT COLLATE \"C\"", "BYTEA", ""),
-        Dialect::Mysql => ("VARBINARY(512)", "BLOB", " ENGINE = InnoDB"),
+        Dialect::Mysql => ("VARBINARY(1024)", "BLOB", " ENGINE = InnoDB"),
         Dialect::Sqlite => ("TEXT", "BLOB", " WITHOUT ROWID"),
     };
     // InnoDB would lock gaps to check a second unique index.
     let index = match server.dialect {
-        Dialect::Mysql => "INDEX (cluster_id, plugin, created_at)",
-        Dialect::Postgres | Dialect::Sqlite => "UNIQUE (cluster_id, plugin, created_at, name)",
+        Dialect::Mysql => "INDEX (owner, created_at)",
+        Dialect::Postgres | Dialect::Sqlite => "UNIQUE (owner, created_at, id)",
     };
     format!(
-        "CREATE TABLE IF NOT EXISTS {} (cluster_id {text}, plugin {text}, name {text}, \
-         run_id {text} NOT NULL, created_at BIGINT NOT NULL, result {bytes}, \
-         PRIMARY KEY (name, plugin, cluster_id), {index}){options}",
+        "CREATE TABLE IF NOT EXISTS {} (id {text} PRIMARY KEY, owner {text} NOT NULL, \
+         run_id {text} NOT NULL, created_at BIGINT NOT NULL, result {bytes}, {index}){options}",
         server.key_table
     )
 }
@@ -144,9 +142,9 @@ async fn insert(connection: &mut dyn Connection, key: &Key) -> Result<Option<Vec
     let (server, scope) = (connection.server(), &key.scope);
     let mut sql = Builder::new(server);
     let text = format!(
-        "INSERT INTO {} (cluster_id, plugin, name, run_id, created_at) VALUES ({}, {}){}",
+        "INSERT INTO {} (id, owner, run_id, created_at) VALUES ({}, {}){}",
         server.key_table,
-        sql.list([&scope.cluster, &scope.plugin, &key.name, &scope.run]),
+        sql.list([&id(key), &owner(key), &scope.run]),
         now(server.dialect),
         match server.dialect {
             // `INSERT IGNORE` would hide other errors too.
@@ -165,8 +163,8 @@ async fn insert(connection: &mut dyn Connection, key: &Key) -> Result<Option<Vec
 async fn read_result(connection: &mut dyn Connection, key: &Key) -> Result<Vec<u8>, Error> {
     let server = connection.server();
     let mut sql = Builder::new(server);
-    let condition = sql.same_key(key);
-    let text = format!("SELECT result FROM {} WHERE {condition}", server.key_table);
+    let id = sql.bind(Value::Text(id(key)));
+    let text = format!("SELECT result FROM {} WHERE id = {id}", server.key_table);
     let stored = connection.run_own(&sql.finish(text), Kind::Read).await?;
     connection.rollback().await;
     match stored.field(0) {
@@ -183,10 +181,10 @@ async fn read_result(connection: &mut dyn Connection, key: &Key) -> Result<Vec<u
 pub(crate) fn store_result(server: &Server, key: &Key, result: Vec<u8>) -> Statement {
     let mut sql = Builder::new(server);
     let text = format!(
-        "UPDATE {} SET result = {} WHERE {}",
+        "UPDATE {} SET result = {} WHERE id = {}",
         server.key_table,
         sql.bind(Value::Bytes(result)),
-        sql.same_key(key)
+        sql.bind(Value::Text(id(key)))
     );
     sql.finish(text)
 }
@@ -201,20 +199,20 @@ pub(crate) async fn expire(
     let table = &server.key_table;
     let mut sql = Builder::new(server);
     let expired = format!(
-        "FROM {table} WHERE {} AND created_at < {} - {} AND name <> {} AND run_id NOT IN ({}) \
-         ORDER BY created_at LIMIT {EXPIRY_BATCH}",
-        sql.same_owner(next),
+        "FROM {table} WHERE owner = {} AND created_at < {} - {} AND id <> {} \
+         AND run_id NOT IN ({}) ORDER BY created_at LIMIT {EXPIRY_BATCH}",
+        sql.bind(Value::Text(owner(next))),
         now(server.dialect),
         retention.as_secs().min(i32::MAX as u64),
-        sql.bind(next.name.as_str()),
+        sql.bind(Value::Text(id(next))),
         sql.list(scope.resumable_runs.iter().chain([&scope.run])),
     );
     let text = match server.dialect {
         Dialect::Mysql => format!("DELETE {expired}"),
-        Dialect::Postgres | Dialect::Sqlite => format!(
-            "DELETE FROM {table} WHERE (name, plugin, cluster_id) IN \
-             (SELECT name, plugin, cluster_id {expired})"
-        ),
+        Dialect::Postgres => {
+            format!("DELETE FROM {table} WHERE id = ANY (ARRAY(SELECT id {expired}))")
+        }
+        Dialect::Sqlite => format!("DELETE FROM {table} WHERE id IN (SELECT id {expired})"),
     };
     match connection.run_own(&sql.finish(text), Kind::Write).await {
         Err(error) if !is_missing(&error) => Err(error),
@@ -227,7 +225,7 @@ pub(crate) async fn check_access(connection: &mut dyn Connection) -> Result<(), 
     let table = connection.server().key_table.clone();
     let mut checked = Ok(());
     for text in [
-        format!("INSERT INTO {table} (name) SELECT name FROM {table}"),
+        format!("INSERT INTO {table} (id) SELECT id FROM {table}"),
         format!("UPDATE {table} SET result = NULL"),
         format!("DELETE FROM {table}"),
     ] {

@@ -33,6 +33,7 @@ mod log_trace;
 mod log_writable;
 mod mariadb;
 mod registry;
+mod sql;
 mod storage_compose;
 mod storage_cut;
 mod storage_denied;

@@ -80,16 +80,6 @@ impl Client {
         parameters: &[Value],
         reuse: Reuse,
     ) -> Result<(), Error> {
-        self.bind(text, parameters, reuse)?;
-        Ok(frontend::execute("", 0, &mut self.wire.output)?)
-    }
-
-    /// Adds a statement that is planned with its parameters, but not executed.
-    pub(super) fn queue_description(&mut self, statement: &Statement) -> Result<(), Error> {
-        self.bind(&statement.text, &statement.parameters, Reuse::No)
-    }
-
-    fn bind(&mut self, text: &str, parameters: &[Value], reuse: Reuse) -> Result<(), Error> {
         // The server ignores surplus parameters whose types it is told.
         if !parameters.is_empty() && !text.contains(&format!("${}", parameters.len())) {
             let message = format!(
@@ -103,7 +93,14 @@ impl Client {
         let encode = |value, output: &mut _| Ok(values::encode(value, output)?);
         frontend::bind("", &name, None, parameters, encode, None, output)
             .map_err(|_| Error::invalid("the parameters are too large"))?;
-        Ok(frontend::describe(b'P', "", output)?)
+        frontend::describe(b'P', "", output)?;
+        Ok(frontend::execute("", 0, output)?)
+    }
+
+    /// Adds a statement that is only parsed and described.
+    pub(super) fn queue_description(&mut self, statement: &Statement) -> Result<(), Error> {
+        let name = self.parse(&statement.text, &statement.parameters, Reuse::No)?;
+        Ok(frontend::describe(b'S', &name, &mut self.wire.output)?)
     }
 
     fn parse(&mut self, text: &str, parameters: &[Value], reuse: Reuse) -> Result<String, Error> {
@@ -148,7 +145,9 @@ impl Client {
         let mut types = Vec::new();
         loop {
             match self.wire.receive(Some(&collector)).await? {
-                Message::BindComplete => (collector, types) = (Collector::new(limit), Vec::new()),
+                Message::BindComplete | Message::ParameterDescription(_) => {
+                    (collector, types) = (Collector::new(limit), Vec::new())
+                }
                 Message::RowDescription(body) => {
                     let fields: Vec<_> = body.fields().collect()?;
                     types = fields.iter().map(|field| field.type_oid()).collect();

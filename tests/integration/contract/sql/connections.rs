@@ -1,0 +1,126 @@
+//! PostgreSQL's addresses, logins, TLS and poolers.
+
+use aedile_tests_support::certificates::Certificates;
+use aedile_tests_support::databases::{Cluster, Pooler};
+use aedile_tests_support::port::Port;
+
+use super::*;
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL and openssl"]
+async fn addresses_work_as_for_the_metadata() {
+    let (own, foreign) = (Certificates::generate(), Certificates::generate());
+    let mut cluster = Cluster::start().await.unwrap();
+    let (url, port) = (cluster.url("postgres"), cluster.port());
+    fails(
+        Tick::at(&format!("{url}?sslmode=require"))
+            .query("SELECT 1")
+            .await,
+        ErrorKind::Unavailable,
+    );
+    let mut raw = Raw::connect(&url).await.unwrap();
+    raw.run("CREATE SCHEMA app; CREATE ROLE \"a@b\" LOGIN PASSWORD 'p@ss %41é'")
+        .await
+        .unwrap();
+    let socket = raw
+        .texts("SHOW unix_socket_directories")
+        .await
+        .unwrap()
+        .remove(0);
+    let closed = Port::reserve().unwrap();
+    for url in [
+        format!("{url}?schema=app,public"),
+        format!("host={socket} port={port} user=postgres options=-csearch_path=app"),
+        format!(
+            "host=127.0.0.1,127.0.0.1 port={},{port} user=postgres search_path=app",
+            closed.number()
+        ),
+    ] {
+        assert_eq!(
+            Tick::at(&url).value("SELECT current_schema()").await,
+            "app".into()
+        );
+    }
+    cluster.enable_tls(&own).await.unwrap();
+    cluster.require_passwords().await.unwrap();
+    let login =
+        format!("hostaddr=127.0.0.1 port={port} dbname=postgres user=a@b password='p@ss %41é'");
+    let (own, foreign) = (own.path("ca.crt"), foreign.path("ca.crt"));
+    for (settings, is_accepted) in [
+        ("host=localhost".to_owned(), true),
+        ("host=localhost password=p@ss".to_owned(), false),
+        (
+            format!("host=localhost sslmode=verify-full sslrootcert={own}"),
+            true,
+        ),
+        (
+            format!("host=other.test sslmode=verify-ca sslrootcert={own}"),
+            true,
+        ),
+        (
+            format!("host=other.test sslmode=verify-full sslrootcert={own}"),
+            false,
+        ),
+        (
+            format!("host=localhost sslmode=verify-ca sslrootcert={foreign}"),
+            false,
+        ),
+        ("host=localhost sslrootcert=system".to_owned(), false),
+    ] {
+        let mut tick = Tick::at(&format!("{login} {settings}"));
+        let encrypted = tick
+            .query("SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()")
+            .await;
+        if is_accepted {
+            assert_eq!(
+                encrypted.unwrap().rows,
+                [[Value::Boolean(true)]],
+                "{settings}"
+            );
+        } else {
+            assert!(
+                !fails(encrypted, ErrorKind::Unavailable)
+                    .message
+                    .contains("p@ss")
+            );
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
+async fn a_pooler_in_transaction_mode_gets_no_session_state() {
+    let cluster = Cluster::start().await.unwrap();
+    let pooler = Pooler::start(&cluster, 1).await.unwrap();
+    let url = pooler.url("postgres");
+    let mut application = Raw::connect(&url).await.unwrap();
+    application.run(ACCOUNT).await.unwrap();
+    let (mut first, mut second) = (Tick::at(&url), Tick::at(&url));
+    for key in ["a", "b"] {
+        assert_eq!(first.add_once(key).await, Ok(true));
+        assert_eq!(second.add_once(key).await, Ok(false));
+    }
+    assert_eq!(first.value("SHOW lock_timeout").await, "1min".into());
+    first
+        .autocommit("DO $$BEGIN ASSERT current_setting('lock_timeout') = '1min'; END$$")
+        .await
+        .unwrap();
+    first.autocommit("VACUUM account").await.unwrap();
+    fails(
+        first.autocommit("SET lock_timeout = 5").await,
+        ErrorKind::InvalidArgument,
+    );
+    let untouched = "DO $$BEGIN ASSERT current_setting('lock_timeout') = '0' \
+        AND NOT EXISTS (SELECT FROM pg_prepared_statements); END$$";
+    application.run(untouched).await.unwrap();
+    first.budget.time = Duration::from_millis(200);
+    fails(
+        first.autocommit(&endless_update(Kind::Postgres)).await,
+        ErrorKind::Timeout,
+    );
+    assert_eq!(second.add_once("c").await, Ok(true));
+    assert_eq!(
+        second.value("SELECT max(balance) FROM account").await,
+        Value::Integer(3)
+    );
+}

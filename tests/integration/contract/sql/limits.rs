@@ -1,0 +1,177 @@
+//! The application comes first.
+
+use aedile_tests_support::proxy::Proxy;
+use aedile_tests_support::{for_each_database, for_each_server};
+
+use super::*;
+
+const BRIEF: Duration = Duration::from_millis(200);
+
+for_each_database!(
+    connections_are_bounded,
+    lock_waits_are_short,
+    a_statement_ends_with_its_time,
+    a_large_result_is_an_error,
+);
+for_each_server!(
+    a_paused_leader_loses_its_locks,
+    an_interrupted_statement_is_cancelled,
+    a_deadlock_is_temporary,
+    outages_are_temporary,
+    a_lost_session_is_not_replaced_in_silence,
+);
+
+async fn connections_are_bounded(kind: Kind) {
+    let app = App::new(kind).await;
+    let database = entry(&app.database.url(), |options| options.max_connections = 1);
+    let [mut first, mut second] = [Tick::on(database.clone()), Tick::on(database)];
+    first.query("SELECT 1").await.unwrap();
+    second.budget.time = BRIEF;
+    fails(second.query("SELECT 1").await, ErrorKind::Unavailable);
+    second.budget.time = PATIENCE;
+    tokio::join!(second.query("SELECT 1"), first.end())
+        .0
+        .unwrap();
+}
+
+async fn lock_waits_are_short(kind: Kind) {
+    let mut app = App::new(kind).await;
+    app.run(&format!("BEGIN; {ADD}")).await;
+    let mut tick = app.tick_with(|options| options.lock_timeout = BRIEF);
+    fails(tick.add_once("key").await, ErrorKind::Conflict);
+    fails(
+        tick.autocommit("ALTER TABLE account ADD note INT").await,
+        ErrorKind::Conflict,
+    );
+    if kind == Kind::Mariadb {
+        fails(
+            tick.autocommit("OPTIMIZE TABLE account").await,
+            ErrorKind::Conflict,
+        );
+    }
+    app.run("COMMIT").await;
+    assert_eq!(tick.add_once("key").await, Ok(true));
+}
+
+async fn a_statement_ends_with_its_time(kind: Kind) {
+    let mut app = App::new(kind).await;
+    let mut tick = app.tick();
+    tick.query("SELECT 1").await.unwrap();
+    tick.budget.time = BRIEF;
+    fails(
+        tick.autocommit(&endless_update(kind)).await,
+        ErrorKind::Timeout,
+    );
+    tick.budget.time = PATIENCE;
+    tick.autocommit(ADD).await.unwrap();
+    assert_eq!(app.balance().await, 1);
+}
+
+async fn a_large_result_is_an_error(kind: Kind) {
+    let mut app = App::new(kind).await;
+    let mut tick = app.tick();
+    tick.budget.result_bytes = 1000;
+    // Nothing could buffer these 2^40 rows.
+    let endless = match kind {
+        Kind::Postgres => "SELECT generate_series(1, 1099511627776)".to_owned(),
+        _ => {
+            app.run("CREATE TABLE n (i INT); INSERT INTO n VALUES (1)")
+                .await;
+            app.run(&"INSERT INTO n SELECT i FROM n;".repeat(10)).await;
+            "SELECT a.i FROM n a, n b, n c, n d".to_owned()
+        }
+    };
+    fails(tick.query(&endless).await, ErrorKind::ResultTooLarge);
+    let wide = format!("'{}' AS x", "x".repeat(5000));
+    fails(
+        tick.query(&format!("SELECT {wide}")).await,
+        ErrorKind::ResultTooLarge,
+    );
+    tick.autocommit(&format!("DELETE FROM account RETURNING {wide}"))
+        .await
+        .unwrap_err();
+    assert_eq!(tick.autocommit(ADD).await.unwrap().changed, 1);
+}
+
+async fn a_paused_leader_loses_its_locks(kind: Kind) {
+    let mut app = App::new(kind).await;
+    let mut paused =
+        app.tick_with(|options| options.idle_transaction_timeout = Duration::from_secs(3));
+    paused.claim("key").await.unwrap();
+    assert_eq!(app.tick().add_once("key").await, Ok(true));
+    fails(paused.execute(ADD).await, ErrorKind::Unavailable);
+    fails(paused.commit().await, ErrorKind::Unavailable);
+    assert_eq!(app.balance().await, 1);
+}
+
+async fn an_interrupted_statement_is_cancelled(kind: Kind) {
+    let mut app = App::new(kind).await;
+    let (proxy, url) = Proxy::distant(&app.database, Duration::ZERO).await.unwrap();
+    let (mut tick, update) = (Tick::at(&url), endless_update(kind));
+    tokio::select! {
+        biased;
+        result = tick.autocommit(&update) => panic!("{result:?}"),
+        () = app.until_running("UPDATE", 1) => {}
+    }
+    proxy.freeze_existing();
+    tick.end().await;
+    app.until_running("UPDATE", 0).await;
+    assert_eq!(app.balance().await, 0);
+}
+
+async fn a_deadlock_is_temporary(kind: Kind) {
+    let app = App::new(kind).await;
+    let (mut first, mut second, other) = (app.tick(), app.tick(), ADD.replace("id = 1", "id = 2"));
+    for (tick, update) in [(&mut first, ADD), (&mut second, &other)] {
+        tick.begin().await;
+        tick.execute(update).await.unwrap();
+    }
+    let (one, two) = tokio::join!(first.execute(&other), second.execute(ADD));
+    fails(one.and(two), ErrorKind::Conflict);
+    assert_ne!(first.commit().await.is_ok(), second.commit().await.is_ok());
+    assert_eq!(first.add_once("key").await, Ok(true));
+    assert_eq!(second.add_once("key").await, Ok(false));
+}
+
+async fn outages_are_temporary(kind: Kind) {
+    let app = App::new(kind).await;
+    let (proxy, url) = Proxy::distant(&app.database, Duration::ZERO).await.unwrap();
+    let mut tick = Tick::at(&url);
+    tick.budget.time = BRIEF;
+    for outage in [Proxy::black_hole, Proxy::shut] {
+        outage(&proxy);
+        fails(tick.add_once("key").await, ErrorKind::Unavailable);
+    }
+    proxy.open();
+    tick.budget.time = PATIENCE;
+    assert_eq!(tick.add_once("key").await, Ok(true));
+    // A standby gives the same error.
+    let session = if kind == Kind::Postgres {
+        "SESSION CHARACTERISTICS AS"
+    } else {
+        "SESSION"
+    };
+    tick.autocommit(&format!("SET {session} TRANSACTION READ ONLY"))
+        .await
+        .unwrap();
+    fails(tick.add_once("other").await, ErrorKind::Unavailable);
+}
+
+async fn a_lost_session_is_not_replaced_in_silence(kind: Kind) {
+    let mut app = App::new(kind).await;
+    let (proxy, url) = Proxy::distant(&app.database, Duration::ZERO).await.unwrap();
+    let mut tick = Tick::at(&url);
+    tick.autocommit("CREATE TEMPORARY TABLE account (id INT)")
+        .await
+        .unwrap();
+    proxy.disconnect();
+    until("the loss", PATIENCE, async || {
+        tick.query("SELECT 1").await.err()
+    })
+    .await;
+    fails(
+        tick.autocommit("DELETE FROM account").await,
+        ErrorKind::Unavailable,
+    );
+    assert_eq!(app.balance().await, 0);
+}
