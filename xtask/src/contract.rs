@@ -225,7 +225,7 @@ impl Page<'_> {
 }
 
 /// The order of the interfaces on the page.
-const ORDER: [&str; 18] = [
+const ORDER: [&str; 19] = [
     "maintenance",
     "job",
     "run",
@@ -240,6 +240,7 @@ const ORDER: [&str; 18] = [
     "nodes",
     "bucket",
     "http",
+    "sql",
     "uploads",
     "versions",
     "backup",

@@ -248,6 +248,29 @@ extern void __wasm_import_aedile_maintenance_records_append(int64_t, int64_t, ui
 __attribute__((__import_module__("aedile:maintenance/nodes@0.1.0"), __import_name__("status")))
 extern void __wasm_import_aedile_maintenance_nodes_status(int32_t, int32_t, int32_t, uint8_t *);
 
+// Imported Functions from `aedile:maintenance/sql@0.1.0`
+
+__attribute__((__import_module__("aedile:maintenance/sql@0.1.0"), __import_name__("dialect")))
+extern void __wasm_import_aedile_maintenance_sql_dialect(uint8_t *, size_t, uint8_t *);
+
+__attribute__((__import_module__("aedile:maintenance/sql@0.1.0"), __import_name__("query")))
+extern void __wasm_import_aedile_maintenance_sql_query(uint8_t *, size_t, uint8_t *, size_t, uint8_t *, size_t, uint8_t *);
+
+__attribute__((__import_module__("aedile:maintenance/sql@0.1.0"), __import_name__("begin")))
+extern void __wasm_import_aedile_maintenance_sql_begin(uint8_t *, size_t, int32_t, uint8_t *, size_t, uint8_t *);
+
+__attribute__((__import_module__("aedile:maintenance/sql@0.1.0"), __import_name__("execute")))
+extern void __wasm_import_aedile_maintenance_sql_execute(uint8_t *, size_t, uint8_t *, size_t, uint8_t *, size_t, uint8_t *);
+
+__attribute__((__import_module__("aedile:maintenance/sql@0.1.0"), __import_name__("commit")))
+extern void __wasm_import_aedile_maintenance_sql_commit(uint8_t *, size_t, uint8_t *, size_t, uint8_t *);
+
+__attribute__((__import_module__("aedile:maintenance/sql@0.1.0"), __import_name__("rollback")))
+extern void __wasm_import_aedile_maintenance_sql_rollback(uint8_t *, size_t, uint8_t *);
+
+__attribute__((__import_module__("aedile:maintenance/sql@0.1.0"), __import_name__("autocommit")))
+extern void __wasm_import_aedile_maintenance_sql_autocommit(uint8_t *, size_t, uint8_t *, size_t, uint8_t *, size_t, uint8_t *);
+
 // Exported Functions from `aedile:maintenance/maintenance@0.1.0`
 
 __attribute__((__weak__, __export_name__("cabi_post_aedile:maintenance/maintenance@0.1.0#validate-config")))
@@ -1315,6 +1338,146 @@ void aedile_maintenance_nodes_result_list_node_status_call_error_free(aedile_mai
     aedile_maintenance_nodes_list_node_status_free(&ptr->val.ok);
   } else {
     aedile_maintenance_nodes_call_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_sql_value_free(aedile_maintenance_sql_value_t *ptr) {
+  switch ((int32_t) ptr->tag) {
+    case 1: {
+      break;
+    }
+    case 2: {
+      break;
+    }
+    case 3: {
+      break;
+    }
+    case 4: {
+      plugin_string_free(&ptr->val.decimal);
+      break;
+    }
+    case 5: {
+      plugin_string_free(&ptr->val.text);
+      break;
+    }
+    case 6: {
+      plugin_list_u8_free(&ptr->val.bytes);
+      break;
+    }
+    case 7: {
+      plugin_string_free(&ptr->val.date);
+      break;
+    }
+    case 8: {
+      plugin_string_free(&ptr->val.time);
+      break;
+    }
+    case 9: {
+      plugin_string_free(&ptr->val.date_time);
+      break;
+    }
+    case 10: {
+      plugin_string_free(&ptr->val.instant);
+      break;
+    }
+    case 11: {
+      plugin_string_free(&ptr->val.json);
+      break;
+    }
+  }
+}
+
+void aedile_maintenance_sql_column_free(aedile_maintenance_sql_column_t *ptr) {
+  plugin_string_free(&ptr->name);
+  plugin_string_free(&ptr->type_name);
+}
+
+void aedile_maintenance_sql_list_column_free(aedile_maintenance_sql_list_column_t *ptr) {
+  size_t list_len = ptr->len;
+  if (list_len > 0) {
+    aedile_maintenance_sql_column_t *list_ptr = ptr->ptr;
+    for (size_t i = 0; i < list_len; i++) {
+      aedile_maintenance_sql_column_free(&list_ptr[i]);
+    }
+    free(list_ptr);
+  }
+}
+
+void aedile_maintenance_sql_list_value_free(aedile_maintenance_sql_list_value_t *ptr) {
+  size_t list_len = ptr->len;
+  if (list_len > 0) {
+    aedile_maintenance_sql_value_t *list_ptr = ptr->ptr;
+    for (size_t i = 0; i < list_len; i++) {
+      aedile_maintenance_sql_value_free(&list_ptr[i]);
+    }
+    free(list_ptr);
+  }
+}
+
+void aedile_maintenance_sql_list_list_value_free(aedile_maintenance_sql_list_list_value_t *ptr) {
+  size_t list_len = ptr->len;
+  if (list_len > 0) {
+    aedile_maintenance_sql_list_value_t *list_ptr = ptr->ptr;
+    for (size_t i = 0; i < list_len; i++) {
+      aedile_maintenance_sql_list_value_free(&list_ptr[i]);
+    }
+    free(list_ptr);
+  }
+}
+
+void aedile_maintenance_sql_result_set_free(aedile_maintenance_sql_result_set_t *ptr) {
+  aedile_maintenance_sql_list_column_free(&ptr->columns);
+  aedile_maintenance_sql_list_list_value_free(&ptr->rows);
+}
+
+void plugin_option_u32_free(plugin_option_u32_t *ptr) {
+  if (ptr->is_some) {
+  }
+}
+
+void aedile_maintenance_sql_sql_error_free(aedile_maintenance_sql_sql_error_t *ptr) {
+  plugin_string_free(&ptr->message);
+  plugin_option_string_free(&ptr->sqlstate);
+  plugin_option_u32_free(&ptr->code);
+}
+
+void aedile_maintenance_sql_start_free(aedile_maintenance_sql_start_t *ptr) {
+  switch ((int32_t) ptr->tag) {
+    case 1: {
+      plugin_list_u8_free(&ptr->val.redundant);
+      break;
+    }
+  }
+}
+
+void aedile_maintenance_sql_result_string_sql_error_free(aedile_maintenance_sql_result_string_sql_error_t *ptr) {
+  if (!ptr->is_err) {
+    plugin_string_free(&ptr->val.ok);
+  } else {
+    aedile_maintenance_sql_sql_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_sql_result_result_set_sql_error_free(aedile_maintenance_sql_result_result_set_sql_error_t *ptr) {
+  if (!ptr->is_err) {
+    aedile_maintenance_sql_result_set_free(&ptr->val.ok);
+  } else {
+    aedile_maintenance_sql_sql_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_sql_result_start_sql_error_free(aedile_maintenance_sql_result_start_sql_error_t *ptr) {
+  if (!ptr->is_err) {
+    aedile_maintenance_sql_start_free(&ptr->val.ok);
+  } else {
+    aedile_maintenance_sql_sql_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_sql_result_void_sql_error_free(aedile_maintenance_sql_result_void_sql_error_t *ptr) {
+  if (!ptr->is_err) {
+  } else {
+    aedile_maintenance_sql_sql_error_free(&ptr->val.err);
   }
 }
 
@@ -3583,6 +3746,442 @@ bool aedile_maintenance_nodes_status(aedile_maintenance_nodes_node_id_t *maybe_a
       result.val.err = (aedile_maintenance_types_call_error_t) {
         (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + sizeof(void*))),
         (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_sql_dialect(plugin_string_t *database, plugin_string_t *ret, aedile_maintenance_sql_sql_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(8+7*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_sql_dialect((uint8_t *) (*database).ptr, (*database).len, ptr);
+  aedile_maintenance_sql_result_string_sql_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      plugin_option_string_t option;
+      switch ((int32_t) *((uint8_t*) (ptr + (4*sizeof(void*))))) {
+        case 0: {
+          option.is_some = false;
+          break;
+        }
+        case 1: {
+          option.is_some = true;
+          option.val = (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (5*sizeof(void*))))), (*((size_t*) (ptr + (6*sizeof(void*))))) };
+          break;
+        }
+      }
+      plugin_option_u32_t option0;
+      switch ((int32_t) *((uint8_t*) (ptr + (7*sizeof(void*))))) {
+        case 0: {
+          option0.is_some = false;
+          break;
+        }
+        case 1: {
+          option0.is_some = true;
+          option0.val = (uint32_t) (*((int32_t*) (ptr + (4+7*sizeof(void*)))));
+          break;
+        }
+      }
+
+      result.val.err = (aedile_maintenance_sql_sql_error_t) {
+        (aedile_maintenance_sql_sql_error_kind_t) (int32_t) *((uint8_t*) (ptr + sizeof(void*))),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
+        (plugin_option_string_t) option,
+        (plugin_option_u32_t) option0,
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_sql_query(plugin_string_t *database, plugin_string_t *statement, aedile_maintenance_sql_list_value_t *parameters, aedile_maintenance_sql_result_set_t *ret, aedile_maintenance_sql_sql_error_t *err) {
+  __attribute__((__aligned__(8)))
+  uint8_t ret_area[(16+6*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_sql_query((uint8_t *) (*database).ptr, (*database).len, (uint8_t *) (*statement).ptr, (*statement).len, (uint8_t *) (*parameters).ptr, (*parameters).len, ptr);
+  aedile_maintenance_sql_result_result_set_sql_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (aedile_maintenance_sql_result_set_t) {
+        (aedile_maintenance_sql_list_column_t) (aedile_maintenance_sql_list_column_t) { (aedile_maintenance_sql_column_t*)(*((uint8_t **) (ptr + 8))), (*((size_t*) (ptr + (8+1*sizeof(void*))))) },
+        (aedile_maintenance_sql_list_list_value_t) (aedile_maintenance_sql_list_list_value_t) { (aedile_maintenance_sql_list_value_t*)(*((uint8_t **) (ptr + (8+2*sizeof(void*))))), (*((size_t*) (ptr + (8+3*sizeof(void*))))) },
+        (uint64_t) (uint64_t) (*((int64_t*) (ptr + (8+4*sizeof(void*))))),
+      };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      plugin_option_string_t option;
+      switch ((int32_t) *((uint8_t*) (ptr + (8+3*sizeof(void*))))) {
+        case 0: {
+          option.is_some = false;
+          break;
+        }
+        case 1: {
+          option.is_some = true;
+          option.val = (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (8+4*sizeof(void*))))), (*((size_t*) (ptr + (8+5*sizeof(void*))))) };
+          break;
+        }
+      }
+      plugin_option_u32_t option11;
+      switch ((int32_t) *((uint8_t*) (ptr + (8+6*sizeof(void*))))) {
+        case 0: {
+          option11.is_some = false;
+          break;
+        }
+        case 1: {
+          option11.is_some = true;
+          option11.val = (uint32_t) (*((int32_t*) (ptr + (12+6*sizeof(void*)))));
+          break;
+        }
+      }
+
+      result.val.err = (aedile_maintenance_sql_sql_error_t) {
+        (aedile_maintenance_sql_sql_error_kind_t) (int32_t) *((uint8_t*) (ptr + 8)),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (8+1*sizeof(void*))))), (*((size_t*) (ptr + (8+2*sizeof(void*))))) },
+        (plugin_option_string_t) option,
+        (plugin_option_u32_t) option11,
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_sql_begin(plugin_string_t *database, plugin_string_t *maybe_key, aedile_maintenance_sql_start_t *ret, aedile_maintenance_sql_sql_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(8+7*sizeof(void*))];
+  plugin_option_string_t key;
+  key.is_some = maybe_key != NULL;if (maybe_key) {
+    key.val = *maybe_key;
+  }
+  int32_t option;
+  uint8_t * option1;
+  size_t option2;
+  if ((key).is_some) {
+    const plugin_string_t *payload0 = &(key).val;
+    option = 1;
+    option1 = (uint8_t *) (*payload0).ptr;
+    option2 = (*payload0).len;
+  } else {
+    option = 0;
+    option1 = 0;
+    option2 = 0;
+  }
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_sql_begin((uint8_t *) (*database).ptr, (*database).len, option, option1, option2, ptr);
+  aedile_maintenance_sql_result_start_sql_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      aedile_maintenance_sql_start_t variant;
+      variant.tag = (int32_t) *((uint8_t*) (ptr + sizeof(void*)));
+      switch ((int32_t) variant.tag) {
+        case 0: {
+          break;
+        }
+        case 1: {
+          variant.val.redundant = (plugin_list_u8_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) };
+          break;
+        }
+      }
+
+      result.val.ok = variant;
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      plugin_option_string_t option3;
+      switch ((int32_t) *((uint8_t*) (ptr + (4*sizeof(void*))))) {
+        case 0: {
+          option3.is_some = false;
+          break;
+        }
+        case 1: {
+          option3.is_some = true;
+          option3.val = (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (5*sizeof(void*))))), (*((size_t*) (ptr + (6*sizeof(void*))))) };
+          break;
+        }
+      }
+      plugin_option_u32_t option4;
+      switch ((int32_t) *((uint8_t*) (ptr + (7*sizeof(void*))))) {
+        case 0: {
+          option4.is_some = false;
+          break;
+        }
+        case 1: {
+          option4.is_some = true;
+          option4.val = (uint32_t) (*((int32_t*) (ptr + (4+7*sizeof(void*)))));
+          break;
+        }
+      }
+
+      result.val.err = (aedile_maintenance_sql_sql_error_t) {
+        (aedile_maintenance_sql_sql_error_kind_t) (int32_t) *((uint8_t*) (ptr + sizeof(void*))),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
+        (plugin_option_string_t) option3,
+        (plugin_option_u32_t) option4,
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_sql_execute(plugin_string_t *database, plugin_string_t *statement, aedile_maintenance_sql_list_value_t *parameters, aedile_maintenance_sql_result_set_t *ret, aedile_maintenance_sql_sql_error_t *err) {
+  __attribute__((__aligned__(8)))
+  uint8_t ret_area[(16+6*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_sql_execute((uint8_t *) (*database).ptr, (*database).len, (uint8_t *) (*statement).ptr, (*statement).len, (uint8_t *) (*parameters).ptr, (*parameters).len, ptr);
+  aedile_maintenance_sql_result_result_set_sql_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (aedile_maintenance_sql_result_set_t) {
+        (aedile_maintenance_sql_list_column_t) (aedile_maintenance_sql_list_column_t) { (aedile_maintenance_sql_column_t*)(*((uint8_t **) (ptr + 8))), (*((size_t*) (ptr + (8+1*sizeof(void*))))) },
+        (aedile_maintenance_sql_list_list_value_t) (aedile_maintenance_sql_list_list_value_t) { (aedile_maintenance_sql_list_value_t*)(*((uint8_t **) (ptr + (8+2*sizeof(void*))))), (*((size_t*) (ptr + (8+3*sizeof(void*))))) },
+        (uint64_t) (uint64_t) (*((int64_t*) (ptr + (8+4*sizeof(void*))))),
+      };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      plugin_option_string_t option;
+      switch ((int32_t) *((uint8_t*) (ptr + (8+3*sizeof(void*))))) {
+        case 0: {
+          option.is_some = false;
+          break;
+        }
+        case 1: {
+          option.is_some = true;
+          option.val = (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (8+4*sizeof(void*))))), (*((size_t*) (ptr + (8+5*sizeof(void*))))) };
+          break;
+        }
+      }
+      plugin_option_u32_t option11;
+      switch ((int32_t) *((uint8_t*) (ptr + (8+6*sizeof(void*))))) {
+        case 0: {
+          option11.is_some = false;
+          break;
+        }
+        case 1: {
+          option11.is_some = true;
+          option11.val = (uint32_t) (*((int32_t*) (ptr + (12+6*sizeof(void*)))));
+          break;
+        }
+      }
+
+      result.val.err = (aedile_maintenance_sql_sql_error_t) {
+        (aedile_maintenance_sql_sql_error_kind_t) (int32_t) *((uint8_t*) (ptr + 8)),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (8+1*sizeof(void*))))), (*((size_t*) (ptr + (8+2*sizeof(void*))))) },
+        (plugin_option_string_t) option,
+        (plugin_option_u32_t) option11,
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_sql_commit(plugin_string_t *database, plugin_list_u8_t *stored, aedile_maintenance_sql_sql_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(8+7*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_sql_commit((uint8_t *) (*database).ptr, (*database).len, (uint8_t *) (*stored).ptr, (*stored).len, ptr);
+  aedile_maintenance_sql_result_void_sql_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      plugin_option_string_t option;
+      switch ((int32_t) *((uint8_t*) (ptr + (4*sizeof(void*))))) {
+        case 0: {
+          option.is_some = false;
+          break;
+        }
+        case 1: {
+          option.is_some = true;
+          option.val = (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (5*sizeof(void*))))), (*((size_t*) (ptr + (6*sizeof(void*))))) };
+          break;
+        }
+      }
+      plugin_option_u32_t option0;
+      switch ((int32_t) *((uint8_t*) (ptr + (7*sizeof(void*))))) {
+        case 0: {
+          option0.is_some = false;
+          break;
+        }
+        case 1: {
+          option0.is_some = true;
+          option0.val = (uint32_t) (*((int32_t*) (ptr + (4+7*sizeof(void*)))));
+          break;
+        }
+      }
+
+      result.val.err = (aedile_maintenance_sql_sql_error_t) {
+        (aedile_maintenance_sql_sql_error_kind_t) (int32_t) *((uint8_t*) (ptr + sizeof(void*))),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
+        (plugin_option_string_t) option,
+        (plugin_option_u32_t) option0,
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_sql_rollback(plugin_string_t *database, aedile_maintenance_sql_sql_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(8+7*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_sql_rollback((uint8_t *) (*database).ptr, (*database).len, ptr);
+  aedile_maintenance_sql_result_void_sql_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      plugin_option_string_t option;
+      switch ((int32_t) *((uint8_t*) (ptr + (4*sizeof(void*))))) {
+        case 0: {
+          option.is_some = false;
+          break;
+        }
+        case 1: {
+          option.is_some = true;
+          option.val = (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (5*sizeof(void*))))), (*((size_t*) (ptr + (6*sizeof(void*))))) };
+          break;
+        }
+      }
+      plugin_option_u32_t option0;
+      switch ((int32_t) *((uint8_t*) (ptr + (7*sizeof(void*))))) {
+        case 0: {
+          option0.is_some = false;
+          break;
+        }
+        case 1: {
+          option0.is_some = true;
+          option0.val = (uint32_t) (*((int32_t*) (ptr + (4+7*sizeof(void*)))));
+          break;
+        }
+      }
+
+      result.val.err = (aedile_maintenance_sql_sql_error_t) {
+        (aedile_maintenance_sql_sql_error_kind_t) (int32_t) *((uint8_t*) (ptr + sizeof(void*))),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
+        (plugin_option_string_t) option,
+        (plugin_option_u32_t) option0,
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_sql_autocommit(plugin_string_t *database, plugin_string_t *statement, aedile_maintenance_sql_list_value_t *parameters, aedile_maintenance_sql_result_set_t *ret, aedile_maintenance_sql_sql_error_t *err) {
+  __attribute__((__aligned__(8)))
+  uint8_t ret_area[(16+6*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_sql_autocommit((uint8_t *) (*database).ptr, (*database).len, (uint8_t *) (*statement).ptr, (*statement).len, (uint8_t *) (*parameters).ptr, (*parameters).len, ptr);
+  aedile_maintenance_sql_result_result_set_sql_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (aedile_maintenance_sql_result_set_t) {
+        (aedile_maintenance_sql_list_column_t) (aedile_maintenance_sql_list_column_t) { (aedile_maintenance_sql_column_t*)(*((uint8_t **) (ptr + 8))), (*((size_t*) (ptr + (8+1*sizeof(void*))))) },
+        (aedile_maintenance_sql_list_list_value_t) (aedile_maintenance_sql_list_list_value_t) { (aedile_maintenance_sql_list_value_t*)(*((uint8_t **) (ptr + (8+2*sizeof(void*))))), (*((size_t*) (ptr + (8+3*sizeof(void*))))) },
+        (uint64_t) (uint64_t) (*((int64_t*) (ptr + (8+4*sizeof(void*))))),
+      };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      plugin_option_string_t option;
+      switch ((int32_t) *((uint8_t*) (ptr + (8+3*sizeof(void*))))) {
+        case 0: {
+          option.is_some = false;
+          break;
+        }
+        case 1: {
+          option.is_some = true;
+          option.val = (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (8+4*sizeof(void*))))), (*((size_t*) (ptr + (8+5*sizeof(void*))))) };
+          break;
+        }
+      }
+      plugin_option_u32_t option11;
+      switch ((int32_t) *((uint8_t*) (ptr + (8+6*sizeof(void*))))) {
+        case 0: {
+          option11.is_some = false;
+          break;
+        }
+        case 1: {
+          option11.is_some = true;
+          option11.val = (uint32_t) (*((int32_t*) (ptr + (12+6*sizeof(void*)))));
+          break;
+        }
+      }
+
+      result.val.err = (aedile_maintenance_sql_sql_error_t) {
+        (aedile_maintenance_sql_sql_error_kind_t) (int32_t) *((uint8_t*) (ptr + 8)),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (8+1*sizeof(void*))))), (*((size_t*) (ptr + (8+2*sizeof(void*))))) },
+        (plugin_option_string_t) option,
+        (plugin_option_u32_t) option11,
       };
       break;
     }

@@ -1273,6 +1273,168 @@ typedef struct {
   } val;
 } aedile_maintenance_nodes_result_list_node_status_call_error_t;
 
+// A parameter, or a field of a row. A type without a case of its own is `text`, and so is a
+// value that does not fit its case, such as a zero date.
+typedef struct aedile_maintenance_sql_value_t {
+  uint8_t tag;
+  union {
+    bool     boolean;
+    int64_t     integer;
+    double     real;
+    plugin_string_t     decimal;
+    plugin_string_t     text;
+    plugin_list_u8_t     bytes;
+    plugin_string_t     date;
+    plugin_string_t     time;
+    plugin_string_t     date_time;
+    plugin_string_t     instant;
+    plugin_string_t     json;
+  } val;
+} aedile_maintenance_sql_value_t;
+
+// `NULL`.
+#define AEDILE_MAINTENANCE_SQL_VALUE_NULL 0
+// MySQL and SQLite return booleans as integers.
+#define AEDILE_MAINTENANCE_SQL_VALUE_BOOLEAN 1
+// An integer. Larger ones are decimals.
+#define AEDILE_MAINTENANCE_SQL_VALUE_INTEGER 2
+// A floating-point number.
+#define AEDILE_MAINTENANCE_SQL_VALUE_REAL 3
+// An exact number, such as `-12.50`.
+#define AEDILE_MAINTENANCE_SQL_VALUE_DECIMAL 4
+// Text. The database converts a parameter to the type that the statement needs.
+#define AEDILE_MAINTENANCE_SQL_VALUE_TEXT 5
+// Binary data.
+#define AEDILE_MAINTENANCE_SQL_VALUE_BYTES 6
+// A date, such as `2027-01-31`.
+#define AEDILE_MAINTENANCE_SQL_VALUE_DATE 7
+// A time of day, such as `23:59:59.5`.
+#define AEDILE_MAINTENANCE_SQL_VALUE_TIME 8
+// A date and time without a zone, such as `2027-01-31T23:59:59.5`.
+#define AEDILE_MAINTENANCE_SQL_VALUE_DATE_TIME 9
+// A point in time in RFC 3339, such as `2027-01-31T23:59:59.5Z`. Results are in UTC.
+#define AEDILE_MAINTENANCE_SQL_VALUE_INSTANT 10
+// JSON text.
+#define AEDILE_MAINTENANCE_SQL_VALUE_JSON 11
+
+// A column of a result.
+typedef struct aedile_maintenance_sql_column_t {
+  // Its name, which need not be unique.
+  plugin_string_t   name;
+  // The database's name for its type in lower case, such as `uuid`. Empty if unknown.
+  plugin_string_t   type_name;
+} aedile_maintenance_sql_column_t;
+
+typedef struct {
+  aedile_maintenance_sql_column_t *ptr;
+  size_t len;
+} aedile_maintenance_sql_list_column_t;
+
+typedef struct {
+  aedile_maintenance_sql_value_t *ptr;
+  size_t len;
+} aedile_maintenance_sql_list_value_t;
+
+typedef struct {
+  aedile_maintenance_sql_list_value_t *ptr;
+  size_t len;
+} aedile_maintenance_sql_list_list_value_t;
+
+// The complete result of a statement.
+typedef struct aedile_maintenance_sql_result_set_t {
+  // The columns.
+  aedile_maintenance_sql_list_column_t   columns;
+  // The rows, each with one value per column.
+  aedile_maintenance_sql_list_list_value_t   rows;
+  // The number of rows that the statement inserted, updated or deleted.
+  uint64_t   changed;
+} aedile_maintenance_sql_result_set_t;
+
+// The cause of a `sql-error`.
+typedef uint8_t aedile_maintenance_sql_sql_error_kind_t;
+
+// The node lists no database of this name for the plugin.
+#define AEDILE_MAINTENANCE_SQL_SQL_ERROR_KIND_UNLISTED_DATABASE 0
+// The host refused a statement, parameter or key, or the order of the calls.
+#define AEDILE_MAINTENANCE_SQL_SQL_ERROR_KIND_INVALID_ARGUMENT 1
+// The database refused the statement because of its syntax, a name, a type or a value.
+#define AEDILE_MAINTENANCE_SQL_SQL_ERROR_KIND_STATEMENT 2
+// The statement violates a constraint.
+#define AEDILE_MAINTENANCE_SQL_SQL_ERROR_KIND_CONSTRAINT 3
+// The login lacks a privilege, or a safety check refused the call.
+#define AEDILE_MAINTENANCE_SQL_SQL_ERROR_KIND_DENIED 4
+// The result is larger than a host call may carry.
+#define AEDILE_MAINTENANCE_SQL_SQL_ERROR_KIND_RESULT_TOO_LARGE 5
+// Temporary: a deadlock, a lock timeout or a serialization failure.
+#define AEDILE_MAINTENANCE_SQL_SQL_ERROR_KIND_CONFLICT 6
+// Temporary: the statement ran out of time and was cancelled.
+#define AEDILE_MAINTENANCE_SQL_SQL_ERROR_KIND_TIMEOUT 7
+// Temporary: the database cannot be reached, or accepts no writes now.
+#define AEDILE_MAINTENANCE_SQL_SQL_ERROR_KIND_UNAVAILABLE 8
+// Temporary: the reply was lost, so the write may have been committed.
+#define AEDILE_MAINTENANCE_SQL_SQL_ERROR_KIND_OUTCOME_UNKNOWN 9
+
+typedef struct {
+  bool is_some;
+  uint32_t val;
+} plugin_option_u32_t;
+
+// Why a call failed.
+typedef struct aedile_maintenance_sql_sql_error_t {
+  // The cause.
+  aedile_maintenance_sql_sql_error_kind_t   kind;
+  // The database's message, or the host's.
+  plugin_string_t   message;
+  // The SQLSTATE, such as `23505`. For SQLite, it is the closest equivalent.
+  plugin_option_string_t   sqlstate;
+  // MySQL's error number, or SQLite's extended result code.
+  plugin_option_u32_t   code;
+} aedile_maintenance_sql_sql_error_t;
+
+// The answer to `begin`.
+typedef struct aedile_maintenance_sql_start_t {
+  uint8_t tag;
+  union {
+    plugin_list_u8_t     redundant;
+  } val;
+} aedile_maintenance_sql_start_t;
+
+// The transaction is open.
+#define AEDILE_MAINTENANCE_SQL_START_STARTED 0
+// A transaction with this key has committed, with this result. None is open.
+#define AEDILE_MAINTENANCE_SQL_START_REDUNDANT 1
+
+typedef struct {
+  bool is_err;
+  union {
+    plugin_string_t ok;
+    aedile_maintenance_sql_sql_error_t err;
+  } val;
+} aedile_maintenance_sql_result_string_sql_error_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    aedile_maintenance_sql_result_set_t ok;
+    aedile_maintenance_sql_sql_error_t err;
+  } val;
+} aedile_maintenance_sql_result_result_set_sql_error_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    aedile_maintenance_sql_start_t ok;
+    aedile_maintenance_sql_sql_error_t err;
+  } val;
+} aedile_maintenance_sql_result_start_sql_error_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    aedile_maintenance_sql_sql_error_t err;
+  } val;
+} aedile_maintenance_sql_result_void_sql_error_t;
+
 // The result of a successful tick.
 typedef struct exports_aedile_maintenance_maintenance_report_t {
   // One line for the run history; empty for a tick that did nothing.
@@ -1684,6 +1846,46 @@ extern bool aedile_maintenance_records_append(aedile_maintenance_records_stream_
 // Since Aedile 0.1.1.
 extern bool aedile_maintenance_nodes_status(aedile_maintenance_nodes_node_id_t *maybe_after, uint32_t limit, aedile_maintenance_nodes_list_node_status_t *ret, aedile_maintenance_nodes_call_error_t *err);
 
+// Imported Functions from `aedile:maintenance/sql@0.1.0`
+// The database's dialect: `postgres`, `mysql` (also for MariaDB) or `sqlite`. Needs the grant
+// `sql.query`.
+// 
+// Since Aedile 0.1.4.
+extern bool aedile_maintenance_sql_dialect(plugin_string_t *database, plugin_string_t *ret, aedile_maintenance_sql_sql_error_t *err);
+// Run one statement that reads. It joins the open transaction, and is read-only if there is
+// none. Needs the grant `sql.query`.
+// 
+// Since Aedile 0.1.4.
+extern bool aedile_maintenance_sql_query(plugin_string_t *database, plugin_string_t *statement, aedile_maintenance_sql_list_value_t *parameters, aedile_maintenance_sql_result_set_t *ret, aedile_maintenance_sql_sql_error_t *err);
+// Open a transaction. Of the plugin's transactions with the same key, at most one commits. A
+// key has 1 to 512 bytes; using it again in a tick that has seen it committed is an error.
+// Needs the grant `sql.execute`.
+// 
+// Since Aedile 0.1.4.
+extern bool aedile_maintenance_sql_begin(plugin_string_t *database, plugin_string_t *maybe_key, aedile_maintenance_sql_start_t *ret, aedile_maintenance_sql_sql_error_t *err);
+// Run one statement in the open transaction. An error rolls back the whole transaction, and
+// further statements fail until `commit` or `rollback` ends it. A dry run only prepares the
+// statement. Needs the destructive grant `sql.execute`.
+// 
+// Since Aedile 0.1.4.
+extern bool aedile_maintenance_sql_execute(plugin_string_t *database, plugin_string_t *statement, aedile_maintenance_sql_list_value_t *parameters, aedile_maintenance_sql_result_set_t *ret, aedile_maintenance_sql_sql_error_t *err);
+// Commit the open transaction, and store up to 16 KiB with its key for later duplicates. The
+// transaction ends in any case. After an error other than `outcome-unknown`, nothing was
+// committed. Needs the grant `sql.execute`.
+// 
+// Since Aedile 0.1.4.
+extern bool aedile_maintenance_sql_commit(plugin_string_t *database, plugin_list_u8_t *stored, aedile_maintenance_sql_sql_error_t *err);
+// Roll back the open transaction, if any. The end of the tick does the same. Needs the grant
+// `sql.execute`.
+// 
+// Since Aedile 0.1.4.
+extern bool aedile_maintenance_sql_rollback(plugin_string_t *database, aedile_maintenance_sql_sql_error_t *err);
+// Run and commit one statement outside a transaction, such as `SET` or `VACUUM`. A repeated
+// tick repeats it. Needs the grant `sql.execute`.
+// 
+// Since Aedile 0.1.4.
+extern bool aedile_maintenance_sql_autocommit(plugin_string_t *database, plugin_string_t *statement, aedile_maintenance_sql_list_value_t *parameters, aedile_maintenance_sql_result_set_t *ret, aedile_maintenance_sql_sql_error_t *err);
+
 // Exported Functions from `aedile:maintenance/maintenance@0.1.0`
 bool exports_aedile_maintenance_maintenance_validate_config(plugin_string_t *config, plugin_string_t *err);
 bool exports_aedile_maintenance_maintenance_tick(exports_aedile_maintenance_maintenance_report_t *ret, exports_aedile_maintenance_maintenance_failure_t *err);
@@ -1959,6 +2161,32 @@ void aedile_maintenance_nodes_option_node_id_free(aedile_maintenance_nodes_optio
 void aedile_maintenance_nodes_list_node_status_free(aedile_maintenance_nodes_list_node_status_t *ptr);
 
 void aedile_maintenance_nodes_result_list_node_status_call_error_free(aedile_maintenance_nodes_result_list_node_status_call_error_t *ptr);
+
+void aedile_maintenance_sql_value_free(aedile_maintenance_sql_value_t *ptr);
+
+void aedile_maintenance_sql_column_free(aedile_maintenance_sql_column_t *ptr);
+
+void aedile_maintenance_sql_list_column_free(aedile_maintenance_sql_list_column_t *ptr);
+
+void aedile_maintenance_sql_list_value_free(aedile_maintenance_sql_list_value_t *ptr);
+
+void aedile_maintenance_sql_list_list_value_free(aedile_maintenance_sql_list_list_value_t *ptr);
+
+void aedile_maintenance_sql_result_set_free(aedile_maintenance_sql_result_set_t *ptr);
+
+void plugin_option_u32_free(plugin_option_u32_t *ptr);
+
+void aedile_maintenance_sql_sql_error_free(aedile_maintenance_sql_sql_error_t *ptr);
+
+void aedile_maintenance_sql_start_free(aedile_maintenance_sql_start_t *ptr);
+
+void aedile_maintenance_sql_result_string_sql_error_free(aedile_maintenance_sql_result_string_sql_error_t *ptr);
+
+void aedile_maintenance_sql_result_result_set_sql_error_free(aedile_maintenance_sql_result_result_set_sql_error_t *ptr);
+
+void aedile_maintenance_sql_result_start_sql_error_free(aedile_maintenance_sql_result_start_sql_error_t *ptr);
+
+void aedile_maintenance_sql_result_void_sql_error_free(aedile_maintenance_sql_result_void_sql_error_t *ptr);
 
 void exports_aedile_maintenance_maintenance_report_free(exports_aedile_maintenance_maintenance_report_t *ptr);
 

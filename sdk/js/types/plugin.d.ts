@@ -10,6 +10,7 @@
 /// <reference path="./interfaces/aedile-maintenance-nodes.d.ts" />
 /// <reference path="./interfaces/aedile-maintenance-records.d.ts" />
 /// <reference path="./interfaces/aedile-maintenance-run.d.ts" />
+/// <reference path="./interfaces/aedile-maintenance-sql.d.ts" />
 /// <reference path="./interfaces/aedile-maintenance-state.d.ts" />
 /// <reference path="./interfaces/aedile-maintenance-storage.d.ts" />
 /// <reference path="./interfaces/aedile-maintenance-streams.d.ts" />
@@ -28,6 +29,7 @@ declare module 'aedile:maintenance/plugin@0.1.0' {
   export type * as AedileMaintenanceNodes010 from 'aedile:maintenance/nodes@0.1.0'; // import aedile:maintenance/nodes@0.1.0
   export type * as AedileMaintenanceRecords010 from 'aedile:maintenance/records@0.1.0'; // import aedile:maintenance/records@0.1.0
   export type * as AedileMaintenanceRun010 from 'aedile:maintenance/run@0.1.0'; // import aedile:maintenance/run@0.1.0
+  export type * as AedileMaintenanceSql010 from 'aedile:maintenance/sql@0.1.0'; // import aedile:maintenance/sql@0.1.0
   export type * as AedileMaintenanceState010 from 'aedile:maintenance/state@0.1.0'; // import aedile:maintenance/state@0.1.0
   export type * as AedileMaintenanceStorage010 from 'aedile:maintenance/storage@0.1.0'; // import aedile:maintenance/storage@0.1.0
   export type * as AedileMaintenanceStreams010 from 'aedile:maintenance/streams@0.1.0'; // import aedile:maintenance/streams@0.1.0

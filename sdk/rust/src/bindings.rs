@@ -16,5 +16,13 @@ wit_bindgen::generate!({
     export_macro_name: "export_component",
     default_bindings_module: "aedile_plugin::bindings",
     additional_derives: [PartialEq, Eq],
+    // These hold floating-point numbers, which are not `Eq`.
+    additional_derives_ignore: ["value", "result-set"],
+    additional_type_attributes: {
+        "aedile:maintenance/sql@0.1.0/value": [
+            #[derive(PartialEq, serde::Serialize, serde::Deserialize)]
+        ],
+        "aedile:maintenance/sql@0.1.0/result-set": [#[derive(Default, PartialEq)]],
+    },
     generate_unused_types: true,
 });
