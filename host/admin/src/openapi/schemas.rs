@@ -80,6 +80,9 @@ fn single_alternative(alternatives: &Value) -> Option<Value> {
     let mut single = single.clone();
     if !null.is_empty() {
         single["type"] = json!([single.get("type")?, "null"]);
+        if let Some(Value::Array(values)) = single.get_mut("enum") {
+            values.push(Value::Null);
+        }
     }
     Some(single)
 }
@@ -134,6 +137,13 @@ mod tests {
         assert_eq!(fields["undelete_window"]["type"], json!(["object", "null"]));
         assert_eq!(fields["undelete_window"]["additionalProperties"], false);
         assert_eq!(fields["parked_reasons"]["items"]["minItems"], 2);
+    }
+
+    #[test]
+    fn an_optional_enum_accepts_null() {
+        let mut schema = json!({"oneOf": [{"type": "null"}, {"type": "string", "enum": ["a"]}]});
+        normalize(&mut schema);
+        assert_eq!(schema["enum"], json!(["a", null]));
     }
 
     #[test]

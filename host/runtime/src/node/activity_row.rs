@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
-use aedile_log::NodeRecord;
 use aedile_log::internal::ActivityLink;
+use aedile_log::{LogError, LogErrorKind, NodeRecord};
 
 use super::context::NodeContext;
 use super::heartbeat::WRITE_TIMEOUT;
@@ -60,7 +60,7 @@ impl ActivityRow {
         self.is_prepared = matches!(written, Ok(Ok(())));
         // The heartbeat reports an outage.
         if let Ok(Err(error)) = written
-            && !matches!(error, aedile_log::LogError::Unreachable { .. })
+            && !is_outage(&error)
         {
             self.retry_at = clock.boot() + RETRY_DELAY;
             tracing::warn!(
@@ -70,4 +70,9 @@ impl ActivityRow {
         }
         self.is_prepared
     }
+}
+
+/// A rejected statement has the same kind, but its usual cause is a missing privilege, which lasts.
+fn is_outage(error: &LogError) -> bool {
+    error.kind() == LogErrorKind::Unavailable && !matches!(error, LogError::Database { .. })
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use aedile_clock::UnixMillis;
-use aedile_log::internal::{Condition, OF_REQUEST, RowKind, RunHistory, record_runs};
+use aedile_log::internal::{OF_REQUEST, record_runs};
 use aedile_log::{Answer, Log, LogError, RunRecord};
 use aedile_state::{Command, State};
 use async_trait::async_trait;
@@ -152,11 +152,7 @@ pub(crate) async fn archive(
         return Ok(());
     }
     let ids = Vec::from_iter(ids.iter().map(String::as_str));
-    let has_id = [Condition::DigestIn(&ids)];
-    let query = RowKind::Requests(Some(plugin)).matching(&has_id);
-    let archived = RunHistory::Records(&log.records())
-        .newest(query, usize::MAX)
-        .await?;
+    let archived = Tables::Log(log).archived_rows(plugin, &ids).await?;
     outcomes.retain(|outcome| archived.iter().all(|row| row.digest != outcome.id));
     record_runs(log, outcomes.iter().map(history_row).collect()).await
 }

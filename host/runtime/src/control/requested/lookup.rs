@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use aedile_log::internal::{Condition, HistoryQuery, RowKind, RunHistory};
-use aedile_log::{Log, LogError, Reader};
+use aedile_log::{Log, LogError, Reader, RunRecord};
 use aedile_state::State;
 
 use super::queue::{self, OUTCOME, Pending};
@@ -135,10 +135,18 @@ impl Tables<'_> {
         let Some(plugin) = plugin_of(id) else {
             return Ok(None);
         };
-        let ids = [id];
-        let has_id = [Condition::DigestIn(&ids)];
+        Ok(outcomes(self.archived_rows(plugin, &[id]).await?).pop())
+    }
+
+    /// The history's rows for these requests of a plugin, newest first.
+    pub(super) async fn archived_rows(
+        self,
+        plugin: &str,
+        ids: &[&str],
+    ) -> Result<Vec<RunRecord>, LogError> {
+        let has_id = [Condition::DigestIn(ids)];
         let query = RowKind::Requests(Some(plugin)).matching(&has_id);
-        Ok(self.read(query, usize::MAX).await?.pop())
+        self.read(query, usize::MAX).await
     }
 
     /// The outcomes that a page needs: those in the wanted state, and then the newest of any state,
@@ -146,32 +154,24 @@ impl Tables<'_> {
     async fn archived_page(self, filter: RequestFilter<'_>) -> Result<Vec<RequestedRun>, LogError> {
         let kind = RowKind::Requests(filter.plugin);
         let limit = (filter.offset.saturating_add(filter.limit)).saturating_add(ORDER_MARGIN);
-        let mut runs = Vec::new();
+        let mut rows = Vec::new();
         if let Some(state) = filter.state.filter(|state| state.is_final()) {
             let has_state = [Condition::SummaryEndsWith(state.as_str())];
-            runs = self.read(kind.matching(&has_state), limit).await?;
+            rows = self.read(kind.matching(&has_state), limit).await?;
         }
-        runs.extend(self.read(kind.all(), limit).await?);
-        Ok(runs)
+        rows.extend(self.read(kind.all(), limit).await?);
+        Ok(outcomes(rows))
     }
 
-    async fn read(
-        self,
-        query: HistoryQuery<'_>,
-        limit: usize,
-    ) -> Result<Vec<RequestedRun>, LogError> {
-        let rows = match self {
+    async fn read(self, query: HistoryQuery<'_>, limit: usize) -> Result<Vec<RunRecord>, LogError> {
+        match self {
             Self::Log(log) => {
                 RunHistory::Records(&log.records())
                     .newest(query, limit)
-                    .await?
+                    .await
             }
-            Self::Reader(reader) => RunHistory::Reader(reader).newest(query, limit).await?,
-        };
-        Ok(rows
-            .into_iter()
-            .filter_map(|row| serde_json::from_value(row.detail).ok())
-            .collect())
+            Self::Reader(reader) => RunHistory::Reader(reader).newest(query, limit).await,
+        }
     }
 
     /// The leases, if any of these requests is claimed.
@@ -198,6 +198,12 @@ impl Tables<'_> {
             }
         }
     }
+}
+
+fn outcomes(rows: Vec<RunRecord>) -> Vec<RequestedRun> {
+    rows.into_iter()
+        .filter_map(|row| serde_json::from_value(row.detail).ok())
+        .collect()
 }
 
 fn describe(request: &Pending, state: &State, leases: &[LeaseStatus]) -> RequestedRun {
