@@ -38,6 +38,31 @@ const REST: &str = "
 | `--wait` | changes to a plugin | `AEDILE_WAIT` | Wait for the [rollout](deployments.md#deploy-to-the-cluster). |
 | `--wait` | `plugin run`, `runs` | none | Wait for the [requested run](requested-runs.md). |
 
+## Databases for plugins
+
+Each table `[databases.NAME]` lets plugins use a database through [SQL](sql.md). NAME has `a-z`, `0-9` and `-`.
+
+| key | value | default | meaning |
+|---|---|---|---|
+| `url` | `env:VARIABLE`, `file:PATH` or a URL | none | [Where the database is](connections.md#databases-for-plugins). |
+| `plugins` | list | none | The plugins that may use it. `NAME.*` covers the instances of the module NAME, but not NAME itself. |
+| `trusted` | switch | false | Accept a login that can write this cluster's metadata. |
+| `max-connections` | 1 to 100 | 4 | How many ticks on one node may be connected at once. |
+| `lock-timeout` | 1ms to 1h | 2s | How long a statement may wait for a lock. |
+| `idle-transaction-timeout` | 1ms to 1h | 10s | How long the server keeps a transaction whose node is silent. |
+| `key-retention` | 1h to 100 years | 100d | The minimum time for which a transaction's key is kept. |
+| `pool-mode` | `transaction` or `session` | `transaction` | The mode of a pooler in front of PostgreSQL, if there is one. |
+
+The variable `AEDILE_DATABASES_NAME_KEY`, in capitals and with `_` for `-`, sets or overrides one key. It needs no file:
+
+```sh
+AEDILE_DATABASES_APP_URL=file:/run/secrets/app-url
+AEDILE_DATABASES_APP_PLUGINS='rollup,archive.*'
+```
+
+A node reloads the entries on SIGHUP and when its configuration or credentials file changes, and keeps the old ones if the file is
+invalid. Open connections last until their ticks end.
+
 ## Other environment variables
 
 | variable | for |

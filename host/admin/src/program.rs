@@ -23,12 +23,24 @@ const NICENESS: i32 = 10;
 pub struct Program {
     path: PathBuf,
     variables: Vec<(&'static str, String)>,
+    inherited: Vec<String>,
 }
 
 impl Program {
     /// The executable at `path`. It receives `variables` and inherits no `AEDILE_` variable.
     pub fn new(path: PathBuf, variables: Vec<(&'static str, String)>) -> Self {
-        Self { path, variables }
+        Self {
+            path,
+            variables,
+            inherited: Vec::new(),
+        }
+    }
+
+    /// Lets it inherit these `AEDILE_` variables.
+    #[must_use]
+    pub fn inheriting(mut self, names: impl IntoIterator<Item = String>) -> Self {
+        self.inherited.extend(names);
+        self
     }
 
     /// Runs a task, and returns its JSON report or its failure.
@@ -47,7 +59,8 @@ impl Program {
     ) -> io::Result<Result<Vec<u8>, Failure>> {
         let mut command = Command::new(&self.path);
         for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("AEDILE_") {
+            let text = name.to_string_lossy().into_owned();
+            if text.starts_with("AEDILE_") && !self.inherited.contains(&text) {
                 command.env_remove(name);
             }
         }

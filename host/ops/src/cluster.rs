@@ -10,7 +10,7 @@ use aedile_log::internal::{SnapshotRole, snapshot_control};
 use aedile_log::{DialectOptions, Log, LogError, LogErrorKind, LogOptions, MetaUrl, Reader};
 use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule};
 use aedile_runtime::internal::{Versions, instance_of};
-use aedile_runtime::{Builtin, OrphanOptions, RunLimits};
+use aedile_runtime::{Builtin, DatabaseAccess, OrphanOptions, RunLimits};
 use aedile_storage::{StorageUri, Store, StoreOptions};
 use aedile_supply::{Bundle, Trust};
 
@@ -19,7 +19,10 @@ use crate::in_force::Nodes;
 use crate::report::VersionRole;
 use crate::settings::add_missing;
 use crate::version_settings::VersionSettings;
-use crate::{Author, Change, Editor, Error, Report, Settings, check_name, deploy, review, standby};
+use crate::{
+    Author, Change, Editor, Error, Report, Settings, check_name, deploy, older_nodes, review,
+    standby,
+};
 
 /// A cluster to operate on. Each operation opens and closes its own connections.
 #[derive(Clone, Debug)]
@@ -50,6 +53,8 @@ pub struct Cluster {
     pub wal_version_grace: Option<Duration>,
     /// PicoMQ's API, from which a new module's dry run reads records.
     pub picomq: Option<aedile_runtime::PicomqApi>,
+    /// The databases that a new module's dry run reads.
+    pub databases: DatabaseAccess,
     /// The limits on validating and compiling a module.
     pub engine: EngineOptions,
     /// Where modules are compiled and cached.
@@ -80,6 +85,7 @@ impl Cluster {
             storage: None,
             wal: None,
             picomq: None,
+            databases: DatabaseAccess::default(),
             builtins: aedile_builtins::defaults(),
             builtin_run_limits: BTreeMap::new(),
             trust: Trust::default(),
@@ -154,7 +160,11 @@ impl Cluster {
             }
             editor.describe(&mut report);
             match (step, mode) {
-                (Step::Install(_), Mode::DryRun) => Ok(report),
+                (Step::Install(_), Mode::DryRun) => {
+                    let notes = older_nodes::notes(&log, &report).await;
+                    report.notes.extend(notes);
+                    Ok(report)
+                }
                 (_, Mode::DryRun) => Ok(Report {
                     follows: None,
                     ..report

@@ -8,8 +8,8 @@ use aedile_engine::internal::check_deployable;
 use aedile_engine::{Engine, EngineOptions, Grant, Inspection, Plugin, TickEnd};
 use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule};
 use aedile_runtime::internal::{
-    Lineage, REHEARSAL, check_declared_lease, instance_name, instance_of, preflight_with,
-    state_version, waiting_runs,
+    Lineage, ListedService, REHEARSAL, check_declared_lease, instance_name, instance_of,
+    preflight_with, state_version, waiting_runs,
 };
 use aedile_runtime::plan::NotExercised;
 use aedile_runtime::{
@@ -23,7 +23,9 @@ use crate::file_settings::{self, FileSettings};
 use crate::module_use::await_deletions;
 use crate::report::{VersionRole, added_destructive};
 use crate::version_settings::VersionSettings;
-use crate::{Cluster, Deploy, Editor, Error, Import, Outcome, Report, format, rollout, schema};
+use crate::{
+    Cluster, Deploy, Editor, Error, Import, Outcome, Report, format, local, rollout, schema,
+};
 
 /// The field of an exported record that has an instance's suffix.
 pub(crate) const EXPORTED_INSTANCE: &str = "instance";
@@ -191,6 +193,11 @@ impl Upload {
         } else {
             let preflight = self.first_tick(cluster, &report.record).await?;
             report.set_first_tick(preflight);
+        }
+        for service in ListedService::needed_by(requested) {
+            // Changes need no privilege on the heartbeats.
+            let nodes = local::live_nodes(editor.log).await.unwrap_or_default();
+            report.notes.extend(service.warning(name, &nodes));
         }
         report.waiting_runs = Some(waiting_runs(&editor.log.view().state, name) as u64);
         report.requested.clone_from(requested);

@@ -3,7 +3,7 @@
 use aedile_engine::Grant;
 use aedile_log::{Log, NodeRecord};
 use aedile_runtime::control::Action;
-use aedile_runtime::internal::{instance_of, predates};
+use aedile_runtime::internal::{ListedService, instance_of, predates};
 
 use crate::{Report, local};
 
@@ -13,6 +13,8 @@ type Release = [u64; 3];
 const CANDIDATE_RULES: Release = [0, 1, 3];
 /// The first release whose nodes obey run limits, keep a configuration, and fence a change of lease.
 const JOB_RULES: Release = [0, 1, 4];
+/// The first release with the interface `sql`.
+const SQL: Release = [0, 1, 4];
 
 /// One note for each such node and each part that it does not honour.
 pub(crate) async fn notes(log: &Log, report: &Report) -> Vec<String> {
@@ -50,6 +52,9 @@ fn gaps(report: &Report) -> Vec<(Release, &'static str)> {
             JOB_RULES,
             "can bring back the earlier configuration if the new version fails or does not load",
         ));
+    }
+    if ListedService::needed_by(&report.requested).contains(&ListedService::Sql) {
+        gaps.push((SQL, "cannot load a module that imports `sql`"));
     }
     if report.changes_lease {
         gaps.push((JOB_RULES, "does not fence its last tick under the old lease, so that tick can overwrite newer keys"));

@@ -67,6 +67,7 @@ pub mod source;
 mod tests;
 pub mod trial;
 
+pub use backend::databases::{DatabaseAccess, DatabaseEntry};
 pub use backend::http::HttpAccess;
 pub use backend::picomq::PicomqApi;
 pub use backend::services::{LOG_TRIM_WARNING, Services};
@@ -98,6 +99,8 @@ pub use source::{PluginSettings, Problem, ScheduleSettings};
 /// Shared between Aedile's crates. Not a stable interface.
 #[doc(hidden)]
 pub mod internal {
+    pub use aedile_database::ErrorKind as DatabaseErrorKind;
+
     pub use crate::archive::ArchiveError;
     pub use crate::archive::chain::{Chain, File, group_below, list};
     pub use crate::archive::continuity::{Fork, History, Relation, find_fork, supersedes};
@@ -111,6 +114,7 @@ pub mod internal {
     pub use crate::archive::modules::{archived_modules, named_modules};
     pub use crate::archive::replay::{Replay, Step, Unusable, replay};
     pub use crate::archive::serial::raise_serial;
+    pub use crate::backend::databases::{check_databases, database_urls};
     pub use crate::capability::orphans::describe::describe_uncatalogued;
     pub use crate::capability::orphans::trash::OrphanDelays;
     pub use crate::control::approval::requested_grants;
@@ -121,6 +125,7 @@ pub mod internal {
     pub use crate::control::hold::lost::UNDELETE_HOLDER;
     pub use crate::control::instance::{instance_name, instance_of, is_plugin_name};
     pub use crate::control::lease_history::last_pass_warnings;
+    pub use crate::control::listings::ListedService;
     pub use crate::control::node_config::configured_run_limits;
     pub use crate::control::prune::delete_keys;
     pub use crate::control::read::not_exercised_by_canary;

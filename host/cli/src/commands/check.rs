@@ -43,6 +43,7 @@ fn node_settings(config: &Config) -> NodeSettings {
     node.wal = config.wal().unwrap_or_default();
     node.dialect = commands::dialect::options(config).unwrap_or_default();
     node.services = config.services().unwrap_or_default();
+    node.services.databases = config.databases().unwrap_or_default();
     node.engine = config.engine().unwrap_or_default();
     node.compile = config.compile();
     node.take_over = config.switch(settings::TAKE_OVER).unwrap_or(false);
@@ -93,6 +94,9 @@ fn configuration(config: &Config, findings: &mut Findings) {
             findings.ok(TOPIC, format!("{} = {value} ({source})", setting.name));
         }
     }
+    for line in config.describe_databases() {
+        findings.ok(TOPIC, line);
+    }
     // Parse each setting separately to report all errors at once.
     let checks = [
         commands::dialect::options(config).map(drop),
@@ -112,6 +116,7 @@ fn configuration(config: &Config, findings: &mut Findings) {
         config.enabled().map(drop),
         config.min_age().map(drop),
         config.services().map(drop),
+        config.database_entries().map(drop),
         config.orphans().map(drop),
         config.admin().map(drop),
         config.collector().map(drop),

@@ -39,6 +39,7 @@ pub(crate) fn node(config: &Config) -> anyhow::Result<Node> {
     node.engine = config.engine()?;
     node.compile = config.compile();
     node.services = config.services()?;
+    node.services.databases = config.databases()?;
     node.dialect = dialect::options(config)?;
     Ok(node)
 }
@@ -175,6 +176,7 @@ async fn serve(
         ttl = %humantime::format_duration(setup.lease.ttl),
         "starting"
     );
+    reload::warn_if_unreadable(&setup.services.databases);
     if until_idle {
         let opened = tokio::select! {
             biased;
@@ -199,7 +201,7 @@ async fn serve(
         () = stop.cancelled() => return Ok(End::Finished(Exit::Ok)),
     };
     let logins = Logins::new(&setup.url, &opened);
-    let access = setup.services.http.clone();
+    let access = reload::Access::of(&setup, config)?;
     let handle = Runtime::start_with(setup.runtime, opened, setup.services).await?;
     let observer = handle.observer();
     supervision.watch(&observer);

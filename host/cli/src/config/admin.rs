@@ -57,7 +57,9 @@ impl Config {
             Some((setting.env, text.to_owned()))
         });
         let warnings = (settings::LOG_LEVEL.env, "warn".to_owned());
-        Some(Program::new(path, variables.chain([warnings]).collect()))
+        let program = Program::new(path, variables.chain([warnings]).collect());
+        // These set databases, or hold a secret that `env:` refers to.
+        Some(program.inheriting(super::other_variables()))
     }
 
     /// The listen address, or `None` if the listener is disabled.

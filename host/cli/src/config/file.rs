@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use aedile_runtime::{PluginSettings, RunLimits};
+use aedile_runtime::{DatabaseEntry, PluginSettings, RunLimits};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use crate::builtins;
+use crate::config::databases::{self, Databases};
 use crate::config::{ConfigError, Source};
 use crate::settings::{self, Setting};
 
@@ -24,6 +25,8 @@ pub(crate) struct File {
     pub(crate) plugins: BTreeMap<&'static str, PluginSettings>,
     /// The run limits of those that have any.
     pub(crate) run_limits: BTreeMap<String, RunLimits>,
+    /// The databases that plugins may use.
+    pub(super) databases: Databases,
     /// Warnings about the plugin settings.
     pub(crate) warnings: Vec<String>,
 }
@@ -48,17 +51,16 @@ pub(crate) fn parse(path: &Path, text: &str) -> Result<File, ConfigError> {
     let mut file = File::default();
     for (key, value) in table.get_ref() {
         let name: &str = key.get_ref();
-        if name == "plugins" {
-            plugins(at, value, &mut file)?;
-            continue;
+        match name {
+            "plugins" => plugins(at, value, &mut file)?,
+            "databases" => file.databases = database_tables(at, value)?,
+            _ => {
+                let setting = known(at, key.span(), name)?;
+                let text = setting_text(at, setting, value)?;
+                file.values
+                    .insert(setting.name, (text, at.source(&key.span())));
+            }
         }
-        let setting = known(at, key.span(), name)?;
-        let source = Source::File {
-            path: path.to_owned(),
-            line: at.line(&key.span()),
-        };
-        file.values
-            .insert(setting.name, (scalar(at, setting, value)?, source));
     }
     Ok(file)
 }
@@ -78,38 +80,98 @@ fn known(at: Document<'_>, span: Range<usize>, name: &str) -> Result<Setting, Co
         .iter()
         .filter(|setting| setting.in_file)
         .map(|setting| setting.name);
-    let hint = match nearest(name, names.clone().chain(["plugins"])) {
+    let hint = match nearest(name, names.clone().chain(["plugins", "databases"])) {
         Some(known) => format!("did you mean `{known}`?"),
         None => format!(
-            "valid keys are {}, and [plugins.NAME]",
+            "valid keys are {}, [plugins.NAME] and [databases.NAME]",
             names.collect::<Vec<_>>().join(", ")
         ),
     };
     Err(at.unknown(&span, name, Some(hint)))
 }
 
-fn scalar(
+fn setting_text(
     at: Document<'_>,
     setting: Setting,
     value: &Spanned<DeValue<'_>>,
 ) -> Result<String, ConfigError> {
-    Ok(match value.get_ref() {
-        DeValue::String(text) => text.to_string(),
-        DeValue::Integer(number) => number.to_string(),
-        DeValue::Boolean(truth) => truth.to_string(),
-        DeValue::Array(items) if setting.is_list() => {
-            let items = items.iter().map(|item| scalar(at, setting, item));
-            items.collect::<Result<Vec<_>, _>>()?.join(",")
-        }
-        _ => {
-            let what = if setting.value.is_some() {
-                "a string"
-            } else {
-                "true or false"
+    let text = if setting.is_list() {
+        list(value)
+    } else {
+        scalar(value)
+    };
+    let what = setting.value.map_or("true or false", |_| "a string");
+    text.map_err(|span| at.error(span, format!("`{}` must be {what}", setting.name)))
+}
+
+/// A value as a variable would have it, or the position of one that has another type.
+fn scalar(value: &Spanned<DeValue<'_>>) -> Result<String, Range<usize>> {
+    match value.get_ref() {
+        DeValue::String(text) => Ok(text.to_string()),
+        DeValue::Integer(number) => Ok(number.to_string()),
+        DeValue::Boolean(truth) => Ok(truth.to_string()),
+        _ => Err(value.span()),
+    }
+}
+
+/// Like [`scalar`], but joins the items of an array with commas.
+fn list(value: &Spanned<DeValue<'_>>) -> Result<String, Range<usize>> {
+    match value.get_ref() {
+        DeValue::Array(items) => Ok(items
+            .iter()
+            .map(list)
+            .collect::<Result<Vec<_>, _>>()?
+            .join(",")),
+        _ => scalar(value),
+    }
+}
+
+fn database_tables(
+    at: Document<'_>,
+    value: &Spanned<DeValue<'_>>,
+) -> Result<Databases, ConfigError> {
+    let not_a_table = |span| {
+        let reason =
+            "`databases` must contain tables, such as [databases.app] with `url` and `plugins`";
+        at.error(span, reason.to_owned())
+    };
+    let DeValue::Table(tables) = value.get_ref() else {
+        return Err(not_a_table(value.span()));
+    };
+    let mut all = Databases::default();
+    for (header, table) in tables {
+        let name: &str = header.get_ref();
+        let DeValue::Table(table) = table.get_ref() else {
+            return Err(not_a_table(header.span()));
+        };
+        databases::default_entry(name).map_err(|reason| at.error(header.span(), reason))?;
+        let values = all.table(name);
+        for (key, value) in table {
+            let path = format!("databases.{name}.{}", key.get_ref());
+            let known = database_key(key.get_ref())
+                .map_err(|hint| at.unknown(&key.span(), &path, Some(hint)))?;
+            let (text, what) = match known {
+                databases::PLUGINS => (list(value), "a list of strings"),
+                _ => (scalar(value), "a string, an integer or a boolean"),
             };
-            return Err(at.error(value.span(), format!("`{}` must be {what}", setting.name)));
+            let text = text.map_err(|span| at.error(span, format!("`{path}` must be {what}")))?;
+            values.insert(known, (text, at.source(&key.span())));
         }
-    })
+    }
+    Ok(all)
+}
+
+/// A key of a database's table, or a hint.
+fn database_key(name: &str) -> Result<&'static str, String> {
+    let is_general = settings::ALL
+        .iter()
+        .any(|setting| setting.in_file && setting.name == name);
+    match nearest(name, databases::keys()) {
+        Some(known) if known == name => Ok(known),
+        _ if is_general => Err("move this setting above the first table".to_owned()),
+        Some(known) => Err(format!("did you mean `{known}`?")),
+        None => Err(format!("valid keys are {}", DatabaseEntry::KEYS.join(", "))),
+    }
 }
 
 fn plugins(
@@ -235,6 +297,13 @@ impl Document<'_> {
     fn line(&self, span: &Range<usize>) -> usize {
         let before = self.text.as_bytes().get(..span.start).unwrap_or_default();
         before.iter().filter(|byte| **byte == b'\n').count() + 1
+    }
+
+    fn source(&self, span: &Range<usize>) -> Source {
+        Source::File {
+            path: self.path.to_owned(),
+            line: self.line(span),
+        }
     }
 
     fn error(&self, span: Range<usize>, reason: String) -> ConfigError {

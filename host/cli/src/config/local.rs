@@ -14,12 +14,12 @@ const PICOMQ_LOCATIONS: [&str; 2] = ["PICO_META_URL", "PICO_STORAGE"];
 const DATABASE: &str = "meta.db";
 
 /// A variable that is nearly one of [`PICOMQ_LOCATIONS`], and that one.
-fn misspelt_picomq_location() -> Option<(String, &'static str)> {
+fn misspelt_picomq_location() -> Option<(String, String)> {
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     let mut unknown =
         names.filter(|name| name.starts_with("PICO") && !PICOMQ_LOCATIONS.contains(&name.as_str()));
     unknown.find_map(|name| {
-        file::nearest(&name, PICOMQ_LOCATIONS.into_iter()).map(|meant| (name, meant))
+        file::nearest(&name, PICOMQ_LOCATIONS.into_iter()).map(|meant| (name, meant.to_owned()))
     })
 }
 
@@ -64,7 +64,7 @@ impl Config {
         let deciding = Vec::from_iter(deciding.map(|setting| setting.env));
         let mut misspelt = misspelt_variables().into_iter();
         let misspelt = misspelt
-            .find(|(_, meant)| deciding.contains(meant))
+            .find(|(_, meant)| deciding.contains(&meant.as_str()))
             .or_else(misspelt_picomq_location);
         let empty = deciding
             .iter()

@@ -7,7 +7,8 @@ use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use super::{Source, file};
+use super::databases::{self, Databases};
+use super::{Source, file, meant_variable};
 use crate::{secrets, settings};
 
 /// The default directory, overridden by [`FOLDER_VARIABLE`].
@@ -24,6 +25,10 @@ pub(super) struct ServiceFiles {
     pub(super) file: Option<PathBuf>,
     /// Values from the credentials file, by setting name.
     pub(super) values: BTreeMap<&'static str, (String, Source)>,
+    /// The credentials file, which need not exist.
+    pub(super) credentials: Option<PathBuf>,
+    /// Its values for the databases that plugins may use.
+    pub(super) databases: Databases,
     /// The other variables, such as `AWS_*` and `PICO_*`.
     pub(super) variables: Variables,
     /// A message for each file that exists but cannot be read.
@@ -59,6 +64,7 @@ impl ServiceFiles {
         if let Some(text) = machine.optional(&path, aedile_supply::file::read_text(&path)) {
             machine.read_credentials(&path, &text);
         }
+        machine.credentials = Some(path);
         machine
     }
 
@@ -89,15 +95,16 @@ impl ServiceFiles {
             let Some((name, value)) = variable(text).filter(|(_, value)| !value.is_empty()) else {
                 continue;
             };
-            let known = settings::ALL.iter().find(|setting| setting.env == name);
-            let Some(setting) = known else {
-                secrets::register_variable(name, &value);
-                others.insert(name.to_owned(), value);
-                continue;
-            };
             let path = path.to_owned();
             let source = Source::File { path, line };
-            self.values.insert(setting.name, (value, source));
+            if let Some(setting) = settings::ALL.iter().find(|setting| setting.env == name) {
+                self.values.insert(setting.name, (value, source));
+            } else if let Some((database, key)) = databases::parse_variable(name) {
+                self.databases.table(&database).insert(key, (value, source));
+            } else {
+                secrets::register_variable(name, &value);
+                others.insert(name.to_owned(), value);
+            }
         }
         let keys = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
         if !keys.iter().all(|key| others.contains_key(*key)) {
@@ -128,11 +135,7 @@ fn ignored(line: &str) -> Option<String> {
     let Some((name, _)) = variable(line).filter(|(name, _)| is_name(name)) else {
         return Some("write it as NAME=value".to_owned());
     };
-    let known = settings::ALL.iter().map(|setting| setting.env);
-    if !name.to_uppercase().starts_with("AEDILE") || known.clone().any(|known| known == name) {
-        return None;
-    }
-    file::nearest(name, known).map(|meant| format!("did you mean {meant}?"))
+    meant_variable(name).map(|meant| format!("did you mean {meant}?"))
 }
 
 /// The variable that a line sets, as systemd reads it in an `EnvironmentFile=`.

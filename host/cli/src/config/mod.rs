@@ -4,6 +4,7 @@
 //! worded the same for every source and name the flag, variable, or file and line.
 
 mod admin;
+mod databases;
 mod error;
 mod file;
 mod local;
@@ -38,6 +39,7 @@ pub(crate) use machine::FOLDER_VARIABLE;
 pub(crate) use source::Source;
 pub(crate) use time::parse_timestamp;
 
+use databases::Databases;
 use machine::{ServiceFiles, Variables};
 
 use crate::settings::{self, Setting};
@@ -60,7 +62,9 @@ pub(crate) struct Config {
     plugins: BTreeMap<&'static str, PluginSettings>,
     /// The run limits of the built-in plugins that have any.
     pub(crate) run_limits: BTreeMap<String, RunLimits>,
+    databases: Databases,
     file: Option<PathBuf>,
+    credentials: Option<PathBuf>,
     /// Variables of the service that are not Aedile settings.
     variables: Variables,
     file_warnings: Vec<String>,
@@ -89,6 +93,7 @@ impl Config {
         }
         let mut config =
             Self::with_file(values, named, Path::new(file::DEFAULT), ServiceFiles::read)?;
+        config.databases.extend(Databases::from_environment()?);
         config.fall_back_to_local()?;
         Ok(config)
     }
@@ -113,12 +118,15 @@ impl Config {
             values: file.values,
             plugins: file.plugins,
             run_limits: file.run_limits,
+            databases: file.databases,
             file: path,
+            credentials: machine.credentials,
             variables: machine.variables,
             file_warnings: [file.warnings, machine.warnings].concat(),
             unread: machine.unread,
         };
         // As for the service itself, its environment overrides its file.
+        config.databases.extend(machine.databases);
         config.values.extend(machine.values);
         config.values.extend(values);
         config.fall_back_to_picomq();
@@ -159,6 +167,11 @@ impl Config {
     /// The configuration file in use, if any.
     pub(crate) fn file(&self) -> Option<&Path> {
         self.file.as_deref()
+    }
+
+    /// The configuration file and the credentials file, as far as they apply.
+    pub(crate) fn files(&self) -> impl Iterator<Item = &PathBuf> {
+        self.file.iter().chain(&self.credentials)
     }
 
     /// A message for each of the system service's files that could not be read.
@@ -286,7 +299,7 @@ impl Config {
         parsed.map_err(|reason| self.invalid(settings::APPEND_BYTES, reason))
     }
 
-    /// The outside services that the runtime uses.
+    /// The outside services that the runtime uses, except for [`Config::databases`].
     pub(crate) fn services(&self) -> Result<Services, ConfigError> {
         let mut services = Services::default();
         services.standby = aedile_builtins::standby();
@@ -618,16 +631,29 @@ fn text(
 
 /// Likely misspellings of Aedile's variables, each with its correction. They are not
 /// errors, because other tools may also set `AEDILE_*` variables.
-pub(crate) fn misspelt_variables() -> Vec<(String, &'static str)> {
-    let known = || settings::ALL.iter().map(|setting| setting.env);
+pub(crate) fn misspelt_variables() -> Vec<(String, String)> {
+    other_variables()
+        .filter_map(|name| meant_variable(&name).map(|meant| (name, meant)))
+        .collect()
+}
+
+/// The `AEDILE` variables of this process that are not in the table of settings.
+fn other_variables() -> impl Iterator<Item = String> {
     std::env::vars_os()
         .filter_map(|(name, _)| name.into_string().ok())
-        .filter(|name| name.starts_with("AEDILE") && !known().any(|known| known == name))
-        .filter_map(|name| {
-            let meant = file::nearest(&name, known())?;
-            Some((name, meant))
-        })
-        .collect()
+        .filter(|name| name.starts_with("AEDILE"))
+        .filter(|name| settings::ALL.iter().all(|setting| setting.env != name))
+}
+
+/// The correction of a variable's name, if it is nearly one of Aedile's.
+fn meant_variable(name: &str) -> Option<String> {
+    if !name.to_uppercase().starts_with("AEDILE") {
+        return None;
+    }
+    let general = settings::ALL.iter().map(|setting| setting.env);
+    databases::nearest_variable(name)
+        .or_else(|| nearest(name, general).map(str::to_owned))
+        .filter(|meant| meant != name)
 }
 
 #[cfg(test)]

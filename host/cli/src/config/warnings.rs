@@ -14,6 +14,7 @@ impl Config {
             let found = self.warnings_for(setting).into_iter().flatten();
             warnings.extend(found.map(|warning| format!("{place}: {warning}")));
         }
+        warnings.extend(self.database_warnings());
         warnings
     }
 

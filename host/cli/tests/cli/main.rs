@@ -7,6 +7,7 @@ mod bad_input;
 mod cluster;
 mod configuration;
 mod cron;
+mod databases;
 mod demo;
 mod progress;
 mod read_only;

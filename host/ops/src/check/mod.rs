@@ -2,6 +2,7 @@
 
 mod database;
 mod modules;
+mod plugin_databases;
 mod plugins;
 mod privileges;
 mod recovery;
@@ -73,6 +74,7 @@ pub async fn run(node: &NodeSettings, clock: &SharedClock) -> Findings {
         &mut findings,
     )
     .await;
+    plugin_databases::check(&node.services.databases, clock, &mut findings).await;
     findings
 }
 

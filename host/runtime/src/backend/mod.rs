@@ -5,6 +5,7 @@
 
 mod catalog;
 mod clock;
+pub(crate) mod databases;
 mod dry;
 mod dry_answers;
 mod dry_streams;
@@ -13,6 +14,7 @@ pub(crate) mod http;
 mod live;
 pub(crate) mod metrics;
 pub(crate) mod picomq;
+mod secret;
 pub(crate) mod services;
 
 use std::sync::Arc;

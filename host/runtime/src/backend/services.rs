@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use aedile_state::State;
 
+use crate::backend::databases::DatabaseAccess;
 use crate::backend::http::{HttpAccess, Outbound};
 use crate::backend::picomq::PicomqApi;
+use crate::control::listings::Listings;
 use crate::control::{NodeConfig, builtin_record};
 use crate::model::options::{Builtin, RuntimeOptions};
 use crate::model::run_limits::RunLimits;
@@ -21,6 +23,8 @@ pub struct Services {
     pub picomq: Option<PicomqApi>,
     /// The origins that plugins may call.
     pub http: HttpAccess,
+    /// The databases that plugins may use.
+    pub databases: DatabaseAccess,
     /// How old an incomplete multipart upload must be before it can be aborted. `None` means
     /// 24 hours.
     pub upload_grace: Option<Duration>,
@@ -99,7 +103,12 @@ impl Services {
             has_trash: Delays::new(options.min_age, self.trash).trash > options.min_age,
             plugins: standby.chain(loaded).collect(),
             run_limits: self.builtin_run_limits.clone(),
+            listings: self.listings(),
         }
+    }
+
+    pub(crate) fn listings(&self) -> Listings {
+        Listings::new(self.http.plugins(), self.databases.plugins())
     }
 
     /// The default is far longer than the one hour for which PicoMQ reserves an object id.

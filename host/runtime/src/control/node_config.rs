@@ -1,4 +1,4 @@
-//! The part of a node's own configuration that decides what it deletes.
+//! The part of a node's own configuration that decides what it deletes and what plugins can reach.
 
 use std::collections::BTreeMap;
 
@@ -6,6 +6,7 @@ use aedile_log::NodeRecord;
 use serde::{Deserialize, Serialize};
 
 use super::Record;
+use super::listings::Listings;
 use crate::model::heartbeat::Heartbeat;
 use crate::model::run_limits::RunLimits;
 use crate::model::status::Role;
@@ -30,6 +31,8 @@ pub struct NodeConfig {
     /// The configured run limits of the built-in plugins that have any.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub run_limits: BTreeMap<String, RunLimits>,
+    /// The plugins that have an origin or a database.
+    pub(crate) listings: Listings,
 }
 
 /// The run limits of a built-in plugin in the configuration of the node that wrote `heartbeat`.

@@ -8,6 +8,7 @@ use aedile_clock::BootInstant;
 use aedile_log::NodeRecord;
 use tokio_util::sync::CancellationToken;
 
+use crate::control::listings::Listings;
 use crate::model::activity::Activity;
 use crate::model::error::chain;
 use crate::model::heartbeat::{Heartbeat, Permissions};
@@ -56,6 +57,7 @@ struct Summary {
     store_suspect: Option<String>,
     backup_fails: bool,
     truncation_fails: bool,
+    listings: Listings,
 }
 
 #[derive(Debug, PartialEq)]
@@ -320,6 +322,7 @@ fn summarize(context: &NodeContext, status: &Status) -> Summary {
         named_leases: named.collect(),
         plugins: plugins.collect(),
         problems: status.problems.len(),
+        listings: context.deps.services.listings(),
         stop_file: status.stop_file.clone(),
         store_suspect: status.store_suspect.clone(),
         truncation_fails: super::truncation::problem(context).is_some(),

@@ -1,72 +1,129 @@
-//! Reloads the allowed origins of a running node.
+//! Reloads the allowed origins and the databases of a running node.
 
 use std::convert::Infallible;
-use std::path::Path;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use aedile_clock::Workers;
-use aedile_runtime::HttpAccess;
+use aedile_log::MetaUrl;
+use aedile_ops::Node;
+use aedile_runtime::internal::database_urls;
+use aedile_runtime::{DatabaseAccess, DatabaseEntry, HttpAccess};
 use clap::ArgMatches;
 use tokio::signal::unix::Signal;
 
-use crate::config::Config;
+use crate::config::{Config, ConfigError};
 use crate::{commands, settings};
 
 const POLL: Duration = Duration::from_secs(1);
 
-/// Reloads on each `hangup`, and once the configuration file has changed and stayed unchanged.
+/// The settings that can be reloaded.
+#[derive(PartialEq)]
+struct Entries {
+    origins: Option<String>,
+    databases: Vec<DatabaseEntry>,
+}
+
+impl Entries {
+    fn of(config: &Config) -> Result<Self, ConfigError> {
+        Ok(Self {
+            origins: config.text(settings::HTTP_ALLOW).map(str::to_owned),
+            databases: config.database_entries()?,
+        })
+    }
+}
+
+/// A running node's access to outside services.
+pub(super) struct Access {
+    /// The metadata that the node runs on, whatever the file says by now.
+    metadata: MetaUrl,
+    http: HttpAccess,
+    databases: DatabaseAccess,
+    entries: Entries,
+}
+
+impl Access {
+    pub(super) fn of(node: &Node, config: &Config) -> Result<Self, ConfigError> {
+        Ok(Self {
+            metadata: node.url.clone(),
+            http: node.services.http.clone(),
+            databases: node.services.databases.clone(),
+            entries: Entries::of(config)?,
+        })
+    }
+
+    /// Applies all entries or none. Returns whether any has changed.
+    fn reload(&mut self, config: &Config) -> Result<bool, ConfigError> {
+        let (new, http) = (Entries::of(config)?, config.services()?.http);
+        if new.origins != self.entries.origins {
+            self.http.reload(&http);
+        }
+        if new.databases != self.entries.databases {
+            self.databases
+                .reload(&DatabaseAccess::new(&self.metadata, new.databases.clone()));
+            warn_if_unreadable(&self.databases);
+            for warning in config.database_warnings() {
+                tracing::warn!("{warning}");
+            }
+        }
+        Ok(std::mem::replace(&mut self.entries, new) != self.entries)
+    }
+}
+
+/// Warns about each database whose URL cannot be read now.
+pub(super) fn warn_if_unreadable(databases: &DatabaseAccess) {
+    for (database, url) in database_urls(databases) {
+        if let Err(reason) = url {
+            tracing::warn!(database, "{reason}");
+        }
+    }
+}
+
+/// Reloads on each `hangup`, and once the configuration's files have changed and stayed unchanged.
 pub(super) async fn follow(
     leaf: &ArgMatches,
     config: &Config,
-    access: HttpAccess,
+    mut access: Access,
     mut hangup: Option<&mut Signal>,
 ) -> Infallible {
     let clock = commands::clock();
-    let file = config.file();
-    let mut entries = config.text(settings::HTTP_ALLOW).map(str::to_owned);
-    // The file may have changed since the node read it.
-    let mut loaded = None;
-    let mut seen = None;
+    let files = Vec::from_iter(config.files().cloned());
+    // They may have changed since the node read them.
+    let mut loaded = Vec::new();
+    let mut seen = Vec::new();
     loop {
         let signalled = tokio::select! {
             biased;
             Some(()) = async { hangup.as_mut()?.recv().await } => true,
             () = clock.sleep(POLL) => false,
         };
-        let before = std::mem::replace(&mut seen, contents(file, clock.workers()).await);
+        let before = std::mem::replace(&mut seen, contents(&files, clock.workers()).await);
         if !signalled && (seen != before || seen == loaded) {
             continue;
         }
         loaded.clone_from(&seen);
-        let reload = || {
-            let config = Config::load(leaf)?;
-            anyhow::Ok((
-                config.text(settings::HTTP_ALLOW).map(str::to_owned),
-                config.services()?.http,
-            ))
-        };
-        match reload() {
-            Ok((new, _)) if new == entries && !signalled => {}
-            Ok((new, rules)) => {
-                if new != entries {
-                    access.reload(&rules);
-                }
-                entries = new;
-                tracing::info!("reloaded http-allow; other settings need a restart");
+        match Config::load(leaf).and_then(|config| access.reload(&config)) {
+            Ok(false) if !signalled => {}
+            Ok(_) => {
+                tracing::info!("reloaded http-allow and databases; other settings need a restart")
             }
             Err(error) => tracing::warn!(
-                "keeping the allowed origins, because the configuration is invalid: {error:#}"
+                "keeping the allowed origins and databases, because the configuration is invalid: {error}"
             ),
         }
     }
 }
 
-async fn contents(file: Option<&Path>, workers: Workers) -> Option<String> {
-    let file = file?.to_owned();
-    // Reading a pipe could block forever.
-    let read = move || {
-        file.is_file()
-            .then(|| aedile_supply::file::read_text(&file).ok())?
-    };
-    workers.run(read).await.ok()?
+/// The text of those files that can be read.
+async fn contents(files: &[PathBuf], workers: Workers) -> Vec<String> {
+    let mut texts = Vec::new();
+    for file in files.iter().cloned() {
+        // Reading a pipe could block forever.
+        let read = move || {
+            file.is_file()
+                .then(|| aedile_supply::file::read_text(&file).ok())?
+        };
+        texts.extend(workers.run(read).await.ok().flatten());
+    }
+    texts
 }

@@ -1,5 +1,6 @@
 //! The origins that each plugin may call.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -7,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use reqwest::{Client, Url};
 
 use super::secret::Secret;
-use crate::control::is_plugin_name;
+use crate::control::pattern::PluginPattern;
 use crate::model::error::{RuntimeError, chain};
 
 /// The origins that each plugin may call, with their secret headers. The default lists none.
@@ -35,7 +36,7 @@ impl HttpAccess {
         if self
             .rules
             .iter()
-            .any(|other| other.covers(&rule.plugin, &rule.origin))
+            .any(|other| other.plugin == rule.plugin && other.origin == rule.origin)
         {
             return Err(invalid(
                 "the origin is already listed for this plugin; put all its headers in one entry",
@@ -57,6 +58,14 @@ impl HttpAccess {
         *self.reloaded.lock().unwrap_or_else(PoisonError::into_inner) = Some(rules);
     }
 
+    /// The plugins that have an origin.
+    pub(crate) fn plugins(&self) -> BTreeSet<PluginPattern> {
+        self.rules()
+            .iter()
+            .map(|rule| rule.plugin.clone())
+            .collect()
+    }
+
     pub(super) fn rules(&self) -> Rules {
         let reloaded = self.reloaded.lock().unwrap_or_else(PoisonError::into_inner);
         reloaded.as_ref().unwrap_or(&self.rules).clone()
@@ -68,7 +77,7 @@ pub(super) type Rules = Vec<Arc<Rule>>;
 /// One plugin's access to one origin.
 #[derive(Debug)]
 pub(super) struct Rule {
-    pub(super) plugin: String,
+    pub(super) plugin: PluginPattern,
     pub(super) origin: Origin,
     /// The origin as listed. Its trailing dot, if any, turns off DNS search domains.
     pub(super) listed: Url,
@@ -79,7 +88,7 @@ pub(super) struct Rule {
 
 impl Rule {
     pub(super) fn covers(&self, plugin: &str, origin: &Origin) -> bool {
-        self.plugin == plugin && self.origin == *origin
+        self.plugin.matches(plugin) && self.origin == *origin
     }
 
     fn parse(entry: &str) -> Result<Self, &'static str> {
@@ -87,7 +96,7 @@ impl Rule {
         let (plugin, origin) = words
             .next()
             .and_then(|word| word.split_once('='))
-            .filter(|(plugin, _)| is_plugin_name(plugin))
+            .and_then(|(plugin, origin)| Some((PluginPattern::exact(plugin)?, origin)))
             .ok_or("expected PLUGIN=ORIGIN, such as backlog-webhook=https://hooks.example.com")?;
         let (origin, listed) = Url::parse(origin)
             .ok()
@@ -107,7 +116,7 @@ impl Rule {
             secrets.push(secret);
         }
         Ok(Self {
-            plugin: plugin.to_owned(),
+            plugin,
             origin,
             listed,
             secrets,

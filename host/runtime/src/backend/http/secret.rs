@@ -1,17 +1,11 @@
 //! Reads secret headers and URLs, and masks them in responses.
 
-use std::fs::File;
-use std::io::{self, Read as _};
-use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
-
 use reqwest::Url;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 
 use super::access::Origin;
 use super::request::{is_reserved, normalize};
-
-const MAX_SECRET_BYTES: usize = 16 << 10;
+use crate::backend::secret::{Rotating, Source};
 
 /// A shorter value is not masked, because it would also match ordinary text. A shorter word of a
 /// value, such as `Bearer`, is masked only as part of the whole.
@@ -24,15 +18,7 @@ const MIN_CREDENTIAL_BYTES: usize = 6;
 pub(super) struct Secret {
     /// `None` for the URL.
     pub(super) header: Option<HeaderName>,
-    source: Source,
-    /// The last valid value, which outlasts a file that is empty or invalid while it is rewritten.
-    last: Mutex<Option<HeaderValue>>,
-}
-
-#[derive(Debug)]
-enum Source {
-    File(PathBuf),
-    Variable(String),
+    value: Rotating<HeaderValue>,
 }
 
 impl Secret {
@@ -47,48 +33,19 @@ impl Secret {
         if header.as_ref().is_some_and(is_reserved) {
             return Err("routing and framing headers, such as Host, cannot be set");
         }
-        let source = match source.split_once(':').filter(|(_, rest)| !rest.is_empty()) {
-            Some(("file", path)) => Source::File(path.into()),
-            Some(("env", variable)) => Source::Variable(variable.to_owned()),
-            _ => return Err(SYNTAX),
-        };
-        Ok(Self {
-            header,
-            source,
-            last: Mutex::default(),
-        })
+        let value = Rotating::new(Source::parse(source).ok_or(SYNTAX)?);
+        Ok(Self { header, value })
     }
 
-    /// Errors do not name the source: `env:$TOKEN`, expanded by a shell, is the secret itself.
     fn read(&self, origin: &Origin) -> Result<HeaderValue, String> {
-        let bytes = match &self.source {
-            Source::File(path) => {
-                read_file(path).map_err(|error| format!("its file cannot be read: {error}"))?
-            }
-            Source::Variable(name) => std::env::var_os(name)
-                .ok_or("its environment variable is not set")?
-                .into_encoded_bytes(),
-        };
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        match (self.validate(&bytes, origin), &*last) {
-            (Ok(value), _) => Ok(last.insert(value).clone()),
-            (Err(reason), Some(old)) => {
-                tracing::warn!(%origin, "keeping the previous value of a secret: {reason}");
-                Ok(old.clone())
-            }
-            (Err(reason), None) => Err(reason),
-        }
+        self.value.read(origin, |text| self.validate(text, origin))
     }
 
-    fn validate(&self, bytes: &[u8], origin: &Origin) -> Result<HeaderValue, String> {
-        let mut value = HeaderValue::from_bytes(bytes.trim_ascii())
+    fn validate(&self, text: &str, origin: &Origin) -> Result<HeaderValue, String> {
+        let mut value = HeaderValue::from_str(text)
             .ok()
-            .filter(|value| {
-                !value.is_empty() && bytes.is_ascii() && bytes.len() <= MAX_SECRET_BYTES
-            })
-            .ok_or_else(|| {
-                format!("its value must be one line of 1 to {MAX_SECRET_BYTES} ASCII characters")
-            })?;
+            .filter(|_| text.is_ascii())
+            .ok_or("its value must have only printable ASCII characters")?;
         if self.header.is_none() && url_of(&value, origin).is_none() {
             return Err(format!(
                 "its value must be a URL of {origin}, without a login"
@@ -102,18 +59,6 @@ impl Secret {
 fn url_of(value: &HeaderValue, origin: &Origin) -> Option<Url> {
     let (url, found) = normalize(value.to_str().ok()?.parse().ok()?)?;
     (found == *origin && url.username().is_empty() && url.password().is_none()).then_some(url)
-}
-
-fn read_file(path: &Path) -> io::Result<Vec<u8>> {
-    // Opening a pipe could block forever.
-    if !path.metadata()?.is_file() {
-        return Err(io::Error::other("not a regular file"));
-    }
-    let mut bytes = Vec::new();
-    File::open(path)?
-        .take(MAX_SECRET_BYTES as u64 + 1)
-        .read_to_end(&mut bytes)?;
-    Ok(bytes)
 }
 
 /// The secrets of one request.

@@ -1,0 +1,34 @@
+//! Tries the databases that plugins may use.
+//!
+//! No finding is a failure: a node works without them, so they must not keep a service from starting.
+
+use aedile_clock::SharedClock;
+use aedile_runtime::DatabaseAccess;
+use aedile_runtime::internal::{DatabaseErrorKind, check_databases};
+
+use super::Findings;
+
+const TOPIC: &str = "sql";
+
+pub(super) async fn check(access: &DatabaseAccess, clock: &SharedClock, findings: &mut Findings) {
+    for (name, checked) in Box::pin(check_databases(access, clock)).await {
+        let subject = format!("database `{name}`");
+        match checked {
+            Ok(report) => {
+                findings.ok(TOPIC, format!("{subject}: {} {}", report.dialect.name(), report.version));
+                if let Err(error) = report.keys {
+                    findings.warn(TOPIC, format!("{subject}: transactions with a key fail: {error}"), "");
+                }
+            }
+            // A refusal has its own remedy.
+            Err(error) if error.kind == DatabaseErrorKind::Denied => {
+                findings.warn(TOPIC, format!("{subject} is refused: {error}"), "");
+            }
+            Err(error) => findings.warn(
+                TOPIC,
+                format!("{subject} is unavailable: {error}"),
+                &format!("its jobs fail meanwhile; check `databases.{name}.url`, the server and the login"),
+            ),
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Reads a database's URL for each connection.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use aedile_database::UrlSource;
+use aedile_sql::DatabaseUrl;
+use async_trait::async_trait;
+
+use super::DatabaseEntry;
+use crate::backend::secret::{Rotating, Source};
+
+/// The source of a database's URL, which a reload can replace. Clones share it.
+#[derive(Clone, Debug)]
+pub(super) struct Address {
+    database: String,
+    metadata_file: Option<PathBuf>,
+    secret: Arc<Mutex<Arc<Rotating<DatabaseUrl>>>>,
+}
+
+impl Address {
+    pub(super) fn new(entry: &DatabaseEntry, metadata_file: Option<&Path>) -> Self {
+        Self {
+            database: entry.name.clone(),
+            metadata_file: metadata_file.map(Path::to_owned),
+            secret: Arc::new(Mutex::new(Arc::new(Rotating::new(entry.url.clone())))),
+        }
+    }
+
+    /// Keeps the last valid URL if the source is the same.
+    pub(super) fn point_to(&self, source: &Source) {
+        let mut secret = self.secret();
+        if secret.source != *source {
+            *secret = Arc::new(Rotating::new(source.clone()));
+        }
+    }
+
+    /// Blocks.
+    pub(super) fn read(&self) -> Result<DatabaseUrl, String> {
+        let secret = self.secret().clone();
+        let url = match (&secret.source, &self.metadata_file) {
+            // Other tools spell a SQLite URL `file:PATH`. Closing that file would release this
+            // process's locks on it.
+            (Source::File(path), Some(metadata)) if is_same_file(path, metadata) => {
+                Err("its file holds the cluster's metadata".to_owned())
+            }
+            _ => secret.read(&self.database, parse_url),
+        };
+        url.map_err(|reason| format!("cannot use the database's `url`: {reason}"))
+    }
+
+    fn secret(&self) -> MutexGuard<'_, Arc<Rotating<DatabaseUrl>>> {
+        self.secret.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[async_trait]
+impl UrlSource for Address {
+    async fn url(&self) -> Result<DatabaseUrl, String> {
+        let address = self.clone();
+        let read = tokio::task::spawn_blocking(move || address.read());
+        read.await.map_err(|error| error.to_string())?
+    }
+}
+
+pub(super) fn parse_url(text: &str) -> Result<DatabaseUrl, String> {
+    text.parse::<DatabaseUrl>()
+        .map_err(|error| error.to_string())
+}
+
+fn is_same_file(one: &Path, other: &Path) -> bool {
+    let id = |path: &Path| path.metadata().ok().map(|file| (file.dev(), file.ino()));
+    id(one).is_some_and(|one| id(other) == Some(one))
+}

@@ -1,0 +1,112 @@
+//! Secrets that are read for each use, so that they can be rotated under a running node.
+//!
+//! Nothing here names a source: `env:$TOKEN`, expanded by a shell, is the secret itself.
+
+use std::fmt;
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+
+const MAX_BYTES: usize = 16 << 10;
+const BYTE_ORDER_MARK: char = '\u{feff}';
+
+/// Where a secret is.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) enum Source {
+    File(PathBuf),
+    Variable(String),
+    Literal(String),
+}
+
+impl Source {
+    /// Parses `file:PATH` or `env:VARIABLE`.
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        match text.split_once(':').filter(|(_, rest)| !rest.is_empty())? {
+            ("file", path) => Some(Self::File(path.into())),
+            ("env", variable) => Some(Self::Variable(variable.to_owned())),
+            _ => None,
+        }
+    }
+
+    fn read(&self) -> Result<Vec<u8>, String> {
+        match self {
+            Self::File(path) => {
+                read_file(path).map_err(|error| format!("its file cannot be read: {error}"))
+            }
+            Self::Variable(name) => Ok(std::env::var_os(name)
+                .ok_or("its environment variable is not set")?
+                .into_encoded_bytes()),
+            Self::Literal(value) => Ok(value.clone().into_bytes()),
+        }
+    }
+}
+
+impl fmt::Debug for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::File(_) => "file:***",
+            Self::Variable(_) => "env:***",
+            Self::Literal(_) => "***",
+        })
+    }
+}
+
+/// A secret whose last valid value outlasts a file that is empty or invalid while it is rewritten.
+/// The `Debug` of `T` must hide it.
+#[derive(Debug)]
+pub(super) struct Rotating<T> {
+    pub(super) source: Source,
+    last: Mutex<Option<T>>,
+}
+
+impl<T: Clone> Rotating<T> {
+    pub(super) fn new(source: Source) -> Self {
+        Self {
+            source,
+            last: Mutex::default(),
+        }
+    }
+
+    /// Reads the current value. `service` says in a warning what it is for. Blocks.
+    pub(super) fn read(
+        &self,
+        service: impl fmt::Display,
+        parse: impl FnOnce(&str) -> Result<T, String>,
+    ) -> Result<T, String> {
+        let parsed = line(&self.source.read()?).and_then(parse);
+        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        match (parsed, &*last) {
+            (Ok(value), _) => Ok(last.insert(value).clone()),
+            (Err(reason), Some(old)) => {
+                tracing::warn!(%service, "keeping the previous value of a secret: {reason}");
+                Ok(old.clone())
+            }
+            (Err(reason), None) => Err(reason),
+        }
+    }
+}
+
+/// The one line of a value, without what editors add around it.
+fn line(bytes: &[u8]) -> Result<&str, String> {
+    let text = str::from_utf8(bytes).ok();
+    match text.map(|text| text.trim_start_matches(BYTE_ORDER_MARK).trim_ascii()) {
+        Some("") => Err("its value is empty".to_owned()),
+        Some(text) if bytes.len() <= MAX_BYTES && !text.contains(['\r', '\n', '\0']) => Ok(text),
+        _ => Err(format!(
+            "its value must be one line of UTF-8 with at most {MAX_BYTES} bytes"
+        )),
+    }
+}
+
+fn read_file(path: &Path) -> io::Result<Vec<u8>> {
+    // Opening a pipe could block forever.
+    if !path.metadata()?.is_file() {
+        return Err(io::Error::other("not a regular file"));
+    }
+    let mut bytes = Vec::new();
+    File::open(path)?
+        .take(MAX_BYTES as u64 + 1)
+        .read_to_end(&mut bytes)?;
+    Ok(bytes)
+}

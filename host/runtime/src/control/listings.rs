@@ -1,0 +1,97 @@
+//! Which plugins a node lets use its outside services. Heartbeats carry this, but no address.
+
+use std::collections::BTreeSet;
+
+use aedile_engine::Grant;
+use aedile_log::NodeRecord;
+use serde::{Deserialize, Serialize};
+
+use super::NodeConfig;
+use super::pattern::PluginPattern;
+
+/// A longer list is left out, because MariaDB limits a heartbeat to 64 KiB.
+const MAX_REPORTED_BYTES: usize = 2 << 10;
+
+type Patterns = BTreeSet<PluginPattern>;
+
+/// The plugins that have an entry for each service. `None` is unknown: the list is too long, or the
+/// node runs a release up to 0.1.3.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Listings {
+    http: Option<Patterns>,
+    sql: Option<Patterns>,
+}
+
+impl Listings {
+    pub(crate) fn new(http: Patterns, sql: Patterns) -> Self {
+        let fits =
+            |list: &Patterns| serde_json::json!(list).to_string().len() <= MAX_REPORTED_BYTES;
+        Self {
+            http: Some(http).filter(fits),
+            sql: Some(sql).filter(fits),
+        }
+    }
+}
+
+/// A service that needs an entry in the node's configuration as well as a grant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ListedService {
+    /// Outbound HTTP.
+    Http,
+    /// An application's database.
+    Sql,
+}
+
+impl ListedService {
+    /// The services of a module that requests these grants.
+    pub fn needed_by(requested: &[Grant]) -> Vec<Self> {
+        let mut services = vec![Self::Http, Self::Sql];
+        services.retain(|service| {
+            service
+                .grants()
+                .iter()
+                .any(|grant| requested.contains(grant))
+        });
+        services
+    }
+
+    fn grants(self) -> &'static [Grant] {
+        match self {
+            Self::Http => &[Grant::Commands("http.send")],
+            Self::Sql => &[Grant::Commands("sql.query"), Grant::Commands("sql.execute")],
+        }
+    }
+
+    /// Names those of `nodes` that can lead, and are known to have no entry for the plugin.
+    pub fn warning(self, plugin: &str, nodes: &[NodeRecord]) -> Option<String> {
+        let lacking = nodes
+            .iter()
+            .filter(|node| self.is_missing(plugin, &NodeConfig::reported(node)));
+        let names = Vec::from_iter(lacking.map(|node| node.node.as_str()));
+        let subject = match names[..] {
+            [] => return None,
+            [name] => format!("node {name} lists"),
+            _ => format!("nodes {} list", names.join(", ")),
+        };
+        Some(match self {
+            Self::Http => format!(
+                "{subject} no origin for `{plugin}`, so its requests fail there; add \
+                 {plugin}=ORIGIN to `http-allow`"
+            ),
+            Self::Sql => format!(
+                "{subject} no database for `{plugin}`, so its statements fail there; add it to \
+                 `plugins` in [databases.NAME]"
+            ),
+        })
+    }
+
+    fn is_missing(self, plugin: &str, config: &NodeConfig) -> bool {
+        let listed = match self {
+            Self::Http => &config.listings.http,
+            Self::Sql => &config.listings.sql,
+        };
+        let omits = |list: &Patterns| !list.iter().any(|pattern| pattern.matches(plugin));
+        config.contends && listed.as_ref().is_some_and(omits)
+    }
+}

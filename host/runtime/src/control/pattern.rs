@@ -1,0 +1,63 @@
+//! Selects plugins in a node's configuration.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::instance::{instance_of, module_of};
+use super::{is_name, is_plugin_name};
+
+const INSTANCES: &str = ".*";
+
+/// One plugin's name, or `NAME.*` for the instances of a module.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct PluginPattern(String);
+
+impl PluginPattern {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        match text.strip_suffix(INSTANCES) {
+            Some(module) => is_name(module).then(|| Self(text.to_owned())),
+            None => Self::exact(text),
+        }
+    }
+
+    /// Accepts only a name.
+    pub(crate) fn exact(name: &str) -> Option<Self> {
+        is_plugin_name(name).then(|| Self(name.to_owned()))
+    }
+
+    pub(crate) fn matches(&self, plugin: &str) -> bool {
+        match self.0.strip_suffix(INSTANCES) {
+            Some(module) => instance_of(plugin).is_some() && module_of(plugin) == module,
+            None => self.0 == plugin,
+        }
+    }
+}
+
+impl fmt::Display for PluginPattern {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pattern_stays_within_its_module() {
+        let matched = |text| {
+            let pattern = PluginPattern::parse(text).unwrap();
+            let mut plugins = vec!["job", "job.eu", "job.us", "jobs.eu", "other.job"];
+            plugins.retain(|plugin| pattern.matches(plugin));
+            plugins
+        };
+        assert_eq!(matched("job"), ["job"]);
+        assert_eq!(matched("job.eu"), ["job.eu"]);
+        assert_eq!(matched("job.*"), ["job.eu", "job.us"]);
+        for text in ["", "*", ".*", "job*", "job.e*", "job.eu.*", "*.eu", "Job"] {
+            assert_eq!(PluginPattern::parse(text), None, "{text}");
+        }
+    }
+}
