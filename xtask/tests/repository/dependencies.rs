@@ -25,6 +25,7 @@ const MAY_SEE: [(&str, &[&str]); 14] = [
         &[
             "aedile-clock",
             "aedile-database",
+            "aedile-sql",
             "aedile-state",
             "aedile-log",
             "aedile-lease",
