@@ -28,7 +28,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     node.clock = crate::commands::clock();
     node.runtime = runtime_options(&in_force.config)?;
     node.services = in_force.config.services()?;
-    node.services.databases = config.readable_databases()?;
+    node.services.databases = config.databases()?;
     node.engine = config.engine()?;
     node.compile = config.compile();
     node.dialect = commands::dialect::options(config)?;

@@ -67,14 +67,6 @@ impl Config {
         ))
     }
 
-    /// Only those whose URL this process can read: a dry run need not have the nodes' secrets.
-    pub(crate) fn readable_databases(&self) -> Result<DatabaseAccess, ConfigError> {
-        let urls = self.readable_urls();
-        let mut entries = self.database_entries()?;
-        entries.retain(|entry| urls.contains_key(entry.name()));
-        Ok(DatabaseAccess::new(&self.meta_url()?, entries))
-    }
-
     /// The validated entries. Reads no file.
     pub(crate) fn database_entries(&self) -> Result<Vec<DatabaseEntry>, ConfigError> {
         let tables = self.databases.0.iter();

@@ -58,8 +58,8 @@ impl ListedService {
 
     fn grants(self) -> &'static [Grant] {
         match self {
-            Self::Http => &[Grant::Commands("http.send")],
-            Self::Sql => &[Grant::Commands("sql.query"), Grant::Commands("sql.execute")],
+            Self::Http => &[Grant::HTTP_SEND],
+            Self::Sql => &[Grant::SQL_QUERY, Grant::SQL_EXECUTE],
         }
     }
 

@@ -52,7 +52,7 @@ pub(crate) fn cluster(config: &Config, change: Option<&Change>) -> anyhow::Resul
         cluster.trust = config.trust()?;
         cluster.orphans = config.orphans()?;
         cluster.picomq = or_default(config.picomq());
-        cluster.databases = or_default(config.readable_databases());
+        cluster.databases = or_default(config.databases());
     }
     if let Some(Change::Edit(_, Edit::Rollback(_))) = change {
         cluster.compile = config.compile();
@@ -60,7 +60,7 @@ pub(crate) fn cluster(config: &Config, change: Option<&Change>) -> anyhow::Resul
         cluster.trust = or_default(config.trust());
         cluster.orphans = or_default(config.orphans());
         cluster.picomq = or_default(config.picomq());
-        cluster.databases = or_default(config.readable_databases());
+        cluster.databases = or_default(config.databases());
     }
     Ok(cluster)
 }

@@ -83,11 +83,6 @@ impl DatabaseEntry {
         self
     }
 
-    /// The name by which plugins know the database.
-    pub fn name(&self) -> &str {
-        &self.name
-    }
-
     pub(super) fn lists(&self, plugin: &str) -> bool {
         self.plugins.iter().any(|pattern| pattern.matches(plugin))
     }
