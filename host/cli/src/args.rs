@@ -24,6 +24,9 @@ const LOGGING: [Setting; 3] = [s::CONFIG, s::LOG_FORMAT, s::LOG_LEVEL];
 /// Taken by every command that reads a log.
 const DIALECT: [Setting; 3] = [s::DIALECT, s::TRUST_DIALECT, s::SENDER_ID];
 
+/// The id of `--database`, the only flag that no environment variable may set.
+pub(crate) const SCRATCH_DATABASE: &str = "scratch-database";
+
 /// The documented commands.
 pub(crate) fn public() -> Command {
     let root = Command::new("aedile")
@@ -451,6 +454,10 @@ mod tests {
                     continue;
                 }
                 assert!(arg.get_help().is_some(), "{path} {}", arg.get_id());
+                if arg.get_id() == SCRATCH_DATABASE {
+                    assert_eq!(arg.get_env(), None);
+                    continue;
+                }
                 let positional = arg.is_positional();
                 assert!(
                     positional || arg.get_env().is_some(),

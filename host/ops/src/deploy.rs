@@ -14,7 +14,7 @@ use aedile_runtime::internal::{
 use aedile_runtime::plan::NotExercised;
 use aedile_runtime::{
     Candidate, Plan, PlanParts, PluginSettings, PreflightError, RunLimits, RuntimeOptions,
-    cron_warning,
+    Services, cron_warning,
 };
 use aedile_storage::Store;
 use aedile_supply::{Bundle, SupplyError, Trust, Verdict, check_signature_text, sha256_hex};
@@ -291,14 +291,10 @@ impl Upload {
             reader: cluster.reader().await?,
             store: self.store.clone(),
         };
-        let plan = preflight_with(
-            candidate,
-            Some(&self.name),
-            &options,
-            parts,
-            cluster.picomq.clone(),
-        )
-        .await;
+        let mut services = Services::default();
+        services.picomq.clone_from(&cluster.picomq);
+        services.databases.clone_from(&cluster.databases);
+        let plan = preflight_with(candidate, Some(&self.name), &options, parts, services).await;
         plan.map_err(|error| match error {
             PreflightError::Runtime(error) => error.into(),
             error => Error::refused(&format!("`{}`", self.name()))(error),

@@ -174,7 +174,8 @@ pub mod internal {
     pub use crate::trial::records::TestRecords;
     pub use crate::trial::responses::TestResponses;
     pub use crate::trial::runner::test_scenario;
-    pub use crate::trial::scenario::{PrintedLine, Scenario, TestReport};
+    pub use crate::trial::scenario::{PrintedLine, Repeat, Scenario, SqlReport, TestReport};
+    pub use crate::trial::scratch::ScratchDatabases;
 }
 
 // Released names.

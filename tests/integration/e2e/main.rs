@@ -41,6 +41,7 @@ mod restore;
 mod restore_evidence;
 mod restore_procedure;
 mod settings_in_force;
+mod sql_calls;
 mod standalone;
 mod storage;
 mod storage_ledger;

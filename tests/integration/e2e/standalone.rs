@@ -20,13 +20,13 @@ use tempfile::TempDir;
 const DEPLOY: &str = "plugin deploy job.wasm --grant commands.put-kv --wait 2m";
 
 /// A working directory, and the variables of its commands.
-struct Shell {
-    dir: TempDir,
-    variables: Vec<(&'static str, String)>,
+pub(crate) struct Shell {
+    pub(crate) dir: TempDir,
+    pub(crate) variables: Vec<(&'static str, String)>,
 }
 
 impl Shell {
-    fn new(job: &Module) -> Self {
+    pub(crate) fn new(job: &Module) -> Self {
         let dir = tempfile::Builder::new()
             .prefix("my jobs 100% ")
             .tempdir()
@@ -42,7 +42,7 @@ impl Shell {
         Self::new(&Module::noter("job", "1.0.0", "key", "value"))
     }
 
-    fn connect(&mut self, url: String) {
+    pub(crate) fn connect(&mut self, url: String) {
         fs::create_dir_all(self.dir.path().join("store")).unwrap();
         self.variables = vec![
             ("AEDILE_META_URL", url),
@@ -59,7 +59,7 @@ impl Shell {
         }
     }
 
-    fn copy(&self, from: &str, to: &str) {
+    pub(crate) fn copy(&self, from: &str, to: &str) {
         let mut command = Command::new("cp");
         command.args(["-R", from, to]).current_dir(self.dir.path());
         assert!(command.status().unwrap().success());
@@ -74,7 +74,7 @@ impl Shell {
         command
     }
 
-    fn node(&self, name: &str, flags: &str) -> Node {
+    pub(crate) fn node(&self, name: &str, flags: &str) -> Node {
         Node::of(
             self.command(&format!("run --node {name} --admin off {flags}")),
             name,
@@ -84,7 +84,7 @@ impl Shell {
 
     /// Standard output, then standard error.
     #[track_caller]
-    fn aedile(&self, code: i32, line: &str) -> String {
+    pub(crate) fn aedile(&self, code: i32, line: &str) -> String {
         let output = self.command(line).output().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         assert_eq!(output.status.code(), Some(code), "aedile {line}\n{text}");
@@ -92,7 +92,7 @@ impl Shell {
     }
 
     #[track_caller]
-    fn json(&self, line: &str) -> Value {
+    pub(crate) fn json(&self, line: &str) -> Value {
         let text = self.aedile(0, &format!("{line} --json"));
         serde_json::Deserializer::from_str(&text)
             .into_iter()

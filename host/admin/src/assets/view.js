@@ -382,6 +382,7 @@ function detail(s, run) {
       of.cpu_ms !== undefined && h('div', null, h('dt', null, 'CPU time'), h('dd', null, span(of.cpu_ms))),
       of.peak_memory !== undefined && h('div', null, h('dt', null, 'Memory'), h('dd', null, bytes(of.peak_memory))),
       commands(of),
+      of.changed_rows > 0 && h('div', null, h('dt', null, 'Rows changed'), h('dd', null, number(of.changed_rows))),
       tally('Deletes', of.deletions),
       of.asked_by && h('div', null, h('dt', null, 'Requested by'), h('dd', null, of.asked_by.join(', '))),
       of.requests && h('div', null, h('dt', null, 'Requests'), of.requests.map((id) => h('dd', null, h('a', { href: `#/requests/${id}` }, id)))),

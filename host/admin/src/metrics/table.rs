@@ -245,7 +245,12 @@ pub const TABLE: &[Metric] = &[
     counter(
         "aedile_plugin_commands_total",
         &["plugin", "version", "command", "answer"],
-        "Commands written to the log or requested over HTTP for the plugin, by result; plugin `aedile` is the runtime itself.",
+        "The plugin's commands, HTTP requests, SQL statements and SQL transactions, by result; plugin `aedile` is the runtime itself.",
+    ),
+    counter(
+        "aedile_plugin_changed_rows_total",
+        PLUGIN,
+        "Rows that the plugin's committed SQL has inserted, updated or deleted.",
     ),
     counter(
         "aedile_plugin_deletions_total",

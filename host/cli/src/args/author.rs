@@ -73,6 +73,21 @@ fn testing(name: &'static str) -> Command {
             s::JSON,
         ],
     ))
+    .arg(scratch_database())
+}
+
+fn scratch_database() -> Arg {
+    const HELP: &str = "Scratch database for the plugin's SQL; repeatable";
+    Arg::new(super::SCRATCH_DATABASE)
+        .long("database")
+        .value_name("NAME=URL")
+        .action(clap::ArgAction::Append)
+        .help(HELP)
+        .long_help(format!(
+            "{HELP}\n\nA SQLite file, given as PATH or sqlite:PATH, is copied and never changed. \
+             A server's database is written to for real. NAME=env:VAR reads the URL from a \
+             variable. Only the command line can set this flag."
+        ))
 }
 
 fn project() -> Arg {
@@ -121,7 +136,7 @@ fn test() -> Command {
          through its batch, and with its response lost. A new leader must then reach the same \
          final state; otherwise the call and the difference are reported. Exits 6 in that case, \
          or if an expectation is not met.\n\n\
-         The database and the store are not modified.",
+         The metadata and the store are not modified. SQL runs only on a scratch --database.",
         )
         .arg(module())
         .after_long_help(

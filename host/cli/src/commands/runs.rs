@@ -256,6 +256,12 @@ fn print_one(run: &RunRecord, now: i64) {
     if let Some(reclaimed) = Reclaimed::of_run(run) {
         output::line(&format!("reclaimed {}", format::reclaimed(&reclaimed)));
     }
+    if detail.changed_rows > 0 {
+        output::line(&format!(
+            "changed   {}",
+            format::count(detail.changed_rows, "row")
+        ));
+    }
     let revision = detail
         .revision
         .map_or(String::new(), |number| format!(", revision {number}"));

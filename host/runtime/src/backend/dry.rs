@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, UnixMillis};
+use aedile_database::Database;
 use aedile_log::{Answer, View};
 use aedile_state::{Changes, Command, ObjectId, Operation, Rejection, State, StreamId, Value};
 use aedile_storage::{DeleteCheck, DeleteOutcome, Store, Stored, object_key};
@@ -14,7 +15,7 @@ use async_trait::async_trait;
 use super::effect::Overlay;
 use super::http::Responses;
 use super::{
-    Answers, Backend, BackendError, Catalog, DeleteCandidate, Effect, Mode, Simulated,
+    Answers, Backend, BackendError, Catalog, DeleteCandidate, Effect, Evidence, Mode, Simulated,
     SimulatedStream,
 };
 use crate::backend::{ClockJump, DatabaseTime};
@@ -60,6 +61,14 @@ pub(crate) struct World {
     pub(crate) responses: Option<Responses>,
 }
 
+/// The scratch databases of a plugin test, which it writes to for real.
+#[derive(Debug)]
+pub(crate) struct TestDatabases {
+    pub(crate) by_name: BTreeMap<String, Database>,
+    /// Takes the place of the cluster's id, so that a test never finds another's keys.
+    pub(crate) cluster: String,
+}
+
 #[derive(Debug)]
 struct Scratch {
     world: World,
@@ -81,6 +90,7 @@ pub(crate) struct Dry {
     now: UnixMillis,
     jump: Option<ClockJump>,
     catalog: Option<Arc<dyn Catalog>>,
+    databases: Option<Arc<TestDatabases>>,
 }
 
 impl Dry {
@@ -107,6 +117,7 @@ impl Dry {
             now,
             jump: None,
             catalog: None,
+            databases: None,
         }
     }
 
@@ -120,6 +131,16 @@ impl Dry {
     pub(crate) fn with_clock_jump(mut self, jump: Option<ClockJump>) -> Self {
         self.jump = jump;
         self
+    }
+
+    /// Execute SQL on these databases.
+    pub(crate) fn with_databases(mut self, databases: Option<Arc<TestDatabases>>) -> Self {
+        self.databases = databases;
+        self
+    }
+
+    pub(crate) fn databases(&self) -> Option<&TestDatabases> {
+        self.databases.as_deref()
     }
 
     fn scratch(&self) -> MutexGuard<'_, Scratch> {
@@ -152,6 +173,22 @@ impl Dry {
         let effects = &mut self.scratch().effects;
         let answers = effects.answers.entry(plugin.to_owned()).or_default();
         answers.invent(gap, subject, &mut effects.commands);
+    }
+
+    /// Records a call to an outside service.
+    pub(crate) fn note_call(
+        &self,
+        plugin: &str,
+        effect: Option<Effect>,
+        evidence: Evidence,
+    ) -> Result<(), BackendError> {
+        if let Some(effect) = effect {
+            let _simulated = self.begin(plugin, effect)?;
+        }
+        let effects = &mut self.scratch().effects;
+        let answers = effects.answers.entry(plugin.to_owned()).or_default();
+        answers.add(evidence, &mut effects.commands);
+        Ok(())
     }
 
     /// Whether a plugin has been given an invented answer.

@@ -2,16 +2,34 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::fingerprint;
 use crate::model::not_exercised::{DataSource, NotExercised};
 use crate::model::plan::PlannedCommand;
+
+/// What one answer of an outside service proves about a plugin.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Evidence {
+    /// Nothing.
+    None,
+    /// The call has really succeeded.
+    Real,
+    /// The answer about this subject was made up.
+    Invented(NotExercised, u64),
+    /// The service has found a mistake that no invented answer explains.
+    Mistake,
+    /// The service cannot answer now.
+    Outage(NotExercised),
+}
 
 /// The answers that one plugin has had.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Answers {
     /// The number of records that it has read.
     pub(crate) records: u64,
-    /// The failure of PicoMQ that kept others from it, if one did.
+    /// The failure of a service that kept real answers from it, if one did.
     pub(crate) outage: Option<String>,
+    /// Whether a service has found a mistake, and the plugin has not gone on since.
+    pub(crate) ends_in_mistake: bool,
     invented: BTreeMap<DataSource, Invented>,
 }
 
@@ -22,11 +40,27 @@ struct Invented {
     reason: String,
     /// The position of its call among the planned commands, and that command's plain detail.
     command: (usize, String),
-    /// Identifies each stream or URL.
+    /// Identifies each stream, URL or statement.
     subjects: BTreeSet<u64>,
 }
 
 impl Answers {
+    /// Adds the evidence of a call, which is the last of `commands` unless its answer was real.
+    pub(super) fn add(&mut self, evidence: Evidence, commands: &mut [PlannedCommand]) {
+        if evidence != Evidence::None {
+            self.ends_in_mistake = evidence == Evidence::Mistake;
+        }
+        match evidence {
+            Evidence::None | Evidence::Real | Evidence::Mistake => {}
+            Evidence::Invented(gap, subject) => self.invent(gap, subject, commands),
+            Evidence::Outage(gap) => {
+                let subject = fingerprint(gap.reason.as_bytes());
+                self.outage = Some(gap.reason.clone());
+                self.invent(gap, subject, commands);
+            }
+        }
+    }
+
     /// Notes that the answer to the last of `commands`, about `subject`, was invented.
     pub(crate) fn invent(
         &mut self,
@@ -42,15 +76,21 @@ impl Answers {
             command: (earlier.len(), command.detail.clone()),
             subjects: BTreeSet::new(),
         });
+        let is_news = invented.subjects.is_empty() || gap.concerns_one_call();
         invented.subjects.insert(subject);
-        if gap.is_notable() {
+        if gap.is_notable() && is_news {
             command.detail = format!("{}; {gap}", command.detail);
         }
     }
 
-    /// Whether any was invented. A failure of the plugin then proves nothing.
+    /// Whether any was invented.
     pub(crate) fn has_invented(&self) -> bool {
         !self.invented.is_empty()
+    }
+
+    /// Whether a correct plugin might have failed on them.
+    pub(crate) fn excuse_failure(&self) -> bool {
+        self.has_invented() && !self.ends_in_mistake
     }
 
     /// Whether `other` had every one of these invented answers too.

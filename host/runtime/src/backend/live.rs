@@ -171,8 +171,8 @@ impl Backend for Live {
         self.unlink(plugin, &ids, check).await
     }
 
-    fn count(&self, plugin: &str, command: &'static str, answer: &'static str) {
-        metrics::commands(plugin, &self.plugins.version(plugin), (command, answer), 1);
+    fn count_many(&self, plugin: &str, result: (&'static str, &'static str), count: u64) {
+        metrics::commands(plugin, &self.plugins.version(plugin), result, count);
     }
 
     fn store(&self) -> &Store {

@@ -32,8 +32,8 @@ use crate::model::orphan::Orphan;
 pub(crate) use catalog::{Catalog, Sizes, Tailed, stored_size};
 pub use clock::ClockJump;
 pub(crate) use clock::{ClockGuard, DatabaseTime, clock_acceptance};
-pub(crate) use dry::{Dry, Effects, World};
-pub(crate) use dry_answers::Answers;
+pub(crate) use dry::{Dry, Effects, TestDatabases, World};
+pub(crate) use dry_answers::{Answers, Evidence};
 pub(crate) use dry_streams::SimulatedStream;
 pub(crate) use effect::{Effect, Mode, Simulated, fingerprint};
 pub(crate) use live::{Live, PluginLookup, fence};
@@ -134,13 +134,16 @@ pub(crate) trait Backend: Send + Sync + 'static {
     /// Checks the lease for an effect, or records the effect in a dry run. Call this after
     /// all other checks, immediately before the request.
     fn begin(&self, _plugin: &str, _effect: Effect) -> Result<Mode, BackendError> {
+        self.may_act().map(|()| Mode::Live)
+    }
+
+    /// Fails unless a live term may change anything outside the log.
+    fn may_act(&self) -> Result<(), BackendError> {
         // A rehearsal has production's node addresses, files and webhooks.
         if let Some(reason) = lineage::why_pending(&self.latest().state) {
             return Err(BackendError::Unavailable(reason.to_owned()));
         }
-        self.authority()
-            .map(|_| Mode::Live)
-            .ok_or(BackendError::LeaseLost)
+        self.authority().map(drop).ok_or(BackendError::LeaseLost)
     }
 
     /// What a dry run has done to a resource, if anything.
@@ -164,7 +167,12 @@ pub(crate) trait Backend: Send + Sync + 'static {
     }
 
     /// Counts a command that bypasses the log in the plugin's metrics. A dry run has none.
-    fn count(&self, _plugin: &str, _command: &'static str, _answer: &'static str) {}
+    fn count(&self, plugin: &str, command: &'static str, answer: &'static str) {
+        self.count_many(plugin, (command, answer), 1);
+    }
+
+    /// The same for several that have the same name and answer.
+    fn count_many(&self, _plugin: &str, _result: (&'static str, &'static str), _count: u64) {}
 
     /// Whether commands and deletes are only simulated.
     fn is_dry_run(&self) -> bool {

@@ -42,6 +42,7 @@ pub(crate) mod read;
 mod record;
 pub(crate) mod released;
 pub(crate) mod requested;
+pub(crate) mod resumable;
 pub(crate) mod rollback;
 mod run_limits;
 pub(crate) mod run_now;

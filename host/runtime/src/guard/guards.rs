@@ -253,8 +253,7 @@ impl<B: Backend> Guards<B> {
     /// composite.
     pub(crate) fn store_problem(&self, state: &State) -> Option<String> {
         self.trust
-            .refusal()
-            .or_else(|| self.trust.continuity().refusal(state))
+            .known_refusal(state)
             .or_else(|| self.links.lock().doubt(state))
     }
 

@@ -2,106 +2,133 @@
 
 use std::time::Duration;
 
-use aedile_engine::Reply;
 use aedile_engine::wit::{CallError, ErrorKind, Request, Response};
+use aedile_engine::{Fatal, Reply};
 
+use super::PluginHost;
+use super::notes::{Entry, Impact};
+use super::outside::{DryAnswer, Needs, Returned, Service};
 use crate::backend::http::{CheckedRequest, HTTP_REQUEST};
-use crate::backend::{Backend, BackendError, Dry};
-use crate::guard::Item;
-use crate::host::PluginHost;
+use crate::backend::{Backend, Dry, Evidence};
 use crate::model::not_exercised::{DataSource, NotExercised};
+
+/// One request. HTTP keeps nothing between calls.
+struct Http {
+    timeout: Duration,
+    max_bytes: usize,
+    is_accepted: bool,
+}
 
 impl<B: Backend> PluginHost<B> {
     pub(crate) async fn send_http(&self, request: Request, max_bytes: usize) -> Reply<Response> {
-        let timeout = Duration::from_millis(request.timeout_ms.into());
-        let services = &self.guards.services;
-        let checked = CheckedRequest::new(request).and_then(|request| {
-            let outbound = services.outbound(&self.view.state);
-            outbound.check(&self.plugin, &request, services.assume_configured)?;
-            Ok(request)
-        });
-        let request = match checked {
-            Ok(request) => request,
-            Err(error) => {
-                self.record_request(&Item::Rejected(error.message.clone()));
-                return Ok(Err(error));
-            }
+        let mut http = Http {
+            timeout: Duration::from_millis(request.timeout_ms.into()),
+            max_bytes,
+            is_accepted: false,
         };
-        let guards = self.guards.clone();
-        let plugin = self.plugin.clone();
-        let send = async move {
-            let backend = &guards.backend;
-            let _mode = backend.begin(&plugin, request.effect())?;
-            if let Some(dry) = backend.dry() {
-                return Ok(simulate(dry, &plugin, &request, max_bytes)?);
-            }
-            let outbound = guards.services.outbound(&backend.latest().state);
-            let has_lease = || backend.authority().is_some();
-            let limits = (timeout, max_bytes);
-            let exchange = outbound.send(&plugin, request, limits, backend.clock(), has_lease);
-            tokio::select! {
-                biased;
-                () = backend.over() => Err(BackendError::LeaseLost.into()),
-                response = exchange => Ok(response?),
-            }
-        };
-        let reply = self.capability(send).await;
-        self.record_request(&match reply {
-            Ok(Ok(_)) => Item::Applied,
-            _ => Item::Unknown,
-        });
-        reply
-    }
-
-    /// A request does not count towards `effects`. It creates no work for other plugins, and a
-    /// pass would repeat it in every round.
-    fn record_request(&self, item: &Item) {
-        self.notes.answers(HTTP_REQUEST, &[item.label()]);
-        self.guards
-            .backend
-            .count(&self.plugin, HTTP_REQUEST, item.label());
+        self.call_service(&mut http, request).await
     }
 }
 
-/// Answers a request of a dry run from its script, or else with an empty success.
-fn simulate(
-    dry: &Dry,
-    plugin: &str,
-    request: &CheckedRequest,
-    max_bytes: usize,
-) -> Result<Response, CallError> {
+impl Service for Http {
+    type Request = Request;
+    type Checked = CheckedRequest;
+    type Response = Response;
+    type Error = CallError;
+
+    fn check<B: Backend>(
+        &mut self,
+        host: &PluginHost<B>,
+        request: Request,
+    ) -> Result<CheckedRequest, CallError> {
+        let (request, services) = (CheckedRequest::new(request)?, &host.guards.services);
+        let outbound = services.outbound(&host.view.state);
+        outbound.check(&host.plugin, &request, services.assume_configured)?;
+        self.is_accepted = true;
+        Ok(request)
+    }
+
+    fn needs(_: &CheckedRequest) -> Needs {
+        Needs::MetadataInUse
+    }
+
+    async fn send<B: Backend>(
+        &mut self,
+        host: &PluginHost<B>,
+        request: CheckedRequest,
+    ) -> Reply<Response> {
+        let backend = &host.guards.backend;
+        let outbound = host.guards.services.outbound(&backend.latest().state);
+        let has_lease = || backend.authority().is_some();
+        let limits = (self.timeout, self.max_bytes);
+        let exchange = outbound.send(&host.plugin, request, limits, backend.clock(), has_lease);
+        Ok(exchange.await)
+    }
+
+    /// Answers from the script, or else with an empty success.
+    async fn simulate<B: Backend>(
+        &mut self,
+        _: &PluginHost<B>,
+        dry: &Dry,
+        request: CheckedRequest,
+    ) -> Result<DryAnswer<Returned<Self>>, Fatal> {
+        let effect = Some(request.effect());
+        if let Some(result) = scripted(dry, &request, self.max_bytes) {
+            let evidence = Evidence::None;
+            return Ok(DryAnswer {
+                result,
+                effect,
+                evidence,
+            });
+        }
+        let reason = if dry.is_test() {
+            "every request got an empty 200 response; `plugin test --responses` scripts others"
+        } else {
+            "a dry run gives every request an empty 200 response"
+        };
+        let gap = NotExercised::new(DataSource::Http, reason);
+        Ok(DryAnswer {
+            result: Ok(Response {
+                status: 200,
+                headers: Vec::new(),
+                body: Vec::new(),
+            }),
+            effect,
+            evidence: Evidence::Invented(gap, request.subject()),
+        })
+    }
+
+    async fn refuse(&mut self, reason: String) -> CallError {
+        CallError::new(ErrorKind::Unavailable, reason)
+    }
+
+    fn entries(&mut self, result: Option<&Returned<Self>>) -> impl Iterator<Item = Entry> {
+        let (answer, impact) = match result {
+            Some(Ok(_)) => ("applied", Impact::Change),
+            _ if self.is_accepted => ("unknown", Impact::Attempt),
+            _ => ("rejected", Impact::Attempt),
+        };
+        std::iter::once(Entry::new(HTTP_REQUEST, answer, impact))
+    }
+}
+
+/// The result of a request in a plugin test that has a script.
+fn scripted(dry: &Dry, request: &CheckedRequest, max_bytes: usize) -> Option<Returned<Http>> {
     let scripted = dry.with_world(|world| {
         let responses = world.responses.as_mut()?;
-        Some(
-            responses
-                .answer(request)
-                .ok_or_else(|| responses.describe(request)),
-        )
+        let result = responses.answer(request);
+        Some(result.ok_or_else(|| responses.describe(request)))
     });
-    match scripted {
-        Some(Ok(Ok(response))) if response.body.len() > max_bytes => {
+    Some(match scripted? {
+        Ok(Ok(response)) if response.body.len() > max_bytes => {
             let text = format!("the scripted response exceeds the limit of {max_bytes} bytes");
             Err(CallError::new(ErrorKind::ResponseTooLarge, text))
         }
-        Some(Ok(result)) => result,
-        Some(Err(request)) => {
+        Ok(result) => result,
+        Err(request) => {
             let text = format!("--responses has no response for {request}");
             dry.note_unscripted(request);
             Err(CallError::new(ErrorKind::Unavailable, text))
         }
-        None => {
-            let reason = if dry.is_test() {
-                "every request got an empty 200 response; `plugin test --responses` scripts others"
-            } else {
-                "a dry run gives every request an empty 200 response"
-            };
-            let gap = NotExercised::new(DataSource::Http, reason);
-            dry.note_invented(plugin, gap, request.subject());
-            Ok(Response {
-                status: 200,
-                headers: Vec::new(),
-                body: Vec::new(),
-            })
-        }
-    }
+    })
 }

@@ -2,7 +2,7 @@
 //!
 //! Each tick has its own host, which pins a view and counts the plugin's effects. Calls
 //! that do I/O run as tasks of the term, so they are joined before the lease is released
-//! even if the tick is cancelled.
+//! even if the tick is cancelled. Calls to [`outside`] services end with their tick instead.
 
 mod backup;
 mod bucket;
@@ -14,9 +14,11 @@ mod leftovers;
 pub(crate) mod log_buffer;
 pub(crate) mod notes;
 mod orphans;
+mod outside;
 mod parts;
 mod quota;
 pub(crate) mod run;
+pub(crate) mod sql;
 mod storage;
 mod streams;
 mod view;
@@ -24,7 +26,7 @@ mod view;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
@@ -32,15 +34,16 @@ use aedile_engine::wit::{
     Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
     DeleteOutcome, Extent, HostError, KvEntry, Level, Mark, NewRecord, Node, NodeStatus, Object,
     Put, ReadableStream, ReclaimedParts, RecordPage, Request, Reservation, Response, RunInfo,
-    Stored, Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamObject,
+    SqlError, Stored, Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamObject,
     StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
-use aedile_engine::{Call, Fatal, Grant, Host, Reply};
+use aedile_engine::{Call, Fatal, Grant, Host, Reply, SqlReply, SqlRequest};
 use aedile_log::View;
 use aedile_state::{Registry, State, StreamId};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
+use self::outside::Account;
 use self::quota::KvQuota;
 use crate::backend::{Backend, BackendError};
 use crate::capability::Capabilities;
@@ -52,7 +55,7 @@ use crate::model::settings::PluginSettings;
 
 /// The host for one tick of one plugin.
 #[derive(Debug)]
-pub(crate) struct PluginHost<B> {
+pub(crate) struct PluginHost<B: Backend> {
     pub(crate) guards: Arc<Guards<B>>,
     pub(crate) capabilities: Arc<Capabilities<B>>,
     /// Name of the plugin.
@@ -88,6 +91,12 @@ pub(crate) struct PluginHost<B> {
     pub(crate) advanced: Arc<AtomicBool>,
     /// Log lines and call results for the run history.
     pub(crate) notes: Arc<TickRecorder>,
+    /// The account of its calls to outside services.
+    pub(crate) account: Arc<Account<B>>,
+    /// Set once one of them has waited for the comparison of the metadata with its archive.
+    has_compared_archive: OnceLock<()>,
+    /// Its SQL sessions, between calls.
+    sessions: Mutex<Option<sql::Sessions<B>>>,
 }
 
 impl<B: Backend> PluginHost<B> {
@@ -99,10 +108,13 @@ impl<B: Backend> PluginHost<B> {
         view: Arc<View>,
         now: i64,
     ) -> Self {
+        let (guards, name) = (capabilities.guards.clone(), Arc::<str>::from(plugin));
+        let notes = Arc::<TickRecorder>::default();
         Self {
-            guards: capabilities.guards.clone(),
+            account: Arc::new(Account::new(guards.clone(), name.clone(), notes.clone())),
+            guards,
             capabilities: capabilities.clone(),
-            plugin: plugin.into(),
+            plugin: name,
             view,
             now,
             input: None,
@@ -111,9 +123,8 @@ impl<B: Backend> PluginHost<B> {
             keys: KeyRule::new(plugin, settings.kv_prefixes.clone()),
             quota: KvQuota::new(settings.limits.kv_bytes),
             append_prefixes: settings
-                .grants
-                .iter()
-                .filter_map(|text| Some(Grant::scope(text)?.to_owned()))
+                .scopes_of(Grant::RECORDS_APPEND)
+                .map(str::to_owned)
                 .collect(),
             created: BTreeMap::new(),
             file_bytes: None,
@@ -122,7 +133,9 @@ impl<B: Backend> PluginHost<B> {
             api_deadline: OnceLock::new(),
             effects: Arc::default(),
             advanced: Arc::default(),
-            notes: Arc::default(),
+            notes,
+            has_compared_archive: OnceLock::new(),
+            sessions: Mutex::default(),
         }
     }
 
@@ -379,6 +392,10 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
 
     async fn http_send(&mut self, request: Request, max_bytes: usize) -> Reply<Response> {
         self.send_http(request, max_bytes).await
+    }
+
+    async fn sql(&mut self, request: SqlRequest) -> Result<Result<SqlReply, SqlError>, Fatal> {
+        self.call_sql(request).await
     }
 
     async fn compact_away(&mut self, compactions: Vec<Compaction>) -> Call<Vec<Answer>> {

@@ -20,6 +20,39 @@ const RANGES: usize = 100;
 /// Result counts by command name.
 type Commands = BTreeMap<&'static str, BTreeMap<&'static str, u64>>;
 
+/// What a call to an outside service says about its tick. None creates work for other plugins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Impact {
+    /// An idle tick makes such calls too.
+    None,
+    /// It is no work, but belongs in the history.
+    Failure,
+    /// It is work, although it may have changed nothing.
+    Attempt,
+    /// It is work, and counts as one change.
+    Change,
+    /// It has committed a write, which is work if it changed rows.
+    Commit { rows: u64 },
+}
+
+/// One counted result of a call to an outside service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Entry {
+    pub(super) command: &'static str,
+    pub(super) answer: &'static str,
+    pub(super) impact: Impact,
+}
+
+impl Entry {
+    pub(super) fn new(command: &'static str, answer: &'static str, impact: Impact) -> Self {
+        Self {
+            command,
+            answer,
+            impact,
+        }
+    }
+}
+
 /// The record of one or more consecutive ticks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TickRecord {
@@ -29,6 +62,14 @@ pub(crate) struct TickRecord {
     log_end: Option<LogPosition>,
     answers: BTreeMap<&'static str, u64>,
     commands: Commands,
+    /// The applied commands, and the calls that count as a change.
+    applied: u64,
+    /// Whether a call has had each [`Impact`].
+    has_attempt: bool,
+    pub(crate) has_failure: bool,
+    pub(crate) has_commit: bool,
+    /// The rows that those commits have changed.
+    pub(crate) changed_rows: u64,
     deletions: BTreeMap<&'static str, u64>,
     /// Store reads by call and outcome. Used only for metrics.
     reads: BTreeMap<(&'static str, &'static str), u64>,
@@ -57,8 +98,19 @@ impl TickRecord {
         }
     }
 
+    fn count(&mut self, command: &'static str, answer: &'static str, count: u64) {
+        *self.answers.entry(answer).or_default() += count;
+        let of_command = self.commands.entry(command).or_default();
+        *of_command.entry(answer).or_default() += count;
+    }
+
     /// Merges in the record of a later tick.
     pub(crate) fn add(&mut self, more: &Self) {
+        self.applied += more.applied;
+        self.has_attempt |= more.has_attempt;
+        self.has_failure |= more.has_failure;
+        self.has_commit |= more.has_commit;
+        self.changed_rows += more.changed_rows;
         self.left_out += more.left_out;
         self.log_end = more.log_end.or(self.log_end);
         for line in &more.lines {
@@ -89,22 +141,14 @@ impl TickRecord {
         }
     }
 
-    /// The commands applied and the objects deleted.
+    /// The commands applied, the rows changed and the objects deleted.
     pub(crate) fn changes(&self) -> u64 {
-        [self.answers.get("applied"), self.deletions.get("deleted")]
-            .into_iter()
-            .flatten()
-            .sum()
+        self.applied + self.changed_rows + self.deletions.get("deleted").unwrap_or(&0)
     }
 
-    /// Whether the plugin issued this command, whatever the result.
-    pub(crate) fn has_command(&self, name: &str) -> bool {
-        self.commands.contains_key(name)
-    }
-
-    /// Whether any command had this result.
-    pub(crate) fn has_answer(&self, answer: &str) -> bool {
-        self.answers.contains_key(answer)
+    /// Whether any command or call counts as work.
+    pub(crate) fn has_work(&self) -> bool {
+        self.applied > 0 || self.changed_rows > 0 || self.has_attempt
     }
 
     /// Store reads as call, outcome and count.
@@ -119,6 +163,7 @@ impl TickRecord {
         RunDetail {
             answers: counts(self.answers),
             commands: owned(self.commands, counts),
+            changed_rows: self.changed_rows,
             deletions: counts(self.deletions),
             objects: owned(self.objects, |ranges| {
                 ranges
@@ -175,7 +220,7 @@ impl TickRecorder {
         record.line(line);
     }
 
-    /// The commands applied and the objects deleted so far.
+    /// The [changes](TickRecord::changes) so far.
     pub(crate) fn changes(&self) -> u64 {
         self.noted().changes()
     }
@@ -186,9 +231,26 @@ impl TickRecorder {
         for run in answers.chunk_by(PartialEq::eq) {
             let answer = run[0];
             let count = run.len() as u64;
-            *noted.answers.entry(answer).or_default() += count;
-            let of_command = noted.commands.entry(command).or_default();
-            *of_command.entry(answer).or_default() += count;
+            noted.count(command, answer, count);
+            if answer == "applied" {
+                noted.applied += count;
+            }
+        }
+    }
+
+    /// Records a result of a call to an outside service.
+    pub(crate) fn call(&self, entry: Entry) {
+        let mut noted = self.noted();
+        noted.count(entry.command, entry.answer, 1);
+        match entry.impact {
+            Impact::None => {}
+            Impact::Failure => noted.has_failure = true,
+            Impact::Attempt => noted.has_attempt = true,
+            Impact::Change => noted.applied += 1,
+            Impact::Commit { rows } => {
+                noted.has_commit = true;
+                noted.changed_rows += rows;
+            }
         }
     }
 

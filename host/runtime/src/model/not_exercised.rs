@@ -19,6 +19,8 @@ pub enum DataSource {
     Http,
     /// The input of a requested run.
     Input,
+    /// The result of a SQL statement.
+    Sql,
 }
 
 /// Code of a plugin that a dry run could not run on real data.
@@ -45,6 +47,11 @@ impl NotExercised {
         }
     }
 
+    /// Whether its reason can differ from call to call, so that a plan shows it beside each.
+    pub(crate) fn concerns_one_call(&self) -> bool {
+        self.source == DataSource::Records
+    }
+
     /// Whether it deserves a warning. No dry run gets HTTP responses, and many jobs ignore them.
     pub fn is_notable(&self) -> bool {
         self.source != DataSource::Http || self.failure.is_some()
@@ -57,6 +64,7 @@ impl fmt::Display for NotExercised {
             DataSource::Records => "records",
             DataSource::Http => "HTTP responses",
             DataSource::Input => "an input",
+            DataSource::Sql => "SQL results",
         };
         write!(f, "{INTRODUCTION}{data} was not exercised: {}", self.reason)?;
         match &self.failure {

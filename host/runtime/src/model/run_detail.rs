@@ -64,6 +64,8 @@ pub struct RunDetail {
     pub answers: BTreeMap<String, u64>,
     /// Command counts by command type and result.
     pub commands: BTreeMap<String, BTreeMap<String, u64>>,
+    /// The rows that committed SQL statements have inserted, updated or deleted.
+    pub changed_rows: u64,
     /// Object counts by deletion outcome.
     pub deletions: BTreeMap<String, u64>,
     /// Object IDs by deletion outcome.

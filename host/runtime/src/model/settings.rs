@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aedile_engine::Limits;
+use aedile_engine::{Grant, Limits};
 
 /// The grants that a plugin has unless an operator revokes them. Neither can modify the
 /// cluster.
@@ -44,6 +44,14 @@ pub struct PluginSettings {
     pub limits: aedile_engine::Limits,
 }
 
+impl PluginSettings {
+    /// The name prefixes to which the operator has limited this grant.
+    pub(crate) fn scopes_of(&self, grant: Grant) -> impl Iterator<Item = &str> {
+        let grants = self.grants.iter();
+        grants.filter_map(move |text| Grant::scope(text).filter(|_| text.parse() == Ok(grant)))
+    }
+}
+
 impl Default for PluginSettings {
     fn default() -> Self {
         Self {
@@ -59,5 +67,20 @@ impl Default for PluginSettings {
             config: serde_json::Value::Object(serde_json::Map::new()),
             limits: Limits::default(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_scope_belongs_to_its_grant() {
+        let grants = ["state", "records.append:/a:b", "records.read:/c"];
+        let settings = PluginSettings {
+            grants: grants.map(str::to_owned).into(),
+            ..PluginSettings::default()
+        };
+        assert!(settings.scopes_of(Grant::RECORDS_APPEND).eq(["/a:b"]));
     }
 }

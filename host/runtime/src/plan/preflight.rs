@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use super::run::{DryRun, PlanParts, close};
 use super::{NotExercised, Plan};
-use crate::backend::picomq::PicomqApi;
 use crate::backend::services::Services;
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
@@ -48,11 +47,11 @@ pub async fn preflight(
     options: &RuntimeOptions,
     parts: PlanParts,
 ) -> Result<Plan, PreflightError> {
-    let (plan, _) = preflight_with(candidate, None, options, parts, None).await?;
+    let (plan, _) = preflight_with(candidate, None, options, parts, Services::default()).await?;
     Ok(plan)
 }
 
-/// [`preflight`] under an instance's `name`, with real records from `picomq`. Also returns what it could
+/// [`preflight`] under an instance's `name`, with real reads from `services`. Also returns what it could
 /// not exercise.
 ///
 /// # Errors
@@ -62,7 +61,7 @@ pub async fn preflight_with(
     name: Option<&str>,
     options: &RuntimeOptions,
     parts: PlanParts,
-    picomq: Option<PicomqApi>,
+    services: Services,
 ) -> Result<(Plan, Vec<NotExercised>), PreflightError> {
     let PlanParts {
         clock,
@@ -91,10 +90,7 @@ pub async fn preflight_with(
             name.clone_into(&mut Arc::make_mut(&mut loaded).name);
         }
         let view = reader.view().await.map_err(RuntimeError::Log)?;
-        let services = Services {
-            picomq,
-            ..Services::default().assuming_configured()
-        };
+        let services = services.assuming_configured();
         let mut run = DryRun::begin(view, options, &services, clock, &reader, store).await?;
         let ticked = run.tick(&loaded).await;
         let result = PluginPass {

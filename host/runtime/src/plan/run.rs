@@ -43,7 +43,7 @@ pub async fn plan(options: RuntimeOptions, parts: PlanParts) -> Result<Plan, Run
     plan_with(options, parts, &Services::default()).await
 }
 
-/// [`plan`] for a node that has these services. Only reads of records are sent to them.
+/// [`plan`] for a node that has these services. It only reads from them, and prepares SQL writes.
 ///
 /// # Errors
 /// As [`plan`].
@@ -262,7 +262,7 @@ fn planned_ticks(
     let mut failure = pass.failure.clone();
     let answers = effects.answers.remove(name).unwrap_or_default();
     gaps.extend(answers.not_exercised(failure.as_deref()));
-    if let Some(excused) = failure.take_if(|_| answers.has_invented()) {
+    if let Some(excused) = failure.take_if(|_| answers.excuse_failure()) {
         answers.annotate(&excused, &mut effects.commands);
     }
     PlannedTicks {

@@ -352,7 +352,7 @@ pub(crate) async fn step(
                 progress.compared(Actions::difference(old, &new.actions))
             }
             Assessment::BadInput => Step::Continue { difference: None },
-            Assessment::Fails if new.answers.has_invented() && !new.end.exceeded_limit() => {
+            Assessment::Fails if new.answers.excuse_failure() && !new.end.exceeded_limit() => {
                 progress.failed(format!(
                     "{text} (on invented answers, which the live version handles)"
                 ))
@@ -392,14 +392,19 @@ enum Assessment {
 /// answers with which the live version succeeds.
 fn assess(new: &DryTick, live: Option<&DryTick>, input: Option<&str>) -> Assessment {
     let successful = live.filter(|live| live.end.failure.is_none());
-    let is_excused = new.answers.has_invented()
+    let is_excused = new.answers.excuse_failure()
         && !new.end.exceeded_limit()
         && !successful.is_some_and(|live| new.answers.were_shared_by(&live.answers));
     let live_fails = live.is_none_or(|live| {
         let has_failed = matches!(live.end.failure, Some(Failure::Reject | Failure::Fault));
-        has_failed && !live.answers.has_invented()
+        has_failed && !live.answers.excuse_failure()
     });
-    match new.end.failure {
+    let failure = match new.end.failure {
+        // No retry corrects a mistake.
+        Some(Failure::Retry(_)) if new.answers.ends_in_mistake => Some(Failure::Reject),
+        failure => failure,
+    };
+    match failure {
         None => Assessment::Counts,
         Some(_) if is_excused => Assessment::Counts,
         Some(Failure::Retry(after)) if successful.is_some() => Assessment::RetriesAlone(after),

@@ -1,6 +1,7 @@
 //! Ticks every plugin until no work remains, trying each object once. Live passes and dry
 //! runs share this loop.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aedile_engine::Grant;
@@ -80,6 +81,8 @@ pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
         result.failure.is_none() && (!refused || audit::is_audit(&result.loaded))
     };
     let mut damage = vec![None; all.len()];
+    // Another round would repeat the writes of these plugins, which need not be idempotent.
+    let mut committed = BTreeSet::new();
     for _ in 0..MAX_ROUNDS {
         let mut effects = 0;
         for (result, damage) in all
@@ -87,13 +90,20 @@ pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
             .zip(&mut damage)
             .filter(|(result, _)| runs(result))
         {
+            if committed.contains(result.loaded.name()) {
+                continue;
+            }
             loop {
                 guards.authority()?;
                 let ticked = ticker.tick(&result.loaded).await;
                 result.ticks += 1;
                 effects += ticked.effects;
                 *damage = audit::damage(&result.loaded, &ticked);
+                let has_commit = ticked.noted.has_commit;
+                committed.extend(has_commit.then(|| result.loaded.name().to_owned()));
                 let most = match ticked.status() {
+                    // The next tick would find the same rows.
+                    TickStatus::More(_) if has_commit && guards.backend.is_dry_run() => break,
                     TickStatus::More(Work::Seen) => MAX_TICKS,
                     TickStatus::More(Work::Reported) if !guards.backend.is_dry_run() => {
                         MAX_UNSEEN_TICKS

@@ -28,6 +28,10 @@ pub(crate) fn tick(loaded: &LoadedPlugin, ticked: &TickResult) {
             "aedile_plugin_log_lines_dropped_total",
             ticked.usage.log_dropped,
         ),
+        (
+            "aedile_plugin_changed_rows_total",
+            ticked.noted.changed_rows,
+        ),
     ] {
         metrics::counter!(metric, of(&[])).increment(count);
     }

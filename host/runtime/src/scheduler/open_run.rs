@@ -12,12 +12,12 @@ use serde::{Deserialize, Serialize};
 use super::policy::attempts::{Attempts, Event};
 use super::unsaved::Unsaved;
 use crate::control;
+pub(super) use crate::control::resumable::open_run_key as key;
 use crate::model::elapsed;
 use crate::model::run_id::RunIdentity;
 use crate::model::timetable::Timetable;
 use crate::source::LoadedPlugin;
 
-const PREFIX: &str = "aedile/plugin-open-run/";
 /// Key prefix of the last attempt that ended with its term, but not in a crash.
 const INTERRUPTED_PREFIX: &str = "aedile/plugin-interrupted/";
 
@@ -68,10 +68,6 @@ pub(super) fn later(time: UnixMillis, span: Duration) -> UnixMillis {
         time.0
             .saturating_add(span.as_millis().try_into().unwrap_or(i64::MAX)),
     )
-}
-
-pub(super) fn key(plugin: &str) -> String {
-    format!("{PREFIX}{plugin}")
 }
 
 fn interruption_key(plugin: &str) -> String {

@@ -350,7 +350,10 @@ impl PluginTask {
         }
         let halt = CancellationToken::new();
         let mut ticked = self.stoppable_tick(loaded, trigger, &halt).await;
-        let was_halted = ticked.end.lost && halt.is_cancelled();
+        let is_disabled = self.stop.is_cancelled()
+            && !term.soft.is_cancelled()
+            && term.guards.authority().is_ok();
+        let was_halted = ticked.end.lost && (halt.is_cancelled() || is_disabled);
         if was_halted {
             "this version was stopped, disabled or withdrawn, or its deadline has passed"
                 .clone_into(&mut ticked.end.text);

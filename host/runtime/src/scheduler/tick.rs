@@ -13,7 +13,6 @@ use tracing::field::Empty;
 use tracing::{Instrument as _, Span};
 
 use super::status::{TickStatus, Work};
-use crate::backend::http::HTTP_REQUEST;
 use crate::backend::{Backend, BackendError};
 use crate::capability::Capabilities;
 use crate::capability::files::file_bytes;
@@ -88,7 +87,9 @@ impl TickResult {
             None if self.end.lost => TickStatus::Interrupted,
             None if !self.more => TickStatus::Finished,
             None if self.was_stopped => TickStatus::Interrupted,
-            None if self.effects > 0 || self.advanced => TickStatus::More(Work::Seen),
+            None if self.effects > 0 || self.advanced || self.noted.changed_rows > 0 => {
+                TickStatus::More(Work::Seen)
+            }
             None if self.done > 0 => TickStatus::More(Work::Reported),
             None => TickStatus::More(Work::None),
         }
@@ -175,16 +176,16 @@ impl TickResult {
 
     /// Whether the host or the plugin says that the tick did something.
     pub(crate) fn did_work(&self) -> bool {
-        self.effects > 0
-            || !self.reclaimed.is_empty()
-            || self.noted.has_command(HTTP_REQUEST)
-            || self.noted.has_answer("applied")
-            || self.done > 0
+        self.effects > 0 || !self.reclaimed.is_empty() || self.noted.has_work() || self.done > 0
     }
 
     /// Whether the tick belongs in the run history.
     pub(crate) fn should_record(&self) -> bool {
-        self.did_work() || self.failed > 0 || self.end.failure.is_some() || !self.asked.is_empty()
+        self.did_work()
+            || self.failed > 0
+            || self.noted.has_failure
+            || self.end.failure.is_some()
+            || !self.asked.is_empty()
     }
 }
 
@@ -293,11 +294,14 @@ pub(crate) async fn tick_on<B: Backend + std::fmt::Debug>(
     let effects = host.effects.clone();
     let advanced = host.advanced.clone();
     let notes = host.notes.clone();
+    let account = host.account.clone();
     let limits = &loaded.settings.limits;
     let tick = match wrap(host) {
         Ok(host) => loaded.plugin.tick(input, host, limits, control).await,
         Err(error) => return TickResult::not_started(started, error),
     };
+    drop(tick.host);
+    let end = account.settle(tick.end).await;
     if let dropped @ 1.. = tick.usage.log_dropped {
         let text =
             format!("lines dropped because the tick exceeded its log-bytes limit: {dropped}");
@@ -316,14 +320,14 @@ pub(crate) async fn tick_on<B: Backend + std::fmt::Debug>(
         gauges: tick.metrics.gauges,
         noted: notes.take(),
         took: clock.boot().since(began),
-        ..TickResult::ended(started, &tick.end)
+        ..TickResult::ended(started, &end)
     };
     if tick.metrics.dropped > 0 {
         ticked
             .counters
             .insert("aedile_dropped".to_owned(), tick.metrics.dropped);
     }
-    if let TickEnd::Done(report) | TickEnd::More(report) = &tick.end {
+    if let TickEnd::Done(report) | TickEnd::More(report) = &end {
         ticked.done = report.done;
         ticked.failed = report.failed;
         ticked.more = report.more;

@@ -167,15 +167,10 @@ pub(crate) async fn load(
     let failure = |text: String| named(LoadFailure::refusal(text));
     let granted = match grant_source {
         GrantSource::Builtin => {
-            if !settings
-                .grants
-                .iter()
-                .any(|text| Grant::scope(text).is_some())
-            {
-                let scoped = manifest.grants.iter().filter(|grant| grant.needs_scope());
-                settings
-                    .grants
-                    .extend(scoped.map(|grant| format!("{grant}:/")));
+            for grant in manifest.grants.iter().filter(|grant| grant.needs_scope()) {
+                if settings.scopes_of(*grant).next().is_none() {
+                    settings.grants.push(format!("{grant}:/"));
+                }
             }
             manifest.grants.clone()
         }

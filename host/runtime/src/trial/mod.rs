@@ -13,7 +13,7 @@
 //! ticks, so the final state may be any later state of the baseline run.
 //!
 //! Nothing is written. Commands change a scratch copy of the state, and deleted objects
-//! only appear absent within that run.
+//! only appear absent within that run. SQL runs only on the scratch databases of `plugin test`.
 
 mod diff;
 mod json_lines;
@@ -23,6 +23,7 @@ pub(crate) mod records;
 pub(crate) mod responses;
 pub(crate) mod runner;
 pub(crate) mod scenario;
+pub(crate) mod scratch;
 mod wire;
 
 use std::collections::BTreeMap;

@@ -8,10 +8,10 @@ use aedile_engine::wit::{
     Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
     DeleteOutcome, ErrorKind, Extent, KvEntry, Level, Mark, NewRecord, Node, NodeStatus, Object,
     Put, ReadableStream, ReclaimedParts, RecordPage, Request, Reservation, Response, RunInfo,
-    Stored, Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamObject,
-    StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
+    SqlError, SqlErrorKind, Stored, Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd,
+    StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
-use aedile_engine::{Call, Fatal, Host, Reply};
+use aedile_engine::{Call, Fatal, Host, Reply, SqlCall, SqlReply, SqlRequest};
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
@@ -218,6 +218,12 @@ impl LostResponse for CallError {
 impl LostResponse for AppendError {
     fn lost() -> Self {
         Self::Unknown(CallError::lost().message)
+    }
+}
+
+impl LostResponse for SqlError {
+    fn lost() -> Self {
+        Self::new(SqlErrorKind::OutcomeUnknown, CallError::lost().message)
     }
 }
 
@@ -616,6 +622,16 @@ impl<H: Host> Host for RecordingHost<H> {
         let to_host = request.wire();
         let call = self.host.http_send(request, max_bytes);
         send_one(&self.journal, "http.send", to_host, call).await
+    }
+
+    async fn sql(&mut self, request: SqlRequest) -> Result<Result<SqlReply, SqlError>, Fatal> {
+        let (function, to_host) = (request.call.function(), request.heap());
+        if matches!(request.call, SqlCall::Commit(_) | SqlCall::Autocommit(..)) {
+            return send_one(&self.journal, function, to_host, self.host.sql(request)).await;
+        }
+        let reply = self.host.sql(request).await;
+        self.note(function, to_host, &reply);
+        reply
     }
 
     async fn scan_uploads(&mut self, cursor: Option<String>, limit: usize) -> Reply<UploadPage> {

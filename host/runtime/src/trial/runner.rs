@@ -1,5 +1,6 @@
 //! Runs a plugin with and without injected faults.
 
+use std::collections::HashSet;
 use std::sync::{Arc, Mutex};
 
 use aedile_engine::Control;
@@ -10,7 +11,8 @@ use tokio_util::sync::CancellationToken;
 use super::diff::difference;
 use super::recording::{Journal, RecordingHost, SharedJournal, Stop, lock};
 use super::records::TestRecords;
-use super::scenario::{Scenario, TestReport};
+use super::scenario::{Repeat, Scenario, SqlReport, TestReport};
+use super::scratch::ScratchDatabases;
 use super::{
     CONVERGENCE_TICKS, Divergence, Subject, TestEnvironment, Trial, TrialError, TrialTick,
 };
@@ -20,6 +22,7 @@ use crate::backend::{Backend as _, Dry, World};
 use crate::capability::Capabilities;
 use crate::control::check_input;
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust};
+use crate::host::sql::tally::STATEMENT;
 use crate::model::entropy::{Entropy, tick_seed};
 use crate::scheduler::status::{TickStatus, Work};
 use crate::scheduler::{LeaderIdentity, TickResult, left_over, tick_on};
@@ -62,10 +65,18 @@ struct RunResult {
     failure: Option<String>,
 }
 
+impl RunResult {
+    fn changed_rows(&self) -> u64 {
+        self.ticks.iter().map(|tick| tick.noted.changed_rows).sum()
+    }
+}
+
 /// The fault to inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
     Nothing,
+    /// Start again, but keep what the previous run has committed to the scratch databases.
+    Repeat,
     /// No fault, but as many ticks as one could add to a limited run.
     ExtraTicks,
     /// Run each tick twice on the view that it began with.
@@ -84,6 +95,7 @@ pub(super) struct Runner<'a> {
     identity: LeaderIdentity,
     start: World,
     services: Services,
+    scratch: Option<ScratchDatabases>,
     pub(super) input: Option<String>,
     /// The number of scheduled ticks, if the plugin need not converge.
     ticks: Option<usize>,
@@ -111,6 +123,7 @@ impl<'a> Runner<'a> {
             environment,
             loaded,
             services: Services::default(),
+            scratch: None,
             input: None,
             ticks: None,
             identity: LeaderIdentity {
@@ -137,6 +150,11 @@ impl<'a> Runner<'a> {
             environment.now,
             environment.store.clone(),
             environment.clock.clone(),
+        )
+        .with_databases(
+            self.scratch
+                .as_ref()
+                .map(|scratch| scratch.databases.clone()),
         );
         let guards = Guards::new(
             backend,
@@ -167,6 +185,7 @@ impl<'a> Runner<'a> {
             .map_err(TrialError::Unfit)?;
         let mut runner = Self::prepare(environment, subject).await?;
         runner.input = scenario.input;
+        runner.scratch = scenario.databases;
         runner.ticks = scenario.ticks;
         if let Some(name) = scenario.name {
             Arc::make_mut(&mut runner.loaded).name = name;
@@ -209,7 +228,9 @@ impl<'a> Runner<'a> {
     async fn converge(&self, fault: Fault) -> RunResult {
         let journal = match fault {
             Fault::Nothing => Journal::default(),
-            Fault::ExtraTicks | Fault::Double | Fault::DoubleOne(_) => Journal::quiet(),
+            Fault::Repeat | Fault::ExtraTicks | Fault::Double | Fault::DoubleOne(_) => {
+                Journal::quiet()
+            }
             Fault::At(at, how) => Journal::stopping(at, how),
         };
         let mut ended = RunResult {
@@ -219,6 +240,13 @@ impl<'a> Runner<'a> {
             capabilities: self.holder(self.start()),
             failure: None,
         };
+        if let Some(scratch) = &self.scratch
+            && !matches!(fault, Fault::Nothing | Fault::Repeat)
+            && let Err(reason) = scratch.reset().await
+        {
+            ended.failure = Some(reason);
+            return ended;
+        }
         let last_tick = self.ticks.map(|ticks| match fault {
             Fault::ExtraTicks => 2 * ticks + 1,
             _ => ticks,
@@ -317,9 +345,28 @@ impl<'a> Runner<'a> {
         let baseline = self.converge(Fault::Nothing).await;
         let mut report = self.report(&baseline);
         if report.trial.failure.is_none() {
+            if let Some(sql) = report.sql.as_mut().filter(|_| most > 0) {
+                sql.repeat = Some(self.repeat().await);
+            }
+            // Runs can be compared only if they start from the same rows.
+            let keeps_changes = report.sql.as_ref().is_some_and(|sql| sql.keeps_changes);
+            let most = if keeps_changes { 0 } else { most };
             self.inject_faults(baseline, most, &mut report.trial).await;
         }
         report
+    }
+
+    /// Finds what the ticks change again if their leader has saved none of its progress.
+    async fn repeat(&self) -> Repeat {
+        let repeated = self.converge(Fault::Repeat).await;
+        let mut calls = repeated.capabilities.guards.backend.take_effects().commands;
+        let mut seen = HashSet::new();
+        calls.retain(|call| call.command == STATEMENT && seen.insert(call.detail.clone()));
+        Repeat {
+            changed_rows: repeated.changed_rows(),
+            statements: calls.into_iter().map(|call| call.detail).collect(),
+            failure: repeated.failure,
+        }
     }
 
     /// Compares up to `most` runs that have a fault with the baseline.
@@ -393,6 +440,11 @@ impl<'a> Runner<'a> {
             output: journal.output.iter().cloned().collect(),
             not_exercised: answers.not_exercised(failed_tick.map(|tick| &*tick.end.text)),
             unscripted_requests: noted.unscripted.into_iter().collect(),
+            sql: self.scratch.as_ref().map(|scratch| SqlReport {
+                changed_rows: baseline.changed_rows(),
+                keeps_changes: scratch.keeps_changes(),
+                repeat: None,
+            }),
         }
     }
 

@@ -5,6 +5,7 @@ use serde::Serialize;
 use super::Trial;
 use super::records::TestRecords;
 use super::responses::TestResponses;
+use super::scratch::ScratchDatabases;
 use crate::model::not_exercised::NotExercised;
 
 /// What a test gives a plugin besides the captured state.
@@ -17,6 +18,8 @@ pub struct Scenario {
     pub records: Option<TestRecords>,
     /// The responses to its HTTP requests.
     pub responses: Option<TestResponses>,
+    /// The databases that its SQL runs on.
+    pub databases: Option<ScratchDatabases>,
     /// The number of scheduled ticks after which it need not have converged.
     pub ticks: Option<usize>,
     /// The name of the instance that it runs as.
@@ -36,6 +39,32 @@ pub struct TestReport {
     pub not_exercised: Vec<NotExercised>,
     /// The requests that had no scripted response.
     pub unscripted_requests: Vec<String>,
+    /// What it did to its scratch databases, if it had any.
+    pub sql: Option<SqlReport>,
+}
+
+/// What a test did to its scratch databases.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct SqlReport {
+    /// The rows that the baseline run changed.
+    pub changed_rows: u64,
+    /// Whether a database is on a server. It cannot be reset, so no faults are injected.
+    pub keeps_changes: bool,
+    /// Absent if the baseline run failed, or no checks were asked for.
+    pub repeat: Option<Repeat>,
+}
+
+/// The baseline's ticks once more, from the same state, on the databases as they have left them.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Repeat {
+    /// The rows that they changed again.
+    pub changed_rows: u64,
+    /// The start of each write that they executed, without duplicates.
+    pub statements: Vec<String>,
+    /// Why they failed, if they did.
+    pub failure: Option<String>,
 }
 
 /// A line that the plugin printed or logged.

@@ -1,14 +1,15 @@
 //! Measures host call values by their size in host memory, as `limits.host-call-bytes`
 //! does.
 
-use aedile_engine::Fatal;
 use aedile_engine::wit::{
     Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
     DeleteOutcome, Extent, Header, HostError, KvEntry, Mark, NewRecord, Node, NodeStatus, Object,
     Put, ReadableStream, ReclaimedParts, RecordHeader, RecordPage, Refusal, Request, Reservation,
-    Response, RunInfo, Stored, Stream, StreamAt, StreamDescription, StreamEnd, StreamObject,
-    StreamRecord, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
+    Response, RunInfo, SqlColumn, SqlError, SqlResultSet, SqlStart, SqlValue, Stored, Stream,
+    StreamAt, StreamDescription, StreamEnd, StreamObject, StreamRecord, StreamUsage, Sweep,
+    Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
+use aedile_engine::{Fatal, SqlCall, SqlReply, SqlRequest};
 
 /// A value passed between plugin and host.
 pub(super) trait Wire {
@@ -94,6 +95,10 @@ records! {
     Request: method, url, headers, body;
     Response: headers, body;
     RunInfo: id;
+    SqlColumn: name, type_name;
+    SqlError: message, sqlstate;
+    SqlRequest: database, call;
+    SqlResultSet: columns, rows;
     Stored: key;
     StreamDescription: name, partitions, content_type;
     StreamRecord: key, headers, body;
@@ -145,6 +150,46 @@ impl Wire for DeleteOutcome {
             | Self::Refused(
                 Refusal::Conflict(text) | Refusal::Parked(text) | Refusal::StoreSuspect(text),
             ) => text.heap(),
+            _ => 0,
+        }
+    }
+}
+
+impl Wire for SqlValue {
+    fn heap(&self) -> usize {
+        match self {
+            Self::Null | Self::Boolean(_) | Self::Integer(_) | Self::Real(_) => 0,
+            Self::Bytes(bytes) => bytes.len(),
+            Self::Decimal(text)
+            | Self::Text(text)
+            | Self::Date(text)
+            | Self::Time(text)
+            | Self::DateTime(text)
+            | Self::Instant(text)
+            | Self::Json(text) => text.heap(),
+        }
+    }
+}
+
+impl Wire for SqlCall {
+    fn heap(&self) -> usize {
+        match self {
+            Self::Query(text, values)
+            | Self::Execute(text, values)
+            | Self::Autocommit(text, values) => text.heap() + values.heap(),
+            Self::Begin(key) => key.heap(),
+            Self::Commit(stored) => stored.len(),
+            _ => 0,
+        }
+    }
+}
+
+impl Wire for SqlReply {
+    fn heap(&self) -> usize {
+        match self {
+            Self::Dialect(name) => name.heap(),
+            Self::Rows(rows) => rows.heap(),
+            Self::Start(SqlStart::Redundant(stored)) => stored.len(),
             _ => 0,
         }
     }

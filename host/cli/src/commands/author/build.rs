@@ -141,7 +141,7 @@ impl Session<'_> {
         if let Built::Script(script) = built {
             match self.loader.load(config, leaf, &engine, script).await? {
                 Loaded::Ready(plugin) => {
-                    return test::run_plugin(config, engine, *plugin, &script.module).await;
+                    return test::run_plugin(config, leaf, engine, *plugin, &script.module).await;
                 }
                 Loaded::NeedsFullBuild { reason } => {
                     tracing::warn!("building the whole module: {reason}");

@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use aedile_engine::Engine;
 use aedile_runtime::internal::{
-    PrintedLine, Scenario, TestRecords, TestReport, TestResponses, instance_name, test_scenario,
+    PrintedLine, Scenario, SqlReport, TestRecords, TestReport, TestResponses, instance_name,
+    test_scenario,
 };
 use aedile_runtime::trial::TestEnvironment;
 use clap::ArgMatches;
 use serde_json::Value;
 
-use super::{environment, expect};
+use super::{environment, expect, scratch};
 use crate::commands::{self, LISTED};
 use crate::config::Config;
 use crate::exit::Exit;
@@ -77,12 +78,13 @@ pub(super) async fn run(
     file: &Path,
 ) -> anyhow::Result<Tested> {
     let plugin = environment::plugin(config, leaf, &engine, file)?;
-    run_plugin(config, engine, plugin, file).await
+    run_plugin(config, leaf, engine, plugin, file).await
 }
 
 /// Tests a plugin that has been read from `file`.
 pub(super) async fn run_plugin(
     config: &Config,
+    leaf: &ArgMatches,
     engine: Arc<Engine>,
     plugin: environment::Plugin,
     file: &Path,
@@ -95,7 +97,9 @@ pub(super) async fn run_plugin(
     let prepared = environment::prepare(config, &clock, engine, &plugin.inspection).await?;
     let services = config.services()?;
     let environment = &prepared.environment;
-    let scenario = scenario(config, environment, &plugin.inspection.manifest.name)?;
+    let mut scenario = scenario(config, environment, &plugin.inspection.manifest.name)?;
+    let (databases, _directory) = scratch::open(config, leaf, &clock).await?.unzip();
+    scenario.databases = databases;
     let report = test_scenario(environment, &plugin.subject, attacks, &services, scenario)
         .await
         .map_err(|error| plugin.refused(file, error))?;
@@ -233,7 +237,9 @@ pub(super) fn print(config: &Config, tested: &Tested) -> anyhow::Result<()> {
     for text in unmet {
         output::line(&style.bad(&format!("expectation failed: {text}")));
     }
-    if trial.failure.is_none() {
+    if report.sql.as_ref().is_some_and(|sql| sql.keeps_changes) {
+        output::line("no faults were injected, because a server's database cannot be reset");
+    } else if trial.failure.is_none() {
         let mut made = format::count(trial.attacks as u64, "idempotency check");
         if trial.tried != trial.attacks {
             made = format!("{} of {made}", format::grouped(trial.tried as u64));
@@ -243,8 +249,39 @@ pub(super) fn print(config: &Config, tested: &Tested) -> anyhow::Result<()> {
             count => style.bad(&format!("{made}: {count} reached a different final state")),
         });
     }
-    output::line("nothing was written");
+    match &report.sql {
+        Some(sql) => print_sql(style, sql, limit),
+        None => output::line("nothing was written"),
+    }
     Ok(())
+}
+
+fn print_sql(style: Style, sql: &SqlReport, limit: Option<usize>) {
+    let rows = |count| format::count(count, "row");
+    output::line(&format!(
+        "changed {} in the scratch databases; nothing else was written",
+        rows(sql.changed_rows)
+    ));
+    let Some(repeat) = &sql.repeat else { return };
+    if let Some(failure) = &repeat.failure {
+        output::line(&style.warn(&format!("a repeat of the ticks failed: {failure}")));
+    }
+    if repeat.changed_rows > 0 {
+        output::line(&style.warn(&format!(
+            "a repeat of the ticks changed {} again; unless that is harmless, use a transaction \
+             with a key",
+            rows(repeat.changed_rows)
+        )));
+        section(
+            style,
+            "repeated writes",
+            &repeat.statements,
+            limit,
+            Clone::clone,
+        );
+    } else if repeat.failure.is_none() {
+        output::line(&style.good("a repeat of the ticks changed no rows"));
+    }
 }
 
 /// The last lines usually explain how the test ended.

@@ -187,8 +187,12 @@ impl StoreTrust {
                 term::until_end(backend, Box::pin(self.continuity.load(backend))).await?;
             accept_unreadable_archive(compared)?;
         }
-        let divergence = || self.continuity.refusal(&backend.latest().state);
-        Ok(self.refusal().or_else(divergence))
+        Ok(self.known_refusal(&backend.latest().state))
+    }
+
+    /// Why the latest verdict or comparison forbids changes, if one does.
+    pub(crate) fn known_refusal(&self, state: &State) -> Option<String> {
+        self.refusal().or_else(|| self.continuity.refusal(state))
     }
 
     /// Verify the store at the start of a pass; `true` if it is refused.

@@ -1,0 +1,76 @@
+//! Reads `--database`. A test writes to what it names, so only the command line can set it.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use aedile_clock::SharedClock;
+use aedile_runtime::internal::ScratchDatabases;
+use aedile_sql::DatabaseUrl;
+use clap::ArgMatches;
+use tempfile::TempDir;
+
+use crate::args::SCRATCH_DATABASE;
+use crate::config::{Config, ConfigError};
+use crate::{secrets, settings};
+
+/// The scratch databases, if any are named, and the directory that holds their files.
+pub(super) async fn open(
+    config: &Config,
+    leaf: &ArgMatches,
+    clock: &SharedClock,
+) -> anyhow::Result<Option<(ScratchDatabases, TempDir)>> {
+    let Some(arguments) = leaf.get_many::<String>(SCRATCH_DATABASE) else {
+        return Ok(None);
+    };
+    let invalid = |reason| ConfigError::Argument {
+        what: "--database".to_owned(),
+        reason,
+    };
+    let mut urls = BTreeMap::new();
+    for argument in arguments {
+        let (name, url) = parse(argument).map_err(invalid)?;
+        if urls.insert(name.to_owned(), url).is_some() {
+            return Err(invalid(format!("`{name}` is given twice")).into());
+        }
+    }
+    let directory = tempfile::tempdir()?;
+    let opened = ScratchDatabases::open(urls, metadata(config), directory.path(), clock).await;
+    Ok(Some((opened.map_err(invalid)?, directory)))
+}
+
+/// The metadata's server, if this command can know it. A SQLite file is only ever copied.
+fn metadata(config: &Config) -> Option<DatabaseUrl> {
+    // These commands have no --meta-url, so the configuration lacks its variable.
+    let variable = std::env::var(settings::META_URL.env).ok();
+    let known = [
+        config.text(settings::STATE),
+        variable.as_deref(),
+        config.text(settings::META_URL),
+    ];
+    let mut urls = known.into_iter().filter_map(|text| text?.parse().ok());
+    urls.find(|url| !matches!(url, DatabaseUrl::Sqlite(_)))
+}
+
+/// An error never quotes the value, which may have a password in any form.
+fn parse(argument: &str) -> Result<(&str, DatabaseUrl), String> {
+    let is_in_name = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    let (name, value) = argument
+        .split_once('=')
+        .filter(|(name, _)| !name.is_empty() && name.bytes().all(is_in_name))
+        .ok_or("write NAME=URL, such as app=./app.db or app=env:SCRATCH_URL")?;
+    let text = match value.strip_prefix("env:") {
+        Some(variable) => std::env::var(variable)
+            .map_err(|_| format!("the environment variable for `{name}` is not set"))?,
+        None => value.to_owned(),
+    };
+    if Path::new(&text).is_file() {
+        return Ok((name, DatabaseUrl::Sqlite(text.into())));
+    }
+    secrets::register_url(&text);
+    match text.parse() {
+        Ok(url) => Ok((name, url)),
+        Err(error) => Err(format!(
+            "`{name}` is neither an existing file nor a URL: {error}"
+        )),
+    }
+}

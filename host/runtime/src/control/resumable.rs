@@ -1,0 +1,74 @@
+//! The runs of a plugin that can still have another tick.
+
+use std::collections::BTreeSet;
+
+use aedile_state::State;
+
+use super::requested::queue;
+use crate::model::run_id::RunIdentity;
+
+/// The key of a plugin's unfinished scheduled run. Its record has the fields of a [`RunIdentity`].
+pub(crate) fn open_run_key(plugin: &str) -> String {
+    format!("aedile/plugin-open-run/{plugin}")
+}
+
+/// The ids of the plugin's runs that may have begun and can resume, other than `current`.
+///
+/// A run is recorded before a tick gets its id, and stays so while it is retried. Only a request
+/// that a restore has suspended may have run without a trace.
+pub(crate) fn resumable_runs(state: &State, plugin: &str, current: &str) -> Vec<String> {
+    let scheduled = (state.kv_get(&open_run_key(plugin)))
+        .and_then(|record| serde_json::from_slice::<RunIdentity>(record).ok());
+    let requested = queue::pending(state, plugin).filter_map(|request| {
+        let untraced = || {
+            request
+                .is_suspended
+                .then(|| RunIdentity::of_request(&request.key))
+        };
+        request.progress.run.or_else(untraced)
+    });
+    let mut ids = BTreeSet::from_iter(requested.chain(scheduled).map(|run| run.id));
+    ids.remove(current);
+    ids.into_iter().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use aedile_state::Command;
+
+    use super::queue::{Pending, SUSPENDED, StoredRequest};
+    use super::*;
+
+    #[test]
+    fn open_begun_and_suspended_runs_can_resume() {
+        let [mut begun, suspended, waiting] = ["1", "2", "3"]
+            .map(|key| Pending::new("job", queue::prefix("job") + key, StoredRequest::default()));
+        begun.progress.run = Some(RunIdentity {
+            id: "requested".to_owned(),
+            scheduled_at: None,
+        });
+        let put = |key, value: &str| Command::PutKv {
+            key,
+            value: value.into(),
+        };
+        let mut state = State::new();
+        for command in [
+            begun.enqueue(),
+            begun.save_progress(),
+            suspended.enqueue(),
+            put(format!("{SUSPENDED}{}", suspended.id), "1"),
+            waiting.enqueue(),
+            put(open_run_key("job"), r#"{"id":"scheduled","is_read":true}"#),
+        ] {
+            state.apply(&command).unwrap();
+        }
+        let suspended = RunIdentity::of_request(&suspended.key).id;
+        for (current, other) in [("scheduled", "requested"), ("requested", "scheduled")] {
+            assert_eq!(
+                resumable_runs(&state, "job", current),
+                [suspended.as_str(), other]
+            );
+        }
+        assert!(resumable_runs(&state, "other", "").is_empty());
+    }
+}

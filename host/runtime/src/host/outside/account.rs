@@ -1,0 +1,109 @@
+//! What a tick's calls to outside services leave behind: counts, a refusal, and things to close.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+
+use aedile_clock::BootInstant;
+use aedile_engine::TickEnd;
+use tokio::runtime::Handle;
+use tokio_util::task::TaskTracker;
+
+use crate::backend::Backend;
+use crate::guard::Guards;
+use crate::host::notes::{Entry, Impact, TickRecorder};
+use crate::model::lock;
+
+/// Looking up a metric costs too much to do it for every call that is not work in itself.
+const PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The counts that the metrics lack, by command and answer.
+#[derive(Debug, Default)]
+struct Unpublished {
+    counts: BTreeMap<(&'static str, &'static str), u64>,
+    due: BootInstant,
+}
+
+/// The account of one tick. It outlives the tick's host.
+#[derive(Debug)]
+pub(crate) struct Account<B> {
+    guards: Arc<Guards<B>>,
+    plugin: Arc<str>,
+    notes: Arc<TickRecorder>,
+    unpublished: Mutex<Unpublished>,
+    /// Why a write was refused, if the state of the metadata was the cause.
+    pub(super) refusal: OnceLock<String>,
+    closing: TaskTracker,
+}
+
+impl<B: Backend> Account<B> {
+    pub(crate) fn new(guards: Arc<Guards<B>>, plugin: Arc<str>, notes: Arc<TickRecorder>) -> Self {
+        Self {
+            guards,
+            plugin,
+            notes,
+            unpublished: Mutex::default(),
+            refusal: OnceLock::new(),
+            closing: TaskTracker::new(),
+        }
+    }
+
+    /// Counts calls in the run history and the metrics.
+    pub(crate) fn add(&self, entries: impl Iterator<Item = Entry>) {
+        let mut unpublished = lock(&self.unpublished);
+        let mut is_due = self.guards.boot() >= unpublished.due;
+        for entry in entries {
+            is_due |= matches!(entry.impact, Impact::Attempt | Impact::Change);
+            self.notes.call(entry);
+            *unpublished
+                .counts
+                .entry((entry.command, entry.answer))
+                .or_default() += 1;
+        }
+        if is_due {
+            self.publish(&mut unpublished);
+        }
+    }
+
+    fn publish(&self, unpublished: &mut Unpublished) {
+        unpublished.due = self.guards.boot() + PUBLISH_INTERVAL;
+        for (result, count) in std::mem::take(&mut unpublished.counts) {
+            self.guards.backend.count_many(&self.plugin, result, count);
+        }
+    }
+
+    /// Adds a warning to the run's log.
+    pub(crate) fn warn(&self, text: &str) {
+        let backend = &self.guards.backend;
+        if !backend.is_dry_run() {
+            tracing::warn!(plugin = &*self.plugin, "{text}");
+        }
+        self.notes.line(backend.clock().unix().0, "warn", text);
+    }
+
+    /// Runs `close`, which must limit its own time, as a task that both the tick and the term join.
+    pub(crate) fn close_on(
+        &self,
+        runtime: &Handle,
+        close: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let close = self.closing.track_future(close);
+        self.guards.in_flight.spawn_on(close, runtime);
+    }
+
+    /// Waits until everything is closed, and returns how the tick has really ended. Its host must
+    /// have been dropped.
+    pub(crate) async fn settle(&self, end: TickEnd) -> TickEnd {
+        self.publish(&mut lock(&self.unpublished));
+        self.closing.close();
+        self.closing.wait().await;
+        match (self.refusal.get(), end) {
+            (None, end) | (_, end @ TickEnd::LeaseLost) => end,
+            // Whatever the plugin made of the error, its work is not done and it is not at fault.
+            (Some(reason), _) => TickEnd::Retry {
+                after: Duration::ZERO,
+                reason: format!("a write was refused: {reason}"),
+            },
+        }
+    }
+}
