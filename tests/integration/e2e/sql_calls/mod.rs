@@ -94,7 +94,12 @@ impl Fixture {
 
     /// The latest entry of the job's history.
     fn last_run(&self) -> Value {
-        self.shell.json("runs --plugin job")["runs"][0].take()
+        self.shell.json("runs --plugin job")["runs"][0].clone()
+    }
+
+    fn last_detail(&self) -> Value {
+        let show = format!("runs show {}", self.last_run()["id"]);
+        self.shell.json(&show)["detail"].take()
     }
 
     async fn balance(&mut self) -> i64 {
@@ -122,7 +127,7 @@ async fn a_key_commits_once_beside_picomq_which_has_no_cluster_id_yet() {
     ];
     fixture.deploy(KEYED, "");
     fixture.shell.aedile(0, PASS);
-    let detail = fixture.last_run()["detail"].take();
+    let detail = fixture.last_detail();
     assert_eq!(detail["changed_rows"], 1);
     assert_eq!(
         detail["commands"],
@@ -137,7 +142,7 @@ async fn a_key_commits_once_beside_picomq_which_has_no_cluster_id_yet() {
     fixture.shell.aedile(0, "plugin run job");
     fixture.shell.aedile(0, PASS);
     assert_eq!(
-        fixture.last_run()["detail"]["commands"],
+        fixture.last_detail()["commands"],
         json!({"SqlTransaction": {"redundant": 1}})
     );
     assert_eq!(fixture.balance().await, 1);
@@ -183,7 +188,7 @@ async fn an_unfinished_or_failed_transaction_is_rolled_back() {
     ] {
         fixture.deploy(&[&[BeginOnce, Execute(ADD)], ending].concat(), "");
         fixture.shell.aedile(code, PASS);
-        let detail = fixture.last_run()["detail"].take();
+        let detail = fixture.last_detail();
         assert_eq!(detail["commands"]["SqlTransaction"], json!({"rejected": 1}));
         assert_eq!(detail["changed_rows"], 0);
         assert_eq!(detail["log"][0]["level"], level);
@@ -195,7 +200,7 @@ async fn an_unfinished_or_failed_transaction_is_rolled_back() {
 async fn an_endless_statement_delays_no_other_job_and_ends_with_its_tick() {
     let mut fixture = Fixture::standalone().await;
     let steps = [Begin, Execute(ADD), Query(ENDLESS), Commit];
-    fixture.deploy(&steps, "--limit wall=1h --limit grace=10m");
+    fixture.deploy(&steps, "--limit wall=1h");
     let mut node = fixture.shell.node("a", "");
     fixture.await_lock(true).await;
     fixture.deploy_other();
@@ -224,7 +229,7 @@ async fn a_dry_run_finds_mistakes_but_excuses_invented_results_and_outages() {
     ] {
         shell.aedile(6, &fixture.prepare(steps, ""));
     }
-    let gap = |steps| shell.json(&fixture.prepare(steps, ""))["not_exercised"][0].take();
+    let gap = |steps| shell.json(&fixture.prepare(steps, ""))["not_exercised"][0].clone();
     assert!(gap(&[Begin, Execute(ADD), Trap])["failure"].is_string());
     assert!(gap(&[Autocommit(ADD), Times(u32::MAX)])["failure"].is_string());
     assert_eq!(gap(&[Query(READ)]), Value::Null);
