@@ -15,6 +15,7 @@ mod connect_storage;
 mod containers;
 mod credentials;
 mod database;
+mod database_access;
 mod delete_api;
 mod deploy_cli;
 mod deploy_refused;
