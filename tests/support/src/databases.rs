@@ -205,7 +205,7 @@ impl Database {
         else {
             panic!("SQLite has no roles");
         };
-        let role = unique("aedile_role");
+        let role = unique("aedile");
         let create = match server.kind() {
             Kind::Mariadb => format!("CREATE USER {role} IDENTIFIED BY '{role}'"),
             Kind::Postgres | Kind::Sqlite => format!("CREATE ROLE {role} LOGIN PASSWORD '{role}'"),

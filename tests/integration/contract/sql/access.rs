@@ -16,7 +16,9 @@ async fn connect(metadata: &App, url: &str, trust: Trust) -> Result<Rows, Error>
 
 async fn a_login_that_can_write_the_metadata_needs_trust(kind: Kind) {
     let (mut shared, other) = (App::new(kind).await, App::new(kind).await);
-    shared.raw.make_tables().await.unwrap();
+    shared
+        .run("CREATE TABLE meta_log (payload INT); CREATE TABLE meta_snapshot (payload INT)")
+        .await;
     shared.tick().add_once("key").await.unwrap();
     let mut administrators = vec![shared.database.url(), other.database.url()];
     let truncate = if kind == Kind::Postgres {

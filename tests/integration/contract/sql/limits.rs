@@ -78,7 +78,7 @@ async fn a_large_result_is_an_error(kind: Kind) {
             app.run("CREATE TABLE n (i INT); INSERT INTO n VALUES (1)")
                 .await;
             app.run(&"INSERT INTO n SELECT i FROM n;".repeat(10)).await;
-            "SELECT a.i FROM n a, n b, n c, n d".to_owned()
+            "SELECT /*+ NO_BNL() */ a.i FROM n a, n b, n c, n d".to_owned()
         }
     };
     fails(tick.query(&endless).await, ErrorKind::ResultTooLarge);

@@ -66,6 +66,9 @@ async fn values_survive_a_round_trip(kind: Kind) {
             cases.extend(as_text.map(|(name, text)| (name, text.into())));
         }
         Kind::Mariadb => {
+            tick.autocommit("ALTER DATABASE CHARACTER SET utf8mb4")
+                .await
+                .unwrap();
             tick.autocommit("SET sql_mode = ''").await.unwrap();
             cases.extend(on_servers);
             cases.extend([
