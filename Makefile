@@ -118,6 +118,8 @@ SMOKE = interface:: transcript:: upgrade::
 SMOKE += manual::readme manual::deploying
 # Handovers.
 SMOKE += handovers:: takeover::
+# Plugins' SQL.
+SMOKE += sql_calls::
 # Restores, standalone and beside PicoMQ.
 SMOKE += manual::standalone manual::recovery recovery::archive_is_restored_into_any_database
 test-smoke: tools/gate
