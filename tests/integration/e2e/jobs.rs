@@ -7,6 +7,7 @@ use std::sync::LazyLock;
 
 use aedile_tests_support::binary::{self, Node};
 use aedile_tests_support::mock_api::Api;
+use aedile_tests_support::plugin_cli::c_plugin;
 use aedile_tests_support::record_server::{Fault, RecordServer};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -15,15 +16,9 @@ pub(crate) const GRANTS: &str = "state,commands.put-kv,commands.trim-stream,reco
                       streams.delete-at,http.send,bucket.put";
 
 pub(crate) static MODULE: LazyLock<Vec<u8>> = LazyLock::new(|| {
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().to_str().unwrap();
-    binary::run_for(0, &["plugin", "new", "job", "--lang", "c", "--dir", path]);
     let grants = Vec::from_iter(GRANTS.split(',').map(|grant| grant.trim_end_matches(":/")));
     let manifest = json!({"name": "job", "version": "0.1.0", "grants": grants, "schedule": {"interval": "1h"}});
-    fs::write(dir.path().join("manifest.json"), manifest.to_string()).unwrap();
-    fs::write(dir.path().join("plugin.c"), include_str!("jobs.c")).unwrap();
-    binary::run_for(0, &["plugin", "build", path]);
-    fs::read(dir.path().join("job.wasm")).unwrap()
+    c_plugin(&manifest, include_str!("jobs.c"))
 });
 
 struct Author {

@@ -43,6 +43,7 @@ mod restore_evidence;
 mod restore_procedure;
 mod settings_in_force;
 mod sql_calls;
+mod sql_jobs;
 mod standalone;
 mod storage;
 mod storage_ledger;

@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use tempfile::TempDir;
 
-pub use cluster::Cluster;
+pub use cluster::{Cluster, Durability};
 
 pub use pooler::Pooler;
 

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`databases`], [`s3`], [`moto`], [`registry`], [`signer`], [`mock_api`], [`proxy`], [`port`] | Servers on loopback |
 //! | [`catalog`], [`picomq`], [`captured`], [`environment`] | Clusters to test on |
-//! | [`guests`] | Plugins, most of them hostile |
+//! | [`guests`], [`ledger`] | Plugins, most of them hostile |
 //! | [`binary`], [`nodes`], [`operator`], [`plugin_cli`], [`chaos`] | Processes |
 //! | [`inspect`], [`checksums`], [`runs`], [`conformance`], [`wait`] | Checking the result |
 
@@ -22,6 +22,7 @@ pub mod evidence;
 pub mod guests;
 pub mod inspect;
 pub mod leases;
+pub mod ledger;
 pub mod logs;
 pub mod manual;
 pub mod mock_api;

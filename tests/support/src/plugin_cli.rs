@@ -140,6 +140,18 @@ pub fn plugin(
     module(name, &format!(";; manifest: {manifest}\n{code}"))
 }
 
+/// Builds a plugin in C, as its author would.
+pub fn c_plugin(manifest: &Value, source: &str) -> Vec<u8> {
+    let name = manifest["name"].as_str().expect("a name");
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().display().to_string();
+    binary::run_for(0, &["plugin", "new", name, "--lang", "c", "--dir", &path]);
+    std::fs::write(dir.path().join("manifest.json"), manifest.to_string()).expect("a file");
+    std::fs::write(dir.path().join("plugin.c"), source).expect("a file");
+    binary::run_for(0, &["plugin", "build", &path]);
+    std::fs::read(dir.path().join(format!("{name}.wasm"))).expect("the build wrote a module")
+}
+
 /// A tick that does nothing.
 pub const IDLE: &str = "(data (i32.const 0) \"idle\")";
 

@@ -27,6 +27,8 @@ pub enum Lose {
 
 /// The bytes that identify an append.
 const APPEND: &[u8] = b" INTO meta_log";
+/// The bytes that identify the end of a job's transaction, including MariaDB's `XA COMMIT`.
+const COMMIT: &[u8] = b"COMMIT";
 
 /// PostgreSQL's `ReadyForQuery` message, which ends a response.
 const READY: &[u8] = b"Z\0\0\0\x05";
@@ -53,6 +55,8 @@ struct Faults {
     server: Mutex<(String, u16)>,
     /// Added in each direction.
     delay: Duration,
+    /// The bytes that identify a request to drop or detain.
+    marker: &'static [u8],
     reply: AtomicUsize,
     request: AtomicUsize,
     lost: AtomicUsize,
@@ -90,7 +94,7 @@ impl Proxy {
     /// # Errors
     /// No port can be bound.
     pub async fn start(host: impl Into<String>, port: u16) -> io::Result<Self> {
-        Self::with_delay((host.into(), port), Duration::ZERO).await
+        Self::new((host.into(), port), Duration::ZERO, APPEND).await
     }
 
     /// Starts a proxy that makes a database seem distant, and returns the URL to use.
@@ -98,20 +102,40 @@ impl Proxy {
     /// # Errors
     /// The database is SQLite, or no port can be bound.
     pub async fn distant(database: &Database, round_trip: Duration) -> io::Result<(Self, String)> {
+        Self::of_database(database, round_trip / 2, APPEND).await
+    }
+
+    /// Starts a proxy whose faults strike commits instead of appends, and returns the URL to use.
+    ///
+    /// # Errors
+    /// The database is SQLite, or no port can be bound.
+    pub async fn of_commits(database: &Database) -> io::Result<(Self, String)> {
+        Self::of_database(database, Duration::ZERO, COMMIT).await
+    }
+
+    async fn of_database(
+        database: &Database,
+        delay: Duration,
+        marker: &'static [u8],
+    ) -> io::Result<(Self, String)> {
         let no_server = || io::Error::other("SQLite has no server");
-        let proxy =
-            Self::with_delay(database.address().ok_or_else(no_server)?, round_trip / 2).await?;
+        let proxy = Self::new(database.address().ok_or_else(no_server)?, delay, marker).await?;
         let url = database
             .url_by("127.0.0.1", proxy.port())
             .ok_or_else(no_server)?;
         Ok((proxy, url))
     }
 
-    async fn with_delay(server: (String, u16), delay: Duration) -> io::Result<Self> {
+    async fn new(
+        server: (String, u16),
+        delay: Duration,
+        marker: &'static [u8],
+    ) -> io::Result<Self> {
         let server = Mutex::new(server);
         let faults = Arc::new(Faults {
             server,
             delay,
+            marker,
             ..Faults::default()
         });
         let mut proxy = Self {
@@ -337,19 +361,19 @@ impl Connection<'_> {
     }
 
     async fn requests(&self, mut from: ReadHalf<'_>, queue: Queue) -> io::Result<()> {
-        let faults = self.faults;
+        let (faults, marker) = (self.faults, self.faults.marker);
         let mut buffer = vec![0; 1 << 20];
-        // The append marker may be split across two reads.
+        // The marker may be split across two reads.
         let mut seen = Vec::new();
         while let Some(message) = self
             .read(&mut from, &mut buffer, &faults.requests_from)
             .await?
         {
             seen.extend_from_slice(&message);
-            let append = seen.windows(APPEND.len()).any(|part| part == APPEND);
-            seen.drain(..seen.len().saturating_sub(APPEND.len() - 1));
+            let is_marked = seen.windows(marker.len()).any(|part| part == marker);
+            seen.drain(..seen.len().saturating_sub(marker.len() - 1));
             // An append can have several inserts, and counts once.
-            if append && !self.swallow.load(Ordering::SeqCst) {
+            if is_marked && !self.swallow.load(Ordering::SeqCst) {
                 if faults.detain.swap(false, Ordering::SeqCst) {
                     faults.release.notified().await;
                     self.swallow.store(true, Ordering::SeqCst);

@@ -25,6 +25,29 @@ const CONNECTIONS: u32 = 200;
 pub(super) const WATCH: &str =
     r#""$@" & server=$!; cat >/dev/null; kill "-${STOP:-INT}" "$server"; wait "$server""#;
 
+/// Whether a database's commits wait for a disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Durability {
+    /// They do not, which suffices for the crashes that tests cause.
+    Relaxed,
+    /// They do, with the database's default settings.
+    Default,
+}
+
+impl Durability {
+    /// Creates a directory for the database's files.
+    ///
+    /// # Errors
+    /// The directory cannot be created.
+    pub fn directory(self) -> std::io::Result<TempDir> {
+        match self {
+            Self::Relaxed => crate::scratch::memory_dir(),
+            // `/tmp` and `TMPDIR` are often in memory.
+            Self::Default => TempDir::with_prefix_in("aedile-", "/var/tmp"),
+        }
+    }
+}
+
 /// A private server. Dropping it stops the server and removes its files.
 #[derive(Debug)]
 pub struct Cluster {
@@ -36,6 +59,7 @@ pub struct Cluster {
     port: Port,
     /// The connection limit.
     connections: u32,
+    durability: Durability,
     watch: Option<Child>,
 }
 
@@ -53,12 +77,31 @@ impl Cluster {
     /// # Errors
     /// PostgreSQL is not installed, or fails.
     pub async fn of(connections: u32) -> Result<Self, DatabaseError> {
+        Self::new_postgres(connections, Durability::Relaxed).await
+    }
+
+    /// Initialises and starts a server of this kind.
+    ///
+    /// # Errors
+    /// The server is not installed, or fails.
+    pub async fn with_durability(
+        kind: Kind,
+        durability: Durability,
+    ) -> Result<Self, DatabaseError> {
+        match kind {
+            Kind::Mariadb => Self::new_mariadb(durability).await,
+            Kind::Postgres | Kind::Sqlite => Self::new_postgres(CONNECTIONS, durability).await,
+        }
+    }
+
+    async fn new_postgres(connections: u32, durability: Durability) -> Result<Self, DatabaseError> {
         let bin = binaries::directory().ok_or(DatabaseError::NotInstalled)?;
         let program = bin.join("postgres");
         Self::make(
             Kind::Postgres,
             program,
             connections,
+            durability,
             "initdb",
             |user, directory| {
                 let mut command = binaries::command(bin.join("initdb"), user);
@@ -77,6 +120,10 @@ impl Cluster {
     /// # Errors
     /// MariaDB is not installed, or fails.
     pub async fn mariadb() -> Result<Self, DatabaseError> {
+        Self::new_mariadb(Durability::Relaxed).await
+    }
+
+    async fn new_mariadb(durability: Durability) -> Result<Self, DatabaseError> {
         let install = binaries::program(&["mariadb-install-db", "mysql_install_db"]);
         let program = binaries::program(&["mariadbd", "mysqld"]);
         let (Some(install), Some(program)) = (install, program) else {
@@ -86,6 +133,7 @@ impl Cluster {
             Kind::Mariadb,
             program,
             CONNECTIONS,
+            durability,
             "mariadb-install-db",
             |user, directory| {
                 let mut command = binaries::command(install, user);
@@ -106,11 +154,12 @@ impl Cluster {
         kind: Kind,
         program: PathBuf,
         connections: u32,
+        durability: Durability,
         maker: &'static str,
         make: impl FnOnce(Option<User>, &Path) -> Command,
     ) -> Result<Self, DatabaseError> {
         let user = User::other_than_root();
-        let directory = crate::scratch::memory_dir()?;
+        let directory = durability.directory()?;
         if let Some(user) = user {
             std::os::unix::fs::chown(directory.path(), Some(user.uid), Some(user.gid))?;
         }
@@ -128,6 +177,7 @@ impl Cluster {
             user,
             port: Port::reserve()?,
             connections,
+            durability,
             watch: None,
         };
         cluster.restart().await?;
@@ -171,6 +221,7 @@ impl Cluster {
             .args(["-c", WATCH, "sh"])
             .arg(&self.program)
             .args(self.arguments())
+            .args(self.durability_argument())
             // MariaDB stops on SIGTERM, whereas PostgreSQL would wait for its clients.
             .envs((self.kind == Kind::Mariadb).then_some(("STOP", "TERM")))
             .stdin(Stdio::piped())
@@ -203,8 +254,13 @@ impl Cluster {
         }
     }
 
-    /// The server's arguments. Durability is relaxed, but sufficient for the crashes that tests
-    /// cause.
+    fn durability_argument(&self) -> Option<&'static str> {
+        (self.durability == Durability::Relaxed).then_some(match self.kind {
+            Kind::Mariadb => "--innodb-flush-log-at-trx-commit=0",
+            Kind::Postgres | Kind::Sqlite => "--fsync=off",
+        })
+    }
+
     fn arguments(&self) -> Vec<String> {
         let (directory, port) = (self.directory.path().display(), self.port());
         match self.kind {
@@ -217,7 +273,6 @@ impl Cluster {
                 format!("--port={port}"),
                 "--bind-address=127.0.0.1".to_owned(),
                 "--character-set-server=utf8mb4".to_owned(),
-                "--innodb-flush-log-at-trx-commit=0".to_owned(),
                 format!("--max-connections={}", self.connections),
             ],
             Kind::Postgres | Kind::Sqlite => vec![
@@ -225,7 +280,6 @@ impl Cluster {
                 format!("{directory}/data"),
                 format!("--port={port}"),
                 "--listen-addresses=127.0.0.1".to_owned(),
-                "--fsync=off".to_owned(),
                 format!("--max-connections={}", self.connections),
                 format!("--unix-socket-directories={directory}"),
             ],

@@ -1,0 +1,7 @@
+//! A job's SQL on real nodes and databases.
+
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+mod exactly_once;
+mod secrets;
+mod sessions;
