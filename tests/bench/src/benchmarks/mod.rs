@@ -21,6 +21,7 @@ mod redrive;
 mod renewal;
 mod replay;
 mod requests;
+mod sql;
 mod streams;
 mod takeover;
 mod undeletable;
@@ -54,7 +55,7 @@ impl Bench {
     pub fn page(&self) -> &'static str {
         match self.name {
             "pass" | "quota" | "recovery" | "foreground" | "takeover" | "deploy" | "redrive"
-            | "languages" | "jobs" => "docs/design/benchmarks.md",
+            | "languages" | "jobs" | "sql" => "docs/design/benchmarks.md",
             _ => "tests/bench/README.md",
         }
     }
@@ -176,6 +177,11 @@ pub const ALL: &[Bench] = &[
         name: "jobs",
         about: jobs::ABOUT,
         run: |context| Box::pin(jobs::run(context)),
+    },
+    Bench {
+        name: "sql",
+        about: sql::ABOUT,
+        run: |context| Box::pin(sql::run(context)),
     },
     Bench {
         name: "metrics",
