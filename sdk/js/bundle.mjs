@@ -68,7 +68,7 @@ async function wrapped(specifier, importer, grants, purpose) {
     if (lacks) {
       const cause = lacks === CURRENT_RUN ? 'the build found no source that names' : 'the manifest does not ask for the grant';
       const message = `'${cause} ${lacks}'`;
-      const error = `Object.assign(new Error(${message}), { payload: { kind: 'denied', message: ${message} } })`;
+      const error = `Object.assign(new Error(${message}), { missingGrant: '${lacks}', payload: { kind: 'denied', message: ${message} } })`;
       return importer === 'sdk' ? define(`throw ${error}`) : '';
     }
     const holdsSource = purpose === 'development' && specifier.includes('/job@') && name === 'config';

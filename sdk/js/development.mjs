@@ -69,6 +69,6 @@ export async function fingerprint({ code, places }, manifest, compiler) {
   const installed = (await stat(new URL(compiler))).ctimeMs;
   const hash = createHash('sha256').update(JSON.stringify([code, places, manifest, installed]));
   const definitions = (await readdir(WIT)).filter((name) => name.endsWith('.wit')).sort();
-  for (const name of ['../build.mjs', '../wit.mjs', ...definitions]) hash.update(await readFile(new URL(name, WIT)));
+  for (const name of ['../build.mjs', '../grants.mjs', '../wit.mjs', ...definitions]) hash.update(await readFile(new URL(name, WIT)));
   return hash.digest('hex');
 }

@@ -1,11 +1,15 @@
-// Turns errors into text.
+// Classifies errors, and turns them into text.
+
+/** Whether an error of this kind can clear up without an operator. @param {string} kind */
+export const isTemporary = (kind) => ['unavailable', 'timeout', 'not-found', 'conflict', 'outcome-unknown'].includes(kind);
 
 /**
  * The message for the payload of a host function's error.
- * @param {{tag?: string, val?: any, message?: string}} payload
+ * @param {{tag?: string, val?: any, message?: string, sqlstate?: string}} payload
  * @returns {string}
  */
-export function messageOf({ tag, val, message }) {
+export function messageOf({ tag, val, message, sqlstate }) {
+  if (sqlstate) return `${message} (SQLSTATE ${sqlstate})`;
   if (tag === 'failed') return messageOf(val);
   if (tag === 'wrong-offset') return `nothing was appended: the stream ends at offset ${val}`;
   if (tag === 'unknown') return `the outcome of an append is unknown: ${val}`;

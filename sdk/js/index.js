@@ -20,7 +20,7 @@
 import { config, plugin as pluginName } from 'aedile:maintenance/job@0.1.0';
 import { log } from 'aedile:maintenance/logging@0.1.0';
 
-import { located, messageOf } from './errors.js';
+import { isTemporary, located, messageOf } from './errors.js';
 import { inTick, saveCheckpoints } from './tick.js';
 
 /** Only an operator can help; the text says how. */
@@ -118,8 +118,8 @@ function failure(error) {
   if (tag === 'unavailable') return retry(val);
   if (tag === 'failed' && val?.kind) return failure({ payload: val });
   if (tag === 'wrong-offset' || tag === 'unknown') return retry(messageOf(error.payload));
-  if (['unavailable', 'timeout', 'not-found'].includes(kind)) return retry(message);
-  if (kind && message) return { tag: 'reject', val: message };
+  if (isTemporary(kind)) return retry(messageOf(error.payload));
+  if (kind && message) return { tag: 'reject', val: messageOf(error.payload) };
   // The host adds the last error line to a trap's message. JavaScript cannot trap directly,
   // but the engine does if converting the failure throws.
   log('error', located(error));

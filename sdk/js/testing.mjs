@@ -3,6 +3,7 @@
 import { register } from 'node:module';
 
 import { bytes, callError } from './fake/calls.mjs';
+import { FakeDatabase } from './fake/databases.mjs';
 import { fileFunctions } from './fake/files.mjs';
 import { keyFunctions } from './fake/keys.mjs';
 import { addTo, canonical, partitionOf, recordFunctions, streamFunctions } from './fake/streams.mjs';
@@ -32,6 +33,8 @@ export class FakeHost {
   streams = new Map();
   /** @type {Map<bigint, import('./fake/streams.mjs').Partition>} Records by stream id. Raise `startOffset` to trim. */
   partitions = new Map();
+  /** @type {Map<string, FakeDatabase>} The databases by name. */
+  databases = new Map();
   /** The prefixes of other writable keys. Narrow them to what the operator grants. */
   kvPrefixes = [''];
   /** The prefixes of the grant `records.append`. */
@@ -75,7 +78,7 @@ export class FakeHost {
         count: (metric, by) => (this.metrics[metric] = (this.metrics[metric] ?? 0) + Number(by)),
       },
     };
-    for (const part of [keyFunctions, fileFunctions, streamFunctions, recordFunctions]) {
+    for (const part of [keyFunctions, fileFunctions, streamFunctions, recordFunctions, FakeDatabase.functions]) {
       for (const [module, functions] of Object.entries(part(this))) {
         this.functions[module] = { ...this.functions[module], ...functions };
       }
@@ -98,6 +101,7 @@ export class FakeHost {
     this.#view = { kv: new Map(this.kv), streams: structuredClone(this.streams), partitions };
     const end = () => {
       this.#view = undefined;
+      for (const database of this.databases.values()) database.endSession();
     };
     let result;
     try {
@@ -106,6 +110,17 @@ export class FakeHost {
     } finally {
       if (!(result instanceof Promise)) end();
     }
+  }
+
+  /**
+   * Lists a database for the plugin. Script its answers on the result.
+   * @param {string} name
+   * @param {'postgres' | 'mysql' | 'sqlite'} [dialect]
+   */
+  addDatabase(name, dialect = 'postgres') {
+    const database = this.databases.get(name) ?? new FakeDatabase(dialect);
+    this.databases.set(name, database);
+    return database;
   }
 
   /**

@@ -7,27 +7,12 @@
 import { mkdir, readFile, readdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 
-/** Interfaces in which each function is a grant of its own. */
-const BY_FUNCTION = [
-  'commands',
-  'storage',
-  'labeled-metrics',
-  'streams',
-  'bucket',
-  'http',
-  'uploads',
-  'versions',
-  'backup',
-  'run',
-  'records',
-  'nodes',
-];
-/** Interfaces that are one grant. */
-const WHOLE = ['state', 'metrics'];
-/** Functions that come with the grant of another. */
-const COVERED = { 'records.create': 'records.append' };
+import { GRANTS } from './grants.mjs';
+
 /** It needs no grant. The build adds it to the grants of a project that uses it. */
 export const CURRENT_RUN = 'run.current';
+/** @type {typeof GRANTS} */
+const NEEDS = { ...GRANTS, [CURRENT_RUN]: CURRENT_RUN };
 
 /**
  * The grant that a function needs, if any.
@@ -36,8 +21,7 @@ export const CURRENT_RUN = 'run.current';
  * @returns {string | undefined}
  */
 export function grantOf(part, name) {
-  if (WHOLE.includes(part)) return part;
-  return BY_FUNCTION.includes(part) ? (COVERED[`${part}.${name}`] ?? `${part}.${name}`) : undefined;
+  return NEEDS[`${part}.${name}`];
 }
 
 /**
@@ -46,46 +30,43 @@ export function grantOf(part, name) {
  * @returns {Promise<{ kebab: string, name: string }[]>}
  */
 export async function functionsOf(part) {
-  const text = await readFile(new URL(`wit/${part}.wit`, import.meta.url), 'utf8');
-  return [...text.matchAll(/^\s*%?([a-z0-9-]+): func\(/gm)].map(([, kebab]) => ({
+  return namesIn(part).map((kebab) => ({
     kebab,
     name: kebab.replace(/-(.)/g, (_, letter) => letter.toUpperCase()),
   }));
 }
 
+/** @param {string} part */
+function namesIn(part) {
+  const functions = Object.keys(NEEDS).filter((name) => name.startsWith(`${part}.`));
+  return functions.map((name) => name.slice(part.length + 1));
+}
+
 /** Write the WIT files of `from` to `into`, with what is granted. */
 export async function cut(from, into, grants) {
+  const unknown = grants.find((grant) => !Object.values(NEEDS).includes(grant));
+  if (unknown) throw new Error(`manifest.json: unknown grant ${unknown}`);
   await mkdir(into, { recursive: true });
-  const known = new Set(WHOLE);
-  const granted = (name) => known.add(name) && grants.includes(name);
   const names = (await readdir(from)).filter((name) => name.endsWith('.wit'));
   for (const name of names.sort()) {
     const text = await readFile(join(from, name), 'utf8');
     const part = name.slice(0, -'.wit'.length);
-    await writeFile(
-      join(into, name),
-      part === 'world' ? world(text, grants) : functions(text, part, granted),
-    );
+    await writeFile(join(into, name), lines(text, (line) => isKept(line, part, grants)));
   }
-  const unknown = grants.find((grant) => !known.has(grant));
-  if (unknown) throw new Error(`manifest.json: unknown grant ${unknown}`);
 }
 
-function world(text, grants) {
-  return lines(text, (line) => {
-    const [, name] = /^\s*import ([a-z-]+);/.exec(line) ?? [];
-    if (WHOLE.includes(name)) return grants.includes(name);
-    if (BY_FUNCTION.includes(name)) return grants.some((grant) => grant.startsWith(`${name}.`));
-    return true;
-  });
-}
-
-function functions(text, part, granted) {
-  if (!BY_FUNCTION.includes(part)) return text;
-  return lines(text, (line) => {
-    const [, name] = /^\s*%?([a-z0-9-]+): func\(/.exec(line) ?? [];
-    return name === undefined || granted(grantOf(part, name));
-  });
+/**
+ * Drops a function without its grant, and the import of an interface that has none left.
+ * @param {string} line
+ * @param {string} part
+ * @param {string[]} grants
+ */
+function isKept(line, part, grants) {
+  const allowed = [undefined, ...grants];
+  const [, imported] = /^\s*import ([a-z-]+);/.exec(line) ?? [];
+  if (imported) return namesIn(imported).some((name) => allowed.includes(grantOf(imported, name)));
+  const [, name] = /^\s*%?([a-z0-9-]+): func\(/.exec(line) ?? [];
+  return name === undefined || allowed.includes(grantOf(part, name));
 }
 
 // The lines that are kept. What describes an item goes with it.

@@ -46,6 +46,9 @@ for _info in pkgutil.iter_modules(_imports.__path__):
         if _function.__module__ == _module.__name__:
             setattr(_module, _name, _forward(f"{_info.name}.{_name}"))
 
+# It imports the SDK, which must find the functions already replaced.
+from aedile_fake import databases
+
 # In a real host, an unexpected exception ends the interpreter.
 vars(importlib.import_module("aedile_plugin._runtime")).update(
     crash=_raise, connect_output=lambda: None
@@ -105,6 +108,7 @@ class FakeHost:
         self.files: dict[str, bytes] = {}
         self.streams: dict[str, StreamDescription] = {}
         self.partitions: dict[int, Partition] = {}
+        self.databases: dict[str, databases.FakeDatabase] = {}
         self.kv_prefixes = [""]
         self.append_prefixes = ["/"]
         self._ids = itertools.count()
@@ -133,6 +137,7 @@ class FakeHost:
                 "metrics.gauge": self.metrics.__setitem__,
                 "metrics.count": self._count,
                 **keys.functions(self),
+                **databases.functions(self),
                 **files.functions(self),
                 **streams.stream_functions(self),
                 **streams.record_functions(self),
@@ -155,6 +160,12 @@ class FakeHost:
             return body()
         finally:
             self._view = None
+            for database in self.databases.values():
+                database.end_session()
+
+    def add_database(self, name: str, dialect: str = "postgres") -> databases.FakeDatabase:
+        """List a database for the plugin. Script its answers on the result."""
+        return self.databases.setdefault(name, databases.FakeDatabase(dialect))
 
     def add_stream(
         self, name: str, content_type: str = "application/octet-stream", partitions: int = 1

@@ -6,6 +6,7 @@ pub mod evidence;
 pub mod metrics;
 pub mod mutants;
 pub mod named;
+pub mod sdks;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -22,7 +23,8 @@ pub fn generated() -> Vec<(String, Vec<u8>)> {
         ("host/admin/openapi.json", aedile_admin::generate_openapi()),
     ];
     let mut all = contract::generated();
-    all.extend(pages.map(|(path, page)| (path.to_owned(), page.into_bytes())));
+    let texts = pages.into_iter().chain(sdks::generated());
+    all.extend(texts.map(|(path, text)| (path.to_owned(), text.into_bytes())));
     all
 }
 

@@ -9,7 +9,7 @@ const USAGE: &str = "\
 Usage: xtask COMMAND [ARGUMENTS]
 
 Commands:
-  generate  Write the reference pages, OpenAPI document, long-run results and C bindings
+  generate  Write the reference pages, OpenAPI document, long-run results, C bindings and SDK lists
   mutants   Record the results of `make mutants`, then generate
   servers   Run the arguments as a command, with PostgreSQL and MariaDB started once for all tests";
 

@@ -19,6 +19,7 @@ There are no files, sockets or environment variables, and nothing
 outlives a tick. What a plugin imports has to be there when it is built.
 """
 
+import importlib as _importlib
 import json as _json
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Callable, Dict, Iterator, List, Optional, TypeVar
@@ -35,23 +36,12 @@ from ._checkpoints import NewRecordsWith, new_records, new_records_with
 from ._keys import get_json, set_json
 
 if TYPE_CHECKING:
-    from wit_world.imports import (
-        backup as backup,
-        bucket as bucket,
-        commands as commands,
-        http as http,
-        labeled_metrics as labeled_metrics,
-        metrics as metrics,
-        nodes as nodes,
-        records as records,
-        run as run,
-        state as state,
-        storage as storage,
-        streams as streams,
-        uploads as uploads,
-        versions as versions,
-    )
+    from . import sql as sql
+    from ._interfaces import *
 globals().update(_host.INTERFACES)
+if "sql" in _host.INTERFACES:
+    # The helpers replace the bindings. Other plugins do not pay for loading them.
+    _importlib.import_module(".sql", __name__)
 
 __all__ = [
     "IDLE",
@@ -148,6 +138,10 @@ def _failure(error: BaseException):
         return _failure(cause)
     if isinstance(error, Retry):
         return Failure_Retry(_Retry(error.after_ms, str(error)))
+    if "sql" in _host.INTERFACES:
+        refusal = sql.Error.of(error)
+        if refusal is not None:
+            return _failure(Retry(str(refusal)) if refusal.temporary else Reject(str(refusal)))
     if isinstance(error, Err):
         # The bindings may omit error types that no granted function returns.
         appends = _host.INTERFACES.get("records")

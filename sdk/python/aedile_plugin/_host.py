@@ -9,6 +9,8 @@ from wit_world import imports
 
 import aedile_plugin
 
+from ._grants import GRANTS
+
 INTERFACES: dict[str, Any] = {
     module.name: importlib.import_module(f"wit_world.imports.{module.name}")
     for module in pkgutil.iter_modules(imports.__path__)
@@ -19,6 +21,6 @@ def function(interface: str, name: str) -> Callable[..., Any]:
     """A host function. Rejects the tick if the manifest lacks its grant."""
     found: Callable[..., Any] | None = getattr(INTERFACES.get(interface), name, None)
     if found is None:
-        grant = interface if interface == "state" else f"{interface}.{name}".replace("_", "-")
+        grant = GRANTS[f"{interface}.{name}".replace("_", "-")]
         raise aedile_plugin.Reject(f"the manifest does not ask for the grant {grant}")
     return found

@@ -19,7 +19,7 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 
 # Beside this program; not by way of the package, which needs the host.
-from contract import BY_FUNCTION, CURRENT_RUN, WHOLE, cut  # noqa: E402
+from contract import CURRENT_RUN, INTERFACES, cut  # noqa: E402
 from development import NeedsFullBuild, fingerprint, interpreter_source, split  # noqa: E402
 from _run_usage import uses_current_run  # noqa: E402
 
@@ -105,8 +105,9 @@ def _compile(source: Path, module: Path) -> None:
 
 
 def _explain(errors: str) -> str:
-    for interface in (*WHOLE, *BY_FUNCTION):
-        if f"cannot import name '{interface.replace('-', '_')}' from 'aedile_plugin'" in errors:
+    for interface in INTERFACES:
+        missing = f"cannot import name '{interface.replace('-', '_')}' from"
+        if f"{missing} 'aedile_plugin'" in errors or f"{missing} 'wit_world.imports'" in errors:
             unused = f", and the source does not name {CURRENT_RUN}" if interface == "run" else ""
             return f"the plugin imports {interface}, but manifest.json has no grant for it{unused}"
     return f"{COMPILER} failed"

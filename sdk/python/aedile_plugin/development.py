@@ -21,9 +21,9 @@ _STATEMENT = re.compile(rb"^[ \t]*((?:from [\w.]+ )?import (?:\([^)]*\)|.*))", r
 _DYNAMIC = re.compile(rb"\b(__file__|__path__|__import__|importlib|pkgutil)\b")
 # The SDK loads these, so importing one needs no new interpreter.
 _LOADED = """
-    aedile_plugin base64 collections collections.abc contextlib copy dataclasses datetime enum
-    functools hashlib heapq io itertools json logging math os random re string struct sys time
-    typing urllib urllib.error urllib.parse urllib.request zlib
+    aedile_plugin aedile_plugin.sql base64 collections collections.abc contextlib copy dataclasses
+    datetime enum functools hashlib heapq io itertools json logging math os random re string struct
+    sys time typing urllib urllib.error urllib.parse urllib.request zlib
 """
 # It names `run.current`, because any edit may begin to use that.
 _INTERPRETER = """\
@@ -55,7 +55,9 @@ def _find(name: str, path: list[str]) -> ModuleSpec | None:
 
 def find_installed(name: str) -> ModuleSpec | None:
     """Locate a module outside the project."""
-    return _find(name, [str(_SDK.parent), *sys.path])
+    # The build runs inside the SDK, whose `sql` and `kv` are not top-level modules for a plugin.
+    outside = [folder for folder in sys.path if Path(folder).resolve() != _SDK]
+    return _find(name, [str(_SDK.parent), *outside])
 
 
 def find_own(package: str, root: Path) -> ModuleSpec | None:
@@ -125,6 +127,6 @@ def fingerprint(modules: list[str], compiler: Path) -> str:
         installed += files_of(spec)
     stamps = [(str(path), path.stat().st_mtime_ns) for path in installed]
     digest = hashlib.sha256(repr((modules, stamps)).encode())
-    for path in sorted([Path("manifest.json"), *_SDK.glob("*.py"), *_SDK.glob("wit/*.wit")]):
+    for path in sorted([Path("manifest.json"), *_SDK.rglob("*.py"), *_SDK.glob("wit/*.wit")]):
         digest.update(path.read_bytes())
     return digest.hexdigest()

@@ -4,7 +4,7 @@ use std::any::Any;
 use std::fmt::Display;
 use std::panic::Location;
 
-use crate::{AppendError, CallError, Failure, HostError};
+use crate::{AppendError, CallError, Failure, HostError, sql};
 
 /// Any error or message, with the line on which `?` or `into` converted it.
 ///
@@ -32,6 +32,7 @@ impl<E: Display + 'static> From<E> for Error {
             .or_else(|| failure_of::<HostError>(&error))
             .or_else(|| failure_of::<CallError>(&error))
             .or_else(|| failure_of::<AppendError>(&error))
+            .or_else(|| failure_of::<sql::Error>(&error))
             .unwrap_or_else(|| Failure::Reject(format!("{error:#}")));
         let reason = match &mut failure {
             Failure::Retry(retry) => &mut retry.reason,

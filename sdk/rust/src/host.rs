@@ -18,7 +18,7 @@ use crate::{
     NewRecord, NewRecords, Node, NodeId, NodeStatus, Object, ObjectId, Put, ReadableStream,
     ReclaimedParts, RecordPage, Request, Reservation, Response, RunInfo, Stored, Stream, StreamAt,
     StreamCursor, StreamDescription, StreamEnd, StreamId, StreamObject, StreamUsage, Sweep,
-    TimestampMs, Transfer, Trim, Upload, UploadPage, Version, VersionPage, json,
+    TimestampMs, Transfer, Trim, Upload, UploadPage, Version, VersionPage, json, sql,
 };
 
 /// Information about the current tick. Needs no grant.
@@ -211,6 +211,68 @@ pub trait Commands {
     fn http_send(&mut self, request: &Request) -> Result<Response, CallError> {
         let _ = request;
         unsupported("http.send")
+    }
+
+    /// A database's dialect. [`sql::Database`] wraps this and the following functions.
+    /// Needs the grant `sql.query`.
+    fn sql_dialect(&self, database: &str) -> Result<String, sql::Error> {
+        Err(sql::Error::unlisted(database))
+    }
+
+    /// Runs a statement in the open transaction, or read-only if there is none.
+    /// Needs the grant `sql.query`.
+    fn sql_query(
+        &self,
+        database: &str,
+        statement: &str,
+        parameters: &[sql::Value],
+    ) -> Result<sql::ResultSet, sql::Error> {
+        let _ = (statement, parameters);
+        Err(sql::Error::unlisted(database))
+    }
+
+    /// Opens a transaction, unless its key has been committed.
+    /// Needs the grant `sql.execute`.
+    fn sql_begin(&mut self, database: &str, key: Option<&str>) -> Result<sql::Start, sql::Error> {
+        let _ = key;
+        Err(sql::Error::unlisted(database))
+    }
+
+    /// Destructive: runs a statement in the open transaction.
+    /// Needs the grant `sql.execute`.
+    fn sql_execute(
+        &mut self,
+        database: &str,
+        statement: &str,
+        parameters: &[sql::Value],
+    ) -> Result<sql::ResultSet, sql::Error> {
+        let _ = (statement, parameters);
+        Err(sql::Error::unlisted(database))
+    }
+
+    /// Commits the open transaction, and stores up to 16 KiB with its key.
+    /// Needs the grant `sql.execute`.
+    fn sql_commit(&mut self, database: &str, stored: &[u8]) -> Result<(), sql::Error> {
+        let _ = stored;
+        Err(sql::Error::unlisted(database))
+    }
+
+    /// Rolls back the open transaction, if any.
+    /// Needs the grant `sql.execute`.
+    fn sql_rollback(&mut self, database: &str) -> Result<(), sql::Error> {
+        Err(sql::Error::unlisted(database))
+    }
+
+    /// Destructive: runs and commits a statement outside a transaction.
+    /// Needs the grant `sql.execute`.
+    fn sql_autocommit(
+        &mut self,
+        database: &str,
+        statement: &str,
+        parameters: &[sql::Value],
+    ) -> Result<sql::ResultSet, sql::Error> {
+        let _ = (statement, parameters);
+        Err(sql::Error::unlisted(database))
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::bindings::aedile::maintenance::{
     backup, bucket, commands, http, job, labeled_metrics, logging, metrics, nodes, records, run,
-    state, storage, streams, uploads, versions,
+    sql as raw_sql, state, storage, streams, uploads, versions,
 };
 use crate::host::{Commands, Job, Logging, Metrics, State, Storage};
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
     NodeStatus, Object, ObjectId, Put, ReadableStream, ReclaimedParts, RecordPage, Request,
     Reservation, Response, RunInfo, Stored, Stream, StreamAt, StreamCursor, StreamDescription,
     StreamEnd, StreamId, StreamObject, StreamUsage, Sweep, TimestampMs, Transfer, Trim, Upload,
-    UploadPage, Version, VersionPage,
+    UploadPage, Version, VersionPage, sql,
 };
 
 /// Calls the real host through the component's imports. Works only in Wasm.
@@ -182,6 +182,42 @@ impl Commands for Imports {
     }
     fn http_send(&mut self, request: &Request) -> Result<Response, CallError> {
         http::send(request)
+    }
+    fn sql_dialect(&self, database: &str) -> Result<String, sql::Error> {
+        Ok(raw_sql::dialect(database)?)
+    }
+    fn sql_query(
+        &self,
+        database: &str,
+        statement: &str,
+        parameters: &[sql::Value],
+    ) -> Result<sql::ResultSet, sql::Error> {
+        Ok(raw_sql::query(database, statement, parameters)?)
+    }
+    fn sql_begin(&mut self, database: &str, key: Option<&str>) -> Result<sql::Start, sql::Error> {
+        Ok(raw_sql::begin(database, key)?)
+    }
+    fn sql_execute(
+        &mut self,
+        database: &str,
+        statement: &str,
+        parameters: &[sql::Value],
+    ) -> Result<sql::ResultSet, sql::Error> {
+        Ok(raw_sql::execute(database, statement, parameters)?)
+    }
+    fn sql_commit(&mut self, database: &str, stored: &[u8]) -> Result<(), sql::Error> {
+        Ok(raw_sql::commit(database, stored)?)
+    }
+    fn sql_rollback(&mut self, database: &str) -> Result<(), sql::Error> {
+        Ok(raw_sql::rollback(database)?)
+    }
+    fn sql_autocommit(
+        &mut self,
+        database: &str,
+        statement: &str,
+        parameters: &[sql::Value],
+    ) -> Result<sql::ResultSet, sql::Error> {
+        Ok(raw_sql::autocommit(database, statement, parameters)?)
     }
 }
 

@@ -44,7 +44,7 @@
 //!
 //! Start with [`Plugin`], then see [`host`] for the host API, [`testing`] for native
 //! tests, [`duration`] for durations in a configuration, [`NewRecords`] for consuming a
-//! stream, and [`Streams`] for visiting more streams than fit in one tick.
+//! stream, [`sql`] for databases, and [`Streams`] for visiting more streams than fit in one tick.
 
 pub mod bindings;
 mod checkpoint;
@@ -59,6 +59,7 @@ mod new_records;
 mod new_records_with;
 mod plugin;
 mod record;
+pub mod sql;
 mod streams;
 pub mod testing;
 pub mod value;

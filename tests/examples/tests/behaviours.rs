@@ -36,6 +36,8 @@ async fn the_real_host_follows_the_table() {
     );
     fs::write(&module, &bytes).unwrap();
     let settings = settings(&table, &bytes);
+    fs::write(path("app.db"), "").unwrap();
+    let database = format!("app=sqlite://{}", path("app.db"));
 
     for (index, case) in table["cases"].as_array().unwrap().iter().enumerate() {
         let settings = format!("{settings}config.case = {index}\n");
@@ -45,6 +47,7 @@ async fn the_real_host_follows_the_table() {
         fs::write(&records, lines.join("\n")).unwrap();
         let mut args = vec!["plugin", "test", &module, "--json", "--attacks", "0"];
         args.extend(["--records", &records, "--cache-dir", &cache]);
+        args.extend(["--database", &database]);
         if let Some(input) = case["input"].as_str() {
             args.extend(["--input", input]);
         }

@@ -4,6 +4,8 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 
+import * as sql from 'aedile:maintenance/sql@0.1.0';
+
 import * as sdk from './vendor/aedile-plugin/aedile.js';
 import { FakeHost } from './vendor/aedile-plugin/testing.mjs';
 
@@ -28,7 +30,7 @@ function newRecord({ key, headers = [], body }) {
 /** @param {string} name @param {any[]} args @param {Map<string, bigint>} created */
 function call(name, args, created) {
   const [module, method] = camel(name).split('.');
-  const invoke = sdk[module][method];
+  const invoke = { ...sdk, sql }[module][method];
   const [first, second, third] = args;
   const id = () => (typeof first === 'number' ? BigInt(first) : (created.get(first) ?? sdk.streams.describe(first).partitions[0]));
   switch (name) {
@@ -36,6 +38,7 @@ function call(name, args, created) {
     case 'commands.put-kv-if-absent':
       return invoke(first.map(([key, text]) => ({ key, value: bytes(text) })));
     case 'bucket.put':
+    case 'sql.commit':
       return invoke(first, bytes(second));
     case 'bucket.get':
       return invoke(first, BigInt(second), third);
@@ -64,6 +67,7 @@ function plain(value, expected) {
   if (value instanceof Uint8Array) return new TextDecoder().decode(value);
   if (value instanceof BigUint64Array) return value.length;
   if (Array.isArray(value)) return value.map((item, index) => plain(item, expected?.[index]));
+  if (value.val instanceof Uint8Array) return { [value.tag]: plain(value.val) };
   if (value.tag) return value.tag;
   if (Array.isArray(expected)) return [value.key ?? value.name, plain(value.value ?? value.size)];
   const names = Object.keys(expected ?? value);
@@ -90,6 +94,7 @@ assert.ok(table.cases.length > 0);
 for (const { name, input, records = [], ticks } of table.cases) {
   test(name, () => {
     const host = new FakeHost(table.plugin);
+    host.addDatabase('app', 'sqlite');
     Object.assign(host, { input, kvPrefixes: table['kv-prefixes'], appendPrefixes: table['append-prefixes'] });
     for (const { stream, body, ...options } of records) host.addRecord(stream, body, options);
     for (const steps of ticks) host.tick(() => check(steps));

@@ -124,7 +124,12 @@ async fn projects_in_c_javascript_and_python_build_and_run() {
     build_and_run("c", |_| {}).await;
     build_and_run("js", |project| {
         symlink(Toolchain::node_modules(), project.join("node_modules")).expect("a link");
-        let tests = ["behaviours.test.js", "helpers.test.js", "run.test.js"];
+        let tests = [
+            "behaviours.test.js",
+            "helpers.test.js",
+            "run.test.js",
+            "sql.test.js",
+        ];
         add_tests(project, &tests);
         run(npm_test(project).args(tests));
     })
@@ -140,6 +145,7 @@ async fn projects_in_c_javascript_and_python_build_and_run() {
                 "test_helpers.py",
                 "test_http.py",
                 "test_run.py",
+                "test_sql.py",
             ],
         );
         run(Command::new(&python)

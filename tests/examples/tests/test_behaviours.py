@@ -12,6 +12,7 @@ from vendor.aedile_testing import FakeHost
 # isort: split
 import aedile_plugin
 from aedile_plugin import Err, commands, records, state, streams, types
+from wit_world.imports import sql
 
 
 def expand(value: dict[str, Any]) -> Any:
@@ -42,7 +43,11 @@ def plain(value: Any) -> Any:
             return value.name
         case streams.StreamDescription():
             value.partitions = len(value.partitions)
-        case types.CallError(kind):
+        case sql.Start_Started():
+            return "started"
+        case sql.Start_Redundant(stored):
+            return {"redundant": plain(stored)}
+        case types.CallError(kind) | sql.SqlError(kind):
             return {"error": kind.name.lower().replace("_", "-")}
         case types.HostError_InvalidArgument():
             return {"error": "invalid-argument"}
@@ -65,7 +70,7 @@ def call(name: str, args: list[Any], created: dict[str, int]) -> Any:
     match name:
         case "commands.put-kv" | "commands.put-kv-if-absent":
             args[0] = [commands.Put(key, text.encode()) for key, text in args[0]]
-        case "bucket.put":
+        case "bucket.put" | "sql.commit":
             args[1] = args[1].encode()
         case "records.append":
             args[2] = [new_record(item) for item in args[2]]
@@ -80,7 +85,8 @@ def call(name: str, args: list[Any], created: dict[str, int]) -> Any:
             created[args[0]] = records.create(*args)
             return None
     interface, function = name.replace("-", "_").split(".")
-    return getattr(getattr(aedile_plugin, interface), function)(*args)
+    module = sql if interface == "sql" else getattr(aedile_plugin, interface)
+    return getattr(module, function)(*args)
 
 
 def listed_fields(actual: Any, expected: Any) -> Any:
@@ -110,6 +116,7 @@ class BehavioursTest(unittest.TestCase):
                 host.kv_prefixes = TABLE["kv-prefixes"]
                 host.append_prefixes = TABLE["append-prefixes"]
                 host.input = case.get("input")
+                host.add_database("app", "sqlite")
                 for record in case.get("records", []):
                     host.add_record(**record)
                 for steps in case["ticks"]:

@@ -6,7 +6,7 @@ use crate::{
     Answer, AppendError, BucketEntry, CallError, Compaction, Copied, DeleteOutcome, ErrorKind,
     HostError, NewRecord, ObjectId, Operation, Put, ReclaimedParts, RecordPage, Refusal, Request,
     Response, Stored, StreamAt, StreamEnd, StreamId, Sweep, Transfer, Trim, Upload, UploadPage,
-    Version, VersionPage, json,
+    Version, VersionPage, json, sql,
 };
 
 const KEY_BYTES: usize = 1024;
@@ -323,6 +323,52 @@ impl Commands for Host {
     fn http_send(&mut self, request: &Request) -> Result<Response, CallError> {
         self.check()?;
         Ok(self.external().respond(request))
+    }
+
+    fn sql_dialect(&self, database: &str) -> Result<String, sql::Error> {
+        self.on_database(database, |fake| Ok(fake.dialect.as_str().to_owned()))
+    }
+
+    fn sql_query(
+        &self,
+        database: &str,
+        statement: &str,
+        parameters: &[sql::Value],
+    ) -> Result<sql::ResultSet, sql::Error> {
+        self.on_database(database, |fake| fake.query(statement, parameters))
+    }
+
+    fn sql_begin(&mut self, database: &str, key: Option<&str>) -> Result<sql::Start, sql::Error> {
+        self.on_database(database, |fake| fake.begin(key))
+    }
+
+    fn sql_execute(
+        &mut self,
+        database: &str,
+        statement: &str,
+        parameters: &[sql::Value],
+    ) -> Result<sql::ResultSet, sql::Error> {
+        self.on_database(database, |fake| fake.execute(statement, parameters))
+    }
+
+    fn sql_commit(&mut self, database: &str, stored: &[u8]) -> Result<(), sql::Error> {
+        self.on_database(database, |fake| fake.commit(stored))
+    }
+
+    fn sql_rollback(&mut self, database: &str) -> Result<(), sql::Error> {
+        self.on_database(database, |fake| {
+            fake.rollback();
+            Ok(())
+        })
+    }
+
+    fn sql_autocommit(
+        &mut self,
+        database: &str,
+        statement: &str,
+        parameters: &[sql::Value],
+    ) -> Result<sql::ResultSet, sql::Error> {
+        self.on_database(database, |fake| fake.autocommit(statement, parameters))
     }
 }
 

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use super::{External, Model};
+use super::{External, Model, SqlDatabase};
 use crate::guest::parse;
 use crate::host::{Job, Logging, Metrics};
 use crate::{
@@ -87,6 +87,7 @@ pub struct Host {
     pub current_run: RunInfo,
     pub(super) errors: BTreeMap<usize, HostError>,
     pub(super) external: RefCell<External>,
+    pub(super) databases: RefCell<BTreeMap<String, SqlDatabase>>,
     pub(super) view: Model,
     pub(super) index: u64,
     pub(super) failed: BTreeSet<ObjectId>,
@@ -125,6 +126,7 @@ impl Host {
                 scheduled_at: Some(now),
             },
             external: RefCell::default(),
+            databases: RefCell::default(),
             view: Model::default(),
             index: 0,
             failed: BTreeSet::new(),
@@ -159,10 +161,13 @@ impl Host {
         parse::<P>(config).and_then(|config| P::validate(&config))
     }
 
-    /// Pins the view to the current state.
+    /// Pins the view to the current state, and ends the sessions on databases, as a new tick does.
     pub fn pin(&mut self) {
         self.view = self.state.clone();
         self.backed_off.append(&mut self.failed);
+        for database in self.databases.get_mut().values_mut() {
+            database.end_session();
+        }
     }
 
     /// Advances the clock.

@@ -3,6 +3,7 @@
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::grants::GRANTS;
 use crate::{Plugin, duration};
 
 #[derive(Deserialize)]
@@ -59,9 +60,7 @@ pub fn check_manifest<P: Plugin>(version: &str) -> Result<(), String> {
         return Err(format!("version {} is not {version}", manifest.version));
     }
     for grant in &manifest.grants {
-        let known =
-            matches!(grant.as_str(), "state" | "metrics") || FUNCTIONS.contains(&grant.as_str());
-        if !known {
+        if !GRANTS.contains(&grant.as_str()) {
             return Err(format!("unknown grant `{grant}`"));
         }
     }
@@ -77,49 +76,3 @@ pub fn check_manifest<P: Plugin>(version: &str) -> Result<(), String> {
         Some(_) => Err("config-schema must be an object".to_owned()),
     }
 }
-
-/// Functions that each need their own grant.
-pub(super) const FUNCTIONS: [&str; 42] = [
-    "commands.expire-reservations",
-    "commands.clean-destroyed",
-    "commands.put-kv",
-    "commands.put-kv-if-absent",
-    "commands.delete-kv",
-    "commands.trim-stream",
-    "commands.delete-stream",
-    "commands.compact-away",
-    "commands.transfer-stream",
-    "storage.delete",
-    "storage.list",
-    "storage.head",
-    "storage.read",
-    "storage.find-orphans",
-    "storage.delete-orphan",
-    "storage.reclaim-parts",
-    "labeled-metrics.count",
-    "labeled-metrics.gauge",
-    "streams.usage",
-    "streams.readable",
-    "streams.describe",
-    "streams.extents",
-    "streams.delete",
-    "streams.delete-at",
-    "bucket.put",
-    "bucket.get",
-    "bucket.entries",
-    "bucket.delete",
-    "bucket.copy",
-    "bucket.compose",
-    "bucket.copy-object",
-    "http.send",
-    "uploads.scan",
-    "uploads.abort",
-    "versions.scan",
-    "versions.purge",
-    "backup.write",
-    "backup.prune",
-    "run.input",
-    "records.read",
-    "records.append",
-    "nodes.status",
-];

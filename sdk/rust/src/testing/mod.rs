@@ -10,13 +10,16 @@
 //! - Stream commands are rejected for held streams and objects.
 //! - Records are appended only at a stream's end. See [`Host::add_stream`].
 //! - A tick sees its own appends and files, but not its own keys.
+//! - A transaction's key commits once. See [`Host::database`].
 //!
 //! It does not model `transfer-stream`, the delete guard's liveness and link checks, or the
 //! orphan sweep. Script their results instead. Nor does it enforce the manifest's grants, or the
 //! limits that end a tick: `aedile plugin test` does.
 
 mod commands;
+mod databases;
 mod external;
+mod grants;
 mod host;
 mod manifest;
 mod model;
@@ -25,6 +28,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 
+pub use databases::{SqlDatabase, SqlStatement};
 pub use external::External;
 pub use host::{Call, Host, Line};
 pub use manifest::check_manifest;

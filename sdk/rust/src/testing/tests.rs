@@ -1,6 +1,5 @@
 use serde::Deserialize;
 
-use super::manifest::FUNCTIONS;
 use super::{Call, Host, check_manifest};
 use crate::{Answer, Commands, DeleteOutcome, Failure, Operation, Plugin, Put, Report};
 use crate::{State, Storage, Stream, StreamEnd, StreamRecord, Streams};
@@ -48,39 +47,6 @@ fn invalid_manifests_are_rejected() {
         let error = found.expect_err(words);
         assert!(error.contains(words), "{error}");
     }
-}
-
-#[test]
-fn the_grants_are_the_functions_of_the_contract() {
-    let mut functions = Vec::new();
-    for (interface, text) in [
-        ("commands", include_str!("../../wit/commands.wit")),
-        ("storage", include_str!("../../wit/storage.wit")),
-        (
-            "labeled-metrics",
-            include_str!("../../wit/labeled-metrics.wit"),
-        ),
-        ("streams", include_str!("../../wit/streams.wit")),
-        ("bucket", include_str!("../../wit/bucket.wit")),
-        ("http", include_str!("../../wit/http.wit")),
-        ("uploads", include_str!("../../wit/uploads.wit")),
-        ("versions", include_str!("../../wit/versions.wit")),
-        ("backup", include_str!("../../wit/backup.wit")),
-        ("run", include_str!("../../wit/run.wit")),
-        ("records", include_str!("../../wit/records.wit")),
-        ("nodes", include_str!("../../wit/nodes.wit")),
-    ] {
-        let names = text.lines().filter_map(|line| line.split_once(": func("));
-        functions.extend(names.map(|(name, _)| {
-            let name = name.trim().trim_start_matches('%');
-            format!("{interface}.{name}")
-        }));
-    }
-    // The grant `records.append` covers it.
-    functions.retain(|function| function != "records.create");
-    // It needs no grant.
-    functions.retain(|function| function != "run.current");
-    assert_eq!(functions, FUNCTIONS);
 }
 
 #[test]

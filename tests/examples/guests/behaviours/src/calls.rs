@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use aedile_plugin::{
     Answer, AppendError, CallError, ErrorKind, Host, HostError, NewRecord, Put, StreamEnd,
-    StreamId, StreamRecord, Trim,
+    StreamId, StreamRecord, Trim, sql,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -42,6 +42,17 @@ impl From<AppendError> for Failed {
             AppendError::Unknown(text) => json!({"error": "unknown", "message": text}),
             AppendError::Failed(error) => return error.into(),
         })
+    }
+}
+
+impl From<sql::Error> for Failed {
+    fn from(error: sql::Error) -> Self {
+        let kind = match error.kind {
+            sql::ErrorKind::InvalidArgument => "invalid-argument",
+            sql::ErrorKind::Denied => "denied",
+            other => &format!("{other:?}"),
+        };
+        Self(json!({"error": kind, "message": error.message}))
     }
 }
 
@@ -136,6 +147,16 @@ impl<'a, H: Host> Caller<'a, H> {
                 let items = Vec::from_iter(list(c).iter().map(new_record));
                 json!(self.host.append_records(self.id(a)?, typed(b), &items)?)
             }
+            "sql.dialect" => json!(host.sql_dialect(typed(a))?),
+            "sql.query" => changed(&host.sql_query(typed(a), typed(b), &[])?),
+            "sql.execute" => changed(&host.sql_execute(typed(a), typed(b), &[])?),
+            "sql.autocommit" => changed(&host.sql_autocommit(typed(a), typed(b), &[])?),
+            "sql.begin" => match host.sql_begin(typed(a), typed(b))? {
+                sql::Start::Started => json!("started"),
+                sql::Start::Redundant(stored) => json!({"redundant": text(stored)}),
+            },
+            "sql.commit" => json!(host.sql_commit(typed(a), typed(b))?),
+            "sql.rollback" => json!(host.sql_rollback(typed(a))?),
             _ => panic!("unknown function {function}"),
         })
     }
@@ -179,6 +200,10 @@ fn record(record: StreamRecord) -> Value {
         "headers": Value::from_iter(headers),
         "body": record.body.map(text),
     })
+}
+
+fn changed(result: &sql::ResultSet) -> Value {
+    json!({"changed": result.changed})
 }
 
 fn text(bytes: Vec<u8>) -> String {

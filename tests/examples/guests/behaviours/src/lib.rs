@@ -29,7 +29,8 @@ impl Plugin for Behaviours {
         "grants": ["state", "commands.put-kv", "commands.put-kv-if-absent", "commands.delete-kv",
                    "run.input", "streams.usage", "streams.describe", "records.read", "records.append",
                    "bucket.put", "bucket.get", "bucket.entries", "bucket.delete", "bucket.copy",
-                   "bucket.compose", "commands.trim-stream", "streams.delete", "streams.delete-at"],
+                   "bucket.compose", "commands.trim-stream", "streams.delete", "streams.delete-at",
+                   "sql.query", "sql.execute"],
         "schedule": { "interval": "1h" }
     }"#;
 

@@ -1,5 +1,6 @@
 use std::collections::BTreeMap;
 
+use aedile_plugin::sql::Dialect;
 use aedile_plugin::testing::Host;
 use serde_json::{Value, json};
 
@@ -11,6 +12,7 @@ fn host(table: &Value, case: &Value) -> Host {
     host.kv_prefixes = typed(&table["kv-prefixes"]);
     host.external().append_prefixes = typed(&table["append-prefixes"]);
     host.input = typed(&case["input"]);
+    host.database("app").dialect = Dialect::Sqlite;
     let mut ids = BTreeMap::new();
     for line in list(&case["records"]) {
         let name = typed(&line["stream"]);

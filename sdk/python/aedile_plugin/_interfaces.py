@@ -1,0 +1,40 @@
+# Generated from the host's function table by `make generated`; do not edit.
+"""The interfaces, for type checkers. A module has only those that it asks for."""
+
+from wit_world.imports import (
+    backup,
+    bucket,
+    commands,
+    http,
+    job,
+    labeled_metrics,
+    logging,
+    metrics,
+    nodes,
+    records,
+    run,
+    state,
+    storage,
+    streams,
+    uploads,
+    versions,
+)
+
+__all__ = [
+    "backup",
+    "bucket",
+    "commands",
+    "http",
+    "job",
+    "labeled_metrics",
+    "logging",
+    "metrics",
+    "nodes",
+    "records",
+    "run",
+    "state",
+    "storage",
+    "streams",
+    "uploads",
+    "versions",
+]
