@@ -11,4 +11,5 @@ mod manual;
 mod migration;
 mod records;
 mod redrive;
+mod sql;
 mod templates;

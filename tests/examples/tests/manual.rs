@@ -14,6 +14,11 @@ fn recipes() {
 }
 
 #[test]
+fn row_archive() {
+    follow("examples/python-row-archive/README.md");
+}
+
+#[test]
 fn the_readme_shows_the_tested_plugin() {
     let readme = text("README.md");
     let (_, rest) = readme.split_once("```python\n").expect("a plugin");
