@@ -4,7 +4,7 @@
 // read it, so the format must not change.
 
 import { converting } from './error.js';
-import { Typed, dateOf, exactValue, isPlain, typeName } from './typed.js';
+import { Typed, dateOf, exactValue, isBytes, isPlain, typeName } from './typed.js';
 import { described, encode } from './values.js';
 
 /** @type {Record<string, (value: any) => unknown>} */
@@ -35,7 +35,7 @@ function tag(value) {
   if (type === 'undefined' || type === 'bigint' || type === 'number') return tagged(type, String(value));
   if (value instanceof Date) return tagged('Date', encode(value));
   if (value instanceof Typed) return tagged('Typed', exactValue(value));
-  if (value instanceof Uint8Array) return tagged('Uint8Array', [...value]);
+  if (isBytes(value)) return tagged('Uint8Array', [...value]);
   if (isPlain(value)) return '$type' in value ? tagged('Object', Object.entries(value)) : mapMembers(value, tag);
   if (!Array.isArray(value)) {
     throw new TypeError(`it contains a ${typeName(value)}; return SQL values, arrays or plain objects`);

@@ -14,8 +14,13 @@ const EXACT = /* @__PURE__ */ Symbol.for('aedile.sql.exact');
  */
 export const exactValue = (object) => object?.[EXACT]?.();
 
+// The bindings create the host's results in another realm, so these two cannot use `instanceof`.
+
 /** Whether a value is an object without a class. @param {unknown} value */
-export const isPlain = (value) => Boolean(value) && [Object.prototype, null].includes(Object.getPrototypeOf(value));
+export const isPlain = (value) => Boolean(value) && Object.getPrototypeOf(Object.getPrototypeOf(value) ?? value) === null;
+
+/** @param {any} value @returns {value is Uint8Array} */
+export const isBytes = (value) => value?.[Symbol.toStringTag] === 'Uint8Array';
 
 /** The name of a value's type, for an error. @param {any} value */
 export const typeName = (value) => value?.constructor?.name ?? String(value);

@@ -2,7 +2,7 @@
 
 import { converting, invalid } from './error.js';
 import { narrow, parse, stringify } from './json.js';
-import { Typed, dateOf, exactValue, isPlain, typeName } from './typed.js';
+import { Typed, dateOf, exactValue, isBytes, isPlain, typeName } from './typed.js';
 
 /** @typedef {import('aedile:maintenance/sql@0.1.0').Value} Value */
 
@@ -38,7 +38,7 @@ export function encode(value) {
   if (exact) return exact;
   if (value === null) return { tag: 'null' };
   if (value instanceof Date) return { tag: 'instant', val: value.toISOString() };
-  if (value instanceof Uint8Array) return { tag: 'bytes', val: value };
+  if (isBytes(value)) return { tag: 'bytes', val: value };
   if (Array.isArray(value) || isPlain(value)) return { tag: 'json', val: stringify(value) };
   throw new TypeError(`${typeName(value)} has no SQL type`);
 }
@@ -55,6 +55,8 @@ export function decode(field) {
       return null;
     case 'integer':
       return narrow(field.val);
+    case 'bytes':
+      return new Uint8Array(field.val);
     case 'date':
     case 'date-time':
     case 'instant':
@@ -93,8 +95,8 @@ export function described(rows, columns, changed) {
 
 /** @param {import('aedile:maintenance/sql@0.1.0').ResultSet} result */
 export function rowsOf({ columns, rows, changed }) {
-  const names = distinct(columns.map((column) => column.name));
+  const names = distinct(Array.from(columns, (column) => column.name));
   // An assignment would lose a column named `__proto__`.
-  const named = rows.map((row) => Object.fromEntries(row.map((field, index) => [names[index], decode(field)])));
+  const named = Array.from(rows, (row) => Object.fromEntries(row.map((field, index) => [names[index], decode(field)])));
   return described(named, names, Number(changed));
 }

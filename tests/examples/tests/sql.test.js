@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
+import { runInNewContext } from 'node:vm';
 
 import { plugin, sql } from './vendor/aedile-plugin/aedile.js';
 import { link, sdkFile } from './vendor/aedile-plugin/bundle.mjs';
@@ -102,6 +103,14 @@ test('no field is lost', () => {
   const names = ['a', 'a', 'a_2', '__proto__'];
   setUp().host.functions.sql.query = () => resultOf(names, names.map((_name, val) => ({ tag: 'real', val })));
   assert.equal(JSON.stringify(db.query('SELECT')), '[{"a":0,"a_3":1,"a_2":2,"__proto__":3}]');
+});
+
+test('results of other host functions, which come from another realm, are values too', () => {
+  const { host, fake } = setUp();
+  const [foreign, own] = [runInNewContext('[Uint8Array.of(1), { id: [2] }]'), [Uint8Array.of(1), { id: [2] }]];
+  db.query('SELECT', ...foreign);
+  host.tick(() => db.once('key', () => foreign));
+  assert.deepEqual([fake.statements[0].parameters, db.once('key', assert.fail).value], [own, own]);
 });
 
 test('doubtful parameters are refused', () => {

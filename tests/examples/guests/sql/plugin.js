@@ -18,6 +18,7 @@ const cases = {
     expect([row.nothing, row.flag, row.least, row.small, row.ratio], [null, true, -(2n ** 63n), -7, 0.1]);
     expect([row.price, row.label, ...row.bytes], ['12345678901234567890.50', 'straße 😀', 0, 255]);
     expect([row.at.getTime(), row.naive.getTime(), row.day.getUTCDate()], [AT, AT, 15]);
+    expect([row.bytes instanceof Uint8Array], [true]);
     expect(row.document.a, [2n ** 64n + 1n, 0.1]);
 
     const [echo] = db.query('SELECT $1::timestamptz AS a, $2::numeric AS a', new Date(AT), 2n ** 70n);
