@@ -163,7 +163,11 @@ export class Transaction {
   }
 }
 
-/** @type {typeof host.query} */
+/**
+ * @param {string} name
+ * @param {string} statement
+ * @param {any[]} values
+ */
 function queryOrExecute(name, statement, values) {
   try {
     return host.query(name, statement, values);

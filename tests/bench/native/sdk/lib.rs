@@ -100,3 +100,25 @@ impl NewRecords {
         ))
     }
 }
+
+/// The types in the signatures of the SQL functions. Native plugins have no databases.
+pub mod sql {
+    pub use aedile_engine::wit::{SqlResultSet as ResultSet, SqlStart as Start, SqlValue as Value};
+
+    /// The error of every SQL call.
+    #[derive(Clone, Debug, thiserror::Error)]
+    #[error("the database `{0}` needs a Wasm host")]
+    pub struct Error(String);
+
+    impl Error {
+        pub(crate) fn unlisted(database: &str) -> Self {
+            Self(database.to_owned())
+        }
+    }
+
+    impl From<Error> for crate::Failure {
+        fn from(error: Error) -> Self {
+            Self::Reject(error.to_string())
+        }
+    }
+}
