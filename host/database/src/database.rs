@@ -34,6 +34,7 @@ impl UrlSource for DatabaseUrl {
 
 /// A database that plugins may use. Clones share the limit on connections. It holds none itself.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Database {
     source: Arc<dyn UrlSource>,
     pub(crate) options: Options,

@@ -198,9 +198,10 @@ pub(crate) async fn expire(
     let (server, scope) = (connection.server(), &next.scope);
     let table = &server.key_table;
     let mut sql = Builder::new(server);
+    // Without the owner in the order, MariaDB would lock and sort all expired keys.
     let expired = format!(
         "FROM {table} WHERE owner = {} AND created_at < {} - {} AND id <> {} \
-         AND run_id NOT IN ({}) ORDER BY created_at LIMIT {EXPIRY_BATCH}",
+         AND run_id NOT IN ({}) ORDER BY owner, created_at LIMIT {EXPIRY_BATCH}",
         sql.bind(Value::Text(owner(next))),
         now(server.dialect),
         retention.as_secs().min(i32::MAX as u64),

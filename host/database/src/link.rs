@@ -14,12 +14,15 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Keys expire faster than a session can add them.
 const CLAIMS_PER_EXPIRY: usize = keys::EXPIRY_BATCH / 2;
+const EXPIRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Work for the connection, which the session has admitted.
 pub(crate) enum Operation<'a> {
     Run(&'a Statement, Kind, Place),
     Prepare(&'a Statement, Kind),
     CheckKeys,
+    /// Before this key is claimed, with the retention.
+    ExpireKeys(&'a Key, Duration),
     Begin(Option<&'a Key>),
     /// With the key and the result to store, and the rows that the transaction has changed.
     Commit(Option<(&'a Key, Vec<u8>)>, u64),
@@ -35,8 +38,6 @@ enum Stage {
 
 struct Open {
     connection: Box<dyn Connection>,
-    key_retention: Duration,
-    claims: usize,
     stage: Stage,
     _permit: OwnedSemaphorePermit,
 }
@@ -49,6 +50,7 @@ pub(crate) struct Link {
     dialect: Option<Dialect>,
     /// Whether later statements may rely on the session, so that no other can replace it.
     has_state: bool,
+    claims: usize,
 }
 
 impl Link {
@@ -59,6 +61,7 @@ impl Link {
             open: None,
             dialect: None,
             has_state: false,
+            claims: 0,
         }
     }
 
@@ -67,6 +70,37 @@ impl Link {
             Some(dialect) => Ok(dialect),
             None => Ok(*self.dialect.insert(self.database.dialect().await?)),
         }
+    }
+
+    /// Opens a transaction, and first expires keys if that is due.
+    pub(crate) async fn begin(
+        &mut self,
+        key: Option<&Key>,
+        mut budget: Budget,
+    ) -> Result<Reply, Error> {
+        if let Some(key) = key {
+            if self.claims.is_multiple_of(CLAIMS_PER_EXPIRY) {
+                let started = self.clock.boot();
+                Box::pin(self.expire_keys(key, budget)).await?;
+                budget.time = budget.time.saturating_sub(self.clock.boot().since(started));
+            }
+            self.claims += 1;
+        }
+        self.perform(Operation::Begin(key), budget).await
+    }
+
+    /// Fails only if it cannot connect, and leaves most of the time to the job.
+    async fn expire_keys(&mut self, next: &Key, mut budget: Budget) -> Result<(), Error> {
+        if self.open.is_none() {
+            self.open = Some(self.connect(budget.time).await?);
+        }
+        budget.time = (budget.time / 4).min(EXPIRY_TIMEOUT);
+        let expire = Operation::ExpireKeys(next, self.database.options.key_retention);
+        if let Err(error) = self.perform(expire, budget).await {
+            let (plugin, sqlstate) = (&next.scope.plugin, error.sqlstate);
+            tracing::warn!(plugin, sqlstate, "cannot delete expired transaction keys");
+        }
+        Ok(())
     }
 
     /// Performs an operation. After an error, no transaction is open.
@@ -129,8 +163,6 @@ impl Link {
         }
         Ok(Open {
             connection,
-            key_retention: self.database.options.key_retention,
-            claims: 0,
             stage: Stage::Uncommitted,
             _permit: permit,
         })
@@ -175,7 +207,14 @@ impl Open {
                 connection.begin(Begin::Guarded).await?;
                 Reply::Started
             }
-            Operation::Begin(Some(key)) => self.claim(key).await?,
+            Operation::Begin(Some(key)) => {
+                let stored = keys::claim(connection, key).await?;
+                stored.map_or(Reply::Started, Reply::Redundant)
+            }
+            Operation::ExpireKeys(next, retention) => {
+                keys::expire(connection, next, retention).await?;
+                Reply::Rows(Rows::default())
+            }
             Operation::Commit(stored, changed) => {
                 let store = |(key, result)| keys::store_result(connection.server(), key, result);
                 let last = stored.map(store);
@@ -188,22 +227,6 @@ impl Open {
                 Reply::RolledBack
             }
         })
-    }
-
-    async fn claim(&mut self, key: &Key) -> Result<Reply, Error> {
-        let connection = &mut *self.connection;
-        if self.claims.is_multiple_of(CLAIMS_PER_EXPIRY)
-            && let Err(error) = keys::expire(connection, key, self.key_retention).await
-        {
-            if !connection.is_ready() {
-                return Err(error);
-            }
-            let (plugin, sqlstate) = (&key.scope.plugin, error.sqlstate);
-            tracing::warn!(plugin, sqlstate, "cannot delete expired transaction keys");
-        }
-        self.claims += 1;
-        let stored = keys::claim(connection, key).await?;
-        Ok(stored.map_or(Reply::Started, Reply::Redundant))
     }
 
     async fn run(

@@ -40,6 +40,7 @@ enum Target {
 }
 
 /// One tick's use of one database. It connects on demand, and must be [closed](Self::close).
+#[non_exhaustive]
 pub struct Session {
     target: Target,
     transaction: Transaction,
@@ -157,7 +158,7 @@ impl Session {
             }
         }
         let answer = match &mut self.target {
-            Target::Live(link) => real(link.perform(Operation::Begin(key.as_ref()), budget).await?),
+            Target::Live(link) => real(link.begin(key.as_ref(), budget).await?),
             Target::Dry(link, _) if key.is_some() => {
                 invented(link.perform(Operation::CheckKeys, budget).await?)
             }

@@ -17,7 +17,7 @@ pub(super) async fn check(access: &DatabaseAccess, clock: &SharedClock, findings
             Ok(report) => {
                 findings.ok(TOPIC, format!("{subject}: {} {}", report.dialect.name(), report.version));
                 if let Err(error) = report.keys {
-                    findings.warn(TOPIC, format!("{subject}: transactions with a key fail: {error}"), "");
+                    findings.warn(TOPIC, format!("{subject}: transaction keys cannot be stored or expired: {error}"), "");
                 }
             }
             // A refusal has its own remedy.

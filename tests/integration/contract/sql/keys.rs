@@ -206,3 +206,35 @@ async fn a_stored_key_is_found_by_every_release() {
         Ok(Reply::Redundant(vec![42]))
     );
 }
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn expiry_reads_only_its_batch() {
+    let mut app = App::new(Kind::Mariadb).await;
+    app.tick().add_once("first").await.unwrap();
+    app.run("INSERT INTO aedile_transaction_key SELECT md5(seq), 'cluster/job', seq, seq, NULL FROM seq_1_to_30000").await;
+    let mut tick = app.tick();
+    tick.add_once("second").await.unwrap();
+    let few_reads = "SELECT variable_value < 2000 FROM information_schema.session_status \
+        WHERE variable_name = 'ROWS_READ'";
+    assert_eq!(tick.value(few_reads).await, Value::Integer(1));
+    assert_eq!(
+        app.number("SELECT count(*) FROM aedile_transaction_key")
+            .await,
+        29_002
+    );
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn stalled_expiry_does_not_stop_the_job() {
+    let mut app = App::new(Kind::Postgres).await;
+    app.tick().add_once("first").await.unwrap();
+    app.run("UPDATE aedile_transaction_key SET created_at = 0, run_id = 'old'")
+        .await;
+    app.run("BEGIN; SELECT FROM aedile_transaction_key FOR UPDATE")
+        .await;
+    let mut tick = app.tick();
+    tick.budget.time = PATIENCE / 2;
+    assert_eq!(tick.add_once("second").await, Ok(true));
+}

@@ -73,6 +73,30 @@ async fn a_statement_stops_when_its_client_has_gone() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn skipped_maintenance_is_an_error() {
+    let mut app = App::new(Kind::Postgres).await;
+    let mut tick = Tick::at(&app.database.role(&["SELECT ON account"]).await.unwrap());
+    let statements = ["VACUUM account", "ANALYZE account", "VACUUM"];
+    for sql in statements {
+        fails(tick.autocommit(sql).await, ErrorKind::Denied);
+    }
+    let Value::Text(login) = tick.value("SELECT current_user").await else {
+        panic!("a name is text");
+    };
+    let name = app
+        .raw
+        .texts("SELECT current_database()::text")
+        .await
+        .unwrap();
+    app.run(&format!("ALTER DATABASE {} OWNER TO {login}", name[0]))
+        .await;
+    for sql in statements {
+        tick.autocommit(sql).await.unwrap();
+    }
+}
+
+#[tokio::test]
 #[ignore = "needs MariaDB"]
 async fn mariadb_errors_in_rows_are_errors() {
     let app = App::new(Kind::Mariadb).await;

@@ -245,6 +245,9 @@ pub(super) fn print(config: &Config, tested: &Tested) -> anyhow::Result<()> {
             made = format!("{} of {made}", format::grouped(trial.tried as u64));
         }
         output::line(&match trial.divergences.len() {
+            0 if report.sql.is_some() => {
+                format!("{made}: the same final state, not comparing SQL rows")
+            }
             0 => style.good(&format!("{made}: all reached the same final state")),
             count => style.bad(&format!("{made}: {count} reached a different final state")),
         });

@@ -117,7 +117,8 @@ pub(super) async fn follow(
 /// The text of those files that can be read.
 async fn contents(files: &[PathBuf], workers: Workers) -> Vec<String> {
     let mut texts = Vec::new();
-    for file in files.iter().cloned() {
+    for file in files {
+        let file = file.clone();
         // Reading a pipe could block forever.
         let read = move || {
             file.is_file()

@@ -10,7 +10,7 @@ use sqlx::postgres::PgConnectOptions;
 
 use super::connect::{Canceller, connect};
 use super::values;
-use super::wire::{Wire, server_error};
+use super::wire::{Wire, server_error, skipped_table};
 use crate::value::Collector;
 use crate::{Column, Error, ErrorKind, Rows, Statement, Value};
 
@@ -143,6 +143,7 @@ impl Client {
     async fn receive(&mut self, limit: usize, refusal: &mut Option<Error>) -> Result<Rows, Error> {
         let mut collector = Collector::new(limit);
         let mut types = Vec::new();
+        let mut skipped = None;
         loop {
             match self.wire.receive(Some(&collector)).await? {
                 Message::BindComplete | Message::ParameterDescription(_) => {
@@ -165,7 +166,11 @@ impl Client {
                     });
                     collector.push(row.collect())?;
                 }
-                Message::CommandComplete(body) => collector.result.changed = changed(body.tag()?),
+                Message::NoticeResponse(body) => skipped = skipped.or_else(|| skipped_table(&body)),
+                Message::CommandComplete(body) => match body.tag()? {
+                    "VACUUM" | "ANALYZE" | "CLUSTER" => *refusal = skipped.take(),
+                    tag => collector.result.changed = changed(tag),
+                },
                 Message::ErrorResponse(body) => *refusal = Some(server_error(&body)),
                 Message::CopyInResponse(_) | Message::CopyOutResponse(_) => {
                     return Err(Error::invalid("COPY is not supported"));

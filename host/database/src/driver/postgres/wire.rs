@@ -2,7 +2,9 @@
 
 use bytes::BytesMut;
 use fallible_iterator::FallibleIterator as _;
-use postgres_protocol::message::backend::{DATA_ROW_TAG, ErrorResponseBody, Header, Message};
+use postgres_protocol::message::backend::{
+    DATA_ROW_TAG, ErrorFields, ErrorResponseBody, Header, Message, NoticeResponseBody,
+};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use crate::value::Collector;
@@ -72,13 +74,7 @@ impl Wire {
 
 /// Leaves out the error's detail, which quotes rows.
 pub(super) fn server_error(body: &ErrorResponseBody) -> Error {
-    let field = |tag: u8| {
-        let found = body
-            .fields()
-            .find(|field| Ok(field.type_() == tag))
-            .ok()??;
-        Some(String::from_utf8_lossy(found.value_bytes()).into_owned())
-    };
+    let field = |tag| field(body.fields(), tag);
     let [sqlstate, message, routine] = b"CMR".map(|tag| field(tag).unwrap_or_default());
     let error = Error::of_sqlstate(&sqlstate, message);
     match field(b'H') {
@@ -88,4 +84,21 @@ pub(super) fn server_error(body: &ErrorResponseBody) -> Error {
         None if routine == "RevalidateCachedQuery" => error.with_kind(ErrorKind::Conflict),
         None => error,
     }
+}
+
+/// `VACUUM`, `ANALYZE` and `CLUSTER` only warn of a table that the login may not maintain. That is
+/// normal for the shared catalogs, when a database's owner maintains all of it.
+pub(super) fn skipped_table(notice: &NoticeResponseBody) -> Option<Error> {
+    // The warning has no SQLSTATE of its own, and its text is translated.
+    let (routine, message) = (field(notice.fields(), b'R')?, field(notice.fields(), b'M')?);
+    let is_refusal =
+        routine.ends_with("_is_relation_owner") || routine.ends_with("_is_permitted_for_relation");
+    let mut words = message.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    let is_catalog = words.any(|word| word.starts_with("pg_"));
+    (is_refusal && !is_catalog).then(|| Error::of_sqlstate("42501", message))
+}
+
+fn field(mut fields: ErrorFields<'_>, tag: u8) -> Option<String> {
+    let found = fields.find(|field| Ok(field.type_() == tag)).ok()??;
+    Some(String::from_utf8_lossy(found.value_bytes()).into_owned())
 }
