@@ -15,7 +15,7 @@ AEDILE_MANIFEST("manifest.json");
 static plugin_string_t database = {(uint8_t *)"app", 3};
 static uint64_t steps = 1, batch = UINT32_MAX;
 static bool keyed = true;
-/* A URL that is told of each stage. The job waits for its response. */
+/* A URL that is notified at each stage. The job waits for its response. */
 static plugin_string_t observer;
 /* What each transaction also does before it commits. */
 static plugin_string_t last_statement;

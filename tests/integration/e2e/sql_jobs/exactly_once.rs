@@ -335,7 +335,7 @@ impl Scenario {
         swapped.proceed().await;
     }
 
-    /// The database commits, but the job is told that the outcome is unknown.
+    /// The database commits, but the job receives `outcome-unknown`.
     async fn lose_reply_to_commit(&mut self) {
         let mut event = self.hold_next_run("open", MID_BATCH).await;
         let lost = self.proxy().lost();

@@ -80,7 +80,7 @@ impl Client {
         parameters: &[Value],
         reuse: Reuse,
     ) -> Result<(), Error> {
-        // The server ignores surplus parameters whose types it is told.
+        // The server ignores surplus parameters that have declared types.
         if !parameters.is_empty() && !text.contains(&format!("${}", parameters.len())) {
             let message = format!(
                 "the statement has no placeholder ${} for its last parameter",

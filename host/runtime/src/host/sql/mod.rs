@@ -22,7 +22,7 @@ use super::outside::{Account, DryAnswer, Needs, Returned, Service};
 use crate::backend::{Backend, Dry};
 use crate::model::lock;
 
-/// How long a call may go on once its tick is asked to stop, which a waiting plugin cannot notice.
+/// The grace period for a call after a stop request, which a blocked plugin cannot check for.
 const STOP_GRACE: Duration = Duration::from_secs(3);
 
 /// The result of a successful call.
