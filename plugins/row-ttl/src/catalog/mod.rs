@@ -1,0 +1,266 @@
+//! What a database says about its tables, in one form for all dialects.
+
+mod mysql;
+mod postgres;
+mod sqlite;
+
+use std::fmt;
+
+use aedile_plugin::sql::{Dialect, Error, Row};
+use aedile_plugin::{Failure, Host};
+
+use crate::config::Config;
+use crate::db::Db;
+
+/// A table's name, as the catalog spells it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Name {
+    pub(crate) schema: String,
+    pub(crate) table: String,
+}
+
+impl Name {
+    pub(crate) fn quote(&self, dialect: Dialect) -> Result<String, Error> {
+        dialect.quote_qualified([self.schema.as_str(), &self.table])
+    }
+
+    /// Reads the columns `schema_name` and `table_name`.
+    fn of(row: &Row) -> Result<Self, Error> {
+        Ok(Self {
+            schema: text(row, "schema_name")?,
+            table: text(row, "table_name")?,
+        })
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.schema, self.table)
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Table {
+    pub(crate) name: Name,
+    pub(crate) columns: Vec<Column>,
+    pub(crate) indexes: Vec<Index>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Column {
+    pub(crate) name: String,
+    pub(crate) type_name: String,
+    pub(crate) kind: Kind,
+    pub(crate) is_nullable: bool,
+    /// The most bytes of a string on MySQL, otherwise 0.
+    pub(crate) width: u64,
+}
+
+/// What a column's type holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Instant,
+    /// A date and time without a zone.
+    Local,
+    Date,
+    Number,
+    Text,
+    /// In SQLite, numbers and text alike.
+    Mixed,
+    /// MySQL's `ENUM`, `SET` and `BIT`, which are ordered by their numbers.
+    Numbered,
+    Other,
+}
+
+/// An index that returns rows in order.
+#[derive(Clone, Debug)]
+pub(crate) struct Index {
+    pub(crate) name: String,
+    pub(crate) role: Role,
+    /// Its columns, up to the first that `ORDER BY` cannot use.
+    pub(crate) columns: Vec<String>,
+}
+
+/// The better key comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Role {
+    Primary,
+    Unique,
+    Plain,
+}
+
+/// A foreign key to a table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Reference {
+    pub(crate) child: Name,
+    pub(crate) action: Action,
+    /// Each of the child's columns, with the parent's.
+    pub(crate) columns: Vec<(String, String)>,
+}
+
+/// What deleting a row does to those that refer to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    Restrict,
+    Cascade,
+    /// `SET NULL` or `SET DEFAULT`.
+    Reset,
+    /// MariaDB hides the rule from a login that can only read the child.
+    Unknown,
+}
+
+/// The queries of one dialect.
+struct Queries {
+    /// Takes a schema or null, and a table. Gives `schema_name`, `table_name` and `is_table`.
+    locate: &'static str,
+    /// Takes a schema and a table. Gives a row for each column of each foreign key to it, with
+    /// `schema_name`, `table_name`, `id`, `on_delete`, `child_column` and `parent_column`.
+    references: &'static str,
+}
+
+fn queries(dialect: Dialect) -> Queries {
+    match dialect {
+        Dialect::Postgres => postgres::QUERIES,
+        Dialect::Mysql => mysql::QUERIES,
+        _ => sqlite::QUERIES,
+    }
+}
+
+/// Describes the table that the configuration names.
+pub(crate) fn find(host: &impl Host, db: Db<'_>, config: &Config) -> Result<Table, Failure> {
+    let mut found = Vec::new();
+    for reading in readings(config.schema.as_deref(), &config.table) {
+        for row in db.query(host, queries(db.dialect).locate, reading)? {
+            found.push((Name::of(&row)?, row.get::<bool>("is_table")?));
+        }
+    }
+    let problem = match &found[..] {
+        [(name, true)] => return Ok(describe(host, db, name)?),
+        [(name, false)] => format!("`{name}` is not a table; for a view, name the table behind it"),
+        [] => format!(
+            "the database `{}` has no table `{}`{} that this login can see; write the name without \
+             quotes and in its exact case, and check `schema` and the login's privileges",
+            config.database,
+            config.table,
+            (config.schema.as_ref()).map_or_else(String::new, |schema| format!(" in `{schema}`")),
+        ),
+        [(one, _), (other, _), ..] => format!(
+            "it could be `{}` in `{}` or `{}` in `{}`; set `schema`, and give only the table's name",
+            one.table, one.schema, other.table, other.schema
+        ),
+    };
+    Err(Failure::Reject(format!("`table`: {problem}")))
+}
+
+/// The schemas and tables that the configuration can mean. A dot can also be part of a name.
+fn readings<'a>(schema: Option<&'a str>, table: &'a str) -> Vec<(Option<&'a str>, &'a str)> {
+    let splits = table
+        .match_indices('.')
+        .map(|(at, _)| (&table[..at], &table[at + 1..]))
+        .filter(|(before, after)| schema.is_none() && !before.is_empty() && !after.is_empty())
+        .map(|(before, after)| (Some(before), after));
+    std::iter::once((schema, table)).chain(splits).collect()
+}
+
+pub(crate) fn describe(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Table, Error> {
+    match db.dialect {
+        Dialect::Postgres => postgres::describe(host, db, name),
+        Dialect::Mysql => mysql::describe(host, db, name),
+        _ => sqlite::describe(host, db, name),
+    }
+}
+
+/// The foreign keys to a table.
+pub(crate) fn references(
+    host: &impl Host,
+    db: Db<'_>,
+    parent: &Name,
+) -> Result<Vec<Reference>, Error> {
+    let query = queries(db.dialect).references;
+    let mut found: Vec<(String, Reference)> = Vec::new();
+    for row in db.query(host, query, (&parent.schema, &parent.table))? {
+        let (id, child) = (text(&row, "id")?, Name::of(&row)?);
+        let pair = (text(&row, "child_column")?, text(&row, "parent_column")?);
+        let action = match text(&row, "on_delete")?.as_str() {
+            "CASCADE" => Action::Cascade,
+            "SET NULL" | "SET DEFAULT" => Action::Reset,
+            "RESTRICT" | "NO ACTION" => Action::Restrict,
+            _ => Action::Unknown,
+        };
+        match found.last_mut() {
+            Some((last_id, last)) if *last_id == id && last.child == child => {
+                last.columns.push(pair);
+            }
+            _ => {
+                let reference = Reference {
+                    child,
+                    action,
+                    columns: vec![pair],
+                };
+                found.push((id, reference));
+            }
+        }
+    }
+    Ok(found.into_iter().map(|(_, reference)| reference).collect())
+}
+
+/// One column of an index.
+struct IndexPart {
+    index: String,
+    role: Role,
+    /// `None` for an expression, a prefix or anything else that `ORDER BY` cannot use.
+    column: Option<String>,
+}
+
+/// Joins the parts, which are in order. Only the whole of a unique index is unique.
+fn indexes(parts: &[IndexPart]) -> Vec<Index> {
+    let join = |parts: &[IndexPart]| {
+        let first = parts.first().filter(|first| first.column.is_some())?;
+        let columns = Vec::from_iter(parts.iter().map_while(|part| part.column.clone()));
+        let is_whole = columns.len() == parts.len();
+        Some(Index {
+            name: first.index.clone(),
+            role: if is_whole { first.role } else { Role::Plain },
+            columns,
+        })
+    };
+    let groups = parts.chunk_by(|one, other| one.index == other.index);
+    groups.filter_map(join).collect()
+}
+
+/// Reads a field as text, or a null as empty. MySQL returns parts of its catalog as bytes.
+fn text(row: &Row, column: &str) -> Result<String, Error> {
+    let bytes: Option<Vec<u8>> = row.get(column)?;
+    Ok(String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_dot_separates_a_schema_only_if_none_is_given() {
+        assert_eq!(readings(None, "a.b"), [(None, "a.b"), (Some("a"), "b")]);
+        assert_eq!(readings(Some("s"), "a.b"), [(Some("s"), "a.b")]);
+        assert_eq!(readings(None, ".a."), [(None, ".a.")]);
+    }
+
+    #[test]
+    fn an_index_with_an_unusable_part_is_no_key() {
+        let part = |index: &str, column: Option<&str>| IndexPart {
+            index: index.to_owned(),
+            role: Role::Unique,
+            column: column.map(str::to_owned),
+        };
+        let found = indexes(&[
+            part("cut", Some("a")),
+            part("cut", None),
+            part("cut", Some("b")),
+            part("unusable", None),
+            part("whole", Some("a")),
+            part("whole", Some("b")),
+        ]);
+        let shapes = Vec::from_iter(found.iter().map(|index| (index.role, index.columns.len())));
+        assert_eq!(shapes, [(Role::Plain, 1), (Role::Unique, 2)]);
+    }
+}

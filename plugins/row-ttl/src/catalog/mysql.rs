@@ -1,0 +1,83 @@
+//! The catalog of MySQL and MariaDB.
+
+use aedile_plugin::Host;
+use aedile_plugin::sql::{Error, Row};
+
+use super::{Column, IndexPart, Kind, Name, Queries, Role, Table, indexes, text};
+use crate::db::Db;
+
+pub(super) const QUERIES: Queries = Queries {
+    locate: "
+        SELECT table_schema AS schema_name, table_name AS table_name,
+            table_type IN ('BASE TABLE', 'SYSTEM VERSIONED') AS is_table
+        FROM information_schema.tables
+        WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ?",
+    references: "
+        SELECT k.table_schema AS schema_name, k.table_name AS table_name, k.constraint_name AS id,
+            r.delete_rule AS on_delete, k.column_name AS child_column,
+            k.referenced_column_name AS parent_column
+        FROM information_schema.key_column_usage k
+        LEFT JOIN information_schema.referential_constraints r
+            ON r.constraint_schema = k.constraint_schema AND r.table_name = k.table_name
+            AND r.constraint_name = k.constraint_name
+        WHERE CAST(k.referenced_table_schema AS BINARY) = ?
+            AND CAST(k.referenced_table_name AS BINARY) = ?
+        ORDER BY k.table_schema, k.table_name, k.constraint_name, k.ordinal_position",
+};
+
+const COLUMNS: &str = "
+    SELECT column_name AS name, data_type AS type_name, is_nullable = 'YES' AS is_nullable,
+        GREATEST(4 * character_maximum_length, character_octet_length) AS width
+    FROM information_schema.columns WHERE table_schema = ? AND table_name = ?
+    ORDER BY ordinal_position";
+
+pub(super) fn describe(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Table, Error> {
+    let columns = db.query(host, COLUMNS, (&name.schema, &name.table))?;
+    // The information schema has different columns on each server.
+    let show = format!("SHOW INDEX FROM {}", name.quote(db.dialect)?);
+    let parts = db.query(host, &show, ())?;
+    let parts: Vec<_> = parts.iter().map(part).collect::<Result<_, _>>()?;
+    Ok(Table {
+        name: name.clone(),
+        columns: columns.iter().map(column).collect::<Result<_, _>>()?,
+        indexes: indexes(&parts),
+    })
+}
+
+fn column(row: &Row) -> Result<Column, Error> {
+    let type_name = text(row, "type_name")?;
+    let kind = match type_name.as_str() {
+        "timestamp" => Kind::Instant,
+        "datetime" => Kind::Local,
+        "date" => Kind::Date,
+        "int" | "bigint" | "decimal" | "double" => Kind::Number,
+        "char" | "varchar" | "tinytext" | "text" | "mediumtext" | "longtext" => Kind::Text,
+        "enum" | "set" | "bit" => Kind::Numbered,
+        _ => Kind::Other,
+    };
+    Ok(Column {
+        name: text(row, "name")?,
+        type_name,
+        kind,
+        is_nullable: row.get("is_nullable")?,
+        width: row.get::<Option<u64>>("width")?.unwrap_or_default(),
+    })
+}
+
+fn part(row: &Row) -> Result<IndexPart, Error> {
+    let has = |column, value: &str| text(row, column).is_ok_and(|found| found == value);
+    let is_usable = has("Index_type", "BTREE")
+        && row.get::<Option<u64>>("Sub_part")?.is_none()
+        && !has("Visible", "NO")
+        && !has("Ignored", "YES");
+    let (index, column) = (text(row, "Key_name")?, text(row, "Column_name")?);
+    Ok(IndexPart {
+        role: match (index.as_str(), row.get("Non_unique")?) {
+            ("PRIMARY", _) => Role::Primary,
+            (_, false) => Role::Unique,
+            (_, true) => Role::Plain,
+        },
+        index,
+        column: (is_usable && !column.is_empty()).then_some(column),
+    })
+}

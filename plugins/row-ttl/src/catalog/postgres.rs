@@ -1,0 +1,111 @@
+//! PostgreSQL's catalog.
+
+use aedile_plugin::Host;
+use aedile_plugin::sql::{Error, Row};
+
+use super::{Column, IndexPart, Kind, Name, Queries, Role, Table, indexes};
+use crate::db::Db;
+
+pub(super) const QUERIES: Queries = Queries {
+    // `to_regclass` follows the search path, but also shortens long names.
+    locate: "
+        SELECT nspname AS schema_name, relname AS table_name, relkind IN ('r', 'p') AS is_table
+        FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+        WHERE relname::text = $2::text AND c.oid = CASE
+            WHEN $1::text IS NULL THEN to_regclass(quote_ident($2::text))::oid
+            ELSE (SELECT t.oid FROM pg_class t JOIN pg_namespace s ON s.oid = t.relnamespace
+                  WHERE s.nspname::text = $1::text AND t.relname = $2::text::name) END",
+    // A key can also refer to a partition or an inheriting table. The copies that PostgreSQL makes
+    // of a key for each partition are left out.
+    references: "
+        WITH RECURSIVE family AS (
+            SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+            WHERE nspname = $1 AND relname = $2
+            UNION SELECT inhrelid FROM pg_inherits JOIN family ON inhparent = family.oid),
+        keys AS (
+            SELECT oid, conparentid, conrelid, confrelid, conkey, confkey, confdeltype
+            FROM pg_constraint WHERE contype = 'f' AND confrelid IN (SELECT oid FROM family))
+        SELECT nspname AS schema_name, relname AS table_name, k.oid::text AS id,
+            CASE confdeltype WHEN 'c' THEN 'CASCADE' WHEN 'n' THEN 'SET NULL'
+                WHEN 'd' THEN 'SET DEFAULT' ELSE 'RESTRICT' END AS on_delete,
+            child.attname AS child_column, parent.attname AS parent_column
+        FROM keys k
+        JOIN pg_class c ON c.oid = conrelid
+        JOIN pg_namespace n ON n.oid = relnamespace
+        CROSS JOIN unnest(conkey, confkey) AS pair (own, other)
+        JOIN pg_attribute child ON child.attrelid = conrelid AND child.attnum = own
+        JOIN pg_attribute parent ON parent.attrelid = confrelid AND parent.attnum = other
+        WHERE conparentid NOT IN (SELECT oid FROM keys)
+        ORDER BY nspname, relname, k.oid",
+};
+
+/// Follows domains to their base types.
+const COLUMNS: &str = "
+    WITH RECURSIVE typed AS (
+        SELECT attnum, attname, attnotnull, atttypid AS type FROM pg_attribute
+        WHERE attrelid = $1::text::regclass AND attnum > 0 AND NOT attisdropped
+        UNION ALL SELECT attnum, attname, attnotnull, typbasetype
+        FROM typed JOIN pg_type t ON t.oid = type WHERE typtype = 'd')
+    SELECT attname, NOT attnotnull AS is_nullable, format_type(type, NULL) AS type_name
+    FROM typed JOIN pg_type t ON t.oid = type WHERE typtype <> 'd' ORDER BY attnum";
+
+/// `ORDER BY` can use a column with the default operators and collation, if it is sorted like the
+/// first, and either `ASC NULLS LAST` (0) or the reverse (3). A partial index serves if it only
+/// leaves out the nulls of its first column.
+const INDEXES: &str = "
+    SELECT relname, indisprimary, indisunique,
+        CASE WHEN opcdefault AND indcollation[n] = a.attcollation AND indoption[n] = indoption[0]
+            AND indoption[0] IN (0, 3) THEN a.attname END AS attname
+    FROM pg_index
+    JOIN pg_class c ON c.oid = indexrelid
+    JOIN pg_am m ON m.oid = relam
+    CROSS JOIN generate_series(0, indnkeyatts - 1) AS n
+    JOIN pg_opclass o ON o.oid = indclass[n]
+    LEFT JOIN pg_attribute a ON a.attrelid = indrelid AND a.attnum = indkey[n]
+    LEFT JOIN pg_attribute lead ON lead.attrelid = indrelid AND lead.attnum = indkey[0]
+    WHERE indrelid = $1::text::regclass AND indisvalid AND amname = 'btree' AND (indpred IS NULL
+        OR pg_get_expr(indpred, indrelid) = '(' || quote_ident(lead.attname) || ' IS NOT NULL)')
+    ORDER BY relname, n";
+
+pub(super) fn describe(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Table, Error> {
+    let quoted = name.quote(db.dialect)?;
+    let columns = db.query(host, COLUMNS, [&quoted])?;
+    let parts = db.query(host, INDEXES, [&quoted])?;
+    let parts: Vec<_> = parts.iter().map(part).collect::<Result<_, _>>()?;
+    Ok(Table {
+        name: name.clone(),
+        columns: columns.iter().map(column).collect::<Result<_, _>>()?,
+        indexes: indexes(&parts),
+    })
+}
+
+fn column(row: &Row) -> Result<Column, Error> {
+    let type_name: String = row.get("type_name")?;
+    let kind = match type_name.as_str() {
+        "timestamp with time zone" => Kind::Instant,
+        "timestamp without time zone" => Kind::Local,
+        "date" => Kind::Date,
+        "integer" | "bigint" | "numeric" | "double precision" => Kind::Number,
+        "text" | "character varying" | "character" => Kind::Text,
+        _ => Kind::Other,
+    };
+    Ok(Column {
+        name: row.get("attname")?,
+        type_name,
+        kind,
+        is_nullable: row.get("is_nullable")?,
+        width: 0,
+    })
+}
+
+fn part(row: &Row) -> Result<IndexPart, Error> {
+    Ok(IndexPart {
+        index: row.get("relname")?,
+        role: match (row.get("indisprimary")?, row.get("indisunique")?) {
+            (true, _) => Role::Primary,
+            (false, true) => Role::Unique,
+            (false, false) => Role::Plain,
+        },
+        column: row.get("attname")?,
+    })
+}

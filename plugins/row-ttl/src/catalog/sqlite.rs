@@ -1,0 +1,104 @@
+//! SQLite's catalog.
+
+use aedile_plugin::Host;
+use aedile_plugin::sql::{Error, Row};
+
+use super::{Column, Index, IndexPart, Kind, Name, Queries, Role, Table, indexes};
+use crate::db::Db;
+
+pub(super) const QUERIES: Queries = Queries {
+    locate: "
+        SELECT schema AS schema_name, name AS table_name, type = 'table' AS is_table
+        FROM pragma_table_list
+        WHERE schema = coalesce($1, 'main') COLLATE NOCASE AND name = $2 COLLATE NOCASE",
+    // A key that names no columns refers to the primary key.
+    references: "
+        SELECT $1 AS schema_name, t.name AS table_name, CAST(k.id AS TEXT) AS id, k.on_delete,
+            k.`from` AS child_column,
+            coalesce(k.`to`, (SELECT name FROM pragma_table_info($2) WHERE pk = k.seq + 1))
+                AS parent_column
+        FROM sqlite_schema t, pragma_foreign_key_list(t.name) k
+        WHERE t.type = 'table' AND k.`table` = $2 COLLATE NOCASE
+        ORDER BY t.name, k.id, k.seq",
+};
+
+const COLUMNS: &str = "SELECT name, type, NOT `notnull` AS is_nullable FROM pragma_table_xinfo($1)";
+
+const HAS_ROWID: &str = "SELECT 1 FROM pragma_table_list($1) WHERE NOT wr";
+
+/// The catalog omits a column's collation, so only a primary key is trusted to have the same.
+const INDEXES: &str = "
+    SELECT i.name AS index_name, i.origin = 'pk' AND t.wr AS is_key,
+        CASE WHEN c.coll = 'BINARY' COLLATE NOCASE OR i.origin = 'pk' THEN c.name END AS name
+    FROM pragma_table_list($1) t, pragma_index_list($1) i, pragma_index_xinfo(i.name) c
+    WHERE c.key AND NOT i.partial ORDER BY i.name, c.seqno";
+
+/// A column can hide any of these.
+const ROWID_NAMES: [&str; 3] = ["rowid", "_rowid_", "oid"];
+
+pub(super) fn describe(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Table, Error> {
+    let columns = db.query(host, COLUMNS, [&name.table])?;
+    let parts = db.query(host, INDEXES, [&name.table])?;
+    let parts: Vec<_> = parts.iter().map(part).collect::<Result<_, _>>()?;
+    let mut table = Table {
+        name: name.clone(),
+        columns: columns.iter().map(column).collect::<Result<_, _>>()?,
+        indexes: indexes(&parts),
+    };
+    if !db.query(host, HAS_ROWID, [&name.table])?.is_empty() {
+        add_rowid(&mut table);
+    }
+    Ok(table)
+}
+
+/// The rowid is a better key than the declared one, which can hold nulls.
+fn add_rowid(table: &mut Table) {
+    let is_free =
+        |name: &&str| (table.columns.iter()).all(|column| !column.name.eq_ignore_ascii_case(name));
+    let Some(name) = ROWID_NAMES.into_iter().find(is_free) else {
+        return;
+    };
+    table.columns.push(Column {
+        name: name.to_owned(),
+        type_name: "rowid".to_owned(),
+        kind: Kind::Other,
+        is_nullable: false,
+        width: 0,
+    });
+    table.indexes.push(Index {
+        name: name.to_owned(),
+        role: Role::Primary,
+        columns: vec![name.to_owned()],
+    });
+}
+
+fn column(row: &Row) -> Result<Column, Error> {
+    let type_name = row.get::<String>("type")?.to_ascii_lowercase();
+    let has = |words: &[&str]| words.iter().any(|word| type_name.contains(word));
+    // SQLite's rules of affinity, in their order.
+    let kind = if has(&["int"]) {
+        Kind::Number
+    } else if has(&["char", "clob", "text"]) {
+        Kind::Text
+    } else if has(&["real", "floa", "doub"]) {
+        Kind::Number
+    } else {
+        Kind::Mixed
+    };
+    Ok(Column {
+        name: row.get("name")?,
+        type_name,
+        kind,
+        is_nullable: row.get("is_nullable")?,
+        width: 0,
+    })
+}
+
+fn part(row: &Row) -> Result<IndexPart, Error> {
+    let is_key = row.get("is_key")?;
+    Ok(IndexPart {
+        index: row.get("index_name")?,
+        role: if is_key { Role::Primary } else { Role::Plain },
+        column: row.get("name")?,
+    })
+}

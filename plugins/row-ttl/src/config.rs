@@ -1,0 +1,166 @@
+//! The configuration.
+
+use std::time::Duration;
+
+use aedile_plugin::duration;
+use jiff::tz::TimeZone;
+use serde_json::{Map, Value};
+
+use crate::unit::Unit;
+use crate::{condition, zone};
+
+const KEYS: [&str; 10] = [
+    "database",
+    "schema",
+    "table",
+    "column",
+    "ttl",
+    "where",
+    "unit",
+    "zone",
+    "batch-size",
+    "rate-limit",
+];
+const DEFAULT_BATCH_SIZE: u64 = 1000;
+const MAX_BATCH_SIZE: u64 = 100_000;
+const MAX_RATE_LIMIT: u64 = 1_000_000_000;
+/// 100 years.
+const MAX_TTL: Duration = Duration::from_hours(36_525 * 24);
+
+/// A valid configuration.
+#[derive(Debug)]
+pub(crate) struct Config {
+    pub(crate) database: String,
+    pub(crate) schema: Option<String>,
+    pub(crate) table: String,
+    pub(crate) column: String,
+    pub(crate) ttl: Duration,
+    pub(crate) condition: Option<String>,
+    pub(crate) unit: Option<Unit>,
+    pub(crate) zone: Option<TimeZone>,
+    pub(crate) batch_size: u64,
+    pub(crate) rate_limit: Option<u64>,
+}
+
+impl Config {
+    /// Each error starts with its key.
+    pub(crate) fn parse(keys: &Map<String, Value>) -> Result<Self, String> {
+        if let Some(key) = keys.keys().find(|key| !KEYS.contains(&key.as_str())) {
+            let known = KEYS.join(", ");
+            return Err(format!("`{key}` is not a key of row-ttl; use {known}"));
+        }
+        let keys = Keys(keys);
+        Ok(Self {
+            database: keys.required("database", name)?,
+            schema: keys.optional("schema", name)?,
+            table: keys.required("table", name)?,
+            column: keys.required("column", name)?,
+            ttl: keys.required("ttl", ttl)?,
+            condition: keys.optional("where", condition::parse)?,
+            unit: keys.optional("unit", str::parse)?,
+            zone: keys.optional("zone", zone::parse)?,
+            batch_size: keys
+                .count("batch-size", MAX_BATCH_SIZE)?
+                .unwrap_or(DEFAULT_BATCH_SIZE),
+            rate_limit: keys.count("rate-limit", MAX_RATE_LIMIT)?,
+        })
+    }
+}
+
+struct Keys<'a>(&'a Map<String, Value>);
+
+type Parser<T> = fn(&str) -> Result<T, String>;
+
+impl Keys<'_> {
+    fn optional<T>(&self, key: &str, parse: Parser<T>) -> Result<Option<T>, String> {
+        match self.0.get(key) {
+            None => Ok(None),
+            Some(Value::String(text)) => parse(text)
+                .map(Some)
+                .map_err(|problem| format!("`{key}`: {problem}")),
+            Some(_) => Err(format!("`{key}` must be a string")),
+        }
+    }
+
+    fn required<T>(&self, key: &str, parse: Parser<T>) -> Result<T, String> {
+        self.optional(key, parse)?
+            .ok_or_else(|| format!("`{key}` is required"))
+    }
+
+    fn count(&self, key: &str, max: u64) -> Result<Option<u64>, String> {
+        let parse = |value: &Value| {
+            let count = value.as_u64().filter(|count| (1..=max).contains(count));
+            count.ok_or_else(|| format!("`{key}` must be a whole number from 1 to {max}"))
+        };
+        self.0.get(key).map(parse).transpose()
+    }
+}
+
+fn name(text: &str) -> Result<String, String> {
+    if text.is_empty() || text.contains('\0') {
+        return Err("a name cannot be empty or contain a NUL character".to_owned());
+    }
+    Ok(text.to_owned())
+}
+
+fn ttl(text: &str) -> Result<Duration, String> {
+    let ttl = duration::parse(text)?;
+    if ttl > MAX_TTL {
+        return Err(format!("`{text}` is too long; the maximum is 100 years"));
+    }
+    Ok(ttl)
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Parses the required keys with these changes. A null removes its key.
+    pub(crate) fn with(changes: &Value) -> Result<Config, String> {
+        let base = json!({"database": "app", "table": "t", "column": "seen", "ttl": "1d"});
+        let mut keys = base.as_object().unwrap().clone();
+        keys.extend(changes.as_object().unwrap().clone());
+        keys.retain(|_, value| !value.is_null());
+        Config::parse(&keys)
+    }
+
+    #[test]
+    fn every_error_starts_with_its_key() {
+        for (key, value) in [
+            ("database", json!(null)),
+            ("table", json!("")),
+            ("column", json!("a\0b")),
+            ("schema", json!(1)),
+            ("ttl", json!(30)),
+            ("ttl", json!("30")),
+            ("ttl", json!("-1d")),
+            ("ttl", json!("1M")),
+            ("ttl", json!("101y")),
+            ("ttl", json!("99999999999999999999d")),
+            ("where", json!("a) OR (b")),
+            ("unit", json!("days")),
+            ("zone", json!("Europe/Atlantis")),
+            ("batch-size", json!(0)),
+            ("batch-size", json!(1.5)),
+            ("rate-limit", json!(u64::MAX)),
+            ("batch_size", json!(5)),
+        ] {
+            let error = with(&json!({key: value})).unwrap_err();
+            assert!(error.starts_with(&format!("`{key}`")), "{error}");
+        }
+    }
+
+    #[test]
+    fn the_schema_agrees_with_the_parser() {
+        let manifest: Value = serde_json::from_str(include_str!("../manifest.json")).unwrap();
+        let properties = manifest["config-schema"]["properties"].as_object().unwrap();
+        let mut keys = KEYS;
+        keys.sort_unstable();
+        assert!(properties.keys().eq(keys));
+        assert_eq!(properties["batch-size"]["default"], DEFAULT_BATCH_SIZE);
+        assert_eq!(properties["batch-size"]["maximum"], MAX_BATCH_SIZE);
+        assert_eq!(properties["rate-limit"]["maximum"], MAX_RATE_LIMIT);
+    }
+}

@@ -1,0 +1,78 @@
+//! The job's database.
+
+use aedile_plugin::Host;
+use aedile_plugin::sql::{self, Database, Dialect, Error, Parameters, Rows, Value};
+
+/// A statement with its parameters.
+#[derive(Debug)]
+pub(crate) struct Statement {
+    pub(crate) text: String,
+    pub(crate) parameters: Vec<Value>,
+}
+
+impl Statement {
+    pub(crate) fn plain(text: String) -> Self {
+        Self {
+            text,
+            parameters: Vec::new(),
+        }
+    }
+
+    /// Puts the text into a larger one that has no other placeholders.
+    pub(crate) fn map(self, enclose: impl FnOnce(String) -> String) -> Self {
+        Self {
+            text: enclose(self.text),
+            ..self
+        }
+    }
+}
+
+/// A database whose dialect is known.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Db<'a> {
+    pub(crate) handle: Database<'a>,
+    pub(crate) dialect: Dialect,
+}
+
+impl<'a> Db<'a> {
+    pub(crate) fn open(host: &impl Host, name: &'a str) -> Result<Self, Error> {
+        let handle = sql::database(name);
+        let dialect = handle.dialect(host)?;
+        Ok(Self { handle, dialect })
+    }
+
+    pub(crate) fn query(
+        self,
+        host: &impl Host,
+        text: &str,
+        parameters: impl Parameters,
+    ) -> Result<Rows, Error> {
+        self.handle.query(host, text, parameters)
+    }
+
+    pub(crate) fn read(self, host: &impl Host, statement: &Statement) -> Result<Rows, Error> {
+        self.query(host, &statement.text, &statement.parameters)
+    }
+
+    /// Runs a statement in a transaction of its own, and returns the number of changed rows.
+    pub(crate) fn write(self, host: &mut impl Host, statement: &Statement) -> Result<u64, Error> {
+        let rows = (self.handle).autocommit(host, &statement.text, &statement.parameters)?;
+        Ok(rows.changed())
+    }
+
+    /// Changes a setting for the rest of the tick.
+    pub(crate) fn set(self, host: &mut impl Host, assignment: &str) -> Result<(), Error> {
+        let statement = format!("SET {assignment}");
+        self.handle.autocommit(host, &statement, ()).map(drop)
+    }
+
+    /// Whether this is a dry run without an entry for the database.
+    pub(crate) fn invents_results(self, host: &impl Host) -> Result<bool, Error> {
+        Ok(self.query(host, "SELECT 1", ())?.is_empty())
+    }
+
+    /// Whether writes are executed. If they are only prepared, they return no rows.
+    pub(crate) fn executes_writes(self, host: &mut impl Host) -> Result<bool, Error> {
+        Ok(!self.handle.autocommit(host, "SELECT 1", ())?.is_empty())
+    }
+}

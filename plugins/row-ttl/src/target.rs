@@ -1,0 +1,212 @@
+//! Decides which columns and indexes of a table a run uses.
+
+use aedile_plugin::sql::Dialect;
+
+use crate::catalog::{Column, Index, Kind, Name, Role, Table};
+use crate::condition;
+use crate::config::Config;
+use crate::expiry::Meaning;
+
+/// What the keys of one batch may take on MySQL: half of a host call's default limit.
+const KEY_LIST_BYTES: u64 = 512 << 10;
+/// What a field takes besides its string.
+const FIELD_BYTES: u64 = 48;
+/// The most names that an error lists.
+const LISTED_COLUMNS: usize = 30;
+
+/// A column as statements use it.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Field {
+    /// Its quoted name.
+    pub(crate) name: String,
+    /// An expression for its value, which as a parameter compares equal to the column.
+    pub(crate) read: String,
+}
+
+/// An order in which rows can be walked.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Order {
+    pub(crate) fields: Vec<Field>,
+    /// What follows the table's name to make MySQL use the index.
+    pub(crate) hint: String,
+}
+
+/// How the rows that share a time are put in order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Ties {
+    /// The index on the time continues with the key.
+    Indexed,
+    /// Each statement sorts them by the key.
+    Sorted,
+    /// No key tells them apart.
+    Inseparable,
+}
+
+#[derive(Debug, Hash)]
+pub(crate) struct TimeIndex {
+    pub(crate) times: Order,
+    /// The key without the time.
+    pub(crate) within_tie: Order,
+    pub(crate) ties: Ties,
+}
+
+/// The table of a job. It has a key, an index on the time, or both.
+#[derive(Debug)]
+pub(crate) struct Target {
+    pub(crate) dialect: Dialect,
+    pub(crate) name: Name,
+    /// The quoted name, with its schema.
+    pub(crate) table: String,
+    pub(crate) column: Column,
+    pub(crate) time: Field,
+    pub(crate) meaning: Meaning,
+    pub(crate) condition: Option<String>,
+    pub(crate) key: Option<Order>,
+    pub(crate) time_index: Option<TimeIndex>,
+    /// The most rows that one transaction deletes.
+    pub(crate) batch_size: u64,
+    /// Whether the walk compares MySQL's `TIMESTAMP`s, which are ambiguous in other zones.
+    pub(crate) needs_utc_session: bool,
+}
+
+impl Target {
+    pub(crate) fn new(dialect: Dialect, table: &Table, config: &Config) -> Result<Self, String> {
+        if let Some(text) = &config.condition {
+            condition::check(text, dialect).map_err(|problem| format!("`where`: {problem}"))?;
+        }
+        let column = time_column(dialect, table, &config.column)?;
+        let meaning = Meaning::of(dialect, column, config)?;
+        let key = best_key(table);
+        let key_columns = key.as_ref().map_or(&[][..], |(_, columns)| columns);
+        let time_index = time_index(dialect, table, column, key_columns)?;
+        if key.is_none() && time_index.is_none() {
+            return Err(format!(
+                "`table`: `{}` cannot be read in batches; add a primary key, or an index on `{}`",
+                table.name, column.name
+            ));
+        }
+        let mut walked = (key_columns.iter().copied()).chain(time_index.as_ref().map(|_| column));
+        let is_mysql = dialect == Dialect::Mysql;
+        Ok(Self {
+            dialect,
+            name: table.name.clone(),
+            table: (table.name.quote(dialect)).map_err(|error| error.message)?,
+            column: column.clone(),
+            time: field(dialect, column)?,
+            meaning,
+            condition: config.condition.clone(),
+            key: (key.as_ref())
+                .map(|(index, columns)| order(dialect, index, columns))
+                .transpose()?,
+            batch_size: batch_size(dialect, config, key_columns),
+            needs_utc_session: is_mysql && walked.any(|column| column.kind == Kind::Instant),
+            time_index,
+        })
+    }
+}
+
+fn time_column<'a>(dialect: Dialect, table: &'a Table, name: &str) -> Result<&'a Column, String> {
+    let is_named = |column: &&Column| match dialect {
+        Dialect::Postgres => column.name == name,
+        _ => column.name.eq_ignore_ascii_case(name),
+    };
+    table.columns.iter().find(is_named).ok_or_else(|| {
+        let names = table.columns.iter().map(|column| column.name.as_str());
+        let names = Vec::from_iter(names.take(LISTED_COLUMNS)).join(", ");
+        format!(
+            "`column`: `{}` has no column `{name}`; its columns include {names}",
+            table.name
+        )
+    })
+}
+
+/// The primary key, or else the shortest unique index without nulls.
+fn best_key(table: &Table) -> Option<(&Index, Vec<&Column>)> {
+    let required = |name: &String| {
+        (table.columns.iter()).find(|column| column.name == *name && !column.is_nullable)
+    };
+    let unique = table
+        .indexes
+        .iter()
+        .filter(|index| index.role != Role::Plain);
+    unique
+        .filter_map(|index| {
+            Some((
+                index,
+                index.columns.iter().map(required).collect::<Option<_>>()?,
+            ))
+        })
+        .min_by_key(|(index, _)| (index.role, index.columns.len()))
+}
+
+fn time_index(
+    dialect: Dialect,
+    table: &Table,
+    time: &Column,
+    key: &[&Column],
+) -> Result<Option<TimeIndex>, String> {
+    let rest = Vec::from_iter(
+        key.iter()
+            .copied()
+            .filter(|column| column.name != time.name),
+    );
+    let continues_with_key = |index: &Index| {
+        let following = index.columns.iter().skip(1);
+        // MySQL and SQLite end every index with the key.
+        (dialect != Dialect::Postgres && index.columns.len() == 1)
+            || (following.take(rest.len())).eq(rest.iter().map(|column| &column.name))
+    };
+    let best = (table.indexes.iter())
+        .filter(|index| index.columns.first() == Some(&time.name))
+        .min_by_key(|index| (!continues_with_key(index), index.columns.len()));
+    let Some(index) = best else {
+        return Ok(None);
+    };
+    Ok(Some(TimeIndex {
+        times: order(dialect, index, &[time])?,
+        within_tie: order(dialect, index, &rest)?,
+        ties: if rest.is_empty() {
+            Ties::Inseparable
+        } else if continues_with_key(index) {
+            Ties::Indexed
+        } else {
+            Ties::Sorted
+        },
+    }))
+}
+
+fn order(dialect: Dialect, index: &Index, columns: &[&Column]) -> Result<Order, String> {
+    let fields = columns.iter().map(|column| field(dialect, column));
+    Ok(Order {
+        fields: fields.collect::<Result<_, _>>()?,
+        hint: match dialect {
+            Dialect::Mysql => format!(" FORCE INDEX ({})", quote(dialect, &index.name)?),
+            _ => String::new(),
+        },
+    })
+}
+
+fn field(dialect: Dialect, column: &Column) -> Result<Field, String> {
+    let name = quote(dialect, &column.name)?;
+    let read = match column.kind {
+        Kind::Numbered => format!("{name} + 0"),
+        _ => name.clone(),
+    };
+    Ok(Field { name, read })
+}
+
+fn quote(dialect: Dialect, name: &str) -> Result<String, String> {
+    dialect.quote(name).map_err(|error| error.message)
+}
+
+/// A batch takes at most a second of the rate limit, and on MySQL its keys must fit a host call.
+fn batch_size(dialect: Dialect, config: &Config, key: &[&Column]) -> u64 {
+    let key_bytes: u64 = key.iter().map(|column| FIELD_BYTES + column.width).sum();
+    let fitting = KEY_LIST_BYTES.checked_div(key_bytes);
+    let limits = [
+        config.rate_limit,
+        fitting.filter(|_| dialect == Dialect::Mysql),
+    ];
+    let limits = limits.into_iter().flatten();
+    limits.fold(config.batch_size, u64::min).max(1)
+}
