@@ -107,6 +107,9 @@ build aedile-multipart multipart.wasm
 build aedile-versions versions.wasm
 build aedile-backup backup.wasm
 build aedile-parts parts.wasm
+build aedile-row-ttl row_ttl.wasm
+build aedile-sql-job sql.wasm
+build aedile-http-job http.wasm
 build kv-ttl kv_ttl_next.wasm next
 build kv-ttl kv_ttl.wasm
 

@@ -53,7 +53,7 @@ pub const TRIMMED: &[u8] = include_bytes!("../modules/trimmed.wasm");
 /// `versions`: purges noncurrent versions of data objects that nothing refers to.
 pub const VERSIONS: &[u8] = include_bytes!("../modules/versions.wasm");
 
-/// All built-in plugins, sorted by name.
+/// The built-in plugins that run under their own names, sorted by name.
 pub static PLUGINS: &[Plugin] = &[
     Plugin::new("backup", BACKUP, Activation::Default),
     Plugin::new("cleaner", CLEANER, Activation::Default),
@@ -67,6 +67,30 @@ pub static PLUGINS: &[Plugin] = &[
     Plugin::new("trimmed", TRIMMED, Activation::OptIn),
     Plugin::new("versions", VERSIONS, Activation::OptIn),
 ];
+
+/// The modules that run only as instances, sorted by name. They reserve no name, because earlier
+/// releases let any plugin have these.
+static JOBS: &[Plugin] = &[
+    Plugin::job("http", include_bytes!("../modules/http.wasm")),
+    Plugin::job("row-ttl", include_bytes!("../modules/row_ttl.wasm")),
+    Plugin::job("sql", include_bytes!("../modules/sql.wasm")),
+];
+
+/// Shared between Aedile's crates. Not a stable interface.
+#[doc(hidden)]
+pub mod internal {
+    use super::{JOBS, Plugin};
+
+    /// The built-in jobs.
+    pub fn jobs() -> &'static [Plugin] {
+        JOBS
+    }
+
+    /// Looks up a built-in job by the name in its manifest.
+    pub fn find_job(module: &str) -> Option<&'static Plugin> {
+        JOBS.iter().find(|job| job.name == module)
+    }
+}
 
 /// Looks up a built-in plugin by name.
 pub fn find(name: &str) -> Option<&'static Plugin> {
@@ -97,6 +121,10 @@ impl Plugin {
             bytes,
             activation,
         }
+    }
+
+    const fn job(name: &'static str, bytes: &'static [u8]) -> Self {
+        Self::new(name, bytes, Activation::NeedsConfig)
     }
 
     /// Whether the plugin runs unless it is disabled. The others are opt-in because they

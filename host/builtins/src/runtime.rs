@@ -2,7 +2,7 @@
 
 use aedile_runtime::{Builtin, PluginSettings};
 
-use crate::PLUGINS;
+use crate::{JOBS, PLUGINS};
 
 /// Returns the built-in plugins with default settings: only `backup`, `cleaner`, `expiry` and
 /// `parts` are enabled.
@@ -36,12 +36,16 @@ pub fn configured(mut configure: impl FnMut(&str, &mut PluginSettings)) -> Vec<B
         .collect()
 }
 
-/// Returns the plugins that [need configuration](crate::Plugin::needs_config). Pass them as
-/// `Services::standby` to let operators configure and enable them by command.
+/// Returns the plugins that [need configuration](crate::Plugin::needs_config), and the modules of
+/// the built-in jobs. Pass them as `Services::standby` to let operators start them by command.
 pub fn standby() -> Vec<Builtin> {
-    let mut all = configured(|_, settings| settings.enabled = true);
-    all.retain(|builtin| crate::find(&builtin.name).is_some_and(crate::Plugin::needs_config));
-    all
+    let unloaded = PLUGINS.iter().chain(JOBS).filter(|it| it.needs_config());
+    let builtins = unloaded.map(|plugin| Builtin {
+        name: plugin.name.to_owned(),
+        bytes: plugin.bytes.into(),
+        settings: PluginSettings::default(),
+    });
+    builtins.collect()
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Definitions of the commands, their flags and their help text.
 
+mod apply;
 mod author;
 mod bench;
 mod confirm;
@@ -59,6 +60,7 @@ pub(crate) fn public() -> Command {
         .subcommand(inspect::hold())
         .subcommands(recovery::commands())
         .subcommands(confirm::commands())
+        .subcommand(apply::command())
         .subcommand(plugin())
         .subcommand(state())
         .subcommand(bench::command())

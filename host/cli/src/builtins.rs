@@ -1,5 +1,6 @@
 //! Applies the node's configuration to the built-in plugins.
 
+use aedile_builtins::internal::{find_job, jobs};
 pub(crate) use aedile_builtins::{KV_TTL, KV_TTL_NEXT};
 use aedile_builtins::{PLUGINS, Plugin, find};
 use aedile_runtime::Builtin;
@@ -21,9 +22,17 @@ pub(crate) fn on_by_default(name: &str) -> bool {
     find(name).is_none_or(Plugin::enabled_by_default)
 }
 
-/// The name and Wasm module of each built-in plugin.
+/// The name and Wasm module of each built-in plugin and job.
 pub(crate) fn modules() -> impl Iterator<Item = (&'static str, &'static [u8])> {
-    PLUGINS.iter().map(|plugin| (plugin.name, plugin.bytes))
+    PLUGINS
+        .iter()
+        .chain(jobs())
+        .map(|plugin| (plugin.name, plugin.bytes))
+}
+
+/// Whether a built-in module runs only as instances.
+pub(crate) fn is_job(name: &str) -> bool {
+    find_job(name).is_some()
 }
 
 /// The built-in plugins with their configured settings.

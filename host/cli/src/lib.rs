@@ -170,6 +170,7 @@ async fn run(path: &[&str], leaf: &ArgMatches, config: &Config) -> anyhow::Resul
         ["usage"] => boxed(|| commands::usage::run(config)).await,
         ["plan"] => boxed(|| commands::plan::run(config)).await,
         ["check"] => boxed(|| commands::check::run(config)).await,
+        ["apply"] => boxed(|| commands::control::apply(config, leaf, path_of(leaf))).await,
         ["status"] => boxed(|| commands::status::run(config)).await,
         ["runs"] => boxed(|| commands::runs::list(config)).await,
         ["runs", "requested"] => boxed(|| requested::list(config)).await,

@@ -13,7 +13,7 @@ use crate::output::style::Style;
 use crate::output::{escape, stderr};
 
 /// The replacement for a secret.
-const MASK: &str = "***";
+pub(crate) const MASK: &str = "***";
 
 static SECRETS: RwLock<Vec<String>> = RwLock::new(Vec::new());
 
@@ -102,7 +102,7 @@ pub(crate) fn register_environment() {
 }
 
 /// Whether a parameter or header with this name is likely to hold a secret.
-fn secret(name: &str) -> bool {
+pub(crate) fn secret(name: &str) -> bool {
     let name = name.to_lowercase();
     let words = [
         "password",
@@ -111,6 +111,7 @@ fn secret(name: &str) -> bool {
         "sslkey",
         "api-key",
         "authorization",
+        "cookie",
     ];
     words.iter().any(|word| name.contains(word))
 }

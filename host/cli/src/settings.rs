@@ -25,7 +25,7 @@ pub struct Setting {
 impl Setting {
     /// Whether repeated flags, or an array in the file, are joined with commas.
     pub(crate) fn is_list(&self) -> bool {
-        [HTTP_ALLOW, ONLY].contains(self)
+        [HTTP_ALLOW, ONLY, REDEPLOY].contains(self)
     }
 }
 
@@ -198,7 +198,8 @@ settings! {
     HTTP_ALLOW = "http-allow", "AEDILE_HTTP_ALLOW", Some("PLUGIN=ORIGIN"), file: true, secret: true,
         scope: Pass, heading: "Plugins",
         "Let a plugin send HTTP requests to this origin; repeatable [default: none]",
-        "A comma-separated list, such as alerts=https://hooks.example.com. To add a secret \
+        "A comma-separated list, such as alerts=https://hooks.example.com; NAME.* covers a \
+         module's instances. To add a secret \
          header, follow the origin with a space and HEADER=file:PATH or HEADER=env:VARIABLE. The \
          plugin also needs the grant http.send. See docs/reference/outbound-http.md.";
     REASON = "reason", "AEDILE_REASON", Some("TEXT"), file: false, secret: false,
@@ -497,6 +498,9 @@ settings! {
     INSTANCE = "instance", "AEDILE_INSTANCE", Some("SUFFIX"), file: false, secret: false,
         "Use the module as the separate plugin NAME.SUFFIX",
         "An instance has its own settings, grants, keys and files, and needs its own --http-allow.";
+    REDEPLOY = "redeploy", "AEDILE_REDEPLOY", Some("NAME"), file: false, secret: false,
+        "Deploy this job even if that undoes its rollback; repeatable",
+        "";
     KEEP_LAST = "keep-last", "AEDILE_KEEP_LAST", Some("COUNT"), file: false, secret: false,
         "Number of revisions to keep [default: 10, or 1 of a removed plugin]",
         "At least 1. Older revisions are also kept while a node or a rollback needs them.";

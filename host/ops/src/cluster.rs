@@ -10,12 +10,13 @@ use aedile_log::internal::{SnapshotRole, snapshot_control};
 use aedile_log::{DialectOptions, Log, LogError, LogErrorKind, LogOptions, MetaUrl, Reader};
 use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule};
 use aedile_runtime::internal::{Versions, instance_of};
-use aedile_runtime::{Builtin, DatabaseAccess, OrphanOptions, RunLimits};
+use aedile_runtime::{Builtin, DatabaseAccess, HttpAccess, OrphanOptions, RunLimits};
 use aedile_storage::{StorageUri, Store, StoreOptions};
 use aedile_supply::{Bundle, Trust};
 
 use crate::edit::existing;
 use crate::in_force::Nodes;
+use crate::module::job_module;
 use crate::report::VersionRole;
 use crate::settings::add_missing;
 use crate::version_settings::VersionSettings;
@@ -55,6 +56,9 @@ pub struct Cluster {
     pub picomq: Option<aedile_runtime::PicomqApi>,
     /// The databases that a new module's dry run reads.
     pub databases: DatabaseAccess,
+    /// The origins against which a new module's dry run checks its requests. If there are none, it
+    /// accepts any.
+    pub http: HttpAccess,
     /// The limits on validating and compiling a module.
     pub engine: EngineOptions,
     /// Where modules are compiled and cached.
@@ -86,6 +90,7 @@ impl Cluster {
             wal: None,
             picomq: None,
             databases: DatabaseAccess::default(),
+            http: HttpAccess::default(),
             builtins: aedile_builtins::defaults(),
             builtin_run_limits: BTreeMap::new(),
             trust: Trust::default(),
@@ -135,12 +140,7 @@ impl Cluster {
         };
         let log = self.open_log().await?;
         let result = async {
-            let (defaults, run_limits) = match self.leader_defaults(&log, &name).await? {
-                Some(leader) => (Some(leader.record), leader.run_limits),
-                None => (defaults, self.configured_run_limits(&name)),
-            };
-            let editor =
-                Editor::new(&log, &name, author, defaults)?.with_default_run_limits(run_limits);
+            let editor = self.editor(&log, &name, author, defaults).await?;
             let mut report = match &step {
                 Step::Install(upload) => upload.draft(self, &editor).await?,
                 Step::Set(settings) => Box::pin(self.draft_settings(&editor, settings)).await?,
@@ -180,16 +180,35 @@ impl Cluster {
         result
     }
 
+    /// An editor that starts from the leader's settings for a built-in plugin, or else from `defaults`.
+    pub(crate) async fn editor<'a>(
+        &self,
+        log: &'a Log,
+        name: &'a str,
+        author: &'a Author,
+        defaults: Option<Record>,
+    ) -> Result<Editor<'a>, Error> {
+        let (defaults, run_limits) = match self.leader_defaults(log, name).await? {
+            Some(leader) => (Some(leader.record), leader.run_limits),
+            None => (defaults, self.configured_run_limits(name)),
+        };
+        Ok(Editor::new(log, name, author, defaults)?.with_default_run_limits(run_limits))
+    }
+
     fn draft_reset(&self, editor: &Editor<'_>) -> Result<Report, Error> {
         let name = editor.name;
         editor.draft_latest(|number, latest| {
             let base = editor.base(None, VersionRole::Live);
             let VersionSettings { record, run_limits } = base.unwrap_or_else(|| latest.clone());
             let mut record = editor.attribute(record, Action::Reset);
-            let Some(module) = self.builtin_module(name) else {
+            // A reset approves the module's grants, which those of a built-in job must not be.
+            let Some(module) = self
+                .builtin_module(name)
+                .filter(|_| instance_of(name).is_none())
+            else {
                 let names: Vec<_> = aedile_builtins::PLUGINS.iter().map(|p| p.name).collect();
                 return Err(Error::Invalid(format!(
-                    "cannot reset `{name}`: it is not built in (the built-in plugins are {}). Use \
+                    "cannot reset `{name}`: it is not one of the built-in plugins {}. Use \
                      `aedile plugin rollback {name}` or `aedile plugin remove {name}`",
                     names.join(", ")
                 )));
@@ -226,9 +245,13 @@ impl Cluster {
                 (live.number, live.record)
             });
         let ModuleRef::Stored(stored) = &record.module else {
+            let command = match instance_of(name) {
+                Some(_) => "aedile apply".to_owned(),
+                None => format!("aedile plugin set {name}"),
+            };
             return Err(Error::Invalid(format!(
                 "cannot export `{name}`: its module is built into aedile. Configure it in the \
-                 other cluster with `aedile plugin set {name}`"
+                 other cluster with `{command}`"
             )));
         };
         let mut exported = serde_json::json!(record);
@@ -357,11 +380,13 @@ impl Cluster {
         Ok(self.store()?.module(&digest, stored.size).await?.to_vec())
     }
 
-    /// Also finds the built-in plugins that the configuration leaves unloaded.
+    /// Also finds the built-in plugins that the configuration leaves unloaded, and the built-in jobs.
     pub(crate) fn builtin_module(&self, name: &str) -> Option<&[u8]> {
         match self.builtins.iter().find(|builtin| builtin.name == name) {
             Some(builtin) => Some(&builtin.bytes),
-            None => aedile_builtins::find(name).map(|plugin| plugin.bytes),
+            None => aedile_builtins::find(name)
+                .map(|plugin| plugin.bytes)
+                .or_else(|| job_module(name)),
         }
     }
 }

@@ -3,45 +3,45 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use aedile_clock::Workers;
-use aedile_engine::internal::check_deployable;
-use aedile_engine::{Engine, EngineOptions, Grant, Inspection, Plugin, TickEnd};
-use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule};
+use aedile_engine::{EngineOptions, Grant};
+use aedile_runtime::control::{self, Action, ModuleRef, Record};
 use aedile_runtime::internal::{
-    Lineage, ListedService, REHEARSAL, check_declared_lease, instance_name, instance_of,
+    Lineage, ListedService, Preflight, REHEARSAL, Unlisted, instance_name, instance_of,
     preflight_with, state_version, waiting_runs,
 };
-use aedile_runtime::plan::NotExercised;
 use aedile_runtime::{
-    Candidate, Plan, PlanParts, PluginSettings, PreflightError, RunLimits, RuntimeOptions,
-    Services, cron_warning,
+    Candidate, PlanParts, PreflightError, RunLimits, RuntimeOptions, Services, cron_warning,
 };
 use aedile_storage::Store;
-use aedile_supply::{Bundle, SupplyError, Trust, Verdict, check_signature_text, sha256_hex};
+use aedile_supply::{Bundle, SupplyError, check_signature_text, sha256_hex};
 
 use crate::file_settings::{self, FileSettings};
+use crate::module::{Location, Module, origin};
 use crate::module_use::await_deletions;
 use crate::report::{VersionRole, added_destructive};
+use crate::validate::{check_manifest, revalidate};
 use crate::version_settings::VersionSettings;
-use crate::{
-    Cluster, Deploy, Editor, Error, Import, Outcome, Report, format, local, rollout, schema,
-};
+use crate::{Cluster, Deploy, Editor, Error, Grants, Import, Outcome, Report, local, rollout};
 
 /// The field of an exported record that has an instance's suffix.
 pub(crate) const EXPORTED_INSTANCE: &str = "instance";
 /// The field of an exported record that has its run limits. Releases up to 0.1.3 ignore it.
 pub(crate) const EXPORTED_RUN_LIMITS: &str = "run_limits";
 
-/// A module whose interface and signature have been checked.
+/// The note of a deploy with `--force`.
+pub(crate) const SKIPPED_PREFLIGHT: &str = "--force has skipped the dry run of the first tick";
+
+/// A checked module, with the name and the settings to deploy it under.
 pub(crate) struct Upload {
     name: String,
+    module: Arc<Module>,
+    /// The rest of the request.
     request: Deploy,
+    /// The settings of a job in a jobs file, whose permissions are in `request`.
+    entry: Option<FileSettings>,
     imported: Option<Record>,
     /// `None` unless a bundle has them.
     imported_run_limits: Option<RunLimits>,
-    inspection: Inspection,
-    verdict: Verdict,
-    engine: Arc<Engine>,
     store: Store,
 }
 
@@ -49,6 +49,12 @@ impl Upload {
     pub(crate) fn deploy(cluster: &Cluster, request: Deploy) -> Result<Self, Error> {
         if let Some(signature) = &request.signature {
             check_signature_text(signature, "the signature")?;
+        }
+        if request.location == Location::Binary && request.instance.is_none() {
+            return Err(Error::Invalid(format!(
+                "{} runs only as an instance; add --instance NAME",
+                request.source
+            )));
         }
         Self::new(cluster, request, None)
     }
@@ -88,30 +94,53 @@ impl Upload {
         })
     }
 
-    fn new(cluster: &Cluster, request: Deploy, imported: Option<Record>) -> Result<Self, Error> {
-        let module = &request.module;
-        let origin = origin(&request.source);
-        let engine = Arc::new(cluster.engine()?);
-        let verdict = cluster.trust.check(module, request.signature.as_deref());
-        let verdict = verdict.map_err(Error::refused(origin))?;
-        let inspection = engine.inspect(module).map_err(Error::refused(origin))?;
-        check_deployable(module).map_err(Error::refused(origin))?;
-        let name = &inspection.manifest.name;
+    fn new(
+        cluster: &Cluster,
+        mut request: Deploy,
+        imported: Option<Record>,
+    ) -> Result<Self, Error> {
+        let module = Arc::new(Module::take(cluster, &mut request)?);
+        let name = match &request.instance {
+            Some(instance) => {
+                instance_name(module.name(), instance).map_err(Error::setting("instance"))?
+            }
+            None => module.name().to_owned(),
+        };
         Ok(Self {
-            name: match &request.instance {
-                Some(instance) => {
-                    instance_name(name, instance).map_err(Error::setting("instance"))?
-                }
-                None => name.clone(),
-            },
-            verdict,
-            inspection,
-            store: cluster.store()?,
-            engine,
             request,
             imported,
-            imported_run_limits: None,
+            ..Self::of(cluster, name, module)?
         })
+    }
+
+    fn of(cluster: &Cluster, name: String, module: Arc<Module>) -> Result<Self, Error> {
+        Ok(Self {
+            name,
+            module,
+            request: Deploy::default(),
+            entry: None,
+            imported: None,
+            imported_run_limits: None,
+            store: cluster.store()?,
+        })
+    }
+
+    /// A job of a jobs file. `name` must fit the module.
+    pub(crate) fn entry(
+        cluster: &Cluster,
+        name: &str,
+        module: Arc<Module>,
+        settings: FileSettings,
+    ) -> Result<Self, Error> {
+        Ok(Self {
+            entry: Some(settings),
+            ..Self::of(cluster, name.to_owned(), module)?
+        })
+    }
+
+    /// Sets the permissions that the deploy adds.
+    pub(crate) fn grant(&mut self, grants: Grants) {
+        self.request.grants = grants;
     }
 
     /// A module that an earlier revision ran.
@@ -120,7 +149,6 @@ impl Upload {
         name: &str,
         module: &ModuleRef,
     ) -> Result<Self, Error> {
-        let mut cluster = cluster.clone();
         let mut request = Deploy::new([], format!("`{name}`"));
         request.instance = instance_of(name).map(str::to_owned);
         match module {
@@ -131,16 +159,15 @@ impl Upload {
             ModuleRef::Embedded => {
                 let unknown = || Error::Invalid(format!("`{name}` is not built into this binary"));
                 request.module = cluster.builtin_module(name).ok_or_else(unknown)?.to_vec();
-                // A built-in module needs no signature.
-                cluster.trust = Trust::default();
+                request.location = Location::Binary;
             }
         }
-        Self::new(&cluster, request, None)
+        Self::new(cluster, request, None)
     }
 
     /// The grants that the manifest requests.
     pub(crate) fn requested(&self) -> &[Grant] {
-        &self.inspection.manifest.grants
+        &self.module.inspection.manifest.grants
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -153,19 +180,47 @@ impl Upload {
         cluster: &Cluster,
         editor: &Editor<'_>,
     ) -> Result<Report, Error> {
-        let name = self.name();
-        let requested = &self.inspection.manifest.grants;
-        rollout::check_name_is_free(cluster, name).await?;
+        rollout::check_name_is_free(cluster, self.name()).await?;
+        let mut report = self.outline(editor)?;
+        if self.request.force {
+            self.validate(cluster, &report.record).await?;
+            report.notes.push(SKIPPED_PREFLIGHT.to_owned());
+        } else {
+            report.set_first_tick(self.first_tick(cluster, &report.record).await?);
+        }
+        // Changes need no privilege on the heartbeats.
+        let services = ListedService::needed_by(self.requested());
+        if !services.is_empty() {
+            let nodes = local::live_nodes(editor.log).await.unwrap_or_default();
+            let warnings = services
+                .iter()
+                .filter_map(|it| it.warning(self.name(), &nodes));
+            report.notes.extend(warnings);
+        }
+        Ok(report)
+    }
+
+    /// The settings that the deploy starts from; `None` for a new plugin.
+    pub(crate) fn base(&self, editor: &Editor<'_>) -> Result<Option<VersionSettings>, Error> {
         let current = editor.current()?;
         let role = self
             .request
             .canary
             .map_or(VersionRole::Live, |_| VersionRole::Candidate);
-        let base = editor.base(Some(&self.inspection.digest), role);
         let latest = current
             .record
             .map(|record| editor.settings(current.previous, record));
-        let base = base.or_else(|| latest.clone());
+        Ok(editor.base(self.module.digest(), role).or(latest))
+    }
+
+    /// Drafts the revision without running the module.
+    pub(crate) fn outline(&self, editor: &Editor<'_>) -> Result<Report, Error> {
+        let (name, requested) = (self.name(), self.requested());
+        let current = editor.current()?;
+        let latest = current
+            .record
+            .map(|record| editor.settings(current.previous, record));
+        let base = self.base(editor)?;
         let before = base.as_ref().map(|base| &base.record);
         let file = self.request.settings_file.as_ref();
         let file = file.filter(|file| file.applies(editor, before));
@@ -180,31 +235,12 @@ impl Upload {
         let missing = control::missing_grants(requested, &report.record);
         report.needs_approval = Some(missing.iter().map(ToString::to_string).collect());
         report.settings_file = file.map(|file| file.path.display().to_string());
-        if self.request.force {
-            Box::pin(revalidate(
-                cluster,
-                self.request.module.clone(),
-                &report.record,
-            ))
-            .await?;
-            report
-                .notes
-                .push("--force has skipped the dry run of the first tick".to_owned());
-        } else {
-            let preflight = self.first_tick(cluster, &report.record).await?;
-            report.set_first_tick(preflight);
-        }
-        for service in ListedService::needed_by(requested) {
-            // Changes need no privilege on the heartbeats.
-            let nodes = local::live_nodes(editor.log).await.unwrap_or_default();
-            report.notes.extend(service.warning(name, &nodes));
-        }
         report.waiting_runs = Some(waiting_runs(&editor.log.view().state, name) as u64);
-        report.requested.clone_from(requested);
+        report.requested = requested.to_vec();
         report.destructive = added_destructive(before, &report.record);
         report.destructive.retain(|grant| requested.contains(grant));
         let stored = state_version(&editor.log.view().state, name);
-        let version = self.engine.state_version(&self.request.module)?;
+        let version = self.module.engine.state_version(&self.module.bytes)?;
         if version < stored {
             report.notes.push(format!(
                 "the stored state has version {stored}, but the module knows only {version}, so its \
@@ -218,7 +254,9 @@ impl Upload {
             ));
         }
         if let Some(imported) = &self.imported {
-            report.notes.push(format!("signature {}", self.verdict));
+            report
+                .notes
+                .push(format!("signature {}", self.module.verdict));
             let mut withheld = imported.grants.clone();
             withheld.retain(|grant| !report.record.grants.contains(grant));
             if !withheld.is_empty() {
@@ -237,7 +275,6 @@ impl Upload {
     ) -> Result<VersionSettings, Error> {
         let before = base.map(|base| &base.record);
         let request = &self.request;
-        let digest = &self.inspection.digest;
         let fresh = || Record::new(Action::Deploy, ModuleRef::Embedded, String::new());
         let mut record = match self.imported.clone() {
             Some(imported) => editor.attribute(adopt(imported, before), Action::Import),
@@ -245,22 +282,29 @@ impl Upload {
         };
         record.of = None;
         // Redeploying the same module unsigned keeps its known signature and source.
-        let same = record.module.digest() == Some(digest) && request.signature.is_none();
+        let reference = self.module.reference();
+        let is_signed = matches!(&reference, ModuleRef::Stored(it) if it.signature.is_some());
+        let same = before.is_some_and(|it| it.module.digest() == reference.digest()) && !is_signed;
         if !same || self.imported.is_some() {
-            record.module = ModuleRef::Stored(StoredModule {
-                digest: digest.clone(),
-                size: request.module.len() as u64,
-                signature: request.signature.clone(),
-                source: Some(request.source.clone()),
-            });
-            record.version.clone_from(&self.inspection.manifest.version);
+            record.module = reference;
+            record
+                .version
+                .clone_from(&self.module.inspection.manifest.version);
         }
         request.grants.add_to(&mut record)?;
         let inherited = base.map(|base| base.run_limits);
-        let run_limits = self.imported_run_limits.or(inherited).unwrap_or_default();
+        let run_limits = self
+            .imported_run_limits
+            .or(inherited)
+            .unwrap_or_else(|| self.module.location.default_run_limits());
         let mut next = VersionSettings { record, run_limits };
         if let Some(file) = file {
             file.apply(self.name(), &mut next)?;
+        }
+        if let Some(entry) = &self.entry {
+            entry
+                .replace_settings(self.name(), &mut next)
+                .map_err(Error::setting("lease"))?;
         }
         request.settings.apply(self.name(), &mut next)?;
         if self.imported.is_none() {
@@ -272,14 +316,21 @@ impl Upload {
         Ok(next)
     }
 
+    /// Has the module validate a record, without a tick.
+    pub(crate) async fn validate(&self, cluster: &Cluster, record: &Record) -> Result<(), Error> {
+        let Module { engine, bytes, .. } = &*self.module;
+        Box::pin(revalidate(cluster, engine, bytes.clone(), record)).await
+    }
+
     pub(crate) async fn first_tick(
         &self,
         cluster: &Cluster,
         record: &Record,
-    ) -> Result<(Plan, Vec<NotExercised>), Error> {
+    ) -> Result<Preflight, Error> {
         let candidate = Candidate {
-            bytes: self.request.module[..].into(),
-            settings: check_manifest(&self.inspection, record, cluster.clock.workers()).await?,
+            bytes: self.module.bytes.clone(),
+            settings: check_manifest(&self.module.inspection, record, cluster.clock.workers())
+                .await?,
         };
         let options = RuntimeOptions {
             orphans: cluster.orphans,
@@ -287,18 +338,43 @@ impl Upload {
         };
         let parts = PlanParts {
             clock: cluster.clock.clone(),
-            engine: self.engine.clone(),
+            engine: self.module.engine.clone(),
             reader: cluster.reader().await?,
             store: self.store.clone(),
         };
         let mut services = Services::default();
         services.picomq.clone_from(&cluster.picomq);
         services.databases.clone_from(&cluster.databases);
-        let plan = preflight_with(candidate, Some(&self.name), &options, parts, services).await;
+        services.http.clone_from(&cluster.http);
+        let unlisted = match self.entry {
+            Some(_) => Unlisted::Refused,
+            None => Unlisted::Invented,
+        };
+        let plan = preflight_with(
+            candidate,
+            Some(&self.name),
+            &options,
+            parts,
+            services,
+            unlisted,
+        )
+        .await;
         plan.map_err(|error| match error {
             PreflightError::Runtime(error) => error.into(),
             error => Error::refused(&format!("`{}`", self.name()))(error),
         })
+    }
+
+    /// Checks that the module could be stored.
+    pub(crate) async fn check_store(&self, editor: &Editor<'_>) -> Result<(), Error> {
+        if self.module.location == Location::Binary {
+            return Ok(());
+        }
+        if Lineage::of(&editor.log.view().state).rehearsal {
+            return Err(Error::Unsafe(format!("no module was stored: {REHEARSAL}")));
+        }
+        self.store.check().await?;
+        Ok(())
     }
 
     /// Stores the module and then writes its draft, so that no revision names a missing module.
@@ -308,13 +384,14 @@ impl Upload {
         editor: &Editor<'_>,
         mut report: Report,
     ) -> Result<Report, Error> {
-        if Lineage::of(&editor.log.view().state).rehearsal {
-            return Err(Error::Unsafe(format!("no module was stored: {REHEARSAL}")));
-        }
-        self.store.check().await?;
+        let Some(digest) = self.module.digest() else {
+            return editor.write(report).await;
+        };
+        self.check_store(editor).await?;
         let reservation = editor.reserve(&report).await?;
-        await_deletions(editor.log, &cluster.clock, &self.inspection.digest).await?;
-        let stored = self.store.put_module(self.request.module.into()).await?;
+        await_deletions(editor.log, &cluster.clock, digest).await?;
+        let bytes = bytes::Bytes::from_owner(self.module.bytes.clone());
+        let stored = self.store.put_module(bytes).await?;
         tracing::debug!(digest = %stored.digest, written = stored.written, "module stored");
         if report.outcome == Outcome::Unchanged
             && (stored.written || rollout::awaits_module(editor.log, editor.name).await)
@@ -329,14 +406,6 @@ impl Upload {
             reservation.release(editor.log).await;
         }
         result
-    }
-}
-
-/// How an error message names a source.
-fn origin(source: &str) -> &str {
-    match source {
-        "stdin" | "" => "the input",
-        _ => source.strip_prefix("file:").unwrap_or(source),
     }
 }
 
@@ -370,83 +439,6 @@ fn adopt(mut record: Record, before: Option<&Record>) -> Record {
     record.enabled = before.is_none_or(|before| before.enabled);
     record.lease = before.and_then(|before| before.lease.clone());
     record
-}
-
-/// Checks a record against the module's initial memory and configuration schema.
-async fn check_manifest(
-    module: &Inspection,
-    record: &Record,
-    workers: Workers,
-) -> Result<PluginSettings, Error> {
-    let name = format!("`{}`", module.manifest.name);
-    let settings = record.settings().map_err(Error::refused(&name))?;
-    let needed = module.minimum_memory;
-    let limit = settings.limits.memory as u64;
-    if needed > limit {
-        return Err(Error::refused(&name)(format!(
-            "the module needs {} of initial memory, but its limit is {}; raise the limit with \
-             --limit memory={}MiB, or build the module with a smaller stack",
-            format::bytes(needed),
-            format::bytes(limit),
-            needed.div_ceil(1 << 20)
-        )));
-    }
-    if let Some(schema) = module.manifest.config_schema.clone() {
-        let config = record.config.clone();
-        workers
-            .run(move || schema::check(&schema, &config))
-            .await
-            .map_err(|error| Error::Backend(error.into()))?
-            .map_err(Error::refused(&name))?;
-    }
-    Ok(settings)
-}
-
-/// Checks new settings against the module that is already deployed.
-pub(crate) async fn revalidate(
-    cluster: &Cluster,
-    module: Vec<u8>,
-    record: &Record,
-) -> Result<(), Error> {
-    let engine = cluster.engine()?;
-    let inspection = engine.inspect(&module)?;
-    let settings = check_manifest(&inspection, record, cluster.clock.workers()).await?;
-    let grants = inspection.manifest.grants.into_iter().collect();
-    let valid = ask_plugin(&engine.load(module, &grants).await?, &settings).await;
-    valid.map_err(Error::refused(&format!("`{}`", inspection.manifest.name)))
-}
-
-/// Why a plugin has not accepted its settings.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum NotAccepted {
-    #[error("{0}")]
-    Lease(String),
-    #[error("the plugin rejected its configuration: {0}")]
-    Rejected(String),
-    #[error("configuration validation failed: {0:?}")]
-    Unanswered(TickEnd),
-}
-
-/// Checks the lease, and asks the plugin to validate its configuration.
-pub(crate) async fn validate_config(
-    plugin: &Plugin,
-    settings: &PluginSettings,
-) -> Result<(), String> {
-    ask_plugin(plugin, settings)
-        .await
-        .map_err(|error| error.to_string())
-}
-
-async fn ask_plugin(plugin: &Plugin, settings: &PluginSettings) -> Result<(), NotAccepted> {
-    if settings.lease.is_some() {
-        check_declared_lease(&plugin.manifest().name, plugin.declarations())
-            .map_err(NotAccepted::Lease)?;
-    }
-    let config = settings.config.to_string();
-    match plugin.validate_config(&config, &settings.limits).await {
-        Ok(valid) => valid.map_err(NotAccepted::Rejected),
-        Err(end) => Err(NotAccepted::Unanswered(end)),
-    }
 }
 
 #[cfg(test)]

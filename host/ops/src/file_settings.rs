@@ -9,6 +9,7 @@ use aedile_runtime::{PluginSettings, RunLimits};
 use aedile_state::PICOMQ_PREFIXES;
 use serde::{Deserialize, Serialize};
 
+use crate::revoke::KEY_PREFIX;
 use crate::version_settings::VersionSettings;
 use crate::{Editor, Error, Grants};
 
@@ -70,36 +71,43 @@ impl FileSettings {
 
     /// Applies the file to a record that already has the explicitly granted permissions.
     pub(crate) fn apply(&self, plugin: &str, version: &mut VersionSettings) -> Result<(), Error> {
-        let record = &mut version.record;
-        let file = self.record.clone();
+        let file = &self.record;
         let path = self.path.display();
         let invalid = |reason: String| Error::Invalid(format!("{path}: {reason}"));
-        if file.lease.is_some() {
-            control::check_named_lease_allowed(plugin).map_err(invalid)?;
-        }
+        self.replace_settings(plugin, version).map_err(invalid)?;
+        let record = &mut version.record;
         let mut safe = Grants {
             names: file.grants.clone(),
             kv_prefixes: file.kv_prefixes.clone(),
         };
-        let destructive = |name: &str| name.parse().is_ok_and(|grant: Grant| grant.destructive());
-        safe.names.retain(|name| !destructive(name));
-        safe.kv_prefixes.retain(|prefix| {
-            let overlaps = |own: &&str| own.starts_with(prefix) || prefix.starts_with(own);
-            !PICOMQ_PREFIXES.iter().any(overlaps)
-        });
+        safe.names.retain(|name| !is_destructive(name));
+        safe.kv_prefixes.retain(|prefix| !overlaps_picomq(prefix));
         let added = safe.add_to(record);
         added.map_err(|error| invalid(error.to_string()))?;
-        if let Some(withheld) = permissions_beyond(&file, record) {
+        if let Some(withheld) = permissions_beyond(file, record) {
             tracing::warn!(
                 "{path} cannot grant destructive permissions in a deploy; to grant them, run \
                  `aedile plugin grant {plugin} {withheld}`"
             );
         }
-        if let Some(kept) = permissions_beyond(record, &file) {
+        if let Some(kept) = permissions_beyond(record, file) {
             tracing::warn!(
                 "`{plugin}` has permissions that {path} does not list; to remove them, run \
                  `aedile plugin revoke {plugin} {kept}`"
             );
+        }
+        Ok(())
+    }
+
+    /// Applies all of the file but its permissions. Fails if the plugin cannot have its lease.
+    pub(crate) fn replace_settings(
+        &self,
+        plugin: &str,
+        version: &mut VersionSettings,
+    ) -> Result<(), String> {
+        let (record, file) = (&mut version.record, self.record.clone());
+        if file.lease.is_some() {
+            control::check_named_lease_allowed(plugin)?;
         }
         record.enabled &= file.enabled;
         record.fenced = file.fenced;
@@ -109,6 +117,23 @@ impl FileSettings {
         record.limits = file.limits;
         version.run_limits = self.run_limits;
         Ok(())
+    }
+}
+
+fn is_destructive(grant: &str) -> bool {
+    grant.parse().is_ok_and(|grant: Grant| grant.destructive())
+}
+
+fn overlaps_picomq(prefix: &str) -> bool {
+    let overlaps = |own: &&str| own.starts_with(prefix) || prefix.starts_with(own);
+    PICOMQ_PREFIXES.iter().any(overlaps)
+}
+
+/// Whether no file can give a permission, which is written as for `plugin grant`.
+pub(crate) fn needs_consent(permission: &str) -> bool {
+    match permission.strip_prefix(KEY_PREFIX) {
+        Some(prefix) => overlaps_picomq(prefix),
+        None => is_destructive(permission),
     }
 }
 

@@ -33,9 +33,11 @@ pub mod follow;
 pub mod format;
 pub mod in_force;
 mod input;
+mod jobs;
 pub mod keys;
 mod local;
 mod logins;
+mod module;
 mod module_use;
 mod node;
 mod older_nodes;
@@ -57,6 +59,7 @@ mod standby;
 pub mod status;
 pub mod task;
 pub mod usage;
+mod validate;
 mod version_settings;
 
 pub use cluster::Cluster;
@@ -75,6 +78,11 @@ pub use settings::{Grants, Settings};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::account::{Account, CanaryProgress, Candidate, PluginVersions, Version};
+    pub use crate::jobs::{
+        ApplyOptions, Entry, Job, JobOutcome, JobsFile, JobsPlan, Kept, Mistake, Modules, WaitFor,
+    };
+    pub use crate::module::{builtin_job, default_run_limits};
+    pub use crate::node::plan_with_reports;
     pub use crate::removal::modules::{PrunedModules, prune_with_modules};
     pub use crate::runs::requested::{RequestPage, RunTarget, follow_request, request_page};
     pub use crate::runs::search::{RunSearch, known_plugins};

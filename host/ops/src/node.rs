@@ -9,7 +9,7 @@ use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::View;
 use aedile_log::{DialectOptions, Log, LogError, LogOptions, MetaUrl, Reader};
 use aedile_runtime::compat::DialectStatus;
-use aedile_runtime::plan::plan_from;
+use aedile_runtime::internal::{PlannedPass, plan_pass};
 use aedile_runtime::{Parts, Runtime, RuntimeHandle, RuntimeOptions, Services};
 use aedile_runtime::{Plan, PlanParts, WithReclaimed};
 use aedile_state::State;
@@ -48,6 +48,14 @@ pub struct Node {
     /// Whether to record in the database that no PicoMQ uses it, so that Aedile truncates its log
     /// and backs it up. Later nodes do not need this.
     pub standalone: bool,
+}
+
+/// [`Node::plan`], with what the plugins that use outside services say.
+///
+/// # Errors
+/// The same.
+pub async fn plan_with_reports(node: Node) -> Result<PlannedPass, Error> {
+    node.plan_pass().await
 }
 
 impl Node {
@@ -141,6 +149,10 @@ impl Node {
     /// # Errors
     /// The store or the database fails, or the settings are unsafe for it.
     pub async fn plan(self) -> Result<WithReclaimed<Plan>, Error> {
+        Ok(self.plan_pass().await?.plan)
+    }
+
+    async fn plan_pass(self) -> Result<PlannedPass, Error> {
         let clock = self.clock.clone();
         let engine = self.start_engine()?;
         let store = Store::open(&self.storage, self.store.clone(), clock.clone())?;
@@ -161,7 +173,7 @@ impl Node {
             reader,
             store,
         };
-        Ok(plan_from(view, self.runtime, parts, &self.services).await?)
+        Ok(plan_pass(view, self.runtime, parts, &self.services).await?)
     }
 
     async fn reviewed_view(&self, reader: &Reader) -> Result<View, Error> {

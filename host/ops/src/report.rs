@@ -2,7 +2,8 @@
 
 use aedile_engine::Grant;
 use aedile_runtime::control::Record;
-use aedile_runtime::plan::NotExercised;
+use aedile_runtime::internal::Preflight;
+use aedile_runtime::plan::{NotExercised, TickReport};
 use aedile_runtime::{Plan, RunLimits};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -110,6 +111,10 @@ pub struct Report {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub first_tick: Option<Plan>,
+    /// Dry run of a deploy: what that tick says.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(inline, nullable = false)]
+    pub preflight: Option<TickReport>,
     /// Deploy, import and rollback: what the dry run of the first tick could not exercise.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(inline)]
@@ -168,6 +173,15 @@ impl Report {
             .then(|| self.settings().differences_from(before.as_ref()))
     }
 
+    /// Whether the change leaves the live version as it is, and starts no candidate: a withdrawal.
+    pub(crate) fn only_withdraws(&self) -> bool {
+        self.had_candidate
+            && self.had_live_version
+            && self.live_changes.is_empty()
+            && self.live_beside_candidate.is_none()
+            && !self.reloads
+    }
+
     /// The settings after the change.
     pub(crate) fn settings(&self) -> VersionSettings {
         VersionSettings {
@@ -185,12 +199,13 @@ impl Report {
     }
 
     /// Adds the result of a preflight.
-    pub(crate) fn set_first_tick(&mut self, (plan, gaps): (Plan, Vec<NotExercised>)) {
-        let notable = gaps.iter().filter(|gap| gap.is_notable());
+    pub(crate) fn set_first_tick(&mut self, passed: Preflight) {
+        let notable = passed.not_exercised.iter().filter(|gap| gap.is_notable());
         self.notes
             .extend(notable.map(|gap| format!("in the preflight, {gap}")));
-        self.not_exercised = gaps;
-        self.first_tick = Some(plan);
+        self.not_exercised = passed.not_exercised;
+        self.first_tick = Some(passed.plan);
+        self.preflight = Some(passed.report);
     }
 
     /// A change that has not been written yet.
@@ -227,6 +242,7 @@ impl Report {
                 .unwrap_or_default(),
             previous: Some(previous.map(|previous| previous.record)),
             first_tick: None,
+            preflight: None,
             not_exercised: Vec::new(),
             waiting_runs: None,
             requested: Vec::new(),

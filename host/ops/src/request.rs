@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::module::Location;
 use crate::{FileSettings, Grants, Settings};
 
 /// Who makes a change, why, and which revision they based it on.
@@ -94,6 +95,8 @@ pub struct Deploy {
     /// Skip the dry run of the first tick. The module, grants and configuration are still validated.
     #[serde(default)]
     pub force: bool,
+    #[serde(default)]
+    pub(crate) location: Location,
 }
 
 impl Deploy {

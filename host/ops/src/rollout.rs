@@ -5,6 +5,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use aedile_clock::BootInstant;
 use aedile_log::{Log, NodeRecord};
 use aedile_runtime::control::{self, Action, Record, Revision};
 use aedile_runtime::internal::{
@@ -219,15 +220,6 @@ impl Subject {
             .or(unchanged_live)
             .map_or(Self::Latest, Self::Live)
     }
-}
-
-/// Whether a change leaves the live version as it is, and starts no candidate: a withdrawal.
-fn only_withdraws(report: &Report) -> bool {
-    report.had_candidate
-        && report.had_live_version
-        && report.live_changes.is_empty()
-        && report.live_beside_candidate.is_none()
-        && !report.reloads
 }
 
 /// The progress of revision `number` on a node that last reported at `seen`.
@@ -463,7 +455,7 @@ fn assess(
         };
         match (&progress, &verdict, plugin) {
             (Progress::Waiting(_), ..) => pending = true,
-            (Progress::Done(_), Verdict::Undecided, Some(plugin)) if !only_withdraws(report) => {
+            (Progress::Done(_), Verdict::Undecided, Some(plugin)) if !report.only_withdraws() => {
                 if let Some(error) = failure(&heartbeat, plugin, Subject::of(report)) {
                     verdict = Verdict::Failing(explain_failure(report, course, node, error));
                     // A new revision may yet be rolled back. An old failure lasts until the next tick.
@@ -505,47 +497,56 @@ pub async fn wait(cluster: &Cluster, report: &Report, timeout: Duration) -> Resu
     };
     let started = cluster.clock.boot();
     let log = cluster.open_log().await?;
-    let rollout = async {
-        let millis = i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX);
-        let deadline = log.database_now().await?.0.saturating_add(millis);
-        let mut reported = HashSet::new();
-        loop {
-            let now = log.database_now().await?.0;
-            // Heartbeats are read first, so the view has every revision that they mention.
-            let nodes: Vec<_> = live(&log.records().nodes().await?, now).cloned().collect();
-            let course = follow(&log.catch_up(CATCH_UP_TIMEOUT).await?.state, report, number);
-            let carrier = course.carrier;
-            let (mut rollout, pending) = assess(&course, report, &nodes, deadline);
-            let waited = cluster.clock.boot().since(started);
-            if !pending || waited >= timeout {
-                let state = &log.view().state;
-                rollout.not_exercised = not_exercised_by_canary(state, &report.plugin, carrier);
-                if !rollout.not_exercised.is_empty()
-                    && let Some(Ok(promotion)) = control::revision(state, &report.plugin, carrier)
-                {
-                    tracing::warn!("promoted after {}", promotion.record.why);
-                }
-                return Ok(rollout);
-            }
-            for (record, NodeProgress { node, progress }) in nodes.iter().zip(rollout.nodes) {
-                if matches!(progress, Progress::Waiting(_))
-                    && is_overdue(record, now)
-                    && reported.insert(node.clone())
-                {
-                    tracing::warn!(
-                        "node {node} has missed a heartbeat; waiting until it reports or has missed three"
-                    );
-                }
-            }
-            cluster
-                .clock
-                .sleep((waited / 20).clamp(MIN_POLL, MAX_POLL))
-                .await;
-        }
-    }
-    .await;
+    let rollout = wait_since(cluster, &log, (report, number), started, timeout).await;
     log.close().await;
     rollout
+}
+
+/// [`wait`] for the revision `number` of a change, until `timeout` after `started`.
+pub(crate) async fn wait_since(
+    cluster: &Cluster,
+    log: &Log,
+    (report, number): (&Report, u64),
+    started: BootInstant,
+    timeout: Duration,
+) -> Result<Rollout, Error> {
+    let left = timeout.saturating_sub(cluster.clock.boot().since(started));
+    let millis = i64::try_from(left.as_millis()).unwrap_or(i64::MAX);
+    let deadline = log.database_now().await?.0.saturating_add(millis);
+    let mut reported = HashSet::new();
+    loop {
+        let now = log.database_now().await?.0;
+        // Heartbeats are read first, so the view has every revision that they mention.
+        let nodes: Vec<_> = live(&log.records().nodes().await?, now).cloned().collect();
+        let course = follow(&log.catch_up(CATCH_UP_TIMEOUT).await?.state, report, number);
+        let carrier = course.carrier;
+        let (mut rollout, pending) = assess(&course, report, &nodes, deadline);
+        let waited = cluster.clock.boot().since(started);
+        if !pending || waited >= timeout {
+            let state = &log.view().state;
+            rollout.not_exercised = not_exercised_by_canary(state, &report.plugin, carrier);
+            if !rollout.not_exercised.is_empty()
+                && let Some(Ok(promotion)) = control::revision(state, &report.plugin, carrier)
+            {
+                tracing::warn!("promoted after {}", promotion.record.why);
+            }
+            return Ok(rollout);
+        }
+        for (record, NodeProgress { node, progress }) in nodes.iter().zip(rollout.nodes) {
+            if matches!(progress, Progress::Waiting(_))
+                && is_overdue(record, now)
+                && reported.insert(node.clone())
+            {
+                tracing::warn!(
+                    "node {node} has missed a heartbeat; waiting until it reports or has missed three"
+                );
+            }
+        }
+        cluster
+            .clock
+            .sleep((waited / 20).clamp(MIN_POLL, MAX_POLL))
+            .await;
+    }
 }
 
 #[cfg(test)]

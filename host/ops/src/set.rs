@@ -4,9 +4,9 @@ use aedile_runtime::control::{Action, ModuleRef, Record};
 use aedile_runtime::cron_warning;
 use aedile_runtime::internal::{LoadFault, Persistence};
 
-use crate::deploy::NotAccepted;
 use crate::report::{Refusal, VersionRole};
-use crate::{Cluster, Editor, Error, ErrorKind, Outcome, Report, Settings, deploy, standby};
+use crate::validate::{NotAccepted, revalidate};
+use crate::{Cluster, Editor, Error, ErrorKind, Outcome, Report, Settings, standby};
 
 impl Cluster {
     pub(crate) async fn draft_settings(
@@ -83,7 +83,7 @@ impl Cluster {
             ModuleRef::Stored(stored) => Some(self.fetch(stored).await?),
         };
         if let Some(module) = module {
-            deploy::revalidate(self, module, record).await?;
+            revalidate(self, &self.engine()?, module.into(), record).await?;
         }
         if settings.config.is_none() {
             return Ok(standby::Review::default());

@@ -13,7 +13,7 @@ use crate::Error;
 use crate::revoke::KEY_PREFIX;
 use crate::version_settings::VersionSettings;
 
-const MIN_INTERVAL_MS: u64 = 100;
+pub(crate) const MIN_INTERVAL_MS: u64 = 100;
 const YEAR_MS: u64 = 365 * 86_400_000;
 
 /// Changes to a plugin's settings. Omitted settings keep their values.

@@ -123,7 +123,7 @@ pub mod internal {
     pub use crate::control::decisions::carried_decisions;
     pub use crate::control::health::knows_state;
     pub use crate::control::hold::lost::UNDELETE_HOLDER;
-    pub use crate::control::instance::{instance_name, instance_of, is_plugin_name};
+    pub use crate::control::instance::{instance_name, instance_of, is_plugin_name, module_of};
     pub use crate::control::lease_history::last_pass_warnings;
     pub use crate::control::listings::ListedService;
     pub use crate::control::node_config::configured_run_limits;
@@ -142,7 +142,7 @@ pub mod internal {
         key as state_version_key, read as state_version, write as put_state_version,
     };
     pub use crate::control::versions::Versions;
-    pub use crate::control::write::{WriteOptions, write_revision};
+    pub use crate::control::write::{WriteOptions, check_storable, write_revision};
     pub use crate::guard::composites::{RecordedParts, recorded_parts};
     pub use crate::guard::keys::{MAX_KEY_BYTES, PLUGINS as PLUGIN_KEYS};
     pub use crate::guard::store::{verify_history, verify_objects, verify_objects_with_reader};
@@ -161,7 +161,8 @@ pub mod internal {
     pub use crate::node::observer::{
         archive_health, are_parts_blocked, is_loaded, own_heartbeat, own_run_limits,
     };
-    pub use crate::plan::preflight::preflight_with;
+    pub use crate::plan::preflight::{Preflight, Unlisted, preflight_with};
+    pub use crate::plan::run::{PlannedPass, plan_pass};
     pub use crate::scheduler::backups::BACKUP_GRANT;
     pub use crate::scheduler::last_run::rests_after_failure;
     pub use crate::scheduler::policy::{
@@ -170,6 +171,8 @@ pub mod internal {
     };
     pub use crate::scheduler::status::{Settlement, TickStatus, Work};
     pub use crate::source::failure::{LoadFault, Persistence};
+    pub use crate::source::settings::{SETTINGS_KEYS, check_keys, settings_of, warnings_of};
+    pub use crate::source::settings_file::read_with_defaults;
     pub use crate::trial::measure::measure_scenario;
     pub use crate::trial::records::TestRecords;
     pub use crate::trial::responses::TestResponses;

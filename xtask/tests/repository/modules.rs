@@ -7,17 +7,20 @@ use xtask::{files, read, sha256, text};
 const FOLDER: &str = "host/builtins/modules";
 
 /// Each module and the manifest that it was built with.
-const MODULES: [(&str, &str); 12] = [
+const MODULES: [(&str, &str); 15] = [
     ("backup.wasm", "plugins/backup/manifest.json"),
     ("cleaner.wasm", "plugins/cleaner/manifest.json"),
     ("expiry.wasm", "plugins/expiry/manifest.json"),
+    ("http.wasm", "plugins/http/manifest.json"),
     ("kv_ttl.wasm", "plugins/kv-ttl/manifest.json"),
     ("kv_ttl_next.wasm", "plugins/kv-ttl/manifest-next.json"),
     ("multipart.wasm", "plugins/multipart/manifest.json"),
     ("orphans.wasm", "plugins/orphans/manifest.json"),
     ("parts.wasm", "plugins/parts/manifest.json"),
     ("retention.wasm", "plugins/retention/manifest.json"),
+    ("row_ttl.wasm", "plugins/row-ttl/manifest.json"),
     ("scrub.wasm", "plugins/scrub/manifest.json"),
+    ("sql.wasm", "plugins/sql/manifest.json"),
     ("trimmed.wasm", "plugins/trimmed/manifest.json"),
     ("versions.wasm", "plugins/versions/manifest.json"),
 ];
@@ -150,9 +153,11 @@ fn every_module_carries_its_manifest_and_imports_just_what_it_asks_for() {
             .iter()
             .map(|import| match import.split_once('.') {
                 Some((whole @ ("state" | "metrics" | "job" | "logging"), _)) => whole,
+                Some(("sql", "dialect")) => "sql.query",
+                Some(("sql", "begin" | "commit" | "rollback" | "autocommit")) => "sql.execute",
                 _ => import,
             })
-            .filter(|grant| !matches!(*grant, "job" | "logging"))
+            .filter(|grant| !matches!(*grant, "job" | "logging" | "run.current"))
             .collect();
         used.sort_unstable();
         used.dedup();

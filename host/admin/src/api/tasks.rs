@@ -164,6 +164,9 @@ pub(super) struct PassPlan {
     #[schema(inline)]
     plan: aedile_runtime::Plan,
     reclaimed: aedile_runtime::Reclaimed,
+    /// What the plugins that use SQL or HTTP say in their first tick.
+    #[schema(inline)]
+    reports: Vec<aedile_runtime::plan::TickReport>,
     /// Whose settings the plan used, one sentence each.
     settings: Vec<String>,
 }

@@ -118,7 +118,7 @@ fn deploy() -> Command {
             .value_name("FILE|oci://REFERENCE")
             .required(true)
             .value_parser(ValueParser::os_string())
-            .help("Module file, registry reference, or - for standard input"),
+            .help("Module file, registry reference, built-in job, or - for standard input"),
     )
     .about("Deploy or upgrade a plugin on all nodes")
     .long_about(

@@ -1,4 +1,4 @@
-//! The optional value of `--wait` in `aedile plugin` and `aedile runs` commands.
+//! The optional value of `--wait` in `aedile apply`, `aedile plugin` and `aedile runs` commands.
 
 use std::ffi::{OsStr, OsString};
 
@@ -10,10 +10,11 @@ pub(super) const DEFAULT_WAIT: &str = "2m";
 /// Gives `--wait` its default value where an operand follows, as in `plugin deploy --wait FILE`.
 /// The parser would otherwise take the operand as the value.
 pub(crate) fn resolve_bare_wait(mut arguments: Vec<OsString>) -> Vec<OsString> {
-    if arguments
-        .get(1)
-        .is_none_or(|command| command != "plugin" && command != "runs")
-    {
+    if arguments.get(1).is_none_or(|command| {
+        ["apply", "plugin", "runs"]
+            .iter()
+            .all(|name| command != name)
+    }) {
         return arguments;
     }
     for at in 2..arguments.len() - 1 {
@@ -47,6 +48,7 @@ mod tests {
             "aedile plugin grant --wait job state metrics",
             "aedile plugin grant job --wait state",
             "aedile plugin run --wait 2fa",
+            "aedile apply --wait jobs.toml",
         ] {
             let expected = words(&line.replace("--wait", "--wait=2m"));
             assert_eq!(resolve_bare_wait(words(line)), expected, "{line}");

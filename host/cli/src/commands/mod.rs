@@ -82,6 +82,21 @@ fn print_warnings(commands: &[aedile_runtime::plan::PlannedCommand]) {
     }
 }
 
+/// Prints what a plugin says of its tick in a dry run. Its warnings have been logged already.
+fn print_tick(label: &str, tick: &aedile_runtime::plan::TickReport) {
+    if !tick.summary.is_empty() {
+        crate::output::line(&format!("{label}{}", tick.summary));
+    }
+}
+
+/// Asks a question on the terminal. Any answer but yes is no.
+fn ask(question: &str) -> std::io::Result<bool> {
+    crate::output::stderr::line(&format!("{question} [y/N]"));
+    let mut answer = String::new();
+    std::io::stdin().read_line(&mut answer)?;
+    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+}
+
 /// The configured cluster, for actions that need only its database.
 fn database(config: &Config) -> anyhow::Result<Cluster> {
     let mut cluster = Cluster::new(config.meta_url()?);

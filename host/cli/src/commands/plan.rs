@@ -1,6 +1,8 @@
 //! `aedile plan`: what a pass would do now. Writes nothing.
 
 use aedile_ops::Node;
+use aedile_ops::internal::plan_with_reports;
+use aedile_runtime::internal::PlannedPass;
 use aedile_runtime::plan::LeftObject;
 use aedile_runtime::{Plan, Reclaimed};
 
@@ -32,19 +34,19 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     node.engine = config.engine()?;
     node.compile = config.compile();
     node.dialect = commands::dialect::options(config)?;
-    let planned = Box::pin(node.plan());
-    let plan = progress::during(&clock, "planning", planned, || None).await?;
+    let planned = Box::pin(plan_with_reports(node));
+    let pass = progress::during(&clock, "planning", planned, || None).await?;
     if json {
-        in_force.json(&plan)?;
+        in_force.json(&pass)?;
     } else {
         output::line(&format!("database {url}"));
         output::line(&format!("storage  {storage}"));
         for note in &in_force.notes {
             output::line(&format!("settings {note}"));
         }
-        print(&plan.report, &plan.reclaimed, limit);
+        print(&pass, limit);
     }
-    Ok(exit_of(&plan.report))
+    Ok(exit_of(&pass.plan.report))
 }
 
 /// A complete plan is a success, whatever it contains. It is a failure if a plugin or the
@@ -60,7 +62,8 @@ fn exit_of(plan: &Plan) -> Exit {
     }
 }
 
-fn print(plan: &Plan, reclaimed: &Reclaimed, limit: Option<usize>) {
+fn print(pass: &PlannedPass, limit: Option<usize>) {
+    let (plan, reclaimed) = (&pass.plan.report, &pass.plan.reclaimed);
     let style = Style::stdout();
     output::line(&format!(
         "log index {}, database time {}",
@@ -79,6 +82,12 @@ fn print(plan: &Plan, reclaimed: &Reclaimed, limit: Option<usize>) {
     orphans(plan, limit, style);
     expires(plan, limit, style);
     others(plan, limit, style);
+    if pass.reports.iter().any(|tick| !tick.summary.is_empty()) {
+        output::heading(&style.bold("jobs"));
+    }
+    for tick in &pass.reports {
+        super::print_tick(&format!("  {}: ", tick.plugin), tick);
+    }
     left(
         style.warn("conflicts: marks that contradict the catalog and are skipped"),
         &plan.conflicts,

@@ -91,7 +91,9 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     ]);
     for found in built_in {
         let manifest = found.manifest;
-        let default = if builtins::on_by_default(&manifest.name) {
+        let default = if builtins::is_job(&manifest.name) {
+            "off; see `aedile apply`"
+        } else if builtins::on_by_default(&manifest.name) {
             "on"
         } else {
             "off"
@@ -209,8 +211,8 @@ pub(crate) async fn inspect(config: &Config, file: &Path) -> anyhow::Result<Exit
 /// Read a module file, falling back to the built-in plugin of that name.
 pub(crate) fn bytes(file: &Path) -> anyhow::Result<Arc<[u8]>> {
     supply::read(file).map(Arc::from).or_else(|error| {
-        let builtin = file.to_str().and_then(aedile_builtins::find);
-        builtin.map(|plugin| plugin.bytes.into()).ok_or(error)
+        let builtin = builtins::modules().find(|(name, _)| Some(*name) == file.to_str());
+        builtin.map(|(_, bytes)| bytes.into()).ok_or(error)
     })
 }
 

@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
+use aedile_ops::internal::default_run_limits;
 use aedile_ops::{Deploy, FileSettings};
+use aedile_runtime::internal::read_with_defaults;
 use aedile_runtime::source::SettingsFile;
 use aedile_runtime::{PluginSettings, RunLimits};
 
@@ -18,11 +20,17 @@ pub(super) fn find(config: &Config, module: &Path) -> Option<SettingsFile> {
 }
 
 pub(super) fn read(file: &SettingsFile) -> Result<(PluginSettings, RunLimits), ConfigError> {
-    file.read_with_run_limits()
-        .map_err(|error| ConfigError::Argument {
-            what: file.path.display().to_string(),
-            reason: error.to_string(),
-        })
+    read_from(file, RunLimits::default())
+}
+
+fn read_from(
+    file: &SettingsFile,
+    defaults: RunLimits,
+) -> Result<(PluginSettings, RunLimits), ConfigError> {
+    read_with_defaults(file, defaults).map_err(|error| ConfigError::Argument {
+        what: file.path.display().to_string(),
+        reason: error.to_string(),
+    })
 }
 
 /// Warns if a module has no settings file, although one that is named after its plugin is
@@ -64,7 +72,7 @@ pub(super) fn for_deploy(
         );
         return Ok(None);
     }
-    let (settings, run_limits) = read(&file)?;
+    let (settings, run_limits) = read_from(&file, default_run_limits(deploy))?;
     let contents = FileSettings::new(&file.path, settings, explicit);
     Ok(Some(contents.with_run_limits(run_limits)))
 }

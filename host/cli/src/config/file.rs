@@ -190,7 +190,12 @@ fn plugins(
         let Some(known) = builtins::names().find(|known| *known == name) else {
             let near = nearest(name, builtins::names())
                 .map(|known| format!("did you mean `plugins.{known}`?"));
-            let hint = near.unwrap_or_else(|| {
+            let job = name
+                .split('.')
+                .next()
+                .filter(|module| builtins::is_job(module));
+            let job = job.map(|_| "a built-in job belongs in a file for `aedile apply`".to_owned());
+            let hint = job.or(near).unwrap_or_else(|| {
                 "only built-in plugins are configured here; a plugin in --plugin-dir has its \
                  own NAME.toml"
                     .to_owned()

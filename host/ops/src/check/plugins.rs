@@ -9,8 +9,8 @@ use aedile_runtime::source::SettingsFile;
 use aedile_runtime::{Builtin, PluginSettings, RuntimeOptions};
 
 use super::{Findings, schedules};
-use crate::deploy::validate_config;
 use crate::error::Cause;
+use crate::validate::validate_config;
 use crate::{ErrorKind, format};
 
 const TOPIC: &str = "plugins";

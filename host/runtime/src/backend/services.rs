@@ -46,9 +46,11 @@ pub struct Services {
     pub only_plugins: Vec<String>,
     /// Set in dry runs that may lack the nodes' settings, where an absent one is no error.
     pub(crate) assume_configured: bool,
-    /// Built-in modules that are loaded only for a revision that configures them; their own
-    /// settings are only compared with it. Such a revision has a `version`. One without it
-    /// depends on the node's configuration, so that a plugin disabled there stays stopped.
+    /// Set in a dry run that has the plugin's [`Services::databases`] all the same.
+    pub(crate) knows_databases: bool,
+    /// Built-in modules that are loaded only for a revision that configures them or one of their
+    /// instances; their own settings are only compared with it. Such a revision has a `version`. One
+    /// without it depends on the node's configuration, so that a plugin disabled there stays stopped.
     pub standby: Vec<Builtin>,
     /// The run limits of built-in plugins by name, beside their settings in [`RuntimeOptions::builtins`].
     pub builtin_run_limits: BTreeMap<String, RunLimits>,
@@ -124,5 +126,19 @@ impl Services {
     pub(crate) fn assuming_configured(mut self) -> Self {
         self.assume_configured = true;
         self
+    }
+
+    /// Narrows that assumption to the lists which do not mention `plugin`.
+    pub(crate) fn trusting_lists_of(mut self, plugin: &str) -> Self {
+        self.knows_databases = !self.databases.names_for(plugin).is_empty();
+        if !self.http.plugins().iter().any(|it| it.matches(plugin)) {
+            self.http = HttpAccess::default();
+        }
+        self
+    }
+
+    /// Whether a dry run invents the results of a database that is not listed.
+    pub(crate) fn assumes_databases(&self) -> bool {
+        self.assume_configured && !self.knows_databases
     }
 }

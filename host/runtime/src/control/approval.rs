@@ -1,10 +1,11 @@
-//! The grants that a stored module requests. They are stored with each of its revisions, so that the
+//! The grants that a deployed module requests. They are stored with each of its revisions, so that the
 //! log alone shows whether one can run. Releases up to 0.1.2 neither write nor read them.
 
 use aedile_engine::Grant;
 use aedile_state::State;
 use serde::Deserialize;
 
+use super::instance::instance_of;
 use super::read::numbers;
 use super::{Record, missing_grants, revision, revision_key};
 
@@ -25,10 +26,12 @@ pub(super) fn is_approved(state: &State, name: &str, number: u64, record: &Recor
 
 /// The grants that the module of `record` requests, if any of the plugin's revisions says.
 pub fn requested_grants(state: &State, name: &str, record: &Record) -> Option<Vec<Grant>> {
-    let digest = record.module.digest()?;
+    let digest = record.module.digest();
+    // Of the built-in modules, only the jobs are deployed, and they are instances.
+    digest.or(instance_of(name))?;
     numbers(state, name).find_map(|number| {
         let found = revision(state, name, number)?.ok()?;
-        let has_module = found.record.module.digest() == Some(digest);
+        let has_module = found.record.module.digest() == digest;
         has_module.then(|| stored(state, name, number))?
     })
 }

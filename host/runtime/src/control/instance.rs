@@ -8,7 +8,7 @@ use super::is_name;
 const SEPARATOR: char = '.';
 
 /// The name in the manifest of a plugin's module.
-pub(crate) fn module_of(name: &str) -> &str {
+pub fn module_of(name: &str) -> &str {
     name.split_once(SEPARATOR)
         .map_or(name, |(module, _)| module)
 }

@@ -18,13 +18,13 @@ impl PluginPattern {
     pub(crate) fn parse(text: &str) -> Option<Self> {
         match text.strip_suffix(INSTANCES) {
             Some(module) => is_name(module).then(|| Self(text.to_owned())),
-            None => Self::exact(text),
+            None => is_plugin_name(text).then(|| Self(text.to_owned())),
         }
     }
 
-    /// Accepts only a name.
-    pub(crate) fn exact(name: &str) -> Option<Self> {
-        is_plugin_name(name).then(|| Self(name.to_owned()))
+    /// Whether it is one plugin's name.
+    pub(crate) fn is_exact(&self) -> bool {
+        !self.0.ends_with(INSTANCES)
     }
 
     pub(crate) fn matches(&self, plugin: &str) -> bool {

@@ -161,14 +161,8 @@ pub async fn write_revision(
     let key = revision_key(name, number);
     let requests = options.requests.map(<[Grant]>::to_vec);
     let requests = requests.or_else(|| requested_grants(state, name, &record));
-    let value = record
-        .encode(source, requests.as_deref(), options.not_exercised, limits)
-        .map_err(|found| ControlError::TooLarge { found })?;
-    check_readable(&value).map_err(|reason| {
-        ChangeError::Refused(format!(
-            "the settings could not be read back ({reason}); simplify the configuration"
-        ))
-    })?;
+    let value = record.encode(source, requests.as_deref(), options.not_exercised, limits);
+    let value = storable(value)?;
     let put = Command::PutKvIfAbsent {
         key: key.clone(),
         value: value.clone(),
@@ -197,6 +191,32 @@ pub async fn write_revision(
             _ => "the write was not acknowledged".to_owned(),
         })),
     }
+}
+
+/// Checks that [`write_revision`] would accept the size and the nesting of a deploy's record.
+///
+/// # Errors
+/// It would not.
+pub fn check_storable(
+    record: &Record,
+    requests: &[Grant],
+    limits: RunLimits,
+) -> Result<(), ControlError> {
+    let stamped = Record {
+        at_ms: i64::MAX,
+        ..record.clone()
+    };
+    storable(stamped.encode(Source::Revision, Some(requests), &[], limits)).map(drop)
+}
+
+fn storable(encoded: Result<Vec<u8>, usize>) -> Result<Vec<u8>, ControlError> {
+    let value = encoded.map_err(|found| ControlError::TooLarge { found })?;
+    check_readable(&value).map_err(|reason| {
+        ChangeError::Refused(format!(
+            "the settings could not be read back ({reason}); simplify the configuration"
+        ))
+    })?;
+    Ok(value)
 }
 
 /// Checks that an encoded record parses, also inside an export or an API response. A configuration

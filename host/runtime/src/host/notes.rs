@@ -66,6 +66,7 @@ pub(crate) struct TickRecord {
     applied: u64,
     /// Whether a call has had each [`Impact`].
     has_attempt: bool,
+    has_change: bool,
     pub(crate) has_failure: bool,
     pub(crate) has_commit: bool,
     /// The rows that those commits have changed.
@@ -108,6 +109,7 @@ impl TickRecord {
     pub(crate) fn add(&mut self, more: &Self) {
         self.applied += more.applied;
         self.has_attempt |= more.has_attempt;
+        self.has_change |= more.has_change;
         self.has_failure |= more.has_failure;
         self.has_commit |= more.has_commit;
         self.changed_rows += more.changed_rows;
@@ -149,6 +151,11 @@ impl TickRecord {
     /// Whether any command or call counts as work.
     pub(crate) fn has_work(&self) -> bool {
         self.applied > 0 || self.changed_rows > 0 || self.has_attempt
+    }
+
+    /// Whether it has, or may have, changed something in an outside service.
+    pub(crate) fn has_acted_outside(&self) -> bool {
+        self.has_attempt || self.has_change || self.has_commit
     }
 
     /// Store reads as call, outcome and count.
@@ -246,7 +253,10 @@ impl TickRecorder {
             Impact::None => {}
             Impact::Failure => noted.has_failure = true,
             Impact::Attempt => noted.has_attempt = true,
-            Impact::Change => noted.applied += 1,
+            Impact::Change => {
+                noted.has_change = true;
+                noted.applied += 1;
+            }
             Impact::Commit { rows } => {
                 noted.has_commit = true;
                 noted.changed_rows += rows;

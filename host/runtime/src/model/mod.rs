@@ -26,6 +26,7 @@ pub(crate) mod settings;
 pub mod status;
 pub(crate) mod store_record;
 pub(crate) mod tick;
+pub(crate) mod tick_report;
 pub(crate) mod timetable;
 pub(crate) mod trash;
 pub(crate) mod trigger;

@@ -1,7 +1,7 @@
 //! Dry runs: compute what a pass would do, without writing anything.
 
 pub(crate) mod preflight;
-mod run;
+pub(crate) mod run;
 
 pub use preflight::{Candidate, PreflightError, preflight};
 pub use run::{PlanParts, plan, plan_from, plan_with};
@@ -15,5 +15,6 @@ pub use crate::model::plan::{
     PlannedOrphans, PlannedTicks,
 };
 pub use crate::model::report::LeftObject;
+pub use crate::model::tick_report::TickReport;
 
 pub use crate::model::not_exercised::{DataSource, NotExercised};

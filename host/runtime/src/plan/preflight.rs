@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::run::{DryRun, PlanParts, close};
-use super::{NotExercised, Plan};
+use super::run::{DryRun, PlanParts, close, report_of};
+use super::{NotExercised, Plan, TickReport};
 use crate::backend::services::Services;
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
@@ -37,6 +37,28 @@ pub enum PreflightError {
     Runtime(#[from] RuntimeError),
 }
 
+/// The result of a preflight check that has passed.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Preflight {
+    /// What the tick would do.
+    pub plan: Plan,
+    /// What it could not exercise.
+    pub not_exercised: Vec<NotExercised>,
+    /// What the plugin says.
+    pub report: TickReport,
+}
+
+/// What a preflight makes of a database or an origin that its services do not list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Unlisted {
+    /// The nodes may list it, so its answers are invented.
+    Invented,
+    /// It is a mistake, if the services list another for the plugin.
+    Refused,
+}
+
 /// Loads a module as a node would, validates its configuration, and makes a dry run of one
 /// tick on the current state. Returns what the tick would do.
 ///
@@ -47,12 +69,12 @@ pub async fn preflight(
     options: &RuntimeOptions,
     parts: PlanParts,
 ) -> Result<Plan, PreflightError> {
-    let (plan, _) = preflight_with(candidate, None, options, parts, Services::default()).await?;
-    Ok(plan)
+    let (services, unlisted) = (Services::default(), Unlisted::Invented);
+    let passed = preflight_with(candidate, None, options, parts, services, unlisted).await?;
+    Ok(passed.plan)
 }
 
-/// [`preflight`] under an instance's `name`, with real reads from `services`. Also returns what it could
-/// not exercise.
+/// [`preflight`] under an instance's `name`, with real reads from `services`.
 ///
 /// # Errors
 /// As [`preflight`].
@@ -62,7 +84,8 @@ pub async fn preflight_with(
     options: &RuntimeOptions,
     parts: PlanParts,
     services: Services,
-) -> Result<(Plan, Vec<NotExercised>), PreflightError> {
+    unlisted: Unlisted,
+) -> Result<Preflight, PreflightError> {
     let PlanParts {
         clock,
         engine,
@@ -91,17 +114,26 @@ pub async fn preflight_with(
         }
         let view = reader.view().await.map_err(RuntimeError::Log)?;
         let services = services.assuming_configured();
+        let services = match unlisted {
+            Unlisted::Invented => services,
+            Unlisted::Refused => services.trusting_lists_of(loaded.name()),
+        };
         let mut run = DryRun::begin(view, options, &services, clock, &reader, store).await?;
         let ticked = run.tick(&loaded).await;
+        let report = report_of(&loaded, &ticked);
         let result = PluginPass {
             loaded,
             ticks: 1,
             failure: ticked.end.failure.map(|_| ticked.end.text),
         };
-        let (plan, gaps) = run.end(&[result]);
+        let (plan, not_exercised) = run.end(&[result]);
         match plan.plugins.iter().find_map(|ticks| ticks.failure.clone()) {
             Some(failure) => Err(PreflightError::Tick(failure)),
-            None => Ok((plan, gaps)),
+            None => Ok(Preflight {
+                plan,
+                not_exercised,
+                report,
+            }),
         }
     }
     .await;

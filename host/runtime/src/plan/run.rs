@@ -1,5 +1,6 @@
 //! Runs the loop of a live pass on a scratch copy of the state.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,10 +10,13 @@ use aedile_storage::{Store, object_key};
 use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
-use super::{NotExercised, Plan, PlanTotals, PlannedOrphan, PlannedOrphans, PlannedTicks};
+use super::{
+    NotExercised, Plan, PlanTotals, PlannedOrphan, PlannedOrphans, PlannedTicks, TickReport,
+};
 use crate::backend::services::Services;
 use crate::backend::{Backend as _, ClockGuard, DatabaseTime, Dry, Effects};
 use crate::capability::Capabilities;
+use crate::control::listings::ListedService;
 use crate::control::stop_file;
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust, Window};
 use crate::model::entropy::Entropy;
@@ -73,6 +77,30 @@ pub async fn plan_from(
     parts: PlanParts,
     services: &Services,
 ) -> Result<WithReclaimed<Plan>, RuntimeError> {
+    Ok(plan_pass(view, options, parts, services).await?.plan)
+}
+
+/// A plan, with the reports of the plugins whose work it cannot describe.
+#[derive(Debug, serde::Serialize)]
+#[non_exhaustive]
+pub struct PlannedPass {
+    /// What the host has seen.
+    #[serde(flatten)]
+    pub plan: WithReclaimed<Plan>,
+    /// What the plugins that use outside services say.
+    pub reports: Vec<TickReport>,
+}
+
+/// [`plan_from`] with those reports.
+///
+/// # Errors
+/// As [`plan`].
+pub async fn plan_pass(
+    view: View,
+    options: RuntimeOptions,
+    parts: PlanParts,
+    services: &Services,
+) -> Result<PlannedPass, RuntimeError> {
     options.validate()?;
     let PlanParts {
         clock,
@@ -103,7 +131,7 @@ fn dry_run<'a>(
     engine: Arc<Engine>,
     reader: &'a Arc<Reader>,
     store: Store,
-) -> BoxFuture<'a, Result<WithReclaimed<Plan>, RuntimeError>> {
+) -> BoxFuture<'a, Result<PlannedPass, RuntimeError>> {
     Box::pin(async move {
         let mut run = DryRun::begin(
             view,
@@ -130,6 +158,11 @@ fn dry_run<'a>(
         let result = drain(&guards, &set, &mut run)
             .await
             .map_err(|_| RuntimeError::LeaseLost)?;
+        let loaded = result.iter().map(|pass| &pass.loaded);
+        let reports = loaded
+            .filter(|loaded| !ListedService::needed_by(&loaded.manifest().grants).is_empty())
+            .filter_map(|loaded| run.reports.remove(loaded.name()))
+            .collect();
         let (mut report, _) = run.end(&result);
         report.problems = set.problems;
         // The ledger of a dry run has only the removals that need no mark.
@@ -141,7 +174,8 @@ fn dry_run<'a>(
             .map(|delete| Reclaimed::object(delete.bytes))
             .sum();
         reclaimed += guards.freed_by(marked).await;
-        Ok(WithReclaimed { report, reclaimed })
+        let plan = WithReclaimed { report, reclaimed };
+        Ok(PlannedPass { plan, reports })
     })
 }
 
@@ -161,18 +195,28 @@ pub(super) struct DryRun {
     now: i64,
     /// The next mark sequence number at the start.
     until: u64,
+    /// What each plugin's first tick has said.
+    reports: BTreeMap<String, TickReport>,
+}
+
+pub(super) fn report_of(loaded: &LoadedPlugin, ticked: &TickResult) -> TickReport {
+    TickReport {
+        plugin: loaded.name().to_owned(),
+        summary: match ticked.end.failure {
+            None => ticked.end.text.clone(),
+            Some(_) => String::new(),
+        },
+        log: ticked.noted.clone().into_detail().log,
+    }
 }
 
 impl Ticker for DryRun {
     async fn tick(&mut self, loaded: &LoadedPlugin) -> TickResult {
-        tick(
-            &self.capabilities,
-            loaded,
-            &self.identity,
-            control(),
-            |_| Ok(()),
-        )
-        .await
+        let (capabilities, identity) = (&self.capabilities, &self.identity);
+        let ticked = tick(capabilities, loaded, identity, control(), |_| Ok(())).await;
+        let first = self.reports.entry(loaded.name().to_owned());
+        first.or_insert_with(|| report_of(loaded, &ticked));
+        ticked
     }
 }
 
@@ -214,6 +258,7 @@ impl DryRun {
             index,
             now: now.0,
             until,
+            reports: BTreeMap::new(),
         })
     }
 

@@ -38,6 +38,11 @@ pub(crate) struct PluginPass {
 /// Runs the ticks of a pass, live or dry.
 pub(crate) trait Ticker {
     fn tick(&mut self, loaded: &LoadedPlugin) -> impl Future<Output = TickResult> + Send;
+
+    /// Whether the pass has already done the plugin's work in an outside service, for a request.
+    fn has_acted(&self, _plugin: &str) -> bool {
+        false
+    }
 }
 
 /// Whether a pass ticks the plugin, whatever its schedule.
@@ -81,8 +86,10 @@ pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
         result.failure.is_none() && (!refused || audit::is_audit(&result.loaded))
     };
     let mut damage = vec![None; all.len()];
-    // Another round would repeat the writes of these plugins, which need not be idempotent.
-    let mut committed = BTreeSet::new();
+    // Another round would repeat the statements and requests of these plugins, which need not be
+    // idempotent.
+    let names = set.plugins.keys().cloned();
+    let mut acted = BTreeSet::from_iter(names.filter(|name| ticker.has_acted(name)));
     for _ in 0..MAX_ROUNDS {
         let mut effects = 0;
         for (result, damage) in all
@@ -90,7 +97,7 @@ pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
             .zip(&mut damage)
             .filter(|(result, _)| runs(result))
         {
-            if committed.contains(result.loaded.name()) {
+            if acted.contains(result.loaded.name()) {
                 continue;
             }
             loop {
@@ -99,8 +106,10 @@ pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
                 result.ticks += 1;
                 effects += ticked.effects;
                 *damage = audit::damage(&result.loaded, &ticked);
+                if ticked.noted.has_acted_outside() {
+                    acted.insert(result.loaded.name().to_owned());
+                }
                 let has_commit = ticked.noted.has_commit;
-                committed.extend(has_commit.then(|| result.loaded.name().to_owned()));
                 let most = match ticked.status() {
                     // The next tick would find the same rows.
                     TickStatus::More(_) if has_commit && guards.backend.is_dry_run() => break,

@@ -139,7 +139,7 @@ impl PluginHealthRegistry {
         }
     }
 
-    /// The longest delay that a plugin can ask for.
+    /// The longest delay that a plugin without `attempts` can ask for.
     pub(super) fn max_delay(&self) -> Duration {
         self.policy.quarantine
     }

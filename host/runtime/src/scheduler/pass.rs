@@ -1,6 +1,6 @@
 //! The live ticks of a single pass: the requested runs, then every plugin until it is idle.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use aedile_engine::Control;
@@ -26,6 +26,8 @@ pub(crate) struct Pass<'a, C> {
     runners: BTreeMap<String, Runner>,
     /// What each plugin has reported, apart from its requested runs.
     items: BTreeMap<String, Items>,
+    /// The plugins for which a request without an input has acted in an outside service.
+    acted: BTreeSet<String>,
     pub(crate) ticks: u64,
     /// The plugins whose runs failed or remain, with the reason.
     pub(crate) failures: Vec<(String, String)>,
@@ -39,6 +41,7 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
             control,
             runners: BTreeMap::new(),
             items: BTreeMap::new(),
+            acted: BTreeSet::new(),
             ticks: 0,
             failures: Vec::new(),
         }
@@ -79,6 +82,9 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
                 let ticked = self.run_tick(loaded, RunTrigger::Request).await;
                 if ticked.end.lost {
                     return Err(BackendError::LeaseLost);
+                }
+                if !ticked.had_input && ticked.noted.has_acted_outside() {
+                    self.acted.insert(name.to_owned());
                 }
             }
         }
@@ -144,5 +150,9 @@ impl<C: Fn() -> Control + Send> Ticker for Pass<'_, C> {
         let items = self.items.entry(loaded.name().to_owned()).or_default();
         items.add(ticked.items());
         ticked
+    }
+
+    fn has_acted(&self, plugin: &str) -> bool {
+        self.acted.contains(plugin)
     }
 }

@@ -29,7 +29,7 @@ pub(super) const RETRY_DELAY: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct RecordedSchedule {
     guards: Arc<Guards<Live>>,
-    /// The longest delay that a plugin can ask for.
+    /// The longest delay that a plugin without `attempts` can ask for.
     max_delay: Duration,
     /// The last reading of the database clock, and when it was taken.
     reading: (UnixMillis, BootInstant),

@@ -4,8 +4,8 @@ mod deployed;
 mod directory;
 pub(crate) mod failure;
 mod load;
-mod settings;
-mod settings_file;
+pub(crate) mod settings;
+pub(crate) mod settings_file;
 mod shared;
 mod watch;
 

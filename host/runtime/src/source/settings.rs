@@ -36,7 +36,8 @@ pub enum SettingsError {
     },
 }
 
-const TOP: [&str; 8] = [
+/// The top-level keys of a settings file.
+pub const SETTINGS_KEYS: [&str; 8] = [
     "enabled",
     "fenced",
     "lease",
@@ -70,13 +71,32 @@ pub fn parse_settings(text: &str) -> Result<PluginSettings, SettingsError> {
 pub fn parse_settings_with_run_limits(
     text: &str,
 ) -> Result<(PluginSettings, RunLimits), SettingsError> {
+    parse_with_defaults(text, RunLimits::default())
+}
+
+pub(super) fn parse_with_defaults(
+    text: &str,
+    defaults: RunLimits,
+) -> Result<(PluginSettings, RunLimits), SettingsError> {
     let table: Table = text.parse().map_err(|error: toml::de::Error| {
         SettingsError::Syntax(error.to_string().trim_end().to_owned())
     })?;
-    known(&table, "", &TOP)?;
-    for warning in settings_warnings(text) {
+    check_keys(&table, "", &SETTINGS_KEYS)?;
+    for warning in warnings_of(&table) {
         tracing::warn!("plugin settings: {warning}");
     }
+    settings_of(&table, defaults)
+}
+
+/// Reads the [`SETTINGS_KEYS`] of a table, and ignores other keys. `defaults` has the run limits that
+/// apply unless the table sets them.
+///
+/// # Errors
+/// Returns the first error, with its key.
+pub fn settings_of(
+    table: &Table,
+    defaults: RunLimits,
+) -> Result<(PluginSettings, RunLimits), SettingsError> {
     let mut settings = PluginSettings::default();
     if let Some(value) = table.get("enabled") {
         settings.enabled = boolean("enabled", value)?;
@@ -102,7 +122,7 @@ pub fn parse_settings_with_run_limits(
     }
     if let Some(value) = table.get("schedule") {
         let table = subtable("schedule", value)?;
-        known(table, "schedule.", &SCHEDULE)?;
+        check_keys(table, "schedule.", &SCHEDULE)?;
         settings.schedule.interval = duration(table, "schedule.interval", "interval")?;
         settings.schedule.jitter = duration(table, "schedule.jitter", "jitter")?;
         for (key, time) in [
@@ -139,16 +159,20 @@ pub fn parse_settings_with_run_limits(
     if let Some(value) = table.get("limits") {
         limits(subtable("limits", value)?, &mut settings.limits)?;
     }
-    let run_limits = run_limits(&table, &settings.schedule)?;
+    let run_limits = run_limits(table, &settings.schedule, defaults)?;
     Ok((settings, run_limits))
 }
 
-fn run_limits(file: &Table, schedule: &ScheduleSettings) -> Result<RunLimits, SettingsError> {
+fn run_limits(
+    file: &Table,
+    schedule: &ScheduleSettings,
+    defaults: RunLimits,
+) -> Result<RunLimits, SettingsError> {
     let text = |key: &str| match file.get("schedule")?.get(key)? {
         Value::String(text) => Some(text.clone()),
         other => Some(json(other).to_string()),
     };
-    RunLimits::default()
+    defaults
         .changed(
             schedule,
             text("attempts").as_deref(),
@@ -159,7 +183,11 @@ fn run_limits(file: &Table, schedule: &ScheduleSettings) -> Result<RunLimits, Se
 
 /// Valid values in a settings file that may not mean what was intended, each with its key.
 pub fn settings_warnings(text: &str) -> Vec<String> {
-    let table: Table = text.parse().unwrap_or_default();
+    warnings_of(&text.parse().unwrap_or_default())
+}
+
+/// [`settings_warnings`] for a parsed file.
+pub fn warnings_of(table: &Table) -> Vec<String> {
     let warning = |key: &&str| {
         let text = table.get("schedule")?.get(*key)?.as_str()?;
         let warning = value::duration_warning(text).or_else(|| cron_warning(text))?;
@@ -178,7 +206,7 @@ fn boolean(key: &str, value: &Value) -> Result<bool, SettingsError> {
 }
 
 fn limits(table: &Table, limits: &mut Limits) -> Result<(), SettingsError> {
-    known(table, "limits.", &LimitChanges::NAMES)?;
+    check_keys(table, "limits.", &LimitChanges::NAMES)?;
     if let Some(bytes) = size(table, "limits.memory", "memory")? {
         limits.memory = bytes;
     }
@@ -208,7 +236,11 @@ fn limits(table: &Table, limits: &mut Limits) -> Result<(), SettingsError> {
         .map_err(|error| invalid("limits", &error.to_string()))
 }
 
-fn known(table: &Table, place: &str, keys: &[&str]) -> Result<(), SettingsError> {
+/// Checks that a table has only these keys. `place` is its path, with a trailing dot.
+///
+/// # Errors
+/// Names an unknown key, and a known one that resembles it.
+pub fn check_keys(table: &Table, place: &str, keys: &[&str]) -> Result<(), SettingsError> {
     for key in table.keys() {
         if !keys.contains(&key.as_str()) {
             return Err(SettingsError::UnknownKey {

@@ -1,4 +1,4 @@
-//! Shares a stored module between the revisions and instances that name it.
+//! Shares a module between the revisions and instances that name it.
 //!
 //! What is known about a module lasts while a plugin or a load uses it. Its bytes, and a failure to
 //! fetch or compile them, last only as long as the loads that were waiting for them.
@@ -15,6 +15,7 @@ use tokio::sync::{OnceCell, Semaphore};
 use crate::control::{ModuleRef, StoredModule};
 use crate::model::error::chain;
 use crate::model::lock;
+use crate::model::options::Builtin;
 use crate::source::failure::{LoadFailure, Persistence};
 
 /// How many configurations a module validates at a time. Each takes an instance's memory. The limit is
@@ -24,11 +25,23 @@ const CONCURRENT_VALIDATIONS: usize = 2;
 /// The result of a step that the first caller takes for all.
 type Step<T> = OnceCell<Result<T, LoadFailure>>;
 
-/// The stored modules that this node is using, by digest and size.
+/// The modules that this node is using.
 #[derive(Debug, Default)]
-pub(super) struct SharedModules(Mutex<BTreeMap<(String, u64), Weak<SharedModule>>>);
+pub(super) struct SharedModules(Mutex<BTreeMap<Key, Weak<SharedModule>>>);
 
-/// What is known about a stored module.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Key {
+    Stored { digest: String, size: u64 },
+    Builtin { name: String },
+}
+
+/// Where a module's bytes are.
+enum Location {
+    Store(StoredModule),
+    Binary(Arc<[u8]>),
+}
+
+/// What is known about a module.
 #[derive(Debug)]
 pub(crate) struct SharedModule {
     /// The verdict on each signature, and on having none.
@@ -48,7 +61,7 @@ struct Attempt {
 
 /// One load's share in a module.
 pub(super) struct Claim {
-    stored: StoredModule,
+    location: Location,
     module: Arc<SharedModule>,
     attempt: Arc<Attempt>,
 }
@@ -59,7 +72,23 @@ impl SharedModules {
         let ModuleRef::Stored(stored) = module else {
             return None;
         };
-        let key = (stored.digest.clone(), stored.size);
+        let key = Key::Stored {
+            digest: stored.digest.clone(),
+            size: stored.size,
+        };
+        Some(self.join(key, Location::Store(stored.clone())))
+    }
+
+    /// Joins the other users of a built-in module that only revisions load.
+    pub(super) fn claim_standby(&self, builtin: &Builtin) -> Claim {
+        let name = builtin.name.clone();
+        self.join(
+            Key::Builtin { name },
+            Location::Binary(builtin.bytes.clone()),
+        )
+    }
+
+    fn join(&self, key: Key, location: Location) -> Claim {
         let mut modules = lock(&self.0);
         let known = modules.get(&key).and_then(Weak::upgrade);
         let module = known.unwrap_or_else(|| {
@@ -68,11 +97,11 @@ impl SharedModules {
             modules.insert(key, Arc::downgrade(&module));
             module
         });
-        Some(Claim {
-            stored: stored.clone(),
+        Claim {
+            location,
             attempt: module.join_attempt(),
             module,
-        })
+        }
     }
 }
 
@@ -114,16 +143,19 @@ impl Attempt {
 }
 
 impl Claim {
-    /// Verifies this revision's signature, and only then scans the module for its manifest.
+    /// Verifies this revision's signature, and only then scans the module for its manifest. A
+    /// built-in module needs none.
     pub(super) async fn verify(
         &self,
         store: &Store,
         trust: &Trust,
         engine: &Engine,
     ) -> Result<&Manifest, LoadFailure> {
-        let verdict = self.module.verdict_on(self.stored.signature.clone());
-        let check = |bytes: &[u8]| check_signature(trust, bytes, &self.stored);
-        self.examine(&verdict, store, check).await?;
+        if let Location::Store(stored) = &self.location {
+            let verdict = self.module.verdict_on(stored.signature.clone());
+            let check = |bytes: &[u8]| check_signature(trust, bytes, stored);
+            self.examine(&verdict, store, check).await?;
+        }
         let scan = |bytes: &[u8]| deployable_manifest(engine, bytes);
         self.examine(&self.module.manifest, store, scan).await
     }
@@ -156,7 +188,11 @@ impl Claim {
     }
 
     async fn bytes(&self, store: &Store) -> Result<Arc<[u8]>, LoadFailure> {
-        let once = || async { fetch(store, &self.stored).await.map_err(fetch_failure) };
+        let stored = match &self.location {
+            Location::Binary(bytes) => return Ok(bytes.clone()),
+            Location::Store(stored) => stored,
+        };
+        let once = || async { fetch(store, stored).await.map_err(fetch_failure) };
         self.attempt.bytes.get_or_init(once).await.clone()
     }
 }
@@ -186,7 +222,7 @@ fn check_signature(trust: &Trust, bytes: &[u8], stored: &StoredModule) -> Result
 }
 
 /// Validates a module without compiling it.
-pub(super) fn deployable_manifest(engine: &Engine, bytes: &[u8]) -> Result<Manifest, LoadFailure> {
+fn deployable_manifest(engine: &Engine, bytes: &[u8]) -> Result<Manifest, LoadFailure> {
     let inspection = engine
         .inspect(bytes)
         .map_err(|error| LoadFailure::refusal(chain(&error)))?;

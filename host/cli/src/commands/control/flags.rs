@@ -33,7 +33,10 @@ pub(crate) fn locate(config: &Config) -> impl Fn(Error) -> anyhow::Error {
 }
 
 /// All values of a repeatable flag, split at commas.
-fn values(leaf: &ArgMatches, Setting { name, .. }: Setting) -> anyhow::Result<Vec<String>> {
+pub(super) fn values(
+    leaf: &ArgMatches,
+    Setting { name, .. }: Setting,
+) -> anyhow::Result<Vec<String>> {
     let not_utf8 = || refused(format!("--{name}: the value is not UTF-8"));
     let mut values = Vec::new();
     for value in leaf.try_get_raw(name).ok().flatten().into_iter().flatten() {

@@ -4,6 +4,7 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use aedile_engine::{EngineOptions, LoadError};
+use aedile_ops::internal::builtin_job;
 use aedile_ops::{Deploy, Grants, Import};
 use aedile_supply::{Bundle, Registry};
 use anyhow::Context as _;
@@ -30,6 +31,15 @@ fn source(path: &Path) -> String {
     match path.file_name() {
         Some(name) if !is_stdio(path) => format!("file:{}", name.to_string_lossy().escape_debug()),
         _ => "stdin".to_owned(),
+    }
+}
+
+/// Like [`module`], but a built-in job's name stands for its module unless a file has that name.
+pub(super) async fn module_or_job(config: &Config, path: &Path) -> anyhow::Result<Deploy> {
+    let name = path.to_str().filter(|_| !path.exists() || path.is_dir());
+    match name.and_then(builtin_job) {
+        Some(job) => Ok(job),
+        None => module(config, path).await,
     }
 }
 

@@ -1,6 +1,7 @@
 //! `aedile plugin deploy` and the other commands that read or write revisions.
 
 mod activity;
+mod apply;
 mod diff;
 pub(crate) mod flags;
 mod input;
@@ -12,6 +13,7 @@ mod show;
 mod write;
 
 pub(crate) use activity::logs;
+pub(crate) use apply::apply;
 pub(crate) use diff::diff;
 pub(crate) use keys::keys;
 pub(crate) use prune::prune;
@@ -42,17 +44,13 @@ pub(crate) fn cluster(config: &Config, change: Option<&Change>) -> anyhow::Resul
     let mut cluster = commands::database(config)?;
     cluster.builtins = builtins::configured_leniently(config);
     cluster.builtin_run_limits.clone_from(&config.run_limits);
-    if let Some(Change::Deploy(_) | Change::Import(_) | Change::Set(..)) = change {
+    if let Some(Change::Set(..)) = change {
         cluster.engine = config.engine()?;
         cluster.compile = config.compile();
     }
     cluster.storage = config.storage().ok();
     if let Some(Change::Deploy(_) | Change::Import(_)) = change {
-        cluster.storage = Some(config.storage()?);
-        cluster.trust = config.trust()?;
-        cluster.orphans = config.orphans()?;
-        cluster.picomq = or_default(config.picomq());
-        cluster.databases = or_default(config.databases());
+        prepare_deploys(config, &mut cluster)?;
     }
     if let Some(Change::Edit(_, Edit::Rollback(_))) = change {
         cluster.compile = config.compile();
@@ -63,6 +61,18 @@ pub(crate) fn cluster(config: &Config, change: Option<&Change>) -> anyhow::Resul
         cluster.databases = or_default(config.databases());
     }
     Ok(cluster)
+}
+
+/// Adds the settings for checking and storing new modules.
+fn prepare_deploys(config: &Config, cluster: &mut Cluster) -> anyhow::Result<()> {
+    cluster.engine = config.engine()?;
+    cluster.compile = config.compile();
+    cluster.storage = Some(config.storage()?);
+    cluster.trust = config.trust()?;
+    cluster.orphans = config.orphans()?;
+    cluster.picomq = or_default(config.picomq());
+    cluster.databases = or_default(config.databases());
+    Ok(())
 }
 
 /// A setting that only a preflight uses.

@@ -145,11 +145,8 @@ fn confirm(purge: &Purge, limit: Option<usize>) -> anyhow::Result<()> {
     for line in contents(purge, limit) {
         stderr::line(&line);
     }
-    stderr::line("Delete them permanently? [y/N]");
-    let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer)?;
-    match answer.trim().to_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err(refused("the purge was not confirmed; nothing was deleted")),
+    if !crate::commands::ask("Delete them permanently?")? {
+        return Err(refused("the purge was not confirmed; nothing was deleted"));
     }
+    Ok(())
 }

@@ -12,6 +12,7 @@ use chrono::Datelike as _;
 use serde_json::{Value, json};
 
 use super::diff;
+use crate::commands;
 use crate::output::line;
 use crate::output::style::Style;
 
@@ -79,6 +80,9 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
         let times = list(runs.iter().map(|run| run_time(cron, *run)));
         line(&format!("  next runs {times}"));
     }
+    if let Some(tick) = &report.preflight {
+        commands::print_tick("  preflight ", tick);
+    }
     if let Some(plan) = &report.first_tick {
         line(&format!(
             "its first tick would delete {} ({}), clean {}, expire {} and propose {}",
@@ -102,7 +106,7 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
 }
 
 /// A run's time in UTC, after its weekday in the schedule's zone.
-fn run_time(cron: &str, run: UnixMillis) -> String {
+pub(super) fn run_time(cron: &str, run: UnixMillis) -> String {
     let utc = format::time(run.0);
     match (cron_local_time(cron, run), cron_zone(cron)) {
         (Some(local), Some(_)) => format!("{} {} local = {utc}", local.weekday(), local.time()),

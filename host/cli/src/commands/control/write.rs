@@ -101,7 +101,7 @@ async fn parse(config: &Config, leaf: &ArgMatches, action: &str) -> anyhow::Resu
     Ok(match action {
         "deploy" => {
             let plugin_settings = flags::plugin_settings(config, leaf)?;
-            let mut deploy = input::module(config, path(leaf, "file")).await?;
+            let mut deploy = input::module_or_job(config, path(leaf, "file")).await?;
             (deploy.settings, deploy.grants) = (plugin_settings, flags::grants(leaf)?);
             deploy.canary = flags::number(config, settings::CANARY)?;
             deploy.settings_file = settings_file::for_deploy(config, path(leaf, "file"), &deploy)?;

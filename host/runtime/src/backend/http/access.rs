@@ -24,6 +24,9 @@ impl HttpAccess {
     /// Adds an entry of the form `PLUGIN=ORIGIN [HEADER=file:PATH | HEADER=env:VARIABLE]...`.
     /// `@url` in place of a header names a secret URL. The secrets are read for each request, not here.
     ///
+    /// `PLUGIN` may be `NAME.*` for a module's instances. An instance's own entry for the origin takes
+    /// precedence, and inherits no secret.
+    ///
     /// # Errors
     /// The entry is malformed or repeats an earlier one. The error does not quote the entry,
     /// which may contain a secret by mistake.
@@ -74,7 +77,7 @@ impl HttpAccess {
 
 pub(super) type Rules = Vec<Arc<Rule>>;
 
-/// One plugin's access to one origin.
+/// The access of one plugin, or of a module's instances, to one origin.
 #[derive(Debug)]
 pub(super) struct Rule {
     pub(super) plugin: PluginPattern,
@@ -96,8 +99,8 @@ impl Rule {
         let (plugin, origin) = words
             .next()
             .and_then(|word| word.split_once('='))
-            .and_then(|(plugin, origin)| Some((PluginPattern::exact(plugin)?, origin)))
-            .ok_or("expected PLUGIN=ORIGIN, such as backlog-webhook=https://hooks.example.com")?;
+            .and_then(|(plugin, origin)| Some((PluginPattern::parse(plugin)?, origin)))
+            .ok_or("expected PLUGIN=ORIGIN, such as http.*=https://hooks.example.com")?;
         let (origin, listed) = Url::parse(origin)
             .ok()
             .filter(|url| url.as_str() == format!("{}/", url.origin().ascii_serialization()))

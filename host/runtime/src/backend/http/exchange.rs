@@ -80,7 +80,8 @@ impl Outbound {
     fn rule(&self, plugin: &str, origin: &Origin) -> Result<Arc<Rule>, CallError> {
         self.rules
             .iter()
-            .find(|rule| rule.covers(plugin, origin))
+            .filter(|rule| rule.covers(plugin, origin))
+            .max_by_key(|rule| rule.plugin.is_exact())
             .cloned()
             .ok_or_else(|| {
                 CallError::new(

@@ -66,7 +66,10 @@ impl OpenDatabase {
                     "this test has no database `{shown}`; add --database {shown}=URL"
                 ));
             }
-            None if backend.is_dry_run() && services.assume_configured && earlier < MAX_ASSUMED => {
+            None if backend.is_dry_run()
+                && services.assumes_databases()
+                && earlier < MAX_ASSUMED =>
+            {
                 (Mode::Invents, Session::dry(None, clock))
             }
             None => {

@@ -10,6 +10,10 @@ use crate::model::run_limits::RunLimits;
 /// The delay before the second attempt of a run with `attempts`, which then doubles.
 const FIRST_DELAY: Duration = Duration::from_secs(30);
 
+/// The longest delay that a plugin with `attempts` can ask for. A shorter one would spend them on
+/// ticks that can only ask again, for example during a server's `Retry-After`.
+pub(crate) const MAX_REQUESTED_DELAY: Duration = Duration::from_hours(24);
+
 /// How a tick of a scheduled run ended, unless it completed the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Event {

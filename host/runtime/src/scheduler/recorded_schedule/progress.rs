@@ -14,7 +14,7 @@ use crate::model::schedule::Failure;
 use crate::model::timetable::Timetable;
 use crate::model::trigger::RunTrigger;
 use crate::scheduler::open_run::{self, LastTick, Offer, OpenRun, later};
-use crate::scheduler::policy::attempts::{Ending, Event};
+use crate::scheduler::policy::attempts::{Ending, Event, MAX_REQUESTED_DELAY};
 use crate::scheduler::policy::{Due, ScheduleChange, Trigger};
 use crate::scheduler::requests::REPORT_TIMEOUT;
 use crate::scheduler::{TickResult, cron, last_run};
@@ -99,7 +99,11 @@ impl RecordedSchedule {
     ) {
         let started = ticked.now.map(|now| without_jump(&self.guards, now));
         let attempt = self.run.as_ref().and_then(|run| run.attempt);
-        let event = event(ticked, self.max_delay);
+        let max_delay = match loaded.run_limits.attempts {
+            Some(_) => MAX_REQUESTED_DELAY.max(self.max_delay),
+            None => self.max_delay,
+        };
+        let event = event(ticked, max_delay);
         if let Some(mut run) = self.run.take_if(|run| includes(run, ticked)) {
             run.identity.scheduled_at = run.identity.scheduled_at.or(ticked.now.map(|now| now.0));
             if !run.is_read && ticked.id_use != IdUse::Unread {

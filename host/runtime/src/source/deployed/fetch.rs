@@ -3,20 +3,20 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use aedile_engine::{Engine, Grants, Manifest, Plugin};
+use aedile_engine::{Engine, Manifest, Plugin};
 use aedile_storage::Store;
 use aedile_supply::Trust;
 use tokio::sync::mpsc;
 
 use super::select::LoadState;
 use crate::control::instance::module_of;
-use crate::control::{Record, missing_grants};
+use crate::control::{ModuleRef, Record, missing_grants};
 use crate::model::options::Builtin;
 use crate::model::run_limits::RunLimits;
 use crate::model::settings::PluginSettings;
 use crate::source::failure::{LoadFailure, Persistence};
 use crate::source::load::{LoadedPlugin, ready};
-use crate::source::shared::{Claim, SharedModules, deployable_manifest};
+use crate::source::shared::{Claim, SharedModules};
 
 /// Loads revisions.
 #[derive(Debug)]
@@ -142,46 +142,36 @@ impl RevisionLoader {
             }
             _ => (record.settings().map_err(refused)?, job.run_limits),
         };
-        let loaded = match claim {
-            None => {
-                let plugin = self.embedded(job, compiling).await?;
-                let origin = format!("built-in, revision {number}");
-                ready(plugin, settings, origin, Some(*number)).await?
-            }
-            Some(claim) => {
+        let origin = match record.module {
+            ModuleRef::Embedded => format!("built-in, revision {number}"),
+            ModuleRef::Stored(_) => format!("revision {number}"),
+        };
+        let (plugin, shared) = match (claim, self.builtins.get(name)) {
+            (None, Some(builtin)) => (preloaded(builtin, job).await?, None),
+            (claim, _) => {
+                let claim = claim.map_or_else(|| self.claim_standby(job), Ok)?;
                 let manifest = claim.verify(&self.store, &self.trust, &self.engine).await?;
                 admit(job, manifest, compiling)?;
                 let (plugin, module) = claim.compile(&self.store, &self.engine).await?;
-                let origin = format!("revision {number}");
-                let validation = ready(plugin, settings, origin, Some(*number));
-                let loaded = module.in_turn(validation).await?;
-                LoadedPlugin {
-                    _shared: Some(module),
-                    ..loaded
-                }
+                (plugin, Some(module))
             }
+        };
+        let validation = ready(plugin, settings, origin, Some(*number));
+        let loaded = match &shared {
+            Some(module) => module.in_turn(validation).await?,
+            None => validation.await?,
         };
         Ok(LoadedPlugin {
             name: name.clone(),
             run_limits,
+            _shared: shared,
             ..loaded
         })
     }
 
-    async fn embedded(
-        &self,
-        job: &Job,
-        compiling: &mpsc::UnboundedSender<(String, u64)>,
-    ) -> Result<Plugin, FetchError> {
-        let Job { name, record, .. } = job;
-        if let Some(builtin) = self.builtins.get(name) {
-            if !job.local {
-                approve(&builtin.manifest().grants, record)?;
-            }
-            builtin.plugin.prepare().await.map_err(LoadFailure::from)?;
-            return Ok(builtin.plugin.clone());
-        }
-        match self.standby.iter().find(|builtin| builtin.name == *name) {
+    fn claim_standby(&self, Job { name, record, .. }: &Job) -> Result<Claim, FetchError> {
+        let module = module_of(name);
+        match self.standby.iter().find(|builtin| builtin.name == module) {
             None => Err(refused(
                 "the revision uses a built-in module that this node's binary does not include; \
                  upgrade this node, or deploy a file",
@@ -190,15 +180,18 @@ impl RevisionLoader {
                 "the built-in module is not enabled in this node's configuration; enable it \
                  there, or run `aedile plugin set {name} --plugin-config FILE`"
             ))),
-            Some(builtin) => {
-                let manifest = deployable_manifest(&self.engine, &builtin.bytes)?;
-                admit(job, &manifest, compiling)?;
-                let grants = Grants::from_iter(manifest.grants);
-                let compiled = self.engine.load(builtin.bytes.clone(), &grants).await;
-                Ok(compiled.map_err(LoadFailure::from)?)
-            }
+            Some(builtin) => Ok(self.modules.claim_standby(builtin)),
         }
     }
+}
+
+/// The module of a built-in plugin that the node's configuration has loaded.
+async fn preloaded(builtin: &LoadedPlugin, job: &Job) -> Result<Plugin, FetchError> {
+    if !job.local {
+        approve(&builtin.manifest().grants, &job.record)?;
+    }
+    builtin.plugin.prepare().await.map_err(LoadFailure::from)?;
+    Ok(builtin.plugin.clone())
 }
 
 /// Checks that the revision may use a module with this manifest, and notifies `compiling`.

@@ -1,0 +1,369 @@
+//! Parses a jobs file. Each `[[job]]` is a settings file with a name and, optionally, a module.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use aedile_builtins::internal::{find_job, jobs};
+use aedile_engine::Grant;
+use aedile_runtime::internal::{
+    SETTINGS_KEYS, check_keys, check_scope, instance_of, module_of, settings_of, warnings_of,
+};
+use aedile_runtime::source::SettingsError;
+use aedile_runtime::{PluginSettings, RunLimits};
+use toml::de::{DeTable, DeValue};
+use toml::{Table, Value};
+
+use super::Mistake;
+use super::lines::{KeyLines, LineIndex, decode};
+use crate::module::Location;
+use crate::settings::MIN_INTERVAL_MS;
+use crate::{ErrorKind, check_name};
+
+const JOB: &str = "job";
+const OWN_KEYS: [&str; 2] = ["name", "module"];
+const MAX_JOBS: usize = 10_000;
+
+/// The entries of a jobs file.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct JobsFile {
+    /// Its jobs, in order. No two have the same name.
+    pub entries: Vec<Entry>,
+}
+
+/// One `[[job]]`.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Entry {
+    /// The plugin's name.
+    pub name: String,
+    /// A path or an `oci://` reference; `None` for a built-in job.
+    pub module: Option<String>,
+    pub(super) settings: PluginSettings,
+    pub(super) run_limits: RunLimits,
+    pub(super) warnings: Vec<String>,
+    pub(super) lines: KeyLines,
+}
+
+impl JobsFile {
+    /// The size of the largest file.
+    pub const MAX_BYTES: usize = 4 << 20;
+
+    /// Parses a file.
+    ///
+    /// # Errors
+    /// The first mistake of each entry, or the one that makes the file unreadable.
+    pub fn parse(bytes: &[u8]) -> Result<Self, Vec<Mistake>> {
+        let tables = tables(bytes).map_err(|(line, message)| vec![mistake(line, None, message)])?;
+        let (mut entries, mut mistakes) = (Vec::new(), Vec::new());
+        let mut first_lines = BTreeMap::new();
+        for (table, lines) in tables {
+            let name = table.get("name").and_then(Value::as_str);
+            let name = name.filter(|name| check_name(name).is_ok());
+            let line = lines.line("name");
+            if let Some(first) = name.and_then(|name| first_lines.insert(name.to_owned(), line)) {
+                let message = format!("the job in line {first} has the same name");
+                mistakes.push(mistake(line, name, message));
+                continue;
+            }
+            match Entry::parse(&table, lines.clone()) {
+                Ok(entry) => entries.push(entry),
+                Err(error) => mistakes.push(mistake(lines.line(key_of(&error)), name, error)),
+            }
+        }
+        if mistakes.is_empty() {
+            Ok(Self { entries })
+        } else {
+            Err(mistakes)
+        }
+    }
+
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.entries.iter().any(|entry| entry.name == name)
+    }
+}
+
+/// The tables of the jobs. An error has a line and a message.
+fn tables(bytes: &[u8]) -> Result<Vec<(Table, KeyLines)>, (usize, String)> {
+    if bytes.len() > JobsFile::MAX_BYTES {
+        let limit = JobsFile::MAX_BYTES >> 20;
+        return Err((1, format!("the file is larger than {limit} MiB")));
+    }
+    let text = decode(bytes).map_err(|(line, reason)| (line, reason.to_owned()))?;
+    let index = LineIndex::new(&text);
+    // The parser's own text quotes the line, which may have a secret.
+    let syntax = |error: toml::de::Error| {
+        let at = error.span().map_or(0, |span| span.start);
+        let message = format!("not valid TOML: {}{}", error.message(), hint(&text, at));
+        (index.line(at), message)
+    };
+    let spanned = DeTable::parse(&text).map_err(syntax)?;
+    let mut values: Table = text.parse().map_err(syntax)?;
+    let mut lines = Vec::new();
+    for (key, value) in spanned.get_ref() {
+        let (name, line) = (key.get_ref().escape_debug(), index.line(key.span().start));
+        match value.get_ref() {
+            _ if key.get_ref() != JOB => {
+                let message = format!(
+                    "unknown key `{name}`; start each job with [[job]], and its tables with \
+                     [job.schedule] or [job.config]"
+                );
+                return Err((line, message));
+            }
+            DeValue::Array(items) if items.len() > MAX_JOBS => {
+                return Err((line, format!("the file has more than {MAX_JOBS} jobs")));
+            }
+            DeValue::Array(items) if items.iter().all(|item| item.get_ref().is_table()) => {
+                lines.extend(items.iter().map(|item| KeyLines::of(item, &index)));
+            }
+            _ => {
+                return Err((
+                    line,
+                    "start each job with [[job]], in two brackets".to_owned(),
+                ));
+            }
+        }
+    }
+    let Some(Value::Array(items)) = values.remove(JOB) else {
+        return Ok(Vec::new());
+    };
+    let tables = items.into_iter().filter_map(|item| match item {
+        Value::Table(table) => Some(table),
+        _ => None,
+    });
+    Ok(tables.zip(lines).collect())
+}
+
+/// Names a character that word processors and web pages put in, if the line at `offset` has one.
+fn hint(text: &str, offset: usize) -> &'static str {
+    let before = &text[..text.floor_char_boundary(offset)];
+    let start = before.rfind('\n').map_or(0, |end| end + 1);
+    let line = text[start..].lines().next().unwrap_or_default();
+    if line.contains(['“', '”', '„', '‘', '’']) {
+        "; use straight quotes, not typographic ones"
+    } else if line.contains(['\u{a0}', '\u{200b}', '\u{feff}']) {
+        "; the line has a non-breaking or an invisible space"
+    } else {
+        ""
+    }
+}
+
+impl Entry {
+    fn parse(table: &Table, lines: KeyLines) -> Result<Self, SettingsError> {
+        check_keys(table, "", &[&OWN_KEYS[..], &SETTINGS_KEYS].concat())?;
+        let name = text(table, "name")?.ok_or_else(|| invalid("name", "every job needs one"))?;
+        check_name(name).map_err(|error| invalid("name", error))?;
+        let module = text(table, "module")?;
+        let location = match module {
+            Some(_) => Location::Store,
+            None => check_builtin(name).map(|()| Location::Binary)?,
+        };
+        let (settings, run_limits) = settings_of(table, location.default_run_limits())?;
+        let shortest = Duration::from_millis(MIN_INTERVAL_MS);
+        if settings.schedule.interval.is_some_and(|it| it < shortest) {
+            let reason = format!("must be at least {MIN_INTERVAL_MS}ms");
+            return Err(invalid("schedule.interval", reason));
+        }
+        for grant in &settings.grants {
+            grant
+                .parse::<Grant>()
+                .map_err(|error| invalid("grants", error))?;
+            check_scope(grant).map_err(|reason| invalid("grants", reason))?;
+        }
+        Ok(Self {
+            name: name.to_owned(),
+            module: module.map(str::to_owned),
+            settings,
+            run_limits,
+            warnings: warnings_of(table),
+            lines,
+        })
+    }
+
+    /// What the entries with the same module have in common.
+    pub(super) fn module_key(&self) -> String {
+        match &self.module {
+            Some(module) => format!("module {module}"),
+            None => module_of(&self.name).to_owned(),
+        }
+    }
+
+    /// A mistake in the line of `key`.
+    pub fn mistake(&self, key: &str, kind: ErrorKind, message: String) -> Mistake {
+        Mistake {
+            kind,
+            ..mistake(self.lines.line(key), Some(&self.name), message)
+        }
+    }
+}
+
+fn check_builtin(name: &str) -> Result<(), SettingsError> {
+    let module = module_of(name);
+    let reason = match (find_job(module), instance_of(name)) {
+        (Some(_), Some(_)) => return Ok(()),
+        (Some(_), None) => format!("a built-in job needs a suffix, as in \"{module}.nightly\""),
+        (None, _) => {
+            let forms = Vec::from_iter(jobs().iter().map(|job| format!("{}.NAME", job.name)));
+            format!(
+                "`{module}` is not a built-in job; use one of {}, or add `module`",
+                forms.join(", ")
+            )
+        }
+    };
+    Err(invalid("name", reason))
+}
+
+fn text<'a>(table: &'a Table, key: &str) -> Result<Option<&'a str>, SettingsError> {
+    match table.get(key) {
+        None => Ok(None),
+        Some(Value::String(text)) if !text.is_empty() => Ok(Some(text)),
+        Some(_) => Err(invalid(key, "must be a string that is not empty")),
+    }
+}
+
+fn invalid(key: &str, reason: impl ToString) -> SettingsError {
+    SettingsError::Value {
+        key: key.to_owned(),
+        reason: reason.to_string(),
+    }
+}
+
+fn key_of(error: &SettingsError) -> &str {
+    match error {
+        SettingsError::UnknownKey { key, .. } | SettingsError::Value { key, .. } => key,
+        _ => "name",
+    }
+}
+
+fn mistake(line: usize, plugin: Option<&str>, message: impl ToString) -> Mistake {
+    Mistake {
+        line,
+        plugin: plugin.map(str::to_owned),
+        message: message.to_string(),
+        kind: ErrorKind::Invalid,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    const FILE: &str = "\
+# Größe
+[[job]]
+name = \"sql.totals\"
+schedule = { cron = \"0 3 * * *\" }
+[job.config]
+database = \"app\"
+statements = [
+  \"DELETE FROM a\",
+  '''INSERT INTO a
+  SELECT 'é' ''',
+]
+
+[[job]]
+name = \"rollup\"
+module = \"rollup.wasm\"
+grants = [\"sql.query\"]
+";
+
+    fn lines_of(bytes: &[u8]) -> Vec<usize> {
+        let mistakes = JobsFile::parse(bytes).expect_err("a mistake");
+        mistakes.iter().map(|mistake| mistake.line).collect()
+    }
+
+    #[test]
+    fn every_usual_encoding_gives_the_same_jobs_and_lines() {
+        let windows = format!("\u{feff}{}", FILE.replace('\n', "\r\n"));
+        for bytes in [
+            FILE.into(),
+            FILE.replace('\n', "\r").into(),
+            windows.clone().into(),
+            Vec::from_iter(windows.encode_utf16().flat_map(u16::to_le_bytes)),
+            Vec::from_iter(windows.encode_utf16().flat_map(u16::to_be_bytes)),
+        ] {
+            let entries = JobsFile::parse(&bytes).expect("valid").entries;
+            let statements = json!(["DELETE FROM a", "INSERT INTO a\n  SELECT 'é' "]);
+            assert_eq!(entries[0].settings.config["statements"], statements);
+            assert_eq!(entries[1].lines.line("module"), 15);
+        }
+        assert_eq!(lines_of(b"[[job]]\r\nname = \"\xe9\""), [2]);
+        assert_eq!(lines_of(b"[\0[\0j\0"), [1]);
+        assert!(
+            JobsFile::parse(b"# none yet")
+                .expect("valid")
+                .entries
+                .is_empty()
+        );
+    }
+
+    #[test]
+    fn a_built_in_job_has_three_attempts_unless_it_says_otherwise() {
+        for (keys, expected) in [
+            ("", Some(3)),
+            ("schedule.attempts = 5", Some(5)),
+            ("schedule.attempts = \"none\"", None),
+            ("schedule.on-demand = true", None),
+            ("module = \"http.wasm\"", None),
+        ] {
+            let text = format!("[[job]]\nname = \"http.a\"\n{keys}");
+            let file = JobsFile::parse(text.as_bytes()).expect(keys);
+            assert_eq!(file.entries[0].run_limits.attempts, expected, "{keys}");
+        }
+    }
+
+    #[test]
+    fn each_mistake_has_its_line() {
+        for (old, new, expected) in [
+            ("# Größe", "version = 1", &[1][..]),
+            ("[job.config]", "[config]", &[5]),
+            ("sql.totals", "sql", &[3]),
+            ("sql.totals", "squeal.totals", &[3]),
+            ("sql.totals", "sql.Totals", &[3]),
+            ("\"sql.totals\"", "“sql.totals”", &[3]),
+            ("\"rollup\"", "\"sql.totals\"", &[14]),
+            ("name = \"rollup\"", "", &[13]),
+            ("name =", "nam =", &[3, 14]),
+            ("0 3 * * *", "often", &[4]),
+            ("cron = \"0 3 * * *\"", "interval = \"0s\"", &[4]),
+            ("cron =", "attempts = 0, cron =", &[4]),
+            ("\"rollup.wasm\"", "1", &[15]),
+            ("sql.query", "sql.read", &[16]),
+            ("sql.query", "records.append", &[16]),
+        ] {
+            assert_eq!(
+                lines_of(FILE.replace(old, new).as_bytes()),
+                expected,
+                "{new}"
+            );
+        }
+        assert_eq!(lines_of(b"\n[job]\nname = \"sql.a\""), [2]);
+        assert_eq!(lines_of(&vec![b' '; JobsFile::MAX_BYTES + 1]), [1]);
+        assert_eq!(
+            lines_of(format!("job = {}", "[".repeat(100_000)).as_bytes()),
+            [1]
+        );
+    }
+
+    #[test]
+    fn a_syntax_error_does_not_quote_its_line() {
+        let mistakes = JobsFile::parse(b"token = \"s3cret").expect_err("no closing quote");
+        assert!(!mistakes[0].message.contains("s3cret"));
+    }
+
+    #[test]
+    fn a_message_about_the_configuration_gets_the_line_of_its_key() {
+        let entries = JobsFile::parse(FILE.as_bytes()).expect("valid").entries;
+        for (message, line) in [
+            ("`database` is empty, unlike `statements`", 6),
+            ("/statements/0: want string", 8),
+            ("statement 2: no such table", 9),
+            ("something else", 5),
+        ] {
+            assert_eq!(entries[0].lines.blamed_by(message), line, "{message}");
+        }
+        assert_eq!(entries[1].lines.blamed_by("it trapped"), 14);
+    }
+}

@@ -1,0 +1,125 @@
+//! Decodes a jobs file, and finds the lines of its keys.
+
+use std::collections::BTreeMap;
+
+use toml::Spanned;
+use toml::de::DeValue;
+
+const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
+
+/// The file's text with plain line feeds, so that its jobs are the same on every system. An error
+/// has a line and a reason.
+pub(super) fn decode(bytes: &[u8]) -> Result<String, (usize, &'static str)> {
+    let text = match bytes {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        _ => utf8(bytes.strip_prefix(UTF8_BOM).unwrap_or(bytes)),
+    };
+    let unify = |text: &str| text.replace("\r\n", "\n").replace('\r', "\n");
+    // UTF-16 without a byte order mark can be valid UTF-8, but is full of NULs.
+    let valid = match text {
+        Ok(text) if !text.contains('\0') => return Ok(unify(&text)),
+        Ok(text) | Err(text) => unify(text.split('\0').next().unwrap_or_default()),
+    };
+    let line = LineIndex::new(&valid).line(valid.len());
+    Err((line, "this is not UTF-8 text; save the file as UTF-8"))
+}
+
+/// An error has the text before the fault.
+fn utf8(bytes: &[u8]) -> Result<String, String> {
+    match str::from_utf8(bytes) {
+        Ok(text) => Ok(text.to_owned()),
+        Err(error) => Err(String::from_utf8_lossy(&bytes[..error.valid_up_to()]).into_owned()),
+    }
+}
+
+/// An error has the text before the fault.
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
+    let (pairs, rest) = bytes.as_chunks();
+    let mut text = String::new();
+    for decoded in char::decode_utf16(pairs.iter().copied().map(unit)) {
+        match decoded {
+            Ok(character) => text.push(character),
+            Err(_) => return Err(text),
+        }
+    }
+    if rest.is_empty() { Ok(text) } else { Err(text) }
+}
+
+/// The offsets of a text's line feeds.
+pub(super) struct LineIndex(Vec<usize>);
+
+impl LineIndex {
+    pub(super) fn new(text: &str) -> Self {
+        Self(text.match_indices('\n').map(|(at, _)| at).collect())
+    }
+
+    /// The line of a byte, counted from 1.
+    pub(super) fn line(&self, offset: usize) -> usize {
+        self.0.partition_point(|&end| end < offset) + 1
+    }
+}
+
+/// The lines of a table and of its keys, by their dotted paths. List items count from 0.
+#[derive(Clone, Debug)]
+pub(super) struct KeyLines {
+    start: usize,
+    keys: BTreeMap<String, usize>,
+}
+
+impl KeyLines {
+    pub(super) fn of(table: &Spanned<DeValue<'_>>, index: &LineIndex) -> Self {
+        let mut lines = Self {
+            start: index.line(table.span().start),
+            keys: BTreeMap::new(),
+        };
+        lines.add("", table.get_ref(), index);
+        lines
+    }
+
+    fn add(&mut self, prefix: &str, value: &DeValue<'_>, index: &LineIndex) {
+        let children: Vec<_> = match value {
+            DeValue::Table(table) => (table.iter())
+                .map(|(key, value)| (key.get_ref().to_string(), key.span(), value))
+                .collect(),
+            DeValue::Array(items) => (items.iter().enumerate())
+                .map(|(position, item)| (position.to_string(), item.span(), item))
+                .collect(),
+            _ => return,
+        };
+        for (name, span, child) in children {
+            let path = format!("{prefix}{name}");
+            self.add(&format!("{path}."), child.get_ref(), index);
+            self.keys.insert(path, index.line(span.start));
+        }
+    }
+
+    /// The line of a key or, if it is missing, of the nearest table that should have it.
+    pub(super) fn line(&self, mut path: &str) -> usize {
+        loop {
+            match (self.keys.get(path), path.rsplit_once('.')) {
+                (Some(&line), _) => return line,
+                (None, Some((parent, _))) => path = parent,
+                (None, None) => return self.start,
+            }
+        }
+    }
+
+    /// The line of the configuration that a plugin's or its schema's message is about. Those have no
+    /// structure, so this is the line of the first key that the message names.
+    pub(super) fn blamed_by(&self, message: &str) -> usize {
+        let mention = |(path, &line): (&String, &usize)| {
+            let path = path.strip_prefix("config.")?;
+            let mut spellings = vec![format!("`{path}`"), format!("/{}:", path.replace('.', "/"))];
+            let position = path.strip_prefix("statements.").map(str::parse::<usize>);
+            if let Some(Ok(position)) = position {
+                spellings.push(format!("statement {}:", position + 1));
+            }
+            let first = spellings.iter().filter_map(|it| message.find(it)).min()?;
+            Some((first, line))
+        };
+        let first = self.keys.iter().filter_map(mention).min();
+        let config = self.keys.get("config").copied();
+        (first.map(|(_, line)| line).or(config)).unwrap_or_else(|| self.line("name"))
+    }
+}

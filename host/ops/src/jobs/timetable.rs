@@ -1,0 +1,51 @@
+//! Says when a job runs next.
+
+use std::time::Duration;
+
+use aedile_clock::UnixMillis;
+use aedile_log::NodeRecord;
+use aedile_runtime::internal::Heartbeat;
+use aedile_runtime::next_cron_runs;
+
+use crate::version_settings::VersionSettings;
+
+const SHOWN_RUNS: usize = 3;
+
+/// A job's schedule in words, and its next times. An interval's first one is `due`, if that is known.
+pub(super) fn describe(
+    VersionSettings { record, run_limits }: &VersionSettings,
+    default_interval: Duration,
+    now: UnixMillis,
+    due: Option<i64>,
+) -> (String, Vec<i64>) {
+    let schedule = record.schedule.settings();
+    let (mut text, times) = match schedule.cron {
+        _ if schedule.on_demand => ("on demand".to_owned(), Vec::new()),
+        Some(cron) => {
+            let runs = next_cron_runs(&cron, now, SHOWN_RUNS);
+            (cron, runs.iter().map(|run| run.0).collect())
+        }
+        None => {
+            let interval = schedule.interval.unwrap_or(default_interval);
+            let step = i64::try_from(interval.as_millis()).unwrap_or(i64::MAX);
+            let first = due.map(|due| due.max(now.0));
+            let times = std::iter::successors(first, |time| time.checked_add(step));
+            let text = format!("every {}", humantime::format_duration(interval));
+            (text, times.take(SHOWN_RUNS).collect())
+        }
+    };
+    if !run_limits.is_empty() {
+        text = format!("{text}, {run_limits}");
+    }
+    (text, times)
+}
+
+/// The next run that a node has reported for each plugin.
+pub(super) fn reported(nodes: &[NodeRecord]) -> std::collections::BTreeMap<String, i64> {
+    let plugins = nodes
+        .iter()
+        .flat_map(|node| Heartbeat::of(node).status.plugins);
+    plugins
+        .filter_map(|plugin| Some((plugin.name, plugin.next?)))
+        .collect()
+}

@@ -1,0 +1,121 @@
+//! A module that is to be deployed, and the built-in jobs.
+
+use std::sync::Arc;
+
+use aedile_engine::internal::check_deployable;
+use aedile_engine::{Engine, Inspection};
+use aedile_runtime::RunLimits;
+use aedile_runtime::control::{ModuleRef, StoredModule};
+use aedile_runtime::internal::{instance_of, module_of};
+use aedile_supply::{Trust, Verdict};
+
+use crate::{Cluster, Deploy, Error};
+
+/// A scheduled run of a built-in job is not retried for ever, because it deletes or sends.
+const JOB_ATTEMPTS: u32 = 3;
+
+/// Where the nodes find a module.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Location {
+    #[default]
+    Store,
+    /// It is built in, so it needs no upload and no signature.
+    Binary,
+}
+
+/// A module whose interface and signature have been checked.
+pub(crate) struct Module {
+    pub(crate) bytes: Arc<[u8]>,
+    pub(crate) location: Location,
+    pub(crate) inspection: Inspection,
+    pub(crate) verdict: Verdict,
+    pub(crate) engine: Arc<Engine>,
+    source: String,
+    signature: Option<String>,
+}
+
+impl Module {
+    /// Takes the module out of a request, and checks it.
+    pub(crate) fn take(cluster: &Cluster, request: &mut Deploy) -> Result<Self, Error> {
+        let bytes: Arc<[u8]> = std::mem::take(&mut request.module).into();
+        let origin = origin(&request.source);
+        let engine = Arc::new(cluster.engine()?);
+        let trust = match request.location {
+            Location::Store => &cluster.trust,
+            Location::Binary => &Trust::default(),
+        };
+        let verdict = trust.check(&bytes, request.signature.as_deref());
+        let verdict = verdict.map_err(Error::refused(origin))?;
+        let inspection = engine.inspect(&bytes).map_err(Error::refused(origin))?;
+        check_deployable(&bytes).map_err(Error::refused(origin))?;
+        Ok(Self {
+            bytes,
+            location: request.location,
+            inspection,
+            verdict,
+            engine,
+            source: request.source.clone(),
+            signature: request.signature.clone(),
+        })
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.inspection.manifest.name
+    }
+
+    /// As [`ModuleRef::digest`].
+    pub(crate) fn digest(&self) -> Option<&str> {
+        (self.location == Location::Store).then_some(&self.inspection.digest)
+    }
+
+    /// How a revision names it.
+    pub(crate) fn reference(&self) -> ModuleRef {
+        match self.location {
+            Location::Binary => ModuleRef::Embedded,
+            Location::Store => ModuleRef::Stored(StoredModule {
+                digest: self.inspection.digest.clone(),
+                size: self.bytes.len() as u64,
+                signature: self.signature.clone(),
+                source: Some(self.source.clone()),
+            }),
+        }
+    }
+}
+
+impl Location {
+    /// The run limits of a module's first revision, and of a file that sets none.
+    pub(crate) fn default_run_limits(self) -> RunLimits {
+        let mut limits = RunLimits::default();
+        limits.attempts = (self == Self::Binary).then_some(JOB_ATTEMPTS);
+        limits
+    }
+}
+
+/// The run limits that a deploy's settings file starts from.
+pub fn default_run_limits(request: &Deploy) -> RunLimits {
+    request.location.default_run_limits()
+}
+
+/// A request to deploy the built-in job with this name. It still needs an instance.
+pub fn builtin_job(module: &str) -> Option<Deploy> {
+    let job = aedile_builtins::internal::find_job(module)?;
+    Some(Deploy {
+        location: Location::Binary,
+        ..Deploy::new(job.bytes, format!("the built-in `{module}`"))
+    })
+}
+
+/// The module of the built-in job that `plugin` could be an instance of.
+pub(crate) fn job_module(plugin: &str) -> Option<&'static [u8]> {
+    instance_of(plugin)?;
+    aedile_builtins::internal::find_job(module_of(plugin)).map(|job| job.bytes)
+}
+
+/// How an error message names a source.
+pub(crate) fn origin(source: &str) -> &str {
+    match source {
+        "stdin" | "" => "the input",
+        _ => source.strip_prefix("file:").unwrap_or(source),
+    }
+}

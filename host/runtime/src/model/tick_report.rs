@@ -1,0 +1,19 @@
+//! What a plugin itself says in a dry run.
+
+use serde::Serialize;
+
+use super::activity::LogLine;
+
+/// The summary and the log of a plugin's first tick in a dry run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct TickReport {
+    /// The plugin's name.
+    pub plugin: String,
+    /// The tick's summary; empty if it failed.
+    pub summary: String,
+    /// Its last log lines.
+    #[cfg_attr(feature = "openapi", schema(inline))]
+    pub log: Vec<LogLine>,
+}

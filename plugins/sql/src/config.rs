@@ -1,0 +1,72 @@
+//! The job's configuration.
+
+use std::num::NonZeroU64;
+use std::slice;
+
+use serde::Deserialize;
+
+const DEFAULT_MAX_BATCHES: u64 = 100_000;
+
+/// The configuration of an instance.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub struct Config {
+    pub(crate) database: String,
+    statements: Statements,
+    #[serde(default)]
+    pub(crate) mode: Mode,
+    max_batches: Option<NonZeroU64>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(
+    untagged,
+    expecting = "`statements` must be a string or a list of strings"
+)]
+enum Statements {
+    One(String),
+    Several(Vec<String>),
+}
+
+/// How the statements are committed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Mode {
+    /// Together, and once for each run.
+    #[default]
+    Transaction,
+    /// Together, again and again until they change no row.
+    Repeat,
+    /// One by one, outside a transaction.
+    Autocommit,
+}
+
+impl Config {
+    pub(crate) fn statements(&self) -> &[String] {
+        match &self.statements {
+            Statements::One(statement) => slice::from_ref(statement),
+            Statements::Several(statements) => statements,
+        }
+    }
+
+    pub(crate) fn max_batches(&self) -> u64 {
+        self.max_batches.map_or(DEFAULT_MAX_BATCHES, u64::from)
+    }
+
+    pub(crate) fn check(&self) -> Result<(), String> {
+        let statements = self.statements();
+        if self.database.is_empty() {
+            return Err("`database` is empty".to_owned());
+        }
+        if statements.is_empty() {
+            return Err("`statements` is empty".to_owned());
+        }
+        if let Some(index) = statements.iter().position(|text| text.trim().is_empty()) {
+            return Err(format!("`statements`: statement {} is empty", index + 1));
+        }
+        if self.max_batches.is_some() && self.mode != Mode::Repeat {
+            return Err("`max-batches` needs mode = \"repeat\"".to_owned());
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,98 @@
+//! Repeats the statements in batches until one changes no row.
+
+use std::time::Duration;
+
+use aedile_plugin::{Failure, Host, Report, sql};
+use serde::{Deserialize, Serialize};
+
+use crate::{Config, count, execute_all};
+
+const PROGRESS_KEY: &str = "batches";
+
+/// A tick starts no batch after this time, so that its progress reaches the history.
+const TICK_LENGTH: Duration = Duration::from_secs(10);
+
+/// The batches of a run's earlier ticks. Losing it only postpones the limit.
+#[derive(Debug, Serialize, Deserialize)]
+struct Progress {
+    run: String,
+    batches: u64,
+}
+
+/// Why a tick starts no further batch.
+enum End {
+    Unchanged,
+    OutOfTime,
+    Limit,
+    Failed(sql::Error),
+}
+
+pub(crate) fn until_unchanged(
+    host: &mut impl Host,
+    config: &Config,
+    run: &str,
+) -> Result<Report, Failure> {
+    let run = run.to_owned();
+    let stored = host.get_json::<Progress>(PROGRESS_KEY).ok().flatten();
+    let earlier = stored
+        .filter(|progress| progress.run == run)
+        .map_or(0, |progress| progress.batches);
+    // Every batch gets at least three quarters of the wall limit.
+    let wall = host.wall_left();
+    let reserve = wall - TICK_LENGTH.min(wall / 4);
+
+    let database = sql::database(&config.database);
+    let (mut batches, mut rows) = (0_u64, 0);
+    let end = loop {
+        let batch = database.transaction(host, |transaction| {
+            execute_all(config, |statement| transaction.execute(statement, ()))
+        });
+        match batch {
+            Err(error) => break End::Failed(error),
+            Ok(0) => break End::Unchanged,
+            Ok(changed) => (batches, rows) = (batches + 1, rows + changed),
+        }
+        if earlier.saturating_add(batches) > config.max_batches() {
+            break End::Limit;
+        }
+        if host.should_stop() || host.wall_left() < reserve {
+            break End::OutOfTime;
+        }
+    };
+
+    let summary = format!(
+        "changed {} in {}",
+        count(rows, "row", "rows"),
+        count(batches, "batch", "batches")
+    );
+    let more = match end {
+        End::Unchanged => false,
+        End::OutOfTime => true,
+        // A tick that has made progress does not use up one of the run's attempts.
+        End::Failed(error) if error.is_temporary() && batches > 0 => {
+            host.warn(&format!("a batch failed and will be repeated: {error}"));
+            true
+        }
+        End::Failed(error) => return Err(error.into()),
+        End::Limit => {
+            // Without `attempts`, this run is tried again, and must not fail at once.
+            host.set_json(PROGRESS_KEY, &Progress { run, batches: 0 })?;
+            return Err(Failure::Reject(format!(
+                "the statements still change rows after {} batches; make sure that they skip the \
+                 rows that are done, or raise `max-batches`",
+                config.max_batches()
+            )));
+        }
+    };
+    if more {
+        let batches = earlier.saturating_add(batches);
+        host.set_json(PROGRESS_KEY, &Progress { run, batches })?;
+    }
+    Ok(Report {
+        summary,
+        // The batch that changed nothing counts too, so that the run is recorded.
+        done: batches + u64::from(!more),
+        failed: 0,
+        more,
+    })
+}

@@ -1,0 +1,119 @@
+use aedile_plugin::sql::{Error, ErrorKind};
+use aedile_plugin::testing::Host;
+use aedile_plugin::{Failure, Report};
+use serde_json::{Value, json};
+
+use crate::SqlJob;
+
+fn tick(host: &mut Host, mut config: Value) -> Result<Report, Failure> {
+    config["database"] = json!("app");
+    host.pin();
+    host.tick::<SqlJob>(&config.to_string())
+}
+
+fn committed(host: &mut Host) -> Vec<String> {
+    let statements = host.database("app").committed.iter();
+    statements.map(|statement| statement.text.clone()).collect()
+}
+
+fn answer_batches(host: &mut Host, count: usize) {
+    for _ in 0..count {
+        host.database("app").answer_changed("DELETE", 10);
+    }
+}
+
+#[test]
+fn a_run_commits_once_even_if_the_reply_is_lost() {
+    let mut host = Host::new("sql.totals");
+    let config = json!({"statements": ["DELETE a", "INSERT b"]});
+    let lost = Error::new(ErrorKind::OutcomeUnknown, "no reply");
+    host.database("app").fail("COMMIT", lost);
+    let first = tick(&mut host, config.clone());
+    assert!(matches!(first, Err(Failure::Retry(_))), "{first:?}");
+    assert_eq!(tick(&mut host, config.clone()).expect("redundant").done, 2);
+    assert_eq!(committed(&mut host), ["DELETE a", "INSERT b"]);
+
+    host.current_run.id = "next".to_owned();
+    tick(&mut host, config).expect("another run");
+    assert_eq!(committed(&mut host).len(), 4);
+}
+
+#[test]
+fn a_failed_statement_is_named_and_only_autocommit_keeps_the_earlier_ones() {
+    for (mode, kept) in [("transaction", 0), ("repeat", 0), ("autocommit", 1)] {
+        let mut host = Host::new("sql.totals");
+        let error = Error::new(ErrorKind::Statement, "no such table");
+        host.database("app").fail("INSERT", error);
+        let statements = ["DELETE a", "INSERT b", "UPDATE c"];
+        let result = tick(&mut host, json!({"statements": statements, "mode": mode}));
+        assert!(
+            matches!(&result, Err(Failure::Reject(reason)) if reason.starts_with("statement 2")),
+            "{mode}: {result:?}"
+        );
+        assert_eq!(committed(&mut host).len(), kept, "{mode}");
+    }
+}
+
+#[test]
+fn a_run_that_changes_no_row_is_reported_and_only_the_default_uses_a_key() {
+    for (mode, keys) in [("transaction", 1), ("repeat", 0), ("autocommit", 0)] {
+        let mut host = Host::new("sql.analyze");
+        host.database("app").answer_changed("ANALYZE", 0);
+        let report = tick(&mut host, json!({"statements": "ANALYZE", "mode": mode})).expect(mode);
+        assert_eq!((report.done, report.more), (1, false), "{mode}");
+        assert_eq!(host.database("app").keys.len(), keys, "{mode}");
+    }
+}
+
+#[test]
+fn batches_continue_after_a_conflict_until_one_changes_nothing() {
+    let mut host = Host::new("sql.purge");
+    let config = json!({"statements": "DELETE a", "mode": "repeat"});
+    answer_batches(&mut host, 2);
+    for _ in 0..2 {
+        let conflict = Error::new(ErrorKind::Conflict, "deadlock");
+        host.database("app").fail("DELETE", conflict);
+    }
+    answer_batches(&mut host, 1);
+    assert!(tick(&mut host, config.clone()).expect("progress").more);
+    let stalled = tick(&mut host, config.clone());
+    assert!(matches!(stalled, Err(Failure::Retry(_))), "{stalled:?}");
+    assert!(!tick(&mut host, config).expect("the end").more);
+    assert_eq!(committed(&mut host).len(), 4);
+}
+
+#[test]
+fn the_limit_on_batches_covers_all_ticks_of_one_run() {
+    let config = json!({"statements": "DELETE a", "mode": "repeat", "max-batches": 3});
+    let outcomes = |host: &mut Host, ticks: usize| {
+        Vec::from_iter((0..ticks).map(|_| tick(host, config.clone()).ok().map(|it| it.more)))
+    };
+    let mut host = Host::new("sql.purge");
+    host.stop_after = Some(0);
+    answer_batches(&mut host, 3);
+    let (more, done) = (Some(true), Some(false));
+    assert_eq!(outcomes(&mut host, 4), [more, more, more, done]);
+
+    host.current_run.id = "next".to_owned();
+    answer_batches(&mut host, 5);
+    assert_eq!(outcomes(&mut host, 5), [more, more, more, None, more]);
+}
+
+#[test]
+fn mistakes_in_the_configuration_name_their_key() {
+    for (config, key) in [
+        (json!({"statements": []}), "`statements`"),
+        (json!({"statements": ["SELECT 1", " \n"]}), "`statements`"),
+        (json!({"statements": 1}), "`statements`"),
+        (
+            json!({"statements": "A", "max-batches": 5}),
+            "`max-batches`",
+        ),
+        (json!({"statements": "A", "repeat": true}), "`repeat`"),
+    ] {
+        let mut config = config;
+        config["database"] = json!("app");
+        let error = Host::validate::<SqlJob>(&config.to_string()).expect_err(key);
+        assert!(error.contains(key), "{error}");
+    }
+}
