@@ -49,6 +49,26 @@ pub(crate) fn check(text: &str, dialect: Dialect) -> Result<(), &'static str> {
     if depth == 0 { Ok(()) } else { Err(UNBALANCED) }
 }
 
+/// Whether a condition asks MySQL for the time in the session's zone.
+pub(crate) fn reads_clock(text: &str) -> bool {
+    const CLOCKS: [&str; 9] = [
+        "now",
+        "sysdate",
+        "curdate",
+        "curtime",
+        "current_date",
+        "current_time",
+        "current_timestamp",
+        "localtime",
+        "localtimestamp",
+    ];
+    let outside_strings = text.split('\'').step_by(2);
+    let mut words = outside_strings.flat_map(|part| {
+        part.split(|character: char| !character.is_alphanumeric() && character != '_')
+    });
+    words.any(|word| CLOCKS.iter().any(|clock| word.eq_ignore_ascii_case(clock)))
+}
+
 /// A doubled quote needs no rule: it reads as two adjacent strings.
 fn skip_quoted(rest: &mut Chars<'_>, quote: char) -> Result<(), &'static str> {
     let (inside, after) = (rest.as_str().split_once(quote)).ok_or("a quote is not closed")?;
@@ -95,6 +115,12 @@ mod tests {
                 assert_eq!(check(text, dialect), Ok(()), "{text}");
             }
         }
+    }
+
+    #[test]
+    fn only_the_local_clock_is_recognised() {
+        assert!(reads_clock("a = 'x' AND ends<Now()"));
+        assert!(!reads_clock("known = 'now' AND ends < UTC_TIMESTAMP()"));
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aedile_plugin::{Failure, Host, Report};
 
-use crate::catalog::Name;
+use crate::catalog::{self, Name};
 use crate::db::Db;
 use crate::deadline::Deadline;
 use crate::pace::MAX_SPAN;
@@ -38,12 +38,17 @@ pub(crate) fn make(
         statements: guarded,
     };
     let (expired, kept) = count(host, &walker)?;
+    let mut warnings = warnings(target, &reach);
+    if catalog::may_hide_references(host, db, &target.name)? {
+        warnings.push("deletes may cascade to tables that this login cannot see".to_owned());
+    }
     // This comes last, because the host excuses failures that follow an invented answer.
     db.write(host, &statements.delete_nothing())?;
 
-    let mut clauses = vec![format!("would delete {expired} from {}", target.name)];
-    clauses.iter().for_each(|clause| host.info(clause));
-    for warning in warnings(target, &reach) {
+    let deletion = format!("would delete {expired} from {}", target.name);
+    host.info(&deletion);
+    let mut clauses = vec![deletion];
+    for warning in warnings {
         host.warn(&warning);
         clauses.push(warning);
     }

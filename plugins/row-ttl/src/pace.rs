@@ -15,6 +15,8 @@ const FILL_PERCENT: u64 = 90;
 /// A batch shrinks faster than it grows, so that it closes in on a row that fails.
 const SHRINKAGE: u64 = 4;
 const GROWTH: u64 = 2;
+/// A slower step, for example through cascades or a costly `where`, makes the next one smaller.
+const SLOW_STEP: Duration = Duration::from_secs(2);
 
 /// How to find the next window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +27,8 @@ pub(crate) enum Search {
     Sparse,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The size of the next window.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Pace {
     /// The most rows to delete in the next window.
     limit: u64,
@@ -77,6 +80,14 @@ impl Pace {
     pub(crate) fn after_success(self, batch_size: u64) -> Self {
         let limit = (self.limit * GROWTH).min(batch_size);
         Self { limit, ..self }
+    }
+
+    /// A smaller pace, if a step at this one took too long.
+    pub(crate) fn after_taking(self, time: Duration) -> Option<Self> {
+        (time > SLOW_STEP).then(|| Self {
+            limit: (self.limit / SHRINKAGE).max(1),
+            span: self.span / SHRINKAGE,
+        })
     }
 
     /// The pace for another try at a window of this many rows, unless it cannot be divided.
@@ -131,6 +142,15 @@ mod tests {
             assert_eq!(next, failing);
             assert!(steps <= 32, "{failing} took {steps}");
         }
+    }
+
+    #[test]
+    fn slow_steps_shrink_until_they_cannot() {
+        let full = Pace::FULL.within(BATCH).after_counting(0);
+        assert_eq!(full.after_taking(SLOW_STEP), None);
+        let slower = |pace: &Pace| pace.after_taking(SLOW_STEP * 2).filter(|next| next < pace);
+        let last = std::iter::successors(Some(full), slower).last().unwrap();
+        assert_eq!((last.limit(), last.span()), (1, DENSE_RATIO));
     }
 
     #[test]

@@ -22,7 +22,8 @@ pub(crate) enum Verdict {
     Protected = 3,
 }
 
-/// The order of a scope that the table lacks. The cursor is checked for those.
+/// Also stands in for an order that the table lacks. Only a damaged cursor asks for one, and the
+/// database then refuses the statement.
 static NO_ORDER: Order = Order {
     fields: Vec::new(),
     hint: String::new(),

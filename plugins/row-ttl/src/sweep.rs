@@ -30,8 +30,11 @@ enum Obstacle {
 impl Obstacle {
     /// `None` if the error is not about particular rows.
     fn of(error: &Error, dialect: Dialect) -> Option<Self> {
+        /// What a trigger raises by default on PostgreSQL, and by convention on MySQL.
+        const RAISED: [Option<&str>; 2] = [Some("P0001"), Some("45000")];
         match error.kind {
             ErrorKind::Constraint => Some(Self::Constraint),
+            _ if RAISED.contains(&error.sqlstate.as_deref()) => Some(Self::Constraint),
             // SQLite locks the whole file.
             ErrorKind::Conflict if dialect != Dialect::Sqlite => Some(Self::Lock),
             _ => None,
@@ -74,8 +77,11 @@ impl<'a> Sweep<'a> {
     pub(crate) fn tick(mut self, host: &mut impl Host) -> Result<Report, Failure> {
         let table = &self.walker.statements.target.name;
         let mut route = self.prepare(host)?;
-        let start = route.clone();
+        let (first_route, first_pace) = (route.clone(), self.cursor.pace);
         let result = self.work(host, &mut route);
+        // A smaller window may succeed where one has timed out.
+        let has_advanced =
+            route != first_route || self.deleted > 0 || self.cursor.pace < first_pace;
         if self.deleted > 0 {
             host.count("deleted_rows", self.deleted);
         }
@@ -86,15 +92,15 @@ impl<'a> Sweep<'a> {
                 return Ok(report::finished(table, self.deleted, kept));
             }
             Ok(()) => {}
-            Err(failure) if route == start && self.deleted == 0 => {
+            Err(failure) if !has_advanced => {
                 if matches!(failure, Failure::Reject(_)) {
                     // The cursor itself may be the cause.
                     Cursor::clear(host);
                 }
                 return Err(failure);
             }
-            // A failure would lose this tick's count and position. If it persists, the next tick
-            // meets it at once.
+            // A failure would lose this tick's count and position. If it persists, a later tick
+            // meets it without advancing.
             Err(Failure::Reject(reason) | Failure::Retry(Retry { reason, .. })) => {
                 host.warn(&format!("stopped early: {reason}"));
             }
@@ -121,10 +127,14 @@ impl<'a> Sweep<'a> {
     fn work(&mut self, host: &mut impl Host, route: &mut Route) -> Result<(), Failure> {
         let deadline = Deadline::after(host, TICK_TIME);
         while let Some(range) = route.next().cloned() {
-            let (left, deleted) = (host.wall_left(), self.deleted);
-            self.step(host, route, &range)?;
+            let (left, deleted, pace) = (host.wall_left(), self.deleted, self.cursor.pace);
+            let result = self.step(host, route, &range);
+            let spent = left.saturating_sub(host.wall_left());
+            if let Some(smaller) = pace.after_taking(spent) {
+                self.cursor.pace = smaller;
+            }
+            result?;
             if let Some(rate_limit) = self.rate_limit {
-                let spent = left.saturating_sub(host.wall_left());
                 let pause = pace::pause(self.deleted - deleted, spent, rate_limit);
                 wait(host, self.walker.db, pause)?;
             }
@@ -179,7 +189,9 @@ impl<'a> Sweep<'a> {
         rows: u64,
     ) -> Result<(), Failure> {
         let (pace, target) = (self.cursor.pace, self.walker.statements.target);
+        // An expired row that outlasts a successful delete is protected by a trigger or a policy.
         let (deleted, obstacle) = match self.delete(host, &window.range) {
+            // The window was full of rows that stay, and counting passes those faster.
             Ok(0) if pace.search() == Search::Dense => {
                 self.cursor.pace = pace.after_counting(0);
                 (0, Obstacle::Constraint)
@@ -188,13 +200,10 @@ impl<'a> Sweep<'a> {
                 self.cursor.pace = pace.after_success(target.batch_size);
                 (deleted, Obstacle::Constraint)
             }
-            Err(error) => {
-                let obstacle = Obstacle::of(&error, target.dialect).ok_or(error)?;
-                if self.adapt(host, obstacle, rows)? == Next::Retry {
-                    return Ok(());
-                }
-                (0, obstacle)
-            }
+            Err(error) => match self.adapt(host, error, rows)? {
+                Next::Retry => return Ok(()),
+                Next::Skip(obstacle) => (0, obstacle),
+            },
         };
         self.deleted += deleted;
         if deleted < rows {
@@ -205,14 +214,14 @@ impl<'a> Sweep<'a> {
         Ok(())
     }
 
-    fn adapt(
-        &mut self,
-        host: &mut impl Host,
-        obstacle: Obstacle,
-        rows: u64,
-    ) -> Result<Next, Error> {
+    /// Responds to the failed delete of a window with this many rows.
+    fn adapt(&mut self, host: &mut impl Host, error: Error, rows: u64) -> Result<Next, Error> {
+        let Some(obstacle) = Obstacle::of(&error, self.walker.db.dialect) else {
+            return Err(error);
+        };
         let precaution = obstacle.precaution();
         if !self.cursor.precautions.contains(&precaution) {
+            host.info(&format!("some rows cannot be deleted: {error}"));
             self.apply(host, precaution)?;
             self.cursor.precautions.push(precaution);
             return Ok(Next::Retry);
@@ -223,9 +232,10 @@ impl<'a> Sweep<'a> {
         }
         if obstacle == Obstacle::Lock {
             // If the whole table is locked, this fails the tick rather than skip every row.
-            (self.walker.db).write(host, &self.walker.statements.delete_nothing())?;
+            let Walker { db, statements } = &self.walker;
+            db.write(host, &statements.delete_nothing())?;
         }
-        Ok(Next::Skip)
+        Ok(Next::Skip(obstacle))
     }
 
     fn apply(&mut self, host: &mut impl Host, precaution: Precaution) -> Result<(), Error> {
@@ -286,5 +296,5 @@ impl<'a> Sweep<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Next {
     Retry,
-    Skip,
+    Skip(Obstacle),
 }

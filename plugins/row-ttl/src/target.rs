@@ -65,7 +65,7 @@ pub(crate) struct Target {
     pub(crate) time_index: Option<TimeIndex>,
     /// The most rows that one transaction deletes.
     pub(crate) batch_size: u64,
-    /// Whether the walk compares MySQL's `TIMESTAMP`s, which are ambiguous in other zones.
+    /// Whether the time or the key is MySQL's `TIMESTAMP`, which is ambiguous in other zones.
     pub(crate) needs_utc_session: bool,
 }
 
@@ -85,8 +85,20 @@ impl Target {
                 table.name, column.name
             ));
         }
-        let mut walked = (key_columns.iter().copied()).chain(time_index.as_ref().map(|_| column));
-        let is_mysql = dialect == Dialect::Mysql;
+        let needs_utc_session = dialect == Dialect::Mysql
+            && (key_columns.iter().chain([&column])).any(|column| column.kind == Kind::Instant);
+        if needs_utc_session
+            && config
+                .condition
+                .as_deref()
+                .is_some_and(condition::reads_clock)
+        {
+            return Err(
+                "`where`: the session for a TIMESTAMP column runs in UTC, which would \
+                change the local time; use UTC_TIMESTAMP(), with CONVERT_TZ for a local column"
+                    .to_owned(),
+            );
+        }
         Ok(Self {
             dialect,
             name: table.name.clone(),
@@ -99,7 +111,7 @@ impl Target {
                 .map(|(index, columns)| order(dialect, index, columns))
                 .transpose()?,
             batch_size: batch_size(dialect, config, key_columns),
-            needs_utc_session: is_mysql && walked.any(|column| column.kind == Kind::Instant),
+            needs_utc_session,
             time_index,
         })
     }

@@ -204,6 +204,15 @@ pub(crate) fn references(
     Ok(found.into_iter().map(|(_, reference)| reference).collect())
 }
 
+/// Whether the table can have foreign keys to it that the login does not see.
+pub(crate) fn may_hide_references(
+    host: &impl Host,
+    db: Db<'_>,
+    table: &Name,
+) -> Result<bool, Error> {
+    Ok(db.dialect == Dialect::Mysql && mysql::may_hide_tables(host, db, &table.schema)?)
+}
+
 /// One column of an index.
 struct IndexPart {
     index: String,

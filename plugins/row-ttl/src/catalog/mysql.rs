@@ -31,6 +31,16 @@ const COLUMNS: &str = "
     FROM information_schema.columns WHERE table_schema = ? AND table_name = ?
     ORDER BY ordinal_position";
 
+/// A privilege on all tables of a database, or of all databases.
+const WIDE_PRIVILEGE: &str = "
+    SELECT 1 FROM information_schema.schema_privileges WHERE ? LIKE table_schema
+    UNION SELECT 1 FROM information_schema.user_privileges WHERE privilege_type = 'SELECT'";
+
+/// The catalog leaves out the tables on which the login has no privilege.
+pub(super) fn may_hide_tables(host: &impl Host, db: Db<'_>, schema: &str) -> Result<bool, Error> {
+    Ok(db.query(host, WIDE_PRIVILEGE, [schema])?.is_empty())
+}
+
 pub(super) fn describe(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Table, Error> {
     let columns = db.query(host, COLUMNS, (&name.schema, &name.table))?;
     // The information schema has different columns on each server.
