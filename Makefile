@@ -120,6 +120,8 @@ SMOKE += manual::readme manual::deploying
 SMOKE += handovers:: takeover::
 # Plugins' SQL.
 SMOKE += sql_calls::
+# The built-in jobs and their file.
+SMOKE += manual::jobs jobs_file::
 # Restores, standalone and beside PicoMQ.
 SMOKE += manual::standalone manual::recovery recovery::archive_is_restored_into_any_database
 test-smoke: tools/gate

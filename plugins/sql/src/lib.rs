@@ -80,6 +80,7 @@ fn explain(mut error: sql::Error, statement: u32) -> sql::Error {
     const NEEDS_AUTOCOMMIT: [&str; 2] = ["25001", "XAE07"];
     let sqlstate = error.sqlstate.as_deref().unwrap_or_default();
     let remedy = match error.kind {
+        sql::ErrorKind::UnlistedDatabase => return error,
         sql::ErrorKind::Timeout => "; to give it more time, raise the job's `wall` limit",
         _ if NEEDS_AUTOCOMMIT.contains(&sqlstate) => "; set mode = \"autocommit\"",
         _ => "",

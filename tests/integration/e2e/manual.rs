@@ -17,6 +17,11 @@ fn standalone() {
 }
 
 #[test]
+fn jobs() {
+    follow("docs/start/jobs.md");
+}
+
+#[test]
 fn event_poller() {
     follow("examples/python-event-poller/README.md");
 }

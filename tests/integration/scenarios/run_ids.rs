@@ -79,6 +79,27 @@ fn a_run_keeps_its_id_and_attempts_through_restarts() {
 }
 
 #[test]
+fn a_long_requested_delay_outlasts_the_leader_and_uses_one_attempt() {
+    const RETRY_IN_EIGHT_MINUTES: &str = "(i32.store8 (i32.const 1024) (i32.const 1))
+        (i64.store (i32.const 1040) (i64.const 480000))";
+    let mut cluster = Cluster::new(Base, 4);
+    cluster.install(
+        &job(RETRY_IN_EIGHT_MINUTES),
+        "interval = '1m'\nattempts = 2",
+    );
+    let first = cluster.leading("a", FROM_FILES);
+    cluster.advance(secs(60));
+    cluster.terminate(&first);
+    let node = cluster.leading("b", FROM_FILES);
+    let ticks = |cluster: &mut Cluster| cluster.plugin_on(&node, "job", |_| true).ticks;
+    cluster.advance(secs(400));
+    assert_eq!(ticks(&mut cluster), 0);
+    let id = last_read_id(&cluster);
+    cluster.until("the second attempt", |cluster| ticks(cluster) > 0);
+    assert_eq!(last_read_id(&cluster), id);
+}
+
+#[test]
 fn a_missed_run_is_recorded_once_and_can_be_requested() {
     let mut cluster = Cluster::new(Base, 4);
     cluster.install(&job(""), &(daily_in(&cluster, 20) + "deadline = '10s'"));

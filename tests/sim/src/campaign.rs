@@ -125,17 +125,20 @@ pub enum Suite {
     Standalone,
     /// Jobs with effects, run ids, attempts and deadlines, whose service and leaders fail.
     Jobs,
+    /// Files of jobs that are applied, interrupted and repeated, between other commands.
+    Apply,
 }
 
 impl Suite {
     /// All suites.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::Faults,
         Self::Commands,
         Self::Trash,
         Self::Disasters,
         Self::Standalone,
         Self::Jobs,
+        Self::Apply,
     ];
 
     /// The beginning of its test's name.
@@ -147,6 +150,7 @@ impl Suite {
             Self::Disasters => "random_disasters",
             Self::Standalone => "random_standalone",
             Self::Jobs => "random_jobs",
+            Self::Apply => "random_files",
         }
     }
 
@@ -157,7 +161,7 @@ impl Suite {
             Self::Commands => Plan::with_commands(seed),
             Self::Trash => trash::plan(seed),
             Self::Disasters => disaster::plan(seed),
-            Self::Standalone | Self::Jobs => standalone::plan(seed),
+            Self::Standalone | Self::Jobs | Self::Apply => standalone::plan(seed),
         }
     }
 
@@ -169,6 +173,7 @@ impl Suite {
             Self::Disasters => disaster::run(plan),
             Self::Standalone => standalone::run(plan),
             Self::Jobs => disaster::jobs::run(plan),
+            Self::Apply => disaster::apply::run(plan),
         }
     }
 
@@ -180,12 +185,17 @@ impl Suite {
             Self::Disasters => &disaster::KINDS,
             Self::Standalone => &standalone::KINDS,
             Self::Jobs => &crate::jobs::KINDS,
+            Self::Apply => &crate::jobs_file::KINDS,
         }
     }
 
     /// A campaign with at least this many seeds must cover all of its kinds of event.
     fn seeds_to_cover(self) -> u64 {
-        if self == Self::Jobs { 500 } else { 1000 }
+        match self {
+            Self::Apply => 50,
+            Self::Jobs => 500,
+            _ => 1000,
+        }
     }
 }
 

@@ -10,6 +10,7 @@ mod component;
 mod database;
 mod faults;
 mod jobs;
+mod jobs_file;
 mod leases;
 mod leftovers;
 mod logs;

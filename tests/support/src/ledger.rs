@@ -104,7 +104,8 @@ impl Site {
         format!("file://{}", self.path("store").display())
     }
 
-    fn config_flag(&self) -> String {
+    /// The flag that names its configuration.
+    pub fn config_flag(&self) -> String {
         format!("--config={}", self.path("aedile.toml").display())
     }
 

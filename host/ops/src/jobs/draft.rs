@@ -75,7 +75,7 @@ impl Fault {
         let line = match (self.key, &self.error) {
             (Some(key), _) => entry.lines.line(key),
             (None, Error::Setting { name, .. }) => entry.lines.line(name),
-            (None, _) => entry.lines.blamed_by(&message),
+            (None, _) => entry.lines.blamed_by(&message, &entry.settings.config),
         };
         Mistake {
             line,
@@ -325,9 +325,10 @@ impl Drafter<'_> {
         (job.schedule, job.next_runs) =
             timetable::describe(settings, manifest.schedule.interval, now, due);
         job.cron.clone_from(&settings.record.schedule.cron);
-        let is_stopped = matches!(job.step, Step::None) && job.outcome == JobOutcome::Unchanged
-            || !settings.record.enabled;
-        if is_stopped {
+        let state = &self.log.view().state;
+        let requested = requested_grants(state, &job.plugin, &settings.record);
+        let requested = requested.as_ref().unwrap_or(&manifest.grants);
+        if !settings.record.enabled || !missing_grants(requested, &settings.record).is_empty() {
             job.next_runs.clear();
         }
     }

@@ -356,14 +356,16 @@ grants = [\"sql.query\"]
     #[test]
     fn a_message_about_the_configuration_gets_the_line_of_its_key() {
         let entries = JobsFile::parse(FILE.as_bytes()).expect("valid").entries;
+        let blamed = |entry: &Entry, text| entry.lines.blamed_by(text, &entry.settings.config);
         for (message, line) in [
+            ("the database `app` is not listed", 6),
             ("`database` is empty, unlike `statements`", 6),
             ("/statements/0: want string", 8),
             ("statement 2: no such table", 9),
             ("something else", 5),
         ] {
-            assert_eq!(entries[0].lines.blamed_by(message), line, "{message}");
+            assert_eq!(blamed(&entries[0], message), line, "{message}");
         }
-        assert_eq!(entries[1].lines.blamed_by("it trapped"), 14);
+        assert_eq!(blamed(&entries[1], "it trapped"), 14);
     }
 }

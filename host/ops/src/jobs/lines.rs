@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use serde_json::Value;
 use toml::Spanned;
 use toml::de::DeValue;
 
@@ -106,20 +107,29 @@ impl KeyLines {
     }
 
     /// The line of the configuration that a plugin's or its schema's message is about. Those have no
-    /// structure, so this is the line of the first key that the message names.
-    pub(super) fn blamed_by(&self, message: &str) -> usize {
+    /// structure, so this is the line of the first key or value that the message names.
+    pub(super) fn blamed_by(&self, message: &str, config: &Value) -> usize {
         let mention = |(path, &line): (&String, &usize)| {
-            let path = path.strip_prefix("config.")?;
-            let mut spellings = vec![format!("`{path}`"), format!("/{}:", path.replace('.', "/"))];
-            let position = path.strip_prefix("statements.").map(str::parse::<usize>);
-            if let Some(Ok(position)) = position {
-                spellings.push(format!("statement {}:", position + 1));
-            }
-            let first = spellings.iter().filter_map(|it| message.find(it)).min()?;
+            let names = names_of(path.strip_prefix("config.")?, config);
+            let first = names.iter().filter_map(|name| message.find(name)).min()?;
             Some((first, line))
         };
         let first = self.keys.iter().filter_map(mention).min();
-        let config = self.keys.get("config").copied();
-        (first.map(|(_, line)| line).or(config)).unwrap_or_else(|| self.line("name"))
+        let table = self.keys.get("config").copied();
+        (first.map(|(_, line)| line).or(table)).unwrap_or_else(|| self.line("name"))
     }
+}
+
+/// The ways in which messages refer to a part of the configuration.
+fn names_of(path: &str, config: &Value) -> Vec<String> {
+    let pointer = format!("/{}", path.replace('.', "/"));
+    let value = config.pointer(&pointer).and_then(Value::as_str);
+    // The second of `statements` is "statement 2".
+    let item = path.rsplit_once("s.").and_then(|(noun, position)| {
+        let position: usize = position.parse().ok()?;
+        Some(format!("{noun} {}:", position.saturating_add(1)))
+    });
+    let quoted = [Some(path), value].into_iter().flatten();
+    let names = quoted.map(|name| format!("`{name}`"));
+    names.chain([format!("{pointer}:")]).chain(item).collect()
 }

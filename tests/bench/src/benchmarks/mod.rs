@@ -21,6 +21,7 @@ mod redrive;
 mod renewal;
 mod replay;
 mod requests;
+mod row_ttl;
 mod sql;
 mod streams;
 mod takeover;
@@ -55,7 +56,7 @@ impl Bench {
     pub fn page(&self) -> &'static str {
         match self.name {
             "pass" | "quota" | "recovery" | "foreground" | "takeover" | "deploy" | "redrive"
-            | "languages" | "jobs" | "sql" => "docs/design/benchmarks.md",
+            | "languages" | "jobs" | "sql" | "row-ttl" => "docs/design/benchmarks.md",
             _ => "tests/bench/README.md",
         }
     }
@@ -182,6 +183,11 @@ pub const ALL: &[Bench] = &[
         name: "sql",
         about: sql::ABOUT,
         run: |context| Box::pin(sql::run(context)),
+    },
+    Bench {
+        name: "row-ttl",
+        about: row_ttl::ABOUT,
+        run: |context| Box::pin(row_ttl::run(context)),
     },
     Bench {
         name: "metrics",

@@ -67,6 +67,25 @@ async fn a_statement_ends_with_its_time(kind: Kind) {
     assert_eq!(app.balance().await, 1);
 }
 
+#[tokio::test]
+async fn a_sleep_on_sqlite_ends_with_its_time_and_frees_its_lock() {
+    let mut app = App::new(Kind::Sqlite).await;
+    let mut tick = app.tick();
+    tick.query("SELECT aedile_sleep(0), aedile_sleep(0.001)")
+        .await
+        .unwrap();
+    for seconds in ["-1", "NULL", "'soon'", "9e999"] {
+        let refused = tick.query(&format!("SELECT aedile_sleep({seconds})")).await;
+        assert!(refused.is_err(), "{seconds}");
+    }
+    tick.budget.time = BRIEF;
+    let endless = format!("{ADD} AND aedile_sleep(1e18) IS NULL");
+    fails(tick.autocommit(&endless).await, ErrorKind::Timeout);
+    tick.budget.time = PATIENCE;
+    tick.autocommit(ADD).await.unwrap();
+    assert_eq!(app.balance().await, 1);
+}
+
 async fn a_large_result_is_an_error(kind: Kind) {
     let mut app = App::new(kind).await;
     let mut tick = app.tick();

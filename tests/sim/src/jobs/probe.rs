@@ -40,7 +40,7 @@ pub(crate) static MODULES: LazyLock<BTreeMap<(Kind, u8), Vec<u8>>> = LazyLock::n
 /// What all versions of a job have in common.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Kind {
-    /// One of [`EFFECTS`].
+    /// A further grant, such as one of [`EFFECTS`].
     pub(crate) effect: Option<&'static str>,
     /// Whether it calls `run.current`.
     pub(crate) reads_run: bool,
@@ -53,7 +53,7 @@ impl Kind {
         grants.map(str::to_owned).collect()
     }
 
-    fn build(self, version: u8) -> Vec<u8> {
+    pub(crate) fn build(self, version: u8) -> Vec<u8> {
         let lines = include_str!("probe.wat").lines();
         let lines = lines.filter(|line| self.reads_run || !line.ends_with(";; run"));
         let text = Vec::from_iter(lines)

@@ -34,7 +34,7 @@ pub(super) fn time_of(unix_ms: i64) -> Time {
 pub(crate) struct Version {
     pub(crate) module: u8,
     /// The number of the command that set the configuration.
-    pub(super) config: Option<u64>,
+    pub(crate) config: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +63,7 @@ pub(crate) struct Tick {
     pub(super) end: Option<End>,
     /// The delay that it asked for.
     pub(super) delay: Duration,
-    pub(super) version: Version,
+    pub(crate) version: Version,
     pub(super) input: Option<String>,
     pub(super) run: Option<Run>,
     /// The value of the counter, if the host acknowledged its write.

@@ -100,6 +100,12 @@ fn random_jobs_keep_their_settings_and_their_runs() {
 }
 
 #[test]
+fn random_files_of_jobs_are_deployed_and_undo_no_decision() {
+    let claim = "Simulated files of jobs are deployed, and undo no decision of an operator";
+    campaign(Suite::Apply, "apply", claim);
+}
+
+#[test]
 fn clusters_with_the_same_jobs_share_no_run_id() {
     let [one, two] = [1, 2].map(first_run_ids);
     assert_eq!((one.len(), two.len()), (6, 6));

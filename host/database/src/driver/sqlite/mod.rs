@@ -2,6 +2,7 @@
 
 mod authorizer;
 mod file;
+mod sleep;
 mod times;
 mod values;
 
@@ -27,6 +28,7 @@ pub(crate) struct Sqlite {
     /// An interrupt misses a statement that has yet to start, and this flag a long instruction.
     cancelled: Arc<AtomicBool>,
     interrupt: InterruptHandle,
+    _waker: sleep::Waker,
     /// What opens the transaction before its first statement.
     deferred_begin: Option<&'static str>,
     access: Access,
@@ -65,6 +67,7 @@ impl Sqlite {
         let file = blocking(move || File::open(&path, options.lock_timeout, flag)).await?;
         Ok(Self {
             interrupt: file.connection.get_interrupt_handle(),
+            _waker: sleep::register(&file.connection).map_err(convert)?,
             file: Arc::new(Mutex::new(Some(file))),
             server: Server {
                 dialect: Dialect::Sqlite,

@@ -2,6 +2,7 @@
 //!
 //! The other invariants assume a single history, so they are suspended here.
 
+pub(crate) mod apply;
 mod decisions;
 mod failover;
 mod health;

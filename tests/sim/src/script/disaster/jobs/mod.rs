@@ -71,6 +71,15 @@ pub fn first_run_ids(seed: u64) -> BTreeSet<String> {
     ids
 }
 
+/// Makes a new cluster standalone, and ready for the probes.
+pub(super) fn prepare(scenario: &mut Scenario) {
+    let cluster = &mut scenario.picomq.sim.0;
+    cluster.confirmed = false;
+    cluster.engine = ENGINE.0.clone();
+    cluster.shared.lock().journal = Some(Journal::default());
+    scenario.declare_standalone().expect("the database is new");
+}
+
 struct Script<'a> {
     scenario: &'a mut Scenario,
     jobs: Vec<Job>,
@@ -88,11 +97,7 @@ fn author() -> Author {
 
 impl<'a> Script<'a> {
     fn start(scenario: &'a mut Scenario, jobs: Vec<Job>) -> Self {
-        let cluster = &mut scenario.picomq.sim.0;
-        cluster.confirmed = false;
-        cluster.engine = ENGINE.0.clone();
-        cluster.shared.lock().journal = Some(Journal::default());
-        scenario.declare_standalone().expect("the database is new");
+        prepare(scenario);
         let mut script = Self {
             jobs,
             scenario,

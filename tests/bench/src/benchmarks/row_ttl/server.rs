@@ -1,0 +1,91 @@
+//! A private PostgreSQL server that gives every run an identical copy of its table.
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+
+use aedile_tests_support::databases::{Cluster, Durability, Kind, Raw};
+
+use super::table::Table;
+
+/// The database that holds the current copy.
+pub(super) const DATABASE: &str = "app";
+
+const SETTINGS: [&str; 5] = [
+    // Otherwise only the smaller table would fit.
+    "shared_buffers = '512MB'",
+    // Housekeeping would hit some runs and not others.
+    "autovacuum = off",
+    "checkpoint_timeout = '1h'",
+    "max_wal_size = '4GB'",
+    // Every run then reuses log segments instead of creating them.
+    "min_wal_size = '1GB'",
+];
+
+pub(super) struct Server {
+    cluster: Cluster,
+    /// The databases that hold the originals.
+    templates: RefCell<HashMap<Table, String>>,
+}
+
+impl Server {
+    pub(super) async fn start(durability: Durability) -> anyhow::Result<Self> {
+        let mut server = Self {
+            cluster: Cluster::with_durability(Kind::Postgres, durability).await?,
+            templates: RefCell::default(),
+        };
+        for setting in SETTINGS {
+            let statement = format!("ALTER SYSTEM SET {setting}");
+            server.administer(&statement).await?;
+        }
+        server.cluster.stop();
+        server.cluster.restart().await?;
+        Ok(server)
+    }
+
+    pub(super) fn url(&self) -> String {
+        self.cluster.url(DATABASE)
+    }
+
+    /// Runs `delete` on a new copy of the table, and checks the rows that remain.
+    pub(super) async fn trial<T>(
+        &self,
+        table: Table,
+        delete: impl AsyncFnOnce() -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        self.reset(table).await?;
+        let outcome = delete().await?;
+        let mut connection = Raw::connect(&self.url()).await?;
+        table.verify(&mut connection).await?;
+        connection.close().await?;
+        Ok(outcome)
+    }
+
+    /// Replaces the database with a new copy of the table.
+    pub(super) async fn reset(&self, table: Table) -> anyhow::Result<()> {
+        let remove = format!("DROP DATABASE IF EXISTS {DATABASE} WITH (FORCE)");
+        self.administer(&remove).await?;
+        let template = self.template(table).await?;
+        // This strategy ends with a checkpoint, so the run has no earlier writes to flush.
+        let copy = format!("CREATE DATABASE {DATABASE} TEMPLATE {template} STRATEGY FILE_COPY");
+        self.administer(&copy).await
+    }
+
+    async fn template(&self, table: Table) -> anyhow::Result<String> {
+        if let Some(name) = self.templates.borrow().get(&table) {
+            return Ok(name.clone());
+        }
+        let name = format!("original_{}", self.templates.borrow().len());
+        self.administer(&format!("CREATE DATABASE {name}")).await?;
+        let mut connection = Raw::connect(&self.cluster.url(&name)).await?;
+        table.create(&mut connection).await?;
+        connection.close().await?;
+        self.templates.borrow_mut().insert(table, name.clone());
+        Ok(name)
+    }
+
+    async fn administer(&self, statement: &str) -> anyhow::Result<()> {
+        let mut connection = Raw::connect(&self.cluster.maintenance_url()).await?;
+        connection.run(statement).await?;
+        Ok(connection.close().await?)
+    }
+}

@@ -1,0 +1,180 @@
+//! The job `sql` on each database.
+
+use aedile_tests_support::databases::{Database, Kind, Raw};
+use aedile_tests_support::environment::BOUND;
+use aedile_tests_support::ledger::Ledger;
+use aedile_tests_support::wait::until;
+use serde_json::{Value, json};
+
+use super::{GRANT, Project};
+
+aedile_tests_support::for_each_database!(
+    a_single_pass_runs_each_mode_once,
+    a_failed_statement_commits_nothing,
+    batches_continue_under_the_next_leader,
+);
+
+const JOB: &str = "sql.job";
+const CREDIT: &str = "UPDATE account SET balance = balance + 1";
+const ENTRIES: &str = "SELECT count(*) FROM entry";
+
+struct Fixture {
+    project: Project,
+    ledger: Ledger,
+    target: Database,
+}
+
+impl Fixture {
+    async fn new(metadata: Kind, kind: Kind) -> Self {
+        let target = Database::create(kind).await.unwrap();
+        let ledger = Ledger::create(&target.url()).await;
+        let config = format!(
+            "[databases.app]\nurl = {:?}\nplugins = ['sql.*']\ntrusted = true\nlock-timeout = '50s'",
+            target.url()
+        );
+        Self {
+            project: Project::new(metadata, &config).await,
+            ledger,
+            target,
+        }
+    }
+
+    fn deploy(&self, mode: &str, statements: &[&str]) {
+        let file = format!(
+            "[[job]]\nname = '{JOB}'\nschedule.on-demand = true\n\
+             config = {{ database = 'app', mode = '{mode}', statements = {statements:?} }}"
+        );
+        self.project.apply(0, &file, &["--yes", GRANT]);
+    }
+
+    fn pass(&self, code: i32) {
+        self.project.site.command(code, &["run", "--until-idle"]);
+    }
+
+    async fn await_balance(&mut self, least: i64) {
+        let reached = async || (self.ledger.balance().await >= least).then_some(());
+        until("the balance", BOUND, reached).await;
+    }
+
+    async fn has_key_table(&mut self) -> bool {
+        let query = "SELECT count(*) FROM aedile_transaction_key";
+        self.ledger.0.integers(query).await.is_ok()
+    }
+}
+
+async fn a_single_pass_runs_each_mode_once(kind: Kind) {
+    let mut fixture = Fixture::new(Kind::Sqlite, kind).await;
+    let maintenance = match kind {
+        Kind::Mariadb => "OPTIMIZE TABLE entry",
+        Kind::Postgres | Kind::Sqlite => "VACUUM",
+    };
+    fixture.deploy("autocommit", &[CREDIT, maintenance]);
+    assert_eq!(fixture.ledger.balance().await, 0);
+    fixture.pass(0);
+    assert_eq!(fixture.ledger.balance().await, 1);
+
+    fixture.deploy("repeat", &[&format!("{CREDIT} WHERE balance < 20")]);
+    fixture.pass(0);
+    assert_eq!(fixture.ledger.balance().await, 20);
+    assert!(!fixture.has_key_table().await);
+
+    fixture.deploy("transaction", &[CREDIT, CREDIT]);
+    fixture.pass(0);
+    assert_eq!(fixture.ledger.balance().await, 22);
+    fixture.project.request(JOB);
+    fixture.pass(0);
+    assert_eq!(fixture.ledger.balance().await, 24);
+    assert!(fixture.has_key_table().await);
+}
+
+async fn a_failed_statement_commits_nothing(kind: Kind) {
+    let mut fixture = Fixture::new(Kind::Sqlite, kind).await;
+    for mode in ["transaction", "repeat"] {
+        fixture.deploy(mode, &[CREDIT, "INSERT INTO account VALUES (1, 0)"]);
+        fixture.pass(6);
+        assert_eq!(fixture.ledger.balance().await, 0, "{mode}");
+    }
+}
+
+async fn batches_continue_under_the_next_leader(kind: Kind) {
+    let mut fixture = Fixture::new(Kind::Sqlite, kind).await;
+    let endless = "CREATE TABLE goal (total BIGINT); INSERT INTO goal VALUES (1000000000)";
+    fixture.ledger.0.run(endless).await.unwrap();
+    let is_open = "WHERE balance < (SELECT total FROM goal)";
+    let note = format!("INSERT INTO entry (step) SELECT balance FROM account {is_open}");
+    fixture.deploy("repeat", &[&note, &format!("{CREDIT} {is_open}")]);
+    let mut first = fixture.project.site.leader("a").await;
+    let request = fixture.project.request(JOB);
+    fixture.await_balance(10).await;
+    first.crash();
+
+    // The margin covers a commit that was in flight.
+    let goal = fixture.ledger.balance().await + 50;
+    let update = format!("UPDATE goal SET total = {goal}");
+    fixture.ledger.0.run(&update).await.unwrap();
+    let _second = fixture.project.site.node("b");
+    fixture.project.outcome(0, &request);
+    assert_eq!(fixture.ledger.balance().await, goal);
+    assert_eq!(fixture.ledger.number(ENTRIES).await, goal);
+}
+
+/// Waits until this or a later attempt of the only request has begun and has its run's id, so that it needs no further
+/// write to the metadata before its commit. Returns its number.
+async fn await_attempt(metadata: &mut Raw, least: u64) -> u64 {
+    let attempt = async || {
+        let (state, _) = metadata.read().await.ok()?.state();
+        let mut records = state.kv_scan("aedile/", None);
+        records.find_map(|(_, value)| {
+            let progress: Value = serde_json::from_slice(value).ok()?;
+            let is_ready = progress["run"].is_object() && progress["claim"].is_object();
+            progress["attempts"]
+                .as_u64()
+                .filter(|&attempt| is_ready && attempt >= least)
+        })
+    };
+    until("an attempt", BOUND, attempt).await.0
+}
+
+/// The metadata is on PostgreSQL, where the test can keep a leader from recording its run.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL and MariaDB"]
+async fn a_run_commits_once_although_its_leaders_are_killed_before_and_after_the_commit() {
+    for kind in [Kind::Sqlite, Kind::Postgres, Kind::Mariadb] {
+        let mut fixture = Fixture::new(Kind::Postgres, kind).await;
+        fixture.deploy(
+            "transaction",
+            &["INSERT INTO entry (step) VALUES (1)", CREDIT],
+        );
+        let mut blocker = fixture.target.raw().await.unwrap();
+        blocker.run(&format!("BEGIN; {CREDIT}")).await.unwrap();
+        let request = fixture.project.request(JOB);
+        let mut metadata = fixture.project.site.metadata.raw().await.unwrap();
+        let mut leader = fixture.project.site.node("a");
+        let attempts = await_attempt(&mut metadata, 1).await;
+        leader.crash();
+
+        let mut leader = fixture.project.site.node("b");
+        await_attempt(&mut metadata, attempts + 1).await;
+        metadata
+            .run("BEGIN; LOCK meta_log IN EXCLUSIVE MODE")
+            .await
+            .unwrap();
+        blocker.run("ROLLBACK").await.unwrap();
+        fixture.await_balance(1).await;
+        leader.crash();
+        let drop_appends = "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity \
+                            WHERE datname = current_database() AND pid <> pg_backend_pid(); ROLLBACK";
+        metadata.run(drop_appends).await.unwrap();
+
+        let _last = fixture.project.site.node("c");
+        let outcome = fixture.project.outcome(0, &request);
+        let transactions = &outcome["run"]["detail"]["commands"]["SqlTransaction"];
+        assert_eq!(
+            *transactions,
+            json!({"redundant": 1}),
+            "{kind:?}: {outcome}"
+        );
+        assert_eq!(fixture.ledger.balance().await, 1, "{kind:?}");
+        assert_eq!(fixture.ledger.number(ENTRIES).await, 1, "{kind:?}");
+    }
+}

@@ -1,0 +1,228 @@
+//! A standalone cluster with one application database. Each table's column `n` numbers its rows.
+
+use std::fs;
+use std::path::Path;
+use std::process::Output;
+
+use aedile_tests_support::binary::{self, Node};
+use aedile_tests_support::databases::{Database, Kind, Raw};
+use aedile_tests_support::environment::BOUND;
+use aedile_tests_support::tools;
+use aedile_tests_support::wait::until;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+const GRANTS: &str = "state,metrics,commands.put-kv,commands.delete-kv,sql.query,sql.execute";
+
+/// Literals for times on either side of any cutoff.
+pub(super) const OLD: &str = "'2001-02-03 04:05:06'";
+pub(super) const FRESH: &str = "'2037-02-03 04:05:06'";
+
+/// The exit code of a refused deploy or a failed run.
+pub(super) const REFUSED: i32 = 6;
+
+/// The gauges of a run.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Kept {
+    pub(super) protected: u64,
+    pub(super) locked: u64,
+    pub(super) unreadable: u64,
+}
+
+pub(super) struct Fixture {
+    pub(super) leader: Option<Node>,
+    pub(super) raw: Raw,
+    pub(super) app: Database,
+    /// The number of the latest job.
+    jobs: usize,
+    dir: TempDir,
+}
+
+impl Fixture {
+    pub(super) async fn new(kind: Kind) -> Self {
+        let app = Database::create(kind).await.unwrap();
+        let fixture = Self {
+            leader: None,
+            raw: app.raw().await.unwrap(),
+            app,
+            jobs: 0,
+            dir: tempfile::tempdir().unwrap(),
+        };
+        fs::create_dir(fixture.dir.path().join("store")).unwrap();
+        fixture.configure("", &fixture.app.url(), "");
+        fixture
+    }
+
+    /// Writes `aedile.toml` with further settings, and further keys in the database's entry.
+    pub(super) fn configure(&self, settings: &str, url: &str, entry: &str) {
+        let dir = self.dir.path().display();
+        // Compiling the module takes longer than most of these tests.
+        let cache = Path::new(env!("CARGO_TARGET_TMPDIR")).join("row-ttl-cache");
+        let config = format!(
+            "meta-url = 'sqlite:{dir}/meta.db'\nstorage = 'file://{dir}/store'\n\
+             cache-dir = {cache:?}\ncompile-timeout = '5m'\nheartbeat = '1s'\n{settings}\n\
+             [databases.app]\nurl = {url:?}\nplugins = ['row-ttl.*']\n{entry}"
+        );
+        fs::write(self.dir.path().join("aedile.toml"), config).unwrap();
+    }
+
+    fn config_flag(&self) -> String {
+        format!("--config={}/aedile.toml", self.dir.path().display())
+    }
+
+    /// Starts a node unless one is running.
+    pub(super) async fn lead(&mut self) {
+        if self.leader.is_none() {
+            let args = ["--standalone", &self.config_flag()];
+            let log = self.dir.path().join("node.log");
+            fs::write(log, "").unwrap();
+            let node = Node::start("node", self.dir.path(), &args);
+            aedile_tests_support::environment::logged(&node, "leading").await;
+            self.leader = Some(node);
+        }
+    }
+
+    pub(super) fn kind(&self) -> Kind {
+        self.app.kind()
+    }
+
+    /// Runs statements. Names are in double quotes, and `LOCAL_TIME` is a time without a zone.
+    pub(super) async fn sql(&mut self, statements: &str) {
+        let statements = match self.kind() {
+            Kind::Postgres => statements.replace("LOCAL_TIME", "timestamp"),
+            Kind::Mariadb => statements
+                .replace("LOCAL_TIME", "datetime")
+                .replace('"', "`"),
+            Kind::Sqlite => statements.replace("LOCAL_TIME", "datetime"),
+        };
+        self.raw.run(&statements).await.expect(&statements);
+    }
+
+    /// A table with the numbers from 1 in its column `n`.
+    pub(super) fn numbers(&self, count: u64) -> String {
+        match self.kind() {
+            Kind::Postgres => format!("generate_series(1, {count}) AS n"),
+            Kind::Mariadb => format!("(SELECT seq AS n FROM seq_1_to_{count}) AS numbers"),
+            Kind::Sqlite => format!(
+                "(WITH RECURSIVE s (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s LIMIT {count}) \
+                 SELECT n FROM s)"
+            ),
+        }
+    }
+
+    /// Creates the table `t`, whose rows have expired if they meet a condition.
+    pub(super) async fn fill(&mut self, rows: u64, is_old: &str) {
+        let numbers = self.numbers(rows);
+        self.sql(&format!(
+            "CREATE TABLE t (n bigint PRIMARY KEY, seen LOCAL_TIME); \
+             INSERT INTO t SELECT n, {OLD} FROM {numbers}; \
+             UPDATE t SET seen = {FRESH} WHERE NOT ({is_old})"
+        ))
+        .await;
+    }
+
+    /// The numbers of a table's rows.
+    pub(super) async fn rows(&mut self, table: &str) -> Vec<i64> {
+        let mut query = format!("SELECT n FROM {table} ORDER BY n");
+        if self.kind() == Kind::Mariadb {
+            query = query.replace('"', "`");
+        }
+        self.raw.integers(&query).await.expect(&query)
+    }
+
+    pub(super) async fn number(&mut self, query: &str) -> i64 {
+        self.raw.integers(query).await.expect(query)[0]
+    }
+
+    pub(super) fn output(&self, args: &[&str]) -> Output {
+        binary::run(&[args, &[&self.config_flag()]].concat())
+    }
+
+    pub(super) fn json(&self, code: i32, args: &[&str]) -> Value {
+        binary::json_for(code, &[args, &["--json", &self.config_flag()]].concat())
+    }
+
+    /// The name of the latest job.
+    pub(super) fn job(&self) -> String {
+        format!("row-ttl.job-{}", self.jobs)
+    }
+
+    /// Deploys a new job, and returns the command's standard error.
+    pub(super) async fn deploy(&mut self, code: i32, changes: &Value, flags: &[&str]) -> String {
+        self.lead().await;
+        self.jobs += 1;
+        let (module, config) = (module(), config(changes));
+        let instance = format!("--instance=job-{}", self.jobs);
+        let deploy = ["plugin", "deploy", &module, &instance, "--grant", GRANTS];
+        let output = self.output(&[&deploy[..], &["--plugin-config", &config], flags].concat());
+        let errors = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert_eq!(output.status.code(), Some(code), "{config}: {errors}");
+        errors
+    }
+
+    /// Requires that a deploy is refused, and names this key.
+    pub(super) async fn assert_refused(&mut self, changes: &Value, key: &str) {
+        let errors = self.deploy(REFUSED, changes, &[]).await;
+        assert!(
+            errors.contains(&format!(": `{key}`")),
+            "{changes}: {errors}"
+        );
+    }
+
+    /// Runs the latest job to its end, and returns the command's report.
+    pub(super) fn run(&self) -> Value {
+        self.json(0, &["plugin", "run", &self.job(), "--wait=3m"])
+    }
+
+    /// Deploys and runs a new job, and returns the number of rows that it reports.
+    pub(super) async fn expire(&mut self, changes: &Value) -> u64 {
+        self.deploy(0, changes, &["--on-demand"]).await;
+        self.run()["request"]["done_items"].as_u64().unwrap()
+    }
+
+    /// The gauges of the latest job's first run.
+    pub(super) async fn kept(&self) -> Kept {
+        let gauges = async || {
+            let shown = self.json(0, &["plugin", "show", &self.job()]);
+            let gauge = |name| Some(shown["cluster"]["status"]["metrics"][name].as_f64()? as u64);
+            Some(Kept {
+                protected: gauge("protected_rows")?,
+                locked: gauge("locked_rows")?,
+                unreadable: gauge("unreadable_rows")?,
+            })
+        };
+        until("the job has gauges", BOUND, gauges).await.0
+    }
+
+    /// The latest job's number of keys.
+    pub(super) fn keys(&self) -> usize {
+        let listed = self.json(0, &["plugin", "keys", "list", &self.job()]);
+        listed["keys"].as_array().unwrap().len()
+    }
+
+    /// Runs `plugin test` at a time, with the application's database as the scratch database.
+    pub(super) fn test_at(&self, time: &str, changes: &Value) -> Value {
+        let (module, config) = (module(), config(changes));
+        let database = format!("--database=app={}", self.app.url());
+        let flags = ["--attacks=0", "--at", time, "--plugin-config", &config];
+        self.json(
+            0,
+            &[&["plugin", "test", &module, &database], &flags[..]].concat(),
+        )
+    }
+}
+
+fn module() -> String {
+    let path = tools::root().join("host/builtins/modules/row_ttl.wasm");
+    path.display().to_string()
+}
+
+/// The configuration for the table of [`Fixture::fill`], with changes. A null removes its key.
+pub(super) fn config(changes: &Value) -> String {
+    let mut config =
+        json!({"database": "app", "table": "t", "column": "seen", "ttl": "10d", "zone": "UTC"});
+    let keys = config.as_object_mut().unwrap();
+    keys.extend(changes.as_object().unwrap().clone());
+    keys.retain(|_, value| !value.is_null());
+    config.to_string()
+}
