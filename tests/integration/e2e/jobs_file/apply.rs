@@ -131,7 +131,8 @@ async fn a_disable_a_revocation_and_a_rollback_stay_in_force() {
     assert_eq!(project.last_row().await, decided);
 
     project.apply(0, &edited, &["--yes", GRANT, "--redeploy=sql.credit"]);
-    project.site.command(2, &["plugin", "reset", "sql.credit"]);
+    let config = project.site.config_flag();
+    binary::run_for(2, &["plugin", "reset", "sql.credit", &config]);
     project.plugin(&["prune", "sql.credit", "--keep-last=1"]);
     let later = project.apply(0, &JOBS.replace("+ 1", "+ 3"), &flags);
     assert_eq!(

@@ -168,7 +168,9 @@ async fn a_run_commits_once_although_its_leaders_are_killed_before_and_after_the
 
         let _last = fixture.project.site.node("c");
         let outcome = fixture.project.outcome(0, &request);
-        let transactions = &outcome["run"]["detail"]["commands"]["SqlTransaction"];
+        let entry = outcome["run"]["id"].to_string();
+        let shown = fixture.project.site.command(0, &["runs", "show", &entry]);
+        let transactions = &shown["detail"]["commands"]["SqlTransaction"];
         assert_eq!(
             *transactions,
             json!({"redundant": 1}),

@@ -10,7 +10,9 @@ use super::fixture::{Fixture, OLD, config};
 aedile_tests_support::for_each_database!(a_backlog_continues_under_each_new_leader);
 
 /// A tick works for half of this.
-const SHORT_TICKS: &str = "--limit=wall=4s";
+const SHORT_WALL: &str = "--limit=wall=4s";
+/// It cannot exceed the wall limit.
+const SHORT_CPU: &str = "--limit=cpu=4s";
 
 impl Fixture {
     fn cursor(&self) -> Option<Value> {
@@ -39,7 +41,9 @@ async fn a_backlog_continues_under_each_new_leader(kind: Kind) {
     fixture.fill(ROWS as u64, "n % 4 <> 1").await;
     // At this rate, the backlog outlasts the test.
     let slow = json!({"rate-limit": 20, "batch-size": 5});
-    fixture.deploy(0, &slow, &["--every=1h", SHORT_TICKS]).await;
+    fixture
+        .deploy(0, &slow, &["--every=1h", SHORT_WALL, SHORT_CPU])
+        .await;
 
     let mut cursor = fixture.kill_after_progress(&Value::Null).await;
     // A leader that started again would delete the first row.
@@ -85,7 +89,11 @@ async fn ticks_that_delete_nothing_continue_a_request() {
         )
         .await;
     fixture
-        .deploy(0, &json!({"batch-size": 2}), &["--on-demand", SHORT_TICKS])
+        .deploy(
+            0,
+            &json!({"batch-size": 2}),
+            &["--on-demand", SHORT_WALL, SHORT_CPU],
+        )
         .await;
     assert_eq!(fixture.run()["request"]["done_items"], 1);
     assert_eq!(fixture.kept().await.protected, 59);

@@ -7,7 +7,6 @@ use std::process::Output;
 use aedile_tests_support::binary::{self, Node};
 use aedile_tests_support::databases::{Database, Kind, Raw};
 use aedile_tests_support::environment::BOUND;
-use aedile_tests_support::tools;
 use aedile_tests_support::wait::until;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -151,9 +150,9 @@ impl Fixture {
     pub(super) async fn deploy(&mut self, code: i32, changes: &Value, flags: &[&str]) -> String {
         self.lead().await;
         self.jobs += 1;
-        let (module, config) = (module(), config(changes));
+        let config = config(changes);
         let instance = format!("--instance=job-{}", self.jobs);
-        let deploy = ["plugin", "deploy", &module, &instance, "--grant", GRANTS];
+        let deploy = ["plugin", "deploy", "row-ttl", &instance, "--grant", GRANTS];
         let output = self.output(&[&deploy[..], &["--plugin-config", &config], flags].concat());
         let errors = String::from_utf8_lossy(&output.stderr).into_owned();
         assert_eq!(output.status.code(), Some(code), "{config}: {errors}");
@@ -202,19 +201,14 @@ impl Fixture {
 
     /// Runs `plugin test` at a time, with the application's database as the scratch database.
     pub(super) fn test_at(&self, time: &str, changes: &Value) -> Value {
-        let (module, config) = (module(), config(changes));
+        let config = config(changes);
         let database = format!("--database=app={}", self.app.url());
         let flags = ["--attacks=0", "--at", time, "--plugin-config", &config];
         self.json(
             0,
-            &[&["plugin", "test", &module, &database], &flags[..]].concat(),
+            &[&["plugin", "test", "row-ttl", &database], &flags[..]].concat(),
         )
     }
-}
-
-fn module() -> String {
-    let path = tools::root().join("host/builtins/modules/row_ttl.wasm");
-    path.display().to_string()
 }
 
 /// The configuration for the table of [`Fixture::fill`], with changes. A null removes its key.

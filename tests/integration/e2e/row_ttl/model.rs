@@ -55,7 +55,11 @@ const POSTGRES_KEYS: &[Key] = &[
 
 const MARIADB_KEYS: &[Key] = &[
     THREE_INTEGERS,
-    key("a uuid", "a", "md5(n)"),
+    key(
+        "a uuid",
+        "a",
+        "insert(insert(md5(n), 13, 1, '4'), 17, 1, '8')",
+    ),
     key(
         "a varchar(9), b int",
         "a, b",

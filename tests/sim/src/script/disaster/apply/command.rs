@@ -14,8 +14,8 @@ use crate::jobs_file::{DESTRUCTIVE, History, JOBS, kind_of};
 use crate::plan::Fault;
 use crate::world::{LOST, Server};
 
-/// Longer than it takes to write a file's jobs.
-const WRITING: Duration = Duration::from_millis(120);
+/// About the time that it takes to write a file's jobs.
+const WRITING: Duration = Duration::from_millis(80);
 
 /// What happens to a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -78,7 +78,7 @@ impl Script<'_> {
             (5, Fate::Ends),
             (1, Fate::DryRun),
             (1, Fate::HasMistake),
-            (2, Fate::IsKilled),
+            (4, Fate::IsKilled),
             (1, Fate::LosesMessages),
             (usize::from(can_race), Fate::Races(name)),
         ]);
