@@ -1,8 +1,8 @@
 //! The result of a change.
 
 use aedile_engine::Grant;
-use aedile_runtime::control::Record;
-use aedile_runtime::internal::Preflight;
+use aedile_runtime::control::{ModuleRef, Record};
+use aedile_runtime::internal::{PREPARED_WRITES, Preflight, instance_of};
 use aedile_runtime::plan::{NotExercised, TickReport};
 use aedile_runtime::{Plan, RunLimits};
 use serde::Serialize;
@@ -201,8 +201,18 @@ impl Report {
     /// Adds the result of a preflight.
     pub(crate) fn set_first_tick(&mut self, passed: Preflight) {
         let notable = passed.not_exercised.iter().filter(|gap| gap.is_notable());
-        self.notes
-            .extend(notable.map(|gap| format!("in the preflight, {gap}")));
+        let is_builtin_job =
+            self.record.module == ModuleRef::Embedded && instance_of(&self.plugin).is_some();
+        // The operator of a built-in job needs to know what was not checked, not which code.
+        let note = |gap: &NotExercised| match (&gap.failure, gap.reason.as_str()) {
+            _ if !is_builtin_job => Some(format!("in the preflight, {gap}")),
+            (None, PREPARED_WRITES) => None,
+            (None, reason) => Some(format!("warning: the job was not checked: {reason}")),
+            (Some(failure), reason) => Some(format!(
+                "warning: the job was not checked: {reason} ({failure})"
+            )),
+        };
+        self.notes.extend(notable.filter_map(note));
         self.not_exercised = passed.not_exercised;
         self.first_tick = Some(passed.plan);
         self.preflight = Some(passed.report);

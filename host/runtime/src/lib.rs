@@ -153,6 +153,7 @@ pub mod internal {
         Abandoned, Excluded, Lineage, Position, REHEARSAL, RecordPosition, RestoreRecord,
         STALE_RESTORE, is_pending, node_epochs, why_pending,
     };
+    pub use crate::model::not_exercised::PREPARED_WRITES;
     pub use crate::model::release::predates;
     pub use crate::model::run_detail::{IdRange, NORMAL_OUTCOMES, RunDetail, is_run};
     pub use crate::model::store_record::{KEY as STORE_KEY, confirmed_at, record_store};

@@ -78,7 +78,8 @@ pub(crate) fn judge(response: &Response, accepted: &Accepted, now: Duration) -> 
 fn retry_after(response: &Response, now: Duration) -> Option<Duration> {
     let values = |name| {
         let headers = response.headers.iter();
-        headers.filter_map(move |header| (header.name == name).then(|| header.value.trim()))
+        let named = headers.filter(move |header| header.name == name);
+        named.map(|header| header.value.trim())
     };
     // A date is not reached before it has come on both clocks.
     let now = values("date").filter_map(date).fold(now, Duration::min);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aedile_plugin::sql::{Error, ErrorKind};
 use aedile_plugin::{Failure, Host, Report};
 
 use crate::catalog::{self, Name};
@@ -25,6 +26,7 @@ pub(crate) fn make(
     statements: &Statements<'_>,
 ) -> Result<Report, Failure> {
     let target = statements.target;
+    check_condition(host, db, target)?;
     let reach = Reach::explore(host, db, &target.name)?;
     let mut guarded = statements.clone();
     for reference in reach.guards(host, db, statements)? {
@@ -56,6 +58,20 @@ pub(crate) fn make(
     Ok(Report {
         summary: clauses.join("; "),
         ..Report::idle()
+    })
+}
+
+/// Tries `where` alone, so that its error can name it.
+fn check_condition(host: &impl Host, db: Db<'_>, target: &Target) -> Result<(), Error> {
+    let Some(condition) = &target.condition else {
+        return Ok(());
+    };
+    let query = format!("SELECT 1 FROM {} WHERE ({condition}) LIMIT 0", target.table);
+    db.query(host, &query, ()).map(drop).map_err(|mut error| {
+        if error.kind == ErrorKind::Statement {
+            error.message.insert_str(0, "`where`: ");
+        }
+        error
     })
 }
 

@@ -121,8 +121,15 @@ impl Conditions {
         fields: &[Field],
         tuples: impl Iterator<Item = &'a [Value]>,
     ) -> String {
-        let tuples = Vec::from_iter(tuples.map(|tuple| self.row(tuple)));
-        format!("({}) IN ({})", names(fields), tuples.join(", "))
+        if let [field] = fields {
+            let marks = Vec::from_iter(tuples.flatten().map(|value| self.bind(value)));
+            return format!("{} IN ({})", field.name, marks.join(", "));
+        }
+        // In a list of rows, MariaDB does not convert text to the column's character set.
+        any(tuples.map(|tuple| {
+            let terms = fields.iter().zip(tuple);
+            all(terms.map(|(field, value)| self.compare(field, "=", value)))
+        }))
     }
 
     /// Selects a range for a scan in order.
@@ -202,7 +209,7 @@ pub(crate) fn all(terms: impl Iterator<Item = String>) -> String {
 }
 
 pub(crate) fn any(terms: impl Iterator<Item = String>) -> String {
-    let joined = terms.reduce(|any, term| format!("{any} OR {term}"));
+    let joined = terms.reduce(|any, term| any + " OR " + &term);
     format!("({})", joined.as_deref().unwrap_or("1 = 0"))
 }
 

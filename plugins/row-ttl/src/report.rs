@@ -35,7 +35,7 @@ impl Count {
 impl AddAssign for Count {
     fn add_assign(&mut self, other: Self) {
         self.rows = self.rows.saturating_add(other.rows);
-        self.is_partial |= other.is_partial;
+        self.is_partial = self.is_partial || other.is_partial;
     }
 }
 

@@ -17,8 +17,8 @@ use crate::statements::Statements;
 use crate::wait::wait;
 use crate::walk::{Census, Route, Walker, Window};
 
-/// How long a tick works. A swap waits for this long, and a crash repeats this much reading.
-const TICK_TIME: Duration = Duration::from_secs(10);
+/// How long a tick works. It is short because a corrected configuration waits for the tick's end.
+const TICK_TIME: Duration = Duration::from_secs(2);
 
 /// Why the database would not delete a window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

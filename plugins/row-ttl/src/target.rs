@@ -9,8 +9,8 @@ use crate::expiry::Meaning;
 
 /// What the keys of one batch may take on MySQL: half of a host call's default limit.
 const KEY_LIST_BYTES: u64 = 512 << 10;
-/// What a field takes besides its string.
-const FIELD_BYTES: u64 = 48;
+/// What a field takes besides its name and its string.
+const FIELD_BYTES: u64 = 56;
 /// The most names that an error lists.
 const LISTED_COLUMNS: usize = 30;
 
@@ -81,7 +81,8 @@ impl Target {
         let time_index = time_index(dialect, table, column, key_columns)?;
         if key.is_none() && time_index.is_none() {
             return Err(format!(
-                "`table`: `{}` cannot be read in batches; add a primary key, or an index on `{}`",
+                "`table`: `{}` cannot be read in batches; it needs an index on `{}`, or a primary \
+                 key on whole columns",
                 table.name, column.name
             ));
         }
@@ -213,7 +214,8 @@ fn quote(dialect: Dialect, name: &str) -> Result<String, String> {
 
 /// A batch takes at most a second of the rate limit, and on MySQL its keys must fit a host call.
 fn batch_size(dialect: Dialect, config: &Config, key: &[&Column]) -> u64 {
-    let key_bytes: u64 = key.iter().map(|column| FIELD_BYTES + column.width).sum();
+    let bytes = |column: &&Column| FIELD_BYTES + column.name.len() as u64 + column.width;
+    let key_bytes: u64 = key.iter().map(bytes).sum();
     let fitting = KEY_LIST_BYTES.checked_div(key_bytes);
     let limits = [
         config.rate_limit,

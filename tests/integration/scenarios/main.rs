@@ -13,6 +13,7 @@ mod coexistence;
 mod deploy;
 mod dialects;
 mod holds;
+mod jobs_file;
 mod leases;
 mod lifecycle;
 mod load_failures;

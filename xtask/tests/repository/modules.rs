@@ -174,11 +174,10 @@ fn every_module_carries_its_manifest_and_imports_just_what_it_asks_for() {
 fn no_module_carries_a_path_of_the_machine_that_built_it() {
     for (name, _) in MODULES {
         let bytes = read(&format!("{FOLDER}/{name}"));
+        // An error message of the time zone library names this standard directory.
+        let text = String::from_utf8_lossy(&bytes).replace("`/usr/share/zoneinfo`", "");
         for path in ["/home/", "/root/", "/usr/", "/tmp/", "/Users/", ".cargo/"] {
-            let found = bytes
-                .windows(path.len())
-                .any(|window| window == path.as_bytes());
-            assert!(!found, "{name} holds {path}");
+            assert!(!text.contains(path), "{name} holds {path}");
         }
     }
 }

@@ -87,13 +87,16 @@ impl History {
         steps.map(|((revision, after), before)| (revision, after, before))
     }
 
-    /// The steps since the last deploy, which is a later decision than those before it.
+    /// The steps since the last deploy that went live, which is a later decision than those before it.
     fn steps_since_deploy(
         &self,
     ) -> impl Iterator<Item = (&Revision, &VersionSettings, Option<&VersionSettings>)> {
-        let deploys = [Action::Deploy, Action::Import, Action::Reset];
+        let goes_live = |record: &Record| match record.action {
+            Action::Deploy | Action::Import | Action::Reset => record.canary == 0,
+            action => action == Action::Promote,
+        };
         self.steps()
-            .take_while(move |(revision, ..)| !deploys.contains(&revision.record.action))
+            .take_while(move |(revision, ..)| !goes_live(&revision.record))
     }
 
     pub(super) fn lack(&self, permission: &str) -> Lack<'_> {
@@ -124,10 +127,18 @@ impl History {
         revisions.find(|revision| revision.record.action == Action::Set)
     }
 
-    /// The latest rollback since the last deploy.
+    /// The latest rollback of a live version since the last deploy.
     pub(super) fn last_rollback(&self) -> Option<&Revision> {
-        let mut revisions = self.steps_since_deploy().map(|(revision, ..)| revision);
+        let steps = self.steps_since_deploy();
+        let of_live = steps.filter(|(.., before)| before.is_none_or(|it| it.record.canary == 0));
+        let mut revisions = of_live.map(|(revision, ..)| revision);
         revisions.find(|revision| revision.record.action == Action::Rollback)
+    }
+
+    /// Whether no earlier revision is known.
+    pub(super) fn begins_with(&self, revision: &Revision) -> bool {
+        let oldest = self.revisions.last();
+        oldest.is_some_and(|(oldest, _)| oldest.number == revision.number)
     }
 
     /// The rollback that replacing `live` with `next` would undo.
@@ -182,7 +193,7 @@ mod tests {
     use super::*;
 
     /// A word is an action, a colon, a TTL and an interval of one digit each, and marks: `g` for a
-    /// grant and `d` for disabled.
+    /// grant, `d` for disabled and `c` for a canary.
     fn settings(word: &str) -> VersionSettings {
         let (action, rest) = word.split_once(':').unwrap_or(("deploy", word));
         let action = serde_json::from_value(action.into()).expect("an action");
@@ -193,6 +204,7 @@ mod tests {
             .grants
             .extend(rest.contains('g').then(|| "http.send".to_owned()));
         record.enabled = !rest.contains('d');
+        record.canary = rest.contains('c').into();
         record.removed = action == Action::Remove;
         record.into()
     }
@@ -225,6 +237,8 @@ mod tests {
             ("11 21 31 rollback:21 rollback:11", "31", Some(4)),
             ("11 21 rollback:11 rollback:21", "22", None),
             ("11 21 rollback:11 31", "21", None),
+            ("11 21 rollback:11 31c rollback:11", "21", Some(3)),
+            ("11 21 rollback:11 31c promote:31", "21", None),
             ("11 21 rollback:11 remove:11", "21", None),
             ("11 21 remove:21 rollback:11", "21", Some(4)),
             ("11 set:21 rollback:11", "12", None),

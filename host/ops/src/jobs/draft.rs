@@ -267,7 +267,10 @@ impl Drafter<'_> {
             return None;
         }
         let rollback = history.undone_rollback(live?, &report.settings())?;
-        let what = "this version was rolled back";
+        let what = match history.begins_with(rollback) {
+            true => "this may be the pruned version that was rolled back",
+            false => "this version was rolled back",
+        };
         let remedy = format!("--redeploy {name}");
         Some(Kept::new(Action::Rollback, Some(rollback), what, remedy))
     }

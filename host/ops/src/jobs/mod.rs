@@ -14,6 +14,7 @@ mod report;
 mod timetable;
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -193,20 +194,30 @@ impl JobsPlan {
         )))
     }
 
-    /// Writes the jobs that change, in the file's order, and notes each outcome.
+    /// Writes the jobs that change, in the file's order, and notes each outcome. `on_write` gets each
+    /// of them afterwards, and can stop before the next.
     ///
     /// # Errors
     /// [`Self::check`] fails, a job was changed concurrently, or the database or the store fails. The
     /// jobs before that one stay written.
-    pub async fn apply(&mut self, cluster: &Cluster, author: &Author) -> Result<(), Error> {
+    pub async fn apply(
+        &mut self,
+        cluster: &Cluster,
+        author: &Author,
+        mut on_write: impl FnMut(&Job) -> ControlFlow<()>,
+    ) -> Result<(), Error> {
         self.check()?;
         if self.pending() == 0 {
             return Ok(());
         }
         let log = cluster.open_log().await?;
         let written = async {
-            for job in &mut self.jobs {
+            let jobs = self.jobs.iter_mut();
+            for job in jobs.filter(|job| job.outcome == JobOutcome::Valid) {
                 Box::pin(write(cluster, &log, job, author)).await?;
+                if on_write(job).is_break() {
+                    break;
+                }
             }
             Ok(())
         };
@@ -247,9 +258,6 @@ impl JobsPlan {
 }
 
 async fn write(cluster: &Cluster, log: &Log, job: &mut Job, author: &Author) -> Result<(), Error> {
-    if job.outcome != JobOutcome::Valid {
-        return Ok(());
-    }
     let name = job.plugin.clone();
     let defaults = cluster.builtin_defaults(&name)?;
     let editor = cluster.editor(log, &name, author, defaults).await?;

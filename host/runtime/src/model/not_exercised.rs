@@ -7,6 +7,10 @@ use serde::{Deserialize, Serialize};
 /// How the text of every [`NotExercised`] begins.
 pub(super) const INTRODUCTION: &str = "the code that handles ";
 
+/// The reason that every dry run of a SQL write has.
+pub const PREPARED_WRITES: &str =
+    "a dry run only prepares writes, and reports that they changed no rows";
+
 /// Something that a plugin gets from outside the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

@@ -271,7 +271,7 @@ fn invalid(key: &str, reason: &str) -> SettingsError {
 fn subtable<'a>(key: &str, value: &'a Value) -> Result<&'a Table, SettingsError> {
     value
         .as_table()
-        .ok_or_else(|| invalid(key, &format!("must be a table: [{key}]")))
+        .ok_or_else(|| invalid(key, &format!("must be a table: {key} = {{ KEY = VALUE }}")))
 }
 
 fn strings(key: &str, value: &Value) -> Result<Vec<String>, SettingsError> {

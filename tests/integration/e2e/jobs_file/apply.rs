@@ -97,6 +97,7 @@ async fn a_mistake_in_any_entry_changes_nothing_and_names_its_line() {
         ("\"app\"", "\"ap\"", 6, 10),
         ("FROM entry", "FROM entries", 6, 13),
         ("FROM entry", "FROM entry; DELETE FROM account", 6, 13),
+        ("DELETE FROM entry", "VACUUM", 6, 13),
         ("127.0.0.1:9/", "127.0.0.1:19/", 6, 4),
         ("{ url", "{ timeout = \"2h\", url", 6, 4),
     ] {

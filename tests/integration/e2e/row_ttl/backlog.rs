@@ -9,11 +9,6 @@ use super::fixture::{Fixture, OLD, config};
 
 aedile_tests_support::for_each_database!(a_backlog_continues_under_each_new_leader);
 
-/// A tick works for half of this.
-const SHORT_WALL: &str = "--limit=wall=4s";
-/// It cannot exceed the wall limit.
-const SHORT_CPU: &str = "--limit=cpu=4s";
-
 impl Fixture {
     fn cursor(&self) -> Option<Value> {
         let output = self.output(&["plugin", "keys", "get", &self.job(), "cursor"]);
@@ -41,9 +36,7 @@ async fn a_backlog_continues_under_each_new_leader(kind: Kind) {
     fixture.fill(ROWS as u64, "n % 4 <> 1").await;
     // At this rate, the backlog outlasts the test.
     let slow = json!({"rate-limit": 20, "batch-size": 5});
-    fixture
-        .deploy(0, &slow, &["--every=1h", SHORT_WALL, SHORT_CPU])
-        .await;
+    fixture.deploy(0, &slow, &["--every=1h"]).await;
 
     let mut cursor = fixture.kill_after_progress(&Value::Null).await;
     // A leader that started again would delete the first row.
@@ -89,11 +82,7 @@ async fn ticks_that_delete_nothing_continue_a_request() {
         )
         .await;
     fixture
-        .deploy(
-            0,
-            &json!({"batch-size": 2}),
-            &["--on-demand", SHORT_WALL, SHORT_CPU],
-        )
+        .deploy(0, &json!({"batch-size": 2}), &["--on-demand"])
         .await;
     assert_eq!(fixture.run()["request"]["done_items"], 1);
     assert_eq!(fixture.kept().await.protected, 59);

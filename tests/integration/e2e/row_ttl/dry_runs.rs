@@ -21,6 +21,9 @@ async fn a_dry_run_counts_and_names_what_else_would_change(kind: Kind) {
         .await;
     let log = fixture.deploy(0, &json!({}), &["--dry-run"]).await;
     assert_eq!(fixture.rows("t").await.len(), 2500);
+    fixture
+        .assert_refused(&json!({"where": "missing = 1"}), "where")
+        .await;
 
     let report = fixture.test_at("2030-01-01T00:00:00Z", &json!({}));
     let output = report["output"].to_string();

@@ -70,6 +70,11 @@ const MARIADB_KEYS: &[Key] = &[
         "a",
         "concat(substr('aAäÄÿ', n % 5 + 1, 1), n)",
     ),
+    key(
+        "a varchar(9) CHARACTER SET latin1, b varchar(9) CHARACTER SET utf16",
+        "a, b",
+        "substr('aéüÿ', n % 4 + 1, 1), concat('ж', n)",
+    ),
     key("a binary(16)", "a", "unhex(md5(n))"),
     key(
         "a enum('z', 'a', 'm'), b bit(2), c bigint unsigned",

@@ -102,10 +102,17 @@ fn cell(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
         Value::String(text) if text.is_empty() => "\"\"".to_owned(),
-        Value::String(text) if text.len() == 64 => format::short(text).to_owned(),
-        Value::String(text) => text.escape_debug().to_string(),
+        Value::String(text) if is_digest(text) => format::short(text).to_owned(),
+        Value::String(text) => String::from_iter(text.chars().map(|character| match character {
+            '\'' | '"' => character.to_string(),
+            _ => character.escape_debug().to_string(),
+        })),
         other => other.to_string(),
     }
+}
+
+fn is_digest(text: &str) -> bool {
+    text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 /// Prints one line for each changed setting, after a label. A module is named by its digest alone.
@@ -121,5 +128,18 @@ pub(super) fn print_lines(label: &str, changes: &[Difference]) {
             cell(before),
             cell(after)
         ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_is_shown_as_written_but_on_one_line() {
+        let condition = format!("{:64}", "state = 'a' OR \"kind\" = 'b'");
+        assert_eq!(cell(&json!(condition)), condition);
+        assert_eq!(cell(&json!("a\n\u{1b}")), r"a\n\u{1b}");
+        assert!(cell(&json!("0f".repeat(32))).len() < 64);
     }
 }

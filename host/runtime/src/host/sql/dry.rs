@@ -10,7 +10,7 @@ use super::{Checked, Response, Sql};
 use crate::backend::{Backend, Dry, Effect, Evidence, fingerprint};
 use crate::host::PluginHost;
 use crate::host::outside::{DryAnswer, Returned, Service as _};
-use crate::model::not_exercised::{DataSource, NotExercised};
+use crate::model::not_exercised::{DataSource, NotExercised, PREPARED_WRITES};
 
 /// How much of a statement a plan shows.
 const SHOWN_CHARS: usize = 100;
@@ -79,7 +79,7 @@ impl Sql {
 
 fn why_invented<B: Backend>(host: &PluginHost<B>, mode: Mode, name: &str) -> String {
     if mode == Mode::Prepares {
-        "a dry run only prepares writes, and reports that they changed no rows".to_owned()
+        PREPARED_WRITES.to_owned()
     } else if host.guards.backend.dry().is_some_and(Dry::is_test) {
         format!("every result was empty; `plugin test --database {name}=URL` runs the statements")
     } else {

@@ -3,9 +3,10 @@
 mod render;
 
 use std::io::Read as _;
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
-use aedile_ops::internal::{ApplyOptions, JobsFile, JobsPlan, Modules, WaitFor};
+use aedile_ops::internal::{ApplyOptions, Job, JobsFile, JobsPlan, Modules, WaitFor};
 use aedile_ops::rollout::Rollout;
 use aedile_ops::{Author, Cluster, ErrorKind, describe, format};
 use clap::ArgMatches;
@@ -16,7 +17,7 @@ use crate::commands::{self, author::build_deferred};
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::{self, progress};
-use crate::settings;
+use crate::{settings, signals};
 
 /// Plans the file, shows the plan, and applies it if the operator agrees.
 pub(crate) async fn apply(config: &Config, leaf: &ArgMatches, path: &Path) -> anyhow::Result<Exit> {
@@ -35,6 +36,11 @@ pub(crate) async fn apply(config: &Config, leaf: &ArgMatches, path: &Path) -> an
         Ok(file) => file,
         Err(mistakes) => return render::mistakes(path, JobsPlan::refused(mistakes), json),
     };
+    if config.text(settings::META_URL).is_none() {
+        let text = "no cluster is known: start `aedile run --standalone` in this directory and wait \
+                    until it is up, or set `meta-url`";
+        return Err(refused(text.to_owned()));
+    }
     let mut cluster = cluster(config, None)?;
     prepare_deploys(config, &mut cluster)?;
     cluster.http = or_default(config.services()).http;
@@ -52,17 +58,32 @@ pub(crate) async fn apply(config: &Config, leaf: &ArgMatches, path: &Path) -> an
     let mut started = clock.boot();
     let result = async {
         if dry_run {
-            return Ok(());
+            return Ok(Exit::Ok);
         }
         plan.check()?;
         if plan.pending() > 0 && !is_confirmed {
             ask(plan.pending(), json)?;
         }
-        let written = Box::pin(plan.apply(&cluster, &author)).await;
-        if !json {
-            render::written(&plan);
+        // Until here, a signal can end the process, because nothing is written.
+        let stop = signals::stop_token()?;
+        let on_write = |job: &Job| {
+            if !json {
+                render::written(job);
+            }
+            match stop.is_cancelled() {
+                true => ControlFlow::Break(()),
+                false => ControlFlow::Continue(()),
+            }
+        };
+        let written = Box::pin(plan.apply(&cluster, &author, on_write)).await;
+        written.map_err(|error| locate(config)(error).context(render::progress(&plan)))?;
+        if plan.pending() > 0 {
+            output::stderr::line(&render::progress(&plan));
+            return Ok(Exit::Stopped);
         }
-        written.map_err(|error| render::interrupted(&plan, locate(config)(error)))?;
+        if !json {
+            render::if_nothing_written(&plan);
+        }
         if !timeout.is_zero() {
             let scope = match config.text(settings::WAIT) {
                 Some(_) => WaitFor::All,
@@ -70,25 +91,31 @@ pub(crate) async fn apply(config: &Config, leaf: &ArgMatches, path: &Path) -> an
             };
             started = clock.boot();
             let waiting = Box::pin(plan.wait(&cluster, scope, timeout));
-            progress::during(clock, "waiting for the nodes", waiting, || None).await?;
+            let waiting = progress::during(clock, "waiting for the nodes", waiting, || None);
+            if stop
+                .run_until_cancelled(waiting)
+                .await
+                .transpose()?
+                .is_none()
+            {
+                return Ok(Exit::Stopped);
+            }
         }
-        anyhow::Ok(())
+        let mut rollouts = plan.jobs.iter().filter_map(|job| job.rollout.as_ref());
+        anyhow::Ok(match rollouts.all(Rollout::succeeded) {
+            true => Exit::Ok,
+            false => Exit::Plugin,
+        })
     };
     let result = result.await;
     if json {
         output::json(&plan)?;
     } else if dry_run {
-        output::line("nothing was written");
+        render::if_nothing_written(&plan);
     } else {
         render::waited(&plan, clock.boot().since(started));
     }
-    result?;
-    let mut rollouts = plan.jobs.iter().filter_map(|job| job.rollout.as_ref());
-    Ok(if rollouts.all(Rollout::succeeded) {
-        Exit::Ok
-    } else {
-        Exit::Plugin
-    })
+    result
 }
 
 /// Reads one byte more than a file may have, so that the parser refuses a larger one.

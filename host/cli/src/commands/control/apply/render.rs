@@ -133,24 +133,24 @@ fn written_jobs(plan: &JobsPlan) -> impl Iterator<Item = &Job> {
         .filter(|job| job.outcome == JobOutcome::Written)
 }
 
-/// Prints the revisions that were written.
-pub(super) fn written(plan: &JobsPlan) {
-    let deployed = Style::stdout().good("deployed");
-    for job in written_jobs(plan) {
-        let number = job.revision.unwrap_or_default();
+/// Prints a job's new revision, unless a concurrent command has made the same change.
+pub(super) fn written(job: &Job) {
+    if let (JobOutcome::Written, Some(number)) = (job.outcome, job.revision) {
+        let deployed = Style::stdout().good("deployed");
         line(&format!("{deployed} {}: revision {number}", job.plugin));
     }
+}
+
+pub(super) fn if_nothing_written(plan: &JobsPlan) {
     if written_jobs(plan).next().is_none() {
         line("nothing was written");
     }
 }
 
-/// Says how far the command has come before `error`.
-pub(super) fn interrupted(plan: &JobsPlan, error: anyhow::Error) -> anyhow::Error {
+/// Says how far a command has come that cannot go on.
+pub(super) fn progress(plan: &JobsPlan) -> String {
     let written = format::count(written_jobs(plan).count() as u64, "job");
-    error.context(format!(
-        "stopped after deploying {written}; repeat the command to complete it"
-    ))
+    format!("stopped after deploying {written}; repeat the command to complete it")
 }
 
 /// Prints the result of waiting for the nodes.

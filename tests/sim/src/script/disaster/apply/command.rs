@@ -1,6 +1,7 @@
 //! One `aedile apply`, and the checks of what it wrote and reported.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 use std::sync::mpsc;
 use std::time::Duration;
 
@@ -133,7 +134,7 @@ impl Script<'_> {
             }
             let result = match fate {
                 Fate::DryRun => Ok(()),
-                _ => Box::pin(plan.apply(&cluster, &author())).await,
+                _ => Box::pin(plan.apply(&cluster, &author(), |_| ControlFlow::Continue(()))).await,
             };
             (json!(plan), result.err().map(|error| error.kind()))
         });

@@ -1,0 +1,36 @@
+//! The command `apply`. The simulator's `random_files` checks its rules.
+
+use aedile_state::Dialect::Base;
+use aedile_tests_support::guests::modules::Module;
+use serde_json::Value;
+
+use crate::cluster::Cluster;
+
+const JOBS: usize = 12;
+const APPLY: &str = "apply DIR/jobs.toml --yes --force";
+
+fn count(report: &Value, outcome: &str) -> usize {
+    let jobs = report["jobs"].as_array().unwrap().iter();
+    jobs.filter(|job| job["outcome"] == outcome).count()
+}
+
+#[test]
+fn a_signal_stops_between_two_jobs_and_the_report_says_where() {
+    let mut cluster = Cluster::new(Base, 1);
+    cluster.write("job.wasm", &Module::trapping("job", "1.0.0").bytes);
+    let entry = |number| format!("[[job]]\nname = 'job.{number}'\nmodule = 'job.wasm'\n");
+    cluster.write("jobs.toml", String::from_iter((0..JOBS).map(entry)));
+
+    let command = cluster.spawn(&format!("{APPLY} --json"));
+    cluster.wait_until("a job is written", |sim| sim.newest("job.0").is_some());
+    cluster.stop(command.machine);
+    cluster.wait_for_exit(&command, 10);
+    let written = count(&command.stdout().parse().unwrap(), "written");
+    let is_stored = |number: &usize| cluster.newest(&format!("job.{number}")).is_some();
+    assert_eq!((0..JOBS).filter(is_stored).count(), written);
+    assert!(written < JOBS);
+
+    let repeat = cluster.json(0, APPLY);
+    assert_eq!(count(&repeat, "unchanged"), written);
+    assert_eq!(count(&repeat, "written"), JOBS - written);
+}
