@@ -5,6 +5,8 @@ use std::slice;
 
 use serde::Deserialize;
 
+use crate::autocommit;
+
 const DEFAULT_MAX_BATCHES: u64 = 100_000;
 
 /// The configuration of an instance.
@@ -63,6 +65,15 @@ impl Config {
         }
         if let Some(index) = statements.iter().position(|text| text.trim().is_empty()) {
             return Err(format!("`statements`: statement {} is empty", index + 1));
+        }
+        let misplaced = statements
+            .iter()
+            .position(|text| autocommit::is_required(text));
+        if let Some(index) = misplaced.filter(|_| self.mode != Mode::Autocommit) {
+            return Err(format!(
+                "statement {}: it cannot run in a transaction; set mode = \"autocommit\"",
+                index + 1
+            ));
         }
         if self.max_batches.is_some() && self.mode != Mode::Repeat {
             return Err("`max-batches` needs mode = \"repeat\"".to_owned());

@@ -31,9 +31,6 @@ impl Plugin for SqlJob {
 
     fn tick(host: &mut impl Host, config: &Config) -> Result<Report, Failure> {
         let run = host.current_run()?.id;
-        if run == DRY_RUN && config.mode != Mode::Autocommit {
-            check_mode(host, config)?;
-        }
         let mut report = match config.mode {
             Mode::Transaction => once(host, config, &run),
             Mode::Repeat => repeat::until_unchanged(host, config, &run),
@@ -48,17 +45,6 @@ impl Plugin for SqlJob {
 }
 
 aedile_plugin::export!(SqlJob);
-
-fn check_mode(host: &impl Host, config: &Config) -> Result<(), Failure> {
-    let dialect = sql::database(&config.database).dialect(host)?;
-    let mut numbered = config.statements().iter().zip(1..);
-    match numbered.find(|(statement, _)| autocommit::is_required(statement, dialect)) {
-        Some((_, number)) => Err(Failure::Reject(format!(
-            "statement {number}: it cannot run in a transaction; set mode = \"autocommit\""
-        ))),
-        None => Ok(()),
-    }
-}
 
 fn once(host: &mut impl Host, config: &Config, run: &str) -> Result<Report, Failure> {
     let outcome = sql::database(&config.database).once(host, run, |transaction| {
