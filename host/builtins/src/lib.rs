@@ -72,6 +72,7 @@ pub static PLUGINS: &[Plugin] = &[
 /// releases let any plugin have these.
 static JOBS: &[Plugin] = &[
     Plugin::job("http", include_bytes!("../modules/http.wasm")),
+    Plugin::job("notify", include_bytes!("../modules/notify.wasm")),
     Plugin::job("row-ttl", include_bytes!("../modules/row_ttl.wasm")),
     Plugin::job("sql", include_bytes!("../modules/sql.wasm")),
 ];

@@ -47,15 +47,6 @@ impl Config {
         method.trim().to_ascii_uppercase()
     }
 
-    /// The URL's scheme, host and port, unless it is no absolute HTTP URL.
-    pub(crate) fn origin(&self) -> Option<&str> {
-        let (scheme, rest) = self.url().split_once("://")?;
-        let is_http = matches!(&*scheme.to_ascii_lowercase(), "http" | "https");
-        let authority = rest.split(['/', '\\', '?', '#']).next()?;
-        let length = self.url().len() - rest.len() + authority.len();
-        (is_http && !authority.is_empty()).then(|| &self.url()[..length])
-    }
-
     pub(crate) fn has_header(&self, name: &str) -> bool {
         self.headers
             .keys()
@@ -87,13 +78,7 @@ impl Config {
 
     /// The host checks the rest of the request, also in a preflight.
     pub(crate) fn check(&self) -> Result<(), String> {
-        let origin = self
-            .origin()
-            .ok_or("`url` must start with http:// or https:// and a host")?;
-        if origin.contains('@') {
-            let remedy = "give the origin a secret Authorization header in `http-allow`";
-            return Err(format!("`url` cannot have a login; {remedy}"));
-        }
+        aedile_endpoint::origin(self.url())?;
         let method = self.method();
         if !METHODS.contains(&&*method) {
             return Err(format!("`method` must be one of {}", METHODS.join(", ")));

@@ -8,13 +8,11 @@ mod tests;
 
 use std::time::Duration;
 
+use aedile_endpoint::DRY_RUN;
 use aedile_plugin::{Failure, Host, Plugin, Report, duration};
 
 pub use crate::config::Config;
 use crate::status::Verdict;
-
-/// The id of every dry run.
-const DRY_RUN: &str = "dry-run";
 
 /// A tick has used less than this of its wall limit when it starts, so a timeout may equal the limit.
 const START_UP: Duration = Duration::from_secs(5);
@@ -34,7 +32,7 @@ impl Plugin for HttpJob {
     fn tick(host: &mut impl Host, config: &Config) -> Result<Report, Failure> {
         let wall = host.wall_left();
         let started = Duration::from_millis(host.now().try_into().unwrap_or_default());
-        let origin = config.origin().unwrap_or_default();
+        let origin = aedile_endpoint::origin(config.url()).unwrap_or_default();
         let run = host.current_run()?;
         let is_dry_run = run.id == DRY_RUN;
         if is_dry_run {

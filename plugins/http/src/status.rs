@@ -1,8 +1,9 @@
 //! Decides what a response means for the run.
 
 use std::ops::RangeInclusive;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
+use aedile_endpoint::retry_after;
 use aedile_plugin::Response;
 use serde::Deserialize;
 use serde_json::Value;
@@ -72,29 +73,4 @@ pub(crate) fn judge(response: &Response, accepted: &Accepted, now: Duration) -> 
         (None, 408 | 409 | 425 | 429 | 500..) => Verdict::Retry,
         (None, _) => Verdict::Reject,
     }
-}
-
-/// The longest pause that the response asks for.
-fn retry_after(response: &Response, now: Duration) -> Option<Duration> {
-    let values = |name| {
-        let headers = response.headers.iter();
-        let named = headers.filter(move |header| header.name == name);
-        named.map(|header| header.value.trim())
-    };
-    // A date is not reached before it has come on both clocks.
-    let now = values("date").filter_map(date).fold(now, Duration::min);
-    let pause = |text| seconds(text).or_else(|| Some(date(text)?.saturating_sub(now)));
-    values("retry-after").filter_map(pause).max()
-}
-
-/// The standard has only whole seconds, but some servers send a fraction.
-fn seconds(text: &str) -> Option<Duration> {
-    let is_number = text.chars().all(|c| c.is_ascii_digit() || c == '.');
-    let seconds: f64 = text.parse().ok().filter(|_| is_number)?;
-    Some(Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX))
-}
-
-fn date(text: &str) -> Option<Duration> {
-    let time = httpdate::parse_http_date(text).ok()?;
-    time.duration_since(UNIX_EPOCH).ok()
 }

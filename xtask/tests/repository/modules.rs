@@ -7,7 +7,7 @@ use xtask::{files, read, sha256, text};
 const FOLDER: &str = "host/builtins/modules";
 
 /// Each module and the manifest that it was built with.
-const MODULES: [(&str, &str); 15] = [
+const MODULES: [(&str, &str); 16] = [
     ("backup.wasm", "plugins/backup/manifest.json"),
     ("cleaner.wasm", "plugins/cleaner/manifest.json"),
     ("expiry.wasm", "plugins/expiry/manifest.json"),
@@ -15,6 +15,7 @@ const MODULES: [(&str, &str); 15] = [
     ("kv_ttl.wasm", "plugins/kv-ttl/manifest.json"),
     ("kv_ttl_next.wasm", "plugins/kv-ttl/manifest-next.json"),
     ("multipart.wasm", "plugins/multipart/manifest.json"),
+    ("notify.wasm", "plugins/notify/manifest.json"),
     ("orphans.wasm", "plugins/orphans/manifest.json"),
     ("parts.wasm", "plugins/parts/manifest.json"),
     ("retention.wasm", "plugins/retention/manifest.json"),
@@ -155,6 +156,8 @@ fn every_module_carries_its_manifest_and_imports_just_what_it_asks_for() {
                 Some((whole @ ("state" | "metrics" | "job" | "logging"), _)) => whole,
                 Some(("sql", "dialect")) => "sql.query",
                 Some(("sql", "begin" | "commit" | "rollback" | "autocommit")) => "sql.execute",
+                Some(("http", "exchange")) => "http.send",
+                Some(("run", "current-trigger")) => "run.current",
                 _ => import,
             })
             .filter(|grant| !matches!(*grant, "job" | "logging" | "run.current"))

@@ -1,0 +1,159 @@
+//! Decides what to report, and when. It makes no host call.
+
+use std::time::Duration;
+
+use aedile_plugin::{Condition, Incident, JobHealth, RunTrigger, TimestampMs};
+
+use crate::record::{Kind, Record, Records};
+
+/// A message waits until no further job has changed for this long.
+const QUIET: Duration = Duration::from_secs(10);
+/// It waits no longer than this in all.
+const MAX_GATHERING: Duration = Duration::from_mins(2);
+/// Keeps a message within the default `host-call-bytes`.
+const MAX_EVENTS: usize = 1000;
+/// After this long, the host alerts on a failure that is not permanent.
+const HOST_WAIT: Duration = Duration::from_mins(5);
+/// A job can be missing for a while, for example because the leader lacks its file.
+const FORGET_AFTER: Duration = Duration::from_hours(24);
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Context {
+    pub(crate) now: TimestampMs,
+    /// What had ended by this time is old news.
+    pub(crate) watching_since: TimestampMs,
+    pub(crate) wait: Option<Duration>,
+    pub(crate) trigger: RunTrigger,
+}
+
+#[derive(Debug)]
+pub(crate) struct Decision {
+    /// With the new events.
+    pub(crate) records: Records,
+    /// The jobs whose pending events are to be sent now.
+    pub(crate) due: Vec<String>,
+}
+
+/// Compares the health of the watched jobs with what is known of them.
+pub(crate) fn decide(mut known: Records, jobs: &[JobHealth], context: Context) -> Decision {
+    let mut records = Records::new();
+    for job in jobs {
+        let mut record = known.remove(&job.name).unwrap_or_default();
+        record.missing = None;
+        note_missed_problem(&mut record, job, context);
+        note_rollback(&mut record, job, context);
+        note_condition(&mut record, job, context);
+        if !record.pending.is_empty() {
+            record.waiting.get_or_insert(context.now);
+        }
+        if record != Record::default() {
+            records.insert(job.name.clone(), record);
+        }
+    }
+    for (name, mut record) in known {
+        let missing = *record.missing.get_or_insert(context.now);
+        if !record.pending.is_empty() || between(missing, context.now) < FORGET_AFTER {
+            records.insert(name, record);
+        }
+    }
+    Decision {
+        due: due(&records, context),
+        records,
+    }
+}
+
+/// Notes a problem that began and ended between two ticks.
+fn note_missed_problem(record: &mut Record, job: &JobHealth, context: Context) {
+    let Some(incident) = &job.resolved else {
+        return;
+    };
+    let is_known = incident.since <= record.since || record.caught_up == Some(incident.since);
+    let is_old = incident.until <= context.watching_since;
+    if is_known || is_old || is_waited_out(incident, context.wait) {
+        return;
+    }
+    let Some(kind) = problem(incident.condition) else {
+        return;
+    };
+    let has_worsened = (record.open, kind) == (Some(Kind::Late), Kind::Failing);
+    if !has_worsened {
+        record.end(Kind::Recovered);
+    }
+    record.caught_up = Some(incident.since);
+    record.begin(kind, incident.since, &incident.reason);
+}
+
+/// Whether a failure alerted only because the host is less patient. A shorter one was permanent.
+fn is_waited_out(incident: &Incident, wait: Option<Duration>) -> bool {
+    let length = between(incident.since, incident.until);
+    incident.condition == Condition::Failing
+        && wait.is_some_and(|wait| (HOST_WAIT..wait).contains(&length))
+}
+
+fn note_rollback(record: &mut Record, job: &JobHealth, context: Context) {
+    if let Some(rollback) = &job.rollback
+        && rollback.at > context.watching_since
+        && record.rolled_back != Some(rollback.at)
+    {
+        record.rolled_back = Some(rollback.at);
+        let reason = format!("revision {}: {}", rollback.revision, rollback.reason);
+        record.push(Kind::RolledBack, rollback.at, &reason);
+    }
+}
+
+fn note_condition(record: &mut Record, job: &JobHealth, context: Context) {
+    let since = job.since.unwrap_or(record.since);
+    let is_another_problem = since != record.since && job.last_success >= Some(record.since);
+    match job.condition {
+        Condition::Off => record.end(Kind::Off),
+        Condition::Ok => record.end(Kind::Recovered),
+        Condition::Late | Condition::Failing if is_another_problem => record.end(Kind::Recovered),
+        Condition::Late | Condition::Failing | Condition::New => {}
+    }
+    match problem(job.condition) {
+        Some(kind) if record.open == Some(kind) => record.since = since,
+        Some(kind) if is_alerting(job, context) => record.begin(kind, since, &job.reason),
+        _ => {}
+    }
+}
+
+fn problem(condition: Condition) -> Option<Kind> {
+    match condition {
+        Condition::Failing => Some(Kind::Failing),
+        Condition::Late => Some(Kind::Late),
+        Condition::Ok | Condition::New | Condition::Off => None,
+    }
+}
+
+fn is_alerting(job: &JobHealth, context: Context) -> bool {
+    match (job.condition, job.since, context.wait) {
+        (Condition::Failing, Some(since), Some(wait)) => {
+            job.permanent || between(since, context.now) >= wait
+        }
+        _ => job.alerting,
+    }
+}
+
+fn due(records: &Records, context: Context) -> Vec<String> {
+    let waiting = records.values().filter_map(|record| record.waiting);
+    let mut waits = waiting.map(|since| between(since, context.now));
+    let is_gathering =
+        waits.clone().any(|wait| wait < QUIET) && waits.all(|wait| wait < MAX_GATHERING);
+    if is_gathering && context.trigger == RunTrigger::Schedule {
+        return Vec::new();
+    }
+    let mut events = 0;
+    let pending = records
+        .iter()
+        .filter(|(_, record)| !record.pending.is_empty());
+    let fitting = pending.take_while(|(_, record)| {
+        events += record.pending.len();
+        events <= MAX_EVENTS
+    });
+    fitting.map(|(name, _)| name.clone()).collect()
+}
+
+/// In either direction, so that a clock that is set back cannot hold a message for long.
+pub(crate) fn between(one: TimestampMs, other: TimestampMs) -> Duration {
+    Duration::from_millis(one.abs_diff(other))
+}
