@@ -63,6 +63,11 @@ AEDILE_DATABASES_APP_PLUGINS='rollup,archive.*'
 A node reloads the entries on SIGHUP and when its configuration or credentials file changes, and keeps the old ones if the file is
 invalid. Open connections last until their ticks end.
 
+## Secrets for plugins
+
+Each table `[secrets.NAME]` lets plugins read a [secret](secrets.md). It has `plugins`, and either `file` or `env`.
+The variables `AEDILE_SECRETS_NAME_KEY` and reloads work as they do for databases.
+
 ## Other environment variables
 
 | variable | for |

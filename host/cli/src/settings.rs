@@ -374,6 +374,9 @@ settings! {
         "Each line is like {\"stream\": \"/orders\", \"body\": \"text\"}, and may add key, headers, \
          timestamp, offset, partition and content_type. Streams that the state lacks are created. \
          At most 64 MiB.";
+    TEST_SECRETS = "test-secrets", "AEDILE_TEST_SECRETS", Some("FILE"), file: false, secret: false,
+        "Values for the plugin's secrets, as a JSON object of strings by name",
+        "Any other secret is the stand-in dry-run-secret-NAME. A test never reads a node's secrets.";
     RESPONSES = "responses", "AEDILE_RESPONSES", Some("FILE"), file: false, secret: false,
         "JSON Lines file with the responses to the plugin's HTTP requests",
         "Each line is like {\"url\": \"https://example.com/feed\", \"body\": [1]}, and may add method, \

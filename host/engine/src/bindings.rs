@@ -17,6 +17,8 @@ pub(crate) mod generated {
             "aedile:maintenance/backup": async | trappable,
             "aedile:maintenance/records": async | trappable,
             "aedile:maintenance/sql": async | trappable,
+            "aedile:maintenance/secrets": async | trappable,
+            "aedile:maintenance/health": async | trappable,
             "aedile:maintenance/run.current": async | trappable,
             default: trappable,
         },
@@ -26,14 +28,19 @@ pub(crate) mod generated {
 }
 
 /// The types of the package `aedile:maintenance`, named as in `wit/`. Those of `run` and `sql`
-/// have a prefix.
+/// have a prefix, as does `http.options`.
 pub mod wit {
     pub use super::generated::aedile::maintenance::backup::Archive;
     pub use super::generated::aedile::maintenance::bucket::{BucketEntry, Copied};
     pub use super::generated::aedile::maintenance::commands::{
         Compaction, Put, StreamAt, Transfer, Trim,
     };
-    pub use super::generated::aedile::maintenance::http::{Header, Request, Response};
+    pub use super::generated::aedile::maintenance::health::{
+        Condition, Incident, JobHealth, Rollback,
+    };
+    pub use super::generated::aedile::maintenance::http::{
+        Exchanged, Header, Options as HttpOptions, Redirects, Request, Response,
+    };
     pub use super::generated::aedile::maintenance::logging::Level;
     pub use super::generated::aedile::maintenance::nodes::NodeStatus;
     pub use super::generated::aedile::maintenance::records::{

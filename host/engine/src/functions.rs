@@ -70,6 +70,7 @@ pub(crate) const FUNCTIONS: &[Function] = &[
     row("job.wall-left-ms",             Access::Free,        Effects::No,  WrongTime::Safe),
     row("job.should-stop",              Access::Free,        Effects::No,  WrongTime::Safe),
     row("job.seed",                     Access::Free,        Effects::No,  WrongTime::Safe),
+    row("job.random",                   Access::Free,        Effects::No,  WrongTime::Safe),
     row("logging.log",                  Access::Free,        Effects::No,  WrongTime::Safe),
     row("state.applied-index",          Access::Interface,   Effects::No,  WrongTime::Safe),
     row("state.sizes",                  Access::Interface,   Effects::No,  WrongTime::Safe),
@@ -120,6 +121,7 @@ pub(crate) const FUNCTIONS: &[Function] = &[
     row("bucket.compose",               Access::Function,    Effects::No,  WrongTime::Risky),
     row("bucket.copy-object",           Access::Function,    Effects::No,  WrongTime::Risky),
     row("http.send",                    Access::Function,    Effects::Yes, WrongTime::Risky),
+    row("http.exchange",    Access::SameAs("http.send"),     Effects::Yes, WrongTime::Risky),
     row("uploads.scan",                 Access::Function,    Effects::No,  WrongTime::Risky),
     row("uploads.abort",                Access::Destructive, Effects::Yes, WrongTime::Risky),
     row("versions.scan",                Access::Function,    Effects::No,  WrongTime::Risky),
@@ -128,6 +130,7 @@ pub(crate) const FUNCTIONS: &[Function] = &[
     row("backup.prune",                 Access::Destructive, Effects::Yes, WrongTime::Risky),
     row("run.input",                    Access::Function,    Effects::No,  WrongTime::Risky),
     row("run.current",                  Access::Free,        Effects::No,  WrongTime::Safe),
+    row("run.current-trigger",          Access::Free,        Effects::No,  WrongTime::Safe),
     row("records.read",                 Access::Function,    Effects::No,  WrongTime::Risky),
     row("records.append",               Access::Scoped,      Effects::Yes, WrongTime::Risky),
     row("records.create",   Access::SameAs("records.append"), Effects::Yes, WrongTime::Risky),
@@ -139,6 +142,8 @@ pub(crate) const FUNCTIONS: &[Function] = &[
     row("sql.commit",       Access::SameAs("sql.execute"),   Effects::Yes, WrongTime::Risky),
     row("sql.rollback",     Access::SameAs("sql.execute"),   Effects::Yes, WrongTime::Risky),
     row("sql.autocommit",   Access::SameAs("sql.execute"),   Effects::Yes, WrongTime::Risky),
+    row("secrets.get",                  Access::Function,    Effects::No,  WrongTime::Safe),
+    row("health.jobs",                  Access::Function,    Effects::No,  WrongTime::Safe),
 ];
 
 /// The row of a function, if the host has it.

@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use crate::functions::{self, Access, Effects, FUNCTIONS, Function, WrongTime};
 
 /// Permission to import all of `state` or `metrics`, or one function of another interface.
-/// `job`, `logging` and `run.current` need no grant.
+/// `job`, `logging`, `run.current` and `run.current-trigger` need no grant.
 ///
 /// An operator limits `records.append` to stream names, as in `records.append:/orders`. Such a text
 /// parses as the grant, and [`Grant::scope`] returns its prefix.
@@ -55,6 +55,10 @@ impl Grant {
     pub const SQL_QUERY: Self = Self::Commands("sql.query");
     /// `sql.execute`.
     pub const SQL_EXECUTE: Self = Self::Commands("sql.execute");
+    /// `secrets.get`.
+    pub const SECRETS_GET: Self = Self::Commands("secrets.get");
+    /// `health.jobs`.
+    pub const HEALTH_JOBS: Self = Self::Commands("health.jobs");
     /// `storage.find-orphans`.
     pub const FIND_ORPHANS: Self = Self::Storage("find-orphans");
 
@@ -254,6 +258,7 @@ mod tests {
             "commands.put-kv ",
             "records.create",
             "sql.commit",
+            "http.exchange",
             "run.current",
             "records.read:/orders",
         ] {
@@ -289,7 +294,9 @@ mod tests {
                 "storage.delete",
                 "storage.list",
                 "storage.head",
-                "storage.read"
+                "storage.read",
+                "secrets.get",
+                "health.jobs"
             ]
         );
     }

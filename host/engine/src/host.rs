@@ -8,11 +8,11 @@ use async_trait::async_trait;
 use crate::sql::{SqlReply, SqlRequest};
 use crate::wit::{
     Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
-    DeleteOutcome, ErrorKind, Extent, HostError, KvEntry, Level, Mark, NewRecord, Node, NodeStatus,
-    Object, Put, ReadableStream, ReclaimedParts, RecordPage, Request, Reservation, Response,
-    RunInfo, SqlError, SqlErrorKind, Stored, Stream, StreamAt, StreamCursor, StreamDescription,
-    StreamEnd, StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version,
-    VersionPage,
+    DeleteOutcome, ErrorKind, Exchanged, Extent, HostError, HttpOptions, JobHealth, KvEntry, Level,
+    Mark, NewRecord, Node, NodeStatus, Object, Put, ReadableStream, ReclaimedParts, RecordPage,
+    Request, Reservation, Response, RunInfo, RunTrigger, SqlError, SqlErrorKind, Stored, Stream,
+    StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamObject, StreamUsage, Sweep,
+    Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 
 /// A host call failure that ends the tick instead of being returned to the plugin.
@@ -257,6 +257,46 @@ pub trait Host: Any + Send {
         Ok(unsupported("http.send"))
     }
 
+    /// `http.exchange`, under the rules of [`Host::http_send`]. `max_bytes` also limits a
+    /// decompressed body. By default, it calls that method and ignores the options.
+    async fn http_exchange(
+        &mut self,
+        request: Request,
+        options: HttpOptions,
+        max_bytes: usize,
+    ) -> Reply<Exchanged> {
+        let _ = options;
+        let reply = self.http_send(request, max_bytes).await?;
+        Ok(reply.map(|response| Exchanged {
+            response,
+            redirected_to: Vec::new(),
+        }))
+    }
+
+    /// `secrets.get`. To have the value masked, also return it from [`Host::take_secrets_to_mask`].
+    async fn secret(&mut self, name: String) -> Reply<String> {
+        let _ = name;
+        Ok(unsupported("secrets.get"))
+    }
+
+    /// Values to mask in the tick's log, outcome and metrics from now on. The engine asks when the
+    /// tick starts and after each [`Host::secret`]. By default, there are none.
+    fn take_secrets_to_mask(&mut self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// The key of the tick's `wasi:random` generators, for [`Randomness::Unpredictable`](crate::Randomness).
+    /// By default there is none, and they derive from [`TickInput::seed`](crate::TickInput::seed).
+    fn random_key(&mut self) -> Option<[u8; 32]> {
+        None
+    }
+
+    /// `health.jobs`.
+    async fn health_jobs(&mut self, after: Option<String>, limit: usize) -> Reply<Vec<JobHealth>> {
+        let _ = (after, limit);
+        Ok(unsupported("health.jobs"))
+    }
+
     /// `uploads.scan`. `limit` is from 1 to 1000.
     async fn scan_uploads(&mut self, cursor: Option<String>, limit: usize) -> Reply<UploadPage> {
         let _ = (cursor, limit);
@@ -301,6 +341,11 @@ pub trait Host: Any + Send {
     /// `run.current`. The id must be durable before it is first returned.
     async fn current_run(&mut self) -> Reply<RunInfo> {
         Ok(unsupported("run.current"))
+    }
+
+    /// `run.current-trigger`. By default, every run is scheduled.
+    fn current_trigger(&mut self) -> RunTrigger {
+        RunTrigger::Schedule
     }
 
     /// `streams.readable`.

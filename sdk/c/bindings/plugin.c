@@ -32,6 +32,9 @@ extern int32_t __wasm_import_aedile_maintenance_job_should_stop(void);
 __attribute__((__import_module__("aedile:maintenance/job@0.1.0"), __import_name__("seed")))
 extern int64_t __wasm_import_aedile_maintenance_job_seed(void);
 
+__attribute__((__import_module__("aedile:maintenance/job@0.1.0"), __import_name__("random")))
+extern int64_t __wasm_import_aedile_maintenance_job_random(void);
+
 // Imported Functions from `aedile:maintenance/logging@0.1.0`
 
 __attribute__((__import_module__("aedile:maintenance/logging@0.1.0"), __import_name__("log")))
@@ -200,6 +203,9 @@ extern void __wasm_import_aedile_maintenance_bucket_copy_object(int64_t, uint8_t
 __attribute__((__import_module__("aedile:maintenance/http@0.1.0"), __import_name__("send")))
 extern void __wasm_import_aedile_maintenance_http_send(uint8_t *, size_t, uint8_t *, size_t, uint8_t *, size_t, uint8_t *, size_t, int32_t, uint8_t *);
 
+__attribute__((__import_module__("aedile:maintenance/http@0.1.0"), __import_name__("exchange")))
+extern void __wasm_import_aedile_maintenance_http_exchange(uint8_t *, size_t, uint8_t *, size_t, uint8_t *, size_t, uint8_t *, size_t, int32_t, int32_t, int32_t, uint8_t *);
+
 // Imported Functions from `aedile:maintenance/uploads@0.1.0`
 
 __attribute__((__import_module__("aedile:maintenance/uploads@0.1.0"), __import_name__("scan")))
@@ -231,6 +237,9 @@ extern void __wasm_import_aedile_maintenance_run_input(uint8_t *);
 
 __attribute__((__import_module__("aedile:maintenance/run@0.1.0"), __import_name__("current")))
 extern void __wasm_import_aedile_maintenance_run_current(uint8_t *);
+
+__attribute__((__import_module__("aedile:maintenance/run@0.1.0"), __import_name__("current-trigger")))
+extern int32_t __wasm_import_aedile_maintenance_run_current_trigger(void);
 
 // Imported Functions from `aedile:maintenance/records@0.1.0`
 
@@ -270,6 +279,16 @@ extern void __wasm_import_aedile_maintenance_sql_rollback(uint8_t *, size_t, uin
 
 __attribute__((__import_module__("aedile:maintenance/sql@0.1.0"), __import_name__("autocommit")))
 extern void __wasm_import_aedile_maintenance_sql_autocommit(uint8_t *, size_t, uint8_t *, size_t, uint8_t *, size_t, uint8_t *);
+
+// Imported Functions from `aedile:maintenance/secrets@0.1.0`
+
+__attribute__((__import_module__("aedile:maintenance/secrets@0.1.0"), __import_name__("get")))
+extern void __wasm_import_aedile_maintenance_secrets_get(uint8_t *, size_t, uint8_t *);
+
+// Imported Functions from `aedile:maintenance/health@0.1.0`
+
+__attribute__((__import_module__("aedile:maintenance/health@0.1.0"), __import_name__("jobs")))
+extern void __wasm_import_aedile_maintenance_health_jobs(int32_t, uint8_t *, size_t, int32_t, uint8_t *);
 
 // Exported Functions from `aedile:maintenance/maintenance@0.1.0`
 
@@ -1034,9 +1053,22 @@ void aedile_maintenance_http_response_free(aedile_maintenance_http_response_t *p
   plugin_list_u8_free(&ptr->body);
 }
 
+void aedile_maintenance_http_exchanged_free(aedile_maintenance_http_exchanged_t *ptr) {
+  aedile_maintenance_http_response_free(&ptr->response);
+  plugin_list_string_free(&ptr->redirected_to);
+}
+
 void aedile_maintenance_http_result_response_call_error_free(aedile_maintenance_http_result_response_call_error_t *ptr) {
   if (!ptr->is_err) {
     aedile_maintenance_http_response_free(&ptr->val.ok);
+  } else {
+    aedile_maintenance_http_call_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_http_result_exchanged_call_error_free(aedile_maintenance_http_result_exchanged_call_error_t *ptr) {
+  if (!ptr->is_err) {
+    aedile_maintenance_http_exchanged_free(&ptr->val.ok);
   } else {
     aedile_maintenance_http_call_error_free(&ptr->val.err);
   }
@@ -1481,6 +1513,71 @@ void aedile_maintenance_sql_result_void_sql_error_free(aedile_maintenance_sql_re
   }
 }
 
+void aedile_maintenance_secrets_call_error_free(aedile_maintenance_secrets_call_error_t *ptr) {
+  aedile_maintenance_types_call_error_free(ptr);
+}
+
+void aedile_maintenance_secrets_result_string_call_error_free(aedile_maintenance_secrets_result_string_call_error_t *ptr) {
+  if (!ptr->is_err) {
+    plugin_string_free(&ptr->val.ok);
+  } else {
+    aedile_maintenance_secrets_call_error_free(&ptr->val.err);
+  }
+}
+
+void aedile_maintenance_health_call_error_free(aedile_maintenance_health_call_error_t *ptr) {
+  aedile_maintenance_types_call_error_free(ptr);
+}
+
+void aedile_maintenance_health_incident_free(aedile_maintenance_health_incident_t *ptr) {
+  plugin_string_free(&ptr->reason);
+}
+
+void aedile_maintenance_health_rollback_free(aedile_maintenance_health_rollback_t *ptr) {
+  plugin_string_free(&ptr->reason);
+}
+
+void aedile_maintenance_health_option_incident_free(aedile_maintenance_health_option_incident_t *ptr) {
+  if (ptr->is_some) {
+    aedile_maintenance_health_incident_free(&ptr->val);
+  }
+}
+
+void aedile_maintenance_health_option_rollback_free(aedile_maintenance_health_option_rollback_t *ptr) {
+  if (ptr->is_some) {
+    aedile_maintenance_health_rollback_free(&ptr->val);
+  }
+}
+
+void aedile_maintenance_health_job_health_free(aedile_maintenance_health_job_health_t *ptr) {
+  plugin_string_free(&ptr->name);
+  plugin_option_s64_free(&ptr->since);
+  plugin_string_free(&ptr->reason);
+  plugin_option_s64_free(&ptr->last_success);
+  plugin_option_s64_free(&ptr->next_run);
+  aedile_maintenance_health_option_incident_free(&ptr->resolved);
+  aedile_maintenance_health_option_rollback_free(&ptr->rollback);
+}
+
+void aedile_maintenance_health_list_job_health_free(aedile_maintenance_health_list_job_health_t *ptr) {
+  size_t list_len = ptr->len;
+  if (list_len > 0) {
+    aedile_maintenance_health_job_health_t *list_ptr = ptr->ptr;
+    for (size_t i = 0; i < list_len; i++) {
+      aedile_maintenance_health_job_health_free(&list_ptr[i]);
+    }
+    free(list_ptr);
+  }
+}
+
+void aedile_maintenance_health_result_list_job_health_call_error_free(aedile_maintenance_health_result_list_job_health_call_error_t *ptr) {
+  if (!ptr->is_err) {
+    aedile_maintenance_health_list_job_health_free(&ptr->val.ok);
+  } else {
+    aedile_maintenance_health_call_error_free(&ptr->val.err);
+  }
+}
+
 void exports_aedile_maintenance_maintenance_report_free(exports_aedile_maintenance_maintenance_report_t *ptr) {
   plugin_string_free(&ptr->summary);
 }
@@ -1595,6 +1692,11 @@ bool aedile_maintenance_job_should_stop(void) {
 
 uint64_t aedile_maintenance_job_seed(void) {
   int64_t ret = __wasm_import_aedile_maintenance_job_seed();
+  return (uint64_t) (ret);
+}
+
+uint64_t aedile_maintenance_job_random(void) {
+  int64_t ret = __wasm_import_aedile_maintenance_job_random();
   return (uint64_t) (ret);
 }
 
@@ -3244,6 +3346,43 @@ bool aedile_maintenance_http_send(aedile_maintenance_http_request_t *request, ae
   }
 }
 
+bool aedile_maintenance_http_exchange(aedile_maintenance_http_request_t *request, aedile_maintenance_http_options_t *options, aedile_maintenance_http_exchanged_t *ret, aedile_maintenance_http_call_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(8*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_http_exchange((uint8_t *) ((*request).method).ptr, ((*request).method).len, (uint8_t *) ((*request).url).ptr, ((*request).url).len, (uint8_t *) ((*request).headers).ptr, ((*request).headers).len, (uint8_t *) ((*request).body).ptr, ((*request).body).len, (int32_t) ((*request).timeout_ms), (int32_t) (*options).redirects, (*options).decompress, ptr);
+  aedile_maintenance_http_result_exchanged_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (aedile_maintenance_http_exchanged_t) {
+        (aedile_maintenance_http_response_t) (aedile_maintenance_http_response_t) {
+          (uint16_t) (uint16_t) ((int32_t) *((uint16_t*) (ptr + sizeof(void*)))),
+          (aedile_maintenance_http_list_header_t) (aedile_maintenance_http_list_header_t) { (aedile_maintenance_http_header_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
+          (plugin_list_u8_t) (plugin_list_u8_t) { (uint8_t*)(*((uint8_t **) (ptr + (4*sizeof(void*))))), (*((size_t*) (ptr + (5*sizeof(void*))))) },
+        },
+        (plugin_list_string_t) (plugin_list_string_t) { (plugin_string_t*)(*((uint8_t **) (ptr + (6*sizeof(void*))))), (*((size_t*) (ptr + (7*sizeof(void*))))) },
+      };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + sizeof(void*))),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
 bool aedile_maintenance_uploads_scan(plugin_string_t *maybe_cursor, uint32_t limit, aedile_maintenance_uploads_upload_page_t *ret, aedile_maintenance_uploads_call_error_t *err) {
   __attribute__((__aligned__(sizeof(void*))))
   uint8_t ret_area[(6*sizeof(void*))];
@@ -3601,6 +3740,11 @@ bool aedile_maintenance_run_current(aedile_maintenance_run_info_t *ret, aedile_m
     *err = result.val.err;
     return 0;
   }
+}
+
+aedile_maintenance_run_trigger_t aedile_maintenance_run_current_trigger(void) {
+  int32_t ret = __wasm_import_aedile_maintenance_run_current_trigger();
+  return ret;
 }
 
 bool aedile_maintenance_records_read(aedile_maintenance_records_stream_id_t id, uint64_t offset, uint32_t limit, aedile_maintenance_records_record_page_t *ret, aedile_maintenance_records_call_error_t *err) {
@@ -4182,6 +4326,83 @@ bool aedile_maintenance_sql_autocommit(plugin_string_t *database, plugin_string_
         (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (8+1*sizeof(void*))))), (*((size_t*) (ptr + (8+2*sizeof(void*))))) },
         (plugin_option_string_t) option,
         (plugin_option_u32_t) option11,
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_secrets_get(plugin_string_t *name, plugin_string_t *ret, aedile_maintenance_secrets_call_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(4*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_secrets_get((uint8_t *) (*name).ptr, (*name).len, ptr);
+  aedile_maintenance_secrets_result_string_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + sizeof(void*))),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
+      };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool aedile_maintenance_health_jobs(plugin_string_t *maybe_after, uint32_t limit, aedile_maintenance_health_list_job_health_t *ret, aedile_maintenance_health_call_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(4*sizeof(void*))];
+  plugin_option_string_t after;
+  after.is_some = maybe_after != NULL;if (maybe_after) {
+    after.val = *maybe_after;
+  }
+  int32_t option;
+  uint8_t * option1;
+  size_t option2;
+  if ((after).is_some) {
+    const plugin_string_t *payload0 = &(after).val;
+    option = 1;
+    option1 = (uint8_t *) (*payload0).ptr;
+    option2 = (*payload0).len;
+  } else {
+    option = 0;
+    option1 = 0;
+    option2 = 0;
+  }
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_health_jobs(option, option1, option2, (int32_t) (limit), ptr);
+  aedile_maintenance_health_result_list_job_health_call_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (aedile_maintenance_health_list_job_health_t) { (aedile_maintenance_health_job_health_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (aedile_maintenance_types_call_error_t) {
+        (aedile_maintenance_types_error_kind_t) (int32_t) *((uint8_t*) (ptr + sizeof(void*))),
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
       };
       break;
     }

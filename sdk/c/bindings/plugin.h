@@ -931,6 +931,32 @@ typedef struct aedile_maintenance_http_response_t {
   plugin_list_u8_t   body;
 } aedile_maintenance_http_response_t;
 
+// What `exchange` does with a redirect.
+typedef uint8_t aedile_maintenance_http_redirects_t;
+
+// Follow up to 20, under the rules of `send`.
+#define AEDILE_MAINTENANCE_HTTP_REDIRECTS_FOLLOW 0
+// Return it as the response. If the tick's next `exchange` goes to its origin, that counts
+// as following it, so the rules for redirects and secret headers still apply.
+#define AEDILE_MAINTENANCE_HTTP_REDIRECTS_MANUAL 1
+
+// How `exchange` handles a response.
+typedef struct aedile_maintenance_http_options_t {
+  // Whether to follow redirects.
+  aedile_maintenance_http_redirects_t   redirects;
+  // Whether to decode a body in gzip, deflate, br or zstd. The size limit also applies to the
+  // decoded body. The headers stay as the server sent them.
+  bool   decompress;
+} aedile_maintenance_http_options_t;
+
+// The result of `exchange`.
+typedef struct aedile_maintenance_http_exchanged_t {
+  // The final response.
+  aedile_maintenance_http_response_t   response;
+  // The URLs of the redirects that were followed, in order.
+  plugin_list_string_t   redirected_to;
+} aedile_maintenance_http_exchanged_t;
+
 typedef struct {
   bool is_err;
   union {
@@ -938,6 +964,14 @@ typedef struct {
     aedile_maintenance_http_call_error_t err;
   } val;
 } aedile_maintenance_http_result_response_call_error_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    aedile_maintenance_http_exchanged_t ok;
+    aedile_maintenance_http_call_error_t err;
+  } val;
+} aedile_maintenance_http_result_exchanged_call_error_t;
 
 typedef aedile_maintenance_types_timestamp_ms_t aedile_maintenance_uploads_timestamp_ms_t;
 
@@ -1435,6 +1469,102 @@ typedef struct {
   } val;
 } aedile_maintenance_sql_result_void_sql_error_t;
 
+typedef aedile_maintenance_types_call_error_t aedile_maintenance_secrets_call_error_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    plugin_string_t ok;
+    aedile_maintenance_secrets_call_error_t err;
+  } val;
+} aedile_maintenance_secrets_result_string_call_error_t;
+
+typedef aedile_maintenance_types_call_error_t aedile_maintenance_health_call_error_t;
+
+// Whether a job is doing its work.
+typedef uint8_t aedile_maintenance_health_condition_t;
+
+// Its latest attempt succeeded, and no run is overdue.
+#define AEDILE_MAINTENANCE_HEALTH_CONDITION_OK 0
+// It has made no attempt yet.
+#define AEDILE_MAINTENANCE_HEALTH_CONDITION_NEW 1
+// An operator has disabled or stopped it.
+#define AEDILE_MAINTENANCE_HEALTH_CONDITION_OFF 2
+// A due run has not started within the grace period.
+#define AEDILE_MAINTENANCE_HEALTH_CONDITION_LATE 3
+// Its latest attempt did not succeed.
+#define AEDILE_MAINTENANCE_HEALTH_CONDITION_FAILING 4
+
+// A period of alerting that has ended.
+typedef struct aedile_maintenance_health_incident_t {
+  // `late` or `failing`.
+  aedile_maintenance_health_condition_t   condition;
+  // The `since` that the job had during the period.
+  int64_t   since;
+  // When the period ended.
+  int64_t   until;
+  // What was wrong. It may contain the job's own text.
+  plugin_string_t   reason;
+} aedile_maintenance_health_incident_t;
+
+// An automatic rollback.
+typedef struct aedile_maintenance_health_rollback_t {
+  // The revision that was undone.
+  uint64_t   revision;
+  // When it was undone.
+  int64_t   at;
+  // Why it was undone. It may contain the job's own text.
+  plugin_string_t   reason;
+} aedile_maintenance_health_rollback_t;
+
+typedef struct {
+  bool is_some;
+  aedile_maintenance_health_incident_t val;
+} aedile_maintenance_health_option_incident_t;
+
+typedef struct {
+  bool is_some;
+  aedile_maintenance_health_rollback_t val;
+} aedile_maintenance_health_option_rollback_t;
+
+// The health of one job.
+typedef struct aedile_maintenance_health_job_health_t {
+  // Name of the plugin as it was deployed.
+  plugin_string_t   name;
+  // Its current condition.
+  aedile_maintenance_health_condition_t   condition;
+  // When it became late or started failing. A change of leader does not affect it.
+  plugin_option_s64_t   since;
+  // Why it has this condition; empty if it is ok. It may contain the job's own text.
+  plugin_string_t   reason;
+  // Whether a run has failed for good since the last success.
+  bool   permanent;
+  // Whether an operator should be told: the job is late, its failure is permanent, or it has
+  // been failing for 5 minutes.
+  bool   alerting;
+  // When an attempt last succeeded.
+  plugin_option_s64_t   last_success;
+  // When the next run is due.
+  plugin_option_s64_t   next_run;
+  // The latest period of alerting that has ended, which may have fallen between two calls.
+  aedile_maintenance_health_option_incident_t   resolved;
+  // The latest automatic rollback among the stored revisions.
+  aedile_maintenance_health_option_rollback_t   rollback;
+} aedile_maintenance_health_job_health_t;
+
+typedef struct {
+  aedile_maintenance_health_job_health_t *ptr;
+  size_t len;
+} aedile_maintenance_health_list_job_health_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    aedile_maintenance_health_list_job_health_t ok;
+    aedile_maintenance_health_call_error_t err;
+  } val;
+} aedile_maintenance_health_result_list_job_health_call_error_t;
+
 // The result of a successful tick.
 typedef struct exports_aedile_maintenance_maintenance_report_t {
   // One line for the run history; empty for a tick that did nothing.
@@ -1524,6 +1654,11 @@ extern bool aedile_maintenance_job_should_stop(void);
 // 
 // Since Aedile 0.1.0.
 extern uint64_t aedile_maintenance_job_seed(void);
+// The next number of `wasi:random`'s generator, for a module without WASI. It derives from
+// `seed`, unless the tick is live and the manifest's `randomness` is `unpredictable`.
+// 
+// Since Aedile 0.1.4.
+extern uint64_t aedile_maintenance_job_random(void);
 
 // Imported Functions from `aedile:maintenance/logging@0.1.0`
 // Write one line to the host's log under the plugin's name. Control characters are
@@ -1771,6 +1906,10 @@ extern bool aedile_maintenance_bucket_copy_object(aedile_maintenance_bucket_obje
 // 
 // Since Aedile 0.1.0, commit c876ba0.
 extern bool aedile_maintenance_http_send(aedile_maintenance_http_request_t *request, aedile_maintenance_http_response_t *ret, aedile_maintenance_http_call_error_t *err);
+// Like `send`, with options for redirects and compressed bodies.
+// 
+// Since Aedile 0.1.4.
+extern bool aedile_maintenance_http_exchange(aedile_maintenance_http_request_t *request, aedile_maintenance_http_options_t *options, aedile_maintenance_http_exchanged_t *ret, aedile_maintenance_http_call_error_t *err);
 
 // Imported Functions from `aedile:maintenance/uploads@0.1.0`
 // List uploads, starting at a cursor from an earlier page.
@@ -1818,6 +1957,11 @@ extern bool aedile_maintenance_run_input(plugin_string_t *ret);
 // 
 // Since Aedile 0.1.4.
 extern bool aedile_maintenance_run_current(aedile_maintenance_run_info_t *ret, aedile_maintenance_run_call_error_t *err);
+// What started the tick's run. Unlike `current`, it stores nothing, so an idle tick that calls
+// it appends nothing to the log. Needs no grant.
+// 
+// Since Aedile 0.1.4.
+extern aedile_maintenance_run_trigger_t aedile_maintenance_run_current_trigger(void);
 
 // Imported Functions from `aedile:maintenance/records@0.1.0`
 // Read up to `limit` records, from `offset` or from the stream's start if that is later. A
@@ -1885,6 +2029,22 @@ extern bool aedile_maintenance_sql_rollback(plugin_string_t *database, aedile_ma
 // 
 // Since Aedile 0.1.4.
 extern bool aedile_maintenance_sql_autocommit(plugin_string_t *database, plugin_string_t *statement, aedile_maintenance_sql_list_value_t *parameters, aedile_maintenance_sql_result_set_t *ret, aedile_maintenance_sql_sql_error_t *err);
+
+// Imported Functions from `aedile:maintenance/secrets@0.1.0`
+// The current value of a secret, without surrounding whitespace. The host masks it in the
+// tick's log, summary, errors and metric labels. A dry run gets `dry-run-secret-NAME` instead.
+// 
+// Fails with `not-configured` if the node does not list the name for this plugin, and with
+// `unavailable` if it cannot read the value.
+// 
+// Since Aedile 0.1.4.
+extern bool aedile_maintenance_secrets_get(plugin_string_t *name, plugin_string_t *ret, aedile_maintenance_secrets_call_error_t *err);
+
+// Imported Functions from `aedile:maintenance/health@0.1.0`
+// Jobs by name. Paginated as in `state`. The list may be empty in a dry run.
+// 
+// Since Aedile 0.1.4.
+extern bool aedile_maintenance_health_jobs(plugin_string_t *maybe_after, uint32_t limit, aedile_maintenance_health_list_job_health_t *ret, aedile_maintenance_health_call_error_t *err);
 
 // Exported Functions from `aedile:maintenance/maintenance@0.1.0`
 bool exports_aedile_maintenance_maintenance_validate_config(plugin_string_t *config, plugin_string_t *err);
@@ -2074,7 +2234,11 @@ void aedile_maintenance_http_request_free(aedile_maintenance_http_request_t *ptr
 
 void aedile_maintenance_http_response_free(aedile_maintenance_http_response_t *ptr);
 
+void aedile_maintenance_http_exchanged_free(aedile_maintenance_http_exchanged_t *ptr);
+
 void aedile_maintenance_http_result_response_call_error_free(aedile_maintenance_http_result_response_call_error_t *ptr);
+
+void aedile_maintenance_http_result_exchanged_call_error_free(aedile_maintenance_http_result_exchanged_call_error_t *ptr);
 
 void aedile_maintenance_uploads_answer_free(aedile_maintenance_uploads_answer_t *ptr);
 
@@ -2187,6 +2351,26 @@ void aedile_maintenance_sql_result_result_set_sql_error_free(aedile_maintenance_
 void aedile_maintenance_sql_result_start_sql_error_free(aedile_maintenance_sql_result_start_sql_error_t *ptr);
 
 void aedile_maintenance_sql_result_void_sql_error_free(aedile_maintenance_sql_result_void_sql_error_t *ptr);
+
+void aedile_maintenance_secrets_call_error_free(aedile_maintenance_secrets_call_error_t *ptr);
+
+void aedile_maintenance_secrets_result_string_call_error_free(aedile_maintenance_secrets_result_string_call_error_t *ptr);
+
+void aedile_maintenance_health_call_error_free(aedile_maintenance_health_call_error_t *ptr);
+
+void aedile_maintenance_health_incident_free(aedile_maintenance_health_incident_t *ptr);
+
+void aedile_maintenance_health_rollback_free(aedile_maintenance_health_rollback_t *ptr);
+
+void aedile_maintenance_health_option_incident_free(aedile_maintenance_health_option_incident_t *ptr);
+
+void aedile_maintenance_health_option_rollback_free(aedile_maintenance_health_option_rollback_t *ptr);
+
+void aedile_maintenance_health_job_health_free(aedile_maintenance_health_job_health_t *ptr);
+
+void aedile_maintenance_health_list_job_health_free(aedile_maintenance_health_list_job_health_t *ptr);
+
+void aedile_maintenance_health_result_list_job_health_call_error_free(aedile_maintenance_health_result_list_job_health_call_error_t *ptr);
 
 void exports_aedile_maintenance_maintenance_report_free(exports_aedile_maintenance_maintenance_report_t *ptr);
 

@@ -14,11 +14,12 @@ use serde::de::DeserializeOwned;
 
 use crate::{
     Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
-    DeleteOutcome, ErrorKind, Extent, Failure, HostError, KvEntry, Level, LogIndex, Mark,
-    NewRecord, NewRecords, Node, NodeId, NodeStatus, Object, ObjectId, Put, ReadableStream,
-    ReclaimedParts, RecordPage, Request, Reservation, Response, RunInfo, Stored, Stream, StreamAt,
-    StreamCursor, StreamDescription, StreamEnd, StreamId, StreamObject, StreamUsage, Sweep,
-    TimestampMs, Transfer, Trim, Upload, UploadPage, Version, VersionPage, json, sql,
+    DeleteOutcome, ErrorKind, Exchanged, Extent, Failure, HostError, HttpOptions, JobHealth,
+    KvEntry, Level, LogIndex, Mark, NewRecord, NewRecords, Node, NodeId, NodeStatus, Object,
+    ObjectId, Put, ReadableStream, ReclaimedParts, RecordPage, Request, Reservation, Response,
+    RunInfo, RunTrigger, Stored, Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd,
+    StreamId, StreamObject, StreamUsage, Sweep, TimestampMs, Transfer, Trim, Upload, UploadPage,
+    Version, VersionPage, json, sql,
 };
 
 /// Information about the current tick. Needs no grant.
@@ -40,6 +41,11 @@ pub trait Job {
     fn should_stop(&self) -> bool;
     /// A seed for pseudo-random choices. Rerunning the same tick gives the same seed.
     fn seed(&self) -> u64;
+    /// The next random number. It derives from [`Job::seed`], unless the tick is live and the
+    /// manifest has `"randomness": "unpredictable"`. Needs Aedile 0.1.4.
+    fn random(&self) -> u64 {
+        self.seed()
+    }
     /// The JSON text of `aedile plugin run --input`. Needs the grant `run.input`.
     fn input(&self) -> Option<String> {
         None
@@ -51,6 +57,20 @@ pub trait Job {
     /// Fails with a temporary error if the host cannot make the id durable.
     fn current_run(&self) -> Result<RunInfo, CallError> {
         unsupported("run.current")
+    }
+    /// What started that run. Unlike [`Job::current_run`], it stores nothing. Needs Aedile 0.1.4.
+    fn current_trigger(&self) -> RunTrigger {
+        RunTrigger::Schedule
+    }
+    /// The current value of a secret that the node lists for this plugin. A dry run gets
+    /// `dry-run-secret-NAME`. Needs the grant `secrets.get`, and Aedile 0.1.4.
+    ///
+    /// # Errors
+    /// Fails with [`ErrorKind::NotConfigured`] if the secret is not listed, and with a temporary
+    /// error if the node cannot read it.
+    fn secret(&self, name: &str) -> Result<String, CallError> {
+        let _ = name;
+        unsupported("secrets.get")
     }
 }
 
@@ -154,6 +174,13 @@ pub trait State {
         unsupported("nodes.status")
     }
 
+    /// The health of each job, by name.
+    /// Needs the grant `health.jobs`, and Aedile 0.1.4.
+    fn health_jobs(&self, after: Option<&str>, limit: u32) -> Result<Vec<JobHealth>, CallError> {
+        let _ = (after, limit);
+        unsupported("health.jobs")
+    }
+
     /// Every object with data of a stream, including multi-stream objects, by object id.
     /// Needs the grant `streams.extents`.
     fn stream_extents(
@@ -211,6 +238,17 @@ pub trait Commands {
     fn http_send(&mut self, request: &Request) -> Result<Response, CallError> {
         let _ = request;
         unsupported("http.send")
+    }
+
+    /// Like [`Commands::http_send`], with options for redirects and compressed bodies.
+    /// Needs the grant `http.send`, and Aedile 0.1.4.
+    fn http_exchange(
+        &mut self,
+        request: &Request,
+        options: HttpOptions,
+    ) -> Result<Exchanged, CallError> {
+        let _ = (request, options);
+        unsupported("http.exchange")
     }
 
     /// A database's dialect. [`sql::Database`] wraps this and the following functions.

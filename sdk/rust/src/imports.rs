@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use crate::bindings::aedile::maintenance::{
-    backup, bucket, commands, http, job, labeled_metrics, logging, metrics, nodes, records, run,
-    sql as raw_sql, state, storage, streams, uploads, versions,
+    backup, bucket, commands, health, http, job, labeled_metrics, logging, metrics, nodes, records,
+    run, secrets, sql as raw_sql, state, storage, streams, uploads, versions,
 };
 use crate::host::{Commands, Job, Logging, Metrics, State, Storage};
 use crate::{
     Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
-    DeleteOutcome, Extent, HostError, KvEntry, Level, LogIndex, Mark, NewRecord, Node, NodeId,
-    NodeStatus, Object, ObjectId, Put, ReadableStream, ReclaimedParts, RecordPage, Request,
-    Reservation, Response, RunInfo, Stored, Stream, StreamAt, StreamCursor, StreamDescription,
-    StreamEnd, StreamId, StreamObject, StreamUsage, Sweep, TimestampMs, Transfer, Trim, Upload,
-    UploadPage, Version, VersionPage, sql,
+    DeleteOutcome, Exchanged, Extent, HostError, HttpOptions, JobHealth, KvEntry, Level, LogIndex,
+    Mark, NewRecord, Node, NodeId, NodeStatus, Object, ObjectId, Put, ReadableStream,
+    ReclaimedParts, RecordPage, Request, Reservation, Response, RunInfo, RunTrigger, Stored,
+    Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamId, StreamObject,
+    StreamUsage, Sweep, TimestampMs, Transfer, Trim, Upload, UploadPage, Version, VersionPage, sql,
 };
 
 /// Calls the real host through the component's imports. Works only in Wasm.
@@ -32,6 +32,12 @@ impl Job for Imports {
     }
     fn current_run(&self) -> Result<RunInfo, CallError> {
         run::current()
+    }
+    fn current_trigger(&self) -> RunTrigger {
+        run::current_trigger()
+    }
+    fn secret(&self, name: &str) -> Result<String, CallError> {
+        secrets::get(name)
     }
     fn now(&self) -> TimestampMs {
         job::now()
@@ -53,6 +59,9 @@ impl Job for Imports {
     }
     fn should_stop(&self) -> bool {
         job::should_stop()
+    }
+    fn random(&self) -> u64 {
+        job::random()
     }
     fn seed(&self) -> u64 {
         job::seed()
@@ -133,6 +142,9 @@ impl State for Imports {
     fn describe_stream(&self, name: &str) -> Result<Option<StreamDescription>, CallError> {
         streams::describe(name)
     }
+    fn health_jobs(&self, after: Option<&str>, limit: u32) -> Result<Vec<JobHealth>, CallError> {
+        health::jobs(after, limit)
+    }
     fn node_status(&self, after: Option<NodeId>, limit: u32) -> Result<Vec<NodeStatus>, CallError> {
         nodes::status(after, limit)
     }
@@ -182,6 +194,13 @@ impl Commands for Imports {
     }
     fn http_send(&mut self, request: &Request) -> Result<Response, CallError> {
         http::send(request)
+    }
+    fn http_exchange(
+        &mut self,
+        request: &Request,
+        options: HttpOptions,
+    ) -> Result<Exchanged, CallError> {
+        http::exchange(request, options)
     }
     fn sql_dialect(&self, database: &str) -> Result<String, sql::Error> {
         Ok(raw_sql::dialect(database)?)

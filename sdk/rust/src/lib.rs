@@ -74,7 +74,10 @@ pub use crate::streams::Streams;
 pub use bindings::aedile::maintenance::backup::Archive;
 pub use bindings::aedile::maintenance::bucket::{BucketEntry, Copied};
 pub use bindings::aedile::maintenance::commands::{Compaction, Put, StreamAt, Transfer, Trim};
-pub use bindings::aedile::maintenance::http::{Header, Request, Response};
+pub use bindings::aedile::maintenance::health::{Condition, Incident, JobHealth, Rollback};
+pub use bindings::aedile::maintenance::http::{
+    Exchanged, Header, Options as HttpOptions, Redirects, Request, Response,
+};
 pub use bindings::aedile::maintenance::logging::Level;
 pub use bindings::aedile::maintenance::nodes::NodeStatus;
 pub use bindings::aedile::maintenance::records::{

@@ -219,7 +219,7 @@ async fn a_node_follows_its_files_unless_they_are_invalid() {
     node.signal(Signal::SIGHUP);
     reloads(3).await;
     cli.file("aedile.toml", b"[databases.app]\nmax-connections = 0");
-    logged(&node, "keeping the allowed origins and databases").await;
+    logged(&node, "keeping the allowed origins").await;
     let report = cli.json(0, &["deploy", &module, "--grant", "sql.query", "--wait"]);
     assert_eq!(report["verdict"]["state"], "accepted");
 

@@ -43,6 +43,7 @@ mod restore;
 mod restore_evidence;
 mod restore_procedure;
 mod row_ttl;
+mod secrets;
 mod settings_in_force;
 mod sql_calls;
 mod sql_jobs;

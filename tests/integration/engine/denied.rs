@@ -29,8 +29,9 @@ fn importing(import: &Import, wants: &[&str]) -> Vec<u8> {
 fn needed(import: &Import) -> Option<Grant> {
     let name = match import.interface.as_str() {
         "job" | "logging" => return None,
-        "run" if import.function == "current" => return None,
+        "run" if import.function != "input" => return None,
         whole @ ("state" | "metrics") => whole.to_owned(),
+        "http" => "http.send".to_owned(),
         "records" if import.function == "create" => "records.append".to_owned(),
         "sql" if matches!(&*import.function, "dialect" | "query") => "sql.query".to_owned(),
         "sql" => "sql.execute".to_owned(),

@@ -94,7 +94,7 @@ fn configuration(config: &Config, findings: &mut Findings) {
             findings.ok(TOPIC, format!("{} = {value} ({source})", setting.name));
         }
     }
-    for line in config.describe_databases() {
+    for line in [config.describe_databases(), config.describe_secrets()].concat() {
         findings.ok(TOPIC, line);
     }
     // Parse each setting separately to report all errors at once.

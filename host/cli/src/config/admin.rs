@@ -58,7 +58,7 @@ impl Config {
         });
         let warnings = (settings::LOG_LEVEL.env, "warn".to_owned());
         let program = Program::new(path, variables.chain([warnings]).collect());
-        // These set databases, or hold a secret that `env:` refers to.
+        // These set databases and secrets, or hold a secret that `env:` refers to.
         Some(program.inheriting(super::other_variables()))
     }
 

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use aedile_runtime::{DatabaseEntry, PluginSettings, RunLimits};
+use aedile_runtime::internal::module_of;
+use aedile_runtime::{PluginSettings, RunLimits};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use crate::builtins;
-use crate::config::databases::{self, Databases};
+use crate::config::tables::{PLUGINS, Section, Tables};
 use crate::config::{ConfigError, Source};
 use crate::settings::{self, Setting};
 
@@ -25,8 +26,8 @@ pub(crate) struct File {
     pub(crate) plugins: BTreeMap<&'static str, PluginSettings>,
     /// The run limits of those that have any.
     pub(crate) run_limits: BTreeMap<String, RunLimits>,
-    /// The databases that plugins may use.
-    pub(super) databases: Databases,
+    /// The databases and secrets that plugins may use.
+    pub(super) tables: Tables,
     /// Warnings about the plugin settings.
     pub(crate) warnings: Vec<String>,
 }
@@ -53,7 +54,8 @@ pub(crate) fn parse(path: &Path, text: &str) -> Result<File, ConfigError> {
         let name: &str = key.get_ref();
         match name {
             "plugins" => plugins(at, value, &mut file)?,
-            "databases" => file.databases = database_tables(at, value)?,
+            "databases" => named_tables(at, Section::Databases, value, &mut file.tables)?,
+            "secrets" => named_tables(at, Section::Secrets, value, &mut file.tables)?,
             _ => {
                 let setting = known(at, key.span(), name)?;
                 let text = setting_text(at, setting, value)?;
@@ -80,10 +82,13 @@ fn known(at: Document<'_>, span: Range<usize>, name: &str) -> Result<Setting, Co
         .iter()
         .filter(|setting| setting.in_file)
         .map(|setting| setting.name);
-    let hint = match nearest(name, names.clone().chain(["plugins", "databases"])) {
+    let hint = match nearest(
+        name,
+        names.clone().chain(["plugins", "databases", "secrets"]),
+    ) {
         Some(known) => format!("did you mean `{known}`?"),
         None => format!(
-            "valid keys are {}, [plugins.NAME] and [databases.NAME]",
+            "valid keys are {}, [plugins.NAME], [databases.NAME] and [secrets.NAME]",
             names.collect::<Vec<_>>().join(", ")
         ),
     };
@@ -126,51 +131,57 @@ fn list(value: &Spanned<DeValue<'_>>) -> Result<String, Range<usize>> {
     }
 }
 
-fn database_tables(
+fn named_tables(
     at: Document<'_>,
+    section: Section,
     value: &Spanned<DeValue<'_>>,
-) -> Result<Databases, ConfigError> {
+    all: &mut Tables,
+) -> Result<(), ConfigError> {
+    let title = section.name();
     let not_a_table = |span| {
-        let reason =
-            "`databases` must contain tables, such as [databases.app] with `url` and `plugins`";
-        at.error(span, reason.to_owned())
+        let reason = format!(
+            "`{title}` must contain tables, such as [{title}.app] with `{}` and `plugins`",
+            section.main_key()
+        );
+        at.error(span, reason)
     };
     let DeValue::Table(tables) = value.get_ref() else {
         return Err(not_a_table(value.span()));
     };
-    let mut all = Databases::default();
     for (header, table) in tables {
         let name: &str = header.get_ref();
         let DeValue::Table(table) = table.get_ref() else {
             return Err(not_a_table(header.span()));
         };
-        databases::default_entry(name).map_err(|reason| at.error(header.span(), reason))?;
-        let values = all.table(name);
+        section
+            .check_name(name)
+            .map_err(|reason| at.error(header.span(), reason))?;
+        let values = all.table(section, name);
         for (key, value) in table {
-            let path = format!("databases.{name}.{}", key.get_ref());
-            let known = database_key(key.get_ref())
+            let path = format!("{title}.{name}.{}", key.get_ref());
+            let known = table_key(section, key.get_ref())
                 .map_err(|hint| at.unknown(&key.span(), &path, Some(hint)))?;
             let (text, what) = match known {
-                databases::PLUGINS => (list(value), "a list of strings"),
+                PLUGINS => (list(value), "a list of strings"),
                 _ => (scalar(value), "a string, an integer or a boolean"),
             };
             let text = text.map_err(|span| at.error(span, format!("`{path}` must be {what}")))?;
             values.insert(known, (text, at.source(&key.span())));
         }
     }
-    Ok(all)
+    Ok(())
 }
 
-/// A key of a database's table, or a hint.
-fn database_key(name: &str) -> Result<&'static str, String> {
+/// A key of a section's tables, or a hint.
+fn table_key(section: Section, name: &str) -> Result<&'static str, String> {
     let is_general = settings::ALL
         .iter()
         .any(|setting| setting.in_file && setting.name == name);
-    match nearest(name, databases::keys()) {
+    match nearest(name, section.keys().iter().copied()) {
         Some(known) if known == name => Ok(known),
         _ if is_general => Err("move this setting above the first table".to_owned()),
         Some(known) => Err(format!("did you mean `{known}`?")),
-        None => Err(format!("valid keys are {}", DatabaseEntry::KEYS.join(", "))),
+        None => Err(format!("valid keys are {}", section.keys().join(", "))),
     }
 }
 
@@ -190,11 +201,8 @@ fn plugins(
         let Some(known) = builtins::names().find(|known| *known == name) else {
             let near = nearest(name, builtins::names())
                 .map(|known| format!("did you mean `plugins.{known}`?"));
-            let job = name
-                .split('.')
-                .next()
-                .filter(|module| builtins::is_job(module));
-            let job = job.map(|_| "a built-in job belongs in a file for `aedile apply`".to_owned());
+            let job = builtins::is_job(module_of(name))
+                .then(|| "a built-in job belongs in a file for `aedile apply`".to_owned());
             let hint = job.or(near).unwrap_or_else(|| {
                 "only built-in plugins are configured here; a plugin in --plugin-dir has its \
                  own NAME.toml"

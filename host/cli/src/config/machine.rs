@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use super::databases::{self, Databases};
+use super::tables::{self, Tables};
 use super::{Source, file, meant_variable};
 use crate::{secrets, settings};
 
@@ -27,8 +27,8 @@ pub(super) struct ServiceFiles {
     pub(super) values: BTreeMap<&'static str, (String, Source)>,
     /// The credentials file, which need not exist.
     pub(super) credentials: Option<PathBuf>,
-    /// Its values for the databases that plugins may use.
-    pub(super) databases: Databases,
+    /// Its values for the databases and secrets that plugins may use.
+    pub(super) tables: Tables,
     /// The other variables, such as `AWS_*` and `PICO_*`.
     pub(super) variables: Variables,
     /// A message for each file that exists but cannot be read.
@@ -99,8 +99,10 @@ impl ServiceFiles {
             let source = Source::File { path, line };
             if let Some(setting) = settings::ALL.iter().find(|setting| setting.env == name) {
                 self.values.insert(setting.name, (value, source));
-            } else if let Some((database, key)) = databases::parse_variable(name) {
-                self.databases.table(&database).insert(key, (value, source));
+            } else if let Some((section, entry, key)) = tables::parse_variable(name) {
+                self.tables
+                    .table(section, &entry)
+                    .insert(key, (value, source));
             } else {
                 secrets::register_variable(name, &value);
                 others.insert(name.to_owned(), value);

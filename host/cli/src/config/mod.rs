@@ -9,10 +9,12 @@ mod error;
 mod file;
 mod local;
 mod machine;
+mod named_secrets;
 mod path;
 mod picomq;
 mod source;
 mod supply;
+mod tables;
 mod time;
 mod warnings;
 
@@ -27,7 +29,7 @@ use std::time::Duration;
 use aedile_engine::value;
 use aedile_lease::LeaseOptions;
 use aedile_log::MetaUrl;
-use aedile_runtime::{OrphanOptions, PluginSettings, RunLimits, Services};
+use aedile_runtime::{OrphanOptions, PluginSettings, RunLimits, SecretAccess, Services};
 use aedile_storage::{StorageUri, StoreOptions};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
@@ -39,8 +41,8 @@ pub(crate) use machine::FOLDER_VARIABLE;
 pub(crate) use source::Source;
 pub(crate) use time::parse_timestamp;
 
-use databases::Databases;
 use machine::{ServiceFiles, Variables};
+use tables::Tables;
 
 use crate::settings::{self, Setting};
 use crate::{builtins, secrets};
@@ -62,7 +64,7 @@ pub(crate) struct Config {
     plugins: BTreeMap<&'static str, PluginSettings>,
     /// The run limits of the built-in plugins that have any.
     pub(crate) run_limits: BTreeMap<String, RunLimits>,
-    databases: Databases,
+    tables: Tables,
     file: Option<PathBuf>,
     credentials: Option<PathBuf>,
     /// Variables of the service that are not Aedile settings.
@@ -93,7 +95,7 @@ impl Config {
         }
         let mut config =
             Self::with_file(values, named, Path::new(file::DEFAULT), ServiceFiles::read)?;
-        config.databases.extend(Databases::from_environment()?);
+        config.tables.extend(Tables::from_environment()?);
         config.fall_back_to_local()?;
         Ok(config)
     }
@@ -118,7 +120,7 @@ impl Config {
             values: file.values,
             plugins: file.plugins,
             run_limits: file.run_limits,
-            databases: file.databases,
+            tables: file.tables,
             file: path,
             credentials: machine.credentials,
             variables: machine.variables,
@@ -126,7 +128,7 @@ impl Config {
             unread: machine.unread,
         };
         // As for the service itself, its environment overrides its file.
-        config.databases.extend(machine.databases);
+        config.tables.extend(machine.tables);
         config.values.extend(machine.values);
         config.values.extend(values);
         config.fall_back_to_picomq();
@@ -319,6 +321,7 @@ impl Config {
         services.file_bytes =
             file_bytes.map_err(|reason| self.invalid(settings::FILE_BYTES, reason))?;
         services.picomq = self.picomq()?;
+        services.secrets = SecretAccess::new(self.secret_entries()?);
         let entries = self.text(settings::HTTP_ALLOW).unwrap_or_default();
         for entry in entries.split(',').filter(|entry| !entry.trim().is_empty()) {
             let allowed = services.http.allow(entry);
@@ -651,7 +654,7 @@ fn meant_variable(name: &str) -> Option<String> {
         return None;
     }
     let general = settings::ALL.iter().map(|setting| setting.env);
-    databases::nearest_variable(name)
+    tables::nearest_variable(name)
         .or_else(|| nearest(name, general).map(str::to_owned))
         .filter(|meant| meant != name)
 }

@@ -15,6 +15,7 @@ impl Config {
             warnings.extend(found.map(|warning| format!("{place}: {warning}")));
         }
         warnings.extend(self.database_warnings());
+        warnings.extend(self.secret_warnings());
         warnings
     }
 

@@ -16,6 +16,7 @@ use super::wasi::Wasi;
 use crate::TRACES;
 use crate::host::{Call, Host};
 use crate::limits::{LimitName, Limits};
+use crate::mask::Mask;
 use crate::tick::{Control, Metrics, TickInput, Usage};
 use crate::wit::HostError;
 
@@ -55,6 +56,8 @@ pub(crate) struct Context {
     pub(crate) logged: usize,
     /// The last line logged as an error.
     pub(crate) last_error: Option<String>,
+    /// The secrets that must not appear in its text.
+    pub(crate) mask: Mask,
     /// `None` until the plugin uses WASI.
     pub(crate) wasi: Option<Box<Wasi>>,
 }
@@ -78,6 +81,7 @@ impl Context {
             metrics: Metrics::default(),
             logged: 0,
             last_error: None,
+            mask: Mask::default(),
             wasi: None,
             clock,
             input,

@@ -114,8 +114,9 @@ async fn run_in_store(
     shared: Arc<Shared>,
     pre: PluginPre<Context>,
     call: Call,
-    context: Context,
+    mut context: Context,
 ) -> CallOutcome {
+    context.update_mask();
     let _running = shared.ticker.as_ref().map(Ticker::begin_call);
     let watchdog = Watchdog {
         shared: shared.clone(),
@@ -146,7 +147,7 @@ async fn run_in_store(
     let mut context = store.into_data();
     let stderr = context.finish_output();
     context.slot.release();
-    let end = match returned {
+    let mut end = match returned {
         Ok(Ok(returned)) => uncaught::check(returned, context.last_error.as_deref()),
         Ok(Err(error)) => Err(classify(
             &error,
@@ -155,6 +156,9 @@ async fn run_in_store(
         )),
         Err(reason) => Err(reason.into()),
     };
+    if let Some(text) = unmasked_text(&mut end) {
+        context.mask.apply(text);
+    }
     let usage = Usage {
         cpu: context.meter.spent(),
         wall: context.elapsed(),
@@ -167,6 +171,18 @@ async fn run_in_store(
         usage,
         metrics: context.metrics,
         host: context.host,
+    }
+}
+
+/// The text of an outcome, if it can still contain a secret.
+fn unmasked_text(end: &mut Result<Returned, TickEnd>) -> Option<&mut String> {
+    match end {
+        Ok(Returned::Tick(Ok(report))) => Some(&mut report.summary),
+        Ok(Returned::Tick(Err(Failure::Retry(retry)))) => Some(&mut retry.reason),
+        Ok(Returned::Tick(Err(Failure::Reject(text))))
+        | Err(TickEnd::Limit { detail: text, .. } | TickEnd::HostError(text)) => Some(text),
+        // Validation has no secrets, and a trap quotes lines that are already masked.
+        Ok(Returned::Config(_)) | Err(_) => None,
     }
 }
 

@@ -1,12 +1,14 @@
 //! Read-only diagnosis of a node's database, lease, store and plugins.
 
 mod database;
+mod health;
 mod modules;
 mod plugin_databases;
 mod plugins;
 mod privileges;
 mod recovery;
 mod schedules;
+mod secrets;
 mod storage;
 mod truncation;
 pub(crate) mod wal;
@@ -75,6 +77,7 @@ pub async fn run(node: &NodeSettings, clock: &SharedClock) -> Findings {
     )
     .await;
     plugin_databases::check(&node.services.databases, clock, &mut findings).await;
+    secrets::check(&node.services.secrets, clock, &mut findings).await;
     findings
 }
 

@@ -14,6 +14,7 @@ use async_trait::async_trait;
 
 use super::effect::Overlay;
 use super::http::Responses;
+use super::named_secrets::TestSecrets;
 use super::{
     Answers, Backend, BackendError, Catalog, DeleteCandidate, Effect, Evidence, Mode, Simulated,
     SimulatedStream,
@@ -91,6 +92,7 @@ pub(crate) struct Dry {
     jump: Option<ClockJump>,
     catalog: Option<Arc<dyn Catalog>>,
     databases: Option<Arc<TestDatabases>>,
+    secrets: TestSecrets,
 }
 
 impl Dry {
@@ -118,6 +120,7 @@ impl Dry {
             jump: None,
             catalog: None,
             databases: None,
+            secrets: TestSecrets::default(),
         }
     }
 
@@ -141,6 +144,16 @@ impl Dry {
 
     pub(crate) fn databases(&self) -> Option<&TestDatabases> {
         self.databases.as_deref()
+    }
+
+    /// Return these values instead of stand-ins.
+    pub(crate) fn with_secrets(mut self, secrets: TestSecrets) -> Self {
+        self.secrets = secrets;
+        self
+    }
+
+    pub(crate) fn secrets(&self) -> &TestSecrets {
+        &self.secrets
     }
 
     fn scratch(&self) -> MutexGuard<'_, Scratch> {

@@ -13,6 +13,7 @@ pub(crate) mod effect;
 pub(crate) mod http;
 mod live;
 pub(crate) mod metrics;
+pub(crate) mod named_secrets;
 pub(crate) mod picomq;
 mod secret;
 pub(crate) mod services;

@@ -2,6 +2,7 @@
 //!
 //! Nothing here names a source: `env:$TOKEN`, expanded by a shell, is the secret itself.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -26,6 +27,16 @@ impl Source {
             ("file", path) => Some(Self::File(path.into())),
             ("env", variable) => Some(Self::Variable(variable.to_owned())),
             _ => None,
+        }
+    }
+
+    /// Takes a variable from `variables`, unless the process environment sets it.
+    pub(super) fn fall_back_to(&mut self, variables: &BTreeMap<String, String>) {
+        if let Self::Variable(name) = &*self
+            && let Some(value) = variables.get(name)
+            && std::env::var_os(name).is_none_or(|value| value.is_empty())
+        {
+            *self = Self::Literal(value.clone());
         }
     }
 
@@ -68,13 +79,27 @@ impl<T: Clone> Rotating<T> {
         }
     }
 
-    /// Reads the current value. `service` says in a warning what it is for. Blocks.
+    /// Reads a value of one line. `service` says in a warning what it is for. Blocks.
     pub(super) fn read(
         &self,
         service: impl fmt::Display,
         parse: impl FnOnce(&str) -> Result<T, String>,
     ) -> Result<T, String> {
-        let parsed = line(&self.source.read()?).and_then(parse);
+        self.read_text(service, |text| {
+            if text.contains(['\r', '\n']) {
+                return Err("its value must be one line".to_owned());
+            }
+            parse(text)
+        })
+    }
+
+    /// Like [`Self::read`], for a value that may have several lines.
+    pub(super) fn read_text(
+        &self,
+        service: impl fmt::Display,
+        parse: impl FnOnce(&str) -> Result<T, String>,
+    ) -> Result<T, String> {
+        let parsed = trimmed(&self.source.read()?).and_then(parse);
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         match (parsed, &*last) {
             (Ok(value), _) => Ok(last.insert(value).clone()),
@@ -87,14 +112,14 @@ impl<T: Clone> Rotating<T> {
     }
 }
 
-/// The one line of a value, without what editors add around it.
-fn line(bytes: &[u8]) -> Result<&str, String> {
+/// The text of a value, without what editors add around it.
+fn trimmed(bytes: &[u8]) -> Result<&str, String> {
     let text = str::from_utf8(bytes).ok();
     match text.map(|text| text.trim_start_matches(BYTE_ORDER_MARK).trim_ascii()) {
         Some("") => Err("its value is empty".to_owned()),
-        Some(text) if bytes.len() <= MAX_BYTES && !text.contains(['\r', '\n', '\0']) => Ok(text),
+        Some(text) if bytes.len() <= MAX_BYTES && !text.contains('\0') => Ok(text),
         _ => Err(format!(
-            "its value must be one line of UTF-8 with at most {MAX_BYTES} bytes"
+            "its value must be UTF-8 text of at most {MAX_BYTES} bytes"
         )),
     }
 }

@@ -7,6 +7,7 @@ use aedile_state::State;
 
 use crate::backend::databases::DatabaseAccess;
 use crate::backend::http::{HttpAccess, Outbound};
+use crate::backend::named_secrets::SecretAccess;
 use crate::backend::picomq::PicomqApi;
 use crate::control::listings::Listings;
 use crate::control::{NodeConfig, builtin_record};
@@ -25,6 +26,8 @@ pub struct Services {
     pub http: HttpAccess,
     /// The databases that plugins may use.
     pub databases: DatabaseAccess,
+    /// The secrets that plugins may read.
+    pub secrets: SecretAccess,
     /// How old an incomplete multipart upload must be before it can be aborted. `None` means
     /// 24 hours.
     pub upload_grace: Option<Duration>,
@@ -48,6 +51,8 @@ pub struct Services {
     pub(crate) assume_configured: bool,
     /// Set in a dry run that has the plugin's [`Services::databases`] all the same.
     pub(crate) knows_databases: bool,
+    /// The same for [`Services::secrets`].
+    pub(crate) knows_secrets: bool,
     /// Built-in modules that are loaded only for a revision that configures them or one of their
     /// instances; their own settings are only compared with it. Such a revision has a `version`. One
     /// without it depends on the node's configuration, so that a plugin disabled there stays stopped.
@@ -110,7 +115,11 @@ impl Services {
     }
 
     pub(crate) fn listings(&self) -> Listings {
-        Listings::new(self.http.plugins(), self.databases.plugins())
+        Listings::new(
+            self.http.plugins(),
+            self.databases.plugins(),
+            self.secrets.plugins(),
+        )
     }
 
     /// The default is far longer than the one hour for which PicoMQ reserves an object id.
@@ -131,6 +140,7 @@ impl Services {
     /// Narrows that assumption to the lists which do not mention `plugin`.
     pub(crate) fn trusting_lists_of(mut self, plugin: &str) -> Self {
         self.knows_databases = !self.databases.names_for(plugin).is_empty();
+        self.knows_secrets = !self.secrets.listed_for(plugin).is_empty();
         if !self.http.plugins().iter().any(|it| it.matches(plugin)) {
             self.http = HttpAccess::default();
         }
@@ -140,5 +150,10 @@ impl Services {
     /// Whether a dry run invents the results of a database that is not listed.
     pub(crate) fn assumes_databases(&self) -> bool {
         self.assume_configured && !self.knows_databases
+    }
+
+    /// Whether a dry run has a stand-in for a secret that is not listed.
+    pub(crate) fn assumes_secrets(&self) -> bool {
+        self.assume_configured && !self.knows_secrets
     }
 }

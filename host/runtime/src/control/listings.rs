@@ -20,15 +20,17 @@ type Patterns = BTreeSet<PluginPattern>;
 pub(crate) struct Listings {
     http: Option<Patterns>,
     sql: Option<Patterns>,
+    secrets: Option<Patterns>,
 }
 
 impl Listings {
-    pub(crate) fn new(http: Patterns, sql: Patterns) -> Self {
+    pub(crate) fn new(http: Patterns, sql: Patterns, secrets: Patterns) -> Self {
         let fits =
             |list: &Patterns| serde_json::json!(list).to_string().len() <= MAX_REPORTED_BYTES;
         Self {
             http: Some(http).filter(fits),
             sql: Some(sql).filter(fits),
+            secrets: Some(secrets).filter(fits),
         }
     }
 }
@@ -41,12 +43,14 @@ pub enum ListedService {
     Http,
     /// An application's database.
     Sql,
+    /// Named secrets.
+    Secrets,
 }
 
 impl ListedService {
     /// The services of a module that requests these grants.
     pub fn needed_by(requested: &[Grant]) -> Vec<Self> {
-        let mut services = vec![Self::Http, Self::Sql];
+        let mut services = vec![Self::Http, Self::Sql, Self::Secrets];
         services.retain(|service| {
             service
                 .grants()
@@ -60,6 +64,7 @@ impl ListedService {
         match self {
             Self::Http => &[Grant::HTTP_SEND],
             Self::Sql => &[Grant::SQL_QUERY, Grant::SQL_EXECUTE],
+            Self::Secrets => &[Grant::SECRETS_GET],
         }
     }
 
@@ -83,6 +88,10 @@ impl ListedService {
                 "{subject} no database for `{plugin}`, so its statements fail there; add it to \
                  `plugins` in [databases.NAME]"
             ),
+            Self::Secrets => format!(
+                "{subject} no secret for `{plugin}`, so it cannot read any there; add it to \
+                 `plugins` in [secrets.NAME]"
+            ),
         })
     }
 
@@ -90,6 +99,7 @@ impl ListedService {
         let listed = match self {
             Self::Http => &config.listings.http,
             Self::Sql => &config.listings.sql,
+            Self::Secrets => &config.listings.secrets,
         };
         let omits = |list: &Patterns| !list.iter().any(|pattern| pattern.matches(plugin));
         config.contends && listed.as_ref().is_some_and(omits)

@@ -31,7 +31,7 @@ pub struct NodeConfig {
     /// The configured run limits of the built-in plugins that have any.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub run_limits: BTreeMap<String, RunLimits>,
-    /// The plugins that have an origin or a database.
+    /// The plugins that have an origin, a database or a secret.
     pub(crate) listings: Listings,
 }
 

@@ -9,6 +9,7 @@ mod bucket;
 mod commands;
 mod destructive;
 mod effects;
+mod health;
 mod http;
 mod leftovers;
 pub(crate) mod log_buffer;
@@ -18,6 +19,7 @@ mod outside;
 mod parts;
 mod quota;
 pub(crate) mod run;
+mod secrets;
 pub(crate) mod sql;
 mod storage;
 mod streams;
@@ -32,12 +34,13 @@ use std::time::Duration;
 use aedile_clock::BootInstant;
 use aedile_engine::wit::{
     Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
-    DeleteOutcome, Extent, HostError, KvEntry, Level, Mark, NewRecord, Node, NodeStatus, Object,
-    Put, ReadableStream, ReclaimedParts, RecordPage, Request, Reservation, Response, RunInfo,
-    SqlError, Stored, Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamObject,
-    StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
+    DeleteOutcome, Exchanged, Extent, HostError, HttpOptions, JobHealth, KvEntry, Level, Mark,
+    NewRecord, Node, NodeStatus, Object, Put, ReadableStream, ReclaimedParts, RecordPage, Request,
+    Reservation, Response, RunInfo, RunTrigger, SqlError, Stored, Stream, StreamAt, StreamCursor,
+    StreamDescription, StreamEnd, StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload,
+    UploadPage, Version, VersionPage,
 };
-use aedile_engine::{Call, Fatal, Grant, Host, Reply, SqlReply, SqlRequest};
+use aedile_engine::{Call, Fatal, Grant, Host, Randomness, Reply, SqlReply, SqlRequest};
 use aedile_log::View;
 use aedile_state::{Registry, State, StreamId};
 use async_trait::async_trait;
@@ -45,6 +48,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::outside::Account;
 use self::quota::KvQuota;
+use crate::backend::named_secrets::SecretValue;
 use crate::backend::{Backend, BackendError};
 use crate::capability::Capabilities;
 use crate::guard::{Guards, Item, KeyRule};
@@ -95,6 +99,12 @@ pub(crate) struct PluginHost<B: Backend> {
     pub(crate) account: Arc<Account<B>>,
     /// Set once one of them has waited for the comparison of the metadata with its archive.
     has_compared_archive: OnceLock<()>,
+    /// The redirect that `http.exchange` last returned to it.
+    redirect: http::LastRedirect,
+    /// What its manifest asks for.
+    pub(crate) randomness: Randomness,
+    /// The secrets that the engine has yet to take.
+    secrets_to_mask: Vec<SecretValue>,
     /// Its SQL sessions, between calls.
     sessions: Mutex<Option<sql::Sessions<B>>>,
 }
@@ -135,6 +145,9 @@ impl<B: Backend> PluginHost<B> {
             advanced: Arc::default(),
             notes,
             has_compared_archive: OnceLock::new(),
+            redirect: http::LastRedirect::default(),
+            randomness: Randomness::default(),
+            secrets_to_mask: Vec::new(),
             sessions: Mutex::default(),
         }
     }
@@ -160,9 +173,7 @@ impl<B: Backend> PluginHost<B> {
         call: impl Future<Output = Result<T, BackendError>> + Send + 'static,
     ) -> Call<T> {
         match self.guards.in_flight.spawn(call).await {
-            Ok(Ok(answer)) => Ok(Ok(answer)),
-            Ok(Err(BackendError::LeaseLost)) => Err(Fatal::LeaseLost),
-            Ok(Err(BackendError::Unavailable(text))) => Ok(Err(HostError::Unavailable(text))),
+            Ok(result) => to_call(result),
             Err(error) => Err(Fatal::Failed(format!("host call task failed: {error}"))),
         }
     }
@@ -183,6 +194,14 @@ impl<B: Backend> PluginHost<B> {
         self.notes.answers(command, &labels);
         let applied = items.iter().filter(|item| **item == Item::Applied).count();
         self.effects.fetch_add(applied as u64, Ordering::Relaxed);
+    }
+}
+
+fn to_call<T>(result: Result<T, BackendError>) -> Call<T> {
+    match result {
+        Ok(answer) => Ok(Ok(answer)),
+        Err(BackendError::LeaseLost) => Err(Fatal::LeaseLost),
+        Err(BackendError::Unavailable(text)) => Ok(Err(HostError::Unavailable(text))),
     }
 }
 
@@ -394,6 +413,41 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
         self.send_http(request, max_bytes).await
     }
 
+    async fn http_exchange(
+        &mut self,
+        request: Request,
+        options: HttpOptions,
+        max_bytes: usize,
+    ) -> Reply<Exchanged> {
+        self.exchange_http(request, options, max_bytes).await
+    }
+
+    async fn secret(&mut self, name: String) -> Reply<String> {
+        self.read_secret(name).await
+    }
+
+    fn take_secrets_to_mask(&mut self) -> Vec<String> {
+        self.secrets_to_mask
+            .drain(..)
+            .map(|value| value.0)
+            .collect()
+    }
+
+    fn random_key(&mut self) -> Option<[u8; 32]> {
+        let backend = &self.guards.backend;
+        if self.randomness == Randomness::Repeatable || backend.is_dry_run() {
+            return None;
+        }
+        let mut key = [0; 32];
+        backend.clock().random(&mut key);
+        Some(key)
+    }
+
+    async fn health_jobs(&mut self, after: Option<String>, limit: usize) -> Reply<Vec<JobHealth>> {
+        let limit = u32::try_from(limit).unwrap_or(u32::MAX);
+        Ok(to_call(self.job_health(after, limit).await)?.map_err(CallError::from))
+    }
+
     async fn sql(&mut self, request: SqlRequest) -> Result<Result<SqlReply, SqlError>, Fatal> {
         self.call_sql(request).await
     }
@@ -463,6 +517,10 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
 
     async fn current_run(&mut self) -> Reply<RunInfo> {
         self.read_run().await
+    }
+
+    fn current_trigger(&mut self) -> RunTrigger {
+        self.trigger()
     }
 
     async fn write_backup(&mut self, snapshot: bool) -> Reply<Archive> {

@@ -85,12 +85,20 @@ impl CurrentRun {
 }
 
 impl<B: Backend> PluginHost<B> {
-    pub(super) async fn read_run(&self) -> Reply<wit::RunInfo> {
-        let run = match (&self.run, &self.input) {
+    fn run_or_dry(&self) -> Arc<CurrentRun> {
+        match (&self.run, &self.input) {
             (Some(run), _) => run.clone(),
             (None, Some(_)) => CurrentRun::dry(RunTrigger::Request, None),
             (None, None) => CurrentRun::dry(RunTrigger::Schedule, Some(self.now)),
-        };
+        }
+    }
+
+    pub(super) fn trigger(&self) -> wit::RunTrigger {
+        self.run_or_dry().info().trigger
+    }
+
+    pub(super) async fn read_run(&self) -> Reply<wit::RunInfo> {
+        let run = self.run_or_dry();
         if run.id_use() != IdUse::Read {
             *lock(&run.id_use) = IdUse::Attempted;
             let (stored, guards) = (run.clone(), self.guards.clone());

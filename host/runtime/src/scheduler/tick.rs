@@ -291,6 +291,8 @@ pub(crate) async fn tick_on<B: Backend + std::fmt::Debug>(
     let stop = control.stop.clone();
     host.stop = stop.clone();
     host.file_bytes = file_bytes(guards.services.file_bytes, &loaded.manifest().grants);
+    host.randomness = loaded.plugin.declarations().randomness;
+    host.mask_listed_secrets().await;
     let effects = host.effects.clone();
     let advanced = host.advanced.clone();
     let notes = host.notes.clone();

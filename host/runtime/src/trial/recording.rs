@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use aedile_engine::wit::{
     Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
-    DeleteOutcome, ErrorKind, Extent, KvEntry, Level, Mark, NewRecord, Node, NodeStatus, Object,
-    Put, ReadableStream, ReclaimedParts, RecordPage, Request, Reservation, Response, RunInfo,
-    SqlError, SqlErrorKind, Stored, Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd,
-    StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
+    DeleteOutcome, ErrorKind, Exchanged, Extent, HttpOptions, JobHealth, KvEntry, Level, Mark,
+    NewRecord, Node, NodeStatus, Object, Put, ReadableStream, ReclaimedParts, RecordPage, Request,
+    Reservation, Response, RunInfo, RunTrigger, SqlError, SqlErrorKind, Stored, Stream, StreamAt,
+    StreamCursor, StreamDescription, StreamEnd, StreamObject, StreamUsage, Sweep, Transfer, Trim,
+    Upload, UploadPage, Version, VersionPage,
 };
 use aedile_engine::{Call, Fatal, Host, Reply, SqlCall, SqlReply, SqlRequest};
 use async_trait::async_trait;
@@ -624,6 +625,40 @@ impl<H: Host> Host for RecordingHost<H> {
         send_one(&self.journal, "http.send", to_host, call).await
     }
 
+    async fn http_exchange(
+        &mut self,
+        request: Request,
+        options: HttpOptions,
+        max_bytes: usize,
+    ) -> Reply<Exchanged> {
+        let to_host = request.wire();
+        let call = self.host.http_exchange(request, options, max_bytes);
+        // Calls are recorded by the name of their grant.
+        send_one(&self.journal, "http.send", to_host, call).await
+    }
+
+    async fn secret(&mut self, name: String) -> Reply<String> {
+        let to_host = name.wire();
+        let reply = self.host.secret(name).await;
+        self.note("secrets.get", to_host, &reply);
+        reply
+    }
+
+    fn take_secrets_to_mask(&mut self) -> Vec<String> {
+        self.host.take_secrets_to_mask()
+    }
+
+    fn random_key(&mut self) -> Option<[u8; 32]> {
+        self.host.random_key()
+    }
+
+    async fn health_jobs(&mut self, after: Option<String>, limit: usize) -> Reply<Vec<JobHealth>> {
+        let to_host = after.wire();
+        let reply = self.host.health_jobs(after, limit).await;
+        self.note("health.jobs", to_host, &reply);
+        reply
+    }
+
     async fn sql(&mut self, request: SqlRequest) -> Result<Result<SqlReply, SqlError>, Fatal> {
         let (function, to_host) = (request.call.function(), request.heap());
         if matches!(request.call, SqlCall::Commit(_) | SqlCall::Autocommit(..)) {
@@ -664,6 +699,10 @@ impl<H: Host> Host for RecordingHost<H> {
         let reply = self.host.current_run().await;
         self.note("run.current", 0, &reply);
         reply
+    }
+
+    fn current_trigger(&mut self) -> RunTrigger {
+        self.reads("run.current-trigger", 0, H::current_trigger)
     }
 
     async fn write_backup(&mut self, snapshot: bool) -> Reply<Archive> {

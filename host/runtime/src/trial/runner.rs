@@ -17,6 +17,7 @@ use super::{
     CONVERGENCE_TICKS, Divergence, Subject, TestEnvironment, Trial, TrialError, TrialTick,
 };
 use crate::backend::http::Responses;
+use crate::backend::named_secrets::TestSecrets;
 use crate::backend::services::Services;
 use crate::backend::{Backend as _, Dry, World};
 use crate::capability::Capabilities;
@@ -96,6 +97,7 @@ pub(super) struct Runner<'a> {
     start: World,
     services: Services,
     scratch: Option<ScratchDatabases>,
+    secrets: TestSecrets,
     pub(super) input: Option<String>,
     /// The number of scheduled ticks, if the plugin need not converge.
     ticks: Option<usize>,
@@ -124,6 +126,7 @@ impl<'a> Runner<'a> {
             loaded,
             services: Services::default(),
             scratch: None,
+            secrets: TestSecrets::default(),
             input: None,
             ticks: None,
             identity: LeaderIdentity {
@@ -151,6 +154,7 @@ impl<'a> Runner<'a> {
             environment.store.clone(),
             environment.clock.clone(),
         )
+        .with_secrets(self.secrets.clone())
         .with_databases(
             self.scratch
                 .as_ref()
@@ -186,6 +190,7 @@ impl<'a> Runner<'a> {
         let mut runner = Self::prepare(environment, subject).await?;
         runner.input = scenario.input;
         runner.scratch = scenario.databases;
+        runner.secrets = scenario.secrets.unwrap_or_default();
         runner.ticks = scenario.ticks;
         if let Some(name) = scenario.name {
             Arc::make_mut(&mut runner.loaded).name = name;

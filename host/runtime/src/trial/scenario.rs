@@ -6,6 +6,7 @@ use super::Trial;
 use super::records::TestRecords;
 use super::responses::TestResponses;
 use super::scratch::ScratchDatabases;
+use crate::backend::named_secrets::TestSecrets;
 use crate::model::not_exercised::NotExercised;
 
 /// What a test gives a plugin besides the captured state.
@@ -18,6 +19,8 @@ pub struct Scenario {
     pub records: Option<TestRecords>,
     /// The responses to its HTTP requests.
     pub responses: Option<TestResponses>,
+    /// The values of its secrets.
+    pub secrets: Option<TestSecrets>,
     /// The databases that its SQL runs on.
     pub databases: Option<ScratchDatabases>,
     /// The number of scheduled ticks after which it need not have converged.

@@ -3,11 +3,12 @@
 
 use aedile_engine::wit::{
     Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
-    DeleteOutcome, Extent, Header, HostError, KvEntry, Mark, NewRecord, Node, NodeStatus, Object,
-    Put, ReadableStream, ReclaimedParts, RecordHeader, RecordPage, Refusal, Request, Reservation,
-    Response, RunInfo, SqlColumn, SqlError, SqlResultSet, SqlStart, SqlValue, Stored, Stream,
-    StreamAt, StreamDescription, StreamEnd, StreamObject, StreamRecord, StreamUsage, Sweep,
-    Transfer, Trim, Upload, UploadPage, Version, VersionPage,
+    DeleteOutcome, Exchanged, Extent, Header, HostError, Incident, JobHealth, KvEntry, Mark,
+    NewRecord, Node, NodeStatus, Object, Put, ReadableStream, ReclaimedParts, RecordHeader,
+    RecordPage, Refusal, Request, Reservation, Response, Rollback, RunInfo, RunTrigger, SqlColumn,
+    SqlError, SqlResultSet, SqlStart, SqlValue, Stored, Stream, StreamAt, StreamDescription,
+    StreamEnd, StreamObject, StreamRecord, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage,
+    Version, VersionPage,
 };
 use aedile_engine::{Fatal, SqlCall, SqlReply, SqlRequest};
 
@@ -41,6 +42,7 @@ flat!(
     NodeStatus,
     Object,
     Reservation,
+    RunTrigger,
     Stream,
     StreamAt,
     StreamEnd,
@@ -83,7 +85,10 @@ records! {
     BucketEntry: key;
     CallError: message;
     Compaction: objects;
+    Exchanged: response, redirected_to;
     Header: name, value;
+    Incident: reason;
+    JobHealth: name, reason, resolved, rollback;
     KvEntry: key, value;
     NewRecord: key, headers, body;
     Node: http_address;
@@ -94,6 +99,7 @@ records! {
     RecordPage: items;
     Request: method, url, headers, body;
     Response: headers, body;
+    Rollback: reason;
     RunInfo: id;
     SqlColumn: name, type_name;
     SqlError: message, sqlstate;

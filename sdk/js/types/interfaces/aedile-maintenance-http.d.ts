@@ -7,6 +7,12 @@ declare module 'aedile:maintenance/http@0.1.0' {
    * Since Aedile 0.1.0, commit c876ba0.
    */
   export function send(request: Request): Response;
+  /**
+   * Like `send`, with options for redirects and compressed bodies.
+   * 
+   * Since Aedile 0.1.4.
+   */
+  export function exchange(request: Request, options: Options): Exchanged;
   export type CallError = import('aedile:maintenance/types@0.1.0').CallError;
   /**
    * An HTTP header.
@@ -63,5 +69,45 @@ declare module 'aedile:maintenance/http@0.1.0' {
      * The body.
      */
     body: Uint8Array,
+  }
+  /**
+   * What `exchange` does with a redirect.
+   * # Variants
+   * 
+   * ## `"follow"`
+   * 
+   * Follow up to 20, under the rules of `send`.
+   * ## `"manual"`
+   * 
+   * Return it as the response. If the tick's next `exchange` goes to its origin, that counts
+   * as following it, so the rules for redirects and secret headers still apply.
+   */
+  export type Redirects = 'follow' | 'manual';
+  /**
+   * How `exchange` handles a response.
+   */
+  export interface Options {
+    /**
+     * Whether to follow redirects.
+     */
+    redirects: Redirects,
+    /**
+     * Whether to decode a body in gzip, deflate, br or zstd. The size limit also applies to the
+     * decoded body. The headers stay as the server sent them.
+     */
+    decompress: boolean,
+  }
+  /**
+   * The result of `exchange`.
+   */
+  export interface Exchanged {
+    /**
+     * The final response.
+     */
+    response: Response,
+    /**
+     * The URLs of the redirects that were followed, in order.
+     */
+    redirectedTo: Array<string>,
   }
 }

@@ -57,6 +57,13 @@ declare module 'aedile:maintenance/job@0.1.0' {
    * Since Aedile 0.1.0.
    */
   export function seed(): bigint;
+  /**
+   * The next number of `wasi:random`'s generator, for a module without WASI. It derives from
+   * `seed`, unless the tick is live and the manifest's `randomness` is `unpredictable`.
+   * 
+   * Since Aedile 0.1.4.
+   */
+  export function random(): bigint;
   export type TimestampMs = import('aedile:maintenance/types@0.1.0').TimestampMs;
   export type NodeId = import('aedile:maintenance/types@0.1.0').NodeId;
 }

@@ -15,6 +15,13 @@ declare module 'aedile:maintenance/run@0.1.0' {
    * Since Aedile 0.1.4.
    */
   export function current(): Info;
+  /**
+   * What started the tick's run. Unlike `current`, it stores nothing, so an idle tick that calls
+   * it appends nothing to the log. Needs no grant.
+   * 
+   * Since Aedile 0.1.4.
+   */
+  export function currentTrigger(): Trigger;
   export type CallError = import('aedile:maintenance/types@0.1.0').CallError;
   /**
    * What started a run.

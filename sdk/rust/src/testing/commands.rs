@@ -4,9 +4,9 @@ use super::{CALL_BYTES, Call, Host, external};
 use crate::host::{Commands, Job, Storage};
 use crate::{
     Answer, AppendError, BucketEntry, CallError, Compaction, Copied, DeleteOutcome, ErrorKind,
-    HostError, NewRecord, ObjectId, Operation, Put, ReclaimedParts, RecordPage, Refusal, Request,
-    Response, Stored, StreamAt, StreamEnd, StreamId, Sweep, Transfer, Trim, Upload, UploadPage,
-    Version, VersionPage, json, sql,
+    Exchanged, HostError, HttpOptions, NewRecord, ObjectId, Operation, Put, ReclaimedParts,
+    RecordPage, Refusal, Request, Response, Stored, StreamAt, StreamEnd, StreamId, Sweep, Transfer,
+    Trim, Upload, UploadPage, Version, VersionPage, json, sql,
 };
 
 const KEY_BYTES: usize = 1024;
@@ -323,6 +323,19 @@ impl Commands for Host {
     fn http_send(&mut self, request: &Request) -> Result<Response, CallError> {
         self.check()?;
         Ok(self.external().respond(request))
+    }
+
+    fn http_exchange(
+        &mut self,
+        request: &Request,
+        options: HttpOptions,
+    ) -> Result<Exchanged, CallError> {
+        let response = self.http_send(request)?;
+        self.external().http_options.push(options);
+        Ok(Exchanged {
+            response,
+            redirected_to: Vec::new(),
+        })
     }
 
     fn sql_dialect(&self, database: &str) -> Result<String, sql::Error> {

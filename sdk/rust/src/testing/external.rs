@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use super::state::page;
 use super::{Host, Model};
 use crate::{
-    Answer, BucketEntry, CallError, Copied, ErrorKind, Extent, Job, NodeId, ObjectId,
-    ReclaimedParts, Request, Response, State, StreamDescription, StreamEnd, StreamId, StreamRecord,
-    StreamUsage, Upload, Version,
+    Answer, BucketEntry, CallError, Copied, ErrorKind, Extent, HttpOptions, Job, JobHealth, NodeId,
+    ObjectId, ReclaimedParts, Request, Response, State, StreamDescription, StreamEnd, StreamId,
+    StreamRecord, StreamUsage, Upload, Version,
 };
 
 /// The data behind the functions that fail with a [`CallError`]. See [`Host::external`].
@@ -34,8 +34,15 @@ pub struct External {
     pub files: BTreeMap<String, Vec<u8>>,
     /// The HTTP requests sent so far.
     pub requests: Vec<Request>,
-    /// Responses for the next requests. After these, each gets an empty 200 response.
+    /// The options of those that `http_exchange` sent.
+    pub http_options: Vec<HttpOptions>,
+    /// Responses for the next requests. After these, each gets an empty 200 response. They are
+    /// final: no redirect is followed, and no body is decompressed.
     pub responses: VecDeque<Response>,
+    /// The secrets that are listed for the plugin, by name.
+    pub secrets: BTreeMap<String, String>,
+    /// The health of the cluster's jobs, in any order.
+    pub jobs: Vec<JobHealth>,
     /// Results for the next calls of `reclaim_parts`. After these, it finds nothing.
     pub reclaimed_parts: VecDeque<ReclaimedParts>,
     /// Incomplete multipart uploads.
@@ -107,7 +114,8 @@ pub(super) fn not_found(what: &str) -> CallError {
 }
 
 impl Host {
-    /// Stream names, files, HTTP traffic, uploads and versions, for a test to set and inspect.
+    /// Stream names, files, HTTP traffic, secrets, the health of jobs, uploads and versions, for a
+    /// test to set and inspect.
     pub fn external(&mut self) -> &mut External {
         self.external.get_mut()
     }

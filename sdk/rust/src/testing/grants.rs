@@ -48,4 +48,6 @@ pub(super) const GRANTS: &[&str] = &[
     "nodes.status",
     "sql.query",
     "sql.execute",
+    "secrets.get",
+    "health.jobs",
 ];

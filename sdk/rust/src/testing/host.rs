@@ -2,14 +2,15 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
 use super::{External, Model, SqlDatabase};
 use crate::guest::parse;
 use crate::host::{Job, Logging, Metrics};
 use crate::{
-    Answer, CallError, DeleteOutcome, Failure, HostError, Level, ObjectId, Plugin, Report, RunInfo,
-    RunTrigger, Stored, StreamId, Sweep, TimestampMs, checkpoint,
+    Answer, CallError, DeleteOutcome, ErrorKind, Failure, HostError, Level, ObjectId, Plugin,
+    Report, RunInfo, RunTrigger, Stored, StreamId, Sweep, TimestampMs, checkpoint,
 };
 
 /// A recorded call to a host function that has side effects.
@@ -93,6 +94,8 @@ pub struct Host {
     pub(super) failed: BTreeSet<ObjectId>,
     pub(super) gone: BTreeSet<ObjectId>,
     pub(super) pages: Cell<u64>,
+    /// The number of calls of `random`.
+    draws: Cell<u64>,
     lines: RefCell<Vec<Line>>,
     now: TimestampMs,
     plugin: String,
@@ -132,6 +135,7 @@ impl Host {
             failed: BTreeSet::new(),
             gone: BTreeSet::new(),
             pages: Cell::new(0),
+            draws: Cell::new(0),
             lines: RefCell::new(Vec::new()),
             now,
             plugin: plugin.to_owned(),
@@ -219,6 +223,18 @@ impl Job for Host {
     fn current_run(&self) -> Result<RunInfo, CallError> {
         Ok(self.current_run.clone())
     }
+    fn current_trigger(&self) -> RunTrigger {
+        self.current_run.trigger
+    }
+    fn secret(&self, name: &str) -> Result<String, CallError> {
+        self.check()?;
+        let value = self.external.borrow().secrets.get(name).cloned();
+        value.ok_or_else(|| {
+            let message =
+                format!("the test has no secret `{name}`; add it to `external().secrets`");
+            CallError::new(ErrorKind::NotConfigured, message)
+        })
+    }
     fn now(&self) -> TimestampMs {
         self.now
     }
@@ -241,6 +257,10 @@ impl Job for Host {
     fn should_stop(&self) -> bool {
         self.stop_after
             .is_some_and(|after| self.calls.len() >= after)
+    }
+    fn random(&self) -> u64 {
+        self.draws.set(self.draws.get() + 1);
+        BuildHasherDefault::<DefaultHasher>::new().hash_one(self.draws.get())
     }
     fn seed(&self) -> u64 {
         self.index

@@ -27,6 +27,15 @@ struct Manifest {
     #[serde(default)]
     #[allow(dead_code)]
     shared_lease: bool,
+    #[allow(dead_code)]
+    randomness: Option<Randomness>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum Randomness {
+    Repeatable,
+    Unpredictable,
 }
 
 #[derive(Deserialize)]

@@ -6,9 +6,9 @@ use std::ops::Bound;
 use super::Host;
 use crate::host::{Job, State};
 use crate::{
-    CallError, Counts, Extent, KvEntry, LogIndex, Mark, Node, NodeId, NodeStatus, Object, ObjectId,
-    ReadableStream, Reservation, Stream, StreamCursor, StreamDescription, StreamId, StreamObject,
-    StreamUsage,
+    CallError, Counts, Extent, JobHealth, KvEntry, LogIndex, Mark, Node, NodeId, NodeStatus,
+    Object, ObjectId, ReadableStream, Reservation, Stream, StreamCursor, StreamDescription,
+    StreamId, StreamObject, StreamUsage,
 };
 
 /// Maximum page size, matching the real host.
@@ -193,6 +193,16 @@ impl State for Host {
     fn describe_stream(&self, name: &str) -> Result<Option<StreamDescription>, CallError> {
         self.check()?;
         Ok(self.describe(name))
+    }
+
+    fn health_jobs(&self, after: Option<&str>, limit: u32) -> Result<Vec<JobHealth>, CallError> {
+        self.check()?;
+        self.turn_page();
+        let mut jobs = self.external.borrow().jobs.clone();
+        jobs.retain(|job| Some(job.name.as_str()) > after);
+        jobs.sort_by(|a, b| a.name.cmp(&b.name));
+        jobs.truncate(page(limit));
+        Ok(jobs)
     }
 
     fn node_status(&self, after: Option<NodeId>, limit: u32) -> Result<Vec<NodeStatus>, CallError> {

@@ -186,3 +186,30 @@ fn records_are_paged_and_a_delete_needs_their_end() {
         [Ok(Answer::Applied), Ok(Answer::Redundant)]
     );
 }
+
+#[test]
+fn secrets_are_listed_by_name_and_health_is_paginated() {
+    use crate::{Condition, ErrorKind, Job as _, JobHealth};
+
+    let mut host = Host::new("job");
+    let kind = host.secret("key").map_err(|error| error.kind);
+    assert_eq!(kind, Err(ErrorKind::NotConfigured));
+    host.external().secrets.insert("key".into(), "value".into());
+    assert_eq!(host.secret("key").as_deref(), Ok("value"));
+
+    let job = |name: &str| JobHealth {
+        name: name.to_owned(),
+        condition: Condition::New,
+        since: None,
+        reason: String::new(),
+        permanent: false,
+        alerting: false,
+        last_success: None,
+        next_run: None,
+        resolved: None,
+        rollback: None,
+    };
+    host.external().jobs = vec![job("c"), job("a"), job("b")];
+    assert_eq!(host.health_jobs(None, 2), Ok(vec![job("a"), job("b")]));
+    assert_eq!(host.health_jobs(Some("b"), 2), Ok(vec![job("c")]));
+}

@@ -97,6 +97,7 @@ impl Session<'_> {
             settings::PLUGIN_CONFIG,
             settings::RECORDS,
             settings::RESPONSES,
+            settings::TEST_SECRETS,
         ];
         let paths = flags.iter().filter_map(|flag| self.config.text(*flag));
         let inputs = Vec::from_iter(paths.filter_map(|path| std::path::absolute(path).ok()));

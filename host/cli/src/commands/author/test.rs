@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use aedile_engine::Engine;
 use aedile_runtime::internal::{
-    PrintedLine, Scenario, SqlReport, TestRecords, TestReport, TestResponses, instance_name,
-    test_scenario,
+    PrintedLine, Scenario, SqlReport, TestRecords, TestReport, TestResponses, TestSecrets,
+    instance_name, test_scenario,
 };
 use aedile_runtime::trial::TestEnvironment;
 use clap::ArgMatches;
@@ -124,6 +124,7 @@ pub(super) fn scenario(
         TestRecords::parse(environment, file)
     })?;
     scenario.responses = parse_file(config, settings::RESPONSES, TestResponses::parse)?;
+    scenario.secrets = parse_file(config, settings::TEST_SECRETS, TestSecrets::parse)?;
     if let Some(instance) = config.text(settings::INSTANCE) {
         let name = instance_name(module, instance);
         scenario.name = Some(name.map_err(|reason| config.invalid(settings::INSTANCE, reason))?);

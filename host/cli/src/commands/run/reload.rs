@@ -1,4 +1,4 @@
-//! Reloads the allowed origins and the databases of a running node.
+//! Reloads the allowed origins, the databases and the secrets of a running node.
 
 use std::convert::Infallible;
 use std::path::PathBuf;
@@ -7,8 +7,8 @@ use std::time::Duration;
 use aedile_clock::Workers;
 use aedile_log::MetaUrl;
 use aedile_ops::Node;
-use aedile_runtime::internal::database_urls;
-use aedile_runtime::{DatabaseAccess, DatabaseEntry, HttpAccess};
+use aedile_runtime::internal::{check_secrets, database_urls};
+use aedile_runtime::{DatabaseAccess, DatabaseEntry, HttpAccess, SecretAccess, SecretEntry};
 use clap::ArgMatches;
 use tokio::signal::unix::Signal;
 
@@ -22,6 +22,7 @@ const POLL: Duration = Duration::from_secs(1);
 struct Entries {
     origins: Option<String>,
     databases: Vec<DatabaseEntry>,
+    secrets: Vec<SecretEntry>,
 }
 
 impl Entries {
@@ -29,6 +30,7 @@ impl Entries {
         Ok(Self {
             origins: config.text(settings::HTTP_ALLOW).map(str::to_owned),
             databases: config.database_entries()?,
+            secrets: config.secret_entries()?,
         })
     }
 }
@@ -39,6 +41,7 @@ pub(super) struct Access {
     metadata: MetaUrl,
     http: HttpAccess,
     databases: DatabaseAccess,
+    secrets: SecretAccess,
     entries: Entries,
 }
 
@@ -48,21 +51,28 @@ impl Access {
             metadata: node.url.clone(),
             http: node.services.http.clone(),
             databases: node.services.databases.clone(),
+            secrets: node.services.secrets.clone(),
             entries: Entries::of(config)?,
         })
     }
 
     /// Applies all entries or none. Returns whether any has changed.
     fn reload(&mut self, config: &Config) -> Result<bool, ConfigError> {
-        let (new, http) = (Entries::of(config)?, config.services()?.http);
+        let (new, services) = (Entries::of(config)?, config.services()?);
         if new.origins != self.entries.origins {
-            self.http.reload(&http);
+            self.http.reload(&services.http);
         }
         if new.databases != self.entries.databases {
             self.databases
                 .reload(&DatabaseAccess::new(&self.metadata, new.databases.clone()));
             warn_if_unreadable(&self.databases);
             for warning in config.database_warnings() {
+                tracing::warn!("{warning}");
+            }
+        }
+        if new.secrets != self.entries.secrets {
+            self.secrets.reload(&services.secrets);
+            for warning in config.secret_warnings() {
                 tracing::warn!("{warning}");
             }
         }
@@ -79,6 +89,15 @@ pub(super) fn warn_if_unreadable(databases: &DatabaseAccess) {
     }
 }
 
+/// The same for secrets.
+async fn warn_of_unreadable_secrets(secrets: &SecretAccess) {
+    for (_, read) in check_secrets(secrets, &commands::clock()).await {
+        if let Err(reason) = read {
+            tracing::warn!("{reason}");
+        }
+    }
+}
+
 /// Reloads on each `hangup`, and once the configuration's files have changed and stayed unchanged.
 pub(super) async fn follow(
     leaf: &ArgMatches,
@@ -87,6 +106,7 @@ pub(super) async fn follow(
     mut hangup: Option<&mut Signal>,
 ) -> Infallible {
     let clock = commands::clock();
+    warn_of_unreadable_secrets(&access.secrets).await;
     let files = Vec::from_iter(config.files().cloned());
     // They may have changed since the node read them.
     let mut loaded = Vec::new();
@@ -105,10 +125,13 @@ pub(super) async fn follow(
         match Config::load(leaf).and_then(|config| access.reload(&config)) {
             Ok(false) if !signalled => {}
             Ok(_) => {
-                tracing::info!("reloaded http-allow and databases; other settings need a restart")
+                tracing::info!(
+                    "reloaded http-allow, databases and secrets; other settings need a restart"
+                );
+                warn_of_unreadable_secrets(&access.secrets).await;
             }
             Err(error) => tracing::warn!(
-                "keeping the allowed origins and databases, because the configuration is invalid: {error}"
+                "keeping the allowed origins, databases and secrets, because the configuration is invalid: {error}"
             ),
         }
     }

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use wasmtime_wasi::WasiView as _;
+use wasmtime_wasi::p2::bindings::random::random::Host as _;
+
 use crate::bindings::generated::aedile::maintenance::job::Host;
 use crate::run::context::Context;
 
@@ -65,5 +68,9 @@ impl Host for Context {
 
     fn seed(&mut self) -> wasmtime::Result<u64> {
         Ok(self.input.seed)
+    }
+
+    fn random(&mut self) -> wasmtime::Result<u64> {
+        self.ctx().ctx.random().get_random_u64()
     }
 }

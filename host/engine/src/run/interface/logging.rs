@@ -8,9 +8,10 @@ use crate::text::sanitize;
 const LINE_OVERHEAD: usize = 32;
 
 impl Host for Context {
-    fn log(&mut self, level: Level, message: String) -> wasmtime::Result<()> {
+    fn log(&mut self, level: Level, mut message: String) -> wasmtime::Result<()> {
         // Keeps printed and logged lines in order.
         self.log_output();
+        self.mask.apply(&mut message);
         let line = sanitize(&message);
         self.log_line(level, &line);
         if level == Level::Error {

@@ -100,25 +100,42 @@ fn well_formed(name: &str) -> bool {
         })
 }
 
+impl Context {
+    /// Masks the secrets in a series. A name that has one becomes invalid, which drops the series.
+    fn mask_series(&self, name: &mut String, labels: &mut [Label]) {
+        self.mask.apply(name);
+        // A series with more labels is dropped too.
+        for label in labels.iter_mut().take(MAX_LABELS) {
+            self.mask.apply(&mut label.name);
+            self.mask.apply(&mut label.value);
+        }
+    }
+}
+
 impl metrics::Host for Context {
     fn count(&mut self, name: String, by: u64) -> wasmtime::Result<()> {
-        self.metrics.count(&name, Vec::new(), by);
-        Ok(())
+        labeled_metrics::Host::count(self, name, Vec::new(), by)
     }
 
     fn gauge(&mut self, name: String, value: f64) -> wasmtime::Result<()> {
-        self.metrics.gauge(&name, Vec::new(), value);
-        Ok(())
+        labeled_metrics::Host::gauge(self, name, Vec::new(), value)
     }
 }
 
 impl labeled_metrics::Host for Context {
-    fn count(&mut self, name: String, labels: Vec<Label>, by: u64) -> wasmtime::Result<()> {
+    fn count(&mut self, mut name: String, mut labels: Vec<Label>, by: u64) -> wasmtime::Result<()> {
+        self.mask_series(&mut name, &mut labels);
         self.metrics.count(&name, labels, by);
         Ok(())
     }
 
-    fn gauge(&mut self, name: String, labels: Vec<Label>, value: f64) -> wasmtime::Result<()> {
+    fn gauge(
+        &mut self,
+        mut name: String,
+        mut labels: Vec<Label>,
+        value: f64,
+    ) -> wasmtime::Result<()> {
+        self.mask_series(&mut name, &mut labels);
         self.metrics.gauge(&name, labels, value);
         Ok(())
     }

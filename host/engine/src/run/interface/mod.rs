@@ -3,6 +3,7 @@
 mod backup;
 mod bucket;
 mod commands;
+mod health;
 mod http;
 mod job;
 mod logging;
@@ -11,6 +12,7 @@ mod nodes;
 pub(crate) mod records;
 mod reply;
 mod run;
+mod secrets;
 mod sql;
 mod state;
 mod storage;

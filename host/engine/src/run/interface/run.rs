@@ -1,7 +1,7 @@
 //! The `run` interface.
 
 use super::reply::Returned;
-use crate::bindings::generated::aedile::maintenance::run::{Host, Info};
+use crate::bindings::generated::aedile::maintenance::run::{Host, Info, Trigger};
 use crate::run::context::Context;
 
 impl Host for Context {
@@ -11,5 +11,9 @@ impl Host for Context {
 
     async fn current(&mut self) -> Returned<Info> {
         self.request("run.current", |host| host.current_run()).await
+    }
+
+    fn current_trigger(&mut self) -> wasmtime::Result<Trigger> {
+        Ok(self.read("run.current-trigger", |host| host.current_trigger())?)
     }
 }

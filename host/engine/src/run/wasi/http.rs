@@ -197,7 +197,9 @@ impl Context {
 
     /// Most of WASI's error codes have no text, so the reason goes to the plugin's log.
     fn error_code(&mut self, error: CallError) -> Error {
-        self.log_line(Level::Warn, &format!("wasi:http: {}", error.message));
+        let mut line = format!("wasi:http: {}", error.message);
+        self.mask.apply(&mut line);
+        self.log_line(Level::Warn, &line);
         match error.kind {
             ErrorKind::Denied | ErrorKind::UnlistedOrigin => Error::HttpRequestDenied,
             ErrorKind::Timeout => Error::HttpResponseTimeout,

@@ -1,6 +1,6 @@
 //! The WASI 0.2 environment that language runtimes and standard libraries expect.
 //!
-//! A plugin gets standard output and error, clocks, seeded randomness and, with the grant
+//! A plugin gets standard output and error, clocks, randomness and, with the grant
 //! `http.send`, outgoing HTTP requests. The file system and socket interfaces are linked, because
 //! toolchains import them unconditionally, but there is no directory to open and creating a socket
 //! is denied.
@@ -37,9 +37,8 @@ pub(crate) struct Wasi {
 }
 
 impl Wasi {
-    fn new(seed: u64, max_bytes: usize) -> Self {
+    fn new(mut random: StdRng, max_bytes: usize) -> Self {
         let output = Output::default();
-        let mut random = StdRng::seed_from_u64(seed);
         let ctx = WasiCtx::builder()
             .stdout(output.stdout.clone())
             .stderr(output.stderr.clone())
@@ -64,8 +63,13 @@ impl Context {
     fn wasi(&mut self) -> &mut Wasi {
         // Every write passes through here first, so at most one write is ever buffered.
         self.log_output();
-        let create = || Box::new(Wasi::new(self.input.seed, self.limits.host_call_bytes));
-        self.wasi.get_or_insert_with(create)
+        self.wasi.get_or_insert_with(|| {
+            let random = match self.host.as_mut().and_then(|host| host.random_key()) {
+                Some(key) => StdRng::from_seed(key),
+                None => StdRng::seed_from_u64(self.input.seed),
+            };
+            Box::new(Wasi::new(random, self.limits.host_call_bytes))
+        })
     }
 }
 

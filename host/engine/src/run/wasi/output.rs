@@ -12,6 +12,7 @@ use tokio_util::bytes::Bytes;
 use wasmtime_wasi::cli::{IsTerminal, StdoutStream};
 use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
 
+use crate::mask::SEARCHED_BYTES;
 use crate::run::context::Context;
 use crate::text::{LINE_BYTES, sanitize};
 use crate::wit::Level;
@@ -35,8 +36,11 @@ impl Context {
     pub(crate) fn log_output(&mut self) {
         let Some(wasi) = &mut self.wasi else { return };
         let output = &mut wasi.output;
-        let stdout = output.stdout.take();
-        let stderr = output.stderr.take();
+        let mut stdout = output.stdout.take();
+        let mut stderr = output.stderr.take();
+        for line in stdout.iter_mut().chain(&mut stderr) {
+            self.mask.apply(line);
+        }
         output.tail.extend(stderr.iter().cloned());
         let excess = output.tail.len().saturating_sub(TAIL_LINES);
         output.tail.drain(..excess);
@@ -75,8 +79,8 @@ impl Lines {
         for &byte in bytes {
             if byte == b'\n' {
                 self.end_line();
-            } else if self.partial.len() <= LINE_BYTES {
-                // One byte over the limit makes `sanitize` mark the line as truncated.
+            } else if self.partial.len() < SEARCHED_BYTES {
+                // The line is truncated later, once its secrets have been masked.
                 self.partial.push(byte);
             }
         }
@@ -167,6 +171,42 @@ impl AsyncWrite for Pipe {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::run::CpuPermits;
+    use crate::{Control, Limits, TickInput};
+
+    /// What a trap would quote after these writes to standard error.
+    fn printed(secret: &str, writes: &[&str]) -> Option<String> {
+        let input = TickInput {
+            now: 0,
+            plugin: String::new(),
+            node: String::new(),
+            epoch: 0,
+            config: String::new(),
+            seed: 0,
+        };
+        let control = Control {
+            authority: Arc::new(|| true),
+            stop: Default::default(),
+        };
+        let clock = Arc::new(aedile_clock::SystemClock);
+        let slot = CpuPermits::new().slot();
+        let mut context = Context::new(clock, input, None, Limits::default(), control, slot);
+        context.mask.add(secret);
+        for text in writes {
+            context.wasi().output.stderr.lines().push(text.as_bytes());
+        }
+        context.finish_output()
+    }
+
+    #[test]
+    fn a_secret_is_masked_across_writes_lines_and_the_length_limit() {
+        let secret = "Zq7vK2mXw9Lp4Rt8\nYb3Nc6Hd";
+        let split = printed(secret, &["key: Zq7vK", "2mXw9Lp", "4Rt8\nYb3", "Nc6Hd"]);
+        assert_eq!(split.as_deref(), Some("key: *** ***"));
+        let filler = ".".repeat(LINE_BYTES - 8);
+        let cut = printed(secret, &[&filler, &secret[..16]]);
+        assert_eq!(cut, Some(format!("{filler}***…")));
+    }
 
     #[test]
     fn lines_and_characters_may_span_writes() {
@@ -182,7 +222,7 @@ mod tests {
     fn an_endless_line_is_truncated() {
         let mut lines = Lines::default();
         lines.push(&vec![b'x'; WRITE_BYTES]);
-        assert_eq!(lines.partial.len(), LINE_BYTES + 1);
+        assert_eq!(lines.partial.len(), SEARCHED_BYTES);
         lines.end_line();
         assert!(sanitize(&lines.complete[0]).ends_with("x…"));
     }

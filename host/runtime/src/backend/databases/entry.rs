@@ -74,12 +74,7 @@ impl DatabaseEntry {
     /// Takes `env:VARIABLE` from `variables`, unless the process environment sets it.
     #[must_use]
     pub fn with_variables(mut self, variables: &BTreeMap<String, String>) -> Self {
-        if let Source::Variable(name) = &self.url
-            && let Some(url) = variables.get(name)
-            && std::env::var_os(name).is_none_or(|value| value.is_empty())
-        {
-            self.url = Source::Literal(url.clone());
-        }
+        self.url.fall_back_to(variables);
         self
     }
 
@@ -92,7 +87,7 @@ impl DatabaseEntry {
         let timeout = || duration(text, Duration::from_millis(1), HOUR);
         match key {
             "url" => self.url = source(text)?,
-            "plugins" => self.plugins = patterns(text)?,
+            "plugins" => self.plugins = PluginPattern::parse_list(text)?,
             "trusted" => {
                 options.trust = match value::boolean(text) {
                     Ok(true) => Trust::Trusted,
@@ -135,22 +130,6 @@ fn source(text: &str) -> Result<Source, String> {
             "not env:VARIABLE, file:PATH or a valid URL: {reason}"
         )),
     }
-}
-
-fn patterns(text: &str) -> Result<BTreeSet<PluginPattern>, String> {
-    let items = text
-        .split(',')
-        .map(str::trim)
-        .filter(|item| !item.is_empty());
-    let parse = |(position, item): (usize, &str)| {
-        PluginPattern::parse(item).ok_or_else(|| {
-            format!(
-                "item {position} is neither a plugin's name nor NAME.* for a module's instances; \
-                 separate items with commas"
-            )
-        })
-    };
-    (1..).zip(items).map(parse).collect()
 }
 
 fn duration(text: &str, least: Duration, most: Duration) -> Result<Duration, String> {

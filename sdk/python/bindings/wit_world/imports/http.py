@@ -41,6 +41,29 @@ class Response:
     headers: List[Header]
     body: bytes
 
+class Redirects(Enum):
+    """
+    What `exchange` does with a redirect.
+    """
+    FOLLOW = 0
+    MANUAL = 1
+
+@dataclass
+class Options:
+    """
+    How `exchange` handles a response.
+    """
+    redirects: Redirects
+    decompress: bool
+
+@dataclass
+class Exchanged:
+    """
+    The result of `exchange`.
+    """
+    response: Response
+    redirected_to: List[str]
+
 
 def send(request: Request) -> Response:
     """
@@ -48,6 +71,15 @@ def send(request: Request) -> Response:
     run again after a failover. A dry run sends nothing and returns an empty 200 response.
     
     Since Aedile 0.1.0, commit c876ba0.
+    
+    Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
+    """
+    raise NotImplementedError
+def exchange(request: Request, options: Options) -> Exchanged:
+    """
+    Like `send`, with options for redirects and compressed bodies.
+    
+    Since Aedile 0.1.4.
     
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """

@@ -80,3 +80,11 @@ def seed() -> int:
     Since Aedile 0.1.0.
     """
     raise NotImplementedError
+def random() -> int:
+    """
+    The next number of `wasi:random`'s generator, for a module without WASI. It derives from
+    `seed`, unless the tick is live and the manifest's `randomness` is `unpredictable`.
+    
+    Since Aedile 0.1.4.
+    """
+    raise NotImplementedError

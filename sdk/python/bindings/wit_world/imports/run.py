@@ -50,3 +50,11 @@ def current() -> Info:
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
     raise NotImplementedError
+def current_trigger() -> Trigger:
+    """
+    What started the tick's run. Unlike `current`, it stores nothing, so an idle tick that calls
+    it appends nothing to the log. Needs no grant.
+    
+    Since Aedile 0.1.4.
+    """
+    raise NotImplementedError

@@ -43,7 +43,8 @@ pub(crate) async fn apply(config: &Config, leaf: &ArgMatches, path: &Path) -> an
     }
     let mut cluster = cluster(config, None)?;
     prepare_deploys(config, &mut cluster)?;
-    cluster.http = or_default(config.services()).http;
+    let services = or_default(config.services());
+    (cluster.http, cluster.secrets) = (services.http, services.secrets);
     let clock = &cluster.clock;
     let planning = Box::pin(plan(config, &cluster, (path, &file), &options, &author));
     let mut plan = progress::during(clock, "checking the jobs", planning, || None).await?;
