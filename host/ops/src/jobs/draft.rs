@@ -172,6 +172,11 @@ impl Drafter<'_> {
             rollout: None,
             step: Step::None,
         };
+        let runs_at_once = outcome == JobOutcome::Valid && !report.rests;
+        let due = match runs_at_once {
+            true => Some(cluster.clock.unix().0),
+            false => self.next_runs.get(name).copied(),
+        };
         let in_force = match (outcome, live) {
             // The file can stop a job even if it may change nothing else.
             (JobOutcome::Skipped, Some(live)) if live.record.enabled && !entry.settings.enabled => {
@@ -190,9 +195,6 @@ impl Drafter<'_> {
                     [] => report.differences().unwrap_or_default(),
                     changes => changes.to_vec(),
                 };
-                if !report.rests {
-                    job.next_runs.push(cluster.clock.unix().0);
-                }
                 let settings = report.settings();
                 job.step = Step::Deploy(Box::new(upload), Box::new(report));
                 settings
@@ -204,7 +206,7 @@ impl Drafter<'_> {
                 settings
             }
         };
-        self.add_timetable(&mut job, &module, &in_force);
+        self.add_timetable(&mut job, &module, &in_force, due);
         Ok(job)
     }
 
@@ -317,13 +319,15 @@ impl Drafter<'_> {
         Ok(())
     }
 
-    /// `job.next_runs` may already have the first run of an interval.
-    fn add_timetable(&self, job: &mut Job, module: &Module, settings: &VersionSettings) {
+    /// `due` is the next run of an interval, if that is known.
+    fn add_timetable(
+        &self,
+        job: &mut Job,
+        module: &Module,
+        settings: &VersionSettings,
+        due: Option<i64>,
+    ) {
         let manifest = &module.inspection.manifest;
-        let due = job
-            .next_runs
-            .pop()
-            .or(self.next_runs.get(&job.plugin).copied());
         let now = self.cluster.clock.unix();
         (job.schedule, job.next_runs) =
             timetable::describe(settings, manifest.schedule.interval, now, due);

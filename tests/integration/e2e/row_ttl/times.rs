@@ -15,7 +15,7 @@ aedile_tests_support::for_each_server!(
     an_instant_ignores_the_zone_of_the_session,
 );
 
-/// Creates the table `t` anew, with one row for each value.
+/// Recreates the table `t` with one row for each value.
 async fn store(fixture: &mut Fixture, column_type: &str, values: &[&str]) {
     let rows = (1..)
         .zip(values)
