@@ -87,6 +87,30 @@ groups:
         annotations:
           summary: The lease holder changed at least {{ $value }} times in 30 minutes
           runbook: docs/operate/runbook.md#aedileleasechangeshands
+      - alert: AedileJobFailing
+        # The nodes measure the five minutes, so a restart or a new leader does not reset them.
+        expr: >
+          max by (plugin) (aedile_job_failing_seconds) >= 300
+          or max by (plugin) (aedile_job_failed_permanently) > 0
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.plugin }} is failing"
+          runbook: docs/operate/runbook.md#aedilejobfailing
+      - alert: AedileJobLate
+        # All nodes must agree, because one that cannot reach the database finds every job late.
+        # A freeze has its own alert, and the default plugins rest while a PicoMQ node leads.
+        expr: >
+          min by (plugin) (aedile_job_health{state="late"}) > 0
+          unless on () max(aedile_lease_frozen) == 1
+          unless on (plugin) (aedile_job_health{plugin=~"backup|cleaner|expiry|parts"}
+            and on () max(aedile_lease_native_holder) == 1)
+        for: 1m
+        labels:
+          severity: warn
+        annotations:
+          summary: "A due run of {{ $labels.plugin }} has not started"
+          runbook: docs/operate/runbook.md#aedilejoblate
       - alert: AedilePluginQuarantined
         expr: max by (plugin) (aedile_plugin_quarantined) == 1
         labels:

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use aedile_log::internal::{Condition, RowKind, RunHistory};
 use aedile_log::{Log, LogError, Records, RunRecord};
+use aedile_runtime::internal::refresh_facts;
 use aedile_runtime::{LeaseStatus, ReclaimedTotals, Status};
 
 use crate::cluster_cache::{ClusterCache, MAX_RUNS};
@@ -73,7 +74,8 @@ pub(crate) async fn follow_database(app: Arc<AppState>) {
     let work = async {
         let mut known = epochs_and_revisions(&app.observer.status());
         loop {
-            let result = app.clock.timeout(POLL_TIMEOUT, poll(&app, &log)).await;
+            let polling = app.clock.timeout(POLL_TIMEOUT, poll(&app, &log));
+            let (result, ()) = tokio::join!(polling, refresh_facts(&app.observer));
             let error = match result {
                 Ok(Ok(cache)) => {
                     if let Some(row) = cache.leases.iter().find(|row| row.name == SHARED) {
@@ -125,6 +127,7 @@ async fn follow_changes(app: &AppState, log: &Log, known: &mut Vec<u64>) {
         app.clock.sleep(REPORT_DELAY).await;
         // The next poll reports a failure.
         let _ = refresh_nodes(app, log).await;
+        refresh_facts(&app.observer).await;
         *known = current;
     }
 }

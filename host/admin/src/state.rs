@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, watch};
-use aedile_ops::internal::RunSearch;
-use aedile_runtime::internal::{ClusterPlugin, cluster_plugins};
+use aedile_ops::internal::{RunSearch, listed_jobs};
+use aedile_runtime::internal::{ClusterPlugin, JobHealth, cluster_plugins, known_facts};
 use aedile_runtime::{Observer, Status};
 use bytes::Bytes;
 use tokio::sync::Semaphore;
@@ -96,6 +96,17 @@ impl AppState {
     pub(crate) fn plugins(&self, own: &Status) -> Vec<ClusterPlugin> {
         let cache = self.cache();
         cluster_plugins(Some(own), &cache.nodes, &cache.leases, cache.now)
+    }
+
+    /// The health of all jobs, by name, given the cluster's plugins.
+    pub(crate) fn jobs(&self, plugins: &[ClusterPlugin]) -> Vec<JobHealth> {
+        let state = &self.observer.log().view().state;
+        known_facts(&self.observer).assess(state, &self.cache().nodes, plugins, self.database_now())
+    }
+
+    /// Those of them that a summary shows, in its order.
+    pub(crate) fn listed_jobs(&self, plugins: &[ClusterPlugin]) -> Vec<JobHealth> {
+        listed_jobs(&self.observer.log().view().state, self.jobs(plugins))
     }
 
     /// The newest `limit` runs that match.

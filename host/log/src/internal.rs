@@ -12,6 +12,7 @@ use crate::store::{self, Access, Store};
 use crate::{Log, LogError, LogOptions, MetaUrl, RUNS_KEPT, Reader, RunRecord, View, schema};
 
 pub use crate::activity::{ActivityLink, activity_table};
+pub use crate::health::{HealthRow, HealthRows, HealthTable, health_rows, health_table};
 pub use crate::history::index::{IndexState, index_history};
 pub use crate::history::query::{Condition, HistoryQuery, RowKind};
 pub use crate::history::read::RunHistory;

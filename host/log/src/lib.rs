@@ -62,6 +62,7 @@ mod error;
 mod excerpt;
 mod fence;
 mod forecast;
+mod health;
 mod history;
 #[doc(hidden)]
 pub mod internal;

@@ -15,6 +15,7 @@ use tempfile::TempDir;
 use tokio::sync::Notify;
 
 use crate::excerpt::Excerpt;
+use crate::health::HealthStore;
 use crate::history::HistoryStore;
 use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord};
 use crate::schema::Table;
@@ -234,6 +235,9 @@ impl Store for Lossy {
     }
     async fn heartbeat(&self, table: &Table, record: &NodeRecord) -> Result<(), LogError> {
         self.inner.heartbeat(table, record).await
+    }
+    fn health(&self) -> &dyn HealthStore {
+        self.inner.health()
     }
     fn history(&self) -> &dyn HistoryStore {
         self.inner.history()

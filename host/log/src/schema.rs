@@ -151,6 +151,22 @@ pub(crate) const AEDILE_ACTIVITY: Table = Table {
     ..AEDILE_NODE
 };
 
+/// Each job's latest attempts. Optional, and created on first use.
+pub(crate) const AEDILE_HEALTH: Table = Table {
+    name: "aedile_health",
+    columns: &[
+        (
+            "plugin",
+            "TEXT NOT NULL PRIMARY KEY",
+            "TEXT NOT NULL PRIMARY KEY",
+        ),
+        ("serial", "INTEGER NOT NULL", "BIGINT NOT NULL"),
+        ("facts", "TEXT NOT NULL", "TEXT NOT NULL"),
+    ],
+    seed: None,
+    index: None,
+};
+
 /// Nodes whose state contradicts the cluster's snapshot, until cleared.
 const AEDILE_DIVERGENCE: Table = Table {
     name: "aedile_divergence",
@@ -201,7 +217,7 @@ pub(crate) fn own_tables() -> impl Iterator<Item = &'static Table> {
     let required = TABLES
         .into_iter()
         .filter(|table| !LOG_TABLES.contains(table));
-    required.chain([&AEDILE_DIALECT, &AEDILE_ACTIVITY])
+    required.chain([&AEDILE_DIALECT, &AEDILE_ACTIVITY, &AEDILE_HEALTH])
 }
 
 impl Table {

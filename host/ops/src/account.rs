@@ -3,7 +3,7 @@
 use aedile_log::{LogError, NodeRecord, Reader, View};
 use aedile_runtime::control::{self, Record, Revision, SHARED_LEASE};
 use aedile_runtime::internal::{
-    ClusterPlugin, Heartbeat, Versions, cluster_plugins, configured_run_limits,
+    ClusterPlugin, Heartbeat, JobHealth, Versions, cluster_plugins, configured_run_limits,
 };
 use aedile_runtime::{LeaseStatus, PluginStatus, Role, RunLimits, Status, WantedState};
 use aedile_state::State;
@@ -12,6 +12,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::difference::Difference;
+use crate::health::stored_facts;
 use crate::standalone::is_unused_builtin;
 use crate::version_settings::VersionSettings;
 
@@ -27,6 +28,8 @@ pub struct Account {
     pub nodes: Vec<NodeRecord>,
     /// Each plugin's status on the holder of its lease.
     pub plugins: Vec<ClusterPlugin>,
+    /// Each job's health, by name.
+    pub jobs: Vec<JobHealth>,
 }
 
 impl Account {
@@ -36,12 +39,17 @@ impl Account {
     /// The database fails or its log is unreadable.
     pub async fn read(reader: &Reader) -> Result<Self, LogError> {
         let (nodes, leases, now) = heartbeats(reader).await?;
+        let facts = stored_facts(reader).await?;
+        // Read last, so that it has every revision that a heartbeat mentions.
+        let view = reader.view().await?;
+        let plugins = cluster_plugins(None, &nodes, &leases, now);
+        let jobs = facts.assess(&view.state, &nodes, &plugins, now);
         Ok(Self {
             now,
-            // Read last, so that it has every revision that a heartbeat mentions.
-            view: reader.view().await?,
-            plugins: cluster_plugins(None, &nodes, &leases, now),
+            view,
             nodes,
+            plugins,
+            jobs,
         })
     }
 
@@ -50,6 +58,11 @@ impl Account {
         self.plugins
             .iter()
             .find(|plugin| plugin.status.name == name)
+    }
+
+    /// A job's health, unless it has been removed.
+    pub fn health(&self, name: &str) -> Option<&JobHealth> {
+        self.jobs.iter().find(|job| job.plugin == name)
     }
 
     /// The run limits of a running plugin. Nodes do not report those of a plugin file.

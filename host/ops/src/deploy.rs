@@ -296,7 +296,7 @@ impl Upload {
         let run_limits = self
             .imported_run_limits
             .or(inherited)
-            .unwrap_or_else(|| self.module.location.default_run_limits());
+            .unwrap_or_else(|| self.module.location.default_run_limits(self.name()));
         let mut next = VersionSettings { record, run_limits };
         if let Some(file) = file {
             file.apply(self.name(), &mut next)?;
@@ -346,6 +346,7 @@ impl Upload {
         services.picomq.clone_from(&cluster.picomq);
         services.databases.clone_from(&cluster.databases);
         services.http.clone_from(&cluster.http);
+        services.secrets.clone_from(&cluster.secrets);
         let unlisted = match self.entry {
             Some(_) => Unlisted::Refused,
             None => Unlisted::Invented,

@@ -31,6 +31,7 @@ pub mod explain;
 mod file_settings;
 pub mod follow;
 pub mod format;
+mod health;
 pub mod in_force;
 mod input;
 mod jobs;
@@ -51,6 +52,7 @@ mod revoke;
 mod rollback;
 pub mod rollout;
 pub mod runs;
+mod schedule_preview;
 pub mod schema;
 mod set;
 mod settings;
@@ -78,6 +80,7 @@ pub use settings::{Grants, Settings};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::account::{Account, CanaryProgress, Candidate, PluginVersions, Version};
+    pub use crate::health::{HealthCounts, describe_counts, listed_jobs};
     pub use crate::jobs::{
         ApplyOptions, Entry, Job, JobOutcome, JobsFile, JobsPlan, Kept, Mistake, Modules, WaitFor,
     };
@@ -86,6 +89,7 @@ pub mod internal {
     pub use crate::removal::modules::{PrunedModules, prune_with_modules};
     pub use crate::runs::requested::{RequestPage, RunTarget, follow_request, request_page};
     pub use crate::runs::search::{RunSearch, known_plugins};
+    pub use crate::schedule_preview::SchedulePreview;
     pub use crate::settings::split_grants;
     pub use crate::standalone::{is_unused_builtin, picomq_arrival};
     pub use crate::status::node_reports;

@@ -13,6 +13,8 @@ use crate::{Cluster, Deploy, Error};
 
 /// A scheduled run of a built-in job is not retried for ever, because it deletes or sends.
 const JOB_ATTEMPTS: u32 = 3;
+/// This job must outlast its receiver's outage, and with `attempts` each idle tick would append to the log.
+const JOB_WITHOUT_ATTEMPTS: &str = "notify";
 
 /// Where the nodes find a module.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -85,16 +87,20 @@ impl Module {
 
 impl Location {
     /// The run limits of a module's first revision, and of a file that sets none.
-    pub(crate) fn default_run_limits(self) -> RunLimits {
+    pub(crate) fn default_run_limits(self, plugin: &str) -> RunLimits {
+        let has_attempts = self == Self::Binary && module_of(plugin) != JOB_WITHOUT_ATTEMPTS;
         let mut limits = RunLimits::default();
-        limits.attempts = (self == Self::Binary).then_some(JOB_ATTEMPTS);
+        limits.attempts = has_attempts.then_some(JOB_ATTEMPTS);
         limits
     }
 }
 
 /// The run limits that a deploy's settings file starts from.
 pub fn default_run_limits(request: &Deploy) -> RunLimits {
-    request.location.default_run_limits()
+    let mut jobs = aedile_builtins::internal::jobs().iter();
+    let job = jobs.find(|job| job.bytes == request.module);
+    job.map(|job| request.location.default_run_limits(job.name))
+        .unwrap_or_default()
 }
 
 /// A request to deploy the built-in job with this name. It still needs an instance.

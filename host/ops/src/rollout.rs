@@ -6,10 +6,11 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
+use aedile_log::internal::{HealthRows, HealthTable};
 use aedile_log::{Log, NodeRecord};
 use aedile_runtime::control::{self, Action, Record, Revision};
 use aedile_runtime::internal::{
-    Heartbeat, NO_STAND_IN, Versions, not_exercised_by_canary, withheld_rollback,
+    Heartbeat, KnownFacts, NO_STAND_IN, Versions, not_exercised_by_canary, withheld_rollback,
 };
 use aedile_runtime::plan::NotExercised;
 use aedile_runtime::status::is_gone;
@@ -302,6 +303,16 @@ struct Course {
     manual_rollback: Option<String>,
 }
 
+impl Course {
+    /// The revision whose ticks give the verdict.
+    fn subject(&self, report: &Report) -> u64 {
+        match Subject::of(report) {
+            Subject::Live(live) => live,
+            Subject::Latest => self.carrier,
+        }
+    }
+}
+
 /// Follows a change, which ended in revision `written`, through the later revisions.
 fn follow(state: &State, report: &Report, written: u64) -> Course {
     let name = &report.plugin;
@@ -375,10 +386,7 @@ fn failure<'a>(node: &Heartbeat, plugin: &'a PluginStatus, subject: Subject) -> 
 
 /// The text of a `failing` verdict, with what the operator can do.
 fn explain_failure(report: &Report, course: &Course, node: &str, error: &str) -> String {
-    let number = match Subject::of(report) {
-        Subject::Live(live) => live,
-        Subject::Latest => course.carrier,
-    };
+    let number = course.subject(report);
     let mut text = format!("revision {number} fails on {node}: {error}");
     // The node adds this advice itself once the failures reach its limit.
     if let Some(advice) = &course.manual_rollback
@@ -430,12 +438,17 @@ fn assess(
     course: &Course,
     report: &Report,
     records: &[NodeRecord],
+    facts: &KnownFacts,
     deadline: i64,
 ) -> (Rollout, bool) {
     let (mut verdict, number, goal) = (course.verdict.clone(), course.carrier, Goal::of(report));
     let mut nodes = Vec::new();
     let mut pending = false;
     let needs_live_version = report.record.enabled && report.record.action != Action::Revoke;
+    // No heartbeat has failed items, or the error of a former leader.
+    let stored_failure = facts.failure(&report.plugin).filter(|(attempt, _)| {
+        attempt.revision == Some(course.subject(report)) && !report.only_withdraws()
+    });
     for record in records {
         let heartbeat = Heartbeat::of(record);
         let node = &heartbeat.status.node;
@@ -461,6 +474,8 @@ fn assess(
                     // A new revision may yet be rolled back. An old failure lasts until the next tick.
                     pending |= report.outcome == Outcome::Written
                         || plugin.next.is_none_or(|next| next <= deadline);
+                } else if stored_failure.is_some() {
+                    pending |= plugin.next.is_some_and(|next| next <= deadline);
                 } else {
                     pending |= ticks_before(plugin, report, deadline);
                 }
@@ -469,6 +484,9 @@ fn assess(
         }
         let node = node.clone();
         nodes.push(NodeProgress { node, progress });
+    }
+    if let Some((attempt, error)) = stored_failure.filter(|_| verdict == Verdict::Undecided) {
+        verdict = Verdict::Failing(explain_failure(report, course, &attempt.node, error));
     }
     (
         Rollout {
@@ -514,13 +532,20 @@ pub(crate) async fn wait_since(
     let millis = i64::try_from(left.as_millis()).unwrap_or(i64::MAX);
     let deadline = log.database_now().await?.0.saturating_add(millis);
     let mut reported = HashSet::new();
+    let mut health = HealthTable::new(log.clone());
     loop {
         let now = log.database_now().await?.0;
         // Heartbeats are read first, so the view has every revision that they mention.
         let nodes: Vec<_> = live(&log.records().nodes().await?, now).cloned().collect();
         let course = follow(&log.catch_up(CATCH_UP_TIMEOUT).await?.state, report, number);
         let carrier = course.carrier;
-        let (mut rollout, pending) = assess(&course, report, &nodes, deadline);
+        let rows = match course.verdict {
+            // Without access to the table, the heartbeats decide.
+            Verdict::Undecided => health.read(HealthRows::Of(&report.plugin)).await.ok(),
+            _ => None,
+        };
+        let facts = KnownFacts::stored(rows);
+        let (mut rollout, pending) = assess(&course, report, &nodes, &facts, deadline);
         let waited = cluster.clock.boot().since(started);
         if !pending || waited >= timeout {
             let state = &log.view().state;

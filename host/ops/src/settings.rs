@@ -147,7 +147,7 @@ fn millis(text: &str) -> Result<u64, String> {
     Ok(u64::try_from(value::duration(text)?.as_millis()).unwrap_or(u64::MAX))
 }
 
-fn bounded(text: &Option<String>, min_ms: u64) -> Result<Option<u64>, String> {
+pub(crate) fn bounded(text: &Option<String>, min_ms: u64) -> Result<Option<u64>, String> {
     let parse = |text| match millis(text)? {
         ms if (min_ms..=YEAR_MS).contains(&ms) => Ok(ms),
         _ => {

@@ -150,9 +150,12 @@ pub(crate) async fn declare(
 
 /// Whether a standalone cluster has no use for a plugin, so that its summaries omit it.
 pub fn is_unused_builtin(plugin: &PluginStatus) -> bool {
-    let maintains_picomq = !["backup", "kv-ttl"].contains(&plugin.name.as_str())
-        && aedile_builtins::find(&plugin.name).is_some();
-    maintains_picomq && plugin.state == PluginState::Disabled
+    maintains_picomq(&plugin.name) && plugin.state == PluginState::Disabled
+}
+
+/// Whether this is a built-in plugin that works only on PicoMQ's data.
+pub(crate) fn maintains_picomq(name: &str) -> bool {
+    !["backup", "kv-ttl"].contains(&name) && aedile_builtins::find(name).is_some()
 }
 
 /// Says that PicoMQ has started on a standalone database, until an operator has resumed cleaning.

@@ -3,7 +3,7 @@
 use aedile_log::{DivergenceRecord, LogError, NodeRecord, Reader, RunRecord};
 use aedile_runtime::compat::{DialectStatus, LeasePolicy};
 use aedile_runtime::control::{NodeConfig, SHARED_LEASE};
-use aedile_runtime::internal::{Items, last_pass_warnings, why_pending};
+use aedile_runtime::internal::{Items, JobHealth, last_pass_warnings, why_pending};
 use aedile_runtime::status::is_gone;
 use aedile_runtime::{Counted, LeaseStatus, Reclaimed, ReclaimedTotals, Status};
 use aedile_state::internal::Mode;
@@ -15,8 +15,8 @@ use crate::account::heartbeats;
 use crate::in_force::Nodes;
 use crate::recovery::BackupStatus;
 use crate::recovery::internal::backup_status;
-use crate::review;
 use crate::standalone::{self, StoreUse};
+use crate::{health, review};
 
 /// How many records of the lease history are searched for the last pass.
 const RECENT_TERMS: u32 = 50;
@@ -51,6 +51,9 @@ pub struct ClusterStatus {
     pub warnings: Vec<String>,
     /// Whether the cluster runs without PicoMQ.
     pub standalone: bool,
+    /// Each job's health, the failing and late ones first. Only its JSON is stable.
+    #[doc(hidden)]
+    pub jobs: Vec<JobHealth>,
     /// The position in `warnings` of the one about a database that only Aedile has used.
     #[serde(skip)]
     undecided: Option<usize>,
@@ -148,11 +151,13 @@ impl ClusterStatus {
             warnings.extend(why_pending(&view.state).map(str::to_owned));
         }
         let backup = backup_status(&nodes, now);
+        let jobs = health::read(reader, &view.state, &nodes, &leases, now).await?;
         let nodes = node_reports(&nodes, &leases, now);
         Ok(Self {
             now,
             warnings,
             standalone: mode == Mode::Standalone,
+            jobs,
             undecided,
             backup,
             leases,

@@ -69,6 +69,7 @@ pub mod trial;
 
 pub use backend::databases::{DatabaseAccess, DatabaseEntry};
 pub use backend::http::HttpAccess;
+pub use backend::named_secrets::{SecretAccess, SecretEntry};
 pub use backend::picomq::PicomqApi;
 pub use backend::services::{LOG_TRIM_WARNING, Services};
 pub use control::lease_history::{TermStatus, terms};
@@ -115,6 +116,7 @@ pub mod internal {
     pub use crate::archive::replay::{Replay, Step, Unusable, replay};
     pub use crate::archive::serial::raise_serial;
     pub use crate::backend::databases::{check_databases, database_urls};
+    pub use crate::backend::named_secrets::{TestSecrets, check_secret_name, check_secrets};
     pub use crate::capability::orphans::describe::describe_uncatalogued;
     pub use crate::capability::orphans::trash::OrphanDelays;
     pub use crate::control::approval::requested_grants;
@@ -124,6 +126,9 @@ pub mod internal {
     pub use crate::control::health::knows_state;
     pub use crate::control::hold::lost::UNDELETE_HOLDER;
     pub use crate::control::instance::{instance_name, instance_of, is_plugin_name, module_of};
+    pub use crate::control::job_health::facts::{Attempt, RunResult};
+    pub use crate::control::job_health::roster::KnownFacts;
+    pub use crate::control::job_health::{HealthState, JobHealth};
     pub use crate::control::lease_history::last_pass_warnings;
     pub use crate::control::listings::ListedService;
     pub use crate::control::node_config::configured_run_limits;
@@ -160,7 +165,8 @@ pub mod internal {
     pub use crate::model::timetable::{cron_local_time, cron_zone, zone_rules};
     pub use crate::model::trigger::{Items, RunTrigger};
     pub use crate::node::observer::{
-        archive_health, are_parts_blocked, is_loaded, own_heartbeat, own_run_limits,
+        archive_health, are_parts_blocked, is_loaded, known_facts, own_heartbeat, own_run_limits,
+        refresh_facts,
     };
     pub use crate::plan::preflight::{Preflight, Unlisted, preflight_with};
     pub use crate::plan::run::{PlannedPass, plan_pass};

@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 /// The alerting rules under test.
 const RULES: &str = "examples/monitoring/alerts.yaml";
 /// Gauges that measure how long a condition has lasted, and so grow while it persists.
-const LASTING: [&str; 3] = [
+const LASTING: [&str; 4] = [
+    "aedile_job_failing_seconds",
     "aedile_lease_leaderless_seconds",
     "aedile_destroyed_oldest_seconds",
     "aedile_reservation_overdue_seconds",

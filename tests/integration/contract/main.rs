@@ -19,6 +19,7 @@ mod log_cut;
 mod log_faults;
 mod log_fence;
 mod log_guards;
+mod log_health;
 mod log_history;
 mod log_large_rows;
 mod log_peer;

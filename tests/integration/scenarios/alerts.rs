@@ -14,12 +14,14 @@ use aedile_tests_support::tools::text;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, Process, STREAM, ids, plan, secs};
+use crate::health::{DOWN, REFUSES_ITEMS, SERVICE, job};
 use crate::parked::{destroy_damaged_composite, mark_live_object};
 
 const GONE: &[&str] = &["AedileNoNode"];
 const ONE_GONE: &[&str] = &["AedileNodeGone"];
 const UNHEALTHY: &[&str] = &[
     "AedileConflicts",
+    "AedileJobFailing",
     "AedileObjectsParked",
     "AedilePluginFails",
     "AedilePluginQuarantined",
@@ -52,6 +54,8 @@ const FORKED: &[&str] = &[
 ];
 const PARTS: &[&str] = &["AedilePartsBlocked"];
 const UNCOMMITTED: &[&str] = &["AedileUncommittedRecords"];
+const FAILING: &[&str] = &["AedileJobFailing"];
+const LATE: &[&str] = &["AedileJobLate", "AedilePluginRefused"];
 const TWO_LEADERS: &[&str] = &["AedileTwoLead"];
 
 /// The seconds between scrapes.
@@ -164,6 +168,11 @@ fn leads(recording: &Recording) -> bool {
     recording.ready() && is("aedile_lease_held", 1.0) && is("aedile_destroyed_objects", 0.0)
 }
 
+fn has_health(recording: &Recording, job: &str, state: &str) -> bool {
+    let series = format!(r#"aedile_job_health{{instance="anna",plugin="{job}",state="{state}""#);
+    recording.last(&series) == Some(1.0)
+}
+
 #[test]
 fn every_alert_has_a_test() {
     let caused = [
@@ -185,6 +194,8 @@ fn every_alert_has_a_test() {
         FORKED,
         PARTS,
         UNCOMMITTED,
+        FAILING,
+        LATE,
     ]
     .concat();
     let caused: BTreeSet<String> = caused.into_iter().map(str::to_owned).collect();
@@ -276,6 +287,7 @@ fn picomq_node_that_leads_and_deletes_nothing_raises_an_alert() {
     node.until(|samples| {
         samples.ready()
             && samples.last("aedile_lease_native_holder") == Some(1.0)
+            && has_health(samples, "cleaner", "late")
             && samples.last("aedile_destroyed_oldest_seconds") > Some(0.0)
     });
     node.samples.raises(NATIVE);
@@ -395,6 +407,7 @@ fn lasting_freeze_raises_only_its_own_alert() {
     node.until(|samples| {
         samples.ready()
             && samples.last("aedile_lease_frozen") == Some(1.0)
+            && has_health(samples, "cleaner", "late")
             && samples.last("aedile_lease_leaderless_seconds") > Some(0.0)
     });
     node.samples.raises(FROZEN);
@@ -461,4 +474,29 @@ fn forked_database_raises_an_alert() {
     let mut node = Monitored::start(Cluster::forked(), "");
     node.until(|samples| samples.last("aedile_backup_diverged") == Some(1.0));
     node.samples.raises(FORKED);
+}
+
+#[test]
+#[ignore = "needs promtool"]
+fn job_without_a_success_raises_an_alert_unless_the_failure_passes() {
+    for service in [DOWN, REFUSES_ITEMS] {
+        let mut node = healthy("");
+        node.cluster.put(SERVICE, service);
+        node.cluster.deploy(&job("1.0.0"), |_| {});
+        node.until(|samples| has_health(samples, "job", "failing"));
+        node.samples.raises(FAILING);
+        node.cluster.put(SERVICE, "");
+        node.until(|samples| has_health(samples, "job", "ok"));
+        node.samples.raises(&[]);
+    }
+}
+
+#[test]
+#[ignore = "needs promtool"]
+fn job_without_its_grant_raises_an_alert() {
+    let mut node = healthy("");
+    node.cluster.deploy(&job("1.0.0"), |_| {});
+    node.cluster.aedile(0, "plugin revoke job state");
+    node.until(|samples| has_health(samples, "job", "late"));
+    node.samples.raises(LATE);
 }

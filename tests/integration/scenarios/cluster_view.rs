@@ -3,20 +3,15 @@
 use aedile_admin::internal::Api;
 use aedile_runtime::{PluginState, Role};
 use aedile_state::Dialect::Base;
-use aedile_tests_admin::Contract;
 use aedile_tests_support::guests::modules::Module;
 use serde_json::{Value, json};
 
 use crate::alerts::serve;
 use crate::cluster::{Cluster, Process, secs};
+use crate::health::get;
 
-fn plugin(cluster: &mut Cluster, (node, api): &(Process, Api), name: &str) -> Value {
-    let path = format!("/api/v1/plugins/{name}");
-    let request = http::Request::get(&path).header("host", "localhost");
-    let call = api.clone().call(request.body(String::new()).unwrap());
-    let body = cluster.within(node.machine, |_| call).into_body();
-    Contract::get().check("GET", &path, 200, "application/json", &body);
-    serde_json::from_str(&body).unwrap()
+fn plugin(cluster: &mut Cluster, node: &(Process, Api), name: &str) -> Value {
+    get(cluster, node, 200, &format!("/api/v1/plugins/{name}"))
 }
 
 /// The reporting node, whether it leads, and the plugin's state.

@@ -12,6 +12,7 @@ mod cluster_view;
 mod coexistence;
 mod deploy;
 mod dialects;
+mod health;
 mod holds;
 mod jobs_file;
 mod leases;

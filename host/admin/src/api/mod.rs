@@ -5,6 +5,7 @@ mod divergence;
 pub(crate) mod events;
 mod explain;
 mod holds;
+mod jobs;
 mod keys;
 
 mod lease;

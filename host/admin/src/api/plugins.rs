@@ -1,12 +1,12 @@
 //! Plugin revisions and status.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aedile_ops::internal::{Candidate, PluginVersions, Version};
 use aedile_runtime::control::{self, Damaged, Record};
 use aedile_runtime::internal::{
-    ClusterPlugin, Heartbeat, RunningSettings, is_loaded, own_heartbeat, own_run_limits,
+    ClusterPlugin, Heartbeat, JobHealth, RunningSettings, is_loaded, own_heartbeat, own_run_limits,
 };
 use aedile_runtime::{PluginStatus, RunLimits};
 use axum::extract::State;
@@ -81,6 +81,9 @@ pub(super) struct Plugin {
     settings: Option<RunningSettings>,
     /// Whether the running revision has yet to complete any work.
     on_probation: bool,
+    /// Its health; null if it has been removed.
+    #[schema(required)]
+    health: Option<JobHealth>,
 }
 
 /// Describes the plugins whose names are `wanted`.
@@ -89,8 +92,14 @@ fn describe(app: &AppState, wanted: impl Fn(&str) -> bool) -> Vec<Plugin> {
     let own = own_heartbeat(&app.observer);
     let others: Vec<_> = app.cache().nodes.iter().map(Heartbeat::of).collect();
     let running = app.plugins(&own.status);
+    let mut health = BTreeMap::from_iter(
+        app.jobs(&running)
+            .into_iter()
+            .map(|job| (job.plugin.clone(), job)),
+    );
     let mut names = BTreeSet::from_iter(control::names(state));
     names.extend(running.iter().map(|plugin| plugin.status.name.clone()));
+    names.extend(health.keys().cloned());
     names.retain(|name| wanted(name));
     let plugins = names.into_iter().map(|name| {
         let cluster = running.iter().find(|plugin| plugin.status.name == name);
@@ -106,6 +115,7 @@ fn describe(app: &AppState, wanted: impl Fn(&str) -> bool) -> Vec<Plugin> {
             live, candidate, ..
         } = PluginVersions::of(state, &name, builtin, cluster);
         Plugin {
+            health: health.remove(&name),
             live,
             candidate,
             newest: control::latest(state, &name).map(|found| Revision::new(state, &name, found)),

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use aedile_clock::UnixMillis;
 use aedile_log::NodeRecord;
-use aedile_ops::internal::node_reports;
-use aedile_ops::internal::picomq_arrival;
+use aedile_ops::internal::{HealthCounts, node_reports, picomq_arrival};
 use aedile_ops::recovery::BackupStatus;
 use aedile_ops::recovery::internal::backup_status;
 use aedile_ops::status::NodeRole;
@@ -91,6 +90,7 @@ pub(crate) struct Overview {
     node: Status,
     /// Each plugin as the holder of its lease reports it.
     plugins: Vec<ClusterPlugin>,
+    health: HealthCounts,
     leader: Leader,
     reclaimed: ReclaimedTotals,
     #[schema(inline)]
@@ -137,11 +137,13 @@ pub(crate) fn overview(app: &AppState) -> Overview {
     let state = &app.observer.log().view().state;
     let standalone = Mode::of(state) == Mode::Standalone;
     let unconfirmed = why_pending(state).filter(|_| standalone);
+    let plugins = app.plugins(&node);
     Overview {
         standalone,
         standalone_warning: unconfirmed.map(str::to_owned).or(picomq_arrival(state)),
         now: app.clock.unix().0,
-        plugins: app.plugins(&node),
+        health: HealthCounts::of(&app.listed_jobs(&plugins)),
+        plugins,
         leader,
         reclaimed: ReclaimedTotals::new(state),
         dialect: app.observer.dialect(),

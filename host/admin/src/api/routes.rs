@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use aedile_ops::Report;
+use aedile_ops::internal::SchedulePreview;
 use aedile_ops::keys::{KeyList, KeyValue};
 use aedile_ops::recovery::{Backups, DeletedStreams, Undelete, UndeleteReport};
 use aedile_ops::runs::RequestedRun;
@@ -17,8 +18,8 @@ use axum::routing::{MethodRouter, get, post};
 use super::actions::Done;
 use super::tasks::{ChangeRequest, Empty};
 use super::{
-    actions, divergence, events, explain, holds, keys, lease, parked, plugins, read, recovery,
-    requested, runs, tasks, usage,
+    actions, divergence, events, explain, holds, jobs, keys, lease, parked, plugins, read,
+    recovery, requested, runs, tasks, usage,
 };
 use crate::openapi::Operation as Op;
 use crate::ready::{Alive, Ready};
@@ -99,6 +100,18 @@ fn cluster() -> Vec<Route> {
             "/api/v1/status",
             read::status,
             Op::get::<read::Overview>("status", "Get the leader, backlog and plugin status"),
+        ),
+        route(
+            "/api/v1/jobs",
+            jobs::list,
+            Op::get::<jobs::Jobs>("jobs", "List the jobs with their health")
+                .query::<jobs::JobsQuery>(),
+        ),
+        route(
+            "/api/v1/schedule",
+            jobs::schedule,
+            Op::get::<SchedulePreview>("schedule", "Preview a cron expression or an interval")
+                .query::<jobs::ScheduleQuery>(),
         ),
         route(
             "/api/v1/nodes",

@@ -5,7 +5,7 @@ use std::time::Duration;
 use aedile_engine::series;
 use aedile_log::LogHealth;
 use aedile_runtime::control::Uncommitted;
-use aedile_runtime::internal::{archive_health, are_parts_blocked};
+use aedile_runtime::internal::{HealthState, JobHealth, archive_health, are_parts_blocked};
 use aedile_runtime::{PluginState, PluginStatus, ReclaimedTotals, Role};
 
 use super::page::Page;
@@ -32,6 +32,11 @@ pub(super) fn render(app: &AppState, counted: String) -> String {
     log(app, status.applied_index, &mut page);
     plugins(&status.plugins, &mut page);
     page.one("aedile_plugins_refused", status.problems.len() as f64);
+    jobs(
+        &app.listed_jobs(&app.plugins(&status)),
+        app.database_now(),
+        &mut page,
+    );
     backlog(app, &status, &mut page);
     reclaimed(app, &mut page);
     backup(app, &status, &mut page);
@@ -159,6 +164,37 @@ fn plugins(plugins: &[PluginStatus], page: &mut Page) {
             let mut labels = vec![("plugin", &*plugin.name), ("name", series::name(key))];
             labels.extend(custom.iter().map(|(label, text)| (*label, text.as_str())));
             values.value(&labels, *value);
+        }
+    }
+}
+
+type JobMetric = (&'static str, fn(&JobHealth, i64) -> Option<f64>);
+
+fn jobs(jobs: &[JobHealth], now: i64, page: &mut Page) {
+    const METRICS: [JobMetric; 3] = [
+        ("aedile_job_failing_seconds", |job, now| {
+            Some(job.time_in(HealthState::Failing, now).as_secs_f64())
+        }),
+        ("aedile_job_failed_permanently", |job, _| {
+            Some(flag(job.permanent))
+        }),
+        ("aedile_job_last_success_timestamp_seconds", |job, _| {
+            job.last_success.map(|time| time as f64 / 1000.0)
+        }),
+    ];
+    let mut states = page.metric("aedile_job_health");
+    for job in jobs {
+        for state in HealthState::ALL {
+            let labels = [("plugin", &*job.plugin), ("state", state.as_str())];
+            states.value(&labels, flag(state == job.state));
+        }
+    }
+    for (name, read) in METRICS {
+        let mut values = page.metric(name);
+        for job in jobs {
+            if let Some(value) = read(job, now) {
+                values.value(&[("plugin", &*job.plugin)], value);
+            }
         }
     }
 }

@@ -303,6 +303,26 @@ pub const TABLE: &[Metric] = &[
         "When the next tick is due; absent while this node does not lead.",
     ),
     gauge(
+        "aedile_job_health",
+        &["plugin", "state"],
+        "1 for the job's state, and 0 for the others: failing, late, ok, new or off. Every node reports every job.",
+    ),
+    gauge(
+        "aedile_job_failing_seconds",
+        &["plugin"],
+        "Time since the job began to fail, across leaders and restarts; 0 unless it is failing.",
+    ),
+    gauge(
+        "aedile_job_failed_permanently",
+        &["plugin"],
+        "1 if a run has failed for good since the job's last success.",
+    ),
+    gauge(
+        "aedile_job_last_success_timestamp_seconds",
+        &["plugin"],
+        "When an attempt last succeeded, even an idle one; absent before the first.",
+    ),
+    gauge(
         "aedile_plugins_refused",
         &[],
         "Plugin files and revisions that this node cannot run; `aedile status` shows why.",

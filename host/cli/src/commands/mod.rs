@@ -7,6 +7,7 @@ pub(crate) mod confirm;
 pub(crate) mod control;
 pub(crate) mod dialect;
 pub(crate) mod explain;
+mod health;
 pub(crate) mod hold;
 mod in_force;
 pub(crate) mod install;

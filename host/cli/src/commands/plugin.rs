@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use aedile_engine::{Engine, EngineOptions, Grant, Inspection, Kind};
 use aedile_ops::format;
-use aedile_ops::internal::Account;
+use aedile_ops::internal::{Account, listed_jobs};
 use aedile_runtime::PluginStatus;
-use aedile_runtime::internal::ClusterPlugin;
+use aedile_runtime::internal::{ClusterPlugin, JobHealth};
 use anyhow::Context;
 use serde::Serialize;
 use serde_json::json;
 
 use crate::commands::status::word;
-use crate::commands::{self, node_status, supply};
+use crate::commands::{self, health, node_status, supply};
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output;
@@ -40,6 +40,7 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     reader.close().await;
     let account = account?;
     let (records, in_cluster, now) = (&account.nodes, &account.plugins, account.now);
+    let jobs = listed_jobs(&account.view.state, account.jobs.clone());
     let cluster = commands::control::cluster(config, None)?;
     let (deployed, deployed_json) = commands::control::deployed(&account, &cluster);
     let mut on_nodes: Vec<NodePlugin> = records
@@ -67,6 +68,7 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
             "now": now,
             "deployed": deployed_json,
             "cluster": in_cluster,
+            "jobs": jobs,
             "nodes": on_nodes,
             "built_in": built_in,
         }))?;
@@ -77,7 +79,7 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
         print_indented(&deployed);
         output::line("");
     }
-    print_next_runs(&account);
+    print_jobs(&account, &jobs);
     on_nodes.retain(|it| account.lists(&it.plugin));
     print_nodes(&on_nodes, now);
     output::line("");
@@ -131,21 +133,29 @@ pub(super) fn next_run(plugin: &ClusterPlugin, now: i64) -> String {
     }
 }
 
-fn print_next_runs(account: &Account) {
-    let (plugins, now) = (&account.plugins, account.now);
-    if plugins.is_empty() {
+fn print_jobs(account: &Account, jobs: &[JobHealth]) {
+    if jobs.is_empty() {
         return;
     }
-    output::line(&Style::stdout().bold("next runs"));
-    let columns = ["plugin", "schedule", "next run"];
+    output::line(&Style::stdout().bold("health and next runs"));
+    let columns = ["plugin", "health", "last success", "schedule", "next run"];
     let mut table = Table::new(&columns.map(|name| (name, Align::Left)));
-    for plugin in plugins.iter().filter(|it| account.lists(&it.status)) {
-        let PluginStatus { name, schedule, .. } = &plugin.status;
-        let schedule = match account.run_limits(plugin) {
-            limits if limits.is_empty() => schedule.clone(),
-            limits => format!("{schedule}, {limits}"),
+    for job in jobs {
+        let (plugin, now) = (account.plugin(&job.plugin), account.now);
+        let schedule = match plugin.map(|plugin| account.run_limits(plugin)) {
+            Some(limits) if !limits.is_empty() => format!("{}, {limits}", job.schedule),
+            _ => job.schedule.clone(),
         };
-        table.row([name.clone(), schedule, next_run(plugin, now)]);
+        let next = plugin.map_or("no running node has it".to_owned(), |plugin| {
+            next_run(plugin, now)
+        });
+        table.row([
+            job.plugin.clone(),
+            health::state(job, now),
+            health::last_success(job, now),
+            schedule,
+            next,
+        ]);
     }
     print_indented(&table);
     output::line("");

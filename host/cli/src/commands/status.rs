@@ -1,12 +1,15 @@
-//! `aedile status`: the leader, the backlog, each node's plugins and recent runs.
+//! `aedile status`: the leader, the backlog, the jobs' health, the nodes and recent runs.
 
-use aedile_ops::internal::is_unused_builtin;
-use aedile_ops::status::{ClusterStatus, NodeRole};
+use std::cmp::Reverse;
+
+use aedile_ops::internal::{describe_counts, is_unused_builtin};
+use aedile_ops::status::{ClusterStatus, NodeReport, NodeRole};
+use aedile_runtime::internal::HealthState;
 use aedile_runtime::{PluginState, PluginStatus, Status, Wanted, WantedState};
 use aedile_storage::Store;
 
 use crate::commands::lease;
-use crate::commands::{self, LISTED, SHARED_LEASE, in_force, watch};
+use crate::commands::{self, LISTED, SHARED_LEASE, health, in_force, watch};
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
@@ -27,21 +30,50 @@ const MAX_RUNS: u32 = 1000;
 /// How long the store may delay the report.
 const STORE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
 
+/// The most entries in each section of a summary.
+const SHOWN_JOBS: usize = 10;
+const SHOWN_WARNINGS: usize = 8;
+const SHOWN_ROWS: usize = 5;
+/// A summary lists the plugins on each node only if that takes at most this many lines.
+const SHOWN_NODE_PLUGINS: usize = 12;
+
+/// How much of the status is shown.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Extent {
+    /// A summary of about one screen.
+    Screen,
+    All,
+}
+
+impl Extent {
+    pub(super) fn runs_read(self) -> u32 {
+        match self {
+            Self::Screen => LISTED as u32,
+            Self::All => MAX_RUNS,
+        }
+    }
+
+    /// The items to show, and a line about the others.
+    fn cut<T>(self, items: &[T], on_screen: usize) -> (&[T], Option<String>) {
+        output::cut(items, (self == Self::Screen).then_some(on_screen))
+    }
+}
+
 /// Show the status.
 pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
-    let limit = if config.switch(settings::EVERY)? {
-        MAX_RUNS
-    } else {
-        LISTED as u32
+    let extent = match config.switch(settings::EVERY)? {
+        true => Extent::All,
+        false => Extent::Screen,
     };
     if config.switch(settings::WATCH)? {
-        return watch::run(config, limit, json).await;
+        return watch::run(config, extent, json).await;
     }
     let clock = commands::clock();
     let reading = async {
         let reader = commands::reader(config, &clock).await?;
-        let found = ClusterStatus::read(&reader, limit, &in_force::own_plugins(config)).await;
+        let found =
+            ClusterStatus::read(&reader, extent.runs_read(), &in_force::own_plugins(config)).await;
         reader.close().await;
         anyhow::Ok(found?)
     };
@@ -54,7 +86,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     if json {
         output::json(&found)?;
     } else {
-        print(&found);
+        print(&found, extent);
     }
     Ok(Exit::Ok)
 }
@@ -78,19 +110,22 @@ fn alert(label: &str, text: &str) {
     }
 }
 
-pub(super) fn print(found: &ClusterStatus) {
+pub(super) fn print(found: &ClusterStatus, extent: Extent) {
     let style = Style::stdout();
     match found.leases.iter().find(|row| row.name == SHARED_LEASE) {
         Some(row) if row.frozen.is_some() => alert("lease", &lease::line(row, found.now)),
         Some(row) => field("lease", &lease::line(row, found.now)),
         None => field("lease", "not created yet"),
     }
-    for row in found.leases.iter().filter(|row| row.name != SHARED_LEASE) {
+    let named = Vec::from_iter(found.leases.iter().filter(|row| row.name != SHARED_LEASE));
+    let (named, more) = extent.cut(&named, SHOWN_ROWS);
+    for row in named {
         field(
             "lease",
             &format!("{}: {}", row.name, lease::line(row, found.now)),
         );
     }
+    more.iter().for_each(|more| field("lease", more));
     let counts = &found.state;
     field("log", &format!("index {}", format::grouped(counts.index)));
     if found.standalone {
@@ -106,10 +141,25 @@ pub(super) fn print(found: &ClusterStatus) {
             &format!("{}, detected {ago}: {}", record.node, record.reason),
         );
     }
-    nodes(found, style);
-    warning_list("warnings", &found.warnings, style);
+    jobs(found, extent, style);
+    nodes(found, extent, style);
+    warning_list("warnings", &found.warnings, extent, style);
+    // Nodes that run the same revisions mostly have the same warnings.
+    let mut groups: Vec<(Vec<String>, Vec<&str>)> = Vec::new();
     for status in found.running() {
-        warnings(status, style);
+        let lines = warnings(status);
+        match groups.iter_mut().find(|(known, _)| *known == lines) {
+            Some((_, names)) => names.push(&status.node),
+            None => groups.push((lines, vec![&status.node])),
+        }
+    }
+    for (lines, names) in groups {
+        warning_list(
+            &format!("warnings from {}", names.join(", ")),
+            &lines,
+            extent,
+            style,
+        );
     }
     // Show the latest sweep, even if its node has since stopped.
     let statuses = found.nodes.iter().filter_map(|node| node.status.as_ref());
@@ -127,7 +177,7 @@ pub(super) fn print(found: &ClusterStatus) {
         let ago = format::ago(sweep.at, found.now);
         field("", &format!("swept {ago} by {}", status.node));
     }
-    runs(found, style);
+    runs(found, extent, style);
 }
 
 /// Prints the state of the work for PicoMQ.
@@ -212,7 +262,41 @@ fn retained(found: &ClusterStatus) {
     }
 }
 
-fn nodes(found: &ClusterStatus, style: Style) {
+fn jobs(found: &ClusterStatus, extent: Extent, style: Style) {
+    if found.jobs.is_empty() {
+        return;
+    }
+    let heading = format!("jobs ({})", describe_counts(&found.jobs));
+    output::heading(
+        &match found.jobs.iter().any(|job| job.state.is_unhealthy()) {
+            true => style.bad(&heading),
+            false => style.bold(&heading),
+        },
+    );
+    // Jobs that are off give way to those that run.
+    let mut jobs = found.jobs.clone();
+    jobs.sort_by_key(|job| job.state == HealthState::Off);
+    let (shown, more) = extent.cut(&jobs, SHOWN_JOBS);
+    health::table(shown, found.now)
+        .max_width(WIDTH - INDENT)
+        .print(INDENT);
+    print_more(more);
+    bullets(extent.cut(&health::reasons(shown), SHOWN_ROWS));
+}
+
+fn print_more(more: Option<String>) {
+    more.iter()
+        .for_each(|more| output::line(&hanging("", INDENT, more)));
+}
+
+fn bullets((lines, more): (&[String], Option<String>)) {
+    for line in lines {
+        output::line(&hanging("  -", INDENT + 2, line));
+    }
+    print_more(more);
+}
+
+fn nodes(found: &ClusterStatus, extent: Extent, style: Style) {
     output::heading(&style.bold("nodes"));
     if found.nodes.is_empty() {
         output::line("  no node has reported yet; start one with `aedile run`");
@@ -227,16 +311,27 @@ fn nodes(found: &ClusterStatus, style: Style) {
         ("plugins", Align::Left),
     ])
     .max_width(WIDTH - INDENT);
-    for record in &found.nodes {
-        let status = &record.status;
+    let mut nodes = Vec::from_iter(found.nodes.iter().map(|node| {
+        let is_listed = |it: &&PluginStatus| !found.standalone || !is_unused_builtin(it);
+        let plugins = node.status.iter().flat_map(|status| &status.plugins);
+        (node, Vec::from_iter(plugins.filter(is_listed)))
+    }));
+    let has_left = |node: &NodeReport| node.gone || node.role == NodeRole::Stopped;
+    nodes.sort_by_key(|(node, _)| has_left(node).then_some(Reverse(node.seen)));
+    let running = found.nodes.iter().filter(|node| !has_left(node)).count();
+    let (nodes, more) = extent.cut(&nodes, running.max(SHOWN_ROWS));
+    let lines: usize = nodes.iter().map(|(_, plugins)| plugins.len()).sum();
+    for (record, plugins) in nodes {
         let role = match record.role {
             NodeRole::FormerHolder => "former holder".to_owned(),
             NodeRole::Unknown => "?".to_owned(),
             role => word(&role),
         };
-        let is_listed = |it: &&PluginStatus| !found.standalone || !is_unused_builtin(it);
-        let plugins = status.iter().flat_map(|status| &status.plugins);
-        let mut plugins = plugins.filter(is_listed).map(plugin);
+        let plugins = match extent == Extent::All || lines <= SHOWN_NODE_PLUGINS {
+            true => plugins.iter().copied().map(plugin).collect(),
+            false => vec![format::grouped(plugins.len() as u64)],
+        };
+        let mut plugins = plugins.into_iter();
         table.row([
             record.node.clone(),
             role,
@@ -250,6 +345,7 @@ fn nodes(found: &ClusterStatus, style: Style) {
         }
     }
     table.print(INDENT);
+    print_more(more);
 }
 
 /// The node's role, spelled as in JSON.
@@ -338,8 +434,8 @@ fn deployed(status: &Status, lines: &mut Vec<String>) {
     }
 }
 
-/// Prints the problems that a node reports.
-fn warnings(status: &Status, style: Style) {
+/// The problems that a node reports.
+fn warnings(status: &Status) -> Vec<String> {
     let mut lines = Vec::new();
     if let Some(log) = &status.log {
         lines.push(format!("log: {log}"));
@@ -374,14 +470,6 @@ fn warnings(status: &Status, style: Style) {
         lines.push(format!("{what}: {}", problem.text));
     }
     deployed(status, &mut lines);
-    for plugin in status.plugins.iter().filter(|plugin| plugin.failures > 0) {
-        let error = plugin.error.as_deref().unwrap_or("no reason given");
-        lines.push(format!(
-            "plugin {} ({}): {error}",
-            plugin.name,
-            word(&plugin.state)
-        ));
-    }
     if let Some(held) = status
         .orphans
         .as_ref()
@@ -412,20 +500,18 @@ fn warnings(status: &Status, style: Style) {
             ));
         }
     }
-    warning_list(&format!("warnings from {}", status.node), &lines, style);
+    lines
 }
 
-fn warning_list(heading: &str, lines: &[String], style: Style) {
+fn warning_list(heading: &str, lines: &[String], extent: Extent, style: Style) {
     if lines.is_empty() {
         return;
     }
     output::heading(&style.warn(&hanging("", 0, heading)));
-    for line in lines {
-        output::line(&hanging("  -", INDENT + 2, line));
-    }
+    bullets(extent.cut(lines, SHOWN_WARNINGS));
 }
 
-fn runs(found: &ClusterStatus, style: Style) {
+fn runs(found: &ClusterStatus, extent: Extent, style: Style) {
     output::heading(&style.bold("recent runs (idle ticks are not recorded)"));
     if found.runs.is_empty() {
         output::line("  none");
@@ -441,7 +527,7 @@ fn runs(found: &ClusterStatus, style: Style) {
         ("summary", Align::Left),
     ])
     .max_width(WIDTH - INDENT);
-    for run in &found.runs {
+    for run in extent.cut(&found.runs, SHOWN_ROWS).0 {
         table.row([
             format::ago(run.started, found.now),
             format!("{} {}", run.plugin, run.version),

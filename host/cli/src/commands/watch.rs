@@ -65,7 +65,11 @@ impl Watch<'_> {
 }
 
 /// Shows the status until a signal arrives. The exit code reflects the last poll.
-pub(super) async fn run(config: &Config, limit: u32, json: bool) -> anyhow::Result<Exit> {
+pub(super) async fn run(
+    config: &Config,
+    extent: status::Extent,
+    json: bool,
+) -> anyhow::Result<Exit> {
     // Report configuration errors before taking over the screen.
     config.meta_url()?;
     let stop = signals::stop_token()?;
@@ -73,12 +77,13 @@ pub(super) async fn run(config: &Config, limit: u32, json: bool) -> anyhow::Resu
     let mut watch = Watch {
         config,
         clock: clock.clone(),
-        limit,
+        limit: extent.runs_read(),
         reader: None,
     };
     let mut view = View {
         screen: if json { None } else { Screen::take() },
         json,
+        extent,
         last: None,
         last_summary: String::new(),
     };
@@ -109,7 +114,7 @@ pub(super) async fn run(config: &Config, limit: u32, json: bool) -> anyhow::Resu
         drop(screen);
         view.last
             .iter()
-            .for_each(|(report, _)| status::print(report));
+            .for_each(|(report, _)| status::print(report, extent));
     }
     Ok(if reachable { Exit::Ok } else { Exit::Database })
 }
@@ -118,6 +123,7 @@ pub(super) async fn run(config: &Config, limit: u32, json: bool) -> anyhow::Resu
 struct View {
     screen: Option<Screen>,
     json: bool,
+    extent: status::Extent,
     /// The last status read, and when.
     last: Option<(ClusterStatus, BootInstant)>,
     /// The last summary printed.
@@ -172,7 +178,7 @@ impl View {
             lines.push(String::new());
         }
         if let Some((report, _)) = &self.last {
-            lines.extend(output::lines(|| status::print(report)));
+            lines.extend(output::lines(|| status::print(report, self.extent)));
         }
         lines
     }

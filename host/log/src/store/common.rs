@@ -17,6 +17,7 @@ use super::{
     classify, fault, rows,
 };
 use crate::excerpt::Excerpt;
+use crate::health::HealthStore;
 use crate::history::HistoryStore;
 use crate::records::{DivergenceRecord, LeaseRecord, NODE_KEPT, NodeRecord, PICOMQ_LEASE};
 use crate::schema::{AEDILE_DIALECT, Table};
@@ -411,6 +412,10 @@ where
             &[kept.into()]
         );
         Ok(())
+    }
+
+    fn health(&self) -> &dyn HealthStore {
+        self
     }
 
     fn history(&self) -> &dyn HistoryStore {

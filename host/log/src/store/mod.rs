@@ -2,6 +2,7 @@
 
 mod common;
 mod fault;
+mod health;
 mod history;
 mod mariadb;
 mod pool;
@@ -22,6 +23,7 @@ use aedile_clock::{SharedClock, UnixMillis};
 use async_trait::async_trait;
 
 use crate::excerpt::Excerpt;
+use crate::health::HealthStore;
 use crate::history::HistoryStore;
 use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord};
 use crate::schema::Table;
@@ -243,11 +245,14 @@ pub(crate) trait Store: Send + Sync {
     /// Writes a node's row in the table of heartbeats or of activity, and deletes expired ones.
     async fn heartbeat(&self, table: &Table, record: &NodeRecord) -> Result<(), LogError>;
 
+    /// All rows of that table.
+    async fn nodes(&self, table: &Table) -> Result<Vec<NodeRecord>, LogError>;
+
     /// The run history.
     fn history(&self) -> &dyn HistoryStore;
 
-    /// All rows of that table.
-    async fn nodes(&self, table: &Table) -> Result<Vec<NodeRecord>, LogError>;
+    /// The jobs' health.
+    fn health(&self) -> &dyn HealthStore;
 
     /// All leases.
     async fn leases(&self) -> Result<Vec<LeaseRecord>, LogError>;

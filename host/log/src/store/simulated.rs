@@ -1,5 +1,6 @@
 //! A backend for simulations. Store methods become [`Statement`]s with the usual timeouts.
 
+mod health;
 mod history;
 
 use std::cell::RefCell;
@@ -14,6 +15,7 @@ use super::{
     Append, AppendContext, AppendError, Bounds, Fetch, Position, Row, RowSize, Store, Timeouts, Tip,
 };
 use crate::excerpt::Excerpt;
+use crate::health::{HealthRow, HealthStore};
 use crate::history::HistoryStore;
 use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, RunRecord};
 use crate::schema::{AEDILE_ACTIVITY, Table};
@@ -171,6 +173,24 @@ pub trait Database: Send + Sync + 'static {
             let reply = self.carry_out(Statement::Run(run)).await;
             reply.map_err(|failure| if added == 0 { failure } else { Failure::Lost })?;
         }
+        Ok(())
+    }
+
+    /// Reads the jobs' health. By default none is kept.
+    #[doc(hidden)]
+    async fn health(&self) -> Result<Vec<HealthRow>, Failure> {
+        Ok(Vec::new())
+    }
+
+    /// Stores each row, unless its job has one with the same or a higher serial.
+    #[doc(hidden)]
+    async fn put_health(&self, _rows: Vec<HealthRow>) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    /// Deletes a job's row if it has this serial.
+    #[doc(hidden)]
+    async fn delete_health(&self, _plugin: String, _serial: i64) -> Result<(), Failure> {
         Ok(())
     }
 
@@ -498,6 +518,10 @@ impl Store for Simulated {
             ..record.clone()
         }))
         .await
+    }
+
+    fn health(&self) -> &dyn HealthStore {
+        self
     }
 
     fn history(&self) -> &dyn HistoryStore {

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use aedile_clock::SharedClock;
-use aedile_log::internal::{IndexState, activity_table};
+use aedile_log::internal::{IndexState, activity_table, health_table};
 use aedile_log::{
     Backend, LogError, LogErrorKind, MetaUrl, Reader, Verification, View, write_obstacle,
 };
@@ -12,7 +12,7 @@ use aedile_runtime::compat::{DialectStatus, LeasePolicy, picomq_lease};
 use aedile_runtime::control::SHARED_LEASE;
 use aedile_state::internal::Mode;
 
-use super::{Findings, NodeSettings, privileges, schedules};
+use super::{Findings, NodeSettings, health, privileges, schedules};
 use crate::in_force::{self, Nodes};
 use crate::status::picomq_leads;
 use crate::{ErrorKind, format, review};
@@ -64,6 +64,7 @@ pub(super) async fn check(
         }
         let state = view.as_ref().map(|view| &view.state);
         tables.extend(activity_table(&reader).await.unwrap_or_default());
+        tables.extend(health_table(&reader).await);
         privileges::check(node, url, &tables, state, clock, findings).await;
         history_index(&reader, url.backend(), findings).await;
     }
@@ -83,6 +84,7 @@ pub(super) async fn check(
             findings.0.extend(review::node(node, view, Some(&leases)).0);
             settings(node, &reader, view, findings).await;
             schedules::check(&reader, &view.state, now, findings).await;
+            health::check(&reader, &view.state, &leases, now, findings).await;
         }
     }
     let Some(view) = view else {

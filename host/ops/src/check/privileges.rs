@@ -51,7 +51,7 @@ impl Usage {
         };
         let at_start: &[Privilege] = match (table.name, table.present) {
             ("meta_log" | "meta_lease", false) => &[Create, Select, Insert],
-            ("aedile_activity", _) => &[],
+            ("aedile_activity" | "aedile_health", _) => &[],
             (_, false) => &[Create, Select],
             ("aedile_run" | "aedile_node", true) => &[],
             (_, true) => &[Select],
@@ -78,6 +78,10 @@ impl Usage {
             "aedile_activity" => optional(
                 if table.present { upsert } else { &[Create] },
                 "a node rewrites its heartbeat to report progress, and following a log can miss lines",
+            ),
+            "aedile_health" => optional(
+                if table.present { &[Select, Insert, Update, Delete] } else { &[Create] },
+                "the jobs' health is lost when the leader changes",
             ),
             "aedile_divergence" => optional(upsert, "a divergence cannot be recorded or cleared"),
             _ => return needs,

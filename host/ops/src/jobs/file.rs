@@ -158,7 +158,7 @@ impl Entry {
             Some(_) => Location::Store,
             None => check_builtin(name).map(|()| Location::Binary)?,
         };
-        let (settings, run_limits) = settings_of(table, location.default_run_limits())?;
+        let (settings, run_limits) = settings_of(table, location.default_run_limits(name))?;
         let shortest = Duration::from_millis(MIN_INTERVAL_MS);
         if settings.schedule.interval.is_some_and(|it| it < shortest) {
             let reason = format!("must be at least {MIN_INTERVAL_MS}ms");

@@ -90,12 +90,15 @@ struct Tracker {
     baseline: Option<i64>,
     /// The boot time of the previous reading.
     previous: Option<i64>,
+    /// Database time minus boot time at that reading.
+    offset: Option<i64>,
     jump: Option<ClockJump>,
 }
 
 impl Tracker {
     fn observe(&mut self, reading: Reading, state: &State) -> Option<ClockJump> {
         let offset = reading.database - reading.boot;
+        self.offset = Some(offset);
         let previous = self.previous.replace(reading.boot);
         let elapsed = previous.map_or(0, |previous| (reading.boot - previous).max(0));
         let accepted: Option<Accepted> = read(state, ACCEPTED_KEY);
@@ -125,6 +128,10 @@ impl Tracker {
     }
 }
 
+fn boot_ms(clock: &SharedClock) -> i64 {
+    i64::try_from(clock.boot().since_boot().as_millis()).unwrap_or(i64::MAX)
+}
+
 fn near(a_ms: i64, b_ms: i64) -> bool {
     a_ms.abs_diff(b_ms) <= STEP_MS.unsigned_abs()
 }
@@ -152,13 +159,12 @@ impl ClockGuard {
         state: &State,
         query: impl Future<Output = Result<UnixMillis, LogError>>,
     ) -> Result<DatabaseTime, RuntimeError> {
-        let boot = || i64::try_from(clock.boot().since_boot().as_millis()).unwrap_or(i64::MAX);
-        let began = boot();
+        let began = boot_ms(clock);
         let now = query.await.map_err(RuntimeError::Log)?;
         let reading = Reading {
             database: now.0,
             wall: clock.unix().0,
-            boot: boot(),
+            boot: boot_ms(clock),
         };
         // The answer to a process that was suspended would look like a jump back.
         if reading.boot - began > STEP_MS / 2 {
@@ -174,6 +180,14 @@ impl ClockGuard {
             None => tracing::warn!("the database clock is trusted again; age-based work resumes"),
         }
         Ok(DatabaseTime { now, jump })
+    }
+
+    /// The database's time, as estimated from the latest reading. Before the first, the wall clock's.
+    pub(crate) fn estimate(&self, clock: &SharedClock) -> i64 {
+        let offset = lock(&self.0).offset;
+        offset.map_or(clock.unix().0, |offset| {
+            boot_ms(clock).saturating_add(offset)
+        })
     }
 
     /// The jump that the latest reading showed.

@@ -4,6 +4,7 @@
 
 pub(crate) mod backup;
 pub(crate) mod files;
+pub(crate) mod health;
 pub(crate) mod leftovers;
 pub(crate) mod orphans;
 pub(crate) mod parts;
@@ -12,6 +13,7 @@ use std::sync::Arc;
 
 use self::backup::ArchiveWriter;
 use self::files::FileTotals;
+use self::health::HealthCache;
 use self::orphans::OrphanSweeper;
 use self::parts::LeakedParts;
 use crate::guard::{Guards, OrphanOptions};
@@ -24,6 +26,8 @@ pub(crate) struct Capabilities<B> {
     pub(crate) parts: LeakedParts,
     pub(crate) archive: ArchiveWriter,
     pub(crate) file_totals: FileTotals,
+    /// `None` in a dry run.
+    pub(crate) health: Option<Arc<HealthCache>>,
 }
 
 impl<B> Capabilities<B> {
@@ -34,6 +38,7 @@ impl<B> Capabilities<B> {
             parts: LeakedParts::default(),
             archive: ArchiveWriter::default(),
             file_totals: FileTotals::default(),
+            health: None,
         }
     }
 }

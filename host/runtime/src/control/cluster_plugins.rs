@@ -36,6 +36,9 @@ pub struct ClusterPlugin {
     /// Why its canary fails or waits, as of that node's last heartbeat.
     #[serde(skip)]
     pub canary_error: Option<String>,
+    /// Whether that node stores the health of the jobs that it leads.
+    #[serde(skip)]
+    pub(crate) stores_health: bool,
 }
 
 /// The settings that a plugin runs with.
@@ -110,6 +113,7 @@ pub fn cluster_plugins(
                     canary_error: heartbeat
                         .and_then(|it| it.canary_error(plugin))
                         .map(str::to_owned),
+                    stores_health: heartbeat.is_none_or(|heartbeat| heartbeat.stores_health),
                     status: plugin.clone(),
                     waits_for: waiting::of_plugin(plugin, &status.problems, leads, leases),
                 });

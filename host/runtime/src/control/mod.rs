@@ -30,6 +30,7 @@ mod freeze;
 pub(crate) mod health;
 pub mod hold;
 pub(crate) mod instance;
+pub(crate) mod job_health;
 pub(crate) mod key_subject;
 pub(crate) mod lease_history;
 pub(crate) mod listings;

@@ -44,6 +44,17 @@ pub(crate) fn is_withdrawn(state: &State, name: &str, running: Option<u64>) -> b
     disabled
 }
 
+/// The latest automatic rollback among a plugin's recent revisions. It undoes the revision before it.
+pub(crate) fn last_automatic_rollback(state: &State, name: &str) -> Option<Revision> {
+    const RECENT: usize = 10;
+    let numbers = control::read::numbers(state, name).take(RECENT);
+    numbers
+        .filter_map(|number| control::revision(state, name, number)?.ok())
+        .find(|Revision { record, .. }| {
+            record.action == Action::Rollback && !is_manual_rollback(record)
+        })
+}
+
 /// Chooses the target of an automatic rollback. A canary gives way to the live version. Otherwise, in
 /// order of preference: the latest settings of the latest healthy module, the latest enabled
 /// revision, or the built-in module, whose rights are `builtin`, written as for `plugin grant`.

@@ -39,6 +39,9 @@ pub struct Heartbeat {
     /// The version of its time zone rules. Releases up to 0.1.3 omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) zone_rules: Option<String>,
+    /// Whether it keeps the table `aedile_health` current. Releases up to 0.1.3 do not.
+    #[serde(default)]
+    pub(crate) stores_health: bool,
 }
 
 /// What a node knows about the archive.

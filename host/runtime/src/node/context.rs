@@ -15,6 +15,7 @@ use super::truncation::Unarchived;
 use crate::backend::services::Services;
 use crate::backend::{ClockGuard, Live, fence};
 use crate::capability::Capabilities;
+use crate::capability::health::HealthCache;
 use crate::control::hold::{self, LostHolds};
 use crate::control::parked::ParkedIndex;
 use crate::control::stop_file::{self, StopList};
@@ -90,6 +91,7 @@ pub(crate) struct NodeContext {
     pub(crate) deps: Dependencies,
     pub(crate) leases: LeaseState,
     pub(crate) plugins: Plugins,
+    pub(crate) job_health: Arc<HealthCache>,
     pub(crate) store_health: StoreHealth,
     /// What the archive monitor has last found.
     pub(crate) observed_archive: Mutex<Option<ArchiveHealth>>,
@@ -113,7 +115,11 @@ impl NodeContext {
         set: PluginSet,
         tries: RetryPolicy,
     ) -> Arc<Self> {
+        let clock_guard = Arc::<ClockGuard>::default();
+        let job_health =
+            HealthCache::new(deps.log.clone(), deps.clock.clone(), clock_guard.clone());
         Arc::new(Self {
+            job_health: Arc::new(job_health),
             plugins: Plugins::new(&deps, set),
             watchdog: Arc::new(Watchdog::new(deps.clock.clone())),
             started: deps.clock.unix(),
@@ -122,7 +128,7 @@ impl NodeContext {
             store_health: StoreHealth::default(),
             observed_archive: Mutex::default(),
             unarchived: Unarchived::default(),
-            clock_guard: Arc::default(),
+            clock_guard,
             deferred: Arc::new(DeferredDeletes::new(tries)),
             parked: ParkedIndex::default(),
             lost_holds: LostHolds::default(),
@@ -172,6 +178,9 @@ impl NodeContext {
         let guards = guards
             .with_services(self.deps.services.clone())
             .with_window(Window::new(self.deps.options.min_age));
-        Arc::new(Capabilities::new(guards, self.deps.options.orphans))
+        Arc::new(Capabilities {
+            health: Some(self.job_health.clone()),
+            ..Capabilities::new(guards, self.deps.options.orphans)
+        })
     }
 }

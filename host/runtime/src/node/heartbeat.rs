@@ -282,6 +282,7 @@ pub(super) fn compose(context: &NodeContext, status: Status) -> Heartbeat {
         permissions: permissions.collect(),
         canary_errors: Some(context.plugins.health.canary_errors()),
         zone_rules: Some(zone_rules().to_owned()),
+        stores_health: context.job_health.is_stored(),
     }
 }
 

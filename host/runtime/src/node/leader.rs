@@ -332,6 +332,7 @@ impl Leader {
                 epoch: term.epoch,
             }),
             health: context.plugins.health.clone(),
+            job_health: context.job_health.clone(),
             watchdog: context.watchdog.clone(),
             wakeups: Arc::default(),
             stops: context.plugins.stops.subscribe(),

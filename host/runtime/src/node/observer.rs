@@ -12,6 +12,7 @@ use aedile_state::ObjectId;
 
 use crate::control::compat::DialectStatus;
 use crate::control::hold::Target;
+use crate::control::job_health::roster::KnownFacts;
 use crate::control::{self, Record};
 use crate::model::activity::Running;
 use crate::model::heartbeat::{ArchiveHealth, Heartbeat};
@@ -180,6 +181,16 @@ impl Observer {
 /// The heartbeat that the node would write now.
 pub fn own_heartbeat(observer: &Observer) -> Heartbeat {
     super::heartbeat::compose(&observer.context, observer.status())
+}
+
+/// What the node knows about the jobs' attempts.
+pub fn known_facts(observer: &Observer) -> KnownFacts {
+    observer.context.job_health.known()
+}
+
+/// Reads what other nodes have stored about them. The node logs a lasting failure.
+pub async fn refresh_facts(observer: &Observer) {
+    observer.context.job_health.refresh().await;
 }
 
 /// Whether the node has loaded a plugin.

@@ -67,7 +67,16 @@ pub(crate) async fn run(
     let new_record = || record(None, node, &term.holder, term.epoch, clock.unix());
     context.leases.history.enqueue(new_record());
     let work = Box::pin(lead(context, &held.capabilities, &held.term, stop));
-    let outcome = truncation::during_pass(context, &held.capabilities, stop, work).await;
+    let work = async {
+        let outcome = truncation::during_pass(context, &held.capabilities, stop, work).await;
+        context.job_health.flush().await;
+        outcome
+    };
+    let outcome = tokio::select! {
+        biased;
+        outcome = work => outcome,
+        never = context.job_health.sync() => match never {},
+    };
     if let Err(BackendError::Unavailable(reason)) = held.capabilities.guards.record_fork().await {
         tracing::warn!(%reason, "failed to note the fork in the database");
     }
@@ -265,6 +274,7 @@ async fn lead(
         capabilities: capabilities.clone(),
         identity,
         health: context.plugins.health.clone(),
+        job_health: context.job_health.clone(),
         lease: None,
         stop: stop.clone(),
     };

@@ -78,7 +78,8 @@ impl Supervisor {
             let archive = archive_monitor::follow(&context);
             let backlog = backlog_monitor::follow(&context);
             let truncation = truncation::follow(&context);
-            futures_util::future::join5(holds, store, archive, backlog, truncation).await
+            let monitors = futures_util::future::join5(holds, store, archive, backlog, truncation);
+            futures_util::future::join(monitors, context.job_health.sync()).await
         }));
         self.context
             .plugins

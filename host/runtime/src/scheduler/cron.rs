@@ -11,6 +11,7 @@ use aedile_state::{Command, State};
 
 use super::{last_run, open_run};
 use crate::backend::Backend;
+use crate::control::job_health::due::CRON_RUNS as DONE_PREFIX;
 use crate::control::{self, Action, Record};
 use crate::guard::Guards;
 use crate::model::elapsed;
@@ -18,9 +19,7 @@ use crate::model::report::Problem;
 use crate::model::timetable::{Cron, Timetable};
 use crate::source::{LoadedPlugin, PluginSet};
 
-/// Key prefix of each plugin's last completed run time.
-const DONE_PREFIX: &str = "aedile/plugin-cron/";
-/// Key prefix of the schedule that this time belongs to. It is empty while none is in force.
+/// Key prefix of the schedule that the last run belongs to. It is empty while none is in force.
 const SCHEDULE_PREFIX: &str = "aedile/plugin-cron-schedule/";
 /// Key prefix of `TIME OFFSET`: the zone's offset at that time, by the rules that its leader had.
 /// Without it, the rules of Aedile 0.1.3 apply.
@@ -175,7 +174,7 @@ pub(super) fn begin(state: &State, loaded: &LoadedPlugin) -> Option<Command> {
 /// The origin of each directory and built-in plugin, by name. It keeps no module in memory.
 pub(super) type LocalPlugins = BTreeMap<String, String>;
 
-fn local(set: &PluginSet) -> impl Iterator<Item = &LoadedPlugin> {
+pub(super) fn local(set: &PluginSet) -> impl Iterator<Item = &LoadedPlugin> {
     let plugins = set.plugins.values().map(AsRef::as_ref);
     plugins.filter(|it: &&LoadedPlugin| it.revision.is_none() && !it.canary_only)
 }
@@ -183,6 +182,27 @@ fn local(set: &PluginSet) -> impl Iterator<Item = &LoadedPlugin> {
 pub(super) fn local_plugins(set: &PluginSet) -> LocalPlugins {
     let entry = |it: &LoadedPlugin| (it.name().to_owned(), it.origin.clone());
     local(set).map(entry).collect()
+}
+
+/// The plugins whose files have disappeared. One that is merely absent or fails to load here may be
+/// running on the next leader.
+pub(super) fn removed<'a>(
+    before: &'a LocalPlugins,
+    now: &'a PluginSet,
+) -> impl Iterator<Item = &'a str> {
+    let is_removed = |&(name, origin): &(&String, &String)| {
+        !now.plugins.contains_key(name) && !has_problem(now, name, origin)
+    };
+    before
+        .iter()
+        .filter(is_removed)
+        .map(|(name, _)| name.as_str())
+}
+
+pub(super) fn has_problem(set: &PluginSet, name: &str, origin: &str) -> bool {
+    let is_own =
+        |problem: &Problem| problem.origin == origin || problem.plugin.as_deref() == Some(name);
+    set.problems.iter().any(is_own)
 }
 
 /// Records that directory and built-in plugins are disabled, removed or no longer on a cron
@@ -193,19 +213,10 @@ pub(super) async fn suspend_inactive<B: Backend>(
     before: &LocalPlugins,
     now: &PluginSet,
 ) -> bool {
-    // A plugin that is merely absent or fails to load here may be running on the next leader.
-    let is_removed = |&(name, origin): &(&String, &String)| {
-        let is_own = |it: &Problem| it.origin == *origin || it.plugin.as_ref() == Some(name);
-        !now.plugins.contains_key(name) && !now.problems.iter().any(is_own)
-    };
-    let removed = before
-        .iter()
-        .filter(is_removed)
-        .map(|(name, _)| (&**name, None));
     let present = local(now).map(|it| (it.name(), it.settings.enabled.then_some(&it.timetable)));
     let view = guards.backend.latest();
     let mut commands = Vec::new();
-    for (name, timetable) in present.chain(removed) {
+    for (name, timetable) in present.chain(removed(before, now).map(|name| (name, None))) {
         let follows_cron = matches!(timetable, Some(Timetable::Cron(_)));
         if !follows_cron && recorded_schedule(&view.state, name).is_some_and(|it| !it.is_empty()) {
             commands.push(Command::PutKv {
@@ -217,7 +228,7 @@ pub(super) async fn suspend_inactive<B: Backend>(
             commands.extend(last_run::forget(&view.state, name));
         }
     }
-    for (name, _) in before.iter().filter(is_removed) {
+    for name in removed(before, now) {
         if view.state.kv_get(&open_run::key(name)).is_some() {
             commands.extend(open_run::forget(name));
         }

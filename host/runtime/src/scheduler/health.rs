@@ -1,4 +1,4 @@
-//! Tracks each plugin's health on this node, across terms.
+//! Tracks each plugin's backoff, probation and statistics on this node, across terms.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -12,9 +12,9 @@ use super::activity::Activities;
 use super::backoff::Backoff;
 use super::canary::Progress;
 use super::custom_metrics::CustomMetrics;
-use super::metrics;
 use super::probation::{Probation, Verdict};
 use super::status::TickStatus;
+use super::{health_report, metrics};
 use crate::control::stop_file::StopList;
 use crate::model::entropy::Entropy;
 use crate::model::lock;
@@ -22,7 +22,6 @@ use crate::model::run_limits::RunLimits;
 use crate::model::schedule::{CircuitBreaker, FailurePolicy};
 use crate::model::settings::PluginSettings;
 use crate::model::status::{LastTick, PluginState, PluginStatus, WantedState};
-use crate::model::timetable::Timetable;
 use crate::model::trigger::RunTrigger;
 use crate::source::{LoadedPlugin, PluginSet};
 
@@ -438,12 +437,9 @@ impl PluginHealthRegistry {
     }
 }
 
-/// Whether a tick counts towards the plugin's circuit breaker. What becomes of an input says nothing
-/// about a schedule, and its rejection is no fault at all.
+/// Whether a tick counts towards the plugin's circuit breaker. The rejection of an input is no fault.
 fn shows_health(loaded: &LoadedPlugin, ticked: &TickResult) -> bool {
-    let has_schedule = !matches!(loaded.timetable, Timetable::OnDemand);
-    let is_about_input = ticked.rejects_input() || (ticked.had_input && has_schedule);
-    !ticked.end.lost && !is_about_input
+    health_report::counts(loaded, ticked.had_input) && !ticked.end.lost && !ticked.rejects_input()
 }
 
 impl Entry {

@@ -8,13 +8,12 @@ use aedile_clock::UnixMillis;
 use aedile_state::{Command, State};
 
 use super::TickResult;
+use crate::control::job_health::due::INTERVAL_RUNS as PREFIX;
 use crate::control::read::is_removed_since;
 use crate::control::unchanged::equivalent_revisions;
 use crate::model::run_limits::RunLimits;
 use crate::source::LoadedPlugin;
 
-/// Key prefix of the last runs on an interval. A value is `START_MS VERSION`.
-const PREFIX: &str = "aedile/plugin-interval/";
 /// Followed by a revision, this takes the place of the version if the run has used all its attempts.
 const FAILED: &str = "failed ";
 

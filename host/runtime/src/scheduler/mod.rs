@@ -12,6 +12,7 @@ mod cron;
 mod custom_metrics;
 mod drain;
 mod health;
+mod health_report;
 #[cfg(test)]
 mod health_tests;
 mod housekeeping;

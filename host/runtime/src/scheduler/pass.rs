@@ -140,7 +140,12 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
 
     fn runner(&mut self, plugin: &str) -> &mut Runner {
         let runner = self.runners.entry(plugin.to_owned());
-        runner.or_insert_with(|| Runner::new(&self.leader, plugin))
+        runner.or_insert_with(|| {
+            let runner = Runner::new(&self.leader, plugin);
+            // Whoever starts the passes decides when the next one is due.
+            runner.health.planned(None);
+            runner
+        })
     }
 }
 

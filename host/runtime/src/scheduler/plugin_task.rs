@@ -75,12 +75,17 @@ pub(super) async fn run_plugin(
     let watched = term
         .watchdog
         .register(format!("the task of plugin `{name}`"));
+    let runner = Runner::new(&term.leader(), &name);
     let mut task = PluginTask {
         alarm: term.wakeups.register(&name),
-        runner: Runner::new(&term.leader(), &name),
         stops: term.stops.clone(),
         views: backend.log.views(),
-        schedule: RecordedSchedule::new(term.guards.clone(), term.health.max_delay()),
+        schedule: RecordedSchedule::new(
+            term.guards.clone(),
+            term.health.max_delay(),
+            runner.health.clone(),
+        ),
+        runner,
         clock_standing: backend.clock_guard.standing(&backend.latest().state),
         backoff: BackoffWatch::new(term.clone(), name.clone()),
         awaits_dialect: false,
@@ -91,6 +96,10 @@ pub(super) async fn run_plugin(
         set,
     };
     watched.run(task.run(&watched)).await;
+    // The job's next leader starts from what is stored.
+    if backend.authority().is_some() {
+        task.runner.health.flush().await;
+    }
 }
 
 impl PluginTask {
@@ -144,7 +153,7 @@ impl PluginTask {
                 policy.bring_forward(time);
             }
             let inputs = self.inputs(loaded, &set).await;
-            (self.term.health).set_next_run(&self.name, policy.next_run(inputs.backoff));
+            self.report_next_run(policy, &inputs);
             match policy.next(&inputs, self.term.clock.boot()) {
                 Next::Wait(until) => {
                     // The set keeps the modules of all plugins in memory.
@@ -176,6 +185,16 @@ impl PluginTask {
                     self.live_tick(policy, loaded, trigger).await?;
                 }
             }
+        }
+    }
+
+    fn report_next_run(&self, policy: &Policy, inputs: &Inputs) {
+        let next_run = policy.next_run(inputs.backoff);
+        self.term.health.set_next_run(&self.name, next_run);
+        if self.stops.borrow().stops(&self.name) {
+            self.runner.health.planned(None);
+        } else if !inputs.stopped && policy.knows_next_run() {
+            self.runner.health.planned(next_run);
         }
     }
 
@@ -263,19 +282,24 @@ impl PluginTask {
         let Some((run, (ending, _))) = run.zip(self.schedule.ending(loaded)) else {
             return;
         };
+        let (plugin, reason, health) = (&self.name, ending.reason(), &self.runner.health);
+        let error = self.term.health.run_ended(plugin);
+        let cause = match (ending, error.or_else(|| health.last_error(Some(&run)))) {
+            (Ending::Missed, _) => String::new(),
+            // An earlier leader may have come to this end, too late to record it.
+            (_, Some(error)) if !error.starts_with(reason) => format!(" ({error})"),
+            _ => ", but may have done some of its work".to_owned(),
+        };
+        let summary =
+            format!("{reason}{cause}; to run the job now, use `aedile plugin run {plugin}`");
+        health
+            .given_up(loaded, Some(&run), ending.outcome(), summary.clone())
+            .await;
         policy.set_due(self.schedule.give_up(loaded, ending).await);
         if !self.schedule.is_saved() && self.term.guards.authority().is_err() {
             // The next leader comes to the same end, and records it.
             return;
         }
-        let (plugin, reason) = (&self.name, ending.reason());
-        let cause = match (ending, self.term.health.run_ended(plugin)) {
-            (Ending::Missed, _) => String::new(),
-            (_, Some(error)) => format!(" ({error})"),
-            (_, None) => ", but may have done some of its work".to_owned(),
-        };
-        let summary =
-            format!("{reason}{cause}; to run the job now, use `aedile plugin run {plugin}`");
         tracing::error!(plugin, run_id = run.id, "{summary}");
         let history = self.runner.history();
         history

@@ -258,6 +258,14 @@ impl Policy {
         Some(backoff.map_or(time, |end| end.max(time)))
     }
 
+    /// Whether [`Self::next_run`] is `None` only if there is no further run.
+    pub(super) fn knows_next_run(&self) -> bool {
+        !matches!(
+            self.schedule,
+            Schedule::Waiting(Due::Recheck { run: None, .. })
+        )
+    }
+
     /// Whether a ready request goes before a due run.
     fn goes_first(&self, request: Trigger) -> bool {
         if mutant(Mutant::StarvesRequests) {

@@ -12,6 +12,7 @@ use crate::backend::{Backend, BackendError};
 use crate::control::health::Marker;
 use crate::guard::Guards;
 use crate::model::schedule::Failure;
+use crate::model::trigger::Items;
 use crate::source::LoadedPlugin;
 
 /// The state of a revision's probation after a tick.
@@ -31,6 +32,8 @@ pub(crate) enum Verdict {
 pub(crate) struct Probation {
     good: bool,
     failures: u32,
+    /// The items of the ticks that the next one continues.
+    items: Items,
 }
 
 impl Probation {
@@ -41,8 +44,18 @@ impl Probation {
 
     /// Records a tick. The revision is bad once it fails `after` times in a row on probation.
     pub(crate) fn judge(&mut self, ticked: &TickResult, after: u32) -> Verdict {
+        let mut items = std::mem::take(&mut self.items);
+        items.add(ticked.items());
+        if ticked.more {
+            self.items = items;
+        }
         match ticked.end.failure {
             None if ticked.end.lost => Verdict::Undecided,
+            // As with `retry`, the cause is more often a service than the version.
+            None if items.all_failed() => {
+                self.failures = 0;
+                Verdict::Undecided
+            }
             None if !ticked.did_work() || ticked.items().all_failed() => {
                 self.failures = 0;
                 Verdict::Idle

@@ -9,12 +9,14 @@ use std::time::Duration;
 
 use aedile_clock::{BootInstant, UnixMillis};
 
+use super::health_report::HealthReporter;
 use super::open_run::{self, OpenRun, later};
 use super::policy::Due;
 use super::probation::{self, Verdict};
 use super::unsaved::Unsaved;
 use super::{cron, last_run};
 use crate::backend::{Backend as _, BackendError, Live};
+use crate::control::is_healthy;
 use crate::guard::Guards;
 use crate::model::run_id::RunIdentity;
 use crate::model::timetable::{Cron, Timetable};
@@ -29,6 +31,7 @@ pub(super) const RETRY_DELAY: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct RecordedSchedule {
     guards: Arc<Guards<Live>>,
+    health: HealthReporter,
     /// The longest delay that a plugin without `attempts` can ask for.
     max_delay: Duration,
     /// The last reading of the database clock, and when it was taken.
@@ -57,10 +60,15 @@ pub(super) fn warn_of_damage(guards: &Guards<Live>, plugin: &str) {
 }
 
 impl RecordedSchedule {
-    pub(super) fn new(guards: Arc<Guards<Live>>, max_delay: Duration) -> Self {
+    pub(super) fn new(
+        guards: Arc<Guards<Live>>,
+        max_delay: Duration,
+        health: HealthReporter,
+    ) -> Self {
         let clock = &guards.backend.clock;
         Self {
             max_delay,
+            health,
             reading: (clock.unix(), clock.boot()),
             done: None,
             slot: None,
@@ -139,9 +147,12 @@ impl RecordedSchedule {
         let Some(last) = last_run::read(&self.guards.backend.latest().state, loaded) else {
             return Some(self.boot());
         };
-        // The previous leader may have stopped between its two writes. With limits, a recorded run
-        // may have failed.
-        if loaded.run_limits.is_empty() {
+        // The previous leader may have stopped between its two writes. But a recorded run may have
+        // failed, at one of its limits or in all of its items.
+        let has_succeeded = (loaded.revision).is_none_or(|number| {
+            is_healthy(&self.guards.backend.latest().state, loaded.name(), number)
+        });
+        if loaded.run_limits.is_empty() && (has_succeeded || self.health.has_no_failure().await) {
             probation::mark_healthy(&self.guards, loaded, Verdict::Idle).await;
         }
         let now = self.read_clock().await?;

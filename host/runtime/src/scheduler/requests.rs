@@ -59,6 +59,8 @@ pub(super) struct Requests {
     backoff: Option<(i64, BootInstant)>,
     /// The ticks in a row that could not start.
     not_started: u32,
+    /// The last request that has used all its attempts, until that is reported.
+    pub(super) exhausted: Option<RequestedRun>,
 }
 
 /// The term of a node or of a single pass, as far as the queues need it.
@@ -121,6 +123,7 @@ impl Requests {
             serving: Vec::new(),
             backoff: None,
             not_started: 0,
+            exhausted: None,
         }
     }
 
@@ -195,9 +198,7 @@ impl Requests {
         if self.serving.is_empty() && self.pause(&next).await.is_some() {
             return None;
         }
-        let exhausted = next.extract_if(.., |request| is_exhausted(request));
-        self.decide(exhausted.map(|request| give_up(&request)).collect())
-            .await;
+        self.end_exhausted(&mut next).await;
         let mut merged = self.serving.iter().chain(&next);
         let run = merged.find_map(|request| request.progress.run.clone());
         for request in &mut next {
@@ -342,12 +343,18 @@ impl Requests {
         outcomes
     }
 
+    /// Takes out the requests that have no attempt left, and fails them.
+    async fn end_exhausted(&mut self, requests: &mut Vec<Pending>) {
+        let exhausted = requests.extract_if(.., |request| is_exhausted(request));
+        let outcomes = Vec::from_iter(exhausted.map(|request| give_up(&request)));
+        self.exhausted = outcomes.last().cloned();
+        self.decide(outcomes).await;
+    }
+
     /// Ends the current attempt. The next one, if any is left, waits at least `after`.
     async fn retry(&mut self, after: Duration) {
         let mut served = std::mem::take(&mut self.serving);
-        let exhausted = served.extract_if(.., |request| is_exhausted(request));
-        self.decide(exhausted.map(|request| give_up(&request)).collect())
-            .await;
+        self.end_exhausted(&mut served).await;
         let now = self.now().await;
         for request in &mut served {
             let backoff = RETRY_DELAY * (1 << request.progress.unsuccessful.saturating_sub(1));

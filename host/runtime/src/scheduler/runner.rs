@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::activity::RunTracker;
 use super::canary::Mirror;
+use super::health_report::{self, HealthReporter};
 use super::open_run::Offer;
 use super::policy::{Queue, Trigger};
 use super::requests::{QueueOwner, Requests};
@@ -17,6 +18,7 @@ use super::runs::RunRecorder;
 use super::{LeaderIdentity, PluginHealthRegistry, TickResult, tick};
 use crate::backend::{BackendError, Live};
 use crate::capability::Capabilities;
+use crate::capability::health::HealthCache;
 use crate::control::RequestedRun;
 use crate::host::run::{CurrentRun, IdUse};
 use crate::model::run_id::RunIdentity;
@@ -29,6 +31,7 @@ pub(crate) struct Leader {
     pub(crate) capabilities: Arc<Capabilities<Live>>,
     pub(crate) identity: Arc<LeaderIdentity>,
     pub(crate) health: Arc<PluginHealthRegistry>,
+    pub(crate) job_health: Arc<HealthCache>,
     /// The named lease; `None` for the shared lease.
     pub(crate) lease: Option<String>,
     /// Cancelled when the term is to end.
@@ -54,6 +57,7 @@ pub(super) struct Runner {
     leader: Leader,
     runs: RunRecorder,
     tracker: RunTracker,
+    pub(super) health: HealthReporter,
     requests: Requests,
     /// The run of a single pass.
     pass: Option<RunIdentity>,
@@ -71,6 +75,7 @@ impl Runner {
             ),
             tracker: (leader.health.activities).track(plugin, &leader.identity.node),
             requests: Requests::new(leader.queue_owner(), plugin.to_owned()),
+            health: HealthReporter::new(leader, plugin),
             leader: leader.clone(),
             pass: None,
         }
@@ -90,6 +95,7 @@ impl Runner {
     ) -> Option<Trigger> {
         let is_new_run = !self.requests.is_serving();
         let claimed = Box::pin(self.requests.claim(loaded, set)).await;
+        self.report_exhausted(loaded, None).await;
         if is_new_run || claimed.is_none() {
             self.end_entry().await;
         }
@@ -163,7 +169,12 @@ impl Runner {
                 Ok(())
             },
         ));
-        let mut ticked = self.runs.during(ticking).await;
+        let counts = health_report::counts(loaded, requests.input().is_some());
+        let ticking = pin!(self.runs.during(ticking));
+        let mut ticked = match counts {
+            true => self.health.during(ticking).await,
+            false => ticking.await,
+        };
         ticked.trigger = Some(trigger);
         (ticked.run, ticked.id_use) = match current.get() {
             Some(run) => (Some(run.identity.clone()), run.id_use()),
@@ -171,6 +182,9 @@ impl Runner {
         };
         requests.attribute(&mut ticked);
         tracker.tick_ended(&ticked);
+        if counts {
+            self.health.ticked(loaded, &ticked).await;
+        }
         ticked
     }
 
@@ -182,7 +196,25 @@ impl Runner {
         ticked: &TickResult,
     ) -> Vec<RequestedRun> {
         let run = self.runs.note(loaded, ticked).await;
-        Box::pin(self.requests.settle(ticked, run)).await
+        let ended = Box::pin(self.requests.settle(ticked, run)).await;
+        self.report_exhausted(loaded, ticked.run.as_ref()).await;
+        ended
+    }
+
+    /// Reports a request that has used all its attempts, if there is one.
+    async fn report_exhausted(&mut self, loaded: &LoadedPlugin, run: Option<&RunIdentity>) {
+        if let Some(request) = self.requests.exhausted.take()
+            && health_report::counts(loaded, request.input.is_some())
+        {
+            let reason = request.reason.unwrap_or_default();
+            let reason = match self.health.last_error(run) {
+                Some(error) => format!("{reason} ({error})"),
+                None => reason,
+            };
+            self.health
+                .given_up(loaded, run, request.state.as_str(), reason)
+                .await;
+        }
     }
 
     /// Records the current run so far, and returns its requests to the queue.

@@ -16,6 +16,7 @@ use super::wakeups::Wakeups;
 use super::{Leader, LeaderIdentity, PluginHealthRegistry, backups, housekeeping, ownership};
 use crate::backend::{Backend as _, BackendError, Live};
 use crate::capability::Capabilities;
+use crate::capability::health::HealthCache;
 use crate::control::StepDown;
 use crate::control::stop_file::StopList;
 use crate::guard::Guards;
@@ -37,6 +38,7 @@ pub(crate) struct TermContext {
     pub(crate) capabilities: Arc<Capabilities<Live>>,
     pub(crate) identity: Arc<LeaderIdentity>,
     pub(crate) health: Arc<PluginHealthRegistry>,
+    pub(crate) job_health: Arc<HealthCache>,
     pub(crate) watchdog: Arc<Watchdog>,
     pub(crate) wakeups: Arc<Wakeups>,
     /// The contents of this node's stop file.
@@ -68,6 +70,7 @@ impl TermContext {
             capabilities: self.capabilities.clone(),
             identity: self.identity.clone(),
             health: self.health.clone(),
+            job_health: self.job_health.clone(),
             lease: self.lease.clone(),
             stop: self.soft.clone(),
         }

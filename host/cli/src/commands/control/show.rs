@@ -52,7 +52,11 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
     let on_nodes: Vec<(&NodeRecord, PluginStatus)> = rollout::live(&account.nodes, now)
         .filter_map(|record| Some((record, Heartbeat::of(record).plugin(name)?.clone())))
         .collect();
-    if newest.is_none() && defaults.is_none() && on_nodes.is_empty() {
+    if newest.is_none()
+        && defaults.is_none()
+        && on_nodes.is_empty()
+        && account.health(name).is_none()
+    {
         return Err(refused(format!(
             "there is no plugin `{name}`; `aedile plugin list` shows the available plugins"
         )));
@@ -72,6 +76,7 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
             "local_settings": local,
             "nodes": on_nodes,
             "cluster": in_cluster,
+            "health": account.health(name),
             "on_probation": on_probation,
             "state_version": state_version,
         }))?;
@@ -91,6 +96,9 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
         );
         if state_version > 0 {
             output::line(&format!("state     version {state_version}"));
+        }
+        if let Some(job) = account.health(name) {
+            commands::health::print_fields(job, now);
         }
         if let Some(plugin) = in_cluster.filter(|plugin| plugin.leads) {
             let state = word(&plugin.status.state);

@@ -7,6 +7,7 @@ use aedile_clock::watch;
 
 use super::{pause, report};
 use crate::backend::{Backend as _, BackendError, Live};
+use crate::control::job_health::facts::Event;
 use crate::guard::Guards;
 use crate::scheduler::step_down::step_down;
 use crate::scheduler::{TermContext, cron};
@@ -28,11 +29,25 @@ pub(super) async fn run(term: &TermContext, set: &watch::Receiver<Arc<PluginSet>
                 record_clock_jump(&term.guards).await,
             );
             let now = set.borrow().clone();
+            note_inactive(term, &before, &now);
             if cron::suspend_inactive(&term.guards, &before, &now).await {
                 before = cron::local_plugins(&now);
             }
         }
         pause(term).await;
+    }
+}
+
+/// Keeps a plugin without revisions from being late for the time when it was disabled or removed.
+fn note_inactive(term: &TermContext, before: &cron::LocalPlugins, now: &PluginSet) {
+    for loaded in cron::local(now).filter(|loaded| !loaded.settings.enabled) {
+        if !cron::has_problem(now, loaded.name(), &loaded.origin) {
+            term.job_health
+                .note_inactive(loaded.name(), Event::Planned(None));
+        }
+    }
+    for name in cron::removed(before, now) {
+        term.job_health.note_inactive(name, Event::Removed);
     }
 }
 

@@ -1,0 +1,43 @@
+//! Warns of failing and late jobs. They never fail the check, because they keep no node from starting.
+
+use aedile_log::Reader;
+use aedile_runtime::LeaseStatus;
+use aedile_runtime::internal::HealthState;
+use aedile_state::State;
+
+use super::Findings;
+use crate::{describe, health, rollout};
+
+const TOPIC: &str = "jobs";
+/// How many jobs get a finding of their own.
+const NAMED: usize = 5;
+
+pub(super) async fn check(
+    reader: &Reader,
+    state: &State,
+    leases: &[LeaseStatus],
+    now: i64,
+    findings: &mut Findings,
+) {
+    // The check of the settings reports unreadable heartbeats.
+    let nodes = reader.nodes().await.unwrap_or_default();
+    let mut jobs = match health::read(reader, state, &nodes, leases, now).await {
+        Ok(jobs) => jobs,
+        Err(error) => return findings.warn(TOPIC, describe(&error), ""),
+    };
+    // The check usually precedes the start of a node, and until then every job is late.
+    let is_running = rollout::live(&nodes, now).next().is_some();
+    jobs.retain(|job| {
+        job.state == HealthState::Failing || (job.state == HealthState::Late && is_running)
+    });
+    let more = jobs.split_off(NAMED.min(jobs.len()));
+    for job in jobs {
+        let (name, reason) = (job.plugin, job.reason.unwrap_or_default());
+        let text = format!("{name} is {}: {reason}", job.state.as_str());
+        findings.warn(TOPIC, text, &format!("see `aedile plugin show {name}`"));
+    }
+    if !more.is_empty() {
+        let text = format!("further jobs: {}", health::describe_counts(&more));
+        findings.warn(TOPIC, text, "see `aedile status --all`");
+    }
+}

@@ -1,0 +1,391 @@
+//! What is stored about a job, and how each event changes it. There is no clock or I/O here.
+
+use std::time::Duration;
+
+use aedile_log::RunRecord;
+use serde::{Deserialize, Serialize};
+
+use super::{ALERT_DELAY, GRACE, HealthState};
+use crate::model::elapsed;
+use crate::model::run_detail::RunDetail;
+use crate::model::trigger::{Items, RunTrigger};
+
+/// The number of runs in [`Facts::recent`].
+pub(crate) const RECENT_RUNS: usize = 20;
+/// The longest stored text, in bytes. The run history has the rest.
+const MAX_TEXT: usize = 1000;
+/// A job that is due again within this time is stored periodically instead of after each run.
+const FREQUENT: Duration = Duration::from_secs(50);
+/// Estimates of the same time differ by up to this much.
+const TOLERANCE_MS: u64 = 1000;
+const ITEMS_FAILED: &str = "items-failed";
+
+/// How a run, or its latest attempt, ended.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct RunResult {
+    /// When it started, in Unix milliseconds by the database clock.
+    pub started: i64,
+    /// The duration of its ticks, in milliseconds.
+    pub took_ms: u64,
+    /// The last tick's outcome, or `items-failed`, `failed` or `missed`.
+    pub outcome: String,
+    /// Whether it succeeded. With `items-failed`, other items were done.
+    pub succeeded: bool,
+}
+
+/// A job's latest attempt.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct Attempt {
+    /// How it ended.
+    #[serde(flatten)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
+    pub result: RunResult,
+    /// The job's summary, or the error.
+    pub summary: String,
+    /// The node that made it.
+    pub node: String,
+    /// The revision that ran; null for a plugin without revisions.
+    #[cfg_attr(feature = "openapi", schema(required))]
+    pub revision: Option<u64>,
+}
+
+/// The attempts that have failed since the last success.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Failure {
+    pub(super) since: i64,
+    pub(super) reason: String,
+    pub(super) is_permanent: bool,
+}
+
+impl Failure {
+    pub(super) fn is_alerting(&self, now: i64) -> bool {
+        self.is_permanent || elapsed(self.since, now) >= ALERT_DELAY
+    }
+}
+
+/// A period of alerting that has ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Incident {
+    pub(crate) state: HealthState,
+    pub(crate) since: i64,
+    pub(crate) until: i64,
+    pub(crate) reason: String,
+}
+
+/// What follows a tick.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Sequel {
+    /// Its run continues.
+    SameRun,
+    /// Its run has ended, and the next is due within [`ALERT_DELAY`].
+    AnotherRunSoon,
+    /// Its run has ended, and nothing will make up for a failure in time.
+    Nothing,
+}
+
+/// A tick that has ended, or the end of a run that is given up.
+#[derive(Clone, Debug)]
+pub(crate) struct Tick {
+    /// It has succeeded if it ended normally, whatever became of its items.
+    pub(crate) attempt: Attempt,
+    pub(crate) run: Option<String>,
+    pub(crate) items: Items,
+    pub(crate) sequel: Sequel,
+}
+
+/// Something that the leader of a job has seen.
+#[derive(Clone, Debug)]
+pub(crate) enum Event {
+    /// The next scheduled attempt is due at this time, or there is none.
+    Planned(Option<i64>),
+    /// A tick is in progress.
+    Active,
+    Ticked(Tick),
+    /// The job no longer exists.
+    Removed,
+}
+
+/// When a change must be stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Urgency {
+    /// Nothing has changed.
+    #[default]
+    None,
+    /// With the next periodic write.
+    Periodic,
+    Immediate,
+}
+
+/// The document in a job's row of `aedile_health`. Times are Unix milliseconds by the database clock.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Facts {
+    /// The latest revision that they reflect, or 0 if there was none. `None` until a leader reports.
+    pub(crate) revision: Option<u64>,
+    pub(crate) due: Option<i64>,
+    /// When a tick was last known to be in progress.
+    pub(super) active_at: Option<i64>,
+    pub(super) last_attempt: Option<Attempt>,
+    pub(super) last_success: Option<i64>,
+    pub(crate) failure: Option<Failure>,
+    pub(super) resolved: Option<Incident>,
+    pub(super) recent: Vec<RunResult>,
+    /// The id and the items of the last of `recent`.
+    run: Option<String>,
+    items: Items,
+}
+
+impl Facts {
+    /// Reads a stored document. A damaged one counts as missing.
+    pub(crate) fn parse(text: &str) -> Self {
+        serde_json::from_str(text).unwrap_or_default()
+    }
+
+    /// The facts of a job that has none, from its recorded runs, oldest first. An idle tick, which is
+    /// not recorded, may have followed a failure, so the history cannot show that the job is failing.
+    pub(crate) fn of_history<'a>(runs: impl Iterator<Item = &'a RunRecord>) -> Self {
+        let mut facts = Self::default();
+        for run in runs {
+            let is_scheduled = !matches!(
+                RunTrigger::of(run),
+                Some(RunTrigger::Canary | RunTrigger::Request)
+            );
+            let took_ms = run.ended.0.abs_diff(run.started.0);
+            let result = RunResult::of_outcome(&run.outcome, run.started.0, took_ms);
+            let Some(result) = result.filter(|_| is_scheduled) else {
+                continue;
+            };
+            let detail = RunDetail::of(run);
+            let attempt = Attempt {
+                result,
+                summary: run.summary.clone(),
+                node: run.node.clone(),
+                revision: detail.revision,
+            };
+            let tick = Tick {
+                attempt,
+                run: detail.run_id,
+                items: Items::of(run),
+                sequel: Sequel::AnotherRunSoon,
+            };
+            facts.ticked(tick, run.ended.0);
+        }
+        facts
+            .last_attempt
+            .take_if(|attempt| !attempt.result.succeeded);
+        Self {
+            failure: None,
+            resolved: None,
+            active_at: None,
+            ..facts
+        }
+    }
+
+    /// When the next attempt is due. A run that was due before the last tick has waited only since then.
+    pub(super) fn next_run(&self) -> Option<i64> {
+        self.due.and(self.due.max(self.active_at))
+    }
+
+    /// Since when a run has been waiting to start, if that is longer than the grace period.
+    pub(super) fn late_since(&self, now: i64) -> Option<i64> {
+        let since = self.next_run()?;
+        (elapsed(since, now) > GRACE).then_some(since)
+    }
+
+    /// Why the latest attempt has failed, if it belongs to this run.
+    pub(crate) fn error_of(&self, run: &str) -> Option<&str> {
+        let failure = self.failure.as_ref()?;
+        (self.run.as_deref() == Some(run)).then_some(&failure.reason)
+    }
+
+    /// Applies an event that happened at `now`.
+    pub(crate) fn apply(&mut self, event: Event, now: i64) -> Urgency {
+        // The clock may have been set back.
+        self.active_at = self.active_at.min(Some(now));
+        match event {
+            Event::Planned(due) => self.plan(due, now),
+            Event::Active => self.activate(now),
+            Event::Ticked(tick) => self.ticked(tick, now),
+            Event::Removed => {
+                *self = Self::default();
+                Urgency::Immediate
+            }
+        }
+    }
+
+    fn plan(&mut self, due: Option<i64>, now: i64) -> Urgency {
+        let urgency = match (self.due, due) {
+            (None, None) => return Urgency::None,
+            (Some(old), Some(new)) => {
+                // A new leader finds an overdue run due at once, which must not restart its wait.
+                let is_still_due = old <= new && new <= now.saturating_add_unsigned(TOLERANCE_MS);
+                if old.abs_diff(new) <= TOLERANCE_MS || is_still_due {
+                    return Urgency::None;
+                }
+                match elapsed(now, old.max(new)) <= FREQUENT && self.late_since(now).is_none() {
+                    true => Urgency::Periodic,
+                    false => Urgency::Immediate,
+                }
+            }
+            _ => Urgency::Immediate,
+        };
+        self.due = due;
+        urgency
+    }
+
+    fn activate(&mut self, now: i64) -> Urgency {
+        let late_since = self.late_since(now).filter(|_| self.failure.is_none());
+        // Others would find the job late before the next periodic write.
+        let is_delayed =
+            (self.due.max(self.active_at)).is_none_or(|since| elapsed(since, now) > FREQUENT);
+        self.active_at = Some(now);
+        if let Some(since) = late_since {
+            let reason = "a due run started late".to_owned();
+            self.resolved = Some(Incident {
+                state: HealthState::Late,
+                since,
+                until: now,
+                reason,
+            });
+        }
+        match is_delayed {
+            true => Urgency::Immediate,
+            false => Urgency::Periodic,
+        }
+    }
+
+    fn ticked(&mut self, tick: Tick, now: i64) -> Urgency {
+        let before = self.verdict();
+        let sequel = tick.sequel;
+        let (attempt, failure) = self.extend_run(tick);
+        match failure {
+            Some(reason) => self.fail(reason, sequel, now),
+            None => self.succeed(now),
+        }
+        self.last_attempt = Some(attempt);
+        self.active_at = Some(now);
+        match self.verdict() != before || sequel == Sequel::Nothing {
+            true => Urgency::Immediate,
+            false => Urgency::Periodic,
+        }
+    }
+
+    /// Which revision made the last attempt, and whether a failure is permanent.
+    fn verdict(&self) -> Option<(Option<u64>, Option<bool>)> {
+        let is_permanent = self.failure.as_ref().map(|failure| failure.is_permanent);
+        Some((self.last_attempt.as_ref()?.revision, is_permanent))
+    }
+
+    /// Adds a tick to its run. Returns the attempt that results, and why it has failed.
+    fn extend_run(&mut self, tick: Tick) -> (Attempt, Option<String>) {
+        let Tick {
+            mut attempt,
+            run,
+            items,
+            sequel,
+        } = tick;
+        let earlier = self.recent.pop_if(|_| run.is_some() && run == self.run);
+        if earlier.is_none() {
+            (self.run, self.items) = (run, Items::default());
+        }
+        self.items.add(items);
+        shorten(&mut attempt.summary);
+        let previous = self
+            .last_attempt
+            .take()
+            .filter(|last| earlier.is_some() && last.result.succeeded);
+        if let Some(previous) =
+            previous.filter(|_| attempt.summary.is_empty() && attempt.result.succeeded)
+        {
+            attempt.summary = previous.summary;
+        }
+        // A backlog may never end, so its early items cannot vouch for the later ones.
+        let counted = if sequel == Sequel::SameRun {
+            items
+        } else {
+            self.items
+        };
+        let failure = attempt.failure(counted);
+        if attempt.result.succeeded && self.items.failed > 0 {
+            ITEMS_FAILED.clone_into(&mut attempt.result.outcome);
+        }
+        attempt.result.succeeded = failure.is_none();
+        let mut whole = attempt.result.clone();
+        if let Some(earlier) = earlier {
+            whole.started = earlier.started;
+            whole.took_ms = whole.took_ms.saturating_add(earlier.took_ms);
+        }
+        self.recent.push(whole);
+        self.recent
+            .drain(..self.recent.len().saturating_sub(RECENT_RUNS));
+        (attempt, failure)
+    }
+
+    fn fail(&mut self, reason: String, sequel: Sequel, now: i64) {
+        let earlier = self.failure.take();
+        self.failure = Some(Failure {
+            since: earlier
+                .as_ref()
+                .map_or(now, |failure| failure.since.min(now)),
+            is_permanent: sequel == Sequel::Nothing
+                || earlier.is_some_and(|failure| failure.is_permanent),
+            reason,
+        });
+    }
+
+    fn succeed(&mut self, now: i64) {
+        self.last_success = Some(now);
+        if let Some(Failure { since, reason, .. }) = self
+            .failure
+            .take()
+            .filter(|failure| failure.is_alerting(now))
+        {
+            self.resolved = Some(Incident {
+                state: HealthState::Failing,
+                since,
+                until: now,
+                reason,
+            });
+        }
+    }
+}
+
+impl RunResult {
+    /// The result of a live tick or run with this outcome; `None` for one that shows nothing.
+    pub(crate) fn of_outcome(outcome: &str, started: i64, took_ms: u64) -> Option<Self> {
+        let succeeded = match outcome {
+            "done" | "more" => true,
+            "lease-lost" | "canary" | "canary-failed" | "promoted" => return None,
+            _ => false,
+        };
+        Some(Self {
+            started,
+            took_ms,
+            outcome: outcome.to_owned(),
+            succeeded,
+        })
+    }
+}
+
+impl Attempt {
+    /// Why it has not succeeded, given its items.
+    fn failure(&self, items: Items) -> Option<String> {
+        match (self.result.succeeded, self.summary.as_str()) {
+            (true, "") => items.failure(),
+            (true, summary) => Some(format!("{}: {summary}", items.failure()?)),
+            (false, "") => Some(format!("its tick ended in `{}`", self.result.outcome)),
+            (false, error) => Some(error.to_owned()),
+        }
+    }
+}
+
+fn shorten(text: &mut String) {
+    if text.len() > MAX_TEXT {
+        text.truncate(text.floor_char_boundary(MAX_TEXT));
+        text.push('…');
+    }
+}

@@ -1,0 +1,158 @@
+//! Whether each job succeeds and runs on time.
+//!
+//! The leader of a job folds its ticks into [`Facts`], which are stored outside the log. `due` brings
+//! them up to date with later revisions, and `roster` finds the jobs. [`assess`] then gives the one
+//! answer that commands, the API, metrics and plugins all show.
+
+pub(crate) mod due;
+pub(crate) mod facts;
+pub(crate) mod roster;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use self::facts::{Attempt, Facts, Incident, RunResult};
+use crate::model::elapsed;
+
+/// How long a due run may wait before its job is late. It exceeds the age that stored facts can have.
+const GRACE: Duration = Duration::from_secs(120);
+/// How long a failure that may pass raises no alert. The shipped alert rule has the same value.
+pub(crate) const ALERT_DELAY: Duration = Duration::from_secs(300);
+
+/// A job's health in one word.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum HealthState {
+    /// Its latest attempt did not succeed.
+    Failing,
+    /// A due run has not started for two minutes.
+    Late,
+    /// Its latest attempt succeeded.
+    Ok,
+    /// It has made no attempt yet.
+    New,
+    /// An operator has disabled or stopped it.
+    Off,
+}
+
+impl HealthState {
+    /// All states, the most serious first.
+    pub const ALL: [Self; 5] = [Self::Failing, Self::Late, Self::Ok, Self::New, Self::Off];
+
+    /// The state's name in JSON and metrics.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Failing => "failing",
+            Self::Late => "late",
+            Self::Ok => "ok",
+            Self::New => "new",
+            Self::Off => "off",
+        }
+    }
+
+    /// Whether the job is failing or late.
+    pub fn is_unhealthy(self) -> bool {
+        matches!(self, Self::Failing | Self::Late)
+    }
+}
+
+/// A job's health. Times are Unix milliseconds by the database clock.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct JobHealth {
+    /// The job's name.
+    pub plugin: String,
+    /// Its health in one word.
+    #[cfg_attr(feature = "openapi", schema(inline))]
+    pub state: HealthState,
+    /// When it began to fail, or when its late run was due.
+    #[cfg_attr(feature = "openapi", schema(required))]
+    pub since: Option<i64>,
+    /// Why it is failing or late. This can be the job's own text.
+    #[cfg_attr(feature = "openapi", schema(required))]
+    pub reason: Option<String>,
+    /// Whether a run has failed for good since the last success.
+    pub permanent: bool,
+    /// Whether it is late, has failed for good, or has been failing for five minutes.
+    pub alerting: bool,
+    /// Its schedule in words.
+    pub schedule: String,
+    /// When its next attempt is due. For a late, running or frequent job, this can be in the past.
+    #[cfg_attr(feature = "openapi", schema(required))]
+    pub next_run: Option<i64>,
+    /// When an attempt last ended in success.
+    #[cfg_attr(feature = "openapi", schema(required))]
+    pub last_success: Option<i64>,
+    /// Its latest attempt.
+    #[cfg_attr(feature = "openapi", schema(required))]
+    pub last_attempt: Option<Attempt>,
+    /// Its last 20 runs, including idle ones, oldest first.
+    pub recent: Vec<RunResult>,
+    #[serde(skip)]
+    pub(crate) resolved: Option<Incident>,
+}
+
+/// What is known about a job apart from its [`Facts`].
+#[derive(Clone, Debug, Default)]
+struct Job {
+    name: String,
+    schedule: String,
+    is_off: bool,
+    /// The words that follow "waits for". They explain a state, but never decide it.
+    obstacle: Option<String>,
+}
+
+/// A job's health at `now`.
+fn assess(job: Job, facts: Facts, now: i64) -> JobHealth {
+    let (state, since, reason) = match (&facts.failure, facts.late_since(now)) {
+        _ if job.is_off => (HealthState::Off, None, None),
+        (Some(failure), _) => (
+            HealthState::Failing,
+            Some(failure.since),
+            Some(failure.reason.as_str()),
+        ),
+        (None, Some(due)) => (
+            HealthState::Late,
+            Some(due),
+            Some("a due run has not started"),
+        ),
+        (None, None) if facts.last_attempt.is_some() => (HealthState::Ok, None, None),
+        (None, None) => (HealthState::New, None, None),
+    };
+    let failure = facts
+        .failure
+        .as_ref()
+        .filter(|_| state == HealthState::Failing);
+    JobHealth {
+        state,
+        since,
+        reason: reason.map(|reason| match &job.obstacle {
+            Some(obstacle) => format!("{reason}; the job waits for {obstacle}"),
+            None => reason.to_owned(),
+        }),
+        permanent: failure.is_some_and(|failure| failure.is_permanent),
+        alerting: state == HealthState::Late
+            || failure.is_some_and(|failure| failure.is_alerting(now)),
+        plugin: job.name,
+        schedule: job.schedule,
+        next_run: facts.next_run().filter(|_| !job.is_off),
+        last_success: facts.last_success,
+        last_attempt: facts.last_attempt,
+        recent: facts.recent,
+        resolved: facts.resolved,
+    }
+}
+
+impl JobHealth {
+    /// For how long the job has been in `state` at `now`, if that is `Failing` or `Late`.
+    pub fn time_in(&self, state: HealthState, now: i64) -> Duration {
+        let since = self.since.filter(|_| self.state == state);
+        since.map_or(Duration::ZERO, |since| elapsed(since, now))
+    }
+}

@@ -1,0 +1,94 @@
+//! Implements the `health` interface.
+
+use std::sync::Arc;
+
+use aedile_engine::wit;
+use aedile_log::LogError;
+use aedile_state::State;
+
+use super::PluginHost;
+use crate::backend::{Backend, BackendError};
+use crate::capability::health::HealthCache;
+use crate::control::cluster_plugins::cluster_plugins;
+use crate::control::job_health::{HealthState, JobHealth};
+use crate::control::rollback::last_automatic_rollback;
+use crate::model::error::chain;
+use crate::model::lock;
+use crate::model::status::lease_statuses;
+
+impl<B: Backend> PluginHost<B> {
+    /// A page of the jobs, by name. A dry run sees none.
+    pub(crate) async fn job_health(
+        &self,
+        after: Option<String>,
+        limit: u32,
+    ) -> Result<Vec<wit::JobHealth>, BackendError> {
+        let Some(cache) = &self.capabilities.health else {
+            return Ok(Vec::new());
+        };
+        let known = lock(&cache.last_answer).clone();
+        let jobs = match known {
+            Some((tick, jobs)) if tick == self.now => jobs,
+            _ => Box::pin(read(cache)).await?,
+        };
+        *lock(&cache.last_answer) = Some((self.now, jobs.clone()));
+        let page = jobs
+            .iter()
+            .filter(|job| Some(&job.plugin) > after.as_ref())
+            .take(limit as usize);
+        Ok(page.map(|job| convert(job, &self.view.state)).collect())
+    }
+}
+
+async fn read(cache: &HealthCache) -> Result<Arc<[JobHealth]>, BackendError> {
+    let (log, unavailable) = (cache.log(), |error: LogError| {
+        BackendError::Unavailable(chain(&error))
+    });
+    let nodes = log.records().nodes().await.map_err(unavailable)?;
+    let leases = lease_statuses(log).await.map_err(unavailable)?;
+    if !cache.refresh().await {
+        return Err(BackendError::Unavailable(
+            "the table aedile_health cannot be read".to_owned(),
+        ));
+    }
+    let now = cache.now();
+    let plugins = cluster_plugins(None, &nodes, &leases, now);
+    Ok(cache
+        .known()
+        .assess(&log.view().state, &nodes, &plugins, now)
+        .into())
+}
+
+fn convert(job: &JobHealth, state: &State) -> wit::JobHealth {
+    wit::JobHealth {
+        name: job.plugin.clone(),
+        condition: condition(job.state),
+        since: job.since,
+        reason: job.reason.clone().unwrap_or_default(),
+        permanent: job.permanent,
+        alerting: job.alerting,
+        last_success: job.last_success,
+        next_run: job.next_run,
+        resolved: job.resolved.clone().map(|incident| wit::Incident {
+            condition: condition(incident.state),
+            since: incident.since,
+            until: incident.until,
+            reason: incident.reason,
+        }),
+        rollback: last_automatic_rollback(state, &job.plugin).map(|rollback| wit::Rollback {
+            revision: rollback.number - 1,
+            at: rollback.record.at_ms,
+            reason: rollback.record.why,
+        }),
+    }
+}
+
+fn condition(state: HealthState) -> wit::Condition {
+    match state {
+        HealthState::Failing => wit::Condition::Failing,
+        HealthState::Late => wit::Condition::Late,
+        HealthState::Ok => wit::Condition::Ok,
+        HealthState::New => wit::Condition::New,
+        HealthState::Off => wit::Condition::Off,
+    }
+}

@@ -1,0 +1,156 @@
+//! Turns one job's ticks and schedule into the events that decide its health.
+
+use std::sync::Arc;
+
+use aedile_clock::{BootInstant, SharedClock, UnixMillis};
+
+use super::status::{Settlement, TickStatus, Work};
+use super::{Leader, TickResult};
+use crate::capability::health::LedJob;
+use crate::control::job_health::ALERT_DELAY;
+use crate::control::job_health::facts::{Attempt, Event, RunResult, Sequel, Tick};
+use crate::model::elapsed;
+use crate::model::run_id::RunIdentity;
+use crate::model::timetable::Timetable;
+use crate::model::trigger::{Items, RunTrigger};
+use crate::source::LoadedPlugin;
+
+/// Reports on one job during one term.
+#[derive(Clone, Debug)]
+pub(super) struct HealthReporter {
+    job: Arc<LedJob>,
+    node: String,
+    clock: SharedClock,
+}
+
+impl HealthReporter {
+    pub(super) fn new(leader: &Leader, plugin: &str) -> Self {
+        let backend = &leader.capabilities.guards.backend;
+        Self {
+            job: Arc::new(leader.job_health.lead(plugin, backend.authority.clone())),
+            node: leader.identity.node.clone(),
+            clock: backend.clock.clone(),
+        }
+    }
+
+    /// Reports when the next scheduled attempt is due.
+    pub(super) fn planned(&self, due: Option<BootInstant>) {
+        let due = due.map(|due| {
+            let wait = i64::try_from(due.since(self.clock.boot()).as_millis()).unwrap_or(i64::MAX);
+            // The estimate of a cron time can be a few milliseconds early.
+            self.job
+                .cache
+                .now()
+                .saturating_add(wait)
+                .saturating_add(500)
+                / 1000
+                * 1000
+        });
+        self.job.note(Event::Planned(due));
+    }
+
+    /// Awaits a tick that [counts].
+    pub(super) async fn during<T>(&self, tick: impl Future<Output = T>) -> T {
+        self.job.while_ticking(tick).await
+    }
+
+    /// Reports the end of such a tick.
+    pub(super) async fn ticked(&self, loaded: &LoadedPlugin, ticked: &TickResult) {
+        let status = ticked.status();
+        let ends_run = match ticked.trigger {
+            Some(RunTrigger::Schedule) => status == TickStatus::Finished,
+            _ => matches!(status.settlement(), Settlement::Complete | Settlement::Fail),
+        };
+        let is_stalled = status == TickStatus::More(Work::None) && !ends_run && ticked.failed == 0;
+        let took_ms = u64::try_from(ticked.took.as_millis()).unwrap_or(u64::MAX);
+        let started = self.job.cache.now().saturating_sub_unsigned(took_ms);
+        let result = RunResult::of_outcome(ticked.end.outcome, started, took_ms);
+        let Some(result) = result.filter(|_| status != TickStatus::Interrupted && !is_stalled)
+        else {
+            return;
+        };
+        let sequel = if ends_run {
+            self.after_run(loaded)
+        } else {
+            Sequel::SameRun
+        };
+        let was_failing = self.job.is_failing();
+        self.job.note(Event::Ticked(Tick {
+            attempt: self.attempt(loaded, result, ticked.end.text.clone()),
+            run: ticked.run.as_ref().map(|run| run.id.clone()),
+            items: ticked.items(),
+            sequel,
+        }));
+        if ends_run && ticked.trigger == Some(RunTrigger::Request) {
+            self.job.save_soon();
+        }
+        // Once the log has the run's end, no successor of a crashed leader would learn its result.
+        if sequel == Sequel::Nothing && self.job.is_failing() != was_failing {
+            self.flush().await;
+        }
+    }
+
+    /// Reports a run that has reached one of its limits. Call it before the log records that.
+    pub(super) async fn given_up(
+        &self,
+        loaded: &LoadedPlugin,
+        run: Option<&RunIdentity>,
+        outcome: &str,
+        reason: String,
+    ) {
+        let result = RunResult {
+            started: self.job.cache.now(),
+            outcome: outcome.to_owned(),
+            ..RunResult::default()
+        };
+        let attempt = self.attempt(loaded, result, reason);
+        let run = run.map(|run| run.id.clone());
+        self.job.note(Event::Ticked(Tick {
+            attempt,
+            run,
+            items: Items::default(),
+            sequel: Sequel::Nothing,
+        }));
+        self.flush().await;
+    }
+
+    /// Whether the job's latest attempt, under any leader, is known not to have failed.
+    pub(super) async fn has_no_failure(&self) -> bool {
+        self.job.cache.refresh().await && !self.job.is_failing()
+    }
+
+    /// The error of this run's latest attempt, under any leader.
+    pub(super) fn last_error(&self, run: Option<&RunIdentity>) -> Option<String> {
+        self.job.facts()?.error_of(&run?.id).map(str::to_owned)
+    }
+
+    pub(super) async fn flush(&self) {
+        self.job.cache.flush().await;
+    }
+
+    fn attempt(&self, loaded: &LoadedPlugin, result: RunResult, summary: String) -> Attempt {
+        Attempt {
+            result,
+            summary,
+            node: self.node.clone(),
+            revision: loaded.revision,
+        }
+    }
+
+    fn after_run(&self, loaded: &LoadedPlugin) -> Sequel {
+        let now = self.job.cache.now();
+        let wait = match &loaded.timetable {
+            Timetable::Cron(cron) => cron.after(UnixMillis(now)).map(|next| elapsed(now, next.0)),
+            other => other.interval(),
+        };
+        match wait {
+            Some(wait) if wait <= ALERT_DELAY => Sequel::AnotherRunSoon,
+            _ => Sequel::Nothing,
+        }
+    }
+}
+
+/// Whether a run affects the job's health. What becomes of an input says nothing about a schedule.
+pub(super) fn counts(loaded: &LoadedPlugin, has_input: bool) -> bool {
+    !has_input || matches!(loaded.timetable, Timetable::OnDemand)
+}
