@@ -22,11 +22,16 @@ const FILES: &[(&str, &str, &str)] = files! {
     "/assets/chart.js", SCRIPT, "chart.js";
     "/assets/dialog.js", SCRIPT, "dialog.js";
     "/assets/dom.js", SCRIPT, "dom.js";
+    "/assets/durations.js", SCRIPT, "durations.js";
     "/assets/groups.js", SCRIPT, "groups.js";
+    "/assets/health.js", SCRIPT, "health.js";
+    "/assets/job.js", SCRIPT, "job.js";
+    "/assets/jobs.js", SCRIPT, "jobs.js";
     "/assets/operations.js", SCRIPT, "operations.js";
     "/assets/plugin.js", SCRIPT, "plugin.js";
     "/assets/rollout.js", SCRIPT, "rollout.js";
     "/assets/requested.js", SCRIPT, "requested.js";
+    "/assets/schedule.js", SCRIPT, "schedule.js";
     "/assets/storage.js", SCRIPT, "storage.js";
     "/assets/tasks.js", SCRIPT, "tasks.js";
     "/assets/text.js", SCRIPT, "text.js";

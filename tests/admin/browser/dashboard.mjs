@@ -3,13 +3,13 @@
 
 import { createInterface } from 'node:readline';
 
+import { launch } from './launch.mjs';
 import { checkOperations } from './operations.mjs';
 import { checkPluginPage, checkRollback } from './plugin.mjs';
 import { checkRequests } from './requests.mjs';
 import { checkRollout } from './rollout.mjs';
 import { checkStorage } from './storage.mjs';
 
-const { chromium } = await import(process.env.PLAYWRIGHT);
 const answers = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 
 // Far above what anything takes, on a machine that is busy.
@@ -24,10 +24,7 @@ function check(holds, what) {
   if (!holds) throw new Error(what);
 }
 
-const browser = await chromium.launch({
-  executablePath: process.env.CHROMIUM,
-  args: ['--no-sandbox', '--disable-gpu'],
-});
+const browser = await launch();
 const context = await browser.newContext({ viewport: { width: 1280, height: 900 }, colorScheme: 'light' });
 context.setDefaultTimeout(LONG);
 const page = await context.newPage();
@@ -51,7 +48,7 @@ async function shoot(name) {
 await page.goto(process.env.DASHBOARD);
 await has('#leader', /anna-.* is the leader/);
 await has('#link', 'live');
-await has('#plugin-cleaner .chip', /^(waiting|running)$/);
+await has('#plugin-cleaner .chip', 'OK');
 await has('#run-list', 'cleaner');
 const before = await page.locator('#left').textContent();
 await page.waitForFunction((text) => document.querySelector('#left').textContent !== text, before);
@@ -71,6 +68,8 @@ check(await page.locator('#epoch').textContent() !== epoch, 'the epoch has chang
 // A plugin that fails is named, and its run says why.
 await happen('break a plugin');
 await has('.concerns', 'broken');
+await has('#verdict.bad', 'broken');
+await has('#job-list li:first-child .reason', 'the tape has ended');
 await has('.group .chip.bad', /\d+ × trapped/);
 await page.locator('#plugin-broken .name').click();
 await has('#plugin-log .error', 'the tape has ended');
@@ -145,6 +144,7 @@ await checkRollout({ page, has, shoot, happen });
 await happen('stop the node');
 await page.locator('#stale').waitFor();
 await has('#link', 'no connection');
+await has('#verdict', 'out of date');
 await shoot('stale');
 await happen('go on with the node');
 await has('#link', 'live');

@@ -2,15 +2,15 @@
 
 import assert from 'node:assert/strict';
 
-/** @type {import('playwright-core')} */
-const { chromium } = await import(String(process.env.PLAYWRIGHT));
-const browser = await chromium.launch({ executablePath: process.env.CHROMIUM });
+import { launch } from './launch.mjs';
+
+const browser = await launch();
 try {
   const page = await browser.newPage({ viewport: { width: 1280, height: 900 } });
   page.setDefaultTimeout(60_000);
   await page.goto(String(process.env.DASHBOARD));
-  const jobs = page.locator('.page > section').first();
-  for (const text of [/notes.*done/, /broken.*trap/]) {
+  const jobs = page.locator('#verdict + #jobs');
+  for (const text of [/OK.*notes.*every 1m.*done/, /broken.*trap/]) {
     await jobs.locator('li', { hasText: text }).first().waitFor();
   }
   await page.locator('#backup', { hasText: 'Current' }).waitFor();

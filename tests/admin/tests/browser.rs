@@ -1,4 +1,4 @@
-//! The dashboard in a real browser. The steps are in `browser/dashboard.mjs`.
+//! The dashboard in a real browser. The steps are in `browser/`.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -95,6 +95,56 @@ async fn a_standalone_dashboard_starts_with_the_jobs() {
             .expect("node on PATH: run `.ci/setup test`")
             .success()
     );
+}
+
+/// `sql.totals` fails, with markup in its error, until `sql.create` is run. The others fill a page.
+fn jobs_file() -> String {
+    let job = |name: &str, schedule: &str, statement: &str| {
+        format!(
+            "[[job]]\nname = 'sql.{name}'\nschedule = {{ {schedule} }}\n\
+             config = {{ database = 'app', mode = 'autocommit', statements = '{statement}' }}\n"
+        )
+    };
+    let leap_day = "cron = '0 3 29 2 *'";
+    let once = "interval = '12h', attempts = 1";
+    let mut jobs = vec![
+        job("totals", once, "DELETE FROM `<img src=x>`"),
+        job("create", leap_day, "CREATE TABLE `<img src=x>` (n)"),
+    ];
+    jobs.extend((0..25).map(|n| job(&format!("leap-{n:02}"), leap_day, "SELECT 1")));
+    jobs.concat()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_dashboard_follows_the_health_of_jobs_and_changes_a_schedule() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().display();
+    let write = |name: &str, text: &str| {
+        let file = format!("{path}/{name}");
+        std::fs::write(&file, text).unwrap();
+        file
+    };
+    let database = write("app.db", "");
+    let settings = format!("[databases.app]\nurl = 'sqlite:{database}'\nplugins = ['sql.*']\n");
+    let config = write("aedile.toml", &settings);
+    let jobs = write("jobs.toml", &jobs_file());
+    let (url, storage) = (format!("sqlite:{path}/meta.db"), format!("file://{path}"));
+    let variables = [
+        ("AEDILE_META_URL", &*url),
+        ("AEDILE_STORAGE", &*storage),
+        ("AEDILE_CONFIG", &*config),
+        ("AEDILE_ADMIN_TOKEN", TOKEN),
+    ];
+    let args = ["--standalone", "--roll-back-after=0"];
+    let node = Node::start_with("anna", dir.path(), &args, &variables);
+    logged(&node, "leading").await;
+    let flags = ["--grant=sql.execute", "--force", "--yes", "--json"];
+    binary::json_with(0, &[&["apply", &jobs], &flags[..]].concat(), &variables);
+
+    let mut browser = steps("jobs.mjs", &admin_url(&node));
+    let status = browser.env("TOKEN", TOKEN).status().await;
+    let status = status.expect("node on PATH: run `.ci/setup test`");
+    assert!(status.success(), "the browser's steps failed: {status}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,9 +2,11 @@
 
 import { confirm, toast, token } from './dialog.js';
 import { draw, h } from './dom.js';
+import { createJobs } from './jobs.js';
 import { createRequested, parseSelection } from './requested.js';
+import { createSchedule } from './schedule.js';
 import { createTasks } from './tasks.js';
-import { now, page, top } from './view.js';
+import { databaseNow, page, top } from './view.js';
 
 // The node speaks every two seconds at least.
 const SILENCE = 6000;
@@ -33,6 +35,7 @@ const state = {
   open: new Set(),
   history: new Map(),
   settings: new Map(),
+  pluginErrors: new Map(),
   details: new Map(),
   token: sessionStorage.getItem('token'),
 };
@@ -41,13 +44,14 @@ function show() {
   draw(document.getElementById('top'), top(state, act));
   draw(document.getElementById('main'), page(state, act));
   const leader = state.overview?.leader;
-  document.title = leader ? `${leader.here ? '●' : '○'} ${state.overview.node.node} – Aedile` : 'Aedile';
+  const node = leader && `${leader.here ? '●' : '○'} ${state.overview.node.node}`;
+  document.title = [act.jobs.verdict().brief, node, 'Aedile'].filter(Boolean).join(' – ');
 }
 
 const headers = (more) => (state.token ? { Authorization: `Bearer ${state.token}`, ...more } : { ...more });
 
-async function ask(path) {
-  const response = await fetch(`/api/v1/${path}`, { headers: headers() });
+async function ask(path, signal) {
+  const response = await fetch(`/api/v1/${path}`, { headers: headers(), signal });
   if (response.status === 401) locked();
   const body = await response.json();
   if (!response.ok) throw new Error(body.message);
@@ -111,12 +115,23 @@ const loadLeases = () => quietly((async () => {
   show();
 })());
 
-const loadPlugin = (name) => quietly((async () => {
-  state.history.set(name, (await ask(`plugins/${name}/history`)).revisions);
-  const [plugin, keys] = await Promise.all([ask(`plugins/${name}`), ask(`plugins/${name}/keys`)]);
-  state.settings.set(name, { plugin, keys });
+async function loadPlugin(name) {
+  try {
+    state.history.set(name, (await ask(`plugins/${name}/history`)).revisions);
+    const [plugin, keys] = await Promise.all([ask(`plugins/${name}`), ask(`plugins/${name}/keys`)]);
+    state.settings.set(name, { plugin, keys });
+    state.pluginErrors.delete(name);
+  } catch (error) {
+    state.pluginErrors.set(name, error.message);
+  }
   show();
-})());
+}
+
+// Idle runs and the passing of time change a job's row without an event.
+function loadHealth() {
+  if (state.plugin) loadPlugin(state.plugin);
+  else if (state.page === '') act.jobs.load();
+}
 
 function loadAll() {
   loadUsage();
@@ -130,7 +145,7 @@ function loadPage() {
   act.requested.load();
   if (state.page === 'operations') act.tasks.load();
   else if (state.page !== 'requests') loadRuns();
-  if (state.plugin) loadPlugin(state.plugin);
+  loadHealth();
 }
 
 // Pages are `#/`, `#/operations`, `#/requests` and `#/plugins/NAME`. Other fragments are anchors.
@@ -139,6 +154,9 @@ function route() {
   if (location.hash && !location.hash.startsWith('#/')) return;
   const requests = parseSelection(location.hash);
   act.requested.select(plugin ? { plugin } : requests);
+  act.jobs.select(location.hash);
+  act.schedule.discard();
+  state.settings.clear();
   const other = requests ? 'requests' : name;
   Object.assign(state, { page: plugin ? 'plugin' : other, plugin, runs: [], filter: { plugin: '', failed: false } });
   show();
@@ -183,9 +201,11 @@ const FORCE = h('label', { class: 'check' }, h('input', { type: 'checkbox', name
 
 const authorize = async () => Boolean(state.token) || unlock();
 
-const api = { get: ask, post: change, authorize, show, now: () => now(state) + (state.overview.clock_offset_ms ?? 0) };
+const api = { get: ask, post: change, authorize, show, now: () => databaseNow(state) };
 
 const act = {
+  jobs: createJobs(api),
+  schedule: createSchedule(api, loadPlugin),
   tasks: createTasks(api),
   requested: createRequested(api),
   unlock,
@@ -203,7 +223,7 @@ const act = {
       change(`plugins/${name}/${what}`, { ...by, revision, ...(to && { to, force: Boolean(force) }) }));
     if (!done) return;
     toast([done.outcome === 'unchanged' ? 'No change was needed.' : `${button}: done.`, ...done.notes].join(' '));
-    loadPlugin(name);
+    loadHealth();
   },
   async measure() {
     if (!(await authorize())) return;
@@ -255,10 +275,12 @@ const revisions = (overview) => overview?.plugins.map(({ status: { revision, wan
   [revision, wanted?.number, wanted?.state]).join();
 
 function heard(overview) {
-  const news = overview.last_run !== state.overview?.last_run || revisions(overview) !== revisions(state.overview);
+  const news = overview.last_run !== state.overview?.last_run || revisions(overview) !== revisions(state.overview)
+    || JSON.stringify(overview.health) !== JSON.stringify(state.overview?.health);
   const hasNewLeader = state.overview && overview.leader.holder !== state.overview.leader.holder;
   const again = state.link !== 'live';
   state.overview = overview;
+  act.jobs.setCounts(overview.health);
   state.at = performance.now();
   state.link = 'live';
   show();
@@ -318,7 +340,7 @@ regularly(loadLeases, 15_000);
 regularly(loadPage, 15_000);
 regularly(() => act.tasks.slots.parked.value?.requests.length && act.tasks.load(), 1000);
 regularly(() => act.requested.hasUnfinished() && act.requested.load(), 1000);
-regularly(() => state.settings.get(state.plugin)?.plugin.candidate && loadPlugin(state.plugin), 2000);
+regularly(() => !document.hidden && loadHealth(), 3000);
 window.onhashchange = route;
 route();
 connect();

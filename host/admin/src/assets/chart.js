@@ -10,11 +10,38 @@ export const COUNTS = { format: number, base: 1000 };
 export const BYTES = { format: bytes, base: 1024 };
 
 // The smallest round limit that covers `most` and whose half is a whole number.
-function axisLimit(most, base) {
+export function axisLimit(most, base) {
   for (let unit = 1; ; unit *= base) {
     const step = [2, 4, 6, 10, 20, 40, 60, 100, 200, 400, 600, base].find((size) => size * unit >= most);
     if (step || !Number.isFinite(most)) return (step ?? 2) * unit;
   }
+}
+
+// The properties that let the keyboard and a screen reader step through a chart's points.
+export function slider(label, points, index, reading, over) {
+  const last = points.length - 1;
+  const step = (event) => {
+    const to = {
+      ArrowLeft: index - 1, ArrowRight: index + 1, PageDown: index - 30, PageUp: index + 30, Home: 0, End: last,
+    }[event.key];
+    if (event.key === 'Escape') over(null);
+    if (to === undefined) return;
+    event.preventDefault();
+    over(points[Math.max(0, Math.min(last, to))]);
+  };
+  return {
+    tabindex: 0,
+    role: 'slider',
+    'aria-label': label,
+    'aria-valuemin': 0,
+    'aria-valuemax': last,
+    'aria-valuenow': index,
+    'aria-valuetext': reading,
+    onpointerleave: (event) => { if (event.pointerType !== 'touch') over(null); },
+    onfocus: () => over(points[index]),
+    onblur: () => over(null),
+    onkeydown: step,
+  };
 }
 
 // A curve that fills its box; `over` is told which point the pointer is at.
@@ -41,34 +68,15 @@ export function curve(points, value, label, at, over, { format, base } = COUNTS)
   const selected = points.findIndex((point) => point.at === at?.at);
   const index = selected < 0 ? last : selected;
   const reading = `${format(value(points[index]))} at ${clock(points[index].at)}`;
-  const step = (event) => {
-    const to = {
-      ArrowLeft: index - 1, ArrowRight: index + 1, PageDown: index - 30, PageUp: index + 30, Home: 0, End: last,
-    }[event.key];
-    if (event.key === 'Escape') over(null);
-    if (to === undefined) return;
-    event.preventDefault();
-    over(points[Math.max(0, Math.min(last, to))]);
-  };
   const position = { '--x': `${(x(points[index]) / WIDTH) * 100}%`, '--y': `${(y(points[index]) / HEIGHT) * 100}%` };
   return h('figure', { class: 'curve', key: 'curve' },
     h('div', { class: 'scale', 'aria-hidden': 'true' }, [top, top / 2, 0].map((tick) => h('span', null, format(tick).replace('.0 ', ' ')))),
     h('div', {
       class: 'plot',
       style: position,
-      tabindex: 0,
-      role: 'slider',
-      'aria-label': `${label} over time`,
-      'aria-valuemin': 0,
-      'aria-valuemax': last,
-      'aria-valuenow': index,
-      'aria-valuetext': reading,
       onpointerdown: find,
       onpointermove: find,
-      onpointerleave: (event) => { if (event.pointerType !== 'touch') over(null); },
-      onfocus: () => over(points[index]),
-      onblur: () => over(null),
-      onkeydown: step,
+      ...slider(`${label} over time`, points, index, reading, over),
     },
     h('svg', { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: 'none' },
       h('polygon', { points: `0,${HEIGHT} ${line} ${WIDTH},${HEIGHT}`, class: 'area' }),

@@ -60,6 +60,12 @@ export function draw(parent, wanted) {
   for (const child of children) {
     const known = keyed.get(child.props?.key);
     let node = known && fits(known, child) ? known : at && fits(at, child) ? at : make(parent, child);
+    if (node !== at && node.contains(document.activeElement)) {
+      // Moving an element takes its focus away, so move those before it instead.
+      const skipped = [];
+      for (; at && at !== node; at = at.nextSibling) skipped.push(at);
+      node.after(...skipped);
+    }
     if (node === at) at = at.nextSibling;
     else parent.insertBefore(node, at);
     update(node, child);

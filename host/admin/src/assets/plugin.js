@@ -16,7 +16,7 @@ import { bytes, count, number } from './text.js';
 const MAX_KEYS = 10;
 
 /** @type {(id: string, title: string, ...content: unknown[]) => unknown} */
-const card = (id, title, ...content) =>
+export const card = (id, title, ...content) =>
   h('section', { class: 'panel card', id, key: id, 'aria-labelledby': `${id}-title` },
     h('h2', { id: `${id}-title` }, title), content);
 

@@ -65,7 +65,7 @@ import { count, number } from './text.js';
 
 /**
  * @typedef {object} Api
- * @property {(path: string) => Promise<any>} get
+ * @property {(path: string, signal?: AbortSignal) => Promise<any>} get
  * @property {(path: string, body: object) => Promise<any>} post
  * @property {() => Promise<boolean>} authorize Asks for the token if there is none.
  * @property {() => number} now The database's time.

@@ -32,5 +32,28 @@ export const count = (value, what) => `${number(value)} ${what}${value === 1 ? '
 export const clock = (at) =>
   new Date(at).toLocaleTimeString('en-GB', { hour: '2-digit', minute: '2-digit', second: '2-digit' });
 
-export const moment = (at) =>
-  new Date(at).toLocaleString('en-GB', { dateStyle: 'medium', timeStyle: 'medium' });
+// Making a format is slow, and each redraw formats hundreds of times.
+function dateFormat(options) {
+  const { format } = new Intl.DateTimeFormat('en-GB', options);
+  return (at) => (Number.isNaN(new Date(at).getTime()) ? 'an invalid time' : format(at));
+}
+
+const weekday = dateFormat({ weekday: 'short' });
+const date = dateFormat({ dateStyle: 'medium' });
+const minute = dateFormat({ timeStyle: 'short' });
+
+export const moment = dateFormat({ dateStyle: 'medium', timeStyle: 'medium' });
+
+export const weekdayAndMoment = (at) => `${weekday(at)} ${moment(at)}`;
+
+// A time converted between clocks can be just short of 03:00, which must not read as 02:59.
+export const nearestSecond = (at) => Math.round(at / 1000) * 1000;
+
+export const ZONE = new Intl.DateTimeFormat().resolvedOptions().timeZone;
+
+// Such as "yesterday 03:00", by the browser's calendar.
+export function dayAndTime(at, now) {
+  const midnight = (time) => new Date(time).setHours(0, 0, 0, 0);
+  const days = Math.round((midnight(at) - midnight(now)) / 86_400_000);
+  return `${['yesterday', 'today', 'tomorrow'][days + 1] ?? date(at)} ${minute(at)}`;
+}

@@ -2,12 +2,15 @@
 
 import { BYTES, curve } from './chart.js';
 import { h } from './dom.js';
+import { durationsCard } from './durations.js';
 import { groupRuns } from './groups.js';
+import { OUTCOMES, symbol } from './health.js';
+import { columnTitles, jobRow } from './job.js';
 import { operations } from './operations.js';
 import { pluginCards } from './plugin.js';
-import { canaryNote, rolloutCard } from './rollout.js';
+import { rolloutCard } from './rollout.js';
 import { backup, freed, storage } from './storage.js';
-import { ago, bytes, clock, count, moment, number, span } from './text.js';
+import { ago, bytes, clock, count, moment, nearestSecond, number, span } from './text.js';
 
 const chip = (kind, text, title) => h('span', { class: `chip ${kind}`, title }, text);
 
@@ -23,31 +26,6 @@ const ROLES = {
   gone: ['bad', 'offline'],
 };
 
-const PLUGINS = {
-  ready: ['warn', 'not running', 'Loaded, but no leader reports running it.'],
-  waiting: ['good', 'waiting', 'Waiting for the next tick.'],
-  running: ['good', 'running', 'A tick is in progress.'],
-  backoff: ['warn', 'failed', 'The last tick failed and will be retried.'],
-  quarantined: ['bad', 'quarantined', 'Paused after too many consecutive failures.'],
-  disabled: ['calm', 'disabled', 'Disabled by an operator.'],
-  stopped: ['warn', 'stopped', 'Listed in the stop file of the reporting node.'],
-  absent: ['warn', 'not running', 'The desired revision is not loaded.'],
-};
-
-const OUTCOMES = {
-  done: ['good', 'done'],
-  more: ['good', 'more to do'],
-  retry: ['warn', 'will retry'],
-  reject: ['bad', 'rejected'],
-  trap: ['bad', 'trapped'],
-  limit: ['bad', 'limit exceeded'],
-  'lease-lost': ['calm', 'lease lost'],
-  'host-error': ['bad', 'host error'],
-  canary: ['calm', 'canary'],
-  promoted: ['good', 'promoted'],
-  'canary-failed': ['bad', 'canary failed'],
-};
-
 function outcome(run) {
   if (['done', 'more'].includes(run.outcome) && run.failed_items > 0) {
     return run.failed ? ['bad', 'all items failed'] : ['warn', 'items failed'];
@@ -58,18 +36,22 @@ function outcome(run) {
 // The time of the node that tells, now.
 export const now = (s) => s.overview.now + (performance.now() - s.at);
 
+export const databaseNow = (s) => now(s) + (s.overview.clock_offset_ms ?? 0);
+
 export function top(s, act) {
   const links = {
     connecting: ['calm', 'connecting'],
-    live: ['good', 'live'],
+    live: ['calm', 'live'],
     lost: ['bad', 'no connection'],
     locked: ['warn', 'locked'],
   };
   const [kind, text] = links[s.link];
+  const verdict = act.jobs.verdict();
   return [
     h('a', { class: 'brand', href: '#/' }, h('img', { src: '/assets/icon.svg', alt: '', width: 28, height: 28 }),
       h('span', null, 'Aedile')),
     s.overview && h('span', { class: 'where' }, s.overview.node.node),
+    verdict.brief !== '' && h('a', { class: `chip ${verdict.colour}`, id: 'alarm', key: 'alarm', href: '#/', title: verdict.headline }, symbol(verdict), verdict.brief),
     h('span', { class: 'gap' }),
     s.overview && h('nav', { 'aria-label': 'Pages' }, [['', 'Overview'], ['requests', 'Requests'], ['operations', 'Operations']].map(([to, name]) =>
       h('a', { href: `#/${to}`, 'aria-current': s.page === to && 'page' }, name))),
@@ -85,7 +67,7 @@ const lost = (s) => `${s.why ? `${s.why[0].toUpperCase()}${s.why.slice(1)}.` : '
 
 function stale(s) {
   if (s.link !== 'lost') return null;
-  return h('p', { class: 'banner', role: 'alert', id: 'stale' },
+  return h('p', { class: 'banner', role: 'alert', id: 'stale', key: 'stale' },
     h('strong', null, 'The node is not responding. '),
     `Showing data from ${span(performance.now() - s.at)} ago. Retrying every few seconds.`);
 }
@@ -134,20 +116,18 @@ function runner(s, name) {
   return other?.status ?? s.overview.node;
 }
 
-function concerns(s) {
+function concerns(s, act) {
   const { node } = s.overview;
   const lines = [];
   const add = (kind, title, text) => lines.push([kind, title, text]);
+  const verdict = act.jobs.verdict();
+  if (verdict.brief) add(verdict.colour, verdict.headline, act.jobs.worstLinks());
   if (node.log) add('bad', 'Metadata log', node.log);
   if (node.store_suspect) add('bad', 'Storage', node.store_suspect);
   for (const held of s.overview.lost_holds) add('bad', 'Hold', `${held} has disappeared from the store`);
   if (s.overview.standalone_warning) add('warn', 'Database', s.overview.standalone_warning);
   if (s.overview.dialect.restriction) add('warn', 'Dialect', s.overview.dialect.restriction);
   for (const { node: where, status: plugin } of s.overview.plugins) {
-    if (plugin.failures > 0) {
-      add(plugin.state === 'quarantined' ? 'bad' : 'warn', plugin.name,
-        `${count(plugin.failures, 'failure')} in a row: ${plugin.error ?? 'no reason given'}`);
-    }
     const wanted = plugin.wanted;
     if (wanted?.state === 'needs-approval') {
       add('warn', plugin.name, `revision ${wanted.number} needs grants: ${wanted.command}`);
@@ -204,7 +184,7 @@ function results(s, act) {
     latest: s.usage,
     loadError: s.usageError,
     archive: s.nodes?.backup ?? null,
-    now: now(s) + (s.overview.clock_offset_ms ?? 0),
+    now: databaseNow(s),
     measure: s.overview.writes ? act.measure : null,
     chart: [
       s.curve.length > 1 && h('p', { class: 'sub' },
@@ -249,25 +229,21 @@ function backlog(s, act) {
 }
 
 function reporter(s, { node, leads, seen }) {
-  const age = seen !== null && ago(seen, now(s) + (s.overview.clock_offset_ms ?? 0));
+  const age = seen !== null && ago(seen, databaseNow(s));
   return `${node}${leads ? '' : ' (not the leader)'}${age ? `, ${age}` : ''}`;
 }
 
 function history(s, act, report) {
   const plugin = report.status;
   const revisions = s.history.get(plugin.name);
-  /** @type {{ attempts?: number, deadline_ms?: number }} */
-  const runLimits = s.settings.get(plugin.name)?.plugin.live?.run_limits ?? {};
   const limits = plugin.limits;
-  return h('div', { class: 'more', id: `more-${plugin.name}` },
+  return h('section', { class: 'panel more details', id: `more-${plugin.name}`, key: 'details', 'aria-labelledby': 'details' },
+    h('h2', { id: 'details' }, 'Details'),
     h('dl', { class: 'facts' },
       h('div', null, h('dt', null, 'Module'), h('dd', null, h('code', { title: plugin.digest }, plugin.digest.slice(0, 12) || '–'))),
       h('div', null, h('dt', null, 'Source'), h('dd', null, plugin.origin || '–')),
       h('div', null, h('dt', null, 'Reported by'), h('dd', null, reporter(s, report))),
-      h('div', null, h('dt', null, 'Schedule'), h('dd', null, plugin.schedule || '–')),
-      runLimits.attempts !== undefined && h('div', null, h('dt', null, 'Attempts'), h('dd', null, number(runLimits.attempts))),
-      runLimits.deadline_ms !== undefined && h('div', null, h('dt', null, 'Deadline'), h('dd', null, span(runLimits.deadline_ms))),
-      h('div', null, h('dt', null, 'Next run'), h('dd', { id: 'next-run' }, nextRunInFull(s, report))),
+      h('div', null, h('dt', null, 'State'), h('dd', null, plugin.state)),
       s.settings.get(plugin.name)?.plugin.on_probation && h('div', null, h('dt', null, 'Probation'), h('dd', null, 'until a tick completes work')),
       h('div', null, h('dt', null, 'Ticks'), h('dd', null, `${number(plugin.ticks)}, ${number(plugin.failed)} failed`)),
       h('div', null, h('dt', null, 'Memory'), h('dd', null, `${bytes(plugin.last?.peak_memory ?? 0)} of ${bytes(limits.memory)}`)),
@@ -275,7 +251,7 @@ function history(s, act, report) {
     Object.keys(plugin.metrics).length > 0 && h('dl', { class: 'facts own' },
       Object.entries(plugin.metrics).map(([name, value]) =>
         h('div', null, h('dt', null, name.replaceAll('_', ' ')), h('dd', null, number(value))))),
-    h('h4', null, 'Revisions'),
+    h('h3', null, 'Revisions'),
     !revisions && h('p', { class: 'calm' }, 'Loading…'),
     revisions?.length === 0 && h('p', { class: 'calm' }, 'No revisions. Each node uses its local configuration.'),
     revisions?.length > 0 && h('ol', { class: 'revisions' }, revisions.map((entry, at) => {
@@ -293,61 +269,38 @@ function history(s, act, report) {
     })));
 }
 
-const next = (ms) => (ms < 1000 ? 'next in a moment' : `next in ${span(ms)}`);
+const reportOf = (s, name) => s.overview.plugins.find(({ status }) => status.name === name);
 
-const WAITS = {
-  leader: 'waits for a leader',
-  unfreeze: 'frozen',
-  enable: 'waits to be enabled',
-  grant: 'waits for a grant',
-  deploy: 'waits for a deploy',
-  load: 'loading',
-  canary: 'waits for its canary',
-  request: 'on request',
-};
-
-// When a plugin runs next or what it waits for, in a few words.
-function nextRun(s, { status, leads, waits_for: waits }) {
-  if (WAITS[waits?.kind]) return WAITS[waits.kind];
-  return leads && status.next > now(s) ? next(status.next - now(s)) : status.schedule;
+function scheduleFacts({ health, live }, report) {
+  const { attempts, deadline_ms: deadline } = live?.run_limits ?? {};
+  const next = [health.next_run !== null && moment(nearestSecond(health.next_run)), report?.waits_for && `waits for ${report.waits_for.text}`];
+  return h('dl', { class: 'facts' },
+    h('div', null, h('dt', null, 'Next run'), h('dd', { id: 'next-run' }, next.filter(Boolean).join('; ') || '–')),
+    attempts !== undefined && h('div', null, h('dt', null, 'Attempts'), h('dd', null, number(attempts))),
+    deadline !== undefined && h('div', null, h('dt', null, 'Deadline'), h('dd', null, span(deadline))));
 }
 
-function nextRunInFull(s, report) {
-  const { status, waits_for: waits } = report;
-  const time = report.leads && status.next > now(s) && moment(Math.round(status.next / 1000) * 1000);
-  return [time, waits && `waits for ${waits.text}`].filter(Boolean).join('; ') || nextRun(s, report);
-}
-
-function plugin(s, act, report) {
-  const of = report.status;
-  const [kind, word, title] = PLUGINS[of.state] ?? ['calm', of.state];
+function job(s, act, health) {
+  const name = health.plugin;
+  const report = reportOf(s, name);
+  const isDisabled = report?.status.state === 'disabled';
   // This node reads a new revision sooner than the leader's report of it.
-  const newest = s.overview.node.plugins.find(({ name }) => name === of.name)?.wanted?.number ?? 0;
-  const act1 = (what) => () => act.change(of.name, what, newest);
-  return h('li', { key: of.name, id: `plugin-${of.name}`, class: 'plugin' },
-    h('div', { class: 'row' },
-      h('a', { class: 'name', href: `#/plugins/${of.name}` },
-        h('strong', null, of.name), h('span', null, of.version)),
-      chip(kind, word, title),
-      h('p', { class: 'last' }, canaryNote(of.wanted), of.last
-        ? [h('span', { class: 'when' }, ago(of.last.started, now(s))), ' ',
-          h('span', { class: of.failures > 0 ? 'bad' : null }, of.last.summary || of.last.outcome)]
-        : of.state !== 'disabled' && `no tick on ${report.node} yet`),
-      h('p', { class: 'next', title: nextRunInFull(s, report) }, nextRun(s, report)),
-      s.overview.writes && h('div', { class: 'acts' },
-        h('button', { onclick: () => act.requested.start(of.name, newest), disabled: of.state === 'disabled' }, 'Run now'),
-        of.state === 'disabled'
-          ? h('button', { onclick: act1('enable') }, 'Enable')
-          : h('button', { onclick: act1('disable') }, 'Disable'))),
-    s.plugin && history(s, act, report));
+  const newest = () => s.overview.node.plugins.find((plugin) => plugin.name === name)?.wanted?.number ?? 0;
+  const buttons = s.overview.writes && h('div', { class: 'acts', role: 'group', 'aria-label': name },
+    h('button', { onclick: () => act.requested.start(name, newest()), disabled: isDisabled }, 'Run now'),
+    h('button', { onclick: () => act.change(name, isDisabled ? 'enable' : 'disable', newest()) }, isDisabled ? 'Enable' : 'Disable'));
+  return jobRow(health, { report, now: databaseNow(s), buttons });
 }
 
-function plugins(s, act) {
-  const reporters = new Set(s.overview.plugins.map((report) => reporter(s, report)));
-  return h('section', { 'aria-labelledby': 'plugins' },
-    h('div', { class: 'head' }, h('h2', { id: 'plugins' }, 'Plugins'),
-      h('span', { class: 'calm' }, `reported by ${[...reporters].join('; ')}`)),
-    h('ul', { class: 'panel list' }, s.overview.plugins.map((of) => plugin(s, act, of))));
+const jobs = (s, act) => act.jobs.view((health) => job(s, act, health));
+
+// Why the verdict must not be green even if no job is known to fail.
+function doubt({ link, overview: { database, leader } }) {
+  if (link === 'lost') return 'Health may be out of date: the node is not responding';
+  if (database.error || database.ago_ms === null) return 'Health may be out of date: the database has not answered';
+  if (leader.frozen) return 'All jobs are frozen';
+  if (leader.native) return 'Aedile is on standby: PicoMQ holds the lease';
+  return leader.holder ? null : 'There is no leader to run jobs';
 }
 
 const tallied = (of) => Object.entries(of).map(([word, times]) => `${number(times)} ${word}`).join(', ');
@@ -507,13 +460,26 @@ function named(s) {
 }
 
 function pluginPage(s, act) {
-  const found = s.overview.plugins.find(({ status }) => status.name === s.plugin);
+  const report = reportOf(s, s.plugin);
+  const settings = s.settings.get(s.plugin);
+  const error = s.pluginErrors.get(s.plugin);
+  if (!settings && !error) return h('p', { class: 'loading', key: 'loading' }, 'Loading…');
+  const health = settings?.plugin.health;
+  const selected = s.over?.id === 'durations' ? s.over.point : null;
   const lines = s.runs.flatMap(({ run }) => [...s.details.get(run)?.detail.log ?? []].reverse()).slice(0, 50).reverse();
   return [
-    h('ul', { class: 'panel list' }, found ? plugin(s, act, found) : h('li', { class: 'calm none' }, `${s.plugin} is not loaded on any node.`)),
-    s.settings.has(s.plugin) && rolloutCard(s.settings.get(s.plugin).plugin, now(s) + (s.overview.clock_offset_ms ?? 0),
-      s.overview.writes ? (what, revision) => act.change(s.plugin, what, revision) : null),
-    s.settings.has(s.plugin) && pluginCards(s.settings.get(s.plugin)),
+    h('h1', { class: 'hidden' }, s.plugin),
+    error && h('p', { class: 'banner', role: 'alert', key: 'error' }, `Cannot ${settings ? 'update' : 'load'} this page: ${error}`),
+    !report && !error && h('p', { class: 'panel calm none', key: 'absent' }, `${s.plugin} is not loaded on any node.`),
+    health && [
+      h('section', { class: 'panel jobs single', id: `plugin-${s.plugin}`, key: 'health', 'aria-label': 'Health' }, columnTitles(), job(s, act, health)),
+      h('div', { class: 'cards', key: 'timing' },
+        durationsCard(health.recent, databaseNow(s), selected, (point) => act.over(point && { id: 'durations', point })),
+        act.schedule.view(settings.plugin, s.overview.writes, scheduleFacts(settings.plugin, report))),
+    ],
+    settings && rolloutCard(settings.plugin, databaseNow(s), s.overview.writes ? (what, revision) => act.change(s.plugin, what, revision) : null),
+    report && history(s, act, report),
+    settings && pluginCards(settings),
     act.requested.view(s.overview),
     h('section', { 'aria-labelledby': 'log' },
       h('div', { class: 'head' }, h('h2', { id: 'log' }, 'Recent log')),
@@ -524,23 +490,24 @@ function pluginPage(s, act) {
 
 // Without PicoMQ there is no storage to reclaim, so the jobs come first.
 function jobsPage(s, act) {
-  const isJob = ({ status }) => status.state !== 'disabled' || !status.origin.startsWith('built-in') || status.name === 'backup';
   return [
-    plugins({ ...s, overview: { ...s.overview, plugins: s.overview.plugins.filter(isJob) } }, act),
-    h('div', { class: 'first' }, lease(s), concerns(s)),
+    act.jobs.banner(doubt(s)),
+    jobs(s, act),
+    h('div', { class: 'first' }, lease(s), concerns(s, act)),
     runs(s, act),
     s.leases && named(s),
     s.nodes && nodes(s, act),
-    backup({ archive: s.nodes?.backup ?? null, now: now(s) + (s.overview.clock_offset_ms ?? 0) }),
+    backup({ archive: s.nodes?.backup ?? null, now: databaseNow(s) }),
   ];
 }
 
 const PAGES = {
   '': (s, act) => s.overview.standalone ? jobsPage(s, act) : [
+    act.jobs.banner(doubt(s)),
     results(s, act),
-    h('div', { class: 'first' }, lease(s), concerns(s)),
+    jobs(s, act),
+    h('div', { class: 'first' }, lease(s), concerns(s, act)),
     backlog(s, act),
-    plugins(s, act),
     runs(s, act),
     s.leases && named(s),
     s.nodes && nodes(s, act),
