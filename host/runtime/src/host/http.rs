@@ -2,30 +2,67 @@
 
 use std::time::Duration;
 
-use aedile_engine::wit::{CallError, ErrorKind, Request, Response};
+use aedile_engine::wit::{
+    CallError, ErrorKind, Exchanged, HttpOptions, Redirects, Request, Response,
+};
 use aedile_engine::{Fatal, Reply};
 
 use super::PluginHost;
 use super::notes::{Entry, Impact};
 use super::outside::{DryAnswer, Needs, Returned, Service};
-use crate::backend::http::{CheckedRequest, HTTP_REQUEST};
+pub(super) use crate::backend::http::LastRedirect;
+use crate::backend::http::{CheckedRequest, HTTP_REQUEST, Handling, decode_scripted};
 use crate::backend::{Backend, Dry, Evidence};
 use crate::model::not_exercised::{DataSource, NotExercised};
 
-/// One request. HTTP keeps nothing between calls.
+const SEND_REDIRECTS: usize = 5;
+/// The limit of the standard `fetch`.
+const EXCHANGE_REDIRECTS: usize = 20;
+
+/// One request.
 struct Http {
-    timeout: Duration,
-    max_bytes: usize,
+    handling: Handling,
     is_accepted: bool,
+}
+
+impl Http {
+    fn new(
+        request: &Request,
+        options: HttpOptions,
+        max_redirects: usize,
+        max_bytes: usize,
+    ) -> Self {
+        let timeout = Duration::from_millis(request.timeout_ms.into());
+        Self {
+            handling: Handling {
+                options,
+                max_redirects,
+                max_bytes,
+                timeout,
+            },
+            is_accepted: false,
+        }
+    }
 }
 
 impl<B: Backend> PluginHost<B> {
     pub(crate) async fn send_http(&self, request: Request, max_bytes: usize) -> Reply<Response> {
-        let mut http = Http {
-            timeout: Duration::from_millis(request.timeout_ms.into()),
-            max_bytes,
-            is_accepted: false,
+        let options = HttpOptions {
+            redirects: Redirects::Follow,
+            decompress: false,
         };
+        let mut http = Http::new(&request, options, SEND_REDIRECTS, max_bytes);
+        let result = self.call_service(&mut http, request).await?;
+        Ok(result.map(|exchanged| exchanged.response))
+    }
+
+    pub(crate) async fn exchange_http(
+        &self,
+        request: Request,
+        options: HttpOptions,
+        max_bytes: usize,
+    ) -> Reply<Exchanged> {
+        let mut http = Http::new(&request, options, EXCHANGE_REDIRECTS, max_bytes);
         self.call_service(&mut http, request).await
     }
 }
@@ -33,7 +70,7 @@ impl<B: Backend> PluginHost<B> {
 impl Service for Http {
     type Request = Request;
     type Checked = CheckedRequest;
-    type Response = Response;
+    type Response = Exchanged;
     type Error = CallError;
 
     fn check<B: Backend>(
@@ -56,12 +93,18 @@ impl Service for Http {
         &mut self,
         host: &PluginHost<B>,
         request: CheckedRequest,
-    ) -> Reply<Response> {
+    ) -> Reply<Exchanged> {
         let backend = &host.guards.backend;
         let outbound = host.guards.services.outbound(&backend.latest().state);
         let has_lease = || backend.authority().is_some();
-        let limits = (self.timeout, self.max_bytes);
-        let exchange = outbound.send(&host.plugin, request, limits, backend.clock(), has_lease);
+        let exchange = outbound.send(
+            &host.plugin,
+            request,
+            &self.handling,
+            &host.redirect,
+            backend.clock(),
+            has_lease,
+        );
         Ok(exchange.await)
     }
 
@@ -73,7 +116,7 @@ impl Service for Http {
         request: CheckedRequest,
     ) -> Result<DryAnswer<Returned<Self>>, Fatal> {
         let effect = Some(request.effect());
-        if let Some(result) = scripted(dry, &request, self.max_bytes) {
+        if let Some(result) = scripted(dry, &request, &self.handling) {
             let evidence = Evidence::None;
             return Ok(DryAnswer {
                 result,
@@ -88,11 +131,11 @@ impl Service for Http {
         };
         let gap = NotExercised::new(DataSource::Http, reason);
         Ok(DryAnswer {
-            result: Ok(Response {
+            result: Ok(direct(Response {
                 status: 200,
                 headers: Vec::new(),
                 body: Vec::new(),
-            }),
+            })),
             effect,
             evidence: Evidence::Invented(gap, request.subject()),
         })
@@ -112,8 +155,17 @@ impl Service for Http {
     }
 }
 
+/// A dry run follows no redirect.
+fn direct(response: Response) -> Exchanged {
+    Exchanged {
+        response,
+        redirected_to: Vec::new(),
+    }
+}
+
 /// The result of a request in a plugin test that has a script.
-fn scripted(dry: &Dry, request: &CheckedRequest, max_bytes: usize) -> Option<Returned<Http>> {
+fn scripted(dry: &Dry, request: &CheckedRequest, handling: &Handling) -> Option<Returned<Http>> {
+    let max_bytes = handling.max_bytes;
     let scripted = dry.with_world(|world| {
         let responses = world.responses.as_mut()?;
         let result = responses.answer(request);
@@ -124,7 +176,8 @@ fn scripted(dry: &Dry, request: &CheckedRequest, max_bytes: usize) -> Option<Ret
             let text = format!("the scripted response exceeds the limit of {max_bytes} bytes");
             Err(CallError::new(ErrorKind::ResponseTooLarge, text))
         }
-        Ok(result) => result,
+        Ok(Ok(response)) => decode_scripted(response, request, handling).map(direct),
+        Ok(Err(error)) => Err(error),
         Err(request) => {
             let text = format!("--responses has no response for {request}");
             dry.note_unscripted(request);

@@ -4,18 +4,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
-use aedile_engine::wit::{CallError, ErrorKind, Header, Response};
+use aedile_engine::wit::{CallError, ErrorKind, Exchanged, HttpOptions, Redirects, Response};
 use aedile_state::State;
 use reqwest::header::{self, HeaderValue};
 use reqwest::{Client, Url};
 
 use super::access::{HttpAccess, Origin, Rule, Rules};
 use super::protected::Protected;
-use super::request::{CheckedRequest, invalid};
+use super::redirect::{LastRedirect, Redirect};
+use super::request::{CheckedRequest, Chooser, invalid};
+use super::response::receive;
 use super::secret::Secrets;
 use crate::model::error::chain;
 
-const MAX_REDIRECTS: usize = 5;
+/// The options and limits of one call.
+#[derive(Debug)]
+pub(crate) struct Handling {
+    pub(crate) options: HttpOptions,
+    pub(crate) max_redirects: usize,
+    pub(crate) max_bytes: usize,
+    pub(crate) timeout: Duration,
+}
 
 /// A node's HTTP policy for one state of the catalog.
 #[derive(Debug)]
@@ -98,11 +107,14 @@ impl Outbound {
     pub(crate) async fn send(
         &self,
         plugin: &str,
-        request: CheckedRequest,
-        (timeout, max_bytes): (Duration, usize),
+        mut request: CheckedRequest,
+        handling: &Handling,
+        last_redirect: &LastRedirect,
         clock: &SharedClock,
         has_lease: impl Fn() -> bool,
-    ) -> Result<Response, CallError> {
+    ) -> Result<Exchanged, CallError> {
+        last_redirect.resume(&mut request);
+        let timeout = handling.timeout;
         let origin = request.origin.clone();
         let rule = self.rule(plugin, &origin)?;
         let exchange = async {
@@ -111,9 +123,29 @@ impl Outbound {
                     .map_err(|reason| failed(&rule.origin, &reason))
             })
             .await?;
-            let received = match self.follow(plugin, request, &secrets, has_lease).await {
-                Ok((response, last)) => receive(response, &last, &secrets, max_bytes).await,
-                Err(error) => Err(error),
+            if let Some(url) = secrets.url.as_ref()
+                && request.chooser == Chooser::Plugin
+                && request.url.path() == "/"
+                && request.url.query().is_none()
+            {
+                request.url = url.clone();
+            }
+            let exchange = Exchange {
+                outbound: self,
+                plugin,
+                secrets: &secrets,
+                handling,
+                has_lease,
+            };
+            let received = match handling.options.redirects {
+                Redirects::Follow => exchange.follow(request).await,
+                Redirects::Manual => {
+                    let response = exchange.single(request, last_redirect).await;
+                    response.map(|response| Exchanged {
+                        response,
+                        redirected_to: Vec::new(),
+                    })
+                }
             };
             received.map_err(|error| CallError::new(error.kind, secrets.mask_text(error.message)))
         };
@@ -128,57 +160,6 @@ impl Outbound {
         })?
     }
 
-    /// Returns the first response that is not a redirect, and its origin.
-    async fn follow(
-        &self,
-        plugin: &str,
-        mut request: CheckedRequest,
-        secrets: &Secrets,
-        has_lease: impl Fn() -> bool,
-    ) -> Result<(reqwest::Response, Origin), CallError> {
-        let first = request.origin.clone();
-        if let Some(url) = secrets.url.as_ref()
-            && request.url.path() == "/"
-            && request.url.query().is_none()
-        {
-            request.url = url.clone();
-        }
-        // Once another origin has chosen the URL, no hop is authenticated.
-        let mut same_origin = true;
-        for _ in 0..=MAX_REDIRECTS {
-            let origin = request.origin.clone();
-            let client = self.client(self.rule(plugin, &origin)?).await?;
-            if !has_lease() {
-                return Err(failed(&origin, "the lease has ended"));
-            }
-            let response = client
-                .execute(build(&request, same_origin.then_some(secrets)))
-                .await
-                .map_err(|error| transport(&origin, error))?;
-            let Some(location) = location(&response) else {
-                return Ok((response, origin));
-            };
-            request.redirect(response.status(), &location)?;
-            same_origin &= request.origin == first;
-            if !same_origin && secrets.mask_text(&location) != location {
-                return Err(CallError::new(
-                    ErrorKind::Denied,
-                    format!("{origin} redirects to another origin with a secret in the URL"),
-                ));
-            }
-            self.check(plugin, &request, false).map_err(|error| {
-                CallError::new(
-                    error.kind,
-                    format!("redirect from {origin}: {}", error.message),
-                )
-            })?;
-        }
-        Err(CallError::new(
-            ErrorKind::LimitExceeded,
-            format!("the request to {first} was redirected more than {MAX_REDIRECTS} times"),
-        ))
-    }
-
     /// Resolves the origin and returns a client for its addresses, unless one is protected.
     async fn client(&self, rule: Arc<Rule>) -> Result<Client, CallError> {
         let protected = self.protected.clone();
@@ -186,7 +167,7 @@ impl Outbound {
             let addresses = rule
                 .listed
                 .socket_addrs(|| None)
-                .map_err(|error| failed(&rule.origin, &error.to_string()))?;
+                .map_err(|error| unreachable(&rule.origin, &error.to_string()))?;
             protected.check_addresses(&rule.origin, &addresses)?;
             rule.client(addresses)
                 .map_err(|reason| failed(&rule.origin, &reason))
@@ -195,11 +176,90 @@ impl Outbound {
     }
 }
 
-fn build(request: &CheckedRequest, secrets: Option<&Secrets>) -> reqwest::Request {
+/// One call in progress.
+struct Exchange<'a, L> {
+    outbound: &'a Outbound,
+    plugin: &'a str,
+    secrets: &'a Secrets,
+    handling: &'a Handling,
+    has_lease: L,
+}
+
+impl<L: Fn() -> bool> Exchange<'_, L> {
+    /// Returns the first response that is not a redirect.
+    async fn follow(&self, mut request: CheckedRequest) -> Result<Exchanged, CallError> {
+        let (first, limit) = (request.origin.clone(), self.handling.max_redirects);
+        let mut redirected_to = Vec::new();
+        for _ in 0..=limit {
+            let origin = request.origin.clone();
+            let response = self.hop(&request).await?;
+            let Some(location) = location(&response) else {
+                let response = receive(response, &origin, self.secrets, self.handling).await?;
+                return Ok(Exchanged {
+                    response,
+                    redirected_to,
+                });
+            };
+            let redirect = Redirect::new(request, response.status(), &location, self.secrets)?;
+            redirected_to.push(redirect.shown.into());
+            request = redirect.next;
+            self.outbound
+                .check(self.plugin, &request, false)
+                .map_err(|error| {
+                    CallError::new(
+                        error.kind,
+                        format!("redirect from {origin}: {}", error.message),
+                    )
+                })?;
+        }
+        Err(CallError::new(
+            ErrorKind::LimitExceeded,
+            format!("the request to {first} was redirected more than {limit} times"),
+        ))
+    }
+
+    /// Returns the first response, and remembers it if the plugin could follow it.
+    async fn single(
+        &self,
+        request: CheckedRequest,
+        last: &LastRedirect,
+    ) -> Result<Response, CallError> {
+        let received = self.hop(&request).await?;
+        let (status, location) = (received.status(), location(&received));
+        let mut response = receive(received, &request.origin, self.secrets, self.handling).await?;
+        if let Some(location) = location.filter(|location| request.target(location).is_some()) {
+            let redirect = Redirect::new(request, status, &location, self.secrets)?;
+            for header in &mut response.headers {
+                if header.name == "location" && redirect.is_hidden() {
+                    header.value = redirect.shown.to_string();
+                }
+            }
+            last.set(redirect);
+        }
+        Ok(response)
+    }
+
+    async fn hop(&self, request: &CheckedRequest) -> Result<reqwest::Response, CallError> {
+        let (outbound, origin) = (self.outbound, &request.origin);
+        let client = outbound.client(outbound.rule(self.plugin, origin)?).await?;
+        if !(self.has_lease)() {
+            return Err(failed(origin, "the lease has ended"));
+        }
+        let sent = client.execute(build(request, self.secrets, self.handling));
+        sent.await.map_err(|error| transport(origin, error))
+    }
+}
+
+fn build(request: &CheckedRequest, secrets: &Secrets, handling: &Handling) -> reqwest::Request {
     let mut built = reqwest::Request::new(request.method.clone(), request.url.clone());
     let headers = built.headers_mut();
     headers.clone_from(&request.headers);
-    if let Some(secrets) = secrets.filter(|secrets| !secrets.is_empty()) {
+    // A part of a compressed body cannot be decompressed.
+    if handling.options.decompress && !headers.contains_key(header::RANGE) {
+        let accepted = HeaderValue::from_static("gzip, deflate");
+        headers.entry(header::ACCEPT_ENCODING).or_insert(accepted);
+    }
+    if request.chooser != Chooser::OtherOrigin && !secrets.is_empty() {
         // This replaces the plugin's headers of the same names.
         headers.extend(secrets.headers.clone());
         headers.insert(
@@ -222,66 +282,8 @@ fn location(response: &reqwest::Response) -> Option<String> {
         .then(|| String::from_utf8_lossy(location.as_bytes()).into_owned())
 }
 
-/// Reads at most `max_bytes` of headers and body, and masks the secrets in both.
-async fn receive(
-    mut response: reqwest::Response,
-    origin: &Origin,
-    secrets: &Secrets,
-    max_bytes: usize,
-) -> Result<Response, CallError> {
-    let encodings = response.headers().get_all(header::CONTENT_ENCODING);
-    if !secrets.is_empty() && encodings.iter().any(|encoding| encoding != "identity") {
-        return Err(CallError::new(
-            ErrorKind::Denied,
-            format!("{origin} sent a compressed response, which cannot be checked for secrets"),
-        ));
-    }
-    let too_large = || {
-        CallError::new(
-            ErrorKind::ResponseTooLarge,
-            format!(
-                "the response from {origin} exceeds the plugin's host-call-bytes limit of \
-                 {max_bytes} bytes"
-            ),
-        )
-    };
-    let headers: Vec<Header> = response
-        .headers()
-        .iter()
-        .map(|(name, value)| Header {
-            name: secrets.mask_text(name),
-            value: secrets.mask_text(value),
-        })
-        .collect();
-    let header_bytes = headers
-        .iter()
-        .map(|header| header.name.len() + header.value.len());
-    let max_body = max_bytes
-        .checked_sub(header_bytes.sum())
-        .ok_or_else(too_large)?;
-    if response.content_length() > Some(max_body as u64) {
-        return Err(too_large());
-    }
-    let mut body = Vec::new();
-    while let Some(chunk) = response
-        .chunk()
-        .await
-        .map_err(|error| transport(origin, error))?
-    {
-        if body.len() + chunk.len() > max_body {
-            return Err(too_large());
-        }
-        body.extend_from_slice(&chunk);
-    }
-    Ok(Response {
-        status: response.status().as_u16(),
-        headers,
-        body: secrets.mask(&body),
-    })
-}
-
-/// Runs a lookup or a file read. It changes nothing, so it may outlive a cancelled request.
-async fn blocking<T: Send + 'static>(
+/// Runs work that changes nothing, so it may outlive a cancelled request.
+pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, CallError> + Send + 'static,
 ) -> Result<T, CallError> {
     tokio::task::spawn_blocking(work)
@@ -290,10 +292,21 @@ async fn blocking<T: Send + 'static>(
 }
 
 fn transport(origin: &Origin, error: reqwest::Error) -> CallError {
-    failed(origin, &chain(&error.without_url()))
+    let describe = if error.is_connect() {
+        unreachable
+    } else {
+        failed
+    };
+    describe(origin, &chain(&error.without_url()))
 }
 
-fn failed(origin: &Origin, reason: &str) -> CallError {
+/// Nothing was sent, so a library may retry with any method.
+fn unreachable(origin: &Origin, reason: &str) -> CallError {
+    failed(origin, &format!("cannot connect: {reason}"))
+}
+
+/// The Python SDK chooses an exception by the first words of `reason`, such as `cannot connect`.
+pub(super) fn failed(origin: &Origin, reason: &str) -> CallError {
     CallError::new(
         ErrorKind::Unavailable,
         format!("the request to {origin} failed: {reason}"),

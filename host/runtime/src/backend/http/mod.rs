@@ -4,17 +4,22 @@
 //! plugin therefore cannot open a destination, or name a file to read as a secret.
 
 mod access;
+mod encoding;
 mod exchange;
 mod protected;
+mod redirect;
 mod request;
+mod response;
 pub(crate) mod scripted;
 mod secret;
 #[cfg(test)]
 mod tests;
 
 pub use self::access::HttpAccess;
-pub(crate) use self::exchange::Outbound;
+pub(crate) use self::exchange::{Handling, Outbound};
+pub(crate) use self::redirect::LastRedirect;
 pub(crate) use self::request::CheckedRequest;
+pub(crate) use self::response::decode_scripted;
 pub(crate) use self::scripted::Responses;
 
 /// The name of a request in plans, metrics and the run history.

@@ -34,12 +34,23 @@ pub(super) fn is_reserved(name: &HeaderName) -> bool {
     RESERVED.contains(&&*name) || name.starts_with("proxy-") || name.starts_with("x-forwarded-")
 }
 
+/// Who chose a request's URL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Chooser {
+    Plugin,
+    /// Redirects within the origin that the plugin chose.
+    SameOrigin,
+    /// A redirect has left that origin, so no later hop is authenticated.
+    OtherOrigin,
+}
+
 /// A well-formed request. It does not implement `Debug`, because any part can be a secret.
 pub(crate) struct CheckedRequest {
     pub(super) method: Method,
     /// Its host is spelled as in `origin`.
     pub(super) url: Url,
     pub(super) origin: Origin,
+    pub(super) chooser: Chooser,
     pub(super) headers: HeaderMap,
     pub(super) body: Bytes,
 }
@@ -65,6 +76,7 @@ impl CheckedRequest {
             method,
             url,
             origin,
+            chooser: Chooser::Plugin,
             headers: parse_headers(&request.headers)?,
             body: request.body.into(),
         })
@@ -87,6 +99,11 @@ impl CheckedRequest {
         fingerprint(format!("{} {}{}", self.method, self.origin, self.url.path()).as_bytes())
     }
 
+    /// Resolves a `Location`, if the host could send a request there.
+    pub(super) fn target(&self, location: &str) -> Option<(Url, Origin)> {
+        normalize(self.url.join(location).ok()?)
+    }
+
     /// Points the request at a redirect's target. The caller checks the new origin.
     pub(super) fn redirect(&mut self, status: StatusCode, location: &str) -> Result<(), CallError> {
         let refused = |reason: &str| {
@@ -96,10 +113,7 @@ impl CheckedRequest {
             )
         };
         let (url, origin) = self
-            .url
-            .join(location)
-            .ok()
-            .and_then(normalize)
+            .target(location)
             .ok_or_else(|| refused("to an invalid URL"))?;
         if self.origin.tls && !origin.tls {
             return Err(refused("from HTTPS to HTTP"));
@@ -107,6 +121,9 @@ impl CheckedRequest {
         if origin != self.origin {
             self.headers.remove(header::AUTHORIZATION);
             self.headers.remove(header::COOKIE);
+            self.chooser = Chooser::OtherOrigin;
+        } else if self.chooser == Chooser::Plugin {
+            self.chooser = Chooser::SameOrigin;
         }
         let becomes_get = match status {
             StatusCode::MOVED_PERMANENTLY | StatusCode::FOUND => self.method == Method::POST,

@@ -6,6 +6,8 @@ use reqwest::StatusCode;
 use reqwest::header::AUTHORIZATION;
 
 use super::protected::Protected;
+use super::redirect::{LastRedirect, Redirect};
+use super::request::Chooser;
 use super::secret::Secrets;
 use super::{CheckedRequest, HttpAccess, Outbound};
 
@@ -112,6 +114,48 @@ fn a_redirect_cannot_drop_tls_or_leave_http() {
     for location in ["http://h.example/", "ftp://h.example/", "https://"] {
         let error = post("https://h.example").redirect(StatusCode::FOUND, location);
         assert_eq!(error.unwrap_err().kind, ErrorKind::Denied, "{location}");
+    }
+}
+
+#[test]
+fn a_library_that_follows_a_redirect_to_another_origin_is_not_authenticated() {
+    let (last, secrets) = (LastRedirect::default(), Secrets::default());
+    let (request, location) = (post("https://a.example"), "https://b.example/%78");
+    last.set(Redirect::new(request, StatusCode::FOUND, location, &secrets).unwrap());
+    // The hop in another spelling, its retry, and two requests of the plugin's own.
+    for (url, chooser) in [
+        ("https://b.example/x", Chooser::OtherOrigin),
+        ("https://b.example/x", Chooser::OtherOrigin),
+        ("https://b.example/y", Chooser::Plugin),
+        ("https://b.example/x", Chooser::Plugin),
+    ] {
+        let mut request = post(url);
+        last.resume(&mut request);
+        assert_eq!(request.chooser, chooser, "{url}");
+    }
+}
+
+#[test]
+fn a_redirect_within_a_secret_url_is_hidden_but_can_be_followed() {
+    const URL: &str = "https://h.example/lowercasekey/hook";
+    let secrets = Secrets {
+        url: URL.parse().ok(),
+        ..Secrets::default()
+    };
+    for (location, shown) in [
+        ("/lowercasekey/hook/", "/***"),
+        ("next", "/***"),
+        ("https:next", "/***"),
+        ("?page=2", "/***"),
+        ("/done", "/done"),
+    ] {
+        let status = StatusCode::TEMPORARY_REDIRECT;
+        let redirect = Redirect::new(post(URL), status, location, &secrets).unwrap();
+        assert_eq!(redirect.shown.path(), shown, "{location}");
+        let (last, mut request) = (LastRedirect::default(), post(redirect.shown.as_str()));
+        last.set(redirect);
+        last.resume(&mut request);
+        assert_eq!(request.url, post(URL).url.join(location).unwrap());
     }
 }
 
