@@ -89,19 +89,21 @@ groups:
           runbook: docs/operate/runbook.md#aedileleasechangeshands
       - alert: AedileJobFailing
         # The nodes measure the five minutes, so a restart or a new leader does not reset them.
+        # A node that cannot follow the database has an outdated view, and its own alert.
         expr: >
-          max by (plugin) (aedile_job_failing_seconds) >= 300
-          or max by (plugin) (aedile_job_failed_permanently) > 0
+          max by (plugin) (
+            (aedile_job_failing_seconds >= 300 or aedile_job_failed_permanently > 0)
+            unless on (instance) aedile_ready{check=~"database|log"} == 0)
         labels:
           severity: page
         annotations:
           summary: "{{ $labels.plugin }} is failing"
           runbook: docs/operate/runbook.md#aedilejobfailing
       - alert: AedileJobLate
-        # All nodes must agree, because one that cannot reach the database finds every job late.
         # A freeze has its own alert, and the default plugins rest while a PicoMQ node leads.
         expr: >
-          min by (plugin) (aedile_job_health{state="late"}) > 0
+          max by (plugin) (aedile_job_health{state="late"} > 0
+            unless on (instance) aedile_ready{check=~"database|log"} == 0)
           unless on () max(aedile_lease_frozen) == 1
           unless on (plugin) (aedile_job_health{plugin=~"backup|cleaner|expiry|parts"}
             and on () max(aedile_lease_native_holder) == 1)

@@ -44,7 +44,8 @@ const RESTARTING: &[&str] = &["AedileLeaseChangesHands"];
 const FROZEN: &[&str] = &["AedileFrozen"];
 const UNHELD: &[&str] = &["AedileNamedLeaseUnheld"];
 const LOST: &[&str] = &["AedileHeldDataLost"];
-const JUMPED: &[&str] = &["AedileClockJumped", "AedileClockOff"];
+/// Plugins that decide by age cannot start.
+const JUMPED: &[&str] = &["AedileClockJumped", "AedileClockOff", "AedileJobFailing"];
 const BREAKER: &[&str] = &["AedileOrphanBreaker"];
 const BACKUP: &[&str] = &["AedileBackupStale"];
 const FORKED: &[&str] = &[

@@ -104,7 +104,7 @@ fn retries_are_one_failure_across_leaders_and_check_only_warns() {
     assert_eq!(after(&mut cluster, 280), json!(["failing", true]));
     assert_eq!(cluster.json(0, "status")["jobs"][0]["since"], since);
     let checked = cluster.json(0, "check");
-    let mut findings = checked["findings"].as_array().unwrap().iter();
+    let mut findings = checked["items"].as_array().unwrap().iter();
     assert_eq!(
         findings.find(|finding| finding["what"] == "jobs").unwrap()["state"],
         "warn"
@@ -126,7 +126,7 @@ fn a_version_without_a_success_is_not_accepted_by_any_leader() {
                 &mut cluster,
                 6,
                 "1.0.0",
-                &format!("--every 24h {limits} --wait 10s"),
+                &format!("--every 24h {limits} --force --wait 10s"),
             );
             assert_eq!(report["verdict"]["state"], "failing", "{service} on {name}");
             assert_eq!(after(&mut cluster, 0), json!(["failing", true]));

@@ -17,8 +17,10 @@ use crate::model::run_detail::RunDetail;
 
 /// The time between periodic writes.
 const PERIOD: Duration = Duration::from_secs(50);
-/// The pause after a round, which doubles with each failure. Changes within it share a statement.
-const PAUSE: Duration = Duration::from_millis(250);
+/// The pause after a round. Changes within it share a statement.
+const PAUSE: Duration = Duration::from_millis(20);
+/// The pause after a failed round grows by this much with each failure, up to a limit.
+const RETRY_STEP: Duration = Duration::from_millis(500);
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 /// How long one round reads the history of jobs that have no row.
 const HISTORY_TIME: Duration = Duration::from_secs(1);
@@ -89,12 +91,8 @@ impl HealthCache {
             }
         }
         self.ended.send_replace(round);
-        (
-            round,
-            PAUSE
-                .saturating_mul(2_u32.saturating_pow(inner.failures))
-                .min(MAX_PAUSE),
-        )
+        let pause = RETRY_STEP.saturating_mul(inner.failures);
+        (round, pause.clamp(PAUSE, MAX_PAUSE))
     }
 
     /// Downloads the rows that have changed.
