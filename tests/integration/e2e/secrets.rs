@@ -179,10 +179,8 @@ async fn dry_runs_get_a_stand_in_and_deploys_name_the_nodes_without_the_secret()
     let node = site.node("a").await;
     let deploy = "plugin deploy DIR/job.wasm --grant GRANTS";
     let report = site.json(0, &format!("{deploy} --wait"));
-    assert!(
-        report["preflight"].to_string().contains(STAND_IN),
-        "{report}"
-    );
+    let preview = site.json(0, &format!("{deploy} --every 2h --dry-run"));
+    assert!(preview.to_string().contains(STAND_IN), "{preview}");
     assert_eq!(report["not_exercised"][0]["source"], "secrets");
     assert!(site.json(0, "plan").to_string().contains(STAND_IN));
     let tested = site.json(0, "plugin test DIR/job.wasm");
@@ -290,10 +288,10 @@ async fn distinct_draws(manifest: Value) -> usize {
 
     site.json(
         0,
-        "plugin deploy DIR/dice.wasm --grant GRANTS --interval 100ms",
+        "plugin deploy DIR/dice.wasm --grant GRANTS --every 100ms",
     );
     let node = site.node("a").await;
-    until("three ticks with one seed", BOUND, async || {
+    let (distinct, _) = until("three ticks with one seed", BOUND, async || {
         let log = node.log();
         let mut by_seed = BTreeMap::<&str, Vec<&str>>::new();
         for draw in log
@@ -310,7 +308,8 @@ async fn distinct_draws(manifest: Value) -> usize {
         let draws = by_seed.values().find_map(|draws| draws.get(..3))?;
         Some(BTreeSet::from_iter(draws).len())
     })
-    .await
+    .await;
+    distinct
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -41,7 +41,13 @@ impl Mask {
         for reading in Reading::all(secret) {
             self.add_fragments(&reading.bytes);
         }
-        for part in credentials(secret).chain(encodings(secret.as_bytes())) {
+        let mut parts = encodings(secret.as_bytes());
+        parts.extend(credentials(secret));
+        if let Some(bytes) = latin1(secret) {
+            self.add_fragments(&bytes);
+            parts.extend(encodings(&bytes));
+        }
+        for part in parts {
             if part.len() >= MIN_PART_BYTES {
                 self.add_fragments(part.as_bytes());
             }
@@ -116,6 +122,12 @@ fn credentials(secret: &str) -> impl Iterator<Item = String> {
         .filter(move |word| !is_ordinary(word))
         .chain(secret.lines().map(str::trim))
         .map(str::to_owned)
+}
+
+/// The secret in Latin-1, if that differs from UTF-8. Basic logins and Python's `ascii` use it.
+fn latin1(secret: &str) -> Option<Vec<u8>> {
+    let bytes: Option<Vec<u8>> = secret.chars().map(|c| u8::try_from(c).ok()).collect();
+    bytes.filter(|bytes| !bytes.is_ascii())
 }
 
 /// The secret in hexadecimal, and in Base64 at each alignment that it can have in a longer value,

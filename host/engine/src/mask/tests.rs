@@ -54,6 +54,14 @@ fn a_password_is_masked_in_a_basic_login_of_any_length() {
 }
 
 #[test]
+fn a_secret_is_masked_in_latin_1() {
+    let base64 = STANDARD.encode(b"p\xe4ssword1");
+    for spelling in [r"p\xe4ssword1", "p%E4ssword1", &base64] {
+        assert_eq!(masked("pässword1", spelling), "***");
+    }
+}
+
+#[test]
 fn the_parts_of_a_structured_secret_are_masked() {
     let secret = format!("{{\"password\": \"hunter2\",\n\"key\": \"{TOKEN}\\n{TOKEN}\"}}");
     assert_eq!(masked(&secret, "bad password hunter2"), "bad password ***");
