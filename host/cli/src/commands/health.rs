@@ -28,6 +28,7 @@ fn next_run(job: &JobHealth, now: i64) -> String {
     match job.next_run.map(|at| u64::try_from(at.saturating_sub(now))) {
         None => String::new(),
         Some(Ok(left @ 1000..)) => format!("in {}", format::span(Duration::from_millis(left))),
+        Some(_) if job.state == HealthState::Ok => "soon".to_owned(),
         Some(_) => "due".to_owned(),
     }
 }
