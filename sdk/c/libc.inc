@@ -97,15 +97,12 @@ int32_t SYSCALL(clock_time_get)(int32_t clock, int64_t precision, int32_t nanos)
     return 0;
 }
 
-/* SplitMix64 on the tick's seed. */
+/* The manifest's `randomness` decides whether these bytes are unpredictable. */
 int32_t SYSCALL(random_get)(int32_t buffer, int32_t len) {
-    static uint64_t drawn;
-    uint64_t seed = aedile_maintenance_job_seed();
-    for (int32_t at = 0; at < len; at++) {
-        uint64_t bits = seed + ++drawn * 0x9e3779b97f4a7c15;
-        bits = (bits ^ bits >> 30) * 0xbf58476d1ce4e5b9;
-        bits = (bits ^ bits >> 27) * 0x94d049bb133111eb;
-        AT(uint8_t, buffer)[at] = (uint8_t)(bits ^ bits >> 31);
+    uint64_t bits = 0;
+    for (int32_t at = 0; at < len; at++, bits >>= 8) {
+        if (at % 8 == 0) bits = aedile_maintenance_job_random();
+        AT(uint8_t, buffer)[at] = (uint8_t)bits;
     }
     return 0;
 }

@@ -14,6 +14,7 @@ import { fileURLToPath, pathToFileURL } from 'node:url';
 
 import { bundle, bundler, write } from './bundle.mjs';
 import { NeedsFullBuild, fingerprint, split } from './development.mjs';
+import { explain } from './explain.mjs';
 import { usesCurrentRun } from './usage.mjs';
 import { CURRENT_RUN, cut } from './wit.mjs';
 
@@ -141,5 +142,6 @@ try {
   else await build(source, module);
 } catch (error) {
   console.error(`build: ${error.message}`);
+  for (const reason of explain(error.message)) console.error(`build: ${reason}`);
   exit(1);
 }

@@ -80,11 +80,11 @@ async function wrapped(specifier, importer, grants, purpose) {
 
 /** @param {string[]} grants */
 function setup(grants) {
-  const install = `import { install } from ${sdkFile('fetch.js')};`;
-  if (!grants.includes('http.send')) return `${install} install();`;
+  const install = `import { installWith } from ${sdkFile('fetch.js')};`;
+  if (!grants.includes('http.send')) return `${install} installWith();`;
   return `${install} import { callHost } from ${sdkFile('errors.js')};
-    import { send } from 'aedile:maintenance/http@0.1.0';
-    install((request) => callHost(send, [request]));`;
+    import { exchange } from 'aedile:maintenance/http@0.1.0';
+    installWith((request, options) => callHost(exchange, [request, options]));`;
 }
 
 /**

@@ -1,16 +1,20 @@
 // A fake host for a plugin's tests. Load it first: `node --import ./vendor/aedile-plugin/testing.mjs --test`.
 
+import { createHash } from 'node:crypto';
 import { register } from 'node:module';
 
 import { bytes, callError } from './fake/calls.mjs';
+import { clusterFunctions } from './fake/cluster.mjs';
 import { FakeDatabase } from './fake/databases.mjs';
 import { fileFunctions } from './fake/files.mjs';
+import { exchanged } from './fake/http.mjs';
 import { keyFunctions } from './fake/keys.mjs';
 import { addTo, canonical, partitionOf, recordFunctions, streamFunctions } from './fake/streams.mjs';
-import { install } from './fetch.js';
+import { installWith } from './fetch.js';
 
 register('./testing-loader.mjs', import.meta.url);
 
+/** @typedef {import('aedile:maintenance/health@0.1.0').JobHealth} JobHealth */
 /** @typedef {Pick<FakeHost, 'kv' | 'streams' | 'partitions'>} View */
 /** @typedef {Record<string, Record<string, (...args: any[]) => unknown>>} Interfaces */
 
@@ -35,6 +39,10 @@ export class FakeHost {
   partitions = new Map();
   /** @type {Map<string, FakeDatabase>} The databases by name. */
   databases = new Map();
+  /** @type {Map<string, string>} The secrets that the plugin may read. */
+  secrets = new Map();
+  /** @type {Map<string, JobHealth>} The jobs' health by name. */
+  jobs = new Map();
   /** The prefixes of other writable keys. Narrow them to what the operator grants. */
   kvPrefixes = [''];
   /** The prefixes of the grant `records.append`. */
@@ -52,6 +60,7 @@ export class FakeHost {
   /** @type {import('aedile:maintenance/run@0.1.0').Info} The run of every tick. Change its `id` to start another. */
   currentRun = { id: 'dry-run', trigger: 'schedule', scheduledAt: this.now };
   #nextId = 0n;
+  #drawn = 0;
   /** @type {View | undefined} */
   #view;
 
@@ -67,18 +76,19 @@ export class FakeHost {
         epoch: () => 1n,
         now: () => this.now,
         seed: () => 1n,
+        random: () => createHash('sha256').update(String(this.#drawn++)).digest().readBigUInt64BE(),
         shouldStop: () => false,
         cpuLeftMs: () => 5000n,
         wallLeftMs: () => 60_000n,
       },
-      run: { input: () => this.input, current: () => ({ ...this.currentRun }) },
+      run: { input: () => this.input, current: () => ({ ...this.currentRun }), currentTrigger: () => this.currentRun.trigger },
       logging: { log: (level, message) => this.log.push(`${level}: ${message}`) },
       metrics: {
         gauge: (metric, value) => (this.metrics[metric] = value),
         count: (metric, by) => (this.metrics[metric] = (this.metrics[metric] ?? 0) + Number(by)),
       },
     };
-    for (const part of [keyFunctions, fileFunctions, streamFunctions, recordFunctions, FakeDatabase.functions]) {
+    for (const part of [clusterFunctions, keyFunctions, fileFunctions, streamFunctions, recordFunctions, FakeDatabase.functions]) {
       for (const [module, functions] of Object.entries(part(this))) {
         this.functions[module] = { ...this.functions[module], ...functions };
       }
@@ -124,6 +134,18 @@ export class FakeHost {
   }
 
   /**
+   * Sets what `health.jobs` returns for a job.
+   * @param {string} name
+   * @param {JobHealth['condition']} [condition]
+   * @param {Partial<JobHealth>} [fields]
+   */
+  addJob(name, condition = 'ok', fields = {}) {
+    const job = { name, condition, reason: '', permanent: false, alerting: false, ...fields };
+    this.jobs.set(name, job);
+    return job;
+  }
+
+  /**
    * Creates a stream unless it exists. Change the result to set its TTL or retention.
    * @param {string} name
    * @param {{contentType?: string, partitions?: number}} [options]
@@ -166,15 +188,16 @@ export class FakeHost {
  * Calls a function of the current host.
  * @param {string} module
  * @param {string} name
- * @param {unknown[]} args
+ * @param {any[]} args
  * @returns {any}
  */
 export function call(module, name, args) {
   const found = current?.functions[module]?.[name];
   if (found) return found(...args);
+  if (module === 'http' && name === 'exchange') return exchanged(call('http', 'send', [args[0]]), args[1]);
   // A plugin reports this as the reason for its failure.
   const message = `the fake host has no ${module}.${name}; add it to host.functions`;
   throw callError('denied', message);
 }
 
-install((request) => call('http', 'send', [request]));
+installWith((request, options) => call('http', 'exchange', [request, options]));

@@ -1,7 +1,7 @@
-// Finds out whether a project uses `run.current`.
+// Finds out whether a project uses `run.current`, `run.currentTrigger` or `job.random`.
 //
-// That function needs no grant, so the manifest does not say. Nodes before 0.1.4 refuse a module
-// that imports it, so the build leaves it out unless the source names it.
+// They need no grant, so the manifest does not say. Nodes before 0.1.4 refuse a module
+// that imports them, so the build leaves them out unless the source names one.
 
 import { existsSync, readFileSync } from 'node:fs';
 
@@ -12,6 +12,8 @@ const USES = [
   /\brun\??\.current\b/,
   /\bcurrent\(\s*\)/,
   /\bcurrent\b[^{}]*}\s*(from\s*['"]aedile:|=\s*(\w+\.)?run\b)/,
+  /\bcurrentTrigger\b|\bjob\??\.random\b/,
+  /\brandom\b[^{}]*}\s*(from\s*['"]aedile:|=\s*(\w+\.)?job\b)/,
 ];
 
 /** A package's file counts only if it uses the SDK. @param {string} path */
@@ -22,7 +24,7 @@ function namesIt(path) {
 }
 
 /**
- * Whether the plugin in a file names the function. Its imports count if there is a bundler.
+ * Whether the plugin in a file names one of the functions. Its imports count if there is a bundler.
  * @param {string} source
  * @param {string[]} grants
  * @returns {Promise<boolean>}

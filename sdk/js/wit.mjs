@@ -11,8 +11,8 @@ import { GRANTS } from './grants.mjs';
 
 /** It needs no grant. The build adds it to the grants of a project that uses it. */
 export const CURRENT_RUN = 'run.current';
-/** @type {typeof GRANTS} */
-const NEEDS = { ...GRANTS, [CURRENT_RUN]: CURRENT_RUN };
+/** @type {typeof GRANTS} The other two need the same release, so they come and go with it. */
+const NEEDS = { ...GRANTS, [CURRENT_RUN]: CURRENT_RUN, 'run.current-trigger': CURRENT_RUN, 'job.random': CURRENT_RUN };
 
 /**
  * The grant that a function needs, if any.

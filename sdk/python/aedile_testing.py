@@ -7,6 +7,7 @@ import inspect
 import itertools
 import json
 import pkgutil
+import random
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass, replace
@@ -15,8 +16,9 @@ from typing import Any, NoReturn, TypeVar
 
 sys.path[:0] = [str(Path(__file__).parent / folder) for folder in (".", "bindings")]
 
-from aedile_fake import files, keys, streams
+from aedile_fake import cluster, files, keys, outbound, streams
 from aedile_fake.streams import Partition, canonical
+from wit_world.imports.health import Condition, JobHealth
 from wit_world.imports.records import NewRecord, RecordHeader, StreamRecord
 from wit_world.imports.run import Info, Trigger
 from wit_world.imports.streams import StreamDescription
@@ -109,6 +111,8 @@ class FakeHost:
         self.streams: dict[str, StreamDescription] = {}
         self.partitions: dict[int, Partition] = {}
         self.databases: dict[str, databases.FakeDatabase] = {}
+        self.secrets: dict[str, str] = {}
+        self.jobs: dict[str, JobHealth] = {}
         self.kv_prefixes = [""]
         self.append_prefixes = ["/"]
         self._ids = itertools.count()
@@ -128,14 +132,18 @@ class FakeHost:
                 "job.epoch": lambda: 1,
                 "job.now": lambda: self.now,
                 "job.seed": lambda: 1,
+                "job.random": functools.partial(random.Random(1).getrandbits, 64),
                 "job.should_stop": lambda: False,
                 "job.cpu_left_ms": lambda: 5000,
                 "job.wall_left_ms": lambda: 60_000,
                 "run.input": lambda: self.input,
                 "run.current": lambda: replace(self.current_run),
+                "run.current_trigger": lambda: self.current_run.trigger,
                 "logging.log": lambda level, message: self.log.append(f"{level.name}: {message}"),
                 "metrics.gauge": self.metrics.__setitem__,
                 "metrics.count": self._count,
+                "http.exchange": outbound.exchange,
+                **cluster.functions(self),
                 **keys.functions(self),
                 **databases.functions(self),
                 **files.functions(self),
@@ -166,6 +174,13 @@ class FakeHost:
     def add_database(self, name: str, dialect: str = "postgres") -> databases.FakeDatabase:
         """List a database for the plugin. Script its answers on the result."""
         return self.databases.setdefault(name, databases.FakeDatabase(dialect))
+
+    def add_job(self, name: str, condition: str = "ok", **fields: Any) -> JobHealth:
+        """Set what ``health.jobs`` returns for a job. ``fields`` are those of ``JobHealth``."""
+        absent = dict.fromkeys(["since", "last_success", "next_run", "resolved", "rollback"])
+        fields = {**absent, "reason": "", "permanent": False, "alerting": False, **fields}
+        self.jobs[name] = JobHealth(name, Condition[condition.upper()], **fields)
+        return self.jobs[name]
 
     def add_stream(
         self, name: str, content_type: str = "application/octet-stream", partitions: int = 1

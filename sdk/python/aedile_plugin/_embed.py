@@ -26,7 +26,8 @@ _UNUSABLE = (".pyc", ".pyi", ".so", ".dylib", ".pyd")
 # when a tick starts, and the others would be compiled again in every tick.
 _PRELOADED = {
     "httpx": ("httpx", "httpcore"),
-    "requests": ("requests",),
+    # A response can be in any character set.
+    "requests": ("requests", "encodings"),
     "zoneinfo": ("zoneinfo", "tzdata"),
 }
 _RESOURCE_READERS = ("importlib.readers", "importlib.resources._adapters")

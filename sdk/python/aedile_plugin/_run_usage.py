@@ -1,7 +1,7 @@
-"""Finds out whether a project uses ``run.current``.
+"""Finds out whether a project uses ``run.current``, ``run.current_trigger`` or ``job.random``.
 
-That function needs no grant, so the manifest does not say. Nodes before 0.1.4 refuse a module
-that imports it, so the build leaves it out unless the source names it.
+They need no grant, so the manifest does not say. Nodes before 0.1.4 refuse a module
+that imports them, so the build leaves them out unless the source names one.
 """
 
 from __future__ import annotations
@@ -18,7 +18,10 @@ from development import (  # type: ignore[import-not-found]
     imports_of,
 )
 
-_USE = re.compile(rb"\brun\.current\b|\bcurrent\(\s*\)|\brun import (?:\([^)]*|.*)\bcurrent\b")
+_USE = re.compile(
+    rb"\brun\.current\b|\bcurrent\(\s*\)|\brun import (?:\([^)]*|.*)\bcurrent\b"
+    rb"|\bcurrent_trigger\b|\bjob\.random\b|\bjob import (?:\([^)]*|.*)\brandom\b"
+)
 _SDK = re.compile(rb"\b(aedile_plugin|wit_world)\b")
 
 
@@ -43,5 +46,5 @@ def _sources(entry: Path) -> Iterator[bytes]:
 
 
 def uses_current_run(entry: Path) -> bool:
-    """Whether the plugin in ``entry`` names the function."""
+    """Whether the plugin in ``entry`` names one of the functions."""
     return any(map(_USE.search, _sources(entry)))

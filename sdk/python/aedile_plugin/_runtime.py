@@ -10,7 +10,7 @@ from typing import NoReturn
 
 from wit_world.imports.logging import Level, log
 
-from . import _tls
+from . import _native, _tls
 
 if sys.platform == "wasi":
     sys.modules["ssl"] = _tls
@@ -29,6 +29,8 @@ for _name in _LAZY_IMPORTS.split():
 
 if not logging.root.handlers:
     logging.root.setLevel(logging.INFO)
+    # At that level it would log every URL, with any login or token.
+    logging.getLogger("httpx").setLevel(logging.WARNING)
 
 # The host truncates longer lines, and aborts the tick if a call is very large.
 _LINE_LENGTH = 4096
@@ -90,7 +92,12 @@ def _location(error: BaseException) -> str:
 
 def describe(error: BaseException) -> str:
     """An exception's type, message and location."""
-    return f"{type(error).__name__}: {error}"[: _LINE_LENGTH // 4] + _location(error)
+    text = f"{type(error).__name__}: {error}"
+    # A package may replace the error of its own import.
+    earlier = f"{type(error.__context__).__name__}: {error.__context__}"
+    if reason := _native.explain(f"{text}\n{earlier}", _native.installed):
+        text = f"{reason}: {text}"
+    return text[: _LINE_LENGTH // 4] + _location(error)
 
 
 def crash(error: BaseException) -> NoReturn:

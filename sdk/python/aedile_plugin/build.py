@@ -21,6 +21,7 @@ sys.dont_write_bytecode = True
 # Beside this program; not by way of the package, which needs the host.
 from contract import CURRENT_RUN, INTERFACES, cut  # noqa: E402
 from development import NeedsFullBuild, fingerprint, interpreter_source, split  # noqa: E402
+import _native  # noqa: E402
 from _run_usage import uses_current_run  # noqa: E402
 
 HERE = Path(__file__).resolve().parent
@@ -29,6 +30,8 @@ COMPILER = "componentize-py"
 ENTRY = """\
 import importlib
 from aedile_plugin._embed import embed
+from aedile_plugin import _native
+_native.installed += {native!r}
 Maintenance = importlib.import_module({name!r}).Maintenance
 embed({name!r})
 """
@@ -80,13 +83,14 @@ def _compile(source: Path, module: Path) -> None:
         raise ValueError(f"manifest.json: {CURRENT_RUN} needs no grant; remove it")
     if uses_current_run(source):
         grants = [*grants, CURRENT_RUN]
+    native = _native.find(site.getsitepackages())
     with tempfile.TemporaryDirectory(prefix="aedile-") as folder:
         wit, layer = Path(folder, "wit"), Path(folder, "layer")
         wit.mkdir()
         cut(HERE / "wit", wit, grants)
         # The compiler writes beside the sources, so it gets a copy of these.
         shutil.copytree(HERE, layer / HERE.name, ignore=shutil.ignore_patterns("wit"))
-        (layer / "_aedile_entry.py").write_text(ENTRY.format(name=source.stem), encoding="utf-8")
+        (layer / "_aedile_entry.py").write_text(ENTRY.format(name=source.stem, native=native), encoding="utf-8")
         command = [
             _compiler(),
             *("--quiet", "--wit-path", str(wit), "--world", "plugin"),
@@ -99,7 +103,7 @@ def _compile(source: Path, module: Path) -> None:
         ended = subprocess.run(command, check=False, stderr=subprocess.PIPE, encoding="utf-8", errors="replace")
         sys.stderr.write(ended.stderr)
         if ended.returncode != 0:
-            raise ValueError(_explain(ended.stderr))
+            raise ValueError(_native.explain(ended.stderr, native) or _explain(ended.stderr))
     with module.open("ab") as out:
         out.write(_section(b"aedile:manifest", manifest))
 

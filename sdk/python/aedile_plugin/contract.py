@@ -14,7 +14,9 @@ from _grants import GRANTS
 
 # It needs no grant. The build adds it to the grants of a project that uses it.
 CURRENT_RUN = "run.current"
-_NEEDS = {**GRANTS, CURRENT_RUN: CURRENT_RUN}
+# The other two need the same release, so they come and go with it.
+_ON_USE = (CURRENT_RUN, "run.current-trigger", "job.random")
+_NEEDS = {**GRANTS, **dict.fromkeys(_ON_USE, CURRENT_RUN)}
 INTERFACES = sorted({function.partition(".")[0] for function in GRANTS})
 
 

@@ -4,15 +4,12 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use aedile_tests_examples::{Language, build};
-use aedile_tests_support::binary::{self, Node};
 use aedile_tests_support::databases::{Database, Kind};
-use aedile_tests_support::environment::BOUND;
-use aedile_tests_support::wait::until;
 use serde_json::{Value, json};
-use tempfile::TempDir;
+
+use crate::site::Site;
 
 const LEDGER: &str = r#"
     CREATE TABLE "all ""types""" AS SELECT
@@ -31,83 +28,13 @@ const LEDGER: &str = r#"
 const CONFLICTS_ONCE: &str =
     "DO $$ BEGIN IF nextval('attempt') = 1 THEN RAISE serialization_failure; END IF; END $$";
 
-/// A standalone node with one plugin.
-struct Site {
-    node: Node,
-    folder: TempDir,
-    plugin: &'static str,
-}
-
-fn aedile(folder: &Path, args: &[&str]) -> Command {
-    let mut command = binary::unconfigured(binary::path());
-    command.current_dir(folder).args(args);
-    command
-}
-
-impl Site {
-    async fn start(plugin: &'static str, module: &[u8], databases: &[(&str, Database)]) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path();
-        let mut settings = format!(
-            "compile-timeout = '10m'\ncache-dir = {:?}\n",
-            path.join("cache")
-        );
-        for (name, database) in databases {
-            let url = database.url();
-            settings += &format!("[databases.{name}]\nurl = '{url}'\nplugins = ['{plugin}']\n");
-        }
-        fs::write(path.join("aedile.toml"), settings).unwrap();
-        fs::write(path.join("module.wasm"), module).unwrap();
-        let run = aedile(path, &["run", "--standalone", "--admin", "127.0.0.1:0"]);
-        let mut node = Node::of(run, "node", path);
-        until("the node leads", BOUND, async || {
-            assert_eq!(node.ended(), None, "{}", node.log());
-            let output = aedile(path, &["status", "--json"]).output().unwrap();
-            let status: Value = serde_json::from_slice(&output.stdout).ok()?;
-            status["leases"][0]["holder"].as_str().map(drop)
-        })
-        .await;
-        Self {
-            node,
-            folder,
-            plugin,
-        }
+async fn start(plugin: &'static str, module: &[u8], databases: &[(&str, Database)]) -> Site {
+    let mut settings = String::new();
+    for (name, database) in databases {
+        let url = database.url();
+        settings += &format!("[databases.{name}]\nurl = '{url}'\nplugins = ['{plugin}']\n");
     }
-
-    /// Runs `aedile plugin …` to its end, and asserts its exit code.
-    fn command(&self, code: i32, args: &[&str]) -> Value {
-        let args = [&["plugin"], args, &["--json", "--wait", "10m"]].concat();
-        let output = aedile(self.folder.path(), &args).output().unwrap();
-        assert_eq!(
-            output.status.code(),
-            Some(code),
-            "{output:?}\n{}",
-            self.node.log()
-        );
-        serde_json::from_slice(&output.stdout).unwrap()
-    }
-
-    fn deploy(&self, grant: &str, config: &Value) {
-        let (grants, config) = (format!("sql.query,sql.execute,{grant}"), config.to_string());
-        self.command(
-            0,
-            &[
-                "deploy",
-                "module.wasm",
-                "--grant",
-                &grants,
-                "--plugin-config",
-                &config,
-            ],
-        );
-    }
-
-    fn request(&self, code: i32, input: &str) -> Value {
-        self.command(
-            code,
-            &["run", self.plugin, "--input", &json!(input).to_string()],
-        )
-    }
+    Site::start(plugin, module, &settings).await
 }
 
 async fn check_sdk(language: Language) {
@@ -116,8 +43,8 @@ async fn check_sdk(language: Language) {
     let mut raw = database.raw().await.unwrap();
     raw.run(LEDGER).await.unwrap();
     let databases = [("app", database)];
-    let site = Site::start("ledger", &module, &databases).await;
-    site.deploy("run.input", &json!({}));
+    let site = start("ledger", &module, &databases).await;
+    site.deploy("sql.query,sql.execute,run.input", &json!({}));
 
     // The guest checks the types of the row, and inserts it again.
     assert_eq!(site.request(0, "copy")["run"]["summary"], "copied 1");
@@ -207,7 +134,7 @@ async fn the_row_archive_moves_old_rows_to_files() {
             .unwrap();
         databases.push((name, database));
     }
-    let site = Site::start("row-archive", &module, &databases).await;
+    let site = start("row-archive", &module, &databases).await;
     let files = site
         .folder
         .path()
@@ -215,7 +142,7 @@ async fn the_row_archive_moves_old_rows_to_files() {
     for (name, database) in &databases {
         let config =
             json!({"database": name, "table": name, "column": "at", "days": 1, "batch": 10});
-        site.deploy("bucket.put", &config);
+        site.deploy("sql.query,sql.execute,bucket.put", &config);
         site.command(0, &["run", site.plugin]);
         let mut raw = database.raw().await.unwrap();
         let left = raw

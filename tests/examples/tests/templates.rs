@@ -127,6 +127,7 @@ async fn projects_in_c_javascript_and_python_build_and_run() {
         let tests = [
             "behaviours.test.js",
             "helpers.test.js",
+            "services.test.js",
             "run.test.js",
             "sql.test.js",
         ];
@@ -145,6 +146,7 @@ async fn projects_in_c_javascript_and_python_build_and_run() {
                 "test_helpers.py",
                 "test_http.py",
                 "test_run.py",
+                "test_services.py",
                 "test_sql.py",
             ],
         );
@@ -176,6 +178,27 @@ fn a_typescript_project_is_checked_against_the_sdk_and_builds() {
         &mut build_command(&project),
         6,
         "'bigint' is not assignable",
+    );
+}
+
+#[test]
+fn build_explains_an_import_that_cannot_work() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let project = create(folder.path(), "script", "js");
+    symlink(Toolchain::node_modules(), project.join("node_modules")).expect("a link");
+    let source = "import 'node:crypto'; export const maintenance = {};";
+    fs::write(project.join("plugin.js"), source).expect("a file");
+    assert_fails(&mut build_command(&project), 6, "own modules (node:crypto)");
+
+    let (project, python) = (create(folder.path(), NAME, "python"), Toolchain::python());
+    let venv = python.ancestors().nth(2).expect("a virtual environment");
+    symlink(venv, project.join(".venv")).expect("a link");
+    // The compiler itself is a package with compiled code.
+    fs::write(project.join("plugin.py"), "import componentize_py").expect("a file");
+    assert_fails(
+        &mut build_command(&project),
+        6,
+        "componentize_py needs compiled",
     );
 }
 
