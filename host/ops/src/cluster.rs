@@ -10,7 +10,7 @@ use aedile_log::internal::{SnapshotRole, snapshot_control};
 use aedile_log::{DialectOptions, Log, LogError, LogErrorKind, LogOptions, MetaUrl, Reader};
 use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule};
 use aedile_runtime::internal::{Versions, instance_of};
-use aedile_runtime::{Builtin, DatabaseAccess, HttpAccess, OrphanOptions, RunLimits};
+use aedile_runtime::{Builtin, DatabaseAccess, HttpAccess, OrphanOptions, RunLimits, SecretAccess};
 use aedile_storage::{StorageUri, Store, StoreOptions};
 use aedile_supply::{Bundle, Trust};
 
@@ -56,6 +56,8 @@ pub struct Cluster {
     pub picomq: Option<aedile_runtime::PicomqApi>,
     /// The databases that a new module's dry run reads.
     pub databases: DatabaseAccess,
+    /// The secrets whose names the dry run of a file's job checks. None is read.
+    pub secrets: SecretAccess,
     /// The origins against which a new module's dry run checks its requests. If there are none, it
     /// accepts any.
     pub http: HttpAccess,
@@ -90,6 +92,7 @@ impl Cluster {
             wal: None,
             picomq: None,
             databases: DatabaseAccess::default(),
+            secrets: SecretAccess::default(),
             http: HttpAccess::default(),
             builtins: aedile_builtins::defaults(),
             builtin_run_limits: BTreeMap::new(),
@@ -206,9 +209,13 @@ impl Cluster {
                 .builtin_module(name)
                 .filter(|_| instance_of(name).is_none())
             else {
+                let reason = match instance_of(name) {
+                    Some(_) => "it is an instance",
+                    None => "it is not built in",
+                };
                 let names: Vec<_> = aedile_builtins::PLUGINS.iter().map(|p| p.name).collect();
                 return Err(Error::Invalid(format!(
-                    "cannot reset `{name}`: it is not one of the built-in plugins {}. Use \
+                    "cannot reset `{name}`: {reason} (the built-in plugins are {}). Use \
                      `aedile plugin rollback {name}` or `aedile plugin remove {name}`",
                     names.join(", ")
                 )));

@@ -15,6 +15,8 @@ const CANDIDATE_RULES: Release = [0, 1, 3];
 const JOB_RULES: Release = [0, 1, 4];
 /// The first release with the interface `sql`.
 const SQL: Release = [0, 1, 4];
+/// The first release with the interfaces `secrets` and `health`.
+const SECRETS: Release = [0, 1, 4];
 
 /// One note for each such node and each part that it does not honour.
 pub(crate) async fn notes(log: &Log, report: &Report) -> Vec<String> {
@@ -55,6 +57,13 @@ fn gaps(report: &Report) -> Vec<(Release, &'static str)> {
     }
     if ListedService::needed_by(&report.requested).contains(&ListedService::Sql) {
         gaps.push((SQL, "cannot load a module that imports `sql`"));
+    }
+    let requests = |grant| report.requested.contains(&grant);
+    if requests(Grant::SECRETS_GET) || requests(Grant::HEALTH_JOBS) {
+        gaps.push((
+            SECRETS,
+            "cannot load a module that imports `secrets` or `health`",
+        ));
     }
     if report.changes_lease {
         gaps.push((JOB_RULES, "does not fence its last tick under the old lease, so that tick can overwrite newer keys"));

@@ -1,5 +1,6 @@
 //! Selects plugins in a node's configuration.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -20,6 +21,23 @@ impl PluginPattern {
             Some(module) => is_name(module).then(|| Self(text.to_owned())),
             None => is_plugin_name(text).then(|| Self(text.to_owned())),
         }
+    }
+
+    /// Parses items that are separated by commas. The error quotes none of them.
+    pub(crate) fn parse_list(text: &str) -> Result<BTreeSet<Self>, String> {
+        let items = text
+            .split(',')
+            .map(str::trim)
+            .filter(|item| !item.is_empty());
+        let parse = |(position, item): (usize, &str)| {
+            Self::parse(item).ok_or_else(|| {
+            format!(
+                "item {position} is neither a plugin's name nor NAME.* for a module's instances; \
+                     separate items with commas"
+            )
+        })
+        };
+        (1..).zip(items).map(parse).collect()
     }
 
     /// Whether it is one plugin's name.

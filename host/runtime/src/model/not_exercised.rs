@@ -25,6 +25,8 @@ pub enum DataSource {
     Input,
     /// The result of a SQL statement.
     Sql,
+    /// The value of a named secret.
+    Secrets,
 }
 
 /// Code of a plugin that a dry run could not run on real data.
@@ -56,9 +58,10 @@ impl NotExercised {
         self.source == DataSource::Records
     }
 
-    /// Whether it deserves a warning. No dry run gets HTTP responses, and many jobs ignore them.
+    /// Whether it deserves a warning. No dry run gets HTTP responses or secrets, and many jobs work
+    /// the same without them.
     pub fn is_notable(&self) -> bool {
-        self.source != DataSource::Http || self.failure.is_some()
+        !matches!(self.source, DataSource::Http | DataSource::Secrets) || self.failure.is_some()
     }
 }
 
@@ -69,6 +72,7 @@ impl fmt::Display for NotExercised {
             DataSource::Http => "HTTP responses",
             DataSource::Input => "an input",
             DataSource::Sql => "SQL results",
+            DataSource::Secrets => "secrets",
         };
         write!(f, "{INTRODUCTION}{data} was not exercised: {}", self.reason)?;
         match &self.failure {
