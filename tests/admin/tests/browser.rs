@@ -110,6 +110,7 @@ fn jobs_file() -> String {
     let mut jobs = vec![
         job("totals", once, "DELETE FROM `<img src=x>`"),
         job("create", leap_day, "CREATE TABLE `<img src=x>` (n)"),
+        job(&"wide".repeat(12), leap_day, "SELECT 1"),
     ];
     jobs.extend((0..25).map(|n| job(&format!("leap-{n:02}"), leap_day, "SELECT 1")));
     jobs.concat()

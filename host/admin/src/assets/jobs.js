@@ -185,14 +185,14 @@ export function createJobs(api) {
           h('p', null, (overall.brief && worstLinks()) || tally),
           overall.brief && doubt && h('p', null, `${doubt}.`)));
     },
-    /** @param {(job: Health) => unknown} row */
-    view: (row) => h('section', { id: 'jobs', key: 'jobs', 'aria-labelledby': 'jobs-title' },
+    /** @type {(row: (job: Health) => unknown, note: string | false) => unknown} */
+    view: (row, note) => h('section', { id: 'jobs', key: 'jobs', 'aria-labelledby': 'jobs-title' },
       controls(),
       error && h('p', { class: 'notice warn', key: 'error', role: 'alert' }, `Cannot update the list: ${error}`),
       h('div', { class: 'panel jobs' }, columnTitles(),
         h('ul', { class: 'list', id: 'job-list' }, shown?.jobs.length
           ? shown.jobs.map((job) => h('li', { key: job.plugin, id: `plugin-${job.plugin}` }, row(job)))
           : h('li', { class: 'calm none' }, placeholder()))),
-      h('div', { class: 'foot' }, legend(), h('span', null, `Times in ${ZONE}`), shown && pager(shown))),
+      h('div', { class: 'foot' }, legend(), h('span', null, `Times in ${ZONE}`, note && `. ${note}.`), shown && pager(shown))),
   };
 }

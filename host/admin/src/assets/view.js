@@ -116,12 +116,11 @@ function runner(s, name) {
   return other?.status ?? s.overview.node;
 }
 
-function concerns(s, act) {
+// What needs attention apart from the jobs' health, each as a colour, a title and a text.
+function problems(s) {
   const { node } = s.overview;
   const lines = [];
   const add = (kind, title, text) => lines.push([kind, title, text]);
-  const verdict = act.jobs.verdict();
-  if (verdict.brief) add(verdict.colour, verdict.headline, act.jobs.worstLinks());
   if (node.log) add('bad', 'Metadata log', node.log);
   if (node.store_suspect) add('bad', 'Storage', node.store_suspect);
   for (const held of s.overview.lost_holds) add('bad', 'Hold', `${held} has disappeared from the store`);
@@ -158,6 +157,13 @@ function concerns(s, act) {
     add('warn', 'Conflicts', `${count(leader.backlog.conflicts, 'mark')}; object ${conflict.id}: ${conflict.reason}`);
   }
   for (const note of node.store_notes) add('calm', 'Storage', note);
+  return lines;
+}
+
+function concerns(s, act) {
+  const lines = problems(s);
+  const verdict = act.jobs.verdict();
+  if (verdict.brief) lines.unshift([verdict.colour, verdict.headline, act.jobs.worstLinks()]);
   return h('section', { class: 'panel concerns', 'aria-labelledby': 'concerns' },
     h('h2', { id: 'concerns' }, 'Needs attention'),
     lines.length === 0
@@ -292,12 +298,16 @@ function job(s, act, health) {
   return jobRow(health, { report, now: databaseNow(s), buttons });
 }
 
-const jobs = (s, act) => act.jobs.view((health) => job(s, act, health));
+const jobs = (s, act) => act.jobs.view((health) => job(s, act, health),
+  s.overview.plugins.some(({ seen }) => seen !== null) && 'Runs on other nodes can take a minute to appear');
 
 // Why the verdict must not be green even if no job is known to fail.
-function doubt({ link, overview: { database, leader } }) {
-  if (link === 'lost') return 'Health may be out of date: the node is not responding';
+function doubt(s) {
+  const { database, leader } = s.overview;
+  if (s.link === 'lost') return 'Health may be out of date: the node is not responding';
   if (database.error || database.ago_ms === null) return 'Health may be out of date: the database has not answered';
+  const [, subject, problem] = problems(s).find(([colour]) => colour === 'bad') ?? [];
+  if (problem) return `${subject}: ${problem}`;
   if (leader.frozen) return 'All jobs are frozen';
   if (leader.native) return 'Aedile is on standby: PicoMQ holds the lease';
   return leader.holder ? null : 'There is no leader to run jobs';
@@ -399,7 +409,7 @@ function runs(s, act) {
   return h('section', { 'aria-labelledby': 'runs' },
     h('div', { class: 'head' }, h('h2', { id: 'runs' }, 'Runs'),
       !s.plugin && h('label', { class: 'filter' }, h('span', { class: 'hidden' }, 'Plugin'),
-        h('select', { onchange: (event) => act.filter({ plugin: event.target.value }) },
+        h('select', { value: s.filter.plugin, onchange: (event) => act.filter({ plugin: event.target.value }) },
           h('option', { value: '' }, 'All plugins'),
           names.map((name) => h('option', { key: name, value: name }, name)))),
       h('label', { class: 'filter' },
