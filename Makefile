@@ -122,6 +122,8 @@ SMOKE += handovers:: takeover::
 SMOKE += sql_calls::
 # The built-in jobs and their file.
 SMOKE += manual::jobs jobs_file::
+# Named secrets.
+SMOKE += secrets::
 # Restores, standalone and beside PicoMQ.
 SMOKE += manual::standalone manual::recovery recovery::archive_is_restored_into_any_database
 test-smoke: tools/gate
