@@ -65,6 +65,11 @@ impl Plugin for Notify {
         let has_pending = records.values().any(|record| !record.pending.is_empty());
         match (delivery, trigger) {
             (Ok(report), RunTrigger::Request) => Ok(report),
+            (Ok(report), _) if has_pending && due.is_empty() => Ok(Report {
+                summary: "gathering changes for one message".to_owned(),
+                more: true,
+                ..report
+            }),
             (Ok(report), _) => Ok(Report {
                 more: has_pending,
                 ..report
