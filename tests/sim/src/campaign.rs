@@ -127,11 +127,13 @@ pub enum Suite {
     Jobs,
     /// Files of jobs that are applied, interrupted and repeated, between other commands.
     Apply,
+    /// The health that commands and the API show, while jobs and leaders fail.
+    Health,
 }
 
 impl Suite {
     /// All suites.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Faults,
         Self::Commands,
         Self::Trash,
@@ -139,6 +141,7 @@ impl Suite {
         Self::Standalone,
         Self::Jobs,
         Self::Apply,
+        Self::Health,
     ];
 
     /// The beginning of its test's name.
@@ -151,6 +154,7 @@ impl Suite {
             Self::Standalone => "random_standalone",
             Self::Jobs => "random_jobs",
             Self::Apply => "random_files",
+            Self::Health => "random_health",
         }
     }
 
@@ -161,7 +165,7 @@ impl Suite {
             Self::Commands => Plan::with_commands(seed),
             Self::Trash => trash::plan(seed),
             Self::Disasters => disaster::plan(seed),
-            Self::Standalone | Self::Jobs | Self::Apply => standalone::plan(seed),
+            Self::Standalone | Self::Jobs | Self::Apply | Self::Health => standalone::plan(seed),
         }
     }
 
@@ -174,6 +178,7 @@ impl Suite {
             Self::Standalone => standalone::run(plan),
             Self::Jobs => disaster::jobs::run(plan),
             Self::Apply => disaster::apply::run(plan),
+            Self::Health => disaster::jobs::health::run(plan),
         }
     }
 
@@ -186,6 +191,7 @@ impl Suite {
             Self::Standalone => &standalone::KINDS,
             Self::Jobs => &crate::jobs::KINDS,
             Self::Apply => &crate::jobs_file::KINDS,
+            Self::Health => &crate::jobs::health::KINDS,
         }
     }
 
@@ -193,7 +199,7 @@ impl Suite {
     fn seeds_to_cover(self) -> u64 {
         match self {
             Self::Apply => 50,
-            Self::Jobs => 500,
+            Self::Jobs | Self::Health => 500,
             _ => 1000,
         }
     }

@@ -8,6 +8,7 @@ use aedile_clock::UnixMillis;
 use aedile_lease::protocol::{Claim, Request, Row};
 use aedile_lease::simulation::internal::Call;
 use aedile_lease::{LeaseName, frozen_by};
+use aedile_log::internal::HealthRow;
 use aedile_log::simulation::{Failure, Reply, Statement, Term};
 use aedile_log::{
     DivergenceRecord, LeaseRecord, NodeRecord, PICOMQ_LEASE, RunRecord, Verification,
@@ -115,9 +116,33 @@ pub(crate) struct Database {
     pub(crate) nodes: BTreeMap<String, NodeRecord>,
     /// The run history, oldest first.
     pub(crate) runs: Vec<RunRecord>,
+    /// The facts about each plugin's health.
+    pub(crate) health: BTreeMap<String, HealthRow>,
 }
 
 impl Database {
+    pub(crate) fn put_health(&mut self, rows: Vec<HealthRow>) -> Result<(), Failure> {
+        if self.read_only {
+            return Err(Failure::ReadOnly);
+        }
+        for row in rows {
+            let stored = self.health.get(&row.plugin);
+            if stored.is_none_or(|stored| stored.serial < row.serial) {
+                self.health.insert(row.plugin.clone(), row);
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn delete_health(&mut self, plugin: &str, serial: i64) -> Result<(), Failure> {
+        if self.read_only {
+            return Err(Failure::ReadOnly);
+        }
+        self.health
+            .retain(|name, row| name != plugin || row.serial != serial);
+        Ok(())
+    }
+
     pub(crate) fn change(&mut self) -> &mut Tables {
         self.past.push_back(self.tables.clone());
         if self.past.len() > BEHIND {

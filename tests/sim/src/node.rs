@@ -10,6 +10,7 @@ use aedile_clock::{ManualClock, SharedClock, UnixMillis};
 use aedile_engine::{Engine, EngineOptions, Plugin};
 use aedile_lease::simulation::internal::route;
 use aedile_lease::{Keeper, LeaseOptions};
+use aedile_log::internal::HealthRow;
 use aedile_log::simulation::{Failure, FollowUp, Reply, Statement};
 use aedile_log::{Log, LogOptions, NodeRecord, RunRecord, Verification};
 use aedile_runtime::{
@@ -244,6 +245,24 @@ impl aedile_log::simulation::Database for LogLink {
             let mut statements = runs.into_iter().map(Statement::Run);
             statements.try_for_each(|statement| world.statement(machine, &statement).map(drop))
         };
+        let written = self.0.ask(Server::Database, write).await;
+        written.unwrap_or(Err(Failure::Lost))
+    }
+
+    async fn health(&self) -> Result<Vec<HealthRow>, Failure> {
+        let read = |world: &mut World| world.database.health.values().cloned().collect();
+        let rows = self.0.ask(Server::Database, read).await;
+        rows.map_err(|_| Failure::Lost)
+    }
+
+    async fn put_health(&self, rows: Vec<HealthRow>) -> Result<(), Failure> {
+        let write = move |world: &mut World| world.database.put_health(rows);
+        let written = self.0.ask(Server::Database, write).await;
+        written.unwrap_or(Err(Failure::Lost))
+    }
+
+    async fn delete_health(&self, plugin: String, serial: i64) -> Result<(), Failure> {
+        let write = move |world: &mut World| world.database.delete_health(&plugin, serial);
         let written = self.0.ask(Server::Database, write).await;
         written.unwrap_or(Err(Failure::Lost))
     }

@@ -33,6 +33,12 @@ impl Disturbances {
         self.during(period).map(|(_, harm)| *harm).max()
     }
 
+    /// The periods of crashes and lost connections.
+    pub(super) fn losses(&self) -> impl Iterator<Item = &Range<Time>> {
+        let losses = self.0.iter().filter(|(_, harm)| *harm == Harm::Loss);
+        losses.map(|(period, _)| period)
+    }
+
     /// The end of the first undisturbed period of this length, from a time on.
     pub(super) fn after_calm(&self, mut from: Time, length: Duration) -> Time {
         while let Some((period, _)) = self.during(from..from + length).next() {

@@ -6,6 +6,7 @@
 
 mod disturbances;
 mod expectations;
+pub(crate) mod health;
 mod ids;
 pub(crate) mod probe;
 mod rollbacks;

@@ -78,15 +78,25 @@ pub(crate) enum End {
     Retry = 2,
     Reject = 3,
     Trap = 4,
+    /// It exceeds its memory limit.
+    Limit = 5,
+    /// It finds no work, and writes nothing.
+    Idle = 6,
+    AllItemsFailed = 7,
+    SomeItemsFailed = 8,
 }
 
 impl End {
-    pub(super) const ALL: [Self; 5] = [
+    pub(super) const ALL: [Self; 9] = [
         Self::Done,
         Self::More,
         Self::Retry,
         Self::Reject,
         Self::Trap,
+        Self::Limit,
+        Self::Idle,
+        Self::AllItemsFailed,
+        Self::SomeItemsFailed,
     ];
 }
 

@@ -108,6 +108,11 @@
             (call $number (local.get $delay))
             (call $say (i32.const 101))
             (if (i32.eq (local.get $code) (i32.const 4)) (then unreachable))
+            (if (i32.eq (local.get $code) (i32.const 5)) (then (drop (memory.grow (i32.const 2048))) unreachable))
+            (if (i32.ge_u (local.get $code) (i32.const 6)) (then
+                (i64.store (i32.const 1040) (i64.extend_i32_u (i32.eq (local.get $code) (i32.const 8))))
+                (i64.store (i32.const 1048) (i64.extend_i32_u (i32.ge_u (local.get $code) (i32.const 7))))
+                (return (i32.const 1024))))
             (if (i32.lt_u (local.get $code) (i32.const 2))
                 (then
                     (i64.store (i32.const 1040) (i64.const 1))

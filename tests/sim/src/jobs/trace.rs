@@ -75,7 +75,10 @@ pub(crate) struct Tick {
 
 impl Tick {
     pub(super) fn has_succeeded(&self) -> bool {
-        matches!(self.end, Some(End::Done | End::More))
+        matches!(
+            self.end,
+            Some(End::Done | End::More | End::Idle | End::SomeItemsFailed)
+        )
     }
 }
 

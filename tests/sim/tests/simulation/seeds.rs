@@ -106,6 +106,12 @@ fn random_files_of_jobs_are_deployed_and_undo_no_decision() {
 }
 
 #[test]
+fn random_health_agrees_with_the_trace_of_ticks() {
+    let claim = "Simulated jobs show the health that their ticks imply";
+    campaign(Suite::Health, "health", claim);
+}
+
+#[test]
 fn clusters_with_the_same_jobs_share_no_run_id() {
     let [one, two] = [1, 2].map(first_run_ids);
     assert_eq!((one.len(), two.len()), (6, 6));

@@ -6,10 +6,10 @@ use super::Script;
 use crate::jobs::probe::{BROKEN, End, Reply, SLOWEST, SOUND};
 use crate::jobs::{Job, Schedule, secs};
 
-type Step<'a> = fn(&mut Script<'a>, &Job);
+pub(super) type Step<'a> = fn(&mut Script<'a>, &Job);
 
 impl<'a> Script<'a> {
-    fn one_of(&mut self, job: &Job, steps: &[(usize, Step<'a>)]) {
+    pub(super) fn one_of(&mut self, job: &Job, steps: &[(usize, Step<'a>)]) {
         let step = self.random().weighted(steps);
         step(self, job);
     }
@@ -54,7 +54,7 @@ impl<'a> Script<'a> {
         );
     }
 
-    fn freeze_for_a_while(&mut self, _: &Job) {
+    pub(super) fn freeze_for_a_while(&mut self, _: &Job) {
         let length = self.random().between(secs(1), secs(20));
         self.freeze(length);
     }
@@ -89,12 +89,12 @@ impl<'a> Script<'a> {
         }
     }
 
-    fn swap(&mut self, job: &Job) {
+    pub(super) fn swap(&mut self, job: &Job) {
         let module = self.other_module(job);
         self.deploy(job, module, Settings::default(), None);
     }
 
-    fn requests(&mut self, job: &Job) {
+    pub(super) fn requests(&mut self, job: &Job) {
         for _ in 0..=self.random().below(3) {
             self.request(job);
         }

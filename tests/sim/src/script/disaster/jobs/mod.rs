@@ -2,6 +2,8 @@
 
 mod episodes;
 mod faults;
+pub(crate) mod health;
+mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
@@ -13,7 +15,9 @@ use serde_json::json;
 
 use super::Scenario;
 use crate::jobs::probe::{End, MODULES, Reply, SOUND};
-use crate::jobs::{self, Disturbances, Era, Harm, Job, Journal, Revision, Schedule, Wait, secs};
+use crate::jobs::{
+    self, Disturbances, Era, Findings, Harm, Job, Journal, Revision, Schedule, Wait, secs,
+};
 use crate::node;
 use crate::plan::Plan;
 use crate::random::Random;
@@ -33,10 +37,16 @@ static ENGINE: LazyLock<(Arc<Engine>, Vec<Plugin>)> = LazyLock::new(|| {
 
 /// Runs a seed on the cluster of [`super::standalone::plan`].
 pub(crate) fn run(plan: &Plan) -> Outcome {
+    play_and_check(plan, |scenario| {
+        let all = Vec::from_iter((0..JOBS).map(|number| Job::random(&mut scenario.random, number)));
+        jobs::check(&Script::start(scenario, all).play())
+    })
+}
+
+fn play_and_check(plan: &Plan, script: impl FnOnce(&mut Scenario) -> Findings) -> Outcome {
     let mut violation = None;
     let mut outcome = super::play(plan, |scenario| {
-        let all = Vec::from_iter((0..JOBS).map(|number| Job::random(&mut scenario.random, number)));
-        let findings = jobs::check(&Script::start(scenario, all).play());
+        let findings = script(scenario);
         let mut world = scenario.picomq.sim.0.shared.lock();
         findings
             .events
@@ -99,7 +109,7 @@ impl<'a> Script<'a> {
     fn start(scenario: &'a mut Scenario, jobs: Vec<Job>) -> Self {
         prepare(scenario);
         let mut script = Self {
-            jobs,
+            jobs: Vec::new(),
             scenario,
             serial: 0,
             disturbances: Disturbances::default(),
@@ -108,13 +118,17 @@ impl<'a> Script<'a> {
             eras: Vec::new(),
         };
         script.boot();
-        for job in script.jobs.clone() {
-            script.serve(&job, Reply::at_once(End::Done));
-            script
-                .deploy(&job, SOUND[0], job.settings(), None)
-                .expect("a first deploy");
+        for job in jobs {
+            script.add(job, End::Done);
         }
         script
+    }
+
+    fn add(&mut self, job: Job, end: End) {
+        self.serve(&job, Reply::at_once(end));
+        self.deploy(&job, SOUND[0], job.settings(), None)
+            .expect("a first deploy");
+        self.jobs.push(job);
     }
 
     fn play(mut self) -> Vec<Era> {
