@@ -13,9 +13,12 @@ from collections.abc import Iterable
 installed: list[str] = []
 
 # Parts of the standard library that the interpreter was built without.
-_STANDARD = ("_bz2", "_ctypes", "_lzma", "_multiprocessing", "_sqlite3", "_ssl", "mmap")
+_STANDARD = ("_bz2", "_ctypes", "_lzma", "_multiprocessing", "_ssl", "mmap")
 _IMPORT_ERROR = re.compile(r"\b(?:Import|ModuleNotFound)Error: .*")
 _QUOTED_MODULE = re.compile(r"(?:named|from|module) '(\w+)")
+# A module for Python's stable ABI is found but not loaded, and that error has no name.
+_NOT_LOADED = "ImportError: library not found"
+_FRAME = re.compile(r'File "/\d+/(\w+)')
 
 
 def find(folders: Iterable[str]) -> list[str]:
@@ -33,7 +36,10 @@ def find(folders: Iterable[str]) -> list[str]:
 
 def explain(errors: str, packages: list[str]) -> str | None:
     """The reason, if the text of a traceback shows that compiled code is missing."""
-    for name in _QUOTED_MODULE.findall("\n".join(_IMPORT_ERROR.findall(errors))):
+    names = _QUOTED_MODULE.findall("\n".join(_IMPORT_ERROR.findall(errors)))
+    if _NOT_LOADED in errors:
+        names += reversed(_FRAME.findall(errors.partition(_NOT_LOADED)[0]))
+    for name in names:
         if name in packages or name in _STANDARD:
             return (
                 f"{name} needs compiled (native) code, which a plugin cannot load; "

@@ -160,6 +160,6 @@ async fn python() {
     .await;
     assert_contains(
         &site.request(6, "native").to_string(),
-        "_sqlite3 needs compiled",
+        "_lzma needs compiled",
     );
 }

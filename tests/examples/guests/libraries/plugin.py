@@ -36,7 +36,7 @@ class Maintenance(Plugin):
             case "health":
                 summary = " ".join(job.name for job in health.jobs(None, 100))
             case "native":
-                importlib.import_module("_sqlite3")
+                summary = importlib.import_module("_lzma").__name__
             case origin:
                 summary = run_table(origin)
         return Report(summary, 1, 0, False)
