@@ -4,7 +4,7 @@ use aedile_state::Dialect::Base;
 use aedile_tests_support::guests::modules::Module;
 use serde_json::Value;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, secs};
 
 const JOBS: usize = 12;
 const APPLY: &str = "apply DIR/jobs.toml --yes --force";
@@ -33,4 +33,28 @@ fn a_signal_stops_between_two_jobs_and_the_report_says_where() {
     let repeat = cluster.json(0, APPLY);
     assert_eq!(count(&repeat, "unchanged"), written);
     assert_eq!(count(&repeat, "written"), JOBS - written);
+}
+
+#[test]
+fn an_idle_notifier_appends_and_sends_nothing() {
+    let mut cluster = Cluster::new(Base, 1);
+    // The origin is not listed, so any message would fail the tick.
+    let entry = "[[job]]\nname = 'notify.ops'\nconfig.url = 'http://127.0.0.1:1'";
+    cluster.write("jobs.toml", entry);
+    cluster.aedile(0, APPLY);
+    cluster.leading("anna", "");
+    cluster.advance(secs(30));
+    let traces = |cluster: &Cluster| {
+        let rows = cluster.rows().into_iter();
+        let rows = rows.filter(|row| String::from_utf8_lossy(row).contains("notify.ops"));
+        let runs = cluster
+            .runs()
+            .into_iter()
+            .filter(|run| run.plugin == "notify.ops");
+        (rows.count(), runs.count())
+    };
+    let before = traces(&cluster);
+    cluster.advance(secs(120));
+    assert!(cluster.plugin("notify.ops")[0].ticks >= 12);
+    assert_eq!(traces(&cluster), before);
 }

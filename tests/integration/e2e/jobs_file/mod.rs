@@ -1,9 +1,10 @@
-//! `aedile apply`, and the built-in jobs `sql` and `http`.
+//! `aedile apply`, and the built-in jobs `sql`, `http` and `notify`.
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod apply;
 mod http;
+mod notify;
 mod sql;
 
 use std::fs;
