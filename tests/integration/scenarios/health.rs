@@ -263,3 +263,17 @@ fn a_schedule_is_previewed_or_refused() {
         );
     }
 }
+
+#[test]
+fn a_plugin_file_that_no_longer_loads_is_late() {
+    for damaged in ["plugins/job.toml", "plugins/job.wasm"] {
+        let mut cluster = Cluster::new(Base, 1);
+        cluster.install(&job("1.0.0"), "interval = '10s'");
+        let node = cluster.leading("a", "--plugin-dir DIR/plugins");
+        assert_eq!(after(&mut cluster, 3), json!(["ok", false]));
+        cluster.terminate(&node);
+        cluster.write(damaged, "bogus=");
+        cluster.leading("a", "--plugin-dir DIR/plugins");
+        assert_eq!(after(&mut cluster, 140), json!(["late", true]), "{damaged}");
+    }
+}

@@ -34,6 +34,8 @@ const STORE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
 const SHOWN_JOBS: usize = 10;
 const SHOWN_WARNINGS: usize = 8;
 const SHOWN_ROWS: usize = 5;
+/// An error often takes several lines.
+const SHOWN_ERRORS: usize = 3;
 /// A summary lists the plugins on each node only if that takes at most this many lines.
 const SHOWN_NODE_PLUGINS: usize = 12;
 
@@ -281,7 +283,7 @@ fn jobs(found: &ClusterStatus, extent: Extent, style: Style) {
         .max_width(WIDTH - INDENT)
         .print(INDENT);
     print_more(more);
-    bullets(extent.cut(&health::reasons(shown), SHOWN_ROWS));
+    bullets(extent.cut(&health::reasons(shown), SHOWN_ERRORS));
 }
 
 fn print_more(more: Option<String>) {
@@ -527,7 +529,12 @@ fn runs(found: &ClusterStatus, extent: Extent, style: Style) {
         ("summary", Align::Left),
     ])
     .max_width(WIDTH - INDENT);
-    for run in extent.cut(&found.runs, SHOWN_ROWS).0 {
+    let has_errors = found
+        .jobs
+        .iter()
+        .any(|job| job.state == HealthState::Failing);
+    let on_screen = if has_errors { SHOWN_ERRORS } else { SHOWN_ROWS };
+    for run in extent.cut(&found.runs, on_screen).0 {
         table.row([
             format::ago(run.started, found.now),
             format!("{} {}", run.plugin, run.version),

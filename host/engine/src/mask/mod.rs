@@ -23,6 +23,9 @@ const FRAGMENT_BYTES: usize = 12;
 /// A shorter word or encoding of a secret would also match ordinary text.
 const MIN_PART_BYTES: usize = 6;
 
+/// The lengths of what a line break can leave of a secret on one of its sides.
+const EDGE_BYTES: std::ops::Range<usize> = 4..FRAGMENT_BYTES;
+
 /// How much of a text is searched. It covers an escaped fragment that straddles the end of a line.
 pub(crate) const SEARCHED_BYTES: usize = LINE_BYTES + 32 * FRAGMENT_BYTES;
 
@@ -33,6 +36,9 @@ type Fragment = [u8; FRAGMENT_BYTES];
 #[derive(Default)]
 pub(crate) struct Mask {
     by_length: BTreeMap<usize, HashSet<Fragment>>,
+    /// The beginnings and ends of secrets that are too short for a fragment.
+    heads: HashSet<Fragment>,
+    tails: HashSet<Fragment>,
 }
 
 impl Mask {
@@ -40,6 +46,10 @@ impl Mask {
         // What only looks like an escape is decoded along with the real ones around it.
         for reading in Reading::all(secret) {
             self.add_fragments(&reading.bytes);
+        }
+        for (head, tail) in edges(secret.as_bytes()) {
+            self.heads.insert(fold(head));
+            self.tails.insert(fold(tail));
         }
         let mut parts = encodings(secret.as_bytes());
         parts.extend(credentials(secret));
@@ -96,8 +106,21 @@ impl Mask {
                 }
             }
         }
+        for (head, tail) in edges(text.as_bytes()) {
+            if self.tails.contains(&fold(head)) {
+                is_secret[..head.len()].fill(true);
+            }
+            if self.heads.contains(&fold(tail)) {
+                is_secret[text.len() - tail.len()..].fill(true);
+            }
+        }
         is_secret
     }
+}
+
+/// The first and the last bytes, for each length in [`EDGE_BYTES`].
+fn edges(bytes: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+    EDGE_BYTES.map_while(|length| Some((bytes.get(..length)?, &bytes[bytes.len() - length..])))
 }
 
 /// Removes the differences of letter case, of the two Base64 alphabets, and of a form's spaces.

@@ -90,3 +90,18 @@ fn other_text_is_unchanged() {
         }
     }
 }
+
+#[test]
+fn a_secret_that_is_wrapped_is_masked_on_both_lines() {
+    const KEY: &str = "zq7wx9Kp2Lm4Rt8v";
+    let mut mask = Mask::default();
+    mask.add(KEY);
+    for at in 4..=KEY.len() - 4 {
+        let mut lines = [
+            format!("key={}", &KEY[..at]),
+            format!("{}, next", &KEY[at..]),
+        ];
+        lines.iter_mut().for_each(|line| mask.apply(line));
+        assert_eq!(lines, ["key=***", "***, next"]);
+    }
+}

@@ -25,7 +25,7 @@ pub(super) async fn check(access: &SecretAccess, clock: &SharedClock, findings: 
             Err(reason) => findings.warn(
                 TOPIC,
                 reason,
-                &format!("its jobs fail meanwhile; check [secrets.{name}] as the node's user"),
+                &format!("its jobs fail on a node without an earlier value; check [secrets.{name}] as the node's user"),
             ),
         }
     }

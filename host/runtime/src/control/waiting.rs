@@ -210,6 +210,11 @@ fn leader(lease: &str, leases: &[LeaseStatus]) -> WaitReason {
     let is_picomqs = |row: &LeaseStatus| row.name == lease && row.native && row.holder.is_some();
     let text = if leases.iter().any(is_picomqs) {
         "a leader; PicoMQ holds the lease, so a node needs --take-over".to_owned()
+    } else if leases
+        .iter()
+        .any(|row| row.name == lease && row.holder.is_some())
+    {
+        format!("a leader of the lease `{lease}` that has the plugin; see `aedile status`")
     } else {
         format!("a leader of the lease `{lease}`; see `aedile status`")
     };

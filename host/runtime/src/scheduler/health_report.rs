@@ -33,6 +33,13 @@ impl HealthReporter {
         }
     }
 
+    /// Reports where the version that is about to run comes from.
+    pub(super) fn loaded(&self, loaded: &LoadedPlugin) {
+        let is_file = loaded.revision.is_none() && loaded.origin.ends_with(".wasm");
+        self.job
+            .note(Event::Loaded(is_file.then(|| loaded.origin.clone())));
+    }
+
     /// Reports when the next scheduled attempt is due.
     pub(super) fn planned(&self, due: Option<BootInstant>) {
         let due = due.map(|due| {

@@ -214,6 +214,7 @@ impl PluginTask {
                 .any(|number| number == earlier.unwrap_or(0))
         };
         term.health.adopt(loaded, continues);
+        self.runner.health.loaded(loaded);
         warn_of_damage(&term.guards, &self.name);
         let versions = match loaded.canary {
             Some(_) if loaded.canary_only => LoadedVersions::CanaryOnly,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use aedile_engine::{Engine, EngineError, EngineOptions};
 use serde::{Deserialize, Serialize};
 
-use super::recording::{Boundary, Journal, lock};
+use super::journal::{Boundary, Journal, lock};
 use super::runner::Runner;
 use super::scenario::Scenario;
 use super::{Subject, TestEnvironment, TrialError};

@@ -16,6 +16,7 @@
 //! only appear absent within that run. SQL runs only on the scratch databases of `plugin test`.
 
 mod diff;
+mod journal;
 mod json_lines;
 pub(crate) mod measure;
 mod recording;
@@ -41,8 +42,8 @@ use crate::model::plan::{PlannedClean, PlannedCommand, PlannedDelete, PlannedExp
 use crate::model::report::LeftObject;
 use crate::model::settings::PluginSettings;
 
+pub use journal::{Boundary, Sent, Stop};
 pub use measure::{MeasureError, Measured, Share, measure};
-pub use recording::{Boundary, Sent, Stop};
 
 /// Maximum ticks to converge, excluding ticks that continue a backlog.
 pub(super) const CONVERGENCE_TICKS: usize = 64;

@@ -9,7 +9,8 @@ use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
 use super::diff::difference;
-use super::recording::{Journal, RecordingHost, SharedJournal, Stop, lock};
+use super::journal::{Journal, SharedJournal, Stop, lock};
+use super::recording::RecordingHost;
 use super::records::TestRecords;
 use super::scenario::{Repeat, Scenario, SqlReport, TestReport};
 use super::scratch::ScratchDatabases;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use aedile_clock::UnixMillis;
 use aedile_lease::Authority;
+use aedile_log::RunRecord;
 use aedile_log::internal::HealthRow;
 use aedile_state::State;
 
@@ -26,8 +27,12 @@ pub(super) struct Owner {
 pub(super) struct Takeover {
     /// The first round that reads late enough.
     pub(super) round: u64,
-    /// When it began by this node's wall clock, if the node had no facts then.
-    pub(super) history_before: Option<UnixMillis>,
+    /// When it began, by this node's wall clock.
+    began: UnixMillis,
+    /// The facts without its events.
+    pub(super) base: Arc<Facts>,
+    /// The job's last run in the log when it began.
+    pub(super) completed: Option<i64>,
     /// The events since it began, with their times.
     events: Vec<(Event, i64)>,
 }
@@ -45,12 +50,19 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    pub(super) fn lead(&mut self, owner: Owner, round: u64, began: UnixMillis) {
+    pub(super) fn lead(
+        &mut self,
+        owner: Owner,
+        round: u64,
+        began: UnixMillis,
+        completed: Option<i64>,
+    ) {
         self.owner = Some(owner);
-        let history_before = self.facts.revision.is_none().then_some(began);
         let takeover = self.takeover.get_or_insert(Takeover {
             round,
-            history_before,
+            began,
+            completed,
+            base: self.facts.clone(),
             events: Vec::new(),
         });
         takeover.round = round;
@@ -111,13 +123,13 @@ impl Entry {
     }
 
     /// Replaces the facts, and repeats the events of a takeover that has seen them.
-    pub(super) fn rebase(&mut self, state: &State, job: &str, facts: Facts, serial: i64) {
+    fn rebase(&mut self, state: &State, job: &str, facts: Facts, serial: i64) {
         (self.facts, self.serial, self.unsaved) = (Arc::new(facts), serial, Urgency::None);
         let is_led = self.is_led();
-        let events = self
-            .takeover
-            .as_mut()
-            .map(|takeover| std::mem::take(&mut takeover.events));
+        let events = self.takeover.as_mut().map(|takeover| {
+            takeover.base = self.facts.clone();
+            std::mem::take(&mut takeover.events)
+        });
         // The term may have ended, and the row be its successor's.
         for (event, time) in events
             .into_iter()
@@ -125,6 +137,26 @@ impl Entry {
             .filter(|(_, time)| is_led || *time > serial)
         {
             self.apply(state, job, event, time);
+        }
+    }
+
+    /// Ends a takeover whose facts have a gap, given the job's latest runs.
+    pub(super) fn fill_gap(
+        &mut self,
+        state: &State,
+        job: &str,
+        mut runs: Vec<RunRecord>,
+        now: i64,
+    ) {
+        if let Some(takeover) = &self.takeover {
+            runs.retain(|run| run.ended < takeover.began);
+            let mut facts = Facts::clone(&takeover.base);
+            facts.fill_gap(state, job, &runs, takeover.completed, now);
+            self.rebase(state, job, facts, self.stored.unwrap_or(0));
+        }
+        self.takeover = None;
+        if self.is_led() {
+            self.changed(Urgency::Immediate, now);
         }
     }
 

@@ -18,6 +18,7 @@ use tokio::sync::Notify;
 use self::entry::{Entry, Owner};
 use crate::backend::ClockGuard;
 use crate::control::job_health::JobHealth;
+use crate::control::job_health::due::last_recorded_run;
 use crate::control::job_health::facts::{Event, Facts, Urgency};
 use crate::control::job_health::roster::KnownFacts;
 use crate::model::lock;
@@ -146,11 +147,12 @@ impl HealthCache {
             authority,
             is_ticking: false,
         };
-        inner
-            .entries
-            .entry(job.to_owned())
-            .or_default()
-            .lead(owner, round, self.clock.unix());
+        inner.entries.entry(job.to_owned()).or_default().lead(
+            owner,
+            round,
+            self.clock.unix(),
+            last_recorded_run(&self.log.view().state, job),
+        );
         self.wake.notify_one();
         LedJob {
             cache: self.clone(),

@@ -10,10 +10,8 @@ use aedile_log::internal::{HealthRow, HealthRows, HealthTable, RowKind, RunHisto
 
 use super::entry::Entry;
 use super::{HealthCache, MAX_FAILURES};
-use crate::control::job_health::facts::{Event, Facts, RECENT_RUNS, Urgency};
-use crate::control::read::is_removed_since;
+use crate::control::job_health::facts::{Event, RECENT_RUNS, Urgency};
 use crate::model::error::chain;
-use crate::model::run_detail::RunDetail;
 
 /// The time between periodic writes.
 const PERIOD: Duration = Duration::from_secs(50);
@@ -122,7 +120,7 @@ impl HealthCache {
         Ok(())
     }
 
-    /// Ends the takeovers that this round has read for. A job without a row starts from its history.
+    /// Ends the takeovers that this round has read for.
     async fn end_takeovers(&self, round: u64) {
         let is_read = |entry: &Entry| {
             entry
@@ -130,24 +128,23 @@ impl HealthCache {
                 .as_ref()
                 .is_some_and(|takeover| takeover.round <= round)
         };
-        let mut without_row = Vec::new();
+        let mut with_gap = Vec::new();
         for (job, entry) in self
             .inner()
             .entries
             .iter_mut()
             .filter(|(_, entry)| is_read(entry))
         {
-            match entry
+            if entry
                 .takeover
-                .as_ref()
-                .and_then(|takeover| takeover.history_before)
+                .take_if(|takeover| !takeover.base.have_gap(takeover.completed))
+                .is_none()
             {
-                Some(time) if entry.stored.is_none() => without_row.push((job.clone(), time)),
-                _ => entry.takeover = None,
+                with_gap.push(job.clone());
             }
         }
         let (records, deadline) = (self.log.records(), self.clock.boot() + HISTORY_TIME);
-        for (job, before) in without_row {
+        for job in with_gap {
             if deadline <= self.clock.boot() {
                 self.inner().wants_read = true;
                 return self.wake.notify_one();
@@ -155,20 +152,14 @@ impl HealthCache {
             let query =
                 RunHistory::Records(&records).newest(RowKind::Runs(Some(&job)).all(), RECENT_RUNS);
             // A node also works without access to the history.
-            let mut runs = query.await.unwrap_or_default();
-            let state = &self.log.view().state;
-            runs.retain(|run| {
-                run.ended < before
-                    && !is_removed_since(state, &job, RunDetail::of(run).revision.unwrap_or(0))
-            });
+            let runs = query.await.unwrap_or_default();
             if let Some(entry) = self
                 .inner()
                 .entries
                 .get_mut(&job)
                 .filter(|entry| is_read(entry))
             {
-                entry.rebase(state, &job, Facts::of_history(runs.iter().rev()), 0);
-                entry.takeover = None;
+                entry.fill_gap(&self.log.view().state, &job, runs, self.now());
             }
         }
     }

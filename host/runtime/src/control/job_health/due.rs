@@ -80,7 +80,8 @@ pub(super) fn next_cron_time(cron: &str, after: i64) -> Option<i64> {
     Some(next_cron_runs(cron, UnixMillis(after), 1).first()?.0)
 }
 
-pub(super) fn last_recorded_run(state: &State, name: &str) -> Option<i64> {
+/// The time of the job's last run according to the log's schedule records.
+pub(crate) fn last_recorded_run(state: &State, name: &str) -> Option<i64> {
     let read = |prefix: &str| {
         let value = std::str::from_utf8(state.kv_get(&format!("{prefix}{name}"))?).ok()?;
         value.split(' ').next()?.parse().ok()

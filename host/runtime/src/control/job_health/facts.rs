@@ -2,13 +2,11 @@
 
 use std::time::Duration;
 
-use aedile_log::RunRecord;
 use serde::{Deserialize, Serialize};
 
 use super::{ALERT_DELAY, GRACE, HealthState};
 use crate::model::elapsed;
-use crate::model::run_detail::RunDetail;
-use crate::model::trigger::{Items, RunTrigger};
+use crate::model::trigger::Items;
 
 /// The number of runs in [`Facts::recent`].
 pub(crate) const RECENT_RUNS: usize = 20;
@@ -102,6 +100,8 @@ pub(crate) struct Tick {
 pub(crate) enum Event {
     /// The next scheduled attempt is due at this time, or there is none.
     Planned(Option<i64>),
+    /// The job is loaded from this file, or from none.
+    Loaded(Option<String>),
     /// A tick is in progress.
     Active,
     Ticked(Tick),
@@ -127,6 +127,8 @@ pub(crate) struct Facts {
     /// The latest revision that they reflect, or 0 if there was none. `None` until a leader reports.
     pub(crate) revision: Option<u64>,
     pub(crate) due: Option<i64>,
+    /// Its file in a plugin directory, which identifies it if that no longer loads.
+    pub(super) file: Option<String>,
     /// When a tick was last known to be in progress.
     pub(super) active_at: Option<i64>,
     pub(super) last_attempt: Option<Attempt>,
@@ -143,46 +145,6 @@ impl Facts {
     /// Reads a stored document. A damaged one counts as missing.
     pub(crate) fn parse(text: &str) -> Self {
         serde_json::from_str(text).unwrap_or_default()
-    }
-
-    /// The facts of a job that has none, from its recorded runs, oldest first. An idle tick, which is
-    /// not recorded, may have followed a failure, so the history cannot show that the job is failing.
-    pub(crate) fn of_history<'a>(runs: impl Iterator<Item = &'a RunRecord>) -> Self {
-        let mut facts = Self::default();
-        for run in runs {
-            let is_scheduled = !matches!(
-                RunTrigger::of(run),
-                Some(RunTrigger::Canary | RunTrigger::Request)
-            );
-            let took_ms = run.ended.0.abs_diff(run.started.0);
-            let result = RunResult::of_outcome(&run.outcome, run.started.0, took_ms);
-            let Some(result) = result.filter(|_| is_scheduled) else {
-                continue;
-            };
-            let detail = RunDetail::of(run);
-            let attempt = Attempt {
-                result,
-                summary: run.summary.clone(),
-                node: run.node.clone(),
-                revision: detail.revision,
-            };
-            let tick = Tick {
-                attempt,
-                run: detail.run_id,
-                items: Items::of(run),
-                sequel: Sequel::AnotherRunSoon,
-            };
-            facts.ticked(tick, run.ended.0);
-        }
-        facts
-            .last_attempt
-            .take_if(|attempt| !attempt.result.succeeded);
-        Self {
-            failure: None,
-            resolved: None,
-            active_at: None,
-            ..facts
-        }
     }
 
     /// When the next attempt is due. A run that was due before the last tick has waited only since then.
@@ -208,6 +170,11 @@ impl Facts {
         self.active_at = self.active_at.min(Some(now));
         match event {
             Event::Planned(due) => self.plan(due, now),
+            Event::Loaded(file) if file == self.file => Urgency::None,
+            Event::Loaded(file) => {
+                self.file = file;
+                Urgency::Immediate
+            }
             Event::Active => self.activate(now),
             Event::Ticked(tick) => self.ticked(tick, now),
             Event::Removed => {

@@ -6,6 +6,7 @@
 
 pub(crate) mod due;
 pub(crate) mod facts;
+mod history;
 pub(crate) mod roster;
 #[cfg(test)]
 mod tests;

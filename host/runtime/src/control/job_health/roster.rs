@@ -1,6 +1,7 @@
 //! Finds the cluster's jobs in the revisions and the heartbeats, and gathers what is known of each.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -73,9 +74,17 @@ impl KnownFacts {
         {
             found.entry(status.name.clone()).or_default().status = Some(status);
         }
-        for Problem { plugin, text, .. } in last_node.map(problems).unwrap_or_default() {
-            if let Some(name) = plugin.filter(|name| self.by_job.contains_key(name)) {
-                found.entry(name).or_default().load_error = Some(text);
+        let problems = last_node.map(problems).unwrap_or_default();
+        for (name, facts) in &self.by_job {
+            let Some(file) = facts.file.as_deref().map(Path::new) else {
+                continue;
+            };
+            // The origin is the file, or its unreadable directory.
+            if let Some(problem) = problems
+                .iter()
+                .find(|problem| file.starts_with(&problem.origin))
+            {
+                found.entry(name.clone()).or_default().load_error = Some(problem.text.clone());
             }
         }
         // Single passes write no heartbeat.
@@ -96,7 +105,11 @@ impl KnownFacts {
             .max()
             .filter(|_| !has_leader);
         let assessed = found.into_iter().filter_map(|(name, sources)| {
-            let job = sources.job(state, name)?;
+            let mut job = sources.job(state, name)?;
+            // A heartbeat can be older than this node's term, and single passes need no node.
+            let is_run_by_passes = nodes.is_empty() && self.by_job.contains_key(&job.name);
+            job.obstacle
+                .take_if(|_| self.own.contains(&job.name) || is_run_by_passes);
             let facts = self.facts(state, &job, sources.running, leaderless_since);
             Some(assess(job, facts, now))
         });
@@ -179,7 +192,12 @@ impl Sources<'_> {
         };
         let obstacle = match (self.running, &self.load_error) {
             (Some(_), _) => waits_for
-                .filter(|reason| !matches!(reason.kind, WaitKind::Request | WaitKind::Retry))
+                .filter(|reason| {
+                    !matches!(
+                        reason.kind,
+                        WaitKind::Request | WaitKind::Retry | WaitKind::Enable
+                    )
+                })
                 .map(|reason| reason.text.clone()),
             (None, Some(error)) => Some(format!("a version that can run: {error}")),
             (None, None) => Some("a running node".to_owned()),

@@ -1,3 +1,7 @@
+use aedile_clock::UnixMillis;
+use aedile_log::RunRecord;
+use aedile_state::State;
+
 use super::HealthState::{Failing, Late, New, Off, Ok};
 use super::facts::{Event, RECENT_RUNS, Sequel, Tick, Urgency};
 use super::*;
@@ -140,5 +144,45 @@ fn a_frequent_job_is_stored_at_once_only_when_its_health_changes() {
 fn a_damaged_document_is_a_new_job() {
     for text in ["", "[1", r#"{"due": "soon"}"#] {
         assert_eq!(at(&Facts::parse(text), i64::MAX), (New, false));
+    }
+}
+
+#[test]
+fn the_last_failure_in_the_history_stands_unless_the_log_has_a_later_run() {
+    const NOW: i64 = 600 * MINUTE;
+    let run = |outcome: &str, minute: i64| RunRecord {
+        id: minute,
+        plugin: "job".to_owned(),
+        version: String::new(),
+        digest: String::new(),
+        node: "a".to_owned(),
+        epoch: 1,
+        started: UnixMillis(minute * MINUTE),
+        ended: UnixMillis(minute * MINUTE),
+        outcome: outcome.to_owned(),
+        summary: String::new(),
+        detail: serde_json::json!({}),
+    };
+    for (outcome, completed, expected) in [
+        ("failed", 20, (Failing, true)),
+        ("retry", 10, (Failing, false)),
+        ("retry", 30, (New, false)),
+        ("canary-failed", 10, (Ok, false)),
+    ] {
+        let (runs, completed) = (
+            [run(outcome, 20), run("done", 10)],
+            Some(completed * MINUTE),
+        );
+        let mut outdated = Facts::default();
+        (outdated.revision, outdated.due) = (Some(0), Some(10 * MINUTE));
+        for mut facts in [Facts::default(), outdated] {
+            assert!(facts.have_gap(completed));
+            facts.fill_gap(&State::default(), "job", &runs, completed, NOW);
+            assert_eq!(
+                (at(&facts, NOW), facts.last_success),
+                (expected, Some(10 * MINUTE)),
+                "{outcome}"
+            );
+        }
     }
 }
