@@ -277,3 +277,14 @@ fn a_plugin_file_that_no_longer_loads_is_late() {
         assert_eq!(after(&mut cluster, 140), json!(["late", true]), "{damaged}");
     }
 }
+
+#[test]
+fn a_frozen_leader_stores_its_routine_runs() {
+    let mut cluster = Cluster::new(Base, 1);
+    cluster.leading("a", "");
+    deploy(&mut cluster, 0, "1.0.0", "--every 5s --wait");
+    cluster.advance(secs(11));
+    cluster.aedile(0, "lease freeze");
+    cluster.advance(secs(12));
+    assert!(health(&mut cluster)["recent"].as_array().unwrap().len() >= 3);
+}

@@ -123,6 +123,7 @@ impl Supervisor {
             let _ = self.context.deps.log.catch_up(POLL_INTERVAL).await;
         }
         tokio::join!(self.leader.end_term(EndCause::Stopped), self.named.stop());
+        self.context.job_health.flush().await;
         shutdown.cancel();
         if let Err(error) = heartbeat.await {
             tracing::error!(%error, "heartbeat task failed");

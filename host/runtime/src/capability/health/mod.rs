@@ -229,5 +229,8 @@ impl LedJob {
 impl Drop for LedJob {
     fn drop(&mut self) {
         self.with_entry(|entry| entry.owner = None);
+        // This also covers a term that has lost its lease, for example to a freeze.
+        self.cache.inner().wants_flush = true;
+        self.cache.wake.notify_one();
     }
 }
