@@ -90,6 +90,10 @@ async fn every_response_matches_the_openapi_document() {
         names.contains(&&json!("cleaner")) && names.contains(&&json!("expiry")),
         "{names:?}"
     );
+    let jobs = client.get("/api/v1/jobs?search=clean").await;
+    assert_eq!(jobs["jobs"][0]["state"], "ok", "{jobs}");
+    let preview = client.get("/api/v1/schedule?interval=90s").await;
+    assert_eq!(preview["schedule"], "every 1m 30s");
 
     changes(&client.with(TOKEN)).await;
     tasks::looks(&client.with(TOKEN), &env).await;
