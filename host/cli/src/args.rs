@@ -178,8 +178,8 @@ fn status() -> Command {
     )
     .about("Show the leader, backlog, plugins and recent runs")
     .long_about(
-        "Show the lease (holder, epoch, time left), the log index, the backlog, each node's \
-             plugins with their digests, and recent ticks that did work or failed. Needs only \
+        "Show the lease (holder, epoch, time left), the log index, the backlog, each job's \
+             health, the cluster's nodes, and recent ticks that did work or failed. Needs only \
              the database and contacts no node.",
     )
     .after_long_help(
