@@ -82,7 +82,7 @@ impl Account {
 
     /// Whether a summary for people lists the plugin.
     pub fn lists(&self, plugin: &PluginStatus) -> bool {
-        Mode::of(&self.view.state) != Mode::Standalone || !is_unused_builtin(plugin)
+        Mode::of(&self.view.state).has_streams() || !is_unused_builtin(plugin)
     }
 
     /// A plugin's versions. `builtin` has the local settings of a built-in plugin.

@@ -52,7 +52,7 @@ pub fn describe_counts(jobs: &[JobHealth]) -> String {
 /// Puts the failing jobs first and the late ones next, and leaves out the built-in plugins that a
 /// standalone cluster has no use for.
 pub fn listed_jobs(state: &State, mut jobs: Vec<JobHealth>) -> Vec<JobHealth> {
-    if Mode::of(state) == Mode::Standalone {
+    if !Mode::of(state).has_streams() {
         jobs.retain(|job| job.state != HealthState::Off || !maintains_picomq(&job.plugin));
     }
     jobs.sort_by_key(|job| {

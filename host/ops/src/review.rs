@@ -39,21 +39,21 @@ pub(crate) fn node(node: &NodeSettings, view: &View, leases: Option<&[LeaseStatu
     {
         findings.warn("dialect", warning, "");
     }
-    let is_standalone = Mode::of(state) == Mode::Standalone;
+    let has_streams = Mode::of(state).has_streams();
     let delays_deletes = hold::any(state) || !node.runtime.min_age.is_zero() || node.limits_deletes;
     let will_take_over = leases.is_none() && node.take_over;
     let unenforced = unenforced_holds(state.dialect(), leases.unwrap_or_default());
     if let Some(warning) = unenforced
         && delays_deletes
         && !will_take_over
-        && !is_standalone
+        && has_streams
     {
         findings.warn("holds", warning, "");
     }
     for warning in node.services.http_warnings(state) {
         findings.warn("plugins", warning, "");
     }
-    if node.services.picomq.is_none() && !is_standalone {
+    if node.services.picomq.is_none() && has_streams {
         for plugin in control::names(state)
             .iter()
             .filter(|name| needs_api(state, name))
@@ -138,7 +138,7 @@ pub(crate) fn running(state: &State, nodes: &Nodes) -> Findings {
 /// The warning for a log whose dialect is only the default.
 pub(crate) fn guess_warning(state: &State) -> Option<&'static str> {
     (state.configured_dialect().is_none()
-        && Mode::of(state) == Mode::Undecided
+        && !Mode::of(state).is_claimed()
         && state.dialect().is_prerelease())
     .then_some(
         "no PicoMQ node has started on this log, so any change is written in dialect `base`, which \

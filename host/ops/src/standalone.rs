@@ -16,7 +16,7 @@ use crate::{Author, Edit, Editor, Error};
 /// The default plugins that have no work without PicoMQ.
 const PICOMQ_PLUGINS: [&str; 3] = ["cleaner", "expiry", "parts"];
 
-/// What it means that a database is [`Mode::Undecided`].
+/// What it means that no cluster has [claimed](Mode::is_claimed) a database.
 pub(crate) const UNDECIDED: &str = "only Aedile has used this database, so it gets no backup, and by \
     default its log is never truncated";
 /// The advice for such a database, unless a cluster has left data or backups in its store.
@@ -70,26 +70,25 @@ impl StoreUse {
 pub(crate) fn check(state: &State, store: &StoreUse) -> Result<(), Error> {
     let refusal =
         |reason: &str| format!("--standalone is refused, and nothing was changed: {reason}");
-    match (Mode::of(state), store) {
-        (Mode::Picomq | Mode::FormerlyStandalone, _) => Err(Error::Invalid(refusal(
+    let mode = Mode::of(state);
+    match store {
+        _ if mode.has_picomq_nodes() => Err(Error::Invalid(refusal(
             "PicoMQ, or a --sender-id, has registered a node in this database. Omit the flag, or use \
              another database",
         ))),
-        (_, StoreUse::Picomq(key)) => Err(Error::Unsafe(refusal(&format!(
+        StoreUse::Picomq(key) => Err(Error::Unsafe(refusal(&format!(
             "PicoMQ has written to this store, for example {key}. If its database was lost, run \
              `aedile restore`; otherwise use another store"
         )))),
-        (Mode::Undecided, StoreUse::Backups(key)) => Err(Error::Unsafe(refusal(&format!(
+        StoreUse::Backups(key) if !mode.is_claimed() => Err(Error::Unsafe(refusal(&format!(
             "the store has the backups of another database, such as {key}. If that was lost, run \
              `aedile restore`; otherwise use another store"
         )))),
         // A job would start again from nothing, and overwrite its files.
-        (Mode::Undecided, StoreUse::Plugins(key)) if is_new(state) => {
-            Err(Error::Unsafe(refusal(&format!(
-                "{}. Put that database back, or use an empty store",
-                foreign_plugins(key)
-            ))))
-        }
+        StoreUse::Plugins(key) if is_new(state) => Err(Error::Unsafe(refusal(&format!(
+            "{}. Put that database back, or use an empty store",
+            foreign_plugins(key)
+        )))),
         _ if !state.dialect().is_prerelease() => Err(Error::Invalid(refusal(
             "it needs the dialect `base`. Omit --dialect",
         ))),
@@ -117,7 +116,7 @@ pub(crate) async fn declare(
     node: &str,
     builtins: &[Builtin],
 ) -> Result<(), Error> {
-    if Mode::of(&log.view().state) != Mode::Undecided {
+    if Mode::of(&log.view().state).is_claimed() {
         return Ok(());
     }
     let author = Author::new(node, "a standalone cluster has no work for it");
@@ -161,7 +160,7 @@ pub(crate) fn maintains_picomq(name: &str) -> bool {
 /// Says that PicoMQ has started on a standalone database, until an operator has resumed cleaning.
 pub fn picomq_arrival(state: &State) -> Option<String> {
     let is_off = |name: &&str| matches!(control::latest(state, name), Some(Ok(latest)) if !latest.record.enabled);
-    (Mode::of(state) == Mode::FormerlyStandalone && is_off(&PICOMQ_PLUGINS[0])).then(|| {
+    (Mode::of(state).picomq_arrived_later() && is_off(&PICOMQ_PLUGINS[0])).then(|| {
         format!(
             "PicoMQ has started on this standalone database, so Aedile no longer truncates its log. \
              Before the nodes restart, remove --standalone, and add --take-over if this PicoMQ contends \

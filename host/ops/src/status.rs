@@ -6,7 +6,7 @@ use aedile_runtime::control::{NodeConfig, SHARED_LEASE};
 use aedile_runtime::internal::{Items, JobHealth, last_pass_warnings, why_pending};
 use aedile_runtime::status::is_gone;
 use aedile_runtime::{Counted, LeaseStatus, Reclaimed, ReclaimedTotals, Status};
-use aedile_state::internal::Mode;
+use aedile_state::internal::{Mode, RestoreActivation};
 use aedile_storage::{StorageError, Store};
 use serde::{Deserialize as _, Serialize};
 
@@ -144,10 +144,10 @@ impl ClusterStatus {
         }
         let mode = Mode::of(&view.state);
         let is_used = view.index > 0 || !nodes.is_empty();
-        let undecided = (mode == Mode::Undecided && is_used).then_some(warnings.len());
+        let undecided = (!mode.is_claimed() && is_used).then_some(warnings.len());
         warnings
             .extend(undecided.map(|_| format!("{}; see `aedile check`", standalone::UNDECIDED)));
-        if mode == Mode::Standalone {
+        if mode.restore_activation() == RestoreActivation::OperatorConfirmation {
             warnings.extend(why_pending(&view.state).map(str::to_owned));
         }
         let backup = backup_status(&nodes, now);
@@ -156,7 +156,7 @@ impl ClusterStatus {
         Ok(Self {
             now,
             warnings,
-            standalone: mode == Mode::Standalone,
+            standalone: mode.is_reported_as_standalone(),
             jobs,
             undecided,
             backup,

@@ -100,7 +100,7 @@ pub use state::State;
 pub mod internal {
     pub use crate::apply::repair::Repair;
     pub use crate::key_watch::KeyWatch;
-    pub use crate::mode::{Mode, STANDALONE_KEY};
+    pub use crate::mode::{Mode, RestoreActivation, STANDALONE_KEY};
     pub use crate::query::keys_descending;
     pub use crate::registry::description::Description;
     pub use crate::registry::name_record::NameRecord;

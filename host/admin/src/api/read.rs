@@ -13,7 +13,7 @@ use aedile_runtime::compat::DialectStatus;
 use aedile_runtime::control::SHARED_LEASE;
 use aedile_runtime::internal::{ClusterPlugin, why_pending};
 use aedile_runtime::{Counted, LeaseStatus, ReclaimedTotals, Role, Status, runs};
-use aedile_state::internal::Mode;
+use aedile_state::internal::{Mode, RestoreActivation};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use serde::{Deserialize, Serialize};
@@ -135,11 +135,12 @@ pub(crate) fn overview(app: &AppState) -> Overview {
     running.retain(|run| run.node != node.node && cache.error.is_none());
     running.extend(app.observer.running());
     let state = &app.observer.log().view().state;
-    let standalone = Mode::of(state) == Mode::Standalone;
-    let unconfirmed = why_pending(state).filter(|_| standalone);
+    let mode = Mode::of(state);
+    let needs_confirmation = mode.restore_activation() == RestoreActivation::OperatorConfirmation;
+    let unconfirmed = why_pending(state).filter(|_| needs_confirmation);
     let plugins = app.plugins(&node);
     Overview {
-        standalone,
+        standalone: mode.is_reported_as_standalone(),
         standalone_warning: unconfirmed.map(str::to_owned).or(picomq_arrival(state)),
         now: app.clock.unix().0,
         health: HealthCounts::of(&app.listed_jobs(&plugins)),

@@ -74,11 +74,10 @@ pub(super) async fn check(
         (Ok(_), None) => {}
         (Ok((now, leases)), Some(view)) => {
             let status = DialectStatus::new(view, verification.flatten());
-            match Mode::of(&view.state) {
-                Mode::Standalone => {
-                    findings.ok(TOPIC, "it is standalone, so the nodes truncate its log")
-                }
-                _ => findings.ok("dialect", format::dialect(&status, now)),
+            if Mode::of(&view.state).truncates_log() {
+                findings.ok(TOPIC, "it is standalone, so the nodes truncate its log");
+            } else {
+                findings.ok("dialect", format::dialect(&status, now));
             }
             coexistence(node, view, &leases, findings);
             findings.0.extend(review::node(node, view, Some(&leases)).0);

@@ -8,6 +8,7 @@ use aedile_runtime::internal::{self as archive, ArchiveError, Chain, Head, Linea
 use aedile_runtime::internal::{ArchiveHealth, Coverage, Heartbeat};
 use aedile_state::State;
 use aedile_state::internal::Mode;
+use aedile_state::internal::RestoreActivation::{OperatorConfirmation, PicomqStart};
 use aedile_storage::{StorageError, Store};
 
 use super::{Findings, NodeSettings};
@@ -60,7 +61,7 @@ pub(super) async fn check(
 ) -> Result<(), StorageError> {
     let state = &view.state;
     let mode = Mode::of(state);
-    if mode == Mode::Undecided {
+    if !mode.is_claimed() {
         // A node registers before it writes to the store, so it may have started just now.
         let mut empty = Findings::default();
         empty_database(state, store, &mut empty).await?;
@@ -71,7 +72,7 @@ pub(super) async fn check(
         let still_empty = reader
             .view()
             .await
-            .is_ok_and(|view| Mode::of(&view.state) == Mode::Undecided);
+            .is_ok_and(|view| !Mode::of(&view.state).is_claimed());
         if still_empty {
             findings.0.extend(empty.0);
         }
@@ -130,23 +131,27 @@ async fn backups(
 ) -> Result<(), ArchiveError> {
     let state = &view.state;
     let head = Head::of_reader(store, reader).await?;
-    let mode = Mode::of(state);
+    let activation = Mode::of(state).restore_activation();
     if let Some(reason) = head.refusal(state) {
-        let fix = match mode {
+        let fix = match activation {
             // The reason says what to do, and the cluster itself is healthy.
             _ if archive::is_pending(state) => "",
-            Mode::Standalone => RESTORE,
-            _ => RESTORE_FIRST,
+            OperatorConfirmation => RESTORE,
+            PicomqStart => RESTORE_FIRST,
         };
         findings.fail(BACKUP, ErrorKind::Storage, reason, fix);
         return Ok(());
     }
     if let Some(reason) = archive::why_pending(state) {
-        let fix = match (Lineage::of(state).rehearsal, mode) {
-            (true, Mode::Standalone) => "discard it when you have finished",
-            (true, _) => "discard it when you have finished, and never start PicoMQ on it",
-            (false, Mode::Standalone) => "confirm it only if no node uses the former database",
-            (false, _) => "unless this is a rehearsal, start PicoMQ with the same node ids",
+        let fix = match (Lineage::of(state).rehearsal, activation) {
+            (true, OperatorConfirmation) => "discard it when you have finished",
+            (true, PicomqStart) => {
+                "discard it when you have finished, and never start PicoMQ on it"
+            }
+            (false, OperatorConfirmation) => "confirm it only if no node uses the former database",
+            (false, PicomqStart) => {
+                "unless this is a rehearsal, start PicoMQ with the same node ids"
+            }
         };
         findings.warn(BACKUP, reason, fix);
         return Ok(());

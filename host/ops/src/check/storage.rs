@@ -107,8 +107,8 @@ fn ownership(verdict: StoreVerdict, mode: Mode, findings: &mut Findings) {
             findings.warn(TOPIC, text, fix);
         }
         // Only a catalog or a first backup identifies a store.
-        StoreVerdict::Undetermined(_) if mode == Mode::Standalone => {}
-        StoreVerdict::Refused(text) if mode == Mode::Standalone => {
+        StoreVerdict::Undetermined(_) if mode.pairs_with_store() => {}
+        StoreVerdict::Refused(text) if mode.pairs_with_store() => {
             findings.fail(TOPIC, ErrorKind::Storage, text, recovery::RESTORE);
         }
         StoreVerdict::Undetermined(text) => {

@@ -48,7 +48,7 @@ pub(super) async fn check(
 
 /// Logs what the check finds, unless it has read a log and passes.
 pub(crate) async fn log_problems(cluster: &Cluster, state: &State, data: &Store, wal: &Store) {
-    if Mode::of(state) == Mode::Standalone {
+    if !Mode::of(state).has_streams() {
         return;
     }
     let comparing = async {

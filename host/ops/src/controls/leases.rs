@@ -152,7 +152,7 @@ impl Controls<'_> {
             freeze,
             stops_picomq,
             scope: match mode {
-                Some(Mode::Standalone) => "no job runs",
+                Some(mode) if !mode.has_streams() => "no job runs",
                 _ => after.map_or(unknown, control::freeze_scope),
             },
             ending,

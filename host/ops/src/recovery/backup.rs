@@ -63,7 +63,7 @@ async fn back_up(
              standalone; see `aedile check`".to_owned(),
         )
     };
-    if Mode::of(&view.state) == Mode::Undecided {
+    if !Mode::of(&view.state).is_claimed() {
         return Err(nothing());
     }
     if head.continuable(&view.state, time) != Some(view.index) {

@@ -93,7 +93,7 @@ impl Cluster {
             removed: selection.totals,
             tables: internal::own_tables(reader).await?,
             releases_lease: leases.iter().any(blocks),
-            standalone: Mode::of(&view.state) == Mode::Standalone,
+            standalone: Mode::of(&view.state).is_reported_as_standalone(),
             warnings: warnings(&view),
         };
         if let Some(store) = &store

@@ -144,7 +144,7 @@ impl Head {
             view.index
         )));
         // An unused database has nothing to delete, and a dump may be about to fill it.
-        let is_used = Mode::of(&view.state) != Mode::Undecided;
+        let is_used = Mode::of(&view.state).is_claimed();
         if self.lost_rows.is_none() && is_used && self.awaits_decision(&view.state) {
             self.unsaved_note = LostRows::new(view, &self.location, &self.chains);
         }
@@ -243,9 +243,10 @@ impl Head {
         if is_pending(state) {
             return Some(STALE_RESTORE.to_owned());
         }
-        let writers = match Mode::of(state) {
-            Mode::Standalone | Mode::Undecided => "every node",
-            Mode::Picomq | Mode::FormerlyStandalone => "PicoMQ",
+        let writers = if Mode::of(state).has_picomq_nodes() {
+            "PicoMQ"
+        } else {
+            "every node"
         };
         Some(format!(
             "{divergence}. If this is the cluster's database, stop {writers} and run `aedile \

@@ -251,7 +251,7 @@ impl Progress {
         if let Some(reason) = head.refusal(&view.state) {
             return Err(Failure::Other(reason));
         }
-        if !Mode::of(&view.state).allows_backups() {
+        if !Mode::of(&view.state).is_claimed() {
             return Ok(false);
         }
         let plan = |view: &View, time| match head.continuable(&view.state, time) {

@@ -21,9 +21,11 @@ impl<B: Backend> PluginHost<B> {
             })
             .await;
         // The tick succeeds, so its run must say that.
-        let problem = match (&reply, Mode::of(&self.view.state)) {
-            (_, Mode::Undecided) => Some("PicoMQ has not used this database; see `aedile check`"),
-            (Ok(Ok(archive)), _) => archive.problem.as_deref(),
+        let problem = match &reply {
+            _ if !Mode::of(&self.view.state).is_claimed() => {
+                Some("PicoMQ has not used this database; see `aedile check`")
+            }
+            Ok(Ok(archive)) => archive.problem.as_deref(),
             _ => None,
         };
         if let Some(problem) = problem {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use aedile_state::internal::Mode;
+use aedile_state::internal::{Mode, RestoreActivation};
 use aedile_state::{ObjectId, State};
 use serde::{Deserialize, Serialize};
 
@@ -166,10 +166,10 @@ pub fn why_pending(state: &State) -> Option<&'static str> {
         return Some(REHEARSAL);
     }
     let epochs = lineage.restored_epochs?;
-    if Mode::of(state) == Mode::Standalone {
-        return Some(UNCONFIRMED);
+    match Mode::of(state).restore_activation() {
+        RestoreActivation::OperatorConfirmation => Some(UNCONFIRMED),
+        RestoreActivation::PicomqStart => (!has_started_since(&epochs, state)).then_some(PENDING),
     }
-    (!has_started_since(&epochs, state)).then_some(PENDING)
 }
 
 /// Whether [`why_pending`] has a reason.

@@ -94,7 +94,7 @@ impl Monitor<'_> {
         let context = self.context;
         let log = &context.deps.log;
         let is_off = Writer::of(context, &StatusBuilder::new(context).build()) == Writer::Off;
-        if is_off || !Mode::of(&log.view().state).allows_backups() {
+        if is_off || !Mode::of(&log.view().state).is_claimed() {
             self.replayed = None;
             return Ok(None);
         }

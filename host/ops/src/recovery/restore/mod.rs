@@ -312,7 +312,7 @@ impl Planner<'_> {
         let mut inventory = Inventory::read(self.stores(), progress).await?;
         // Neither an undecided database nor a rehearsal is a history of the cluster's.
         let database = database.filter(|it| {
-            Mode::of(&it.view.state) != Mode::Undecided && !Lineage::of(&it.view.state).rehearsal
+            Mode::of(&it.view.state).is_claimed() && !Lineage::of(&it.view.state).rehearsal
         });
         let state = database.map(|it| &it.view.state);
         if let Some(state) = state {
@@ -336,7 +336,7 @@ impl Planner<'_> {
         let mut origin = Box::pin(histories.choose(self.request)).await?;
         let latest = &origin.latest;
         (inventory.add_registered_logs(latest, self.wal, &mut self.node_wals, progress)).await?;
-        if inventory.wal.is_empty() && Mode::of(latest) != Mode::Standalone {
+        if inventory.wal.is_empty() && Mode::of(latest).has_streams() {
             origin.warnings.push(wal::NOT_FOUND.to_owned());
         }
         let wal = Wal::new(&inventory.wal)?;

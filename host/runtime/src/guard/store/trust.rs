@@ -168,7 +168,7 @@ impl StoreTrust {
         &self,
         backend: &impl Backend,
     ) -> Result<(), BackendError> {
-        if Mode::of(&backend.latest().state) == Mode::Standalone {
+        if Mode::of(&backend.latest().state).pairs_with_store() {
             let inspect = || async { Box::pin(self.is_refused(backend)).await.map(drop) };
             self.inspected.get_or_try_init(inspect).await?;
         }

@@ -88,7 +88,7 @@ impl<B: Backend> PluginHost<B> {
 
     /// Fails in a cluster that can have no streams.
     pub(super) fn require_streams(&self) -> Result<(), CallError> {
-        if Mode::of(&self.view.state) == Mode::Standalone {
+        if !Mode::of(&self.view.state).has_streams() {
             return Err(CallError::new(
                 ErrorKind::Unsupported,
                 "a standalone cluster has no streams",

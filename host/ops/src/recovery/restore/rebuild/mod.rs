@@ -141,7 +141,7 @@ fn rebuild_with(
         reached: inventory.last_write,
         repeats: origin.repeats.map(|record| record.time),
         rehearsal: request.rehearsal,
-        standalone: Mode::of(&origin.latest) == Mode::Standalone,
+        standalone: Mode::of(&origin.latest).is_reported_as_standalone(),
         base: origin.source.clone(),
         dialect: origin.base.dialect().to_string(),
         generation: last_generation.unwrap_or(0).saturating_add(1),
@@ -445,7 +445,7 @@ impl Rebuild<'_> {
             objects_written: self.report.objects_written,
         });
         // PicoMQ may have arrived after the last backup.
-        self.report.standalone = Mode::of(self.repair.state()) == Mode::Standalone;
+        self.report.standalone = Mode::of(self.repair.state()).is_reported_as_standalone();
         let lineage = Lineage {
             supersedes: inventory.chains.last().map(Chain::end),
             abandoned_chain: abandoned_chain.max(missing_chain),
