@@ -1,8 +1,8 @@
 //! Log lines: on standard error, as text or as JSON, without secrets.
 
 use aedile_engine::TRACES;
-use tracing::Level;
-use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing::{Level, Metadata};
+use tracing_subscriber::filter::{FilterExt as _, LevelFilter, Targets, filter_fn};
 use tracing_subscriber::layer::{Layer as _, SubscriberExt as _};
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, fmt};
@@ -25,6 +25,16 @@ fn invalid_level(filter: &str) -> Option<&str> {
         .find(|word| word.parse::<LevelFilter>().is_err())
 }
 
+/// Whether a filter may enable an event. The database driver quotes statements with their rows, a
+/// server's notices, and a malformed line of the password file.
+fn is_safe_to_log(event: &Metadata<'_>) -> bool {
+    match event.target() {
+        "sqlx::query" | "sqlx::explain" | "sqlx::postgres::notice" => false,
+        "sqlx_postgres::options::pgpass" => event.fields().field("line").is_none(),
+        _ => true,
+    }
+}
+
 /// Start logging, and sending traces if there is a collector for them.
 pub(crate) fn start(
     config: &Config,
@@ -39,9 +49,8 @@ pub(crate) fn start(
         "info" | "debug" | "trace" => format!("warn,aedile={level}"),
         other => other.to_owned(),
     };
-    // Trace spans go to the collector and stay out of log lines. The driver would quote a
-    // malformed line of the password file.
-    let filter = format!("{directives},{TRACES}=off,sqlx_postgres::options::pgpass[{{line}}]=off");
+    // Trace spans go to the collector and stay out of log lines.
+    let filter = format!("{directives},{TRACES}=off");
     let unknown = |word: &str| {
         config.invalid(
             settings::LOG_LEVEL,
@@ -77,9 +86,11 @@ pub(crate) fn start(
         let only = Targets::new().with_target(TRACES, Level::INFO);
         Some(traces.as_ref().ok()?.layer().with_filter(only))
     });
+    // Without a hint, the level of the other filter would not limit the work either.
+    let safe = filter_fn(is_safe_to_log).with_max_level_hint(LevelFilter::TRACE);
     // If logging is initialised twice, as in tests, the first subscriber stays.
     let _ = tracing_subscriber::registry()
-        .with(lines.with_filter(filter))
+        .with(lines.with_filter(filter.and(safe)))
         .with(spans)
         .try_init();
     Ok(traces.transpose().unwrap_or_else(|error| {

@@ -54,7 +54,7 @@ impl ErrorKind {
 /// The SQLSTATE of a write in a read-only transaction, or on a standby.
 pub(crate) const READ_ONLY: &str = "25006";
 
-/// Why a call failed. It contains no password, but the database may quote a value in its message,
+/// Why a call failed. It contains no password, but a trigger or routine may quote a value in it,
 /// so the host must not log that.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
@@ -93,6 +93,7 @@ impl Error {
     }
 
     pub(crate) fn connection(cause: impl Display) -> Self {
+        let cause = aedile_sql::internal::with_remedy(cause);
         Self::of_sqlstate("08006", format!("the connection failed: {cause}"))
     }
 

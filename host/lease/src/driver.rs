@@ -10,6 +10,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use crate::metrics;
+use crate::outage::OutageLog;
 use crate::protocol::{Action, Event, Reply, Request, State};
 use crate::publisher::Owner;
 use crate::store::{Connector, Session, StoreError};
@@ -91,6 +92,7 @@ impl Driver {
     /// Runs until stopped or until the handle is dropped. After a drop the lease is left to
     /// expire, because ticks may still be running.
     pub(crate) async fn run(mut self, mut state: State) {
+        let mut outages = OutageLog::default();
         while !self.stopped {
             let event = match self.follow_up.take() {
                 Some(event) => event,
@@ -100,8 +102,10 @@ impl Driver {
                 },
             };
             let cause = metrics::cause(&event);
-            let (next, actions) = state.step(event, self.clock.boot());
+            let now = self.clock.boot();
+            let (next, actions) = state.step(event, now);
             state = next;
+            outages.observe(self.owner.lease(), &state, now);
             metrics::transitions(self.owner.lease(), cause, &actions);
             for action in actions {
                 self.execute(action);

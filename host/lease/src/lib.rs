@@ -60,6 +60,7 @@ mod keeper;
 mod leadership;
 mod metrics;
 mod options;
+mod outage;
 pub mod protocol;
 mod publisher;
 mod store;

@@ -64,7 +64,7 @@ pub struct LeaseOptions {
     /// How long before the lease expires the authority ends; at least a tenth of the TTL.
     /// It allows for clock drift and for requests sent just before the end.
     pub margin: Duration,
-    /// The timeout of one attempt, including connecting. A failed attempt is retried, and
+    /// The timeout of one attempt. A login may span several. A failed attempt is retried, and
     /// two must fit before the authority ends. `None` means a fifth of the TTL, reduced if
     /// two would not fit.
     pub timeout: Option<Duration>,

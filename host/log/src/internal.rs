@@ -97,6 +97,27 @@ impl StoredLog {
     }
 }
 
+/// Names of the database, without a login or options. Two clients that share any one name use the
+/// same database. The first is for operators.
+pub fn addresses_of_log(log: &Log) -> Vec<String> {
+    log.store().location().addresses
+}
+
+/// [`addresses_of_log`] for a read-only connection.
+pub fn addresses_of_reader(reader: &Reader) -> Vec<String> {
+    reader.location().addresses
+}
+
+/// The PostgreSQL schema that has the log, or in which it would be created.
+pub fn schema_of_reader(reader: &Reader) -> Option<String> {
+    reader.location().schema
+}
+
+/// The first PostgreSQL schema that a URL names.
+pub fn schema_of_url(url: &MetaUrl) -> Option<String> {
+    aedile_sql::internal::named_schema(url.postgres().ok()?)
+}
+
 /// The state after the last row or, if the log has a hole, before that.
 ///
 /// # Errors

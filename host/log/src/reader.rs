@@ -5,7 +5,7 @@ pub(crate) mod trace;
 
 use std::fmt;
 use std::io::ErrorKind;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError, RwLock};
 
 use aedile_clock::{SharedClock, UnixMillis};
 use tokio::sync::Mutex;
@@ -16,7 +16,7 @@ use crate::history::read::RunHistory;
 use crate::history::writer::write_directly;
 use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, RunRecord, take_divergence};
 use crate::schema::{self, TableState};
-use crate::store::{self, Access, Store};
+use crate::store::{self, Access, Location, Store};
 use crate::view::View;
 use crate::{DialectOptions, LogError, LogOptions, MetaUrl, Verification};
 
@@ -26,6 +26,8 @@ pub use trace::{Change, Trace};
 pub struct Reader {
     url: MetaUrl,
     store: Mutex<Arc<dyn Store>>,
+    /// That of `store`, readable without waiting for it.
+    location: Box<RwLock<Location>>,
     options: LogOptions,
     dialect: DialectOptions,
     clock: SharedClock,
@@ -46,6 +48,7 @@ impl Reader {
         let store = store::connect(url, Access::Read, &options, clock).await?;
         Ok(Self {
             url: url.clone(),
+            location: Box::new(RwLock::new(store.location())),
             store: Mutex::new(store),
             options,
             dialect: DialectOptions::default(),
@@ -59,6 +62,13 @@ impl Reader {
     pub fn with_dialect(mut self, dialect: DialectOptions) -> Self {
         self.dialect = dialect;
         self
+    }
+
+    pub(crate) fn location(&self) -> Location {
+        self.location
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
     /// Runs a query, retrying if the SQLite file changed during it.
@@ -86,6 +96,10 @@ impl Reader {
         let mut current = self.store.lock().await;
         if current.is_stale() {
             let new = store::connect(&self.url, Access::Read, &self.options, &self.clock).await?;
+            *self
+                .location
+                .write()
+                .unwrap_or_else(PoisonError::into_inner) = new.location();
             let old = std::mem::replace(&mut *current, new);
             old.close().await;
         }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
+use aedile_sql::internal::url_warnings;
 use aedile_sql::{DatabaseUrl, PostgresUrl};
 
 use crate::LogError;
@@ -24,21 +25,29 @@ pub enum Backend {
 ///
 /// Its display never shows a password.
 #[derive(Clone)]
-pub struct MetaUrl(DatabaseUrl);
+pub struct MetaUrl {
+    address: DatabaseUrl,
+    warnings: Box<[String]>,
+}
 
 // Part of the released API. The TLS configuration inside hides these, but it is immutable.
 impl std::panic::UnwindSafe for MetaUrl {}
 impl std::panic::RefUnwindSafe for MetaUrl {}
 
 impl MetaUrl {
+    fn new(address: DatabaseUrl) -> Self {
+        let warnings = url_warnings(&address).into();
+        Self { address, warnings }
+    }
+
     /// A SQLite file.
     pub fn sqlite(path: impl Into<PathBuf>) -> Self {
-        Self(DatabaseUrl::Sqlite(path.into()))
+        Self::new(DatabaseUrl::Sqlite(path.into()))
     }
 
     /// The kind of database.
     pub fn backend(&self) -> Backend {
-        match self.0 {
+        match self.address {
             DatabaseUrl::Sqlite(_) => Backend::Sqlite,
             DatabaseUrl::Postgres(_) => Backend::Postgres,
             DatabaseUrl::Mariadb(_) => Backend::Mariadb,
@@ -47,7 +56,7 @@ impl MetaUrl {
 
     /// The file of a SQLite database.
     pub fn path(&self) -> Option<&Path> {
-        match &self.0 {
+        match &self.address {
             DatabaseUrl::Sqlite(path) => Some(path),
             _ => None,
         }
@@ -55,21 +64,21 @@ impl MetaUrl {
 
     /// The URL including its password. Use it only to connect.
     pub fn expose(&self) -> String {
-        self.0.expose()
+        self.address.expose()
     }
 
     /// The parsed address.
     pub fn address(&self) -> &DatabaseUrl {
-        &self.0
+        &self.address
     }
 
     /// Parameters that do less than their author may expect, one sentence each.
     pub fn warnings(&self) -> &[String] {
-        self.postgres().map_or(&[], PostgresUrl::warnings)
+        &self.warnings
     }
 
     pub(crate) fn postgres(&self) -> Result<&PostgresUrl, LogError> {
-        match &self.0 {
+        match &self.address {
             DatabaseUrl::Postgres(url) => Ok(url),
             _ => Err(LogError::Url {
                 url: self.to_string(),
@@ -84,7 +93,7 @@ impl FromStr for MetaUrl {
 
     fn from_str(url: &str) -> Result<Self, LogError> {
         DatabaseUrl::from_str(url)
-            .map(Self)
+            .map(Self::new)
             .map_err(|error| LogError::Url {
                 url: aedile_sql::mask(url),
                 reason: error.to_string(),
@@ -94,7 +103,7 @@ impl FromStr for MetaUrl {
 
 impl fmt::Display for MetaUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
+        self.address.fmt(f)
     }
 }
 

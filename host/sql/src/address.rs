@@ -87,6 +87,15 @@ impl FromStr for DatabaseUrl {
     }
 }
 
+/// Parameters that do less than their author may expect, one sentence each.
+pub fn url_warnings(url: &DatabaseUrl) -> Vec<String> {
+    match url {
+        DatabaseUrl::Sqlite(_) => Vec::new(),
+        DatabaseUrl::Postgres(url) => url.warnings().to_vec(),
+        DatabaseUrl::Mariadb(url) => crate::mariadb::warnings(url),
+    }
+}
+
 fn sqlite(path: &str) -> Result<DatabaseUrl, UrlError> {
     let reason = if path == ":memory:" || path.starts_with("file::memory:") {
         "a database in memory cannot be shared between nodes; give a file path"

@@ -21,9 +21,12 @@ mod literal;
 mod locate;
 pub mod mariadb;
 mod mask;
+mod names;
 mod parameters;
 mod postgres;
 mod privileges;
+mod redact;
+mod remedy;
 pub mod sqlite;
 mod tls;
 
@@ -33,3 +36,13 @@ pub use literal::{Literal, Syntax, substitute};
 pub use mask::mask;
 pub use postgres::PostgresUrl;
 pub use privileges::{Privilege, Privileges};
+
+/// Shared between Aedile's crates. Not a stable interface.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::address::url_warnings;
+    pub use crate::names::{PostgresSession, mariadb_name, postgres_names, sqlite_names};
+    pub use crate::postgres::named_schema;
+    pub use crate::redact::{mariadb_message, metadata_message, postgres_message};
+    pub use crate::remedy::with_remedy;
+}

@@ -98,12 +98,13 @@ async fn primary<'a>(
 /// PicoMQ's driver ignores the parameter, so a cluster started with the same URL has its
 /// tables in the default schema. They are used if the named schema has no log.
 async fn needs_search_path(host: &PgConnectOptions, path: &str) -> Result<bool, sqlx::Error> {
-    const LOG: &str = "SELECT to_regclass('meta_log')::oid::bigint";
+    const LOG: &str = "SELECT to_regclass('meta_log')::oid::bigint, current_schema()::text";
     let sql = format!(
         "{LOG}; SELECT set_config('search_path', {}, true); {LOG}",
         Syntax::Postgres.encode(Literal::Text(path))
     );
     let [default, _, named] = query(host, sql).await?;
+    let first_schemas: [Option<String>; 2] = [default.try_get(1)?, named.try_get(1)?];
     let (default, named): (Option<i64>, Option<i64>) = (default.try_get(0)?, named.try_get(0)?);
     if default.is_some() && named.is_none() {
         tracing::warn!(
@@ -112,7 +113,11 @@ async fn needs_search_path(host: &PgConnectOptions, path: &str) -> Result<bool, 
         );
         return Ok(false);
     }
-    Ok(named.is_none() || named != default)
+    // A pooler refuses the setting, so it is sent only if it makes a difference.
+    Ok(match (named, first_schemas) {
+        (Some(_), _) => named != default,
+        (None, [default, named]) => named.is_none() || named != default,
+    })
 }
 
 /// Run statements that return `N` rows in total, on a connection of their own.

@@ -1,7 +1,11 @@
 //! Connect options, SQL fragments and error numbers for MariaDB and MySQL.
 
+use sqlx::ConnectOptions as _;
 use sqlx::error::DatabaseError;
 use sqlx::mysql::{MySqlConnectOptions, MySqlDatabaseError};
+
+use crate::parameters::{self, Query};
+use crate::tls;
 
 /// The current time in Unix milliseconds, in a UTC session. `NOW()` would return the
 /// statement's start time, before any lock wait.
@@ -23,7 +27,20 @@ pub fn options(url: &str) -> Result<MySqlConnectOptions, sqlx::Error> {
         .pipes_as_concat(false)
         .no_engine_substitution(false)
         .timezone(None)
-        .set_names(false))
+        .set_names(false)
+        .disable_statement_logging())
+}
+
+/// Where the URL does less than it would in other clients, and what to do about it.
+pub(crate) fn warnings(url: &str) -> Vec<String> {
+    let (_, query) = Query::split(url);
+    let is_used = |key: &str, _: &str| parameters::MARIADB.contains(&key);
+    let mut warnings = query.ignored(url, is_used, tls::MARIADB_ADVICE);
+    if let Ok(options) = options(url) {
+        warnings.extend(tls::mariadb_warning(options.get_ssl_mode(), &query).map(str::to_owned));
+    }
+    warnings.dedup();
+    warnings
 }
 
 /// The error number, which is more specific than the SQLSTATE. `None` for other databases.

@@ -4,7 +4,7 @@ use url::form_urlencoded;
 
 use crate::{dsn, parameters};
 
-const HIDDEN: &str = "***";
+pub(crate) const HIDDEN: &str = "***";
 
 /// The address without its secrets. Parts that cannot be interpreted are hidden too.
 pub fn mask(text: &str) -> String {
@@ -119,12 +119,14 @@ mod tests {
             "postgres://h/db?sslpassword=hunter2",
             "postgres://h/db?sslmode=require;password=hunter2",
             "mysql://h/db?pwd=hunter2",
+            "mysql://h/db?password=a&hunter2",
+            "mysql://u:1/a?hunter2=x@h/db",
             "sqlite:a.db?key=hunter2",
         ] {
             let parsed = text.parse::<DatabaseUrl>();
             let mut shown = format!("{} {parsed:?}", mask(text));
-            if let Ok(DatabaseUrl::Postgres(url)) = parsed {
-                shown += &url.warnings().concat();
+            if let Ok(url) = parsed {
+                shown += &crate::internal::url_warnings(&url).concat();
             }
             assert!(!shown.contains("hunter2"), "{text}: {shown}");
         }

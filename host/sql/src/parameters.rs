@@ -1,4 +1,8 @@
-//! The names of connection parameters.
+//! Connection parameters and their names.
+
+use url::form_urlencoded;
+
+use crate::mask;
 
 /// PostgreSQL parameters that the driver implements.
 const DRIVER: &[&str] = &[
@@ -20,6 +24,25 @@ const DRIVER: &[&str] = &[
     "sslrootcert",
     "statement-cache-capacity",
     "user",
+];
+
+/// MariaDB and MySQL parameters that the driver reads. It skips others without a word.
+pub(crate) const MARIADB: &[&str] = &[
+    "charset",
+    "collation",
+    "socket",
+    "ssl-ca",
+    "ssl-cert",
+    "ssl-key",
+    "ssl-mode",
+    "sslca",
+    "sslcert",
+    "sslkey",
+    "sslmode",
+    "statement-cache-capacity",
+    "time-zone",
+    "timezone",
+    "tls-sni-servername",
 ];
 
 /// How various clients name the schema.
@@ -64,4 +87,62 @@ pub(crate) fn is_secret(key: &str) -> bool {
     ["pass", "pwd", "secret", "token"]
         .iter()
         .any(|word| key.contains(word))
+}
+
+/// Whether another client may take this parameter for a demand for TLS.
+fn is_about_tls(key: &str) -> bool {
+    let key = key.to_ascii_lowercase();
+    ["ssl", "tls", "cert", "encrypt", "channel_binding"]
+        .iter()
+        .any(|word| key.contains(word))
+}
+
+/// Decoded query parameters.
+pub(crate) struct Query(pub(crate) Vec<(String, String)>);
+
+impl Query {
+    /// What precedes a URL's parameters, and those.
+    pub(crate) fn split(url: &str) -> (&str, Self) {
+        let url = url.split('#').next().unwrap_or_default().trim_end();
+        let (base, query) = url.split_once('?').unwrap_or((url, ""));
+        let pairs = form_urlencoded::parse(query.as_bytes()).into_owned();
+        (base, Self(pairs.collect()))
+    }
+
+    /// The last value under any of these names.
+    pub(crate) fn get(&self, names: &[&str]) -> Option<&str> {
+        let found = self
+            .0
+            .iter()
+            .rfind(|(key, _)| names.contains(&key.as_str()));
+        found.map(|(_, value)| value.as_str())
+    }
+
+    /// One warning per parameter that has no effect.
+    pub(crate) fn ignored(
+        &self,
+        url: &str,
+        is_used: impl Fn(&str, &str) -> bool,
+        tls_advice: &str,
+    ) -> Vec<String> {
+        // An unknown key may be the rest of a password that was not encoded.
+        let mut after_secret = mask::has_stray_secret(url);
+        let mut warnings = Vec::new();
+        for (key, value) in &self.0 {
+            after_secret |= is_secret(key);
+            if is_used(key, value) {
+                continue;
+            }
+            let mut warning = if after_secret && !is_known(key) {
+                "an unknown connection parameter is ignored".to_owned()
+            } else {
+                format!("the connection parameter `{key}` is not supported and is ignored")
+            };
+            if is_about_tls(key) {
+                warning = format!("{warning}; {tls_advice}");
+            }
+            warnings.push(warning);
+        }
+        warnings
+    }
 }

@@ -3,10 +3,12 @@
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
+use sqlx::ConnectOptions as _;
 use sqlx::postgres::PgConnectOptions;
 use url::form_urlencoded;
 
-use crate::{UrlError, mask, parameters, tls};
+use crate::parameters::{self, Query};
+use crate::{UrlError, mask, tls};
 
 /// A parsed PostgreSQL URL. Clones share the choice of schema.
 #[derive(Clone)]
@@ -23,62 +25,45 @@ pub(crate) struct Parsed {
     warnings: Vec<String>,
 }
 
-/// Decoded query parameters.
-pub(crate) struct Query(Vec<(String, String)>);
+/// The schema parameter, unless `options` sets the search path, which takes precedence.
+fn search_path(query: &Query) -> Option<String> {
+    let overridden = query.0.iter().any(|(key, value)| {
+        key == "options[search_path]" || (key == "options" && value.contains("search_path"))
+    });
+    query
+        .get(parameters::SCHEMA)
+        .filter(|path| !overridden && !path.is_empty())
+        .map(str::to_owned)
+}
 
-impl Query {
-    /// The last value under any of these names.
-    pub(crate) fn get(&self, names: &[&str]) -> Option<&str> {
-        let found = self
-            .0
-            .iter()
-            .rfind(|(key, _)| names.contains(&key.as_str()));
-        found.map(|(_, value)| value.as_str())
+/// The first schema that the URL or `PGOPTIONS` names. The log may be found in another.
+pub fn named_schema(url: &PostgresUrl) -> Option<String> {
+    let path = url.0.search_path.clone().or_else(|| {
+        let host = url.hosts().ok()?.pop()?;
+        let (_, path) = host.get_options()?.rsplit_once("search_path=")?;
+        Some(path.to_owned())
+    })?;
+    match path.trim_start().strip_prefix('"') {
+        Some(quoted) => quoted.split('"').next().map(str::to_owned),
+        None => path
+            .trim_start()
+            .split([',', ' '])
+            .next()
+            .map(str::to_ascii_lowercase),
     }
+}
 
-    /// The schema parameter, unless `options` sets the search path, which takes precedence.
-    fn search_path(&self) -> Option<String> {
-        let overridden = self.0.iter().any(|(key, value)| {
-            key == "options[search_path]" || (key == "options" && value.contains("search_path"))
-        });
-        self.get(parameters::SCHEMA)
-            .filter(|path| !overridden && !path.is_empty())
-            .map(str::to_owned)
-    }
-
-    /// One warning per parameter that has no effect.
-    fn ignored(&self, url: &str) -> Vec<String> {
-        // An unknown key may be the rest of a password that was not encoded.
-        let mut after_secret = mask::has_stray_secret(url);
-        let mut warnings = Vec::new();
-        for (key, value) in &self.0 {
-            let used = parameters::is_for_driver(key)
-                || parameters::SCHEMA.contains(&key.as_str())
-                || (key == "target_session_attrs"
-                    && matches!(value.as_str(), "any" | "primary" | "read-write"));
-            after_secret |= parameters::is_secret(key);
-            if after_secret && !parameters::is_known(key) {
-                warnings.push("an unknown connection parameter is ignored".to_owned());
-            } else if !used {
-                warnings.push(format!(
-                    "the connection parameter `{key}` is not supported and is ignored"
-                ));
-            }
-        }
-        warnings
-    }
+fn is_used(key: &str, value: &str) -> bool {
+    parameters::is_for_driver(key)
+        || parameters::SCHEMA.contains(&key)
+        || (key == "target_session_attrs" && matches!(value, "any" | "primary" | "read-write"))
 }
 
 impl PostgresUrl {
     pub(crate) fn parse(text: &str) -> Result<Self, UrlError> {
-        let url = text.split('#').next().unwrap_or_default().trim_end();
-        let (base, query) = url.split_once('?').unwrap_or((url, ""));
-        let query = Query(
-            form_urlencoded::parse(query.as_bytes())
-                .into_owned()
-                .collect(),
-        );
-        let mut warnings = query.ignored(text);
+        let (base, query) = Query::split(text);
+        let mut warnings = query.ignored(text, is_used, tls::POSTGRES_ADVICE);
+        warnings.extend(tls::ignored_variables());
         let urls = single_host_urls(base, &query)?;
         for url in &urls {
             let (_, warning) = tls::configure(url.parse()?, &query)?;
@@ -88,7 +73,7 @@ impl PostgresUrl {
         Ok(Self(Arc::new(Parsed {
             text: text.to_owned(),
             urls,
-            search_path: query.search_path(),
+            search_path: search_path(&query),
             query,
             sets_search_path: OnceLock::new(),
             warnings,
@@ -101,6 +86,8 @@ impl PostgresUrl {
         let options = |url: &String| {
             let (options, _) = tls::configure(url.parse()?, &self.0.query)
                 .map_err(|error| sqlx::Error::Configuration(error.into()))?;
+            // The driver would log slow statements, and their text contains rows.
+            let options = options.disable_statement_logging();
             // Poolers may reject this startup parameter, and no query uses floats.
             Ok(options.extra_float_digits(None))
         };

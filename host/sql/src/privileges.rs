@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
-use sqlx::mysql::MySqlConnection;
+use sqlx::mysql::{MySqlConnectOptions, MySqlConnection};
 use sqlx::postgres::PgConnection;
 use sqlx::{
     AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _, Row as _, SqlSafeStr as _,
@@ -68,7 +68,10 @@ impl Privileges {
                 Connection::Postgres(within(clock, LIMIT, options.connect()).await?)
             }
             DatabaseUrl::Mariadb(url) => {
-                Connection::Mariadb(within(clock, LIMIT, MySqlConnection::connect(url)).await?)
+                let options = url
+                    .parse::<MySqlConnectOptions>()?
+                    .disable_statement_logging();
+                Connection::Mariadb(within(clock, LIMIT, options.connect()).await?)
             }
         };
         Ok(Some(Self {

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use sqlx::ConnectOptions as _;
 use sqlx::sqlite::{SqliteConnectOptions, SqliteJournalMode, SqliteSynchronous};
 
 /// Options for a writer: create the file if missing, use WAL mode and sync every commit.
@@ -11,9 +12,13 @@ pub fn writable(path: &Path) -> SqliteConnectOptions {
         .create_if_missing(true)
         .journal_mode(SqliteJournalMode::Wal)
         .synchronous(SqliteSynchronous::Full)
+        .disable_statement_logging()
 }
 
 /// Options for reading an existing file.
 pub fn read_only(path: &Path) -> SqliteConnectOptions {
-    SqliteConnectOptions::new().filename(path).read_only(true)
+    SqliteConnectOptions::new()
+        .filename(path)
+        .read_only(true)
+        .disable_statement_logging()
 }

@@ -1,11 +1,35 @@
-//! Where the driver's certificate checks differ from libpq's.
+//! Where the driver's certificate checks differ from those of the servers' own clients.
 
 use std::env::var;
 
+use sqlx::mysql::MySqlSslMode;
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
 
 use crate::UrlError;
-use crate::postgres::Query;
+use crate::parameters::Query;
+
+pub(crate) const POSTGRES_ADVICE: &str =
+    "only sslmode=verify-full ensures TLS with the right server";
+
+pub(crate) const MARIADB_ADVICE: &str =
+    "only ssl-mode=VERIFY_IDENTITY ensures TLS with the right server";
+
+/// The variables with which libpq protects a connection, and which the driver does not read.
+const IGNORED_VARIABLES: [&str; 10] = [
+    "PGCHANNELBINDING",
+    "PGREQUIREAUTH",
+    "PGREQUIRESSL",
+    "PGSSLCERTMODE",
+    "PGSSLCRL",
+    "PGSSLCRLDIR",
+    "PGSSLMAXPROTOCOLVERSION",
+    "PGSSLMINPROTOCOLVERSION",
+    "PGSSLNEGOTIATION",
+    "PGSSLSNI",
+];
+
+const NEVER_ENCRYPTED: &str = "sslmode=allow never uses TLS, even if the server demands it; set \
+    sslmode=require or verify-full";
 
 const NOT_VERIFIED: &str = "sslrootcert is set, but this sslmode does not verify the server's \
     certificate; set sslmode=verify-full, or verify-ca to skip the host name check";
@@ -23,7 +47,8 @@ pub(crate) fn configure(
         .map(str::to_owned)
         .or_else(|| var("PGSSLROOTCERT").ok())
     else {
-        return Ok((options, None));
+        let is_allow = matches!(options.get_ssl_mode(), PgSslMode::Allow);
+        return Ok((options, is_allow.then_some(NEVER_ENCRYPTED)));
     };
     let system = root == "system";
     if system {
@@ -36,8 +61,7 @@ pub(crate) fn configure(
             options = options.ssl_mode(PgSslMode::VerifyFull);
         }
     }
-    let pinned =
-        var("SSL_CERT_FILE") == Ok(root) && var("SSL_CERT_DIR").unwrap_or_default().is_empty();
+    let pinned = is_pinned(&root);
     let warning = match options.get_ssl_mode() {
         PgSslMode::Disable => None,
         PgSslMode::Allow | PgSslMode::Prefer | PgSslMode::Require => Some(NOT_VERIFIED),
@@ -50,4 +74,50 @@ pub(crate) fn configure(
         PgSslMode::VerifyCa | PgSslMode::VerifyFull => (!system && !pinned).then_some(NOT_PINNED),
     };
     Ok((options, warning))
+}
+
+/// Whether this file has also replaced the system's roots.
+fn is_pinned(root: &str) -> bool {
+    var("SSL_CERT_FILE").is_ok_and(|file| file == root)
+        && var("SSL_CERT_DIR").unwrap_or_default().is_empty()
+}
+
+/// One warning for each of libpq's TLS variables that is set without effect.
+pub(crate) fn ignored_variables() -> Vec<String> {
+    let value = |name: &str| var(name).ok().filter(|value| !value.is_empty());
+    let ignored = IGNORED_VARIABLES
+        .iter()
+        .filter(|name| value(name).is_some());
+    let mut warnings: Vec<String> = ignored
+        .map(|name| {
+            format!("the variable {name} is not supported and is ignored; {POSTGRES_ADVICE}")
+        })
+        .collect();
+    if value("PGSSLMODE").is_some_and(|mode| mode.parse::<PgSslMode>().is_err()) {
+        warnings.push(format!(
+            "the variable PGSSLMODE is invalid and is ignored; {POSTGRES_ADVICE}"
+        ));
+    }
+    warnings
+}
+
+/// A warning if the clients of MariaDB or MySQL would do more with the URL's certificates.
+pub(crate) fn mariadb_warning(mode: MySqlSslMode, query: &Query) -> Option<&'static str> {
+    let client = query.get(&["sslcert", "ssl-cert", "sslkey", "ssl-key"]);
+    match (mode, query.get(&["sslca", "ssl-ca"])) {
+        (MySqlSslMode::VerifyCa | MySqlSslMode::VerifyIdentity, Some(root)) => (!is_pinned(root))
+            .then_some(
+                "the system's root certificates are trusted in addition to ssl-ca; to trust only \
+             that file, set SSL_CERT_FILE to it and unset SSL_CERT_DIR",
+            ),
+        (_, Some(_)) => Some(
+            "the parameter ssl-ca is ignored, because this ssl-mode does not verify the server's \
+             certificate; set ssl-mode=VERIFY_IDENTITY, or VERIFY_CA to skip the host name check",
+        ),
+        (MySqlSslMode::Disabled | MySqlSslMode::Preferred, None) => client.and(Some(
+            "the parameters ssl-cert and ssl-key are ignored without TLS, which this ssl-mode \
+             does not require; set ssl-mode=REQUIRED or VERIFY_IDENTITY",
+        )),
+        _ => None,
+    }
 }

@@ -90,7 +90,7 @@ impl Config {
             }
             for (&key, (text, source)) in table {
                 let found = match (key, urls.get(name)) {
-                    (URL, Some(DatabaseUrl::Postgres(url))) => url.warnings().to_vec(),
+                    (URL, Some(url)) => aedile_sql::internal::url_warnings(url),
                     _ => Vec::from_iter(duration_warning(text)),
                 };
                 let place = SECTION.place(name, key, source);

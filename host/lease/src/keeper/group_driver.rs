@@ -15,6 +15,7 @@ use super::ExitGuard;
 use crate::LeaseOptions;
 use crate::driver::{Command, announced, sleep};
 use crate::metrics;
+use crate::outage::OutageLog;
 use crate::protocol::{Action, Event, Reply, Request, State};
 use crate::publisher::{LeadershipPublisher, Owner};
 use crate::store::batch::{self, NamedRequest};
@@ -92,6 +93,7 @@ pub(super) struct GroupDriver {
     queue: Vec<Queued>,
     session: Option<Box<dyn Session>>,
     in_flight: Option<InFlight>,
+    outages: OutageLog,
 }
 
 impl GroupDriver {
@@ -113,6 +115,7 @@ impl GroupDriver {
             queue: Vec::new(),
             session: None,
             in_flight: None,
+            outages: OutageLog::default(),
         }
     }
 
@@ -196,7 +199,9 @@ impl GroupDriver {
                 return;
             };
             let cause = metrics::cause(&event);
-            let (state, actions) = member.state.clone().step(event, self.clock.boot());
+            let now = self.clock.boot();
+            let (state, actions) = member.state.clone().step(event, now);
+            self.outages.observe(member.owner.lease(), &state, now);
             member.state = state;
             metrics::transitions(member.owner.lease(), cause, &actions);
             let mut stopped = false;

@@ -10,7 +10,17 @@ use super::{Action, Request, Standing};
 /// The first wait after a failure.
 const BACKOFF: Duration = Duration::from_millis(20);
 
+/// After this many failures in a row, a fault is more than a lost connection.
+const LASTING_FAILURES: u32 = 3;
+
 impl State {
+    /// Why requests keep failing, if they do.
+    pub(crate) fn lasting_fault(&self) -> Option<&str> {
+        let (DatabaseFault::Unreachable { error, .. } | DatabaseFault::WrongRole(error)) =
+            self.database_fault.as_ref()?;
+        (self.failures >= LASTING_FAILURES && self.next_request().is_some()).then_some(error)
+    }
+
     /// When the driver should deliver [`super::Event::Timer`] if no other event arrives.
     pub fn wake(&self) -> Option<BootInstant> {
         if self.stopped {

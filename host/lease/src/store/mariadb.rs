@@ -3,6 +3,7 @@
 //! Each request is one text query, because the driver cannot prepare multiple statements.
 //! Each statement autocommits, so a failure never leaves a transaction open.
 
+use aedile_sql::internal::with_remedy;
 use aedile_sql::{Syntax, mariadb};
 use async_trait::async_trait;
 use sqlx::mysql::{MySqlConnectOptions, MySqlConnection, MySqlRow};
@@ -41,7 +42,7 @@ struct MariadbSession {
 
 impl Mariadb {
     pub(super) fn new(url: &str, lease: Lease) -> Result<Self, sqlx::Error> {
-        let options = mariadb::options(url)?.disable_statement_logging();
+        let options = mariadb::options(url)?;
         Ok(Self { options, lease })
     }
 
@@ -172,7 +173,7 @@ fn read_only() -> StoreError {
 
 /// Classifies an error by its number, because SQLSTATE codes are too coarse.
 fn classify(error: sqlx::Error) -> StoreError {
-    let text = error.to_string();
+    let text = with_remedy(&error);
     match error.as_database_error().and_then(mariadb::error_number) {
         Some(1146) => StoreError::Missing,
         // The server or the transaction is read-only.

@@ -5,6 +5,7 @@ pub(crate) mod batch;
 mod mariadb;
 mod postgres;
 pub(crate) mod reserving;
+mod resuming;
 #[cfg(feature = "simulation")]
 pub(crate) mod simulated;
 #[cfg(feature = "simulation")]
@@ -12,6 +13,9 @@ pub mod simulated_server;
 mod sqlite;
 mod statements;
 
+use std::sync::Arc;
+
+use aedile_clock::SystemClock;
 use aedile_sql::DatabaseUrl;
 use async_trait::async_trait;
 
@@ -42,7 +46,7 @@ pub(crate) trait Session: Send {
 
     /// The simulated server, which executes batches without SQL.
     #[cfg(feature = "simulation")]
-    fn simulated(&self) -> Option<std::sync::Arc<dyn simulated_server::Server>> {
+    fn simulated(&self) -> Option<Arc<dyn simulated_server::Server>> {
         None
     }
 
@@ -94,16 +98,24 @@ pub(crate) fn connector(
     if let Some(connector) = simulated_server::connector(&options.url, &lease) {
         return Ok(connector);
     }
+    let resuming = |server: Arc<dyn Connector>| {
+        let clock = Arc::new(SystemClock);
+        Box::new(resuming::Resuming::new(
+            server,
+            clock,
+            options.attempt_limit(),
+        ))
+    };
     match url::parse(&options.url)? {
         DatabaseUrl::Sqlite(path) => Ok(Box::new(sqlite::Sqlite::new(path, lease))),
-        DatabaseUrl::Postgres(url) => Ok(Box::new(postgres::Postgres::new(url, lease))),
+        DatabaseUrl::Postgres(url) => Ok(resuming(Arc::new(postgres::Postgres::new(url, lease)))),
         DatabaseUrl::Mariadb(url) => match mariadb::Mariadb::new(&url, lease) {
             Ok(mariadb) => {
                 tracing::info!(
                     interval = ?options.interval,
                     "MariaDB and MySQL have no notifications; polling for lease releases"
                 );
-                Ok(Box::new(mariadb))
+                Ok(resuming(Arc::new(mariadb)))
             }
             Err(source) => Err(LeaseError::Driver {
                 url: mask(&url),

@@ -8,12 +8,14 @@
 use std::sync::Arc;
 
 use aedile_clock::{SharedClock, SystemClock};
+use aedile_sql::internal::with_remedy;
 use aedile_sql::{PostgresUrl, Syntax};
 use async_trait::async_trait;
 use sqlx::postgres::{PgConnectOptions, PgListener, PgPoolOptions, PgRow};
 use sqlx::{Acquire as _, AssertSqlSafe, ConnectOptions as _, Connection as _, Row as _};
 
 use super::batch::BatchBuilder;
+use super::resuming::LOGIN_LIMIT;
 use super::statements::{Dialect, Lease, Statements, render};
 use super::{Connector, Session, StoreError, decode, decode_named};
 use crate::protocol::{Request, Row};
@@ -37,6 +39,7 @@ const DIALECT: Dialect = Dialect {
 pub(super) struct Postgres {
     url: PostgresUrl,
     lease: Lease,
+    clock: SharedClock,
 }
 
 struct PostgresSession {
@@ -49,17 +52,21 @@ struct PostgresSession {
 
 impl Postgres {
     pub(super) fn new(url: PostgresUrl, lease: Lease) -> Self {
-        Self { url, lease }
+        let clock = Arc::new(SystemClock);
+        Self { url, lease, clock }
     }
 
-    /// The options for the current primary.
+    /// The options for the current primary. A silent host is passed over within half an attempt,
+    /// unless no other will do.
     async fn options(&self) -> Result<PgConnectOptions, sqlx::Error> {
-        let clock: SharedClock = Arc::new(SystemClock);
-        let options = self
-            .url
-            .locate(&clock, self.lease.timeout / 2)
-            .await?
-            .disable_statement_logging();
+        let (clock, brief) = (&self.clock, self.lease.timeout / 2);
+        let started = clock.boot();
+        let options = match self.url.locate(clock, brief).await {
+            Err(sqlx::Error::Io(_)) if clock.boot().since(started) >= brief => {
+                self.url.locate(clock, LOGIN_LIMIT / 3).await?
+            }
+            located => located?,
+        };
         Ok(match options.get_application_name() {
             Some(_) => options,
             None => options.application_name("aedile lease"),
@@ -72,23 +79,19 @@ impl Postgres {
         let options = self.options().await.map_err(classify)?;
         let pool = PgPoolOptions::new()
             .max_connections(1)
-            .acquire_timeout(self.lease.timeout / 2)
+            .acquire_timeout(LOGIN_LIMIT.max(self.lease.timeout))
             .idle_timeout(None)
             .max_lifetime(None)
             .test_before_acquire(false)
             .connect_lazy_with(options.clone());
-        match PgListener::connect_with(&pool).await {
-            Ok(listener) => Ok(listener),
-            Err(sqlx::Error::PoolTimedOut) => match options.connect().await {
-                Ok(connection) => {
-                    connection.close().await.map_err(classify)?;
-                    Err(StoreError::Lost(
-                        "timed out connecting to the database".to_owned(),
-                    ))
-                }
-                Err(error) => Err(classify(error)),
-            },
-            Err(error) => Err(classify(error)),
+        let diagnosis = async {
+            self.clock.sleep(self.lease.timeout / 2).await;
+            options.connect().await?.close().await
+        };
+        tokio::select! {
+            biased;
+            listener = PgListener::connect_with(&pool) => listener.map_err(classify),
+            Err(error) = diagnosis => Err(classify(error)),
         }
     }
 }
@@ -218,7 +221,7 @@ fn read_only() -> StoreError {
 }
 
 fn classify(error: sqlx::Error) -> StoreError {
-    let text = error.to_string();
+    let text = with_remedy(&error);
     let code = error.as_database_error().and_then(|error| error.code());
     match code.as_deref() {
         Some("42P01") => StoreError::Missing,

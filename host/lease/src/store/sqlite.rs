@@ -44,8 +44,7 @@ impl Sqlite {
     pub(super) fn new(path: PathBuf, lease: Lease) -> Self {
         let options = sqlite::writable(&path)
             // Shorter than an attempt, to distinguish a locked file from a hang.
-            .busy_timeout(lease.timeout * 4 / 5)
-            .disable_statement_logging();
+            .busy_timeout(lease.timeout * 4 / 5);
         Self { options, lease }
     }
 }

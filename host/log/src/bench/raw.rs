@@ -6,7 +6,7 @@ use aedile_clock::{SharedClock, SystemClock};
 use sqlx::mysql::MySqlConnection;
 use sqlx::postgres::PgConnection;
 use sqlx::sqlite::SqliteConnection;
-use sqlx::{AssertSqlSafe, Connection as _, Executor as _};
+use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _};
 
 use crate::url::Backend;
 use crate::{LogError, LogOptions, MetaUrl};
@@ -58,9 +58,9 @@ impl RawConnection {
                     .await
                     .map(Connection::Sqlite)
             }
-            None if url.backend() == Backend::Mariadb => MySqlConnection::connect(&text)
-                .await
-                .map(Connection::Mariadb),
+            None if url.backend() == Backend::Mariadb => {
+                connect_mariadb(&text).await.map(Connection::Mariadb)
+            }
             None => {
                 let clock: SharedClock = Arc::new(SystemClock);
                 let limit = LogOptions::default().connect_timeout;
@@ -132,9 +132,14 @@ impl RawConnection {
     }
 }
 
+async fn connect_mariadb(url: &str) -> Result<MySqlConnection, sqlx::Error> {
+    let options: sqlx::mysql::MySqlConnectOptions = url.parse()?;
+    options.disable_statement_logging().connect().await
+}
+
 fn refused(url: &str, error: &sqlx::Error) -> LogError {
     LogError::Unreachable {
         url: url.to_owned(),
-        reason: error.to_string(),
+        reason: aedile_sql::internal::with_remedy(error),
     }
 }

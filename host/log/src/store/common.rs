@@ -13,8 +13,8 @@ use sqlx::{AssertSqlSafe, ColumnIndex, Database, Decode, Encode, Executor, Row a
 use super::pool::{Pool, run_idempotent, run_once};
 use super::statement::{self, EncodedStatement, Value};
 use super::{
-    Append, AppendError, Bounds, FETCH_BYTES, Fetch, Position, Row, RowSize, Store, Timeouts, Tip,
-    classify, fault, rows,
+    Append, AppendError, Bounds, FETCH_BYTES, Fetch, Location, Position, Row, RowSize, Store,
+    Timeouts, Tip, classify, fault, rows,
 };
 use crate::excerpt::Excerpt;
 use crate::health::HealthStore;
@@ -77,6 +77,9 @@ pub(super) trait Dialect: Send + Sync {
          SELECT 0, $1, $2 WHERE {server} = $3 \
          ON CONFLICT (id) DO UPDATE SET applied_idx = excluded.applied_idx, \
          payload = excluded.payload WHERE excluded.applied_idx > meta_snapshot.applied_idx"];
+
+    /// As [`Store::location`].
+    fn location(&self) -> &Location;
 
     /// The backend's connections.
     fn client(&self) -> &Client<Self::Driver>;
@@ -203,6 +206,10 @@ where
     for<'v> String: Encode<'v, S::Driver> + Decode<'v, S::Driver> + Type<S::Driver>,
     for<'v> Vec<u8>: Encode<'v, S::Driver> + Decode<'v, S::Driver> + Type<S::Driver>,
 {
+    fn location(&self) -> Location {
+        Dialect::location(self).clone()
+    }
+
     async fn columns(&self, table: &Table) -> Result<Option<Vec<(String, String)>>, LogError> {
         let found = Dialect::columns(self, table).await?;
         Ok(Some(found).filter(|found| !found.is_empty()))

@@ -1,5 +1,6 @@
 //! Classifies driver errors.
 
+use aedile_sql::internal::metadata_message;
 use aedile_sql::mariadb;
 use sqlx::error::DatabaseError;
 use sqlx::postgres::{PgDatabaseError, PgSeverity};
@@ -96,7 +97,7 @@ pub(crate) fn classify(error: sqlx::Error, url: &str, what: &'static str) -> Cla
                 return Classified::Taken;
             }
             let code = database.code().unwrap_or_default().into_owned();
-            let reason = database.message().to_owned();
+            let reason = metadata_message(&**database);
             if mariadb::error_number(&**database) == Some(MARIADB_TOO_LARGE) {
                 Classified::Refused(LogError::TooLarge {
                     url: url.to_owned(),

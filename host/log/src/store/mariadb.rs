@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
+use aedile_sql::internal::mariadb_name;
 use aedile_sql::{Literal, Syntax, mariadb};
 use async_trait::async_trait;
 use sqlx::mysql::{MySqlConnection, MySqlQueryResult, MySqlRow};
@@ -13,7 +14,7 @@ use sqlx::{AssertSqlSafe, FromRow, Row as _};
 use super::common::{APPEND, Client, Dialect};
 use super::pool::{Pool, ReadOnlyServer, Session, run_idempotent, run_once};
 use super::position::{ALLOWED, Claim, declined, next_index_sql};
-use super::{Access, Append, AppendError, Bounds, Timeouts, fault, rows, to_column};
+use super::{Access, Append, AppendError, Bounds, Location, Timeouts, fault, rows, to_column};
 use crate::excerpt::Excerpt;
 use crate::schema::{KEY_MARK, Table};
 use crate::url::Backend;
@@ -32,6 +33,7 @@ const CLAIMS: usize = 8;
 
 /// A MariaDB or MySQL server.
 pub(super) struct Mariadb {
+    location: Location,
     client: Client<sqlx::MySql>,
 }
 
@@ -48,6 +50,7 @@ impl Mariadb {
             url: shown.clone(),
             reason: error.to_string(),
         })?;
+        let location = Location::at(vec![mariadb_name(&connect)]);
         let session_setup = session_setup(access, options.statement_timeout, timeouts.snapshot);
         let pool = Pool::<sqlx::MySql>::new(connect, clock, options.connect_timeout, &shown)
             .after_connect(move |connection| {
@@ -63,6 +66,7 @@ impl Mariadb {
         // Connect eagerly, to report a wrong address immediately.
         pool.checkout().await?.release();
         Ok(Self {
+            location,
             client: Client {
                 pool,
                 timeouts,
@@ -261,6 +265,10 @@ impl Dialect for Mariadb {
         "INSERT IGNORE INTO meta_snapshot (id, applied_idx, payload) \
          SELECT 0, $1, $2 FROM DUAL WHERE {server} = $3",
     ];
+
+    fn location(&self) -> &Location {
+        &self.location
+    }
 
     fn client(&self) -> &Client<sqlx::MySql> {
         &self.client

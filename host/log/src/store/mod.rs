@@ -42,6 +42,24 @@ pub(crate) enum Access {
     Read,
 }
 
+/// Where a connection has found the database.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Location {
+    /// As [`crate::internal::addresses_of_log`].
+    pub(crate) addresses: Vec<String>,
+    /// The PostgreSQL schema that has the log, or in which it would be created.
+    pub(crate) schema: Option<String>,
+}
+
+impl Location {
+    fn at(addresses: Vec<String>) -> Self {
+        Self {
+            addresses,
+            schema: None,
+        }
+    }
+}
+
 /// Client-side statement timeouts.
 #[derive(Clone, Copy, Debug)]
 struct Timeouts {
@@ -170,6 +188,11 @@ impl From<LogError> for AppendError {
 /// A database that holds a log.
 #[async_trait]
 pub(crate) trait Store: Send + Sync {
+    /// Where the database is.
+    fn location(&self) -> Location {
+        Location::default()
+    }
+
     /// The columns of a table as the database describes them; none if there is
     /// no such table.
     async fn columns(&self, table: &Table) -> Result<Option<Vec<(String, String)>>, LogError>;

@@ -11,6 +11,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use aedile_clock::{Elapsed, SharedClock};
+use aedile_sql::internal::with_remedy;
 use sqlx::{Connection, Database};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -276,7 +277,7 @@ impl<D: Database> Pool<D> {
                     reason: error.to_string(),
                 }
             }
-            other => self.unreachable(&other.to_string()),
+            other => self.unreachable(&with_remedy(other)),
         }
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
+use aedile_sql::internal::{PostgresSession, postgres_names};
 use aedile_sql::{Literal, PostgresUrl, Syntax};
 use async_trait::async_trait;
 use sqlx::postgres::{PgConnection, PgQueryResult, PgRow};
@@ -14,7 +15,7 @@ use super::common::{APPEND, Client, Dialect, encode_statement, fetch_rows};
 use super::pool::{Pool, PoolerMode, ReadOnlyServer, Session, run_idempotent, run_once};
 use super::position::{ALLOWED, Claim, declined, next_index_sql};
 use super::statement::Value;
-use super::{Access, Append, AppendError, Bounds, Timeouts, rows, to_column};
+use super::{Access, Append, AppendError, Bounds, Location, Timeouts, fault, rows, to_column};
 use crate::excerpt::Excerpt;
 use crate::schema::Table;
 use crate::url::Backend;
@@ -38,8 +39,11 @@ const POOLED: &str = "connection pooler detected; using the simple query protoco
     pooling drops notifications, so a released lease is detected by polling, \
     within a quarter of its TTL";
 
+const DROPPED: &str = "a connection pooler drops the URL's `options` or schema";
+
 /// A PostgreSQL server, possibly behind a pooler.
 pub(super) struct Postgres {
+    location: Location,
     client: Client<sqlx::Postgres>,
     append_timeout: Duration,
 }
@@ -86,7 +90,7 @@ impl Postgres {
         let located = server
             .locate(clock, options.connect_timeout / 2)
             .await
-            .map_err(|error| pool.connect_error(error))?;
+            .map_err(|error| refuse_pooled_options(pool.connect_error(error)))?;
         // A pooler must not silently drop the URL's options, which may select the schema.
         let pool = if located.get_options().is_some() {
             pool.after_connect(move |connection| Box::pin(own_session(connection, access)))
@@ -103,15 +107,44 @@ impl Postgres {
                 })
         };
         // Connect eagerly, to report a wrong address immediately.
-        pool.checkout().await?.release();
-        Ok(Self {
+        pool.checkout()
+            .await
+            .map_err(refuse_pooled_options)?
+            .release();
+        let mut store = Self {
+            location: Location::default(),
             client: Client {
                 pool,
                 timeouts,
                 url: shown,
             },
             append_timeout: options.statement_timeout,
-        })
+        };
+        let session = store.describe_session().await?;
+        store.location = Location {
+            addresses: postgres_names(server, &session),
+            schema: Some(session.schema),
+        };
+        Ok(store)
+    }
+
+    async fn describe_session(&self) -> Result<PostgresSession, LogError> {
+        const SQL: &str = "SELECT current_database()::text, coalesce((SELECT nspname \
+             FROM pg_namespace n JOIN pg_class c ON relnamespace = n.oid \
+             WHERE c.oid = to_regclass('meta_log')), current_schema(), '')::text, session_user::text";
+        let client = &self.client;
+        let found = run_idempotent!(client, client.timeouts.small, |connection| {
+            sqlx::raw_sql(SQL).fetch_all(connection)
+        });
+        let session = found.and_then(|found| {
+            let row = found.first().ok_or(sqlx::Error::RowNotFound)?;
+            Ok(PostgresSession {
+                database: row.try_get(0)?,
+                schema: row.try_get(1)?,
+                role: row.try_get(2)?,
+            })
+        });
+        session.map_err(client.fail("reading the schema"))
     }
 
     /// Runs an append's query and passes its result row to `outcome`.
@@ -140,6 +173,25 @@ impl Postgres {
             }
             Err(error) => client.append_failure(error),
         }
+    }
+}
+
+/// A pooler that rejects or drops the URL's settings is no outage, so a starting node must not wait.
+fn refuse_pooled_options(error: LogError) -> LogError {
+    match error {
+        LogError::Unreachable { url, reason }
+            if fault::is_pooler(&reason) || reason.ends_with(DROPPED) =>
+        {
+            LogError::Database {
+                url,
+                what: "connecting through a pooler",
+                reason: format!(
+                    "{reason}; connect directly, or remove the schema and `options` from the URL and \
+                 set them for a role that only this cluster uses: ALTER ROLE … SET search_path = …"
+                ),
+            }
+        }
+        other => other,
     }
 }
 
@@ -198,8 +250,6 @@ async fn own_session(
     connection: &mut PgConnection,
     access: Access,
 ) -> Result<Session, sqlx::Error> {
-    const DROPPED: &str = "a connection pooler drops the URL's `options`; apply those settings to the role or \
-         the database instead";
     match session(connection, access).await? {
         Session::Own => Ok(Session::Own),
         Session::Shared => Err(sqlx::Error::Configuration(DROPPED.into())),
@@ -328,6 +378,10 @@ impl Dialect for Postgres {
     const NOW: &'static str = "(EXTRACT(EPOCH FROM clock_timestamp()) * 1000)::bigint";
     const SERVER: &'static str =
         "(EXTRACT(EPOCH FROM pg_postmaster_start_time()) * 1000000)::bigint";
+
+    fn location(&self) -> &Location {
+        &self.location
+    }
 
     fn client(&self) -> &Client<sqlx::Postgres> {
         &self.client

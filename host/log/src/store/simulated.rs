@@ -12,7 +12,8 @@ use aedile_clock::{SharedClock, UnixMillis};
 use async_trait::async_trait;
 
 use super::{
-    Append, AppendContext, AppendError, Bounds, Fetch, Position, Row, RowSize, Store, Timeouts, Tip,
+    Append, AppendContext, AppendError, Bounds, Fetch, Location, Position, Row, RowSize, Store,
+    Timeouts, Tip,
 };
 use crate::excerpt::Excerpt;
 use crate::health::{HealthRow, HealthStore};
@@ -149,6 +150,12 @@ pub trait Database: Send + Sync + 'static {
             None => None,
         };
         Ok((first, second))
+    }
+
+    /// The database's address. Override this if a simulation has several databases.
+    #[doc(hidden)]
+    fn address(&self) -> String {
+        URL.to_owned()
     }
 
     /// Reads the stored verification of the dialect. By default there is none.
@@ -400,6 +407,10 @@ impl Simulated {
 
 #[async_trait]
 impl Store for Simulated {
+    fn location(&self) -> Location {
+        Location::at(vec![self.database.address()])
+    }
+
     async fn columns(&self, table: &Table) -> Result<Option<Vec<(String, String)>>, LogError> {
         let columns = table.columns.iter();
         let columns = columns.map(|column| (column.0.to_owned(), column.1.to_owned()));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
+use aedile_sql::internal::sqlite_names;
 use aedile_sql::{Syntax, sqlite};
 use async_trait::async_trait;
 use sqlx::AssertSqlSafe;
@@ -16,7 +17,7 @@ use super::common::{APPEND, Client, Dialect};
 use super::pool::{Pool, run_idempotent, run_once};
 use super::position::{ALLOWED, declined, next_index_sql};
 use super::sqlite_file::{ReadFile, WrittenFile, file_id};
-use super::{Access, Append, AppendError, Bounds, Timeouts, rows, to_column};
+use super::{Access, Append, AppendError, Bounds, Location, Timeouts, rows, to_column};
 use crate::excerpt::Excerpt;
 use crate::schema::Table;
 use crate::url::Backend;
@@ -27,6 +28,7 @@ const BUSY: Duration = Duration::from_secs(5);
 
 /// A SQLite file.
 pub(super) struct Sqlite {
+    location: Location,
     client: Client<sqlx::Sqlite>,
     /// Commits without syncing, so that failing plugins do not make lease renewals wait for the
     /// write lock. The next renewal or append syncs the WAL, and these commits with it.
@@ -123,6 +125,7 @@ impl Sqlite {
             }
         };
         Ok(Self {
+            location: Location::at(sqlite_names(path)),
             client,
             history,
             file,
@@ -267,6 +270,10 @@ impl Dialect for Sqlite {
     const NOW: &'static str = "CAST(round(unixepoch('subsec') * 1000) AS INTEGER)";
     // SQLite has no server.
     const SERVER: &'static str = "0";
+
+    fn location(&self) -> &Location {
+        &self.location
+    }
 
     fn client(&self) -> &Client<sqlx::Sqlite> {
         &self.client

@@ -1,5 +1,7 @@
 //! Classifies MySQL's errors, most of which share the SQLSTATEs `HY000` and `42000`.
 
+use aedile_sql::internal::mariadb_message;
+
 use crate::{Error, ErrorKind, Rows};
 
 /// The statement was parsed, but its kind cannot be prepared.
@@ -12,9 +14,11 @@ pub(super) fn convert(error: sqlx::Error) -> Error {
     let Some(cause) = error.as_database_error() else {
         return Error::connection(error);
     };
+    let number = aedile_sql::mariadb::error_number(cause);
+    let message = mariadb_message(number.unwrap_or_default(), cause.message());
     let error = Error {
-        code: aedile_sql::mariadb::error_number(cause).map(u32::from),
-        ..Error::of_sqlstate(cause.code().as_deref().unwrap_or("HY000"), cause.message())
+        code: number.map(u32::from),
+        ..Error::of_sqlstate(cause.code().as_deref().unwrap_or("HY000"), message)
     };
     let kind = match error.code.unwrap_or_default() {
         _ if ends_session(&error) => ErrorKind::Unavailable,

@@ -58,7 +58,6 @@ impl Mysql {
         clock: &SharedClock,
     ) -> Result<Self, Error> {
         let address = aedile_sql::mariadb::options(url).map_err(convert)?;
-        let address = address.disable_statement_logging();
         let mut connection = address.connect().await.map_err(convert)?;
         let mut random = [0; 12];
         clock.random(&mut random);

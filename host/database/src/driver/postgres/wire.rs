@@ -1,5 +1,6 @@
 //! Sends and receives the protocol's messages.
 
+use aedile_sql::internal::postgres_message;
 use bytes::BytesMut;
 use fallible_iterator::FallibleIterator as _;
 use postgres_protocol::message::backend::{
@@ -72,11 +73,11 @@ impl Wire {
     }
 }
 
-/// Leaves out the error's detail, which quotes rows.
+/// Leaves out the error's detail, which quotes rows, and an invalid value.
 pub(super) fn server_error(body: &ErrorResponseBody) -> Error {
     let field = |tag| field(body.fields(), tag);
     let [sqlstate, message, routine] = b"CMR".map(|tag| field(tag).unwrap_or_default());
-    let error = Error::of_sqlstate(&sqlstate, message);
+    let error = Error::of_sqlstate(&sqlstate, postgres_message(&sqlstate, &message));
     match field(b'H') {
         Some(hint) => error.with_note(hint),
         None if sqlstate == "42P18" => error.with_note("add a cast, as in $1::text"),

@@ -1,0 +1,171 @@
+//! Names by which clients recognise that they use the same database. None contains a login.
+
+use std::fs;
+use std::net::IpAddr;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
+
+use sqlx::ConnectOptions as _;
+use sqlx::mysql::MySqlConnectOptions;
+use sqlx::postgres::PgConnectOptions;
+
+use crate::PostgresUrl;
+
+/// Shared by all containers of a machine, until it restarts.
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+
+/// What a PostgreSQL server says about a session. A role's settings can change all of it.
+#[derive(Clone, Debug, Default)]
+pub struct PostgresSession {
+    /// The database.
+    pub database: String,
+    /// The schema that has the log, or in which it would be created.
+    pub schema: String,
+    /// The role that has logged in.
+    pub role: String,
+}
+
+/// One name for each host.
+pub fn postgres_names(url: &PostgresUrl, session: &PostgresSession) -> Vec<String> {
+    let name = |options: &PgConnectOptions| {
+        let host = host_address(options).unwrap_or_else(|| options.get_host().to_owned());
+        let server = Server::new(&host, options.get_socket());
+        // A pooler can give databases of the same name different aliases.
+        let database = options.get_database().unwrap_or(&session.database);
+        let mut path = format!("{database}?schema={}", session.schema);
+        // Supabase's pooler has one address for many servers, and takes the login ROLE.TENANT.
+        let role = format!("{}.", session.role);
+        if let Some(tenant) = options.get_username().strip_prefix(&role) {
+            path = format!("{path}&tenant={tenant}");
+        }
+        server.name("postgres", options.get_port(), &path)
+    };
+    url.hosts().iter().flatten().map(name).collect()
+}
+
+/// The parameter `hostaddr`, which has no getter.
+fn host_address(options: &PgConnectOptions) -> Option<String> {
+    if options.get_socket().is_some() {
+        return None;
+    }
+    // The conversion panics on names that a URL cannot hold.
+    let url = options.clone().username("user").host("host").to_url_lossy();
+    let (_, address) = url.query_pairs().find(|(key, _)| key == "hostaddr")?;
+    Some(address.into_owned())
+}
+
+/// The name of a MariaDB or MySQL database.
+pub fn mariadb_name(options: &MySqlConnectOptions) -> String {
+    let database = options.get_database().unwrap_or_default();
+    Server::new(options.get_host(), options.get_socket()).name(
+        "mysql",
+        options.get_port(),
+        database,
+    )
+}
+
+/// The file's path, and a name that survives a rename or a new container, but not a copy.
+pub fn sqlite_names(path: &Path) -> Vec<String> {
+    let mut names = vec![format!("sqlite:{} on {}", canonical(path), machine())];
+    if let Ok(file) = fs::metadata(path) {
+        let boot = fs::read_to_string(BOOT_ID).unwrap_or_else(|_| machine());
+        // A new file can have the inode of a deleted one.
+        let created = file.created().unwrap_or(UNIX_EPOCH);
+        let created = created.duration_since(UNIX_EPOCH).unwrap_or_default();
+        names.push(format!(
+            "sqlite-file:{}/{}/{}/{}",
+            boot.trim(),
+            file.dev(),
+            file.ino(),
+            created.as_nanos()
+        ));
+    }
+    names
+}
+
+enum Server {
+    /// An address that means something else on another machine.
+    Local(String),
+    Remote(String),
+}
+
+impl Server {
+    fn new(host: &str, socket: Option<&PathBuf>) -> Self {
+        let directory = host.starts_with('/').then_some(Path::new(host));
+        if let Some(socket) = socket.map(PathBuf::as_path).or(directory) {
+            return Self::Local(format!("[{}]", canonical(socket)));
+        }
+        let host = host.trim_matches(['[', ']', '.']).to_ascii_lowercase();
+        let address = host.parse::<IpAddr>().ok().map(|it| it.to_canonical());
+        let host = match address {
+            Some(IpAddr::V4(address)) => address.to_string(),
+            Some(IpAddr::V6(address)) => format!("[{address}]"),
+            None => host,
+        };
+        if ["localhost", "127.0.0.1", "[::1]", "0.0.0.0", "[::]"].contains(&host.as_str()) {
+            Self::Local("localhost".to_owned())
+        } else if address.is_some_and(|it| it.is_loopback()) || host.ends_with(".localhost") {
+            Self::Local(host)
+        } else {
+            Self::Remote(host)
+        }
+    }
+
+    fn name(&self, scheme: &str, port: u16, path: &str) -> String {
+        match self {
+            Self::Local(host) => format!("{scheme}://{host}:{port}/{path} on {}", machine()),
+            Self::Remote(host) => format!("{scheme}://{host}:{port}/{path}"),
+        }
+    }
+}
+
+fn canonical(path: &Path) -> String {
+    let resolved = fs::canonicalize(path);
+    resolved.as_deref().unwrap_or(path).display().to_string()
+}
+
+fn machine() -> String {
+    let name = nix::unistd::gethostname().unwrap_or_default();
+    name.to_string_lossy().into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(url: &str) -> Vec<String> {
+        let session = PostgresSession {
+            database: "d".to_owned(),
+            schema: "s".to_owned(),
+            role: "u".to_owned(),
+        };
+        postgres_names(&PostgresUrl::parse(url).unwrap(), &session)
+    }
+
+    #[test]
+    fn names_ignore_spelling_logins_and_options() {
+        assert_eq!(
+            names("postgresql://u:secret@A.:1,b:2/d?sslmode=require"),
+            ["postgres://a:1/d?schema=s", "postgres://b:2/d?schema=s"]
+        );
+        assert_eq!(
+            names("postgres://[::1]:1/d"),
+            [format!(
+                "postgres://localhost:1/d?schema=s on {}",
+                machine()
+            )]
+        );
+    }
+
+    #[test]
+    fn whatever_selects_another_server_changes_the_name() {
+        for other in [
+            "postgres://u.tenant@a/d",
+            "postgres://u@a/alias",
+            "postgres://u@a/d?hostaddr=127.0.0.2",
+        ] {
+            assert_ne!(names(other), names("postgres://u@a/d"), "{other}");
+        }
+    }
+}

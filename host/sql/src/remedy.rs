@@ -1,0 +1,95 @@
+//! What to do about a failed TLS handshake.
+
+use std::fmt::Display;
+
+/// Parts of an error's text, and their remedy. The first match applies. The TLS library has no
+/// public variant for several of these causes.
+const REMEDIES: &[(&[&str], &str)] = &[
+    (
+        &["UnsupportedCertVersion"],
+        "X.509 version 1 certificates are not supported, even unverified. Reissue the server's or \
+         the client's as version 3, by giving `openssl x509 -req` an -extfile that contains \
+         subjectAltName=DNS:HOST",
+    ),
+    (
+        &["CaUsedAsEndEntity"],
+        "the server uses a CA certificate as its own. Reissue it with basicConstraints=CA:FALSE \
+         and a subjectAltName",
+    ),
+    (
+        &["UnknownIssuer", "no root trust anchors"],
+        "set sslrootcert (MySQL: ssl-ca) to the PEM file of the authority that signed the \
+         server's certificate, and have the server send any intermediate certificates",
+    ),
+    (
+        &["BadSignature", "UnsupportedSignatureAlgorithm"],
+        "check that sslrootcert (MySQL: ssl-ca) has the authority that signed the server's \
+         certificate. Reissue one that uses SHA-1, P-521 or an RSA key below 2048 bits",
+    ),
+    (
+        &["certificate not valid for name", "NotValidForName"],
+        "connect by a name in the certificate's subjectAltName, or reissue it with this one; its \
+         common name does not count",
+    ),
+    (
+        &["certificate expired", "certificate: Expired"],
+        "renew the server's certificate, or correct this machine's clock",
+    ),
+    (
+        &["certificate not valid yet", "NotValidYet"],
+        "correct this machine's clock, or reissue the server's certificate",
+    ),
+    (
+        &["invalid peer certificate"],
+        "reissue the server's certificate with a subjectAltName, extendedKeyUsage=serverAuth and \
+         no unusual critical extension",
+    ),
+    (
+        &[
+            "alert: UnknownCA",
+            "alert: Certificate",
+            "alert: BadCertificate",
+            "alert: UnsupportedCertificate",
+            "alert: DecryptError",
+        ],
+        "set sslcert and sslkey to a current client certificate from an authority that the \
+         server trusts",
+    ),
+    (
+        &[
+            "KeyMismatch",
+            "no keys found",
+            "key and certs must be given",
+        ],
+        "set sslcert to the client's certificate and sslkey to its unencrypted key, both as PEM",
+    ),
+    (
+        &[
+            "alert: HandshakeFailure",
+            "alert: ProtocolVersion",
+            "peer is incompatible",
+        ],
+        "enable TLS 1.3 on the server, or TLS 1.2 with ECDHE and AES-GCM; if it requires a client \
+         certificate, set sslcert and sslkey",
+    ),
+    (
+        &["server does not support TLS"],
+        "enable TLS on the server, which the URL's sslmode requires",
+    ),
+    (
+        &["No such file or directory", "Permission denied (os"],
+        "check that this user can open each certificate, key or socket that the URL names",
+    ),
+];
+
+/// The text of a connection's error, followed by its remedy if one is known.
+pub fn with_remedy(error: impl Display) -> String {
+    let text = error.to_string();
+    let known = REMEDIES
+        .iter()
+        .find(|(causes, _)| causes.iter().any(|cause| text.contains(cause)));
+    match known {
+        Some((_, remedy)) => format!("{text}; {remedy}"),
+        None => text,
+    }
+}
