@@ -1,7 +1,5 @@
 //! Raw access for backup, restore and uninstall. Shared between Aedile's crates; not a stable interface.
 
-use std::os::unix::fs::{MetadataExt as _, lchown};
-use std::path::Path;
 use std::sync::Arc;
 
 use aedile_clock::SharedClock;
@@ -274,7 +272,6 @@ pub async fn replace_log(
     (index, snapshot): (u64, Vec<u8>),
     clock: &SharedClock,
 ) -> Result<bool, LogError> {
-    let new_file = url.path().filter(|path| !path.exists());
     let store = store::connect(url, Access::Write, &LogOptions::default(), clock).await?;
     let replaced = async {
         let tables = schema::inspect(store.as_ref(), url.backend()).await?;
@@ -295,20 +292,5 @@ pub async fn replace_log(
     };
     let replaced = replaced.await;
     store.close().await;
-    if let Some(path) = new_file {
-        hand_over_file(path);
-    }
     replaced
-}
-
-/// Gives a new SQLite database to the owner of its directory. Only root is allowed to.
-fn hand_over_file(path: &Path) {
-    let Ok(directory) = path.with_file_name(".").metadata() else {
-        return;
-    };
-    for suffix in ["", "-wal", "-shm"] {
-        let mut file = path.as_os_str().to_owned();
-        file.push(suffix);
-        let _ = lchown(file, Some(directory.uid()), Some(directory.gid()));
-    }
 }

@@ -109,6 +109,9 @@ impl Node {
         if self.standalone {
             Box::pin(self.check_standalone(&store)).await?;
         }
+        if let Some(path) = self.url.path() {
+            aedile_storage::internal::prepare_database(path);
+        }
         let log = Log::open_with(&self.url, self.log.clone(), self.dialect, clock.clone()).await?;
         let keeper = async {
             if self.standalone {

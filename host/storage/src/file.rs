@@ -14,13 +14,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 use aedile_clock::UnixMillis;
 use bytes::Bytes;
 use cap_std::ambient_authority;
-use cap_std::fs::{Dir, Metadata, MetadataExt as _};
+use cap_std::fs::{Dir, Metadata, MetadataExt as _, OpenOptions};
 use rustix::fs::{Access, AtFlags, accessat};
 use rustix::io::Errno;
 
+use self::plugin_files::{open_dir, split};
 use crate::delete::Verdict;
 use crate::dir_cleanup::DirCleanup;
 use crate::keys::may_be_known;
+use crate::owner::{self, Sharing};
 use crate::walk::Walk;
 use crate::{DeleteAccess, DeleteOutcome, ListingPage, Skipped, StorageError, Stored, object_key};
 
@@ -288,10 +290,13 @@ impl FileStore {
     ) -> Result<(), StorageError> {
         self.check_root()?;
         let write = || -> io::Result<()> {
-            if let Some((folders, _)) = key.rsplit_once('/') {
-                self.root().dir.create_dir_all(folders)?;
-            }
-            let mut file = self.root().dir.create(temp_key)?;
+            let (folders, name) = split(temp_key);
+            let folder = self.create_folders(folders)?;
+            // An interrupted write may have left the name.
+            let _ = folder.remove_file(name);
+            let mut file =
+                folder.open_with(name, OpenOptions::new().write(true).create_new(true))?;
+            owner::inherit(&folder, &file, Sharing::LikeDirectory)?;
             file.write_all(bytes)?;
             file.sync_all()?;
             self.root().dir.rename(temp_key, &self.root().dir, key)
@@ -301,6 +306,40 @@ impl FileStore {
             let _ = self.root().dir.remove_file(temp_key);
             self.key_failed(key, &error)
         })
+    }
+
+    /// Opens a folder after creating what is missing of its path.
+    fn create_folders(&self, folders: &str) -> io::Result<Dir> {
+        let root = self.root();
+        let mut parent = root.dir.try_clone()?;
+        let mut path = PathBuf::new();
+        for name in folders.split_terminator('/') {
+            let sharing = match parent.create_dir(name) {
+                Ok(()) => Sharing::LikeDirectory,
+                // Releases up to 0.1.3 left these folders to root.
+                Err(error) if error.kind() == ErrorKind::AlreadyExists => Sharing::Unchanged,
+                Err(error) => return Err(error),
+            };
+            // A link within the store is followed, but its target keeps its owner.
+            if let Ok(folder) = open_dir(&parent, name) {
+                owner::inherit(&parent, folder, sharing)?;
+            }
+            path.push(name);
+            parent = root.dir.open_dir(&path)?;
+        }
+        Ok(parent)
+    }
+
+    /// Whether root owns this file in another user's store, and would hand it over by writing it again.
+    pub(crate) fn is_left_to_root(&self, key: &str) -> bool {
+        let root = self.root();
+        let user = |path: &Path| {
+            root.dir
+                .metadata(Path::new(".").join(path))
+                .map(|entry| entry.uid())
+        };
+        let mut users = Path::new(key).ancestors().flat_map(user);
+        owner::is_root() && users.next() == Some(0) && users.any(|user| user != 0)
     }
 
     pub(crate) fn list(

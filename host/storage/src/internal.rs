@@ -13,6 +13,7 @@ pub use crate::format::index::IndexEntry;
 use crate::format::index::{index_entry, is_filler};
 pub use crate::format::{payload, wal};
 pub use crate::keys::wal_prefix;
+pub use crate::owner::{create_file, create_private_directory, prepare_database};
 use crate::plugin_files::on_key;
 pub use crate::plugin_files::{ARCHIVE_PREFIX, FILES_PREFIX, OWN_PREFIX};
 use crate::store::Backend;

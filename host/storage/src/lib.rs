@@ -55,6 +55,7 @@ mod listing;
 mod modules;
 mod options;
 mod outcome;
+mod owner;
 mod page;
 mod plugin_files;
 mod profile;

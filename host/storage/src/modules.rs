@@ -150,6 +150,7 @@ impl Store {
     pub async fn put_module(&self, bytes: Bytes) -> Result<PutModule, ModuleError> {
         let digest = ModuleDigest::of(&bytes);
         match self.module(&digest, bytes.len() as u64).await {
+            Ok(_) if self.is_left_to_root(digest.key()).await? => {}
             Ok(_) => {
                 return Ok(PutModule {
                     digest,
@@ -175,6 +176,15 @@ impl Store {
             digest,
             written: true,
         })
+    }
+
+    async fn is_left_to_root(&self, key: String) -> Result<bool, StorageError> {
+        match self.backend() {
+            Backend::File(store) => {
+                on_file(store, move |store| Ok(store.is_left_to_root(&key))).await
+            }
+            Backend::S3(_) => Ok(false),
+        }
     }
 
     /// Whether a module with this digest exists. Does not verify its contents.

@@ -1,8 +1,9 @@
 //! The database and the store that `run --standalone` keeps in the working directory.
 
-use std::fs::{self, DirBuilder};
-use std::os::unix::fs::DirBuilderExt as _;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
+
+use aedile_storage::internal::{create_file, create_private_directory};
 
 use super::{Config, ConfigError, Source, file, misspelt_variables};
 use crate::settings::{self, Setting};
@@ -92,11 +93,11 @@ impl Config {
             let directory = std::path::absolute(DIRECTORY)?;
             // A store that has vanished from beside its database must be reported, not replaced.
             if !directory.join(DATABASE).exists() {
-                DirBuilder::new()
-                    .recursive(true)
-                    .mode(0o700)
-                    .create(directory.join(STORE))?;
-                fs::write(directory.join(".gitignore"), "*\n")?;
+                create_private_directory(Path::new("."), DIRECTORY)?;
+                create_private_directory(&directory, STORE)?;
+                if let Some(mut file) = create_file(&directory.join(".gitignore"))? {
+                    file.write_all(b"*\n")?;
+                }
             }
             Ok(Some(directory))
         };

@@ -78,7 +78,14 @@ fn warn_unusable(dir: &Path, reason: &str) {
     });
 }
 
+/// Root creates no cache in another user's directory. Keeping it would lock that user out, and handing
+/// it over would let that user choose the code that root runs.
 fn create(dir: &Path) -> io::Result<()> {
+    let dir = std::path::absolute(dir)?;
+    let nearest = dir.ancestors().find_map(|path| path.metadata().ok());
+    if rustix::process::geteuid().is_root() && nearest.is_some_and(|existing| existing.uid() != 0) {
+        return Err(io::Error::other("another user can write to it"));
+    }
     DirBuilder::new().recursive(true).mode(0o700).create(dir)
 }
 

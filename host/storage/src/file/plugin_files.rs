@@ -3,11 +3,10 @@
 //! The rest of the store follows symbolic links that stay inside its root. Here such a link
 //! could lead to a data object, so each segment is opened separately with `O_NOFOLLOW`.
 
-use std::fs::{File, Permissions};
+use std::fs::File;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, ErrorKind, Read, Seek as _, SeekFrom, Write as _};
-use std::os::fd::AsFd;
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
+use std::os::unix::fs::MetadataExt as _;
 
 use bytes::Bytes;
 use cap_std::fs::{Dir, MetadataExt as _, OpenOptions};
@@ -15,6 +14,7 @@ use rustix::fs::{Mode, OFlags, fsync, openat};
 use rustix::io::Errno;
 
 use super::{FileStore, stored};
+use crate::owner::{self, Sharing};
 use crate::plugin_files::STAGING;
 use crate::walk::Walk;
 use crate::{CopySource, FileError, FileKey, Stored};
@@ -111,13 +111,13 @@ impl FileStore {
             let folder = descend(root, key.prefix(), ensure_dir)?;
             let dir = ensure_dir(&folder, STAGING)?;
             // Staged files take their owner from it, and an earlier version may have left it to root.
-            inherit_owner(&folder, &dir)?;
+            owner::inherit(&folder, &dir, Sharing::LikeDirectory)?;
             let name = format!("{:016x}", RandomState::new().hash_one(key.as_str()));
             let mut file = dir
                 .open_with(&name, OpenOptions::new().write(true).create_new(true))?
                 .into_std();
             let staged = Staged { dir, name };
-            inherit_owner(&staged.dir, &file)?;
+            owner::inherit(&staged.dir, &file, Sharing::LikeDirectory)?;
             let cutoff = file.metadata()?.mtime() - ABANDONED_AFTER;
             for entry in staged.dir.entries()?.flatten() {
                 if entry.metadata().is_ok_and(|other| other.mtime() < cutoff) {
@@ -197,7 +197,7 @@ impl FileStore {
     }
 }
 
-fn split(path: &str) -> (&str, &str) {
+pub(super) fn split(path: &str) -> (&str, &str) {
     path.rsplit_once('/').unwrap_or(("", path))
 }
 
@@ -215,7 +215,7 @@ fn open_segment(dir: &Dir, name: &str) -> io::Result<File> {
     Ok(openat(dir, name, flags, Mode::empty())?.into())
 }
 
-fn open_dir(parent: &Dir, name: &str) -> io::Result<Dir> {
+pub(super) fn open_dir(parent: &Dir, name: &str) -> io::Result<Dir> {
     let file = open_segment(parent, name)?;
     if !file.metadata()?.is_dir() {
         return Err(Errno::NOTDIR.into());
@@ -226,31 +226,13 @@ fn open_dir(parent: &Dir, name: &str) -> io::Result<Dir> {
 fn ensure_dir(parent: &Dir, name: &str) -> io::Result<Dir> {
     match parent.create_dir(name) {
         Ok(()) => {
-            inherit_owner(parent, &open_dir(parent, name)?)?;
+            owner::inherit(parent, open_dir(parent, name)?, Sharing::LikeDirectory)?;
             fsync(parent)?;
         }
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
         Err(error) => return Err(error),
     }
     open_dir(parent, name)
-}
-
-/// Gives what root has created to the owner and the group of its directory, who must be able to
-/// read and delete it.
-fn inherit_owner(parent: &Dir, created: &impl AsFd) -> io::Result<()> {
-    if !rustix::process::geteuid().is_root() {
-        return Ok(());
-    }
-    let created = File::from(created.as_fd().try_clone_to_owned()?);
-    let own = created.metadata()?;
-    let wanted = parent.dir_metadata()?;
-    if own.uid() == 0 && (wanted.uid() != 0 || wanted.mode() & 0o020 != 0) {
-        let mode = wanted.mode() & if own.is_dir() { 0o2777 } else { 0o644 };
-        // Some mounts have no owners or modes to change.
-        let _ = fchown(&created, Some(wanted.uid()), Some(wanted.gid()));
-        let _ = created.set_permissions(Permissions::from_mode(mode));
-    }
-    Ok(())
 }
 
 fn descend(root: &Dir, path: &str, step: fn(&Dir, &str) -> io::Result<Dir>) -> io::Result<Dir> {

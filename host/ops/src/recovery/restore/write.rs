@@ -172,6 +172,9 @@ pub(super) async fn replace_database(
         }
     }
     let snapshot = (index, plan.repair.state().encode_snapshot());
+    if let Some(path) = cluster.url.path() {
+        aedile_storage::internal::prepare_database(path);
+    }
     if !replace_log(&cluster.url, last, snapshot, &cluster.clock).await? {
         return Err(Error::Precondition(
             "the database was not replaced, because its log has grown: another restore has just \
