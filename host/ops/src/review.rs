@@ -102,7 +102,9 @@ fn contents(state: &State, own: &NodeConfig) -> Findings {
     if let Some(warning) = crate::standalone::picomq_arrival(state) {
         findings.warn("database", warning, "");
     }
-    if let Some(problem) = Registry::of(state).problem() {
+    if Mode::of(state).has_streams()
+        && let Some(problem) = Registry::of(state).problem()
+    {
         let text = format!(
             "stream names cannot all be read, so rules, holds, trims and deletes by name may not \
              work: {problem}"
@@ -180,11 +182,13 @@ pub(crate) fn rules(
     state: &State,
 ) -> Result<Vec<String>, Error> {
     let dialect = state.dialect();
+    let has_streams = Mode::of(state).has_streams();
     let mut warnings = Vec::new();
     for (plugin, prefix) in prefixes(builtins, "deleted-keys") {
-        if let Some(own) = PICOMQ_PREFIXES
-            .iter()
-            .find(|own| own.starts_with(prefix) || prefix.starts_with(**own))
+        if has_streams
+            && let Some(own) = PICOMQ_PREFIXES
+                .iter()
+                .find(|own| own.starts_with(prefix) || prefix.starts_with(**own))
         {
             let text = format!(
                 "the {plugin} rule for {prefix:?} reaches PicoMQ's own keys under {own:?}; expiring \
@@ -198,7 +202,7 @@ pub(crate) fn rules(
             warnings.push(format!("the {plugin} rule for {prefix:?} matches no key"));
         }
     }
-    let through_log = route == TrimRoute::Log;
+    let through_log = has_streams && route == TrimRoute::Log;
     let trimmed = prefixes(builtins, "trimmed-streams");
     let registry = std::cell::LazyCell::new(|| Registry::of(state));
     if through_log && !dialect.has_senders() && !trimmed.is_empty() {

@@ -17,6 +17,7 @@
 
 mod address;
 mod dsn;
+mod exposure;
 mod literal;
 mod locate;
 pub mod mariadb;
@@ -41,8 +42,10 @@ pub use privileges::{Privilege, Privileges};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::address::url_warnings;
+    pub use crate::exposure::{Grantee, TableAccess};
     pub use crate::names::{PostgresSession, mariadb_name, postgres_names, sqlite_names};
     pub use crate::postgres::named_schema;
+    pub use crate::privileges::other_roles;
     pub use crate::redact::{mariadb_message, metadata_message, postgres_message};
     pub use crate::remedy::with_remedy;
 }

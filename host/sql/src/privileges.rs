@@ -10,6 +10,7 @@ use sqlx::{
     AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _, Row as _, SqlSafeStr as _,
 };
 
+use crate::exposure::{self, Grantee, TableAccess};
 use crate::locate::within;
 use crate::mariadb::error_number;
 use crate::{DatabaseUrl, Literal, Syntax};
@@ -119,6 +120,24 @@ impl Privileges {
                 within(&self.clock, LIMIT, connection.close()).await
             }
             Connection::Mariadb(connection) => within(&self.clock, LIMIT, connection.close()).await,
+        }
+    }
+}
+
+/// The roles that can use a table, other than this one, the owner and administrators.
+///
+/// # Errors
+/// The server gave no conclusive answer.
+pub async fn other_roles(
+    role: &mut Privileges,
+    table: &str,
+) -> Result<Vec<(Grantee, TableAccess)>, sqlx::Error> {
+    match &mut role.connection {
+        Connection::Postgres(connection) => {
+            within(&role.clock, LIMIT, exposure::postgres(connection, table)).await
+        }
+        Connection::Mariadb(connection) => {
+            within(&role.clock, LIMIT, exposure::mariadb(connection, table)).await
         }
     }
 }

@@ -12,13 +12,13 @@ use aedile_runtime::compat::{DialectStatus, LeasePolicy, picomq_lease};
 use aedile_runtime::control::SHARED_LEASE;
 use aedile_state::internal::Mode;
 
-use super::{Findings, NodeSettings, health, privileges, schedules};
+use super::{Findings, NodeSettings, health, leader, privileges, schedules};
 use crate::in_force::{self, Nodes};
 use crate::status::picomq_leads;
 use crate::{ErrorKind, format, review};
 
 pub(super) const TOPIC: &str = "database";
-const LEASE: &str = "lease";
+pub(super) const LEASE: &str = "lease";
 const MAX_CLOCK_OFFSET_MS: u64 = 1_000;
 const UNINITIALIZED: &str =
     "for a new cluster, `aedile run` initializes the database; for an existing one, check the URL";
@@ -79,6 +79,7 @@ pub(super) async fn check(
             } else {
                 findings.ok("dialect", format::dialect(&status, now));
             }
+            leader::check(&reader, &leases, now, findings).await;
             coexistence(node, view, &leases, findings);
             findings.0.extend(review::node(node, view, Some(&leases)).0);
             settings(node, &reader, view, findings).await;
@@ -135,13 +136,13 @@ async fn content(
     }
     let read = reader.verified_view().await;
     let (view, verification) = read.map_err(|error| unreadable(&error, findings)).ok()?;
-    let counts = view.state.counts();
-    let text = format!(
-        "read every row up to index {}: {}, {}",
-        format::grouped(view.index),
-        format::count(counts.live_objects() as u64, "live object"),
-        format::count(counts.marks as u64, "mark"),
-    );
+    let mut text = format!("read every row up to index {}", format::grouped(view.index));
+    if Mode::of(&view.state).has_streams() {
+        let counts = view.state.counts();
+        let objects = format::count(counts.live_objects() as u64, "live object");
+        let marks = format::count(counts.marks as u64, "mark");
+        text = format!("{text}: {objects}, {marks}");
+    }
     findings.ok(TOPIC, text);
     Some((view, verification))
 }

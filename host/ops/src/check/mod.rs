@@ -1,7 +1,10 @@
 //! Read-only diagnosis of a node's database, lease, store and plugins.
 
 mod database;
+mod disks;
+mod exposure;
 mod health;
+mod leader;
 mod modules;
 mod plugin_databases;
 mod plugins;
@@ -69,6 +72,7 @@ pub async fn run(node: &NodeSettings, clock: &SharedClock) -> Findings {
     if let database::Database::Open(open) = database {
         open.0.close().await;
     }
+    disks::check(node, &mut findings);
     plugins::check(
         &node.runtime,
         (&node.engine, &node.compile),

@@ -12,7 +12,7 @@ use aedile_state::internal::Mode;
 use nix::unistd::{AccessFlags, access};
 
 use super::database::TOPIC;
-use super::{Findings, NodeSettings};
+use super::{Findings, NodeSettings, exposure};
 use crate::ErrorKind;
 use crate::error::Cause;
 
@@ -131,6 +131,9 @@ pub(super) async fn check(
         }
         if complete {
             findings.ok(TOPIC, "the role has every privilege that a node needs");
+        }
+        if let Some(state) = state {
+            exposure::check(&mut role, tables, Mode::of(state), findings).await;
         }
         Ok::<_, Cause>(role.close().await?)
     };

@@ -1,0 +1,93 @@
+//! Reports the other database roles that can use the cluster's tables.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aedile_log::TableState;
+use aedile_sql::Privileges;
+use aedile_sql::internal::{Grantee, TableAccess, other_roles};
+use aedile_state::internal::Mode;
+
+use super::Findings;
+
+pub(super) const TOPIC: &str = "access";
+/// How many roles one finding names.
+const NAMED: usize = 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Concern {
+    Exposed,
+    /// The manual describes such a role, so it is only listed.
+    Expected,
+}
+
+fn concern(grantee: &Grantee, access: TableAccess, mode: Mode) -> Concern {
+    match (grantee, access) {
+        (Grantee::Login(_), TableAccess::Read) => Concern::Expected,
+        // It may be PicoMQ's.
+        (Grantee::Login(_), TableAccess::Write) if mode.has_streams() => Concern::Expected,
+        _ => Concern::Exposed,
+    }
+}
+
+/// Each role's strongest access to a table, unless everyone has as much.
+fn strongest(mut grants: Vec<(Grantee, TableAccess)>) -> BTreeMap<Grantee, TableAccess> {
+    let is_everyone = |grantee: &Grantee| matches!(grantee, Grantee::Everyone(_));
+    let public = grants.iter().filter(|(grantee, _)| is_everyone(grantee));
+    let public = public.map(|(_, access)| *access).max();
+    grants.retain(|(grantee, access)| is_everyone(grantee) || Some(*access) > public);
+    let mut strongest = BTreeMap::new();
+    for (grantee, access) in grants {
+        let known = strongest.entry(grantee).or_insert(access);
+        *known = access.max(*known);
+    }
+    strongest
+}
+
+pub(super) async fn check(
+    role: &mut Privileges,
+    tables: &[TableState],
+    mode: Mode,
+    findings: &mut Findings,
+) {
+    let mut tables_by_role: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+    for table in tables.iter().filter(|table| table.present) {
+        let grants = match other_roles(role, table.name).await {
+            Ok(grants) => grants,
+            Err(error) => {
+                let text = format!("the privileges of other roles are unverified: {error}");
+                return findings.warn(TOPIC, text, "");
+            }
+        };
+        for grant in strongest(grants) {
+            tables_by_role.entry(grant).or_default().push(table.name);
+        }
+    }
+    let mut groups: BTreeMap<_, BTreeSet<Grantee>> = BTreeMap::new();
+    for ((grantee, access), tables) in tables_by_role {
+        let group = (concern(&grantee, access, mode), access, tables.join(", "));
+        groups.entry(group).or_default().insert(grantee);
+    }
+    for ((concern, access, tables), grantees) in groups {
+        let (verb, risk) = match access {
+            TableAccess::Read => ("read", "the log holds every plugin's settings and keys"),
+            TableAccess::Write => ("write", "a writer can stop or take over the cluster"),
+        };
+        let text = format!("{} can {verb} {tables}", names(&grantees));
+        let fix = "unless a node or an operator connects that way, REVOKE those privileges, and any \
+                   default ones for new tables; see docs/reference/check.md";
+        match concern {
+            Concern::Exposed => findings.warn(TOPIC, format!("{text}; {risk}"), fix),
+            Concern::Expected => findings.ok(TOPIC, text),
+        }
+    }
+}
+
+fn names(grantees: &BTreeSet<Grantee>) -> String {
+    let named = Vec::from_iter(grantees.iter().take(NAMED).map(Grantee::name));
+    let named = named.join(", ").replace(char::is_control, "?");
+    match grantees.len() {
+        1 => format!("the role {named}"),
+        count if count <= NAMED => format!("the roles {named}"),
+        count => format!("the roles {named} and {} more", count - NAMED),
+    }
+}

@@ -1,0 +1,186 @@
+//! Finds the other roles that can use a table.
+
+use sqlx::mysql::MySqlConnection;
+use sqlx::postgres::PgConnection;
+use sqlx::{AssertSqlSafe, Row as _};
+
+use crate::{Literal, Syntax};
+
+/// Who holds a privilege.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Grantee {
+    /// `PUBLIC`, or the anonymous account of MariaDB and MySQL.
+    Everyone(String),
+    /// A role that sessions only switch to, as a gateway does for web requests.
+    Assumed(String),
+    /// A role that logs in, or whose privileges such a role inherits.
+    Login(String),
+}
+
+impl Grantee {
+    fn public() -> Self {
+        Self::Everyone("PUBLIC".to_owned())
+    }
+
+    /// The name, quoted for a statement.
+    pub fn name(&self) -> &str {
+        let (Self::Everyone(name) | Self::Assumed(name) | Self::Login(name)) = self;
+        name
+    }
+}
+
+/// The most that a role can do to a table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TableAccess {
+    /// Read rows.
+    Read,
+    /// Add, change or remove rows.
+    Write,
+}
+
+/// Omits the table's owner, administrators, this role, and the groups that give it its privileges.
+/// Row security without a policy for a role leaves it only `TRUNCATE` and `TRIGGER`.
+const POSTGRES: &str = "
+    others AS (
+        SELECT r.oid, r.rolname, r.rolcanlogin, r.rolbypassrls FROM pg_roles r, target t
+        WHERE NOT r.rolcreaterole AND r.rolname !~ '^pg_'
+            AND NOT pg_has_role(r.oid, t.relowner, 'USAGE')
+            AND (pg_has_role(t.relowner, 'USAGE') OR NOT pg_has_role(r.oid, 'USAGE'))
+            AND (r.rolcanlogin OR pg_has_role(r.oid, to_regrole('pg_write_all_data')::oid, 'USAGE') IS NOT TRUE)
+        UNION ALL SELECT NULL, 'public', false, false
+    ), reach AS (
+        SELECT o.oid, o.rolname, t.oid AS relation,
+            NOT t.relrowsecurity OR o.rolbypassrls OR EXISTS (
+                SELECT 1 FROM pg_policy p, unnest(p.polroles) subject
+                WHERE p.polrelid = t.oid AND p.polpermissive
+                    AND CASE WHEN subject = 0 THEN true ELSE pg_has_role(o.oid, subject, 'USAGE') END
+            ) AS sees_rows
+        FROM others o, target t WHERE has_schema_privilege(o.rolname, t.relnamespace, 'USAGE')
+    ), allowed AS (
+        SELECT oid, rolname,
+            sees_rows AND has_any_column_privilege(rolname, relation, 'SELECT') AS may_read,
+            has_table_privilege(rolname, relation, 'TRUNCATE, TRIGGER') OR sees_rows AND (
+                has_any_column_privilege(rolname, relation, 'INSERT, UPDATE')
+                OR has_table_privilege(rolname, relation, 'DELETE')
+            ) AS may_write
+        FROM reach
+    )
+    SELECT quote_ident(rolname) AS name, oid IS NULL AS is_public, may_write,
+        EXISTS (SELECT 1 FROM others o WHERE o.rolcanlogin AND pg_has_role(o.oid, a.oid, 'USAGE')) AS logs_in
+    FROM allowed a WHERE may_read OR may_write";
+
+pub(crate) async fn postgres(
+    connection: &mut PgConnection,
+    table: &str,
+) -> Result<Vec<(Grantee, TableAccess)>, sqlx::Error> {
+    let table = Syntax::Postgres.encode(Literal::Text(table));
+    let sql = format!(
+        "WITH target AS (SELECT oid, relowner, relnamespace, relrowsecurity FROM pg_class \
+         WHERE oid = to_regclass({table})), {POSTGRES}"
+    );
+    let rows = sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(connection);
+    let mut found = Vec::new();
+    for row in rows.await? {
+        let grantee = if row.try_get("is_public")? {
+            Grantee::public()
+        } else if row.try_get("logs_in")? {
+            Grantee::Login(row.try_get("name")?)
+        } else {
+            Grantee::Assumed(row.try_get("name")?)
+        };
+        let access = if row.try_get("may_write")? {
+            TableAccess::Write
+        } else {
+            TableAccess::Read
+        };
+        found.push((grantee, access));
+    }
+    Ok(found)
+}
+
+/// Omits global privileges, which administrators have. The server shows other accounts only to a
+/// user who may read the database `mysql`.
+const MARIADB: &str = "
+    SELECT CAST(grantee AS CHAR), CAST(privilege_type AS CHAR), CAST(CURRENT_USER() AS CHAR) FROM (
+        SELECT grantee, privilege_type FROM information_schema.schema_privileges
+        WHERE DATABASE() LIKE table_schema
+        UNION SELECT grantee, privilege_type FROM information_schema.table_privileges
+        WHERE table_schema = DATABASE() AND table_name = ?
+        UNION SELECT grantee, privilege_type FROM information_schema.column_privileges
+        WHERE table_schema = DATABASE() AND table_name = ?
+    ) granted";
+
+pub(crate) async fn mariadb(
+    connection: &mut MySqlConnection,
+    table: &str,
+) -> Result<Vec<(Grantee, TableAccess)>, sqlx::Error> {
+    let query = sqlx::query_as(MARIADB).bind(table).bind(table);
+    let rows: Vec<(String, String, String)> = query.fetch_all(&mut *connection).await?;
+    let public = granted_to_public(connection, table).await?;
+    let public = public.map(|access| (Grantee::public(), access));
+    let found = rows.into_iter().filter_map(|(account, privilege, own)| {
+        let access = access_of(&privilege)?;
+        let grantee = match user_of(&account) {
+            "" => Grantee::Everyone(account),
+            "PUBLIC" => Grantee::public(),
+            // Nodes on other hosts have accounts of the same name.
+            user if user == user_of(&own) => return None,
+            _ => Grantee::Login(account),
+        };
+        Some((grantee, access))
+    });
+    Ok(found.chain(public).collect())
+}
+
+/// MariaDB lists the grants to `PUBLIC` among every user's own.
+async fn granted_to_public(
+    connection: &mut MySqlConnection,
+    table: &str,
+) -> Result<Option<TableAccess>, sqlx::Error> {
+    let mut strongest = None;
+    for row in sqlx::raw_sql("SHOW GRANTS")
+        .fetch_all(&mut *connection)
+        .await?
+    {
+        let statement: String = row.try_get_unchecked(0)?;
+        let Some((databases, access)) = public_grant(&statement, table) else {
+            continue;
+        };
+        let matching = sqlx::query("SELECT 1 FROM DUAL WHERE DATABASE() LIKE ?").bind(databases);
+        if matching.fetch_optional(&mut *connection).await?.is_some() {
+            strongest = strongest.max(Some(access));
+        }
+    }
+    Ok(strongest)
+}
+
+/// The pattern of the databases in which a statement opens `table` to `PUBLIC`, and how far.
+fn public_grant<'a>(statement: &'a str, table: &str) -> Option<(&'a str, TableAccess)> {
+    let grant = statement.trim_end_matches(" WITH GRANT OPTION");
+    let grant = grant.strip_prefix("GRANT ")?.strip_suffix(" TO PUBLIC")?;
+    let (privileges, object) = grant.split_once(" ON ")?;
+    let (databases, tables) = object.rsplit_once('.')?;
+    let [databases, tables] = [databases, tables].map(|name| name.trim_matches(['`', '"']));
+    let access = privileges.split(", ").filter_map(access_of).max()?;
+    let databases = if databases == "*" { "%" } else { databases };
+    ["*", table]
+        .contains(&tables)
+        .then_some((databases, access))
+}
+
+/// A list of columns may follow the privilege.
+fn access_of(privilege: &str) -> Option<TableAccess> {
+    match privilege.split(" (").next()? {
+        "SELECT" => Some(TableAccess::Read),
+        "ALL PRIVILEGES" | "INSERT" | "UPDATE" | "DELETE" | "DROP" | "ALTER" | "TRIGGER" => {
+            Some(TableAccess::Write)
+        }
+        _ => None,
+    }
+}
+
+/// The user in `user@host`, with or without quotes.
+fn user_of(account: &str) -> &str {
+    let user = account.rsplit_once('@').map_or(account, |(user, _)| user);
+    user.trim_matches('\'')
+}
