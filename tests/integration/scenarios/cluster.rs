@@ -1,25 +1,22 @@
 //! A simulated cluster whose nodes and commands are started with command lines.
 
-use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fs::Permissions;
 use std::ops::{Deref, DerefMut};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
-use std::rc::Rc;
 use std::time::Duration;
 
-use aedile_clock::SharedClock;
-use aedile_runtime::{Observer, PluginStatus, Role};
+use aedile_runtime::{PluginStatus, Role};
 use aedile_state::{Command, Dialect, ObjectId, StreamId};
 use aedile_tests_sim::bucket;
 use aedile_tests_sim::plan::Plan;
-use aedile_tests_sim::script::{Machine, Sim};
+pub(crate) use aedile_tests_sim::script::Process;
+use aedile_tests_sim::script::{Sim, Site};
 use aedile_tests_support::binary::unwrapped;
 use aedile_tests_support::guests::modules::Module;
 use serde_json::Value;
 use tempfile::TempDir;
-use tokio_util::sync::CancellationToken;
 
 /// The stream that [`Cluster::new`] fills.
 pub(crate) const STREAM: StreamId = StreamId(0);
@@ -40,59 +37,6 @@ pub(crate) fn key(plugin: &str, key: &str) -> String {
     format!("aedile/kv/{plugin}/{key}")
 }
 
-/// A running or ended command.
-#[derive(Clone, Debug)]
-pub(crate) struct Process {
-    pub(crate) machine: usize,
-    output: Rc<Output>,
-}
-
-#[derive(Debug, Default)]
-struct Output {
-    stdout: RefCell<String>,
-    stderr: RefCell<String>,
-    code: Cell<Option<u8>>,
-}
-
-impl Process {
-    pub(crate) fn stdout(&self) -> String {
-        self.output.stdout.borrow().clone()
-    }
-}
-
-#[derive(Debug)]
-struct System {
-    machine: Machine,
-    variables: BTreeMap<&'static str, String>,
-    output: Rc<Output>,
-}
-
-impl aedile::internal::Process for System {
-    fn clock(&self) -> SharedClock {
-        self.machine.clock.clone()
-    }
-
-    fn stop(&self) -> CancellationToken {
-        self.machine.stop.clone()
-    }
-
-    fn variable(&self, name: &str) -> Option<String> {
-        self.variables.get(name).cloned()
-    }
-
-    fn stdout(&self, line: &str) {
-        *self.output.stdout.borrow_mut() += &format!("{line}\n");
-    }
-
-    fn stderr(&self, line: &str) {
-        *self.output.stderr.borrow_mut() += &format!("{line}\n");
-    }
-
-    fn started(&self, node: &Observer) {
-        self.machine.show(node);
-    }
-}
-
 /// A simulator and a directory, for which `DIR` stands in command lines.
 #[derive(Debug)]
 pub(crate) struct Cluster {
@@ -100,6 +44,8 @@ pub(crate) struct Cluster {
     dir: TempDir,
     /// The environment of further commands.
     pub(crate) variables: BTreeMap<&'static str, String>,
+    /// Whose address further commands use for the selected database, if not its own.
+    pub(crate) address: Option<Site>,
 }
 
 impl Deref for Cluster {
@@ -136,6 +82,7 @@ impl Cluster {
             sim: Sim::stopped(plan),
             dir: tempfile::tempdir().unwrap(),
             variables: variables.into(),
+            address: None,
         }
     }
 
@@ -231,6 +178,13 @@ impl Cluster {
 
 /// Commands.
 impl Cluster {
+    /// Selects the store that further commands use, and that all other methods read and change.
+    pub(crate) fn use_store(&mut self, site: Site) {
+        self.select_store(site);
+        self.variables
+            .insert("AEDILE_STORAGE", bucket::uri(site.bucket()));
+    }
+
     /// Starts a command on a free machine.
     pub(crate) fn spawn(&mut self, line: &str) -> Process {
         let free = (0..self.picomq()).find(|machine| !self.is_up(*machine));
@@ -244,34 +198,14 @@ impl Cluster {
             .map(|word| word.replace("DIR", &dir))
             .collect();
         // `check` tests its access to the file itself.
-        let database = format!("machine-{machine}.db");
-        self.write(&database, "");
+        let database = format!("{:?}.db", self.address.unwrap_or(self.database()));
+        if !self.path(&database).exists() {
+            self.write(&database, "");
+        }
+        self.sim.use_address(self.address);
         let url = format!("sqlite:{dir}/{database}");
-        let (mut variables, output) = (self.variables.clone(), Rc::<Output>::default());
-        variables.insert("AEDILE_META_URL", url.clone());
-        let process = Process {
-            machine,
-            output: output.clone(),
-        };
-        self.launch(machine, &url, |machine| {
-            let system = Rc::new(System {
-                machine,
-                variables,
-                output: output.clone(),
-            });
-            Box::pin(async move {
-                output
-                    .code
-                    .set(Some(aedile::internal::execute(arguments, system).await));
-            })
-        });
-        process
-    }
-
-    /// A process's standard output, standard error and log.
-    pub(crate) fn output(&self, process: &Process) -> String {
-        let (stderr, log) = (process.output.stderr.borrow(), self.log(process.machine));
-        format!("{}{stderr}{log}", process.stdout())
+        self.sim
+            .execute(machine, &url, arguments, self.variables.clone())
     }
 
     /// Waits for a process to exit with this code.
@@ -279,17 +213,12 @@ impl Cluster {
     pub(crate) fn wait_for_exit(&mut self, process: &Process, code: u8) {
         const STEP: Duration = Duration::from_millis(10);
         for _ in 0..TIMEOUT.div_duration_f64(STEP) as u32 {
-            if process.output.code.get().is_some() {
+            if process.code().is_some() {
                 break;
             }
             self.advance(STEP);
         }
-        assert_eq!(
-            process.output.code.get(),
-            Some(code),
-            "{}",
-            self.output(process)
-        );
+        assert_eq!(process.code(), Some(code), "{}", self.output(process));
     }
 
     #[track_caller]

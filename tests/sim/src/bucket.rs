@@ -11,6 +11,7 @@ use http::Method;
 
 use crate::leftovers::{self, Kind, Leftovers};
 use crate::picomq::{Batch, Content};
+use crate::sites::Site;
 use crate::world::{Port, Server, World};
 
 /// The cluster's bucket.
@@ -91,6 +92,23 @@ impl Bucket {
             self.data.insert(id);
         }
         self.objects.keys.insert(key, bytes);
+    }
+
+    pub(crate) fn objects(&self) -> &BTreeMap<String, Bytes> {
+        &self.objects.keys
+    }
+
+    /// Replaces all objects, and returns the old ones.
+    pub(crate) fn replace_objects(
+        &mut self,
+        objects: BTreeMap<String, Bytes>,
+    ) -> BTreeMap<String, Bytes> {
+        let old = std::mem::take(&mut self.objects.keys);
+        self.data.clear();
+        for (key, bytes) in objects {
+            self.put(key, bytes);
+        }
+        old
     }
 
     pub(crate) fn remove(&mut self, key: &str) {
@@ -290,10 +308,12 @@ pub(crate) fn transport(port: impl Fn() -> Port + Send + Sync + 'static) -> Http
     aedile_tests_s3::client(move |request| {
         let port = port();
         port.shared.lock().check_request(port.machine, &request);
+        let mount = port.shared.lock().machines[port.machine].mount;
+        let site = mount.unwrap_or_else(|| Site::of_bucket(&request.bucket));
         let serve =
             move |world: &mut World| match request.bucket == FOREIGN || world.bucket.replaced {
                 true => world.serve_foreign(&request),
-                false => world.serve(&request),
+                false => world.in_store(site, |it| it.serve(&request)),
             };
         async move {
             port.ask(Server::Bucket, serve)

@@ -15,6 +15,7 @@ use crate::machine::{Turn, Up};
 use crate::node::{self, Config, LogLink, Window};
 use crate::plan::Plan;
 use crate::random::Random;
+use crate::sites::Site;
 use crate::world::{Event, Link, Machine, Nanos, Port, Shared, World};
 use crate::{bucket, commands, native, operator, ticks};
 
@@ -99,6 +100,9 @@ impl Cluster {
                 database: Link::default(),
                 lease: Link::default(),
                 bucket: Link::default(),
+                site: Site::First,
+                address: None,
+                mount: None,
                 frozen: false,
                 disturbed_until: 0,
                 starts: 0,
@@ -226,37 +230,32 @@ impl Cluster {
         }
     }
 
-    /// Makes a machine ready for a new process, and returns the number of that.
-    pub(crate) fn reset(&mut self, machine: usize) -> u64 {
+    /// Makes a machine ready for a new process.
+    pub(crate) fn reset(&mut self, machine: usize) {
         let host = &mut self.hosts[machine];
         host.crash();
-        let start = self.shared.lock().boots(machine);
+        self.shared.lock().boots(machine);
         host.window = Window::default();
         host.stop = CancellationToken::new();
         host.ready = true;
         host.down = false;
-        start
     }
 
-    /// Lets a machine's process reach the simulated database at `url`, the store and the engine.
-    pub(crate) fn route(&mut self, machine: usize, start: u64, url: &str) {
-        let port = self.port(machine);
+    /// Lets every process reach its simulated database at `url`, the stores and the engine.
+    pub(crate) fn route(&mut self, url: &str) {
         let shared = self.shared.clone();
         self.routes.insert(url.to_owned());
-        aedile_log::internal::route(url, Some(Arc::new(LogLink(port.clone()))));
-        route(url, Some(Arc::new(LeaseLink { port, start })));
-        aedile_storage::internal::route(Some(bucket::transport(move || Port {
-            shared: shared.clone(),
-            machine: ticks::machine(),
-        })));
+        aedile_log::internal::route(url, Some(Arc::new(LogLink(shared.clone()))));
+        route(url, Some(Arc::new(LeaseLink(shared.clone()))));
+        aedile_storage::internal::route(Some(bucket::transport(move || shared.caller())));
         aedile_engine::internal::route(Some(Engine::clone(&self.engine)));
     }
 
     fn boot(&mut self, machine: usize) {
         let (seed, port) = (self.random.draw(), self.port(machine));
-        let start = self.reset(machine);
+        self.reset(machine);
         if machine > self.plan.nodes && self.plan.setup.is_some() {
-            self.route(machine, start, &node::url(machine));
+            self.route(&node::url(machine));
         }
         let host = &mut self.hosts[machine];
         let (clock, stop, plan) = (host.clock.clone(), host.stop.clone(), self.plan.clone());
@@ -273,7 +272,6 @@ impl Cluster {
                 plan,
                 engine: self.engine.clone(),
                 seed,
-                start,
                 confirm_empty_store: self.confirmed,
             };
             Up::boot(node::run(port, clock, config, host.window.clone(), stop))

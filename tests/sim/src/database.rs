@@ -13,6 +13,7 @@ use aedile_log::simulation::{Failure, Reply, Statement, Term};
 use aedile_log::{
     DivergenceRecord, LeaseRecord, NodeRecord, PICOMQ_LEASE, RunRecord, Verification,
 };
+use aedile_state::{Dialect, State};
 use imbl::OrdMap;
 
 /// The maximum number of commits by which a standby can lag.
@@ -84,6 +85,18 @@ impl Tables {
         self.snapshot.as_ref().map(|(index, _)| *index)
     }
 
+    /// The state after the last row.
+    pub(crate) fn state(&self, dialect: Dialect) -> State {
+        let mut state = State::in_dialect(dialect);
+        if let Some((_, snapshot)) = &self.snapshot {
+            state = state.restore(snapshot).expect("a valid snapshot");
+        }
+        for (_, row) in self.rows.range(self.snapshot_index().unwrap_or(0) + 1..) {
+            state.apply_row(row).expect("a valid row");
+        }
+        state
+    }
+
     pub(crate) fn log_bytes(&self) -> usize {
         self.rows.values().map(|row| row.len()).sum()
     }
@@ -94,14 +107,23 @@ impl Tables {
     }
 }
 
+/// A copy of all tables of a database. The default is an empty database.
+#[derive(Clone, Debug, Default)]
+pub struct Dump {
+    pub(crate) tables: Tables,
+    nodes: BTreeMap<String, NodeRecord>,
+    runs: Vec<RunRecord>,
+    health: BTreeMap<String, HealthRow>,
+}
+
 /// The database's tables, recent history and active faults.
 #[derive(Debug, Default)]
 pub(crate) struct Database {
     pub(crate) tables: Tables,
     /// The tables before each recent commit, oldest first.
     past: VecDeque<Tables>,
-    /// The number of failovers so far.
-    failovers: i64,
+    /// The number of failovers so far. Each one drops the requests in flight.
+    pub(crate) failovers: i64,
     /// Whether writes are rejected.
     pub(crate) read_only: bool,
     /// The database clock's offset from simulated time, in milliseconds.
@@ -121,6 +143,23 @@ pub(crate) struct Database {
 }
 
 impl Database {
+    pub(crate) fn dump(&self) -> Dump {
+        Dump {
+            tables: self.tables.clone(),
+            nodes: self.nodes.clone(),
+            runs: self.runs.clone(),
+            health: self.health.clone(),
+        }
+    }
+
+    pub(crate) fn load(&mut self, dump: Dump) {
+        self.past.clear();
+        self.tables = dump.tables;
+        self.nodes = dump.nodes;
+        self.runs = dump.runs;
+        self.health = dump.health;
+    }
+
     pub(crate) fn put_health(&mut self, rows: Vec<HealthRow>) -> Result<(), Failure> {
         if self.read_only {
             return Err(Failure::ReadOnly);

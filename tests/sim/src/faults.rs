@@ -71,7 +71,10 @@ impl World {
             }
             Fault::ReadOnly(long) => {
                 self.database.read_only = true;
-                self.after(long, |world| world.database.read_only = false);
+                let site = self.sites.database;
+                self.after(long, move |world| {
+                    world.in_database(site, |it| it.database.read_only = false);
+                });
             }
             Fault::FailOver(commits) => self.fail_over(commits),
             Fault::Throttle(long) => {

@@ -1,5 +1,6 @@
 //! Executes lease requests, and checks that nodes act only under their leases.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_lease::protocol::{Request, Row};
@@ -11,29 +12,26 @@ use async_trait::async_trait;
 use crate::commands::Model;
 use crate::database::Lease;
 use crate::ticks;
-use crate::world::{LOST, Lost, Port, Server, World, nanos};
+use crate::world::{LOST, Lost, Server, Shared, World, nanos};
 
-/// One process's connections to the lease tables.
-pub(crate) struct LeaseLink {
-    pub(crate) port: Port,
-    /// The number of the process on its machine.
-    pub(crate) start: u64,
-}
+/// The calling process's connections to the lease tables.
+pub(crate) struct LeaseLink(pub(crate) Arc<Shared>);
 
 #[async_trait]
 impl LeaseServer for LeaseLink {
     async fn connect(&self) -> Result<(), Failure> {
-        let connected = self.port.ask(Server::Lease, |_| ()).await;
+        let connected = self.0.caller().ask(Server::Lease, |_| ()).await;
         connected.map_err(|Lost| Failure::Lost)
     }
 
     async fn perform(&self, calls: Vec<Call>) -> Result<Vec<Option<Row>>, Failure> {
-        let process = (self.port.machine, self.start);
+        let port = self.0.caller();
+        let process = (port.machine, self.0.lock().machines[port.machine].starts);
         let all = move |world: &mut World| {
             let rows = calls.iter().map(|call| world.perform(process, call));
             rows.collect()
         };
-        let answer = self.port.ask(Server::Lease, all).await;
+        let answer = port.ask(Server::Lease, all).await;
         answer.unwrap_or(Err(Failure::Lost))
     }
 }
@@ -220,14 +218,13 @@ impl World {
 
     fn needs_lease(&mut self, machine: usize, plugin: &str, what: &str) {
         let name = self.required(machine, plugin);
+        let site = self.machines[machine].site;
+        let holder = self.in_database(site, |world| world.holder_of(&name));
         // An operator's dry runs and removals need no lease.
-        if machine > self.native
-            || self.now < self.unjudged
-            || self.holder_of(&name) == Some(machine)
-        {
+        if machine > self.native || self.now < self.unjudged || holder == Some(machine) {
             return;
         }
-        let (lease, now) = (self.lease(&name), self.database_ms());
+        let (lease, now) = self.in_database(site, |it| (it.lease(&name), it.database_ms()));
         self.truth.fail(|| {
             format!("past its authority machine {machine} {what}: {name} is {lease:?} at {now}")
         });

@@ -24,6 +24,7 @@ mod protections;
 pub mod random;
 pub mod run;
 pub mod script;
+mod sites;
 mod ticks;
 pub mod topics;
 mod truth;

@@ -26,7 +26,7 @@ use crate::leases::LeaseLink;
 use crate::operator::deployable;
 use crate::plan::{Module, ORPHAN_GRACE, Plan};
 use crate::protections::{SESSION_TTL, SESSIONS};
-use crate::world::{Port, Server, World};
+use crate::world::{Port, Server, Shared, World};
 use crate::{leftovers, topics};
 
 /// The built-in plugins that are enabled by default.
@@ -50,8 +50,6 @@ pub(crate) struct Config {
     pub(crate) plan: Plan,
     pub(crate) engine: Arc<Engine>,
     pub(crate) seed: u64,
-    /// The number of times the node has been started.
-    pub(crate) start: u64,
     pub(crate) confirm_empty_store: bool,
 }
 
@@ -181,14 +179,21 @@ pub(crate) fn engine_with<'a>(
     (engine, plugins)
 }
 
-/// The log client's connection to the simulated database.
-pub(crate) struct LogLink(pub(crate) Port);
+/// The calling process's connection to its simulated database.
+pub(crate) struct LogLink(pub(crate) Arc<Shared>);
 
 #[async_trait]
 impl aedile_log::simulation::Database for LogLink {
+    fn address(&self) -> String {
+        let world = self.0.lock();
+        let machine = &world.machines[self.0.caller().machine];
+        format!("database-{:?}", machine.address.unwrap_or(machine.site))
+    }
+
     async fn carry_out(&self, statement: Statement) -> Result<Reply, Failure> {
-        let machine = self.0.machine;
+        let machine = self.0.caller().machine;
         self.0
+            .caller()
             .ask(Server::Database, move |world| {
                 world.statement(machine, &statement)
             })
@@ -201,8 +206,9 @@ impl aedile_log::simulation::Database for LogLink {
         read: Statement,
         then: FollowUp,
     ) -> Result<(Reply, Option<Reply>), Failure> {
-        let machine = self.0.machine;
+        let machine = self.0.caller().machine;
         self.0
+            .caller()
             .ask(Server::Database, move |world| {
                 let first = world.statement(machine, &read)?;
                 let second = then(&first).map(|statement| world.statement(machine, &statement));
@@ -215,6 +221,7 @@ impl aedile_log::simulation::Database for LogLink {
     async fn verification(&self) -> Result<Option<Verification>, Failure> {
         let read = self
             .0
+            .caller()
             .ask(Server::Database, |world| world.database.tables.verification);
         read.await.map_err(|_| Failure::Lost)
     }
@@ -227,49 +234,51 @@ impl aedile_log::simulation::Database for LogLink {
             world.database.change().verification = verification;
             Ok(())
         };
-        let written = self.0.ask(Server::Database, write).await;
+        let written = self.0.caller().ask(Server::Database, write).await;
         written.unwrap_or(Err(Failure::Lost))
     }
 
     async fn nodes(&self) -> Result<Vec<NodeRecord>, Failure> {
         let read = |world: &mut World| world.database.nodes.values().cloned().collect();
         self.0
+            .caller()
             .ask(Server::Database, read)
             .await
             .map_err(|_| Failure::Lost)
     }
 
     async fn add_runs(&self, runs: Vec<RunRecord>) -> Result<(), Failure> {
-        let machine = self.0.machine;
+        let machine = self.0.caller().machine;
         let write = move |world: &mut World| {
             let mut statements = runs.into_iter().map(Statement::Run);
             statements.try_for_each(|statement| world.statement(machine, &statement).map(drop))
         };
-        let written = self.0.ask(Server::Database, write).await;
+        let written = self.0.caller().ask(Server::Database, write).await;
         written.unwrap_or(Err(Failure::Lost))
     }
 
     async fn health(&self) -> Result<Vec<HealthRow>, Failure> {
         let read = |world: &mut World| world.database.health.values().cloned().collect();
-        let rows = self.0.ask(Server::Database, read).await;
+        let rows = self.0.caller().ask(Server::Database, read).await;
         rows.map_err(|_| Failure::Lost)
     }
 
     async fn put_health(&self, rows: Vec<HealthRow>) -> Result<(), Failure> {
         let write = move |world: &mut World| world.database.put_health(rows);
-        let written = self.0.ask(Server::Database, write).await;
+        let written = self.0.caller().ask(Server::Database, write).await;
         written.unwrap_or(Err(Failure::Lost))
     }
 
     async fn delete_health(&self, plugin: String, serial: i64) -> Result<(), Failure> {
         let write = move |world: &mut World| world.database.delete_health(&plugin, serial);
-        let written = self.0.ask(Server::Database, write).await;
+        let written = self.0.caller().ask(Server::Database, write).await;
         written.unwrap_or(Err(Failure::Lost))
     }
 
     async fn history(&self) -> Result<Vec<RunRecord>, Failure> {
         let read = |world: &mut World| world.database.runs.clone();
         self.0
+            .caller()
             .ask(Server::Database, read)
             .await
             .map_err(|_| Failure::Lost)
@@ -285,7 +294,7 @@ impl World {
             self.fired("database read-only");
         }
         match (statement, &reply) {
-            _ if self.dated_bucket.is_some() => {}
+            _ if !self.has_one_history => {}
             (Statement::Append { first, rows, .. }, Ok(Reply::Landed(..))) => {
                 let node = machine < self.native;
                 self.landed(*first, rows, node);
@@ -353,10 +362,7 @@ async fn start(
         ..LogOptions::default()
     };
     let log = log(port, clock, options).await?;
-    let link = LeaseLink {
-        port: port.clone(),
-        start: config.start,
-    };
+    let link = LeaseLink(port.shared.clone());
     route(&url(port.machine), Some(Arc::new(link)));
     let lease = LeaseOptions {
         take_over: plan.take_over,
@@ -421,7 +427,7 @@ async fn start(
 
 /// Opens the production log client on the simulated database.
 pub(crate) async fn log(port: &Port, clock: &SharedClock, options: LogOptions) -> Option<Log> {
-    let database = Arc::new(LogLink(port.clone()));
+    let database = Arc::new(LogLink(port.shared.clone()));
     let log = aedile_log::simulation::open(database, options, clock.clone());
     log.await.ok()
 }

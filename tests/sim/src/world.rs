@@ -20,6 +20,7 @@ use crate::database::Database;
 use crate::jobs::Journal;
 use crate::plan::Plan;
 use crate::random::Random;
+use crate::sites::{Site, Sites};
 use crate::truth::Truth;
 
 /// Time since the simulation began, in nanoseconds.
@@ -73,6 +74,12 @@ pub(crate) struct Machine {
     pub(crate) database: Link,
     pub(crate) lease: Link,
     pub(crate) bucket: Link,
+    /// The database of its current process.
+    pub(crate) site: Site,
+    /// Whose address that process uses for it, if not its own.
+    pub(crate) address: Option<Site>,
+    /// The store that it reaches at every address.
+    pub(crate) mount: Option<Site>,
     /// Whether the machine is paused.
     pub(crate) frozen: bool,
     /// Until then, a fault may delay the machine's replies by seconds.
@@ -97,8 +104,11 @@ pub struct World {
     pub(crate) machines: Vec<Machine>,
     pub(crate) database: Database,
     pub(crate) bucket: Bucket,
-    /// Replaces `bucket` and `truth` in a scenario that has several histories.
+    /// Replaces `bucket` in a scenario that needs the dates and versions of all keys.
     pub(crate) dated_bucket: Option<aedile_tests_s3::Versioned>,
+    pub(crate) sites: Sites,
+    /// Whether `truth` follows the database. It cannot once that is replaced, or one of several.
+    pub(crate) has_one_history: bool,
     pub(crate) truth: Truth,
     /// What the operator has asked for, in a plan with commands.
     pub(crate) model: Option<Model>,
@@ -114,7 +124,7 @@ pub struct World {
     pub(crate) resting: bool,
     /// Whether PicoMQ has stopped cleaning and taking snapshots.
     pub(crate) stalled: bool,
-    /// The number of failovers. Each one drops the requests in flight to the old database.
+    /// The number of failovers.
     pub(crate) failovers: u64,
     /// Authority is not checked before this time, because a holder may not know that it has
     /// lost the lease.
@@ -169,6 +179,8 @@ impl World {
             database: Database::default(),
             bucket: Bucket::new(plan.jobs),
             dated_bucket: None,
+            sites: Sites::default(),
+            has_one_history: true,
             truth: Truth::new(plan),
             model: plan.setup.as_ref().map(|setup| Model::new(plan, setup)),
             journal: None,
@@ -193,12 +205,13 @@ impl World {
         }
     }
 
-    /// Records that a new process starts on a machine, and returns how many have.
-    pub(crate) fn boots(&mut self, machine: usize) -> u64 {
+    /// Records that a new process starts on a machine.
+    pub(crate) fn boots(&mut self, machine: usize) {
         let machine = &mut self.machines[machine];
+        machine.site = self.sites.database;
+        machine.address = self.sites.address;
         machine.relocated = false;
         machine.starts += 1;
-        machine.starts
     }
 
     pub(crate) fn schedule(&mut self, when: Nanos, event: Event) -> (Nanos, u64) {
@@ -340,6 +353,14 @@ impl Shared {
         }
     }
 
+    /// The port of the machine that is running.
+    pub(crate) fn caller(self: &Arc<Self>) -> Port {
+        Port {
+            shared: self.clone(),
+            machine: crate::ticks::machine(),
+        }
+    }
+
     pub(crate) fn lock(&self) -> MutexGuard<'_, World> {
         self.world.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -412,12 +433,15 @@ impl Port {
             }
             return;
         };
-        let failovers = world.failovers;
+        let site = world.machines[machine].site;
+        let failovers =
+            move |world: &mut World| world.in_database(site, |it| it.database.failovers);
+        let failovers_before = failovers(&mut world);
         world.after(there, move |world| {
-            if server != Server::Bucket && world.failovers != failovers {
+            if server != Server::Bucket && failovers(world) != failovers_before {
                 return deliver(world, Err(Lost));
             }
-            let answer = act(world);
+            let answer = world.in_database(site, act);
             match back {
                 Some(back) => world.after(back, move |world| deliver(world, Ok(answer))),
                 None if breaks => {

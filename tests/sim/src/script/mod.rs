@@ -2,8 +2,10 @@
 //! invariants are checked throughout.
 
 mod alarms;
+mod copies;
 pub(crate) mod disaster;
 mod picomq;
+mod processes;
 mod programs;
 mod prune;
 mod recovery;
@@ -31,7 +33,10 @@ use crate::run::Outcome;
 use crate::world::{Port, Shared, nanos};
 use crate::{node, operator};
 
+pub use crate::database::Dump;
+pub use crate::sites::{Files, Site};
 pub use disaster::jobs::first_run_ids;
+pub use processes::Process;
 pub use programs::Machine;
 pub use servers::LogSize;
 
@@ -186,19 +191,27 @@ impl Sim {
 
     /// The state after the last row.
     pub fn state(&self) -> State {
-        let snapshot = self.0.shared.lock().truth.state().snapshot();
+        let world = self.0.shared.lock();
+        if !world.has_one_history {
+            return world.database.tables.state(self.0.plan.dialect);
+        }
+        let snapshot = world.truth.state().snapshot();
         let state = State::in_dialect(self.0.plan.dialect).restore(&snapshot);
         state.expect("the oracle's snapshot decodes")
     }
 
     /// Whether the key exists.
     pub fn has_key(&self, key: &str) -> bool {
-        self.0.shared.lock().truth.state().kv().contains_key(key)
+        self.state().kv_get(key).is_some()
     }
 
-    /// All rows of the log.
+    /// All rows of the log. With several histories, only those that have not been truncated.
     pub fn rows(&self) -> Vec<Arc<[u8]>> {
-        self.0.shared.lock().truth.rows().to_vec()
+        let world = self.0.shared.lock();
+        match world.has_one_history {
+            true => world.truth.rows().to_vec(),
+            false => world.database.tables.rows.values().cloned().collect(),
+        }
     }
 
     /// The run history, oldest first.
@@ -304,6 +317,8 @@ impl Sim {
         task: impl FnOnce(Port, SharedClock) -> F + Send + 'static,
     ) -> Option<T> {
         let machine = self.operator();
+        let site = self.database();
+        self.0.shared.lock().machines[machine].site = site;
         let (port, (result, received)) = (self.0.port(machine), mpsc::channel());
         let host = &mut self.0.hosts[machine];
         let clock = host.clock.clone();

@@ -32,16 +32,16 @@ impl Machine {
 }
 
 impl Sim {
-    /// Replaces a machine's process with `main`. For it, the database is at `url`, which no other
-    /// machine may use, and every S3 store is the simulated one.
+    /// Replaces a machine's process with `main`. For it, the selected database is at `url`, and
+    /// every S3 store is a simulated one.
     pub fn launch(
         &mut self,
         machine: usize,
         url: &str,
         main: impl FnOnce(Machine) -> LocalBoxFuture<'static, ()>,
     ) {
-        let start = self.0.reset(machine);
-        self.0.route(machine, start, url);
+        self.0.reset(machine);
+        self.0.route(url);
         logs::keep(machine);
         let host = &mut self.0.hosts[machine];
         host.up = Some(Up::with_main(Some(main(Machine {

@@ -16,8 +16,8 @@ impl Sim {
     pub fn deploy_during_prune(&mut self, module: &Module, delay: Duration) -> u64 {
         let deploy = Change::Deploy(Deploy::new(module.bytes.to_vec(), "test"));
         let machine = self.operator();
-        let start = self.0.reset(machine);
-        self.0.route(machine, start, &node::url(machine));
+        self.0.reset(machine);
+        self.0.route(&node::url(machine));
         let both = async move |port: crate::world::Port, clock: aedile_clock::SharedClock| {
             let mut cluster = Cluster::new(node::url(port.machine).parse().expect("a URL"));
             cluster.storage = bucket::uri(bucket::OWN).parse().ok();

@@ -12,6 +12,7 @@ use aedile_tests_support::records::{self, Batch};
 use super::{Sim, TIMEOUT};
 use crate::node;
 use crate::topics::{self, Purpose};
+use crate::world::Port;
 
 impl Sim {
     /// Lets PicoMQ's random workload run for a while. Its last operation may be in flight.
@@ -95,10 +96,10 @@ impl Sim {
             request.clone(),
             DialectOptions::trusted(self.0.plan.dialect),
         );
-        self.on_operator(limit, async move |port, clock| {
+        self.on_operator(limit, async move |port: Port, clock| {
             let store = node::store(&port, &clock).expect("a store");
             let log = simulation::open_with(
-                Arc::new(node::LogLink(port)),
+                Arc::new(node::LogLink(port.shared)),
                 LogOptions::default(),
                 dialect,
                 clock.clone(),

@@ -29,7 +29,7 @@ use tempfile::NamedTempFile;
 use self::decisions::Decisions;
 use self::ledger::{Entry, Ledger, Loss};
 use self::nodes::Picomq;
-use super::Sim;
+use super::{Sim, Site};
 use crate::bucket;
 use crate::database::{Database, Tables};
 use crate::plan::Plan;
@@ -105,8 +105,8 @@ struct Scenario {
     archived_row: u64,
     /// The decisions then.
     archived_decisions: Decisions,
-    /// Stands for the simulated database, because a restore checks that its file exists.
-    file: NamedTempFile,
+    /// They stand for the simulated databases, because a restore checks that its file exists.
+    files: [NamedTempFile; Site::ALL.len()],
 }
 
 /// Runs the scenario of [`plan`].
@@ -128,6 +128,7 @@ fn play(plan: &Plan, script: impl FnOnce(&mut Scenario)) -> Outcome {
     // These clusters often have no live object that identifies their store.
     sim.0.confirmed = true;
     let shared = sim.0.shared.clone();
+    shared.lock().has_one_history = false;
     shared.lock().dated_bucket = Some(Versioned::new(is_versioned));
     let mut scenario = Scenario {
         picomq: Picomq::new(sim, random.fork()),
@@ -138,7 +139,7 @@ fn play(plan: &Plan, script: impl FnOnce(&mut Scenario)) -> Outcome {
         deleted_by_forks: BTreeSet::new(),
         archived_row: 0,
         archived_decisions: Decisions::default(),
-        file: NamedTempFile::new().expect("a file"),
+        files: Site::ALL.map(|_| NamedTempFile::new().expect("a file")),
     };
     super::outcome(&shared, || script(&mut scenario))
 }
@@ -230,16 +231,22 @@ impl Scenario {
 
 /// Aedile and its operator.
 impl Scenario {
+    /// The address of the selected database.
+    fn url(&self) -> String {
+        let file = &self.files[self.picomq.sim.database() as usize];
+        format!("sqlite:{}", file.path().display())
+    }
+
     /// Starts a command, and returns the channel for its result.
     fn launch<T: 'static>(
         &mut self,
         run: impl AsyncFnOnce(Cluster) -> T + 'static,
     ) -> mpsc::Receiver<T> {
+        let url = self.url();
         let sim = &mut self.picomq.sim;
-        let url = format!("sqlite:{}", self.file.path().display());
         let mut cluster = Cluster::new(url.parse().expect("a URL"));
         cluster.dialect = DialectOptions::trusted(sim.0.plan.dialect);
-        cluster.storage = bucket::uri(bucket::OWN).parse().ok();
+        cluster.storage = bucket::uri(sim.store().bucket()).parse().ok();
         let (result, received) = mpsc::channel();
         let operator = sim.operator();
         sim.launch(operator, &url, move |machine| {
