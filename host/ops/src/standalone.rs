@@ -1,5 +1,7 @@
 //! Running without PicoMQ: who may make that choice, recording it, and what to say without it.
 
+mod store_use;
+
 use aedile_engine::Manifest;
 use aedile_log::Log;
 use aedile_runtime::control::{self, ModuleRef};
@@ -7,9 +9,10 @@ use aedile_runtime::internal::{nonce, record_store};
 use aedile_runtime::{Builtin, PluginState, PluginStatus};
 use aedile_state::internal::{Mode, STANDALONE_KEY};
 use aedile_state::{Command, State};
-use aedile_storage::internal::{ARCHIVE_PREFIX, FILES_PREFIX, OWN_PREFIX, clock};
-use aedile_storage::{KeyKind, Listing, MODULE_PREFIX, StorageError, Store, key_kind};
+use aedile_storage::Store;
+use aedile_storage::internal::{CLUSTER_ID_KEY, OWN_PREFIX, clock};
 
+pub(crate) use self::store_use::StoreUse;
 use crate::recovery::online::propose;
 use crate::{Author, Edit, Editor, Error};
 
@@ -23,47 +26,9 @@ pub(crate) const UNDECIDED: &str = "only Aedile has used this database, so it ge
 pub(crate) const CHOOSE: &str =
     "to run without PicoMQ, start a node with --standalone; plugins and keys are kept";
 
-const PAGE: usize = 1000;
-/// The search for PicoMQ's keys ends after this many pages of other keys.
-const PAGES: usize = 100;
-
-/// What a cluster has left in a store, with one key as evidence.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum StoreUse {
-    Unused,
-    /// Modules or plugins' files, but no backup.
-    Plugins(String),
-    Backups(String),
-    Picomq(String),
-}
-
-impl StoreUse {
-    pub(crate) async fn of(store: &Store) -> Result<Self, StorageError> {
-        let (mut found, mut listing) = (Self::Unused, Listing::default());
-        for _ in 0..PAGES {
-            for stored in listing.next(store, PAGE).await?.objects {
-                let key = || stored.key.escape_debug().to_string();
-                if matches!(key_kind(&stored.key), KeyKind::Data(_) | KeyKind::Wal) {
-                    return Ok(Self::Picomq(key()));
-                }
-                let is_below = |prefix| stored.key.starts_with(prefix);
-                match found {
-                    Self::Unused | Self::Plugins(_) if is_below(ARCHIVE_PREFIX) => {
-                        found = Self::Backups(key());
-                    }
-                    Self::Unused if is_below(MODULE_PREFIX) || is_below(FILES_PREFIX) => {
-                        found = Self::Plugins(key());
-                    }
-                    _ => {}
-                }
-            }
-            if listing.is_complete() {
-                break;
-            }
-        }
-        Ok(found)
-    }
-}
+/// The advice for [`StoreUse::Id`].
+pub(crate) const UNLESS_ABANDONED: &str = "use that cluster's database, or an empty store. Delete \
+    its files only if that cluster is gone for good";
 
 /// Fails unless a database may be standalone. `state` must have been read after the store, because
 /// another node can make the choice and take its first backup at any time.
@@ -84,6 +49,10 @@ pub(crate) fn check(state: &State, store: &StoreUse) -> Result<(), Error> {
             "the store has the backups of another database, such as {key}. If that was lost, run \
              `aedile restore`; otherwise use another store"
         )))),
+        StoreUse::Id(plugins) if !mode.is_claimed() => Err(Error::Unsafe(refusal(&format!(
+            "{}; {UNLESS_ABANDONED}",
+            foreign_id(plugins.as_deref())
+        )))),
         // A job would start again from nothing, and overwrite its files.
         StoreUse::Plugins(key) if is_new(state) => Err(Error::Unsafe(refusal(&format!(
             "{}. Put that database back, or use an empty store",
@@ -99,6 +68,12 @@ pub(crate) fn check(state: &State, store: &StoreUse) -> Result<(), Error> {
 /// Whether Aedile has stored nothing in a database.
 pub(crate) fn is_new(state: &State) -> bool {
     state.kv_scan(OWN_PREFIX, None).next().is_none()
+}
+
+/// What [`StoreUse::Id`] means for a database that is not standalone.
+pub(crate) fn foreign_id(plugins: Option<&str>) -> String {
+    let plugins = plugins.map_or_else(String::new, |key| format!(", its plugins, such as {key}"));
+    format!("the store has the id of another cluster in {CLUSTER_ID_KEY}{plugins}, and no backup")
 }
 
 /// What [`StoreUse::Plugins`] means for a new database.

@@ -42,6 +42,11 @@ pub(super) async fn empty_database(
             findings.warn("storage", standalone::foreign_plugins(&key), fix);
             return Ok(());
         }
+        StoreUse::Id(plugins) => {
+            let text = standalone::foreign_id(plugins.as_deref());
+            findings.warn("storage", text, standalone::UNLESS_ABANDONED);
+            return Ok(());
+        }
         StoreUse::Unused | StoreUse::Plugins(_) => return Ok(()),
         StoreUse::Backups(key) => (key, RESTORE),
         StoreUse::Picomq(key) => (key, RESTORE_FIRST),
