@@ -219,10 +219,8 @@ impl aedile_log::simulation::Database for LogLink {
     }
 
     async fn verification(&self) -> Result<Option<Verification>, Failure> {
-        let read = self
-            .0
-            .caller()
-            .ask(Server::Database, |world| world.database.tables.verification);
+        let port = self.0.caller();
+        let read = port.ask(Server::Database, |world| world.database.tables.verification);
         read.await.map_err(|_| Failure::Lost)
     }
 
