@@ -45,6 +45,7 @@ mod restore_procedure;
 mod row_ttl;
 mod secrets;
 mod settings_in_force;
+mod shared_resources;
 mod sql_calls;
 mod sql_jobs;
 mod standalone;

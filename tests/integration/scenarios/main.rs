@@ -7,6 +7,7 @@ mod approvals;
 mod authoring;
 mod backups;
 mod candidates;
+mod check;
 mod cluster;
 mod cluster_view;
 mod coexistence;
