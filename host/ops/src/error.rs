@@ -237,7 +237,7 @@ impl ErrorKind {
                 RuntimeError::Builtin { .. }
                 | RuntimeError::Option { .. }
                 | RuntimeError::Directory { .. } => Self::Invalid,
-                RuntimeError::Storage(_) => Self::Storage,
+                RuntimeError::Storage(_) | RuntimeError::NotConfirmed(_) => Self::Storage,
                 RuntimeError::NotRecorded(_) => Self::Database,
                 RuntimeError::Log(error) => Self::of_one(error)?,
                 _ => Self::Internal,

@@ -5,7 +5,7 @@ mod store_use;
 use aedile_engine::Manifest;
 use aedile_log::Log;
 use aedile_runtime::control::{self, ModuleRef};
-use aedile_runtime::internal::{nonce, record_store};
+use aedile_runtime::internal::{claim_store, nonce, record_store};
 use aedile_runtime::{Builtin, PluginState, PluginStatus};
 use aedile_state::internal::{Mode, STANDALONE_KEY};
 use aedile_state::{Command, State};
@@ -113,11 +113,18 @@ pub(crate) async fn declare(
             Err(error) => return Err(error),
         }
     }
+    let id = format!("{:016x}", nonce(clock(store)));
     let mark = Command::PutKvIfAbsent {
         key: STANDALONE_KEY.to_owned(),
-        value: format!("{:016x}", nonce(clock(store))).into(),
+        value: id.clone().into(),
     };
     propose(log, vec![record_store(store.identity().await?), mark]).await?;
+    // Of several nodes that start at once, only one chooses the store.
+    if log.view().state.kv_get(STANDALONE_KEY) == Some(id.as_bytes())
+        && let Err(error) = claim_store(log, store).await
+    {
+        tracing::debug!(%error, "the store has no id yet; the leader tries again");
+    }
     tracing::info!("the database is now standalone; other nodes and commands need no flag");
     Ok(())
 }

@@ -28,6 +28,7 @@
 //! | [`control`] | Revisions, holds, parked objects and lease requests |
 //! | `backend` | Live and dry-run execution, and the clients of other services |
 //! | `archive` | The backups' format, their replay and their comparison with a database |
+//! | `standing` | Whether a standalone database and a store are the cluster |
 //! | [`guard`] | Safety checks that no plugin can bypass |
 //! | `capability` | Work that spans several calls, such as sweeps and backups, and its state |
 //! | [`source`], `host` | Loading plugins, and serving their calls |
@@ -63,6 +64,7 @@ mod node;
 pub mod plan;
 mod scheduler;
 pub mod source;
+mod standing;
 #[cfg(test)]
 mod tests;
 pub mod trial;
@@ -131,6 +133,7 @@ pub mod internal {
     pub use crate::control::job_health::{HealthState, JobHealth};
     pub use crate::control::lease_history::last_pass_warnings;
     pub use crate::control::listings::ListedService;
+    pub use crate::control::lost_commits::{LossRecord, mark_edit};
     pub use crate::control::node_config::configured_run_limits;
     pub use crate::control::prune::delete_keys;
     pub use crate::control::read::not_exercised_by_canary;
@@ -159,6 +162,7 @@ pub mod internal {
         STALE_RESTORE, is_pending, node_epochs, why_pending,
     };
     pub use crate::model::not_exercised::PREPARED_WRITES;
+    pub use crate::model::refusal::{Refusal, RefusalKind};
     pub use crate::model::release::predates;
     pub use crate::model::run_detail::{IdRange, NORMAL_OUTCOMES, RunDetail, is_run};
     pub use crate::model::store_record::{KEY as STORE_KEY, confirmed_at, record_store};
@@ -180,6 +184,8 @@ pub mod internal {
     pub use crate::source::failure::{LoadFault, Persistence};
     pub use crate::source::settings::{SETTINGS_KEYS, check_keys, settings_of, warnings_of};
     pub use crate::source::settings_file::read_with_defaults;
+    pub use crate::standing::id::{assign_new_id, claim_store};
+    pub use crate::standing::{Scrutiny, Standing, is_store_in_use, noted_refusal, standing};
     pub use crate::trial::measure::measure_scenario;
     pub use crate::trial::records::TestRecords;
     pub use crate::trial::responses::TestResponses;

@@ -6,6 +6,9 @@ use std::ops::Range;
 use bytes::Bytes;
 use object_store::GetRange;
 
+pub use crate::cluster_files::{
+    CLUSTER_ID_KEY, PRESENCE_KEY, accepts_files, read_cluster_file, write_cluster_file,
+};
 pub use crate::format::blocks::{Batch, ObjectWriter};
 use crate::format::composite::{self, FOOTER, Footer};
 use crate::format::contents::{self, ENTRY, TAIL};

@@ -37,6 +37,7 @@
 mod bench_fixture;
 mod capabilities;
 mod clients;
+mod cluster_files;
 mod delete;
 mod dir_cleanup;
 #[cfg(test)]

@@ -13,6 +13,7 @@ const RUNTIME: Layers = &[
     &["control"],
     &["backend"],
     &["archive"],
+    &["standing"],
     &["guard"],
     &["capability"],
     &["source", "host"],

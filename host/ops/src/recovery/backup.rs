@@ -7,7 +7,8 @@ use aedile_log::internal::rows_of_reader;
 use aedile_log::{Reader, View};
 use aedile_runtime::RuntimeOptions;
 use aedile_runtime::internal::{
-    Addition, Chain, Head, Unusable, raise_serial, verify_objects_with_reader, why_pending,
+    Addition, Chain, Head, RefusalKind, Scrutiny, Unusable, raise_serial, standing,
+    verify_objects_with_reader, why_pending,
 };
 use aedile_state::Command;
 use aedile_state::internal::Mode;
@@ -39,6 +40,14 @@ async fn back_up(
     progress: &Progress,
 ) -> Result<BackupChain, Error> {
     progress.set("replaying the archive");
+    // An outdated database is refused below, where that is also noted.
+    if let Some(refusal) = standing(reader, store, Scrutiny::Conclusive)
+        .await?
+        .refusal()
+        && refusal.kind != RefusalKind::Outdated
+    {
+        return Err(Error::Unsafe(format!("nothing was backed up: {refusal}")));
+    }
     let mut head = Head::of_reader(store, reader).await?;
     let mut view = Arc::new(reader.view().await?);
     let mut time = reader.database_now().await?.0;

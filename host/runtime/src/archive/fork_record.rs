@@ -76,6 +76,12 @@ pub fn recorded_fork_from_store(state: &State, location: &str, chains: &[Chain])
     })
 }
 
+/// The evidence of an undecided fork from the archive of the store at `location`.
+pub(super) fn evidence_at(state: &State, location: &str) -> Option<String> {
+    let record = Record::undecided(state)?;
+    (record.archive.location == location).then_some(record.evidence)
+}
+
 /// The command that notes a fork from the last of `chains`, unless that has been done.
 pub(super) fn command(
     state: &State,

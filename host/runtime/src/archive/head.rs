@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use aedile_log::{Log, Reader, View};
+use aedile_log::{Log, LogError, Reader, View};
 use aedile_state::internal::Mode;
 use aedile_state::{Command, State};
 use aedile_storage::internal::{self as storage, Source};
@@ -109,6 +109,46 @@ impl Head {
         catalog: &dyn Catalog,
     ) -> Result<Self, ArchiveError> {
         Box::pin(Self::of_chains(store, catalog, Vec::new())).await
+    }
+
+    /// As [`Self::read`], but takes a database that is long enough to continue the archive unless it
+    /// has noted otherwise. The result serves only [`Self::refusal`].
+    pub(crate) async fn of_listing(
+        store: &Store,
+        catalog: &dyn Catalog,
+    ) -> Result<Self, ArchiveError> {
+        let chains = chain::list(store).await?;
+        let view = catalog.current().await?;
+        let is_shorter = chains.last().is_some_and(|it| view.index < it.end().row);
+        let noted = Self::noted_refusal(catalog, &view.state, store.identity().await?).await?;
+        if is_shorter || noted.is_some() {
+            return Box::pin(Self::of_chains(store, catalog, chains)).await;
+        }
+        Ok(Self {
+            chains,
+            ..Self::default()
+        })
+    }
+
+    /// The refusal that the database has noted about the archive at `location`, which is not read.
+    pub(crate) async fn noted_refusal(
+        catalog: &dyn Catalog,
+        state: &State,
+        location: String,
+    ) -> Result<Option<String>, LogError> {
+        let note = LostRows::read(catalog, &location, &[]).await?;
+        let lost_rows = note.filter(|it| it.applies_to(state));
+        let forked = fork_record::evidence_at(state, &location).map(Divergence::Forked);
+        let outdated = lost_rows
+            .as_ref()
+            .map(|it| Divergence::Outdated(it.to_string()));
+        let head = Self {
+            divergence: forked.or(outdated),
+            location,
+            lost_rows,
+            ..Self::default()
+        };
+        Ok(head.refusal(state))
     }
 
     async fn of_chains(
@@ -242,6 +282,13 @@ impl Head {
         }
         if is_pending(state) {
             return Some(STALE_RESTORE.to_owned());
+        }
+        if Mode::of(state).pairs_with_store() {
+            return Some(format!(
+                "{divergence}. If this is the cluster's only database, stop every node and run \
+                 `aedile restore --yes`, or keep it and give up the archived history with `aedile \
+                 store confirm`. If it is a copy, give it a store of its own"
+            ));
         }
         let writers = if Mode::of(state).has_picomq_nodes() {
             "PicoMQ"

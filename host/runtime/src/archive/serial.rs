@@ -12,7 +12,8 @@ use super::file::generation;
 /// The number is in the key, so that a delayed write cannot lower it.
 const PREFIX: &str = "aedile/backup/serial/";
 
-fn serial(state: &State) -> u64 {
+/// How many backups the database has counted.
+pub(crate) fn serial(state: &State) -> u64 {
     let keys = state.kv_scan(PREFIX, None);
     let numbers = keys.filter_map(|(key, _)| key[PREFIX.len()..].parse().ok());
     numbers.max().unwrap_or(0)

@@ -40,6 +40,9 @@ pub enum RuntimeError {
     /// An operator's decision could not be written to the log.
     #[error("the decision was not recorded: {0}")]
     NotRecorded(String),
+    /// A standalone database and a store may not be confirmed as the cluster.
+    #[error("nothing was confirmed: {0}")]
+    NotConfirmed(String),
     /// The lease was not acquired in time.
     #[error("timed out waiting for the lease after {} s: {reason}", waited.as_secs())]
     NoLease {

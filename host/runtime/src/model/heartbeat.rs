@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::model::activity::Activity;
+use crate::model::refusal::Refusal;
 use crate::model::status::{PluginStatus, Role, Status};
 use crate::model::timetable::RELEASED_ZONE_RULES;
 use crate::model::{elapsed, readable_fields};
@@ -42,6 +43,20 @@ pub struct Heartbeat {
     /// Whether it keeps the table `aedile_health` current. Releases up to 0.1.3 do not.
     #[serde(default)]
     pub(crate) stores_health: bool,
+    /// Why its standalone database and its store may not run jobs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<Refusal>,
+    /// Its last write of the store's presence file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) presence: Option<PresenceReport>,
+}
+
+/// Identifies one write of a standalone store's presence file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PresenceReport {
+    /// Part of the store's id, which a confirmation replaces.
+    pub(crate) token: String,
+    pub(crate) sequence: u64,
 }
 
 /// What a node knows about the archive.

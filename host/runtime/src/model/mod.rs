@@ -13,6 +13,7 @@ pub(crate) mod orphan;
 pub(crate) mod plan;
 pub(crate) mod ranges;
 pub(crate) mod reclaimed;
+pub(crate) mod refusal;
 pub(crate) mod release;
 pub(crate) mod report;
 pub(crate) mod run_detail;

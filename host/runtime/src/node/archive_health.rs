@@ -4,6 +4,7 @@ use super::archive_monitor::RECENT;
 use super::context::NodeContext;
 use crate::model::heartbeat::ArchiveHealth;
 use crate::model::lock;
+use crate::model::refusal::{Refusal, RefusalKind};
 use crate::model::status::{PluginState, PluginStatus, Role, Status};
 use crate::scheduler::backups::{BACKUP_GRANT, writes_backups};
 
@@ -69,6 +70,13 @@ pub(super) fn of(context: &NodeContext, status: &Status) -> Option<ArchiveHealth
         (observed, written) => observed.or(written),
     });
     let refusal = leases.find_in_terms(|term| term.guards.trust.continuity().refusal(&view.state));
+    let is_behind =
+        |it: &Refusal| matches!(it.kind, RefusalKind::Outdated | RefusalKind::Superseded);
+    let behind = context
+        .admission
+        .refusal(&context.deps.log)
+        .filter(is_behind);
+    let refusal = behind.map(|it| it.reason).or(refusal);
     if let Some(reason) = refusal.or_else(|| lock(&context.store_health.divergence).clone()) {
         return Some(ArchiveHealth {
             problem: Some(reason),

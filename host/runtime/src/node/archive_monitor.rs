@@ -6,7 +6,8 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
-use aedile_log::{LogError, NodeRecord};
+use aedile_log::internal::{is_void, pinned};
+use aedile_log::{Log, LogError, NodeRecord};
 use aedile_state::internal::Mode;
 
 use super::archive_health::{self, Writer};
@@ -34,6 +35,8 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 #[derive(Debug)]
 struct Replayed {
     head: Head,
+    /// Void once the database has lost rows since.
+    log: Log,
     at: BootInstant,
     /// The database's last row then.
     index: u64,
@@ -94,7 +97,10 @@ impl Monitor<'_> {
         let context = self.context;
         let log = &context.deps.log;
         let is_off = Writer::of(context, &StatusBuilder::new(context).build()) == Writer::Off;
-        if is_off || !Mode::of(&log.view().state).is_claimed() {
+        if is_off
+            || !context.admission.owns_archive(log)
+            || !Mode::of(&log.view().state).is_claimed()
+        {
             self.replayed = None;
             return Ok(None);
         }
@@ -134,12 +140,15 @@ impl Monitor<'_> {
 
     async fn inspect(&mut self, now: i64) -> Result<ArchiveHealth, ArchiveError> {
         let deps = &self.context.deps;
-        let catalog = Tailed(deps.log.clone(), deps.options.catch_up);
+        let log = pinned(&deps.log);
+        let catalog = Tailed(log.clone(), deps.options.catch_up);
         let view = catalog.current().await?;
         let mut known = self.replayed.take().filter(|it| {
             // A database that was only outdated forks with its next row.
             let may_have_forked = it.head.is_outdated(&view.state) && it.index != view.index;
-            deps.clock.boot().since(it.at) < REPLAY_INTERVAL && !may_have_forked
+            deps.clock.boot().since(it.at) < REPLAY_INTERVAL
+                && !may_have_forked
+                && !is_void(&it.log)
         });
         if let Some(replayed) = &mut known
             && !replayed.head.is_unchanged(&deps.store).await?
@@ -153,6 +162,7 @@ impl Monitor<'_> {
                 Replayed {
                     coverage: Coverage::of(&head, self.last.current_at),
                     head,
+                    log: log.clone(),
                     at: deps.clock.boot(),
                     index: view.index,
                 }
@@ -162,7 +172,7 @@ impl Monitor<'_> {
         head.save_note(&deps.log).await;
         if let Some(command) = head.fork_record(&view.state) {
             // The next poll tries again.
-            let _ = deps.log.propose(vec![command]).await;
+            let _ = log.propose(vec![command]).await;
         }
         if let Some(coverage) = coverage {
             *coverage = coverage.advance(&catalog, &view, now).await?;

@@ -9,6 +9,7 @@ use aedile_log::Log;
 use aedile_storage::Store;
 use tokio_util::sync::CancellationToken;
 
+use super::admission::Admission;
 use super::lease_state::LeaseState;
 use super::store_health::StoreHealth;
 use super::truncation::Unarchived;
@@ -92,6 +93,7 @@ pub(crate) struct NodeContext {
     pub(crate) leases: LeaseState,
     pub(crate) plugins: Plugins,
     pub(crate) job_health: Arc<HealthCache>,
+    pub(crate) admission: Admission,
     pub(crate) store_health: StoreHealth,
     /// What the archive monitor has last found.
     pub(crate) observed_archive: Mutex<Option<ArchiveHealth>>,
@@ -125,6 +127,7 @@ impl NodeContext {
             started: deps.clock.unix(),
             deps,
             leases,
+            admission: Admission::default(),
             store_health: StoreHealth::default(),
             observed_archive: Mutex::default(),
             unarchived: Unarchived::default(),
@@ -139,6 +142,9 @@ impl NodeContext {
 
     /// The current problem with the store, as found by a term or by a health check.
     pub(crate) fn store_suspect(&self) -> Option<String> {
+        if let Some(refusal) = self.admission.refusal(&self.deps.log) {
+            return Some(refusal.reason);
+        }
         let view = self.deps.log.view();
         self.leases
             .find_in_terms(|term| term.guards.store_problem(&view.state))
@@ -158,7 +164,7 @@ impl NodeContext {
         hard: CancellationToken,
     ) -> Arc<Capabilities<Live>> {
         let backend = Live {
-            log: self.deps.log.clone(),
+            log: aedile_log::internal::for_term(&self.deps.log),
             store: self.deps.store.clone(),
             authority,
             clock: self.deps.clock.clone(),

@@ -50,6 +50,8 @@ struct Summary {
     role: Role,
     ineligible_reason: Option<String>,
     epoch: u64,
+    /// A database that has lost rows may have lost the last heartbeat too.
+    reloads: u64,
     named_leases: Vec<(String, Role, u64)>,
     plugins: Vec<PluginSummary>,
     problems: usize,
@@ -282,6 +284,8 @@ pub(super) fn compose(context: &NodeContext, status: Status) -> Heartbeat {
         permissions: permissions.collect(),
         canary_errors: Some(context.plugins.health.canary_errors()),
         zone_rules: Some(zone_rules().to_owned()),
+        refusal: context.admission.refusal(&deps.log),
+        presence: crate::model::lock(&context.admission.written).clone(),
         stores_health: context.job_health.is_stored(),
     }
 }
@@ -320,6 +324,7 @@ fn summarize(context: &NodeContext, status: &Status) -> Summary {
         role: status.role,
         ineligible_reason: (status.role == Role::Ineligible).then(|| status.detail.clone()),
         epoch: status.epoch,
+        reloads: aedile_log::internal::reloads(&context.deps.log),
         named_leases: named.collect(),
         plugins: plugins.collect(),
         problems: status.problems.len(),

@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::control::SHARED_LEASE;
 use crate::control::lease_history::record;
+use crate::node::admission::Admission;
 use crate::node::context::NodeContext;
 use crate::node::election::Election;
 use crate::node::store_health::StoreAccess;
@@ -101,6 +102,7 @@ impl Leader {
         let mut leadership = self.leadership();
         let mut health = self.context.deps.log.health();
         let mut set = self.context.plugins.set.subscribe();
+        let mut admission = self.context.admission.decision.subscribe();
         let mut stops = self.context.plugins.stops.subscribe();
         loop {
             self.update_eligibility().await;
@@ -111,6 +113,7 @@ impl Leader {
                 () = stop.cancelled() => break,
                 changed = leadership.changed() => if changed.is_err() { break },
                 () = health.another() => {}
+                () = admission.another() => {}
                 () = set.another() => {}
                 () = stops.another() => {}
                 () = self.ended() => {}
@@ -145,7 +148,9 @@ impl Leader {
         if self.eligible.as_ref() != Some(&eligible) {
             let lease = self.lease.as_deref().unwrap_or(SHARED_LEASE);
             match &eligible {
-                Err(reason) if reason == StoreAccess::VERIFYING => {
+                Err(reason)
+                    if reason == StoreAccess::VERIFYING || reason == Admission::COMPARING =>
+                {
                     tracing::info!(lease, "{reason}");
                 }
                 Err(reason) if self.context.deps.options.contends => {
@@ -219,6 +224,7 @@ impl Leader {
         if let Some(obstacle) = self.context.deps.log.write_obstacle() {
             return Err(obstacle);
         }
+        self.context.admission.eligibility(&self.context.deps.log)?;
         self.context.store_health.access.borrow().eligibility()?;
         if self.lease.is_some()
             && let Leadership::WrongRole { detail } = &*self.context.leases.leadership.borrow()

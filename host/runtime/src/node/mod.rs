@@ -1,6 +1,7 @@
 //! A running node: elections, terms, heartbeats and status.
 
 mod activity_row;
+mod admission;
 mod archive_health;
 mod archive_monitor;
 mod backlog_monitor;
@@ -9,9 +10,12 @@ mod election;
 mod heartbeat;
 mod leader;
 mod lease_state;
+mod lost_commits;
+mod lost_freeze;
 mod named_leases;
 pub(crate) mod observer;
 mod pass;
+mod presence;
 mod row_name;
 pub(crate) mod runtime;
 mod status;

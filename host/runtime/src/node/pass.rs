@@ -19,10 +19,10 @@ use crate::model::report::{Outcome, PassTotals};
 use crate::node::context::NodeContext;
 use crate::node::election::Election;
 use crate::node::lease_state::{PICOMQ_HOLDER_HINT, frozen_message};
-use crate::node::truncation;
+use crate::node::{admission, presence, truncation};
 use crate::scheduler::{Leader, LeaderIdentity, Pass, left_over};
 
-/// Acquire the lease, drain, release.
+/// Runs the pass once the node is admitted, and for as long as it stays so.
 pub(crate) async fn run(
     context: &Arc<NodeContext>,
     election: &mut Election,
@@ -32,6 +32,55 @@ pub(crate) async fn run(
     if let Some(reason) = context.deps.log.write_obstacle() {
         return Err(RuntimeError::Unavailable { reason });
     }
+    let work = async {
+        let admitted = stop
+            .run_until_cancelled(admission::first_decision(context, wait))
+            .await;
+        if let Some(refusal) = admitted.ok_or(RuntimeError::Stopped)?? {
+            return Ok(refused(&refusal.reason));
+        }
+        let stop = stop.child_token();
+        let mut pass = Box::pin(run_admitted(context, election, wait, &stop));
+        tokio::select! {
+            biased;
+            outcome = &mut pass => outcome,
+            refusal = admission::until_refused(context) => {
+                stop.cancel();
+                let _ = pass.await;
+                Ok(refused(&refusal.reason))
+            }
+        }
+    };
+    let outcome = tokio::select! {
+        biased;
+        outcome = work => outcome,
+        never = Box::pin(admission::follow(context)) => match never {},
+    };
+    presence::release(context).await;
+    outcome
+}
+
+/// The outcome of a pass that may not use the store.
+fn refused(reason: &str) -> WithReclaimed<Outcome> {
+    let report = Outcome::LeftOver {
+        totals: PassTotals::default(),
+        parked: Vec::new(),
+        conflicts: Vec::new(),
+        failed: Vec::new(),
+        plugins: Vec::new(),
+        store_suspect: Some(reason.to_owned()),
+    };
+    let reclaimed = Reclaimed::default();
+    WithReclaimed { report, reclaimed }
+}
+
+/// Acquire the lease, drain, release.
+async fn run_admitted(
+    context: &Arc<NodeContext>,
+    election: &mut Election,
+    wait: Option<Duration>,
+    stop: &CancellationToken,
+) -> Result<WithReclaimed<Outcome>, RuntimeError> {
     check_selection(context)?;
     // A pass that cannot use the store must not displace PicoMQ.
     if election.keeper.options().take_over
@@ -43,16 +92,7 @@ pub(crate) async fn run(
         .await?
         .refusal()
     {
-        let report = Outcome::LeftOver {
-            totals: PassTotals::default(),
-            parked: Vec::new(),
-            conflicts: Vec::new(),
-            failed: Vec::new(),
-            plugins: Vec::new(),
-            store_suspect: Some(reason.to_owned()),
-        };
-        let reclaimed = Reclaimed::default();
-        return Ok(WithReclaimed { report, reclaimed });
+        return Ok(refused(reason));
     }
     election
         .relocate(context)

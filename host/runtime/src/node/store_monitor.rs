@@ -83,6 +83,9 @@ pub(crate) async fn follow(context: &NodeContext, takes_over: bool) -> Infallibl
 /// it would notice. The archive is replayed only if it has changed since the last call.
 async fn divergence(context: &NodeContext, archive: &mut Option<Head>) -> Option<String> {
     let deps = &context.deps;
+    if !context.admission.owns_archive(&deps.log) {
+        return None;
+    }
     let is_known = match archive {
         Some(head) => head.is_unchanged(&deps.store).await.unwrap_or(true),
         None => false,

@@ -15,7 +15,9 @@ use crate::node::leader::{EndCause, Leader, POLL_INTERVAL};
 use crate::node::named_leases::NamedLeases;
 use crate::node::status::{StatusBuilder, build_interval};
 use crate::node::store_health::StoreAccess;
-use crate::node::{archive_monitor, backlog_monitor, store_monitor, truncation};
+use crate::node::{
+    admission, archive_monitor, backlog_monitor, presence, store_monitor, truncation,
+};
 
 /// Minimum time between status updates.
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(200);
@@ -56,6 +58,7 @@ impl Supervisor {
         let mut health = self.context.deps.log.health();
         let mut changes = self.context.plugins.health.changes();
         let mut set = self.context.plugins.set.subscribe();
+        let mut admission = self.context.admission.decision.subscribe();
         let mut stops = self.context.plugins.stops.subscribe();
         let shutdown = CancellationToken::new();
         let heartbeat =
@@ -79,7 +82,8 @@ impl Supervisor {
             let backlog = backlog_monitor::follow(&context);
             let truncation = truncation::follow(&context);
             let monitors = futures_util::future::join5(holds, store, archive, backlog, truncation);
-            futures_util::future::join(monitors, context.job_health.sync()).await
+            let admission = admission::follow(&context);
+            futures_util::future::join3(monitors, admission, context.job_health.sync()).await
         }));
         self.context
             .plugins
@@ -108,6 +112,7 @@ impl Supervisor {
                 },
                 // Stays pending once the log has closed.
                 () = health.another() => {}
+                () = admission.another() => {}
                 () = set.another() => {
                     let set = set.borrow_and_update().clone();
                     self.context.plugins.health.install(&set);
@@ -132,6 +137,7 @@ impl Supervisor {
             tracing::error!(%error, "the task that monitors holds, the store and backlogs failed");
         }
         self.leader.stop().await;
+        presence::release(&self.context).await;
     }
 
     fn publish(&mut self) {

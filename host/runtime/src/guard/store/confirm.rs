@@ -19,6 +19,8 @@ use crate::guard::decision::record_decision;
 use crate::model::error::RuntimeError;
 use crate::model::lineage::{Abandoned, Lineage, REHEARSAL, STALE_RESTORE, is_pending};
 use crate::model::store_record::{Confirmation, Record};
+use crate::standing::confirm::{renew_id, review};
+use crate::standing::id;
 
 /// Keys listed per request.
 const PAGE: usize = 1000;
@@ -54,6 +56,11 @@ pub struct StoreConfirmation {
     pub unissued: u64,
     /// The newest chain of the archived history that was given up, if the database did not continue it.
     pub superseded: Option<String>,
+    /// How many more backups a standalone database has counted than the store has. It also counts
+    /// attempts that have failed.
+    pub missing_backups: u64,
+    /// The modules of a standalone cluster's plugins that the store lacks.
+    pub missing_modules: u64,
 }
 
 /// Record that `store` belongs to the database behind `log`. Lists the whole
@@ -64,6 +71,8 @@ pub struct StoreConfirmation {
 /// # Errors
 /// [`RuntimeError::Storage`] if the store cannot be listed, or if its objects have
 /// other sizes than the catalog's, which neither a restore nor a migration causes.
+/// [`RuntimeError::NotConfirmed`] if a standalone store is another cluster's, or if nodes are running
+/// with another copy of it or of the database; finding that out can take a minute.
 /// Otherwise the log did not take the record.
 pub async fn confirm_store(
     log: &Log,
@@ -86,6 +95,7 @@ pub async fn confirm_store(
             Finding::WrongSizes.describe(&evidence),
         ));
     }
+    let facts = review(&Tailed(log.clone(), CATCH_UP), store).await?;
     let after = log.catch_up(CATCH_UP).await.map_err(RuntimeError::Log)?;
     let unissued = inventory.unissued.split_off(&after.state.next_object_id());
     let live: Vec<(u64, bool)> = (before.state.live_after(None))
@@ -109,7 +119,7 @@ pub async fn confirm_store(
         lost: lost_ranges(&live),
     });
     let last_unissued = unissued.values().copied().max();
-    let superseded = supersede_archive(
+    let (mut decisions, superseded) = supersede_archive(
         log,
         store,
         &after.state,
@@ -117,7 +127,23 @@ pub async fn confirm_store(
         last_unissued,
     )
     .await?;
-    record_decision(log, record.replace()).await?;
+    decisions.push(record.replace());
+    if let Some(facts) = &facts {
+        // In one row, so that no node sees a part of the decision.
+        decisions.extend(renew_id(store, &after.state, facts, request.alias).await?);
+        id::record(log, decisions).await?;
+    } else {
+        for decision in decisions {
+            record_decision(log, decision).await?;
+        }
+    }
+    let contents = facts.and_then(|it| it.contents).unwrap_or_default();
+    if let Some(gap) = contents.gap() {
+        tracing::warn!(
+            "the store may be an earlier copy: {gap}, so plugins' files may be missing too. If the \
+             original still exists, copy it again before any node starts, and confirm again"
+        );
+    }
     let present = live.iter().filter(|(_, present)| *present).count();
     Ok(StoreConfirmation {
         locations: record.locations,
@@ -125,18 +151,20 @@ pub async fn confirm_store(
         missing: (live.len() - present) as u64,
         unissued: unissued.len() as u64,
         superseded,
+        missing_backups: contents.missing_backups,
+        missing_modules: contents.missing_modules,
     })
 }
 
-/// Records that this database's history replaces the archived one, and ends a pending restore.
-/// Returns the chain that is given up. The times are those of the newest key and unissued object.
+/// The commands by which this database's history replaces the archived one and a pending restore ends,
+/// and the chain that is given up. The times are those of the newest key and unissued object.
 async fn supersede_archive(
     log: &Log,
     store: &Store,
     state: &State,
     last_write: i64,
     last_unissued: Option<i64>,
-) -> Result<Option<String>, RuntimeError> {
+) -> Result<(Vec<Command>, Option<String>), RuntimeError> {
     let head = match Head::read(store, &Tailed(log.clone(), CATCH_UP)).await {
         Ok(head) => head,
         Err(ArchiveError::Storage(StorageError::Denied { .. })) => Head::default(),
@@ -160,24 +188,13 @@ async fn supersede_archive(
             until: last_write,
         });
     }
-    if lineage != Lineage::of(state) {
-        let key = Lineage::KEY.to_owned();
-        record_decision(
-            log,
-            Command::PutKv {
-                key,
-                value: lineage.encode(),
-            },
-        )
-        .await?;
-    }
-    if let Some(command) = fork_record::removal(state) {
-        record_decision(log, command).await?;
-    }
-    if !has_diverged {
-        return Ok(None);
-    }
-    Ok(lineage.abandoned_chain.map(|end| end.chain))
+    let change = (lineage != Lineage::of(state)).then(|| Command::PutKv {
+        key: Lineage::KEY.to_owned(),
+        value: lineage.encode(),
+    });
+    let commands = change.into_iter().chain(fork_record::removal(state));
+    let given_up = lineage.abandoned_chain.filter(|_| has_diverged);
+    Ok((commands.collect(), given_up.map(|end| end.chain)))
 }
 
 /// A full listing, compared with the catalog.

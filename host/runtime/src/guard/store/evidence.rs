@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aedile_state::internal::Mode;
 use aedile_state::{ObjectId, Operation, State, is_composite};
 use aedile_storage::TRIAL_IDS;
 use aedile_storage::{Composite, StorageError, Store, Stored};
@@ -10,8 +11,9 @@ use super::verdict::{Evidence, Finding, OLDEST, Recorded, judge_store};
 use crate::backend::{Catalog, stored_size};
 use crate::guard::READ_CONCURRENCY;
 use crate::model::error::RuntimeError;
-use crate::model::lineage::why_pending;
+use crate::model::lineage::{is_pending, why_pending};
 use crate::model::store_record::{Confirmation, Record};
+use crate::standing::id::{Pairing, StoreId};
 
 /// Objects sampled across the catalog, or across the destroyed queue.
 const SAMPLE: usize = 16;
@@ -86,6 +88,12 @@ impl Inspector<'_> {
             Some(_) => Record::lookup(state, &location),
             None => (Recorded::Nothing, None),
         };
+        let pairing = self.pairing(state).await?;
+        let recorded = if pairing.matches() {
+            Recorded::ThisStore
+        } else {
+            recorded
+        };
         let attested = self.attested || confirmation.is_some();
         let confirmation = confirmation.unwrap_or_default();
         let (live, page, probed) = futures_util::join!(
@@ -99,12 +107,13 @@ impl Inspector<'_> {
             location,
             recorded,
             attested,
+            mismatch: pairing.refusal().map(|it| it.reason),
             concurrent_cleaner: !state.dialect().is_prerelease(),
             pending: self.catalog.and(why_pending(state)),
             present: live.found.len(),
             missing: live.absent,
             unreadable: live.failed.iter().map(|(id, _)| *id).collect(),
-            has_keys: !page.is_empty() || !live.found.is_empty(),
+            has_keys: pairing.matches() || !page.is_empty() || !live.found.is_empty(),
             ..Evidence::default()
         };
         let sampled: Vec<ObjectId> = live.found.keys().copied().collect();
@@ -127,6 +136,18 @@ impl Inspector<'_> {
             .map(|(&id, _)| id);
         let newer = self.discount_races(&mut evidence).await?;
         Ok((evidence, newer))
+    }
+
+    /// A standalone database knows its store by an id, unless it is a restore that awaits one.
+    async fn pairing(&self, state: &State) -> Result<Pairing, RuntimeError> {
+        if self.catalog.is_none() || !Mode::of(state).pairs_with_store() || is_pending(state) {
+            return Ok(Pairing::Unknown);
+        }
+        match StoreId::read(self.store).await {
+            Ok(id) => Ok(Pairing::of(state, id.as_ref())),
+            Err(error) if error.is_temporary() => Err(storage_error(&error)),
+            Err(_) => Ok(Pairing::Unknown),
+        }
     }
 
     /// Drop what a view read after the requests explains: objects that were

@@ -19,6 +19,7 @@ mod verdict;
 mod verdict_tests;
 
 use aedile_log::{Log, Reader, View};
+use aedile_state::internal::Mode;
 use aedile_storage::Store;
 use futures_util::future::BoxFuture;
 
@@ -33,6 +34,8 @@ use crate::archive::head::Head;
 use crate::backend::{Catalog, Tailed};
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
+use crate::standing::occupancy::Database;
+use crate::standing::{Scrutiny, standing_of};
 
 /// Whether a store belongs to a database. Each text names the evidence.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -153,12 +156,18 @@ pub async fn verify_store_with_reader(
 }
 
 async fn with_archive(
-    catalog: &dyn Catalog,
+    catalog: &dyn Database,
     view: &View,
     store: &Store,
     attested: bool,
 ) -> Result<Evidence, RuntimeError> {
     let mut evidence = gather(catalog, view, store, attested).await?;
+    if Mode::of(&view.state).pairs_with_store() && evidence.pending.is_none() {
+        let standing = standing_of(catalog, store, Scrutiny::Full).await;
+        let standing = standing.map_err(RuntimeError::Log)?;
+        evidence.mismatch = standing.refusal().map(ToString::to_string);
+        return Ok(evidence);
+    }
     // An archive that cannot be read is no evidence against the database, but its own notes are.
     let head = match Head::read(store, catalog).await {
         Ok(head) => head,

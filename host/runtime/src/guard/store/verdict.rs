@@ -39,6 +39,8 @@ pub(super) struct Evidence {
     pub(super) concurrent_cleaner: bool,
     /// Why the database does not continue the store's archive.
     pub(super) divergence: Option<String>,
+    /// Why the ids of a standalone database and the store do not match.
+    pub(super) mismatch: Option<String>,
     /// Why a restored database is not known to be in use.
     pub(super) pending: Option<&'static str>,
 }
@@ -55,6 +57,7 @@ pub(super) enum Finding {
     UnissuedId(ObjectId),
     MostlyMissing,
     OtherLocation,
+    Mismatch,
     Diverged,
     Pending,
 }
@@ -62,6 +65,9 @@ pub(super) enum Finding {
 /// Decide whose store it is. Contrary evidence comes first: a clone of the
 /// database inherits the record and any confirmation.
 pub(super) fn judge_store(evidence: &Evidence) -> Finding {
+    if evidence.mismatch.is_some() {
+        return Finding::Mismatch;
+    }
     if evidence.divergence.is_some() {
         return Finding::Diverged;
     }
@@ -169,6 +175,7 @@ impl Finding {
                  directory, correct --storage; otherwise run `aedile store confirm`, or start \
                  once with --confirm-empty-store"
                 .to_owned(),
+            Self::Mismatch => evidence.mismatch.clone().unwrap_or_default(),
             Self::Diverged => evidence.divergence.clone().unwrap_or_default(),
             Self::Pending => evidence.pending.unwrap_or_default().to_owned(),
             Self::WrongSizes => {

@@ -1,0 +1,121 @@
+//! A standalone node's writes of the presence file.
+
+use std::time::Duration;
+
+use aedile_log::internal::addresses_of_log;
+use aedile_storage::StorageError;
+
+use super::context::NodeContext;
+use crate::backend::Tailed;
+use crate::model::heartbeat::PresenceReport;
+use crate::model::status::Role;
+use crate::model::{elapsed, lock};
+use crate::standing::facts::{Asker, Facts};
+use crate::standing::id::StoreId;
+use crate::standing::judge::Verdict;
+use crate::standing::occupancy::{Database as _, Peer};
+use crate::standing::presence::{Phase, Presence, REFRESH};
+use crate::standing::survey::ANSWER_LIMIT;
+
+/// How long the database, and then the store, may delay a stop.
+const RELEASE_LIMIT: Duration = Duration::from_secs(2);
+
+/// Whether an admitted node should write the file now. A follower leaves that to a leader that can, so
+/// that it notices if its own store is only a copy.
+pub(super) fn is_due(facts: &Facts) -> bool {
+    let leads = matches!(&facts.asker, Asker::Node(node) if node.leads);
+    let refreshes =
+        |it: &Peer| it.is_contending() && it.role == Role::Holder && it.presence.is_some();
+    let is_current = facts.sighting.as_ref().is_some_and(|it| {
+        let is_own = it.presence.is_at(&facts.addresses) || facts.knows_author(&it.presence);
+        is_own && it.presence.phase == Phase::Running && it.age < REFRESH
+    });
+    !is_current && (leads || !facts.peers().any(refreshes))
+}
+
+/// Replaces the file, whose `last` contents have just been read.
+pub(super) async fn write(
+    context: &NodeContext,
+    phase: Phase,
+    last: Option<&Presence>,
+    leased_until: Option<i64>,
+) -> Result<Presence, StorageError> {
+    let NodeContext {
+        deps, admission, ..
+    } = context;
+    let id = StoreId::expected(&deps.log.view().state);
+    let own = lock(&admission.written).clone();
+    let admitted = *lock(&admission.since);
+    let at = deps.clock.unix().0;
+    let presence = Presence {
+        phase,
+        report: PresenceReport::after(&id, own.iter().chain(last.map(|it| &it.report))),
+        at,
+        database: addresses_of_log(&deps.log),
+        leased_until,
+        started: context.started.0,
+        admitted: admitted.unwrap_or(at),
+    };
+    presence.write(&deps.store).await?;
+    *lock(&admission.written) = Some(presence.report.clone());
+    Ok(presence)
+}
+
+/// Keeps a copy of the database from taking over while the original is unreachable.
+pub(super) async fn keep_while_disconnected(context: &NodeContext) {
+    let clock = &context.deps.clock;
+    let keeping = async {
+        let last = own_file(context, &[]).await?;
+        if elapsed(last.at, clock.unix().0) < REFRESH {
+            return None;
+        }
+        write(context, Phase::Disconnected, Some(&last), last.leased_until)
+            .await
+            .ok()
+    };
+    // The next step tries again.
+    let _ = clock.timeout(ANSWER_LIMIT, Box::pin(keeping)).await;
+}
+
+/// Releases the file if no other node carries on. This node's last heartbeat must have been written, so
+/// that one of two nodes that stop together does.
+pub(super) async fn release(context: &NodeContext) {
+    let deps = &context.deps;
+    if !is_writer(context) {
+        return;
+    }
+    let database = Tailed(deps.log.clone(), deps.options.catch_up);
+    let peers = deps.clock.timeout(RELEASE_LIMIT, database.peers()).await;
+    let peers = peers.ok().and_then(Result::ok).unwrap_or_default();
+    if peers
+        .iter()
+        .any(|it| it.is_contending() && it.name != deps.options.node)
+    {
+        return;
+    }
+    let releasing = async {
+        let last = own_file(context, &peers).await?;
+        write(context, Phase::Released, Some(&last), last.leased_until)
+            .await
+            .ok()
+    };
+    // Otherwise the file expires.
+    let _ = deps.clock.timeout(RELEASE_LIMIT, Box::pin(releasing)).await;
+}
+
+fn is_writer(context: &NodeContext) -> bool {
+    let verdict = context.admission.verdict(&context.deps.log);
+    context.deps.options.contends && matches!(verdict, Some(Verdict::Active(_)))
+}
+
+/// The file, if this database's nodes have written it and this node may replace it.
+async fn own_file(context: &NodeContext, peers: &[Peer]) -> Option<Presence> {
+    let deps = &context.deps;
+    let id = StoreId::expected(&deps.log.view().state);
+    if !is_writer(context) || StoreId::read(&deps.store).await.ok()?? != id {
+        return None;
+    }
+    let presence = Presence::read(&deps.store, &id).await.ok()??;
+    let is_of_peer = peers.iter().any(|it| it.started == presence.started);
+    (is_of_peer || presence.is_at(&addresses_of_log(&deps.log))).then_some(presence)
+}

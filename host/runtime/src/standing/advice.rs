@@ -1,0 +1,87 @@
+//! The wording of refusals. The reader may be on either side of a copy, so every
+//! piece of advice states its condition.
+
+use aedile_storage::internal::CLUSTER_ID_KEY;
+
+use super::presence::Presence;
+use crate::model::refusal::{Refusal, RefusalKind};
+
+impl RefusalKind {
+    fn because(self, reason: impl Into<String>) -> Refusal {
+        Refusal {
+            kind: self,
+            reason: reason.into(),
+        }
+    }
+}
+
+impl Refusal {
+    pub(super) fn foreign_store() -> Self {
+        RefusalKind::WrongStore.because(
+            "the store belongs to another cluster than this database; correct --storage or --meta-url",
+        )
+    }
+
+    pub(super) fn unmarked_store() -> Self {
+        RefusalKind::WrongStore.because(format!(
+            "this is not the cluster's store: it has neither its id ({CLUSTER_ID_KEY}) nor its \
+             backups and modules. Every node needs the same store, so mount it, or correct \
+             --storage. Only if the cluster's store is lost for good, run `aedile store confirm`"
+        ))
+    }
+
+    pub(super) fn stale_store(evidence: &str) -> Self {
+        RefusalKind::StaleStore.because(format!(
+            "the store is an earlier copy of the cluster's: {evidence}. Correct --storage, or stop \
+             every node and copy the store again. Only if the original is lost for good, run \
+             `aedile store confirm`"
+        ))
+    }
+
+    pub(super) fn replaced_store() -> Self {
+        Self::stale_store("it lacks the last confirmation")
+    }
+
+    pub(super) fn second_store() -> Self {
+        RefusalKind::StaleStore.because(
+            "the cluster's running nodes use a store at another address, and have not been seen to \
+             write to this one; correct --storage. To move the store, stop every node first",
+        )
+    }
+
+    pub(super) fn store_in_use() -> Self {
+        RefusalKind::WrongStore.because(
+            "the cluster's nodes are running with another store, and this one lacks their files; \
+             mount theirs, or correct --storage. To move the store, stop every node and copy it",
+        )
+    }
+
+    pub(super) fn outdated(reason: &str) -> Self {
+        RefusalKind::Outdated.because(reason)
+    }
+
+    pub(super) fn lost_backup() -> Self {
+        RefusalKind::Outdated.because(
+            "the database has lost rows that a backup may have, and the store does not answer; \
+             jobs wait until the two can be compared",
+        )
+    }
+
+    pub(super) fn superseded() -> Self {
+        RefusalKind::Superseded.because(
+            "the database is outdated: `aedile store confirm` has since been run on a later one. \
+             If the cluster has moved there, correct --meta-url. Only if that database is lost, stop \
+             every node and run `aedile restore --yes`, or keep this one with `aedile store confirm`",
+        )
+    }
+
+    pub(super) fn copy(presence: &Presence) -> Self {
+        let database = presence.database.first().map_or("", String::as_str);
+        RefusalKind::Copy.because(format!(
+            "the store is in use by the nodes of another database ({}), and one of the two is a \
+             copy. Give a staging copy a store of its own. If the cluster has moved to this \
+             database, it takes over within two minutes after those nodes have stopped",
+            database.escape_debug()
+        ))
+    }
+}

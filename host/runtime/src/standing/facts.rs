@@ -1,0 +1,97 @@
+//! Everything that the decision about a database and a store depends on.
+
+use std::time::Duration;
+
+use super::contents::Contents;
+use super::id::Pairing;
+use super::occupancy::{Liveness, Occupancy, Peer};
+use super::presence::Presence;
+use crate::model::heartbeat::PresenceReport;
+use crate::model::store_record::Recorded;
+
+/// Who needs the decision.
+#[derive(Clone, Debug, Default)]
+pub(crate) enum Asker {
+    #[default]
+    Command,
+    /// An operator's `store confirm`.
+    Confirmation,
+    Node(NodeFacts),
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct NodeFacts {
+    pub(crate) name: String,
+    pub(crate) started: i64,
+    /// When it was first allowed to lead.
+    pub(crate) admitted: Option<i64>,
+    pub(crate) leads: bool,
+    /// Its last write of the presence file.
+    pub(crate) written: Option<PresenceReport>,
+    /// Whether it has seen the database count more backups than it does now.
+    pub(crate) has_lost_backup: bool,
+}
+
+/// How the database relates to the archive.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Continuity {
+    /// The archive cannot be read.
+    #[default]
+    Unknown,
+    Continues,
+    Diverges(String),
+}
+
+/// The presence file, as one observer has followed it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Sighting {
+    pub(crate) presence: Presence,
+    pub(crate) age: Duration,
+    /// Whether it has been written since the observer first read it.
+    pub(crate) has_changed: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Facts {
+    pub(crate) asker: Asker,
+    /// Whether the database is a restore that has not been confirmed.
+    pub(crate) is_pending: bool,
+    /// The database's names.
+    pub(crate) addresses: Vec<String>,
+    /// The latest expiry of a lease that was not released or frozen.
+    pub(crate) leased_until: Option<i64>,
+    pub(crate) occupancy: Occupancy,
+    /// The other nodes. `None` in a routine look that has no need of them.
+    pub(crate) peers: Option<Vec<Peer>>,
+    pub(crate) pairing: Pairing,
+    pub(crate) recorded: Recorded,
+    pub(crate) sighting: Option<Sighting>,
+    pub(crate) continuity: Continuity,
+    /// Looked up only if the id and the address leave a doubt.
+    pub(crate) contents: Option<Contents>,
+    /// Whether the store is known to accept files. Tried only if it is unexpectedly empty.
+    pub(crate) is_writable: bool,
+}
+
+impl Facts {
+    pub(super) fn node(&self) -> Option<&NodeFacts> {
+        match &self.asker {
+            Asker::Node(node) => Some(node),
+            Asker::Command | Asker::Confirmation => None,
+        }
+    }
+
+    pub(crate) fn peers(&self) -> impl Iterator<Item = &Peer> {
+        self.peers.iter().flatten()
+    }
+
+    pub(super) fn is_elsewhere(&self) -> bool {
+        matches!(self.recorded, Recorded::OtherStore(_))
+    }
+
+    /// Whether the file's author has recently used this database.
+    pub(crate) fn knows_author(&self, presence: &Presence) -> bool {
+        let is_author = |it: &Peer| it.started == presence.started && it.liveness != Liveness::Gone;
+        self.node().is_some_and(|it| it.started == presence.started) || self.peers().any(is_author)
+    }
+}

@@ -1,0 +1,218 @@
+//! The decision whether a database and a store are the cluster, as a pure function.
+
+use std::time::Duration;
+
+use super::contents::{Backups, Contents};
+use super::facts::{Asker, Continuity, Facts, Sighting};
+use super::id::Pairing;
+use super::occupancy::Occupancy;
+use super::presence::{EXPIRY, OVERDUE, Phase, RESTART};
+use crate::model::elapsed;
+use crate::model::heartbeat::PresenceReport;
+use crate::model::refusal::Refusal;
+
+/// A database that is further behind the running nodes' is not their replica, whatever its address.
+const REPLICA_LAG: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// They are the cluster.
+    Active(Vec<Upkeep>),
+    /// Jobs run, but nothing may be recorded.
+    Unverified,
+    /// Jobs tick without effects.
+    Rehearsal,
+    /// The refusal probably ends after watching for a while.
+    Plausible(Refusal),
+    /// The refusal ends if other nodes turn out to have stopped.
+    Doubtful(Refusal),
+    Refused(Refusal),
+}
+
+/// What a node has yet to record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Upkeep {
+    AssignId,
+    /// The store has this address too.
+    AddLocation,
+    /// The store has moved to this address.
+    ReplaceLocation,
+}
+
+/// Decides. The store comes first, because another cluster's archive says nothing about the database.
+pub(crate) fn judge(facts: &Facts) -> Verdict {
+    if matches!(facts.asker, Asker::Confirmation) {
+        return confirmation(facts);
+    }
+    let store = store(facts);
+    if matches!(store, Verdict::Refused(_) | Verdict::Rehearsal) {
+        return store;
+    }
+    let has_lost_backup = facts.node().is_some_and(|it| it.has_lost_backup);
+    match (rival(facts), &facts.continuity) {
+        // A copy falls behind too, but restoring it is the wrong advice.
+        (Some(rival @ (Verdict::Doubtful(_) | Verdict::Refused(_))), Continuity::Diverges(_))
+            if is_copy_rather_than_dump(facts) =>
+        {
+            rival
+        }
+        (_, Continuity::Diverges(reason)) => Verdict::Refused(Refusal::outdated(reason)),
+        (Some(rival), _) => rival,
+        (None, Continuity::Unknown) if has_lost_backup => Verdict::Doubtful(Refusal::lost_backup()),
+        (None, Continuity::Unknown) if matches!(store, Verdict::Active(_)) => Verdict::Unverified,
+        (None, _) => store,
+    }
+}
+
+/// An old dump that is loaded after a crash also finds a recent presence file, but at its own address.
+fn is_copy_rather_than_dump(facts: &Facts) -> bool {
+    let sighting = facts.sighting.as_ref();
+    sighting.is_some_and(|it| it.has_changed || !it.presence.is_at(&facts.addresses))
+}
+
+/// Whether this is the cluster's store.
+fn store(facts: &Facts) -> Verdict {
+    let contents = facts.contents.as_ref();
+    let is_foreign = contents.is_some_and(|it| it.backups == Backups::Foreign);
+    match (facts.pairing, contents) {
+        (Pairing::Foreign, _) => Verdict::Refused(Refusal::foreign_store()),
+        (Pairing::Unassigned | Pairing::Missing, _) if is_foreign => {
+            Verdict::Refused(Refusal::foreign_store())
+        }
+        _ if facts.is_pending => Verdict::Rehearsal,
+        (Pairing::Paired | Pairing::Unnoted, _) if misses_refreshes(facts) => {
+            Verdict::Refused(Refusal::stale_store("it lacks the nodes' last writes"))
+        }
+        (Pairing::Paired, _) => location(facts, Vec::new()),
+        (Pairing::Unnoted, _) => location(facts, vec![Upkeep::AssignId]),
+        (Pairing::Unassigned | Pairing::Missing, Some(contents)) => without_id(facts, contents),
+        (pairing, _) => pairing
+            .refusal()
+            .map_or(Verdict::Unverified, Verdict::Refused),
+    }
+}
+
+/// Whether other nodes have written a presence file that this store lacks. One write may be in flight.
+fn misses_refreshes(facts: &Facts) -> bool {
+    let Some(Sighting { presence, .. }) = &facts.sighting else {
+        return false;
+    };
+    let PresenceReport { token, sequence } = &presence.report;
+    let own = facts.node().and_then(|it| it.written.as_ref());
+    let known = PresenceReport::latest(token, own.into_iter()).max(*sequence);
+    let reported = facts.peers().filter_map(|it| it.presence.as_ref());
+    PresenceReport::latest(token, reported) > known.saturating_add(1)
+}
+
+/// Identifies a store by what it holds.
+fn without_id(facts: &Facts, contents: &Contents) -> Verdict {
+    // Releases up to 0.1.3 knew the store by its address alone.
+    let has_address = facts.pairing == Pairing::Unassigned && !facts.is_elsewhere();
+    match contents.gap() {
+        None if !contents.is_empty() => location(facts, vec![Upkeep::AssignId]),
+        Some(_) if !contents.is_empty() && has_address => Verdict::Unverified,
+        Some(gap) if !contents.is_empty() => Verdict::Refused(Refusal::stale_store(&gap)),
+        // Nothing tells two empty stores apart, so the lease chooses.
+        None if has_address && facts.node().is_some_and(|it| it.leads) => {
+            Verdict::Active(vec![Upkeep::AssignId])
+        }
+        None if has_address => Verdict::Unverified,
+        Some(_) if has_address && may_lack_backups(facts, contents) => Verdict::Unverified,
+        _ => Verdict::Refused(Refusal::unmarked_store()),
+    }
+}
+
+/// Whether the counted backups may have failed in this store, or the first is being written.
+fn may_lack_backups(facts: &Facts, contents: &Contents) -> bool {
+    let leads = facts.node().is_some_and(|it| it.leads);
+    contents.missing_modules == 0 && (leads || !facts.is_writable)
+}
+
+/// At a new address, the cluster's store has moved, is mounted twice, or has been copied.
+fn location(facts: &Facts, upkeep: Vec<Upkeep>) -> Verdict {
+    if !facts.is_elsewhere() {
+        return Verdict::Active(upkeep);
+    }
+    let and = |more| Verdict::Active([upkeep.as_slice(), &[more]].concat());
+    let is_current = |it: &&Sighting| is_running(it) && facts.knows_author(&it.presence);
+    let sighting = facts.sighting.as_ref().filter(is_current);
+    let is_idle = facts.occupancy == Occupancy::Idle;
+    match (sighting, facts.contents.as_ref().map(Contents::gap)) {
+        (Some(it), _) if it.has_changed => and(Upkeep::AddLocation),
+        (Some(_), _) if !is_idle => Verdict::Plausible(Refusal::second_store()),
+        (_, Some(Some(gap))) => Verdict::Refused(Refusal::stale_store(&gap)),
+        (_, None) => Verdict::Unverified,
+        _ if is_idle => and(Upkeep::ReplaceLocation),
+        // The nodes of earlier releases write no presence file.
+        _ if facts.sighting.is_none() => Verdict::Plausible(Refusal::second_store()),
+        _ => Verdict::Doubtful(Refusal::second_store()),
+    }
+}
+
+fn is_running(sighting: &Sighting) -> bool {
+    sighting.presence.phase == Phase::Running && sighting.age < OVERDUE
+}
+
+/// The objection that the nodes of another database use the store.
+fn rival(facts: &Facts) -> Option<Verdict> {
+    let sighting = facts.sighting.as_ref()?;
+    let presence = &sighting.presence;
+    let refusal = Refusal::copy(presence);
+    let has_address = presence.is_at(&facts.addresses);
+    if let Some(admitted) = facts.node().and_then(|it| it.admitted) {
+        // Two databases can both be running after an outage of the store. The later one yields.
+        let is_other = !has_address && !facts.knows_author(presence);
+        let yields = is_other && is_running(sighting) && presence.admitted < admitted;
+        return yields.then_some(Verdict::Refused(refusal));
+    }
+    let patience = match (presence.phase, &facts.asker) {
+        (Phase::Released, Asker::Node(_)) if sighting.has_changed => RESTART,
+        (Phase::Released, _) | (Phase::Disconnected, Asker::Confirmation) => Duration::ZERO,
+        (_, Asker::Node(_)) => EXPIRY,
+        (_, Asker::Command | Asker::Confirmation) => OVERDUE,
+    };
+    let leases = facts.leased_until.zip(presence.leased_until);
+    let is_behind = leases.is_some_and(|(here, there)| elapsed(here, there) > REPLICA_LAG);
+    if sighting.age >= patience || (has_address && !is_behind) {
+        return None;
+    }
+    // A rehearsal's nodes hold its lease without being the cluster.
+    let occupancy = if facts.is_pending {
+        Occupancy::Idle
+    } else {
+        facts.occupancy
+    };
+    match occupancy {
+        Occupancy::Proven if facts.knows_author(presence) => None,
+        Occupancy::Proven | Occupancy::Apparent => Some(Verdict::Plausible(refusal)),
+        Occupancy::Idle if sighting.has_changed => Some(Verdict::Refused(refusal)),
+        Occupancy::Idle => Some(Verdict::Doubtful(refusal)),
+    }
+}
+
+/// An operator may overrule everything but another cluster's id, and nodes that are still running.
+fn confirmation(facts: &Facts) -> Verdict {
+    let contents = facts.contents.unwrap_or_default();
+    let is_foreign = match facts.pairing {
+        Pairing::Foreign => true,
+        Pairing::Missing => contents.backups == Backups::Foreign,
+        Pairing::Unassigned => contents.backups == Backups::Foreign && facts.is_elsewhere(),
+        _ => false,
+    };
+    if is_foreign {
+        return Verdict::Refused(Refusal::foreign_store());
+    }
+    if let Some(rival) = rival(facts) {
+        return rival;
+    }
+    let is_accepted = matches!(
+        store(facts),
+        Verdict::Active(_) | Verdict::Unverified | Verdict::Rehearsal
+    );
+    let is_complete_copy = contents.gap().is_none() && facts.is_elsewhere();
+    if is_accepted || is_complete_copy || facts.occupancy == Occupancy::Idle {
+        return Verdict::Active(Vec::new());
+    }
+    // If the nodes' own store has just been emptied, they stop at their next look.
+    Verdict::Doubtful(Refusal::store_in_use())
+}

@@ -1,0 +1,129 @@
+//! Whether a standalone database and a store are the cluster, and may run its jobs.
+//!
+//! `id` and `presence` are the two files in the store. `contents` is what else the store has of the
+//! cluster, and `occupancy` whether nodes use the database. `survey` gathers these as `facts`, and the
+//! pure function `judge` decides. `confirm` lets an operator overrule it.
+
+mod advice;
+pub(crate) mod confirm;
+pub(crate) mod contents;
+pub(crate) mod facts;
+pub(crate) mod id;
+pub(crate) mod judge;
+pub(crate) mod lost_commits;
+pub(crate) mod occupancy;
+pub(crate) mod presence;
+pub(crate) mod survey;
+
+use aedile_log::{LogError, Reader};
+use aedile_state::State;
+use aedile_state::internal::Mode;
+use aedile_storage::Store;
+use aedile_storage::internal::clock;
+use futures_util::future::BoxFuture;
+
+use self::facts::Asker;
+use self::id::StoreId;
+use self::judge::{Verdict, judge};
+use self::occupancy::Database;
+use self::presence::{OVERDUE, Phase, Presence};
+use self::survey::{Depth, Survey};
+use crate::archive::ArchiveError;
+use crate::model::elapsed;
+use crate::model::refusal::Refusal;
+
+/// What a database may do with a store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// They are the cluster.
+    Active,
+    /// Nothing speaks against them, or the database is not standalone.
+    Unverified,
+    /// The database is a restore that has not been confirmed.
+    Rehearsal,
+    /// No job may run.
+    Refused(Refusal),
+}
+
+impl Standing {
+    /// Why no job may run, if none may.
+    pub fn refusal(&self) -> Option<&Refusal> {
+        match self {
+            Self::Refused(refusal) => Some(refusal),
+            Self::Active | Self::Unverified | Self::Rehearsal => None,
+        }
+    }
+}
+
+/// How much effort a command spends on the [`Standing`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scrutiny {
+    /// Replays the archive only if something looks wrong.
+    Quick,
+    /// Compares the database with the newest chain.
+    Full,
+    /// Also waits, for under a minute, to see whether other nodes are running or have crashed.
+    Conclusive,
+}
+
+/// Finds out what the database behind `reader` may do with `store`. Writes nothing.
+///
+/// # Errors
+/// The database fails. A store that fails is no evidence.
+pub async fn standing(
+    reader: &Reader,
+    store: &Store,
+    scrutiny: Scrutiny,
+) -> Result<Standing, ArchiveError> {
+    Ok(standing_of(reader, store, scrutiny).await?)
+}
+
+#[inline(never)]
+pub(crate) fn standing_of<'a>(
+    database: &'a dyn Database,
+    store: &'a Store,
+    scrutiny: Scrutiny,
+) -> BoxFuture<'a, Result<Standing, LogError>> {
+    Box::pin(async move {
+        let mut survey = Survey::new(database, store);
+        let facts = match scrutiny {
+            Scrutiny::Quick => survey.look(Asker::Command, Depth::Listing).await?,
+            Scrutiny::Full => survey.look(Asker::Command, Depth::Replay).await?,
+            Scrutiny::Conclusive => survey.conclude(Asker::Command).await?,
+        };
+        Ok(match facts.as_ref().map(judge) {
+            None | Some(Verdict::Unverified) => Standing::Unverified,
+            Some(Verdict::Active(_)) => Standing::Active,
+            Some(Verdict::Rehearsal) => Standing::Rehearsal,
+            Some(Verdict::Plausible(_)) if scrutiny != Scrutiny::Conclusive => Standing::Unverified,
+            Some(Verdict::Plausible(it) | Verdict::Doubtful(it) | Verdict::Refused(it)) => {
+                Standing::Refused(it)
+            }
+        })
+    })
+}
+
+/// The refusal that a standalone database's own notes show, for a command that has no store.
+///
+/// # Errors
+/// The database fails.
+pub async fn noted_refusal(reader: &Reader, state: &State) -> Result<Option<Refusal>, LogError> {
+    if !Mode::of(state).pairs_with_store() {
+        return Ok(None);
+    }
+    let reason = survey::noted_divergence(reader, state).await?;
+    Ok(reason.as_deref().map(Refusal::outdated))
+}
+
+/// Whether nodes have marked the store as in use a moment ago, whichever database they have.
+///
+/// # Errors
+/// The store fails.
+pub async fn is_store_in_use(store: &Store) -> Result<bool, ArchiveError> {
+    let Some(id) = StoreId::read(store).await? else {
+        return Ok(false);
+    };
+    let now = clock(store).unix().0;
+    let presence = Presence::read(store, &id).await?;
+    Ok(presence.is_some_and(|it| it.phase == Phase::Running && elapsed(it.at, now) < OVERDUE))
+}

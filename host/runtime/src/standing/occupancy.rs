@@ -1,0 +1,167 @@
+//! What the leases and heartbeats say about the nodes that use a database.
+
+use std::time::Duration;
+
+use aedile_log::internal::{addresses_of_log, addresses_of_reader};
+use aedile_log::{LogError, NodeRecord, Reader};
+use async_trait::async_trait;
+
+use crate::backend::{Catalog, Tailed};
+use crate::model::elapsed;
+use crate::model::heartbeat::{Heartbeat, PresenceReport};
+use crate::model::status::{LeaseStatus, Role, is_gone, lease_statuses};
+
+/// How late the heartbeat of a running node can be.
+const LATENESS: Duration = Duration::from_secs(5);
+
+/// A catalog, with the tables beside its log.
+#[async_trait]
+pub(crate) trait Database: Catalog {
+    fn addresses(&self) -> Vec<String>;
+
+    async fn leases(&self) -> Result<Vec<LeaseStatus>, LogError>;
+
+    async fn peers(&self) -> Result<Vec<Peer>, LogError>;
+}
+
+#[async_trait]
+impl Database for Tailed {
+    fn addresses(&self) -> Vec<String> {
+        addresses_of_log(&self.0)
+    }
+
+    async fn leases(&self) -> Result<Vec<LeaseStatus>, LogError> {
+        optional(lease_statuses(&self.0).await)
+    }
+
+    async fn peers(&self) -> Result<Vec<Peer>, LogError> {
+        let nodes = optional(self.0.records().nodes().await)?;
+        let now = self.0.database_now().await?.0;
+        Ok(nodes.iter().map(|it| Peer::of(it, now)).collect())
+    }
+}
+
+#[async_trait]
+impl Database for Reader {
+    fn addresses(&self) -> Vec<String> {
+        addresses_of_reader(self)
+    }
+
+    async fn leases(&self) -> Result<Vec<LeaseStatus>, LogError> {
+        let now = self.database_now().await?.0;
+        let rows = optional(self.lease_rows().await)?.into_iter();
+        Ok(rows.map(|row| LeaseStatus::new(row, now)).collect())
+    }
+
+    async fn peers(&self) -> Result<Vec<Peer>, LogError> {
+        let nodes = optional(self.nodes().await)?;
+        let now = self.database_now().await?.0;
+        Ok(nodes.iter().map(|it| Peer::of(it, now)).collect())
+    }
+}
+
+/// A table that is missing, or that this role may not read, counts as empty.
+fn optional<T>(rows: Result<Vec<T>, LogError>) -> Result<Vec<T>, LogError> {
+    match rows {
+        Err(error @ (LogError::MissingTable { .. } | LogError::Database { .. })) => {
+            tracing::debug!(%error, "cannot tell which nodes use the database");
+            Ok(Vec::new())
+        }
+        rows => rows,
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Liveness {
+    OnTime,
+    /// It has stopped, or missed a heartbeat, a short time ago.
+    Recent,
+    Gone,
+}
+
+/// A node, by its last heartbeat.
+#[derive(Clone, Debug)]
+pub(crate) struct Peer {
+    pub(crate) name: String,
+    pub(crate) started: i64,
+    pub(crate) seen: i64,
+    pub(crate) role: Role,
+    pub(crate) liveness: Liveness,
+    pub(crate) presence: Option<PresenceReport>,
+}
+
+impl Peer {
+    fn of(record: &NodeRecord, now: i64) -> Self {
+        let Heartbeat {
+            status, presence, ..
+        } = Heartbeat::of(record);
+        let is_late =
+            elapsed(record.seen.0, now) > Duration::from_millis(status.heartbeat_ms) + LATENESS;
+        let liveness = if is_gone(record, now) {
+            Liveness::Gone
+        } else if is_late || status.role == Role::Stopped {
+            Liveness::Recent
+        } else {
+            Liveness::OnTime
+        };
+        Self {
+            name: record.node.clone(),
+            started: record.started.0,
+            seen: record.seen.0,
+            role: status.role,
+            liveness,
+            presence,
+        }
+    }
+
+    /// Whether it leads or is ready to.
+    pub(crate) fn is_contending(&self) -> bool {
+        self.liveness == Liveness::OnTime && matches!(self.role, Role::Holder | Role::Follower)
+    }
+}
+
+/// Whether other nodes work on a database.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Occupancy {
+    #[default]
+    Idle,
+    /// Its rows say so, as do those of a recent copy or after a recent crash.
+    Apparent,
+    /// They have been seen to write.
+    Proven,
+}
+
+/// The latest signs of life in a database.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Pulse {
+    lease: Option<i64>,
+    heartbeat: Option<i64>,
+}
+
+impl Pulse {
+    /// `author` is when the node that wrote the presence file started.
+    pub(super) fn of(leases: &[LeaseStatus], peers: &[Peer], author: Option<i64>) -> Self {
+        let held = leases.iter().filter(|it| it.holder.is_some());
+        let counts = |peer: &&Peer| match peer.role {
+            // Its lease says more.
+            Role::Holder => false,
+            Role::Follower => true,
+            _ => Some(peer.started) == author,
+        };
+        let on_time = peers.iter().filter(|it| it.liveness == Liveness::OnTime);
+        Self {
+            lease: held.map(|it| it.expires).max(),
+            heartbeat: on_time.filter(counts).map(|it| it.seen).max(),
+        }
+    }
+
+    pub(super) fn since(self, first: Self) -> Occupancy {
+        if self == Self::default() {
+            Occupancy::Idle
+        } else if self.lease > first.lease || self.heartbeat > first.heartbeat {
+            Occupancy::Proven
+        } else {
+            Occupancy::Apparent
+        }
+    }
+}

@@ -1,0 +1,305 @@
+//! Gathers the facts about a database and a store, and remembers what only repeated looks can show.
+
+use std::time::Duration;
+
+use aedile_clock::BootInstant;
+use aedile_log::{Log, LogError, View};
+use aedile_state::State;
+use aedile_state::internal::Mode;
+use aedile_storage::internal::{accepts_files, clock};
+use aedile_storage::{StorageError, Store};
+
+use super::contents::{Contents, LastBackup, last_backup};
+use super::facts::{Asker, Continuity, Facts, Sighting};
+use super::id::{Pairing, StoreId};
+use super::judge::{Verdict, judge};
+use super::occupancy::{Database, Pulse};
+use super::presence::{EXPIRY, OVERDUE, Phase, Presence, REFRESH};
+use crate::archive::ArchiveError;
+use crate::archive::head::Head;
+use crate::model::elapsed;
+use crate::model::lineage::is_pending;
+use crate::model::store_record::Record;
+
+/// How long the store may take to serve the id and the presence file.
+pub(crate) const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+/// How long the comparison with the archive may take.
+const REPLAY_LIMIT: Duration = Duration::from_secs(600);
+/// The time between looks while the verdict is open.
+pub(crate) const WATCH: Duration = Duration::from_secs(2);
+/// How long a command waits for a verdict. A running node refreshes the presence file sooner.
+const PATIENCE: Duration = Duration::from_secs(50);
+
+/// How closely the database is compared with the archive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Depth {
+    /// Not at all, while the store is as expected. The database is known to continue it.
+    Routine,
+    Listing,
+    Replay,
+}
+
+#[derive(Debug)]
+struct Archive {
+    head: Head,
+    /// The database's last row at the comparison.
+    index: u64,
+    last_backup: Option<LastBackup>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Survey<'a> {
+    database: &'a dyn Database,
+    store: &'a Store,
+    archive: Option<Archive>,
+    /// The presence file's present contents as they were first seen, and when.
+    sighting: Option<(Sighting, BootInstant)>,
+    first_pulse: Option<Pulse>,
+    is_writable: bool,
+}
+
+impl<'a> Survey<'a> {
+    pub(crate) fn new(database: &'a dyn Database, store: &'a Store) -> Self {
+        Self {
+            database,
+            store,
+            archive: None,
+            sighting: None,
+            first_pulse: None,
+            is_writable: false,
+        }
+    }
+
+    /// Looks until the verdict no longer depends on time.
+    pub(super) async fn conclude(&mut self, asker: Asker) -> Result<Option<Facts>, LogError> {
+        let clock = clock(self.store);
+        let mut deadline = None;
+        loop {
+            let facts = self.look(asker.clone(), Depth::Replay).await?;
+            let verdict = facts.as_ref().map(judge);
+            let is_open = matches!(verdict, Some(Verdict::Plausible(_) | Verdict::Doubtful(_)));
+            if !is_open || deadline.is_some_and(|it| clock.boot() >= it) {
+                return Ok(facts);
+            }
+            if deadline.is_none() {
+                let seconds = PATIENCE.as_secs();
+                tracing::info!("waiting up to {seconds} s to see which nodes use the store");
+                deadline = Some(clock.boot() + PATIENCE);
+            }
+            clock.sleep(WATCH).await;
+        }
+    }
+
+    /// `None` unless the database is standalone. What the store does not answer stays unknown.
+    pub(crate) async fn look(
+        &mut self,
+        asker: Asker,
+        depth: Depth,
+    ) -> Result<Option<Facts>, LogError> {
+        let view = self.database.current().await?;
+        if !Mode::of(&view.state).pairs_with_store() {
+            return Ok(None);
+        }
+        let clock = clock(self.store);
+        let mut facts = Facts {
+            asker,
+            is_pending: is_pending(&view.state),
+            addresses: self.database.addresses(),
+            ..Facts::default()
+        };
+        let reading = Box::pin(self.read_files(&view, &mut facts));
+        let read = clock.timeout(ANSWER_LIMIT, reading).await;
+        if !matches!(read, Ok(Ok(()))) {
+            // The other nodes may be unable to refresh the file, so this time does not count.
+            if let Some((sighting, at)) = &mut self.sighting {
+                (sighting.age, *at) = (Duration::ZERO, clock.boot());
+                facts.sighting = Some(sighting.clone());
+            }
+        }
+        // A role may be allowed to read only the archive.
+        let answers = read.is_ok_and(|it| !it.is_err_and(|error| error.is_temporary()));
+        let is_expected = facts.pairing == Pairing::Paired && !facts.is_elsewhere();
+        if depth == Depth::Routine && is_expected {
+            self.archive = None;
+            facts.continuity = Continuity::Continues;
+        } else if answers && facts.pairing != Pairing::Foreign {
+            let comparing = Box::pin(self.compare(&view, depth, &mut facts));
+            match clock.timeout(REPLAY_LIMIT, comparing).await {
+                Ok(Err(ArchiveError::Log(error))) => return Err(error),
+                Ok(Err(error)) => tracing::debug!(%error, "cannot read the archive"),
+                Ok(Ok(())) | Err(_) => {}
+            }
+        }
+        if facts.continuity == Continuity::Unknown
+            && let Some(reason) = noted_divergence(self.database, &view.state).await?
+        {
+            facts.continuity = Continuity::Diverges(reason);
+        }
+        let depth = if is_expected { depth } else { Depth::Replay };
+        self.read_tables(depth, &mut facts).await?;
+        Ok(Some(facts))
+    }
+
+    async fn read_files(&mut self, view: &View, facts: &mut Facts) -> Result<(), StorageError> {
+        let location = self.store.identity().await?;
+        let id = StoreId::read(self.store).await?;
+        let expected = StoreId::expected(&view.state);
+        let presence = Presence::read(self.store, id.as_ref().unwrap_or(&expected)).await?;
+        (facts.recorded, _) = Record::lookup(&view.state, &location);
+        facts.pairing = Pairing::of(&view.state, id.as_ref());
+        facts.sighting = self.follow(presence, &facts.asker);
+        Ok(())
+    }
+
+    /// Ages the presence file by this process's own clock, from the first look on.
+    fn follow(&mut self, presence: Option<Presence>, asker: &Asker) -> Option<Sighting> {
+        let clock = clock(self.store);
+        let earlier = self.sighting.take();
+        let presence = presence?;
+        let stated = elapsed(presence.at, clock.unix().0);
+        let age = match (&earlier, asker) {
+            (Some(_), _) => Duration::ZERO,
+            // A node always watches for one refresh: a clock may be wrong, or the store just back.
+            (None, Asker::Node(_)) => stated.min(EXPIRY.saturating_sub(OVERDUE)),
+            (None, Asker::Command | Asker::Confirmation) => stated,
+        };
+        let has_changed = earlier.is_some();
+        let unchanged = earlier.filter(|(it, _)| it.presence == presence);
+        let first = unchanged.unwrap_or((
+            Sighting {
+                presence,
+                age,
+                has_changed,
+            },
+            clock.boot(),
+        ));
+        let (first, at) = self.sighting.insert(first);
+        Some(Sighting {
+            age: first.age + clock.boot().since(*at),
+            ..first.clone()
+        })
+    }
+
+    /// Takes note of the observer's own write.
+    pub(crate) fn wrote(&mut self, presence: Presence) {
+        let sighting = Sighting {
+            presence,
+            age: Duration::ZERO,
+            has_changed: true,
+        };
+        self.sighting = Some((sighting, clock(self.store).boot()));
+    }
+
+    async fn read_tables(&mut self, depth: Depth, facts: &mut Facts) -> Result<(), LogError> {
+        let leases = self.database.leases().await?;
+        let taken = leases
+            .iter()
+            .filter(|it| it.frozen.is_none() && it.expires > 0);
+        facts.leased_until = taken.map(|it| it.expires).max();
+        if depth != Depth::Routine || needs_peers(facts) {
+            let mut peers = self.database.peers().await?;
+            if let Some(node) = facts.node() {
+                peers.retain(|it| it.name != node.name);
+            }
+            facts.peers = Some(peers);
+        }
+        let author = facts.sighting.as_ref().map(|it| it.presence.started);
+        let pulse = Pulse::of(&leases, facts.peers.as_deref().unwrap_or_default(), author);
+        facts.occupancy = pulse.since(*self.first_pulse.get_or_insert(pulse));
+        Ok(())
+    }
+
+    async fn compare(
+        &mut self,
+        view: &View,
+        depth: Depth,
+        facts: &mut Facts,
+    ) -> Result<(), ArchiveError> {
+        let (store, state) = (self.store, &view.state);
+        let archive = self.archive(view, depth).await?;
+        let Archive {
+            head,
+            last_backup: last,
+            ..
+        } = self.archive.insert(archive);
+        facts.continuity = head
+            .refusal(state)
+            .map_or(Continuity::Continues, Continuity::Diverges);
+        let is_unremarkable = facts.continuity == Continuity::Continues && !head.chains.is_empty();
+        let needs_contents = match facts.pairing {
+            _ if facts.is_elsewhere() || matches!(facts.asker, Asker::Confirmation) => true,
+            Pairing::Unassigned => depth != Depth::Listing || !is_unremarkable,
+            pairing => pairing == Pairing::Missing,
+        };
+        if !needs_contents {
+            return Ok(());
+        }
+        let last = match last {
+            Some(known) => known,
+            unknown => unknown.insert(last_backup(store, &head.chains).await?),
+        };
+        let contents = Contents::of(store, state, &head.chains, last).await?;
+        let lacks_only_backups = contents.missing_backups > 0 && contents.missing_modules == 0;
+        let may_be_read_only = facts.pairing == Pairing::Unassigned && !facts.is_elsewhere();
+        // Trying a bucket takes a write, which a command that only reads must not send.
+        let may_try = !matches!(facts.asker, Asker::Command) || store.uri().directory().is_some();
+        if contents.is_empty() && lacks_only_backups && may_be_read_only && may_try {
+            self.is_writable = self.is_writable || accepts_files(store).await?;
+        }
+        (facts.contents, facts.is_writable) = (Some(contents), self.is_writable);
+        Ok(())
+    }
+
+    /// The last comparison if it still holds, or else a new one.
+    async fn archive(&mut self, view: &View, depth: Depth) -> Result<Archive, ArchiveError> {
+        if let Some(mut known) = self.archive.take()
+            && (known.index == view.index || known.head.refusal(&view.state).is_none())
+            && known.head.is_unchanged(self.store).await?
+        {
+            return Ok(known);
+        }
+        let head = match depth {
+            Depth::Listing => Head::of_listing(self.store, self.database).await?,
+            Depth::Routine | Depth::Replay => Head::read(self.store, self.database).await?,
+        };
+        Ok(Archive {
+            head,
+            index: view.index,
+            last_backup: None,
+        })
+    }
+
+    /// Notes beside the log whether the database lacks archived rows.
+    pub(crate) async fn save_note(&mut self, log: &Log) {
+        if let Some(archive) = &mut self.archive {
+            archive.head.save_note(log).await;
+        }
+    }
+
+    /// Forgets what was seen of the database, which has lost rows.
+    pub(crate) fn forget_database(&mut self) {
+        (self.archive, self.first_pulse) = (None, None);
+    }
+}
+
+/// Heartbeats can be large, so a node skips them while its own cluster keeps the presence file current.
+fn needs_peers(facts: &Facts) -> bool {
+    let (Some(node), Some(Sighting { presence, age, .. })) = (facts.node(), &facts.sighting) else {
+        return true;
+    };
+    let is_own = presence.phase == Phase::Running && presence.is_at(&facts.addresses);
+    !is_own || (!node.leads && *age >= REFRESH)
+}
+
+/// Why the database does not continue its store's archive, according to its own notes.
+pub(super) async fn noted_divergence(
+    database: &dyn Database,
+    state: &State,
+) -> Result<Option<String>, LogError> {
+    for location in Record::read(state).unwrap_or_default().locations {
+        if let Some(reason) = Head::noted_refusal(database, state, location).await? {
+            return Ok(Some(reason));
+        }
+    }
+    Ok(None)
+}
