@@ -165,6 +165,7 @@ async fn run(path: &[&str], leaf: &ArgMatches, config: &Config) -> anyhow::Resul
     {
         boxed(|| commands::author::build_deferred(module.as_ref())).await?;
     }
+    boxed(|| commands::own_schema::check(path, config)).await?;
     match path {
         ["run"] => boxed(|| commands::run::run(config, leaf)).await,
         ["usage"] => boxed(|| commands::usage::run(config)).await,

@@ -42,6 +42,7 @@ mod module;
 mod module_use;
 mod node;
 mod older_nodes;
+mod own_schema;
 mod prune;
 pub mod recovery;
 pub mod removal;
@@ -86,6 +87,7 @@ pub mod internal {
     };
     pub use crate::module::{builtin_job, default_run_limits};
     pub use crate::node::plan_with_reports;
+    pub use crate::own_schema::check_own_schema;
     pub use crate::removal::modules::{PrunedModules, prune_with_modules};
     pub use crate::runs::requested::{RequestPage, RunTarget, follow_request, request_page};
     pub use crate::runs::search::{RunSearch, known_plugins};

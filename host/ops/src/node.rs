@@ -16,6 +16,7 @@ use aedile_state::State;
 use aedile_storage::{StorageUri, Store, StoreOptions};
 
 use crate::check::{NodeSettings, log_store_properties};
+use crate::own_schema::check_own_schema;
 use crate::standalone::{self, StoreUse};
 use crate::{Error, review};
 
@@ -106,6 +107,7 @@ impl Node {
         let store = Store::open(&self.storage, self.store.clone(), clock.clone())?;
         log_store_properties(&store).await?;
         self.check_tables().await?;
+        Box::pin(check_own_schema(&self.url, &self.storage, &clock)).await?;
         if self.standalone {
             Box::pin(self.check_standalone(&store)).await?;
         }

@@ -165,7 +165,9 @@ pub mod internal {
     pub use crate::model::refusal::{Refusal, RefusalKind};
     pub use crate::model::release::predates;
     pub use crate::model::run_detail::{IdRange, NORMAL_OUTCOMES, RunDetail, is_run};
-    pub use crate::model::store_record::{KEY as STORE_KEY, confirmed_at, record_store};
+    pub use crate::model::store_record::{
+        KEY as STORE_KEY, confirmed_at, record_store, records_other_store,
+    };
     pub use crate::model::timetable::{cron_local_time, cron_zone, zone_rules};
     pub use crate::model::trigger::{Items, RunTrigger};
     pub use crate::node::observer::{

@@ -6,6 +6,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::Path;
 use std::time::Duration;
 
+use aedile_log::internal::{addresses_of_log, addresses_of_reader};
 use aedile_log::{Log, LogError, LogErrorKind, LogOptions, Reader};
 use aedile_state::State;
 use aedile_tests_support::databases::{Database, Kind, Raw};
@@ -15,6 +16,7 @@ use aedile_tests_support::privilege::{NOBODY, drop_privilege};
 
 for_each_database!(
     a_complete_schema_is_only_read,
+    only_clients_of_one_database_share_an_address,
     tables_of_picomq_are_never_altered,
     a_foreign_table_is_named_with_its_columns_and_nothing_is_made,
     a_table_without_its_key_is_foreign,
@@ -618,5 +620,34 @@ async fn clients_that_start_at_once_make_the_tables_together(kind: Kind) {
             let log = opened.unwrap_or_else(|error| panic!("round {round}: {error}"));
             log.close().await;
         }
+    }
+}
+
+async fn shares_an_address(addresses: &[String], url: &str) -> bool {
+    open(url, LogOptions::default())
+        .await
+        .unwrap()
+        .close()
+        .await;
+    let reader = Reader::open(&url.parse().unwrap(), &clock()).await.unwrap();
+    let found = addresses_of_reader(&reader);
+    reader.close().await;
+    found.iter().any(|address| addresses.contains(address))
+}
+
+async fn only_clients_of_one_database_share_an_address(kind: Kind) {
+    let database = Database::create(kind).await.unwrap();
+    let other = Database::create(kind).await.unwrap();
+    let log = open(&database.url(), LogOptions::default()).await.unwrap();
+    let addresses = addresses_of_log(&log);
+    log.close().await;
+    assert!(shares_an_address(&addresses, &database.url()).await);
+    assert!(!shares_an_address(&addresses, &other.url()).await);
+    if let Some(path) = database.path() {
+        let [copy, moved] = ["copy", "moved"].map(|name| path.with_extension(name));
+        std::fs::copy(&path, &copy).unwrap();
+        std::fs::rename(path, &moved).unwrap();
+        assert!(!shares_an_address(&addresses, &format!("sqlite:{}", copy.display())).await);
+        assert!(shares_an_address(&addresses, &format!("sqlite:{}", moved.display())).await);
     }
 }

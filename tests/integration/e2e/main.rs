@@ -11,6 +11,7 @@ mod clock_jump;
 mod coexistence;
 mod compile_cache;
 mod connect_database;
+mod connect_standalone;
 mod connect_storage;
 mod containers;
 mod credentials;

@@ -32,6 +32,25 @@ impl Certificates {
         Self(directory)
     }
 
+    /// Replaces the server's certificate with a self-signed one of X.509 version 1.
+    ///
+    /// # Panics
+    /// `openssl` fails.
+    pub fn downgrade_to_version_1(&self) {
+        const REQUEST: &str =
+            "req -new -config /dev/null -subj /CN=localhost -key server.key -out server.crt";
+        // OpenSSL 3.2 has added the first flag, and changed the second.
+        let is_made = ["-x509v1", "-x509"].iter().any(|flag| {
+            let mut openssl = Command::new("openssl");
+            openssl
+                .args(REQUEST.split(' '))
+                .arg(flag)
+                .current_dir(&self.0);
+            openssl.output().is_ok_and(|output| output.status.success())
+        });
+        assert!(is_made, "openssl made no certificate");
+    }
+
     /// The path of `ca.crt`, `server.crt` or `server.key`.
     pub fn path(&self, file: &str) -> String {
         self.0.path().join(file).display().to_string()

@@ -46,6 +46,7 @@ fn node_settings(config: &Config) -> NodeSettings {
     node.services.databases = config.databases().unwrap_or_default();
     node.engine = config.engine().unwrap_or_default();
     node.compile = config.compile();
+    node.ttl = config.ttl().ok();
     node.take_over = config.switch(settings::TAKE_OVER).unwrap_or(false);
     node.writes_snapshots = config.text(settings::SNAPSHOT_EVERY).is_some();
     node.limits_deletes = config.text(settings::DELETE_RATE).is_some();

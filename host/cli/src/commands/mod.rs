@@ -13,6 +13,7 @@ mod in_force;
 pub(crate) mod install;
 pub(crate) mod lease;
 pub(crate) mod log;
+pub(crate) mod own_schema;
 pub(crate) mod parked;
 pub(crate) mod plan;
 pub(crate) mod plugin;

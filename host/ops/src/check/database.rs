@@ -12,8 +12,9 @@ use aedile_runtime::compat::{DialectStatus, LeasePolicy, picomq_lease};
 use aedile_runtime::control::SHARED_LEASE;
 use aedile_state::internal::Mode;
 
-use super::{Findings, NodeSettings, health, leader, privileges, schedules};
+use super::{Findings, NodeSettings, health, latency, leader, privileges, schedules};
 use crate::in_force::{self, Nodes};
+use crate::own_schema::check_own_schema;
 use crate::status::picomq_leads;
 use crate::{ErrorKind, format, review};
 
@@ -53,6 +54,17 @@ pub(super) async fn check(
         }
     };
     findings.ok(TOPIC, format!("{url} is reachable"));
+    if let Some(storage) = &node.storage
+        && let Err(error) = Box::pin(check_own_schema(url, storage, clock)).await
+    {
+        // Any further finding would be about the other cluster.
+        findings.error(TOPIC, &error);
+        reader.close().await;
+        return Database::Unreadable;
+    }
+    if url.path().is_none() && node.runtime.contends {
+        latency::check(node.ttl, &reader, clock, findings).await;
+    }
     let (view, verification) = content(&reader, url, clock, findings).await.unzip();
     // The dialect decides which lease row a node contends for.
     let dialect = view.as_ref().map(|view| view.state.dialect());

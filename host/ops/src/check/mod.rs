@@ -4,6 +4,7 @@ mod database;
 mod disks;
 mod exposure;
 mod health;
+mod latency;
 mod leader;
 mod modules;
 mod plugin_databases;
@@ -17,6 +18,7 @@ mod truncation;
 pub(crate) mod wal;
 
 use std::error::Error as StdError;
+use std::time::Duration;
 
 use aedile_clock::SharedClock;
 use aedile_engine::Manifest;
@@ -57,6 +59,8 @@ pub struct NodeSettings {
     pub writes_snapshots: bool,
     /// Whether the node limits its delete rate.
     pub limits_deletes: bool,
+    /// The TTL of the node's leases; `None` stands for the default.
+    pub ttl: Option<Duration>,
 }
 
 /// Runs all checks. A failure is a finding, so one run reports every problem.

@@ -12,6 +12,11 @@ pub fn confirmed_at(state: &State) -> Option<i64> {
     Some(Record::read(state)?.confirmation?.at_ms)
 }
 
+/// Whether the database has recorded a store, and none at this location.
+pub fn records_other_store(state: &State, location: &str) -> bool {
+    matches!(Record::lookup(state, location).0, Recorded::OtherStore(_))
+}
+
 /// What the database has recorded about its store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Recorded {

@@ -7,6 +7,7 @@ use super::*;
 for_each_database!(
     only_commit_applies_a_transaction,
     mistakes_are_typed_and_commit_nothing,
+    errors_quote_no_stored_value,
     no_statement_commits_a_part,
     calls_out_of_order_are_refused,
     a_query_cannot_write,
@@ -213,4 +214,22 @@ async fn a_session_lasts_for_one_tick(kind: Kind) {
         ErrorKind::Statement,
     );
     assert_eq!(app.balance().await, 2);
+}
+
+async fn errors_quote_no_stored_value(kind: Kind) {
+    let mut app = App::new(kind).await;
+    app.run(
+        "CREATE TABLE token (name VARCHAR(20) PRIMARY KEY); INSERT INTO token VALUES ('s3cret')",
+    )
+    .await;
+    let invalid = match kind {
+        Kind::Postgres => "INSERT INTO account SELECT 3, name::int FROM token",
+        Kind::Sqlite => "INSERT INTO account SELECT 3, json(name) FROM token",
+        _ => "INSERT INTO account SELECT 3, name FROM token",
+    };
+    for sql in ["INSERT INTO token SELECT name FROM token", invalid] {
+        let error = app.tick().autocommit(sql).await.unwrap_err();
+        assert!(error.sqlstate.is_some(), "{error:?}");
+        assert!(!error.message.contains("s3cret"), "{error:?}");
+    }
 }
