@@ -29,6 +29,8 @@ pub(crate) struct ClusterCache {
     /// The id of the newest run before this poll. Rows can commit out of order, but those up to this
     /// one have had their time.
     pub(crate) settled: Option<i64>,
+    /// How often the log had been reloaded before the poll. Ids can be used again after a reload.
+    pub(crate) reloads: u64,
     /// Index of the last log row.
     pub(crate) tip: u64,
     /// The previous poll's `tip`, which this node should have applied by now.
@@ -41,6 +43,7 @@ impl ClusterCache {
         // The log can shrink when a backup is restored; do not wait for removed rows.
         let due = before.tip.min(self.tip);
         let settled = before.newest_run().min(self.newest_run());
+        let settled = settled.filter(|_| before.reloads == self.reloads);
         Self {
             due,
             settled,

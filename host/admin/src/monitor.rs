@@ -164,6 +164,7 @@ async fn terms(records: &Records, before: &ClusterCache) -> Result<Vec<RunRecord
 }
 
 async fn poll(app: &AppState, log: &Log) -> Result<ClusterCache, LogError> {
+    let reloads = aedile_log::internal::reloads(log);
     let before = app.clock.unix().0;
     let now = log.database_now().await?.0;
     let after = app.clock.unix().0;
@@ -188,5 +189,6 @@ async fn poll(app: &AppState, log: &Log) -> Result<ClusterCache, LogError> {
         tip,
         due: 0,
         settled: None,
+        reloads,
     })
 }

@@ -40,6 +40,7 @@ struct Answer {
     runs: Vec<Arc<RunRecord>>,
     /// No row up to this id needs to be read again.
     settled: Option<i64>,
+    reloads: u64,
     fresh_until: BootInstant,
     expires: BootInstant,
 }
@@ -139,7 +140,7 @@ impl RunSearches {
         let settled = cache.settled;
         let (mut known, after, expires) = match self.earlier(search, limit) {
             Some(answer) if now < answer.fresh_until => return Ok(answer.runs),
-            Some(answer) if now < answer.expires => {
+            Some(answer) if now < answer.expires && answer.reloads == cache.reloads => {
                 (answer.runs, answer.settled.min(settled), answer.expires)
             }
             _ => (Vec::new(), None, now + LIFETIME),
@@ -158,6 +159,7 @@ impl RunSearches {
             limit,
             runs: runs.clone(),
             settled,
+            reloads: cache.reloads,
             fresh_until: node.clock().boot() + FRESH,
             expires,
         });

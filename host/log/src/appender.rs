@@ -57,7 +57,6 @@
 //!   remaining bytes become an orphan.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, Mutant, SharedClock, UnixMillis, mutant, watch};
@@ -65,6 +64,7 @@ use aedile_state::{Dialect, Sender, State, codec};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use crate::losses::{ERA_ENDED, Era, Losses};
 use crate::pending::{BatchId, Draft, Pending, Waiter};
 use crate::sender::next_epoch;
 use crate::store::{Anchor, Append, AppendContext, AppendError, Bounds, Position, Store};
@@ -88,6 +88,7 @@ const UNREAD_MAX: u64 = 4096;
 pub(crate) struct Batch {
     pub(crate) dialect: Dialect,
     pub(crate) drafts: Vec<Draft>,
+    pub(crate) era: Era,
     /// The deadline for committing.
     pub(crate) until: BootInstant,
     /// Shared by all rows, so that unfenced commands never fail because of a fence.
@@ -137,8 +138,7 @@ pub(crate) struct Appender {
     pub(crate) observations: watch::Receiver<Observation>,
     pub(crate) health: watch::Receiver<LogHealth>,
     pub(crate) cancel: CancellationToken,
-    /// Counts reloads of the log.
-    pub(crate) reloads: Arc<AtomicU64>,
+    pub(crate) losses: Arc<Losses>,
     pub(crate) history: History,
 }
 
@@ -169,6 +169,20 @@ impl Appender {
     /// Appends a batch. The tailer answers its waiters, unless it fails. Returns the rows if
     /// they must be encoded again with a later epoch.
     pub(crate) async fn send(&mut self, batch: Batch) -> Vec<Draft> {
+        // Set before the era is read, so that a reload waits for every batch that passes.
+        self.losses.is_sending.send_replace(true);
+        let outdated = if self.losses.has_ended(batch.era) {
+            let waiters = batch.drafts.into_iter().flat_map(|row| row.waiters);
+            waiters.for_each(|waiter| waiter.not_appended(ERA_ENDED));
+            Vec::new()
+        } else {
+            self.send_in_era(batch).await
+        };
+        self.losses.is_sending.send_replace(false);
+        outdated
+    }
+
+    async fn send_in_era(&mut self, batch: Batch) -> Vec<Draft> {
         let mut flight = InFlight {
             rows: batch.drafts.iter().map(|row| row.payload.clone()).collect(),
             id: self
@@ -279,7 +293,7 @@ impl Appender {
 
     /// Chooses the position of the next attempt. Also returns the index that it is above.
     fn position(&mut self, flight: &InFlight) -> Result<(u64, Position), Failure> {
-        let reloads = self.reloads.load(Ordering::SeqCst);
+        let reloads = self.losses.reloads();
         if reloads != self.history.reloads {
             self.history = History {
                 reloads,
@@ -351,6 +365,7 @@ impl Appender {
             biased;
             () = self.cancel.cancelled() => {}
             _ = self.health.wait_for(LogHealth::has_stopped) => {}
+            () = self.losses.until_ended(self.losses.era()) => {}
             () = observed => {}
             () = self.clock.sleep_until(deadline) => {}
         }

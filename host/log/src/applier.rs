@@ -6,9 +6,11 @@
 
 use aedile_clock::{BootInstant, UnixMillis, Workers};
 use aedile_state::State;
+use aedile_state::internal::STANDALONE_KEY;
 
 use crate::appender::Observation;
 use crate::excerpt::Excerpt;
+use crate::losses::LossTest;
 use crate::pending::{Delivery, Pending};
 use crate::selfcheck::{self, Comparison, MAX_VIEWS, RecentViews};
 use crate::snapshot_reads::SnapshotReads;
@@ -53,6 +55,8 @@ pub(crate) struct Applier {
     workers: Workers,
     /// `None` until the client runs, so that its first load has the store's whole timeout.
     pub(crate) snapshot_reads: Option<SnapshotReads>,
+    /// Set while the client would reload after a loss, which a snapshot must then not conceal.
+    pub(crate) loss_test: Option<LossTest>,
 }
 
 /// The action that a fetch calls for.
@@ -180,6 +184,10 @@ impl Applier {
         // server may have lost the last commits, accepted as many others, and stored a
         // snapshot of those.
         let differs = found.is_some() && !same;
+        // Without PicoMQ, nothing is inserted below a snapshot.
+        if differs && self.last.is_some() && self.loss_test.is_some() {
+            return Step::WentBack(format!("row {applied} has changed"));
+        }
         if let Some(server) = fetch.server {
             let before = self.server.replace(server);
             self.history_unconfirmed |= before.is_some_and(|before| before != server);
@@ -282,6 +290,13 @@ impl Applier {
             Ok(state) => state,
             Err(section) => return Ok(Install::Contradicts(index, section)),
         };
+        if let Some(has_lost) = self.loss_test
+            && let known = &self.view.state
+            && (known.kv_get(STANDALONE_KEY) != state.kv_get(STANDALONE_KEY)
+                || has_lost(known, &state))
+        {
+            return Ok(Install::OtherHistory(index));
+        }
         let view = View { index, state };
         let stored = verification::load(store, &view).await?;
         self.view = view;
@@ -392,6 +407,13 @@ impl Applier {
         })
     }
 
+    fn other_history(&self, index: u64) -> Progress {
+        Progress::Final(LogHealth::WentBack {
+            applied: self.view.index,
+            found: format!("the snapshot at index {index} does not continue those rows"),
+        })
+    }
+
     async fn process(
         &mut self,
         store: &dyn Store,
@@ -432,6 +454,7 @@ impl Applier {
                 // If the snapshot has since disappeared, the next poll detects it.
                 match self.install(store, self.view.index).await? {
                     Install::Done | Install::None => {}
+                    Install::OtherHistory(index) => return Ok(self.other_history(index)),
                     Install::Contradicts(index, section) => {
                         return Ok(self.contradicts(index, section));
                     }
@@ -447,6 +470,7 @@ impl Applier {
                 let expected = self.view.index + 1;
                 match self.install(store, expected).await? {
                     Install::Done => {}
+                    Install::OtherHistory(index) => return Ok(self.other_history(index)),
                     Install::None => return Err(LogError::Gap { expected, found }),
                     Install::Contradicts(index, section) => {
                         return Ok(self.contradicts(index, section));
@@ -463,6 +487,8 @@ impl Applier {
 enum Install {
     /// The snapshot was installed.
     Done,
+    /// The snapshot at this index lacks some of the applied rows.
+    OtherHistory(u64),
     /// No snapshot is recent enough.
     None,
     /// The snapshot at this index contradicts the view in this section.

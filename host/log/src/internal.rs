@@ -15,6 +15,10 @@ pub use crate::history::index::{IndexState, index_history};
 pub use crate::history::query::{Condition, HistoryQuery, RowKind};
 pub use crate::history::read::RunHistory;
 pub use crate::history::writer::record_runs;
+pub use crate::losses::{
+    Loss, LossTest, append_witness, for_term, is_void, mark_settled, pinned, reloads,
+    survive_losses, unsettled_loss, until_void,
+};
 pub use crate::reader::follow::following;
 pub use crate::snapshots::{ArchiveRequest, SnapshotControl, SnapshotRole};
 #[cfg(feature = "simulation")]
@@ -200,6 +204,11 @@ pub async fn backup_notes_of_reader(reader: &Reader) -> Result<Vec<RunRecord>, L
 /// The applied rows from `first` to `last` inclusive, if the client still has them in memory.
 pub fn recent_rows(log: &Log, first: u64, last: u64) -> Option<Vec<Arc<[u8]>>> {
     log.journal().get(first, last)
+}
+
+/// The client's clock.
+pub fn clock(log: &Log) -> &SharedClock {
+    log.clock()
 }
 
 /// The handle with which a node directs a client's snapshots.

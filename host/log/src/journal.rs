@@ -46,6 +46,12 @@ impl Journal {
         *self.lock() = Rows::default();
     }
 
+    /// Takes over the rows of `other`, and returns its own.
+    pub(crate) fn replace_with(&self, other: &Self) -> Vec<Arc<[u8]>> {
+        let rows = std::mem::take(&mut *other.lock());
+        std::mem::replace(&mut *self.lock(), rows).payloads.into()
+    }
+
     /// The rows from `first` to `last` inclusive, if all of them are here.
     pub(crate) fn get(&self, first: u64, last: u64) -> Option<Vec<Arc<[u8]>>> {
         let rows = self.lock();

@@ -36,7 +36,7 @@
 //!    same payload is resent, and its transaction commits only if its nonce is not already
 //!    in the log.
 //! 4. **No row is skipped.** An undecodable row or a rolled-back log stops the client, and
-//!    [`LogHealth`] reports the index.
+//!    [`LogHealth`] reports the index. Only a running node reloads a standalone log instead.
 //! 5. **An idle client writes nothing.**
 //! 6. **Divergence is detected.** Another node's snapshot of a recently applied index is
 //!    compared byte for byte with the local state. A mismatch stops the client, across
@@ -68,6 +68,7 @@ mod history;
 pub mod internal;
 mod journal;
 mod log;
+mod losses;
 #[cfg(test)]
 mod lossy_tests;
 mod metrics;

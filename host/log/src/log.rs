@@ -16,6 +16,7 @@ use crate::appender::{Appender, History};
 use crate::applier::Applier;
 use crate::history::writer::HistoryWriter;
 use crate::journal::Journal;
+use crate::losses::{ERA_ENDED, Era, Losses};
 use crate::pending::{Pending, Waiter};
 use crate::proposer::{Proposal, Proposer, first_row};
 use crate::records::Records;
@@ -37,6 +38,8 @@ const SENDER_RETRIES: usize = 4;
 #[derive(Clone)]
 pub struct Log {
     inner: Arc<Inner>,
+    /// The only era in which this handle works, if it is pinned.
+    pin: Option<Era>,
 }
 
 struct Inner {
@@ -51,6 +54,7 @@ struct Inner {
     wake_tailer: Arc<Notify>,
     catch_ups: Arc<CatchUps>,
     journal: Journal,
+    losses: Arc<Losses>,
     snapshots: SnapshotControl,
     views: watch::Receiver<Arc<View>>,
     health: watch::Receiver<LogHealth>,
@@ -148,7 +152,7 @@ impl Log {
             watch::channel(recorded.as_ref().map_or(LogHealth::Healthy, diverged));
         let (verified, verification) = watch::channel(applier.verification);
         let own = Arc::new(AtomicU64::new(0));
-        let reloads = Arc::new(AtomicU64::new(0));
+        let losses = Arc::new(Losses::default());
         let (queue, queued) = mpsc::channel(options.queue.max(1));
         let cancel = CancellationToken::new();
         let wake_tailer = Arc::new(Notify::new());
@@ -165,7 +169,7 @@ impl Log {
                 observations,
                 health: health.clone(),
                 cancel: cancel.clone(),
-                reloads: reloads.clone(),
+                losses: losses.clone(),
                 history: History::default(),
             },
             options: options.clone(),
@@ -187,7 +191,7 @@ impl Log {
             observations: observed,
             health: health_sender,
             catch_ups: catch_ups.clone(),
-            reloads,
+            losses: losses.clone(),
             cancel: cancel.clone(),
         };
         let journal = applier.journal.clone();
@@ -200,6 +204,7 @@ impl Log {
             tokio::spawn(tailer.run(applier, recorded)),
         ];
         Ok(Self {
+            pin: None,
             inner: Arc::new(Inner {
                 url: url.to_string(),
                 store,
@@ -212,6 +217,7 @@ impl Log {
                 wake_tailer,
                 catch_ups,
                 journal,
+                losses,
                 snapshots,
                 views,
                 health,
@@ -227,6 +233,26 @@ impl Log {
 
     pub(crate) fn journal(&self) -> &Journal {
         &self.inner.journal
+    }
+
+    pub(crate) fn clock(&self) -> &SharedClock {
+        &self.inner.clock
+    }
+
+    pub(crate) fn losses(&self) -> &Losses {
+        &self.inner.losses
+    }
+
+    /// The era of this handle's calls.
+    pub(crate) fn era(&self) -> Era {
+        self.pin.unwrap_or_else(|| self.inner.losses.era())
+    }
+
+    pub(crate) fn pinned_to(&self, era: Era) -> Self {
+        Self {
+            inner: self.inner.clone(),
+            pin: Some(era),
+        }
     }
 
     pub(crate) fn snapshots(&self) -> &SnapshotControl {
@@ -347,6 +373,7 @@ impl Log {
         fence: Option<Arc<Fence>>,
     ) -> Result<Vec<Answer>, LogError> {
         let count = commands.len();
+        let era = self.era();
         let batch = self.inner.options.batch_max.max(1);
         let until = self.inner.clock.boot() + self.inner.options.propose_timeout;
         let mut replies = Vec::with_capacity(count.div_ceil(batch));
@@ -361,6 +388,7 @@ impl Log {
             let proposal = Proposal {
                 commands,
                 encoding,
+                era,
                 waiter,
                 until,
                 fence: fence.clone(),
@@ -393,6 +421,8 @@ impl Log {
         }
         match failure {
             Some(error) if !appended => Err(error),
+            // The rows that were answered may be among the lost ones.
+            _ if self.inner.losses.has_ended(era) => Err(self.era_ended()),
             _ => Ok(answers),
         }
     }
@@ -415,6 +445,13 @@ impl Log {
 
     fn has_ended(&self) -> bool {
         self.inner.cancel.is_cancelled() || self.inner.health.borrow().has_stopped()
+    }
+
+    fn era_ended(&self) -> LogError {
+        LogError::Unreachable {
+            url: self.inner.url.clone(),
+            reason: ERA_ENDED.to_owned(),
+        }
     }
 
     fn ended(&self) -> LogError {
@@ -441,6 +478,9 @@ impl Log {
         let caught = async {
             tokio::select! {
                 biased;
+                () = self.inner.losses.until_ended(self.era()), if self.pin.is_some() => {
+                    Err(self.era_ended())
+                }
                 () = self.inner.catch_ups.wait(number) => Ok(self.view()),
                 _ = health.wait_for(LogHealth::has_stopped) => Err(self.ended()),
                 () = self.inner.cancel.cancelled() => Err(LogError::Closed),

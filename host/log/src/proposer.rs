@@ -9,6 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use crate::appender::{Appender, Batch};
+use crate::losses::Era;
 use crate::pending::{Draft, Waiter};
 use crate::sender::{Encoding, Identity, next_epoch};
 use crate::{Fence, LogOptions, metrics};
@@ -32,6 +33,7 @@ const LINGER: Duration = Duration::from_millis(2);
 pub(crate) struct Proposal {
     pub(crate) commands: Vec<Command>,
     pub(crate) encoding: Encoding,
+    pub(crate) era: Era,
     pub(crate) waiter: Waiter,
     /// The deadline for sending the proposal.
     pub(crate) until: BootInstant,
@@ -78,10 +80,10 @@ impl Proposer {
                 continue;
             }
             self.gather(&queue).await;
-            let encoding = first.encoding;
+            let (encoding, era) = (first.encoding, first.era);
             let fence = first.fence.clone();
             let (rows, until) = self.pack(first, &mut queue, &mut carried_over);
-            self.send(rows, encoding, until, fence).await;
+            self.send(rows, encoding, era, until, fence).await;
         }
         // Dropping the queue wakes the remaining waiters.
     }
@@ -91,6 +93,7 @@ impl Proposer {
         &mut self,
         mut rows: Vec<Row>,
         encoding: Encoding,
+        era: Era,
         until: BootInstant,
         fence: Option<Arc<Fence>>,
     ) {
@@ -108,6 +111,7 @@ impl Proposer {
             let batch = Batch {
                 dialect: encoding.dialect,
                 drafts,
+                era,
                 until,
                 fence: fence.clone(),
                 registers,
@@ -158,7 +162,7 @@ impl Proposer {
     }
 
     /// Builds up to `rows_max` rows from the queue without waiting. A proposal with a
-    /// different fence or encoding is left for the next transaction. Also returns the latest
+    /// different fence, encoding or era is left for the next transaction. Also returns the latest
     /// deadline.
     fn pack(
         &self,
@@ -169,7 +173,7 @@ impl Proposer {
         let mut rows = Vec::new();
         let mut until = first.until;
         let fence = first.fence.clone();
-        let encoding = first.encoding;
+        let (encoding, era) = (first.encoding, first.era);
         let mut next = Some(first);
         let mut all = 0;
         while let Some(proposal) = next.take() {
@@ -184,6 +188,7 @@ impl Proposer {
                     || grown > ROW_BYTES
                     || more.fence != fence
                     || more.encoding != encoding
+                    || more.era != era
                 {
                     next = Some(more);
                     break;
@@ -198,6 +203,7 @@ impl Proposer {
             let other = next.as_ref().is_some_and(|next| {
                 next.fence != fence
                     || next.encoding != encoding
+                    || next.era != era
                     || all + size(&next.commands) > BATCH_BYTES
             });
             if other || rows.len() >= self.options.rows_max.max(1) {

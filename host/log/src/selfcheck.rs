@@ -133,6 +133,8 @@ impl SelfCheck {
                 loop {
                     match check(store.as_ref(), &timer, &view, &verifications).await {
                         Ok(None) => break,
+                        // The view was withdrawn meanwhile.
+                        Ok(Some(_)) if dues.borrow().is_none() => break,
                         Ok(Some(found)) => {
                             sender.send_replace(Some(found));
                             break;
@@ -166,6 +168,11 @@ impl SelfCheck {
     /// Queues a comparison with the snapshot at this view's index.
     pub(crate) fn offer(&self, view: View) {
         self.due.send_replace(Some(view));
+    }
+
+    /// Drops the comparison in progress, because its view belongs to a lost history.
+    pub(crate) fn withdraw(&self) {
+        self.due.send_replace(None);
     }
 
     /// Stops the task, waiting briefly for a comparison in progress.

@@ -1,5 +1,7 @@
 //! The task that reads the log, applies its rows in order and publishes views.
 
+mod lost_rows;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -12,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use crate::appender::Observation;
 use crate::applier::{Applier, Progress};
 use crate::forecast::Forecast;
+use crate::losses::Losses;
 use crate::pending::Pending;
 use crate::records::DivergenceRecord;
 use crate::selfcheck::{Mismatch, SelfCheck};
@@ -39,8 +42,7 @@ pub(crate) struct Tailer {
     pub(crate) snapshots: Snapshots,
     pub(crate) check: SelfCheck,
     pub(crate) catch_ups: Arc<CatchUps>,
-    /// Incremented each time the log is reloaded.
-    pub(crate) reloads: Arc<AtomicU64>,
+    pub(crate) losses: Arc<Losses>,
     pub(crate) cancel: CancellationToken,
 }
 
@@ -145,6 +147,11 @@ impl Tailer {
                 PollOutcome::Advanced => wait = self.options.poll_min,
                 PollOutcome::Appended | PollOutcome::Idle | PollOutcome::Unreachable => {}
                 PollOutcome::Final => break,
+                PollOutcome::Lost(health) => {
+                    running = Box::pin(self.outlive_loss(&mut applier, health)).await;
+                    forecast = Forecast::new(applier.view.index, applier.snapshot());
+                    continue;
+                }
                 PollOutcome::Diverged(recorded) => {
                     running = self
                         .wait_until_cleared(&mut applier, recorded, Divergence::New)
@@ -242,20 +249,26 @@ impl Tailer {
         fresh.journal = applier.journal.clone();
         fresh.journal.clear();
         fresh.load(self.store.as_ref(), &self.options).await?;
-        fresh.snapshot_reads = applier.snapshot_reads.take();
-        *applier = fresh;
-        self.pending.reopen(applier.view.index);
-        self.check.found.mark_unchanged();
-        self.check.verified.mark_unchanged();
-        self.reloads.fetch_add(1, Ordering::SeqCst);
-        self.snapshots.view_replaced();
-        self.publish(applier);
-        self.health.send_replace(LogHealth::Healthy);
+        self.adopt(applier, fresh);
         tracing::info!(
             index = applier.view.index,
             "the divergence was cleared; reloaded the log"
         );
         Ok(())
+    }
+
+    /// Continues with a log that was loaded again.
+    fn adopt(&mut self, applier: &mut Applier, mut fresh: Applier) {
+        fresh.snapshot_reads = applier.snapshot_reads.take();
+        *applier = fresh;
+        self.pending.reopen(applier.view.index);
+        self.check.found.mark_unchanged();
+        self.check.verified.mark_unchanged();
+        self.losses.count_reload();
+        self.snapshots.view_replaced();
+        self.publish(applier);
+        self.losses.ensure_era();
+        self.health.send_replace(LogHealth::Healthy);
     }
 
     /// Handles a new failure from the snapshot comparison, if there is one.
@@ -302,6 +315,7 @@ impl Tailer {
                 self.publish(applier);
             }
         }
+        applier.loss_test = self.losses.test(&applier.view.state);
         let requested = self.catch_ups.requested();
         let store = self.store.as_ref();
         // This client's own rows need no fetch. The next append or poll finds any others.
@@ -355,6 +369,7 @@ impl Tailer {
                 metrics::snapshot("installed");
                 PollOutcome::More
             }
+            Ok(Progress::Final(health)) if applier.loss_test.is_some() => PollOutcome::Lost(health),
             Ok(Progress::Final(health)) => self.halt(health),
             Ok(Progress::Contradicts(index, section)) => {
                 let what = "is inconsistent with the rows that this node applied";
@@ -453,6 +468,8 @@ enum PollOutcome {
     Idle,
     Unreachable,
     Final,
+    /// Applied rows are gone. The client stops with this health unless it can reload.
+    Lost(LogHealth),
     /// A snapshot contradicts this node.
     Diverged(DivergenceRecord),
 }

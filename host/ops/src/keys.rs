@@ -2,11 +2,14 @@
 //!
 //! Keys are relative to `aedile/kv/<plugin>/`, so no other key can be reached.
 
+use aedile_log::internal::clock;
 use aedile_log::{Log, NodeRecord};
 use aedile_runtime::control::{self, ChangeError};
 use aedile_runtime::internal::{
-    Heartbeat, MAX_KEY_BYTES, PLUGIN_KEYS, put_state_version, state_version, write_keys,
+    Heartbeat, MAX_KEY_BYTES, PLUGIN_KEYS, mark_edit, nonce, put_state_version, state_version,
+    write_keys,
 };
+use aedile_state::internal::Mode;
 use aedile_state::{Command, State};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -227,6 +230,11 @@ pub async fn change(log: &Log, plugin: &str, change: KeyChange) -> Result<Outcom
     let Some(command) = Keys::new(&view.state, plugin)?.command(change, &nodes)? else {
         return Ok(Outcome::Unchanged);
     };
-    write_keys(log, vec![command]).await?;
+    let mut commands = vec![command];
+    if Mode::of(&view.state).reloads_after_lost_rows() {
+        let now = log.database_now().await?.0;
+        commands.extend(mark_edit(&view.state, plugin, now, nonce(clock(log))));
+    }
+    write_keys(log, commands).await?;
     Ok(Outcome::Written)
 }

@@ -412,6 +412,18 @@ fn why_stopped<'a>(node: &'a Heartbeat, name: &str) -> Option<&'a str> {
         .find(|text| text.ends_with(NO_STAND_IN))
 }
 
+/// Adds why a node runs no job. With the wrong store, that is also why it lacks a module.
+fn with_refusal(progress: Progress, node: &Heartbeat) -> Progress {
+    let Some(refusal) = &node.refusal else {
+        return progress;
+    };
+    match progress {
+        Progress::Done(_) => Progress::Done(format!("has it, but runs no job: {refusal}")),
+        Progress::Waiting(text) => Progress::Waiting(format!("{text}; {refusal}")),
+        Progress::Refused(text) => Progress::Refused(format!("{text}; {refusal}")),
+    }
+}
+
 /// Whether a node will tick the subject of a change before `deadline`, in Unix milliseconds.
 fn ticks_before(plugin: &PluginStatus, report: &Report, deadline: i64) -> bool {
     let wanted = plugin.wanted.as_ref().map(|wanted| &wanted.state);
@@ -466,6 +478,7 @@ fn assess(
                 (progress, _) => progress,
             },
         };
+        let progress = with_refusal(progress, &heartbeat);
         match (&progress, &verdict, plugin) {
             (Progress::Waiting(_), ..) => pending = true,
             (Progress::Done(_), Verdict::Undecided, Some(plugin)) if !report.only_withdraws() => {
@@ -537,7 +550,9 @@ pub(crate) async fn wait_since(
         let now = log.database_now().await?.0;
         // Heartbeats are read first, so the view has every revision that they mention.
         let nodes: Vec<_> = live(&log.records().nodes().await?, now).cloned().collect();
-        let course = follow(&log.catch_up(CATCH_UP_TIMEOUT).await?.state, report, number);
+        let view = log.catch_up(CATCH_UP_TIMEOUT).await?;
+        crate::lost_commits::check_survived(&view.state, report, number)?;
+        let course = follow(&view.state, report, number);
         let carrier = course.carrier;
         let rows = match course.verdict {
             // Without access to the table, the heartbeats decide.

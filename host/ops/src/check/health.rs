@@ -1,4 +1,5 @@
-//! Warns of failing and late jobs. They never fail the check, because they keep no node from starting.
+//! Warns of failing and late jobs, and of lost commits. They never fail the check, because they keep
+//! no node from starting.
 
 use aedile_log::Reader;
 use aedile_runtime::LeaseStatus;
@@ -6,7 +7,7 @@ use aedile_runtime::internal::HealthState;
 use aedile_state::State;
 
 use super::Findings;
-use crate::{describe, health, rollout};
+use crate::{describe, health, lost_commits, rollout};
 
 const TOPIC: &str = "jobs";
 /// How many jobs get a finding of their own.
@@ -19,6 +20,9 @@ pub(super) async fn check(
     now: i64,
     findings: &mut Findings,
 ) {
+    if let Some(warning) = lost_commits::warning(state, now) {
+        findings.warn("database", warning, "");
+    }
     // The check of the settings reports unreadable heartbeats.
     let nodes = reader.nodes().await.unwrap_or_default();
     let mut jobs = match health::read(reader, state, &nodes, leases, now).await {

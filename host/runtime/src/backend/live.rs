@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use aedile_clock::SharedClock;
 use aedile_lease::{Authority, LeaseName, Term};
+use aedile_log::internal::{is_void, until_void};
 use aedile_log::{Answer, Fence, Log, LogError, View};
 use aedile_state::{Command, ObjectId};
 use aedile_storage::{DeleteCheck, DeleteOutcome, Store};
@@ -84,7 +85,7 @@ impl Live {
 #[async_trait]
 impl Backend for Live {
     fn authority(&self) -> Option<Duration> {
-        if self.stop.is_cancelled() || !self.authority.holds() {
+        if self.stop.is_cancelled() || !self.authority.holds() || is_void(&self.log) {
             return None;
         }
         Some(self.authority.left()).filter(|left| !left.is_zero())
@@ -95,6 +96,7 @@ impl Backend for Live {
             biased;
             () = self.stop.cancelled() => {}
             () = self.authority.ended() => {}
+            () = until_void(&self.log) => {}
         }
     }
 

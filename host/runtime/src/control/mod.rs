@@ -35,6 +35,7 @@ pub(crate) mod key_subject;
 pub(crate) mod lease_history;
 pub(crate) mod listings;
 mod local;
+pub(crate) mod lost_commits;
 pub(crate) mod node_config;
 pub mod parked;
 pub(crate) mod pattern;

@@ -1,16 +1,18 @@
 //! Writes a plugin's next revision.
 
 use aedile_engine::Grant;
+use aedile_log::internal::pinned;
 use aedile_log::{Answer, Log, LogError};
 use aedile_state::{Command, State, Value};
 
 use super::approval::requested_grants;
 use super::local::Source;
+use super::lost_commits::current_wait;
 use super::read::{first_number, read};
 use super::run_limits::{inherited, run_limits};
 use super::{
-    ChangeError, Damaged, MAX_RECORD_BYTES, MAX_REVISION, Record, Revision, is_plugin_name, latest,
-    latest_number, revision, revision_key, uses_local_settings,
+    Action, ChangeError, Damaged, MAX_RECORD_BYTES, MAX_REVISION, Record, Revision, is_plugin_name,
+    latest, latest_number, revision, revision_key, uses_local_settings,
 };
 use crate::model::not_exercised::NotExercised;
 use crate::model::run_limits::RunLimits;
@@ -122,6 +124,8 @@ pub async fn write_revision(
     if !is_plugin_name(name) {
         return Err(ControlError::Name(name.escape_debug().to_string()));
     }
+    // The revision must not follow one that the database loses meanwhile.
+    let log = &pinned(log);
     let state = &log.view().state;
     if let Some(lost) = overtaken(state, name, previous.max(1)) {
         return Ok(lost);
@@ -139,9 +143,11 @@ pub async fn write_revision(
         Some(limits) if !record.removed => limits.applicable_to(&record.schedule.settings()),
         _ => inherited(state, name, previous + 1, &record),
     };
+    let ends_wait = record.action == Action::Disable && current_wait(state, name).is_some();
     if let Some(Ok(before)) = &before
         && is_newest
         && !options.reloads
+        && !ends_wait
         && uses_local_settings(state, name, previous) == (source == Source::Local)
         && before.record.same_setting(&record)
         && run_limits(state, name, previous) == limits

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use aedile_clock::watch;
 use aedile_lease::{Keeper, Leadership};
 
+use super::lost_freeze::SeenFreeze;
 use crate::backend::Live;
 use crate::capability::Capabilities;
 use crate::control::lease_history::LeaseHistory;
@@ -23,6 +24,7 @@ pub(crate) struct LeaseState {
     /// The leadership of the shared lease.
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) history: LeaseHistory,
+    pub(super) freeze: Mutex<Option<SeenFreeze>>,
     /// This node's holder name for the shared lease.
     holder: String,
     /// The holder name and leadership of each named lease.
@@ -37,6 +39,7 @@ impl LeaseState {
         Self {
             leadership: keeper.leadership(),
             history: LeaseHistory::default(),
+            freeze: Mutex::default(),
             holder: keeper.holder().to_owned(),
             named: Mutex::default(),
             active: Mutex::default(),

@@ -7,6 +7,7 @@
 
 use aedile_clock::BootInstant;
 use aedile_log::LogError;
+use aedile_state::internal::Mode;
 
 use crate::model::heartbeat::Heartbeat;
 use crate::model::status::{LeaseStatus, Role, Status};
@@ -55,7 +56,11 @@ impl RowName {
         context
             .backups_absent_since
             .get_or_init(|| absent_since(&rows));
+        // A failover can bring back the predecessor's row.
+        let ignores_older =
+            matches!(self, Self::Plain(_)) && Mode::of(&log.view().state).reloads_after_lost_rows();
         let other = (rows.iter().find(|row| row.node == own.node))
+            .filter(|row| !ignores_older || row.seen >= context.started)
             .map(|row| Heartbeat::of(row).status)
             .filter(|other| other.holder != own.holder && other.role != Role::Stopped);
         *self = match (*self, other) {

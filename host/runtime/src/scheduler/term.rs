@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use aedile_clock::{SharedClock, watch};
 use aedile_engine::Control;
+use aedile_log::internal::{is_void, until_void};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -81,9 +82,10 @@ impl TermContext {
         let authority = self.guards.backend.authority.clone();
         let hard = self.hard.clone();
         let halt = halt.clone();
+        let log = self.backend().log.clone();
         Control {
             authority: Arc::new(move || {
-                !hard.is_cancelled() && !halt.is_cancelled() && authority.holds()
+                !hard.is_cancelled() && !halt.is_cancelled() && authority.holds() && !is_void(&log)
             }),
             stop: stop.clone(),
         }
@@ -174,6 +176,7 @@ async fn run(term: &Arc<TermContext>, set: &mut watch::Receiver<Arc<PluginSet>>)
             () = term.soft.cancelled() => break,
             () = term.hard.cancelled() => break,
             () = term.backend().authority.ended() => break,
+            () = until_void(&term.backend().log) => break,
             changed = set.changed() => if changed.is_err() { break },
             plugins = unused_claims(&owner, &running) => {
                 for name in plugins {

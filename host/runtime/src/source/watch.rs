@@ -19,6 +19,7 @@ use super::deployed::{Deployed, Deployments, RevisionLoader};
 use super::directory::Directory;
 use super::load::{LoadedPlugin, load_builtins};
 use crate::backend::PluginLookup;
+use crate::control;
 use crate::control::released::LATER_BUILTINS;
 use crate::control::requested::queue;
 use crate::model::error::RuntimeError;
@@ -360,6 +361,21 @@ impl PluginSet {
                 .problems
                 .iter()
                 .any(|it| it.plugin.as_deref() == Some(name))
+    }
+
+    /// Whether it was built from the latest revisions in `state`. Their modules may still be loading.
+    pub(crate) fn reflects(&self, state: &State) -> bool {
+        let names = control::names(state);
+        names.iter().chain(self.deployed.keys()).all(|name| {
+            let latest = control::latest(state, name).and_then(Result::ok);
+            match self.deployed.get(name) {
+                Some(known) => {
+                    known.written_at == latest.map(|latest| latest.record.at_ms)
+                        && known.wanted.number == control::latest_number(state, name)
+                }
+                None => latest.is_none_or(|latest| latest.record.removed),
+            }
+        })
     }
 
     /// The requests that are orphaned once `next` replaces this set.

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use self::facts::{Attempt, Facts, Incident, RunResult};
+use self::facts::{Attempt, Facts, Failure, Incident, RunResult};
 use crate::model::elapsed;
 
 /// How long a due run may wait before its job is late. It exceeds the age that stored facts can have.
@@ -105,14 +105,24 @@ struct Job {
     name: String,
     schedule: String,
     is_off: bool,
+    /// Since when and why it is disabled because an operator's decision was lost.
+    wait: Option<(i64, String)>,
     /// The words that follow "waits for". They explain a state, but never decide it.
     obstacle: Option<String>,
 }
 
 /// A job's health at `now`.
-fn assess(job: Job, facts: Facts, now: i64) -> JobHealth {
+fn assess(job: Job, mut facts: Facts, now: i64) -> JobHealth {
+    let waits = job.wait.is_some();
+    if let Some((since, reason)) = job.wait {
+        facts.failure = Some(Failure {
+            since,
+            reason,
+            is_permanent: true,
+        });
+    }
     let (state, since, reason) = match (&facts.failure, facts.late_since(now)) {
-        _ if job.is_off => (HealthState::Off, None, None),
+        _ if job.is_off && !waits => (HealthState::Off, None, None),
         (Some(failure), _) => (
             HealthState::Failing,
             Some(failure.since),

@@ -14,6 +14,7 @@ use super::due::{last_recorded_run, next_cron_time};
 use super::facts::{Attempt, Event, Facts, RunResult, Sequel, Tick};
 use super::{Job, JobHealth, assess};
 use crate::control::cluster_plugins::ClusterPlugin;
+use crate::control::lost_commits::current_wait;
 use crate::control::requested::queue;
 use crate::control::{self, Schedule, WaitKind};
 use crate::model::heartbeat::Heartbeat;
@@ -214,11 +215,13 @@ impl Sources<'_> {
         let schedule = (reported.filter(|text| !text.is_empty()))
             .or_else(|| Some(describe(&latest?.schedule)))
             .unwrap_or_default();
+        let wait = current_wait(state, &name).map(|record| (record.at_ms, record.why));
         Some(Job {
             name,
             schedule,
             is_off,
-            obstacle,
+            obstacle: obstacle.filter(|_| wait.is_none()),
+            wait,
         })
     }
 }

@@ -17,7 +17,7 @@ use crate::model::trigger::Items;
 
 pub(super) const PROGRESS: &str = "aedile/plugin-run/progress/";
 pub(crate) const CANCEL: &str = "aedile/plugin-run/cancel/";
-pub(super) const OUTCOME: &str = "aedile/plugin-run/outcome/";
+pub(crate) const OUTCOME: &str = "aedile/plugin-run/outcome/";
 const INTERRUPTED: &str = "aedile/plugin-run/interrupted/";
 pub(crate) const SUSPENDED: &str = "aedile/plugin-run/suspended/";
 /// The prefixes of the keys that end in a request's id.

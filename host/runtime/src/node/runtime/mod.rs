@@ -10,7 +10,7 @@ use aedile_clock::{SharedClock, watch};
 use aedile_engine::Engine;
 use aedile_lease::{Freezer, Keeper};
 use aedile_log::Log;
-use aedile_log::internal::{SnapshotRole, snapshot_control};
+use aedile_log::internal::{SnapshotRole, snapshot_control, survive_losses};
 use aedile_storage::Store;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 use tokio::task::JoinHandle;
@@ -29,10 +29,12 @@ use crate::model::status::Status;
 use crate::node::context::{Dependencies, NodeContext};
 use crate::node::election::Election;
 use crate::node::lease_state::LeaseState;
+use crate::node::lost_freeze;
 use crate::node::observer::Observer;
 use crate::node::status::StatusBuilder;
 use crate::node::supervisor::Supervisor;
 use crate::source::{DeploySource, PluginSet, Sources, load_timeout};
+use crate::standing::lost_commits::lacks_decisions;
 
 /// The adapters that the runtime uses. It takes ownership and closes them when it stops.
 #[derive(Debug)]
@@ -89,6 +91,7 @@ impl Runtime {
         services: Services,
     ) -> BoxFuture<'static, Result<RuntimeHandle, RuntimeError>> {
         Box::pin(async move {
+            survive_losses(&parts.log, lacks_decisions);
             let opened = open(&options, &parts, &services, Lifetime::Node).await;
             let (sources, set) = match opened {
                 Ok(opened) => opened,
@@ -112,6 +115,10 @@ impl Runtime {
                 let clock = context.deps.clock.clone();
                 tokio::spawn(stop_file::follow(path, stops, clock, stop.clone()))
             });
+            let freezes = tokio::spawn(stop.clone().run_until_cancelled_owned({
+                let context = context.clone();
+                async move { lost_freeze::follow(&context).await }
+            }));
             let supervisor = Supervisor::new(context.clone(), keeper, status);
             let stopping = stop.clone();
             let ended = stop.clone().drop_guard();
@@ -124,6 +131,7 @@ impl Runtime {
                 // Stop the other tasks even if the supervisor ended on its own.
                 drop(ended);
                 let _ = follow.await;
+                let _ = freezes.await;
                 if let Some(stops) = stops {
                     let _ = stops.await;
                 }

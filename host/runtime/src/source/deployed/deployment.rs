@@ -330,6 +330,7 @@ impl Deployment {
                     state => state,
                 },
             },
+            written_at: newest.record.as_ref().ok().map(|record| record.at_ms),
             rolled_back: self.rolled_back(),
         }
     }

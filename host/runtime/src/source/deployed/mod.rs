@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use aedile_clock::{BootInstant, SharedClock};
 use aedile_state::State;
-use aedile_state::internal::KeyWatch;
+use aedile_state::internal::{KeyWatch, Mode};
 use tokio::sync::mpsc;
 use tokio::task::{Id, JoinError, JoinSet};
 
@@ -36,6 +36,8 @@ use crate::model::status::{RolledBack, Wanted};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Deployed {
     pub(crate) wanted: Wanted,
+    /// When the wanted revision was written. It tells that from a lost one with the same number.
+    pub(crate) written_at: Option<i64>,
     pub(crate) rolled_back: Option<RolledBack>,
 }
 
@@ -95,6 +97,9 @@ impl Deployments {
         {
             return false;
         }
+        if Mode::of(state).reloads_after_lost_rows() {
+            self.forget_lost(state, &changed);
+        }
         let names = control::names(state);
         // A log restored from a backup may have fewer plugins.
         self.plugins
@@ -112,6 +117,21 @@ impl Deployments {
         }
         self.advance();
         true
+    }
+
+    /// Forgets each plugin of which a known revision is lost, so that no such version runs while its
+    /// replacement loads. Apart from a prune, only a loss or a restore changes a revision.
+    fn forget_lost(&mut self, state: &State, changed: &[Arc<str>]) {
+        for key in changed {
+            if let Some((name, Topic::Revisions)) = subject(key)
+                && let Some(deployment) = self.plugins.get(name)
+                && **key == *control::revision_key(name, deployment.head)
+                && deployment.head >= control::first_number(state, name)
+            {
+                self.plugins.remove(name);
+                self.running.retain(|_, (plugin, _)| plugin != name);
+            }
+        }
     }
 
     /// Selects the revisions to run and starts the loads that they need.

@@ -1,0 +1,199 @@
+//! Records a loss of rows, and makes the plugins wait whose decisions were among them.
+//!
+//! Every step can be repeated, and needs no lease: a follower may know more than the leader.
+
+use std::sync::Arc;
+
+use aedile_log::internal::{Loss, mark_settled, pinned, unsettled_loss};
+use aedile_log::{Log, LogError};
+use aedile_state::{Command, Entry, State, codec};
+
+use super::context::NodeContext;
+use super::lost_freeze;
+use crate::control::approval::requested_grants;
+use crate::control::lost_commits::{LossRecord, WAIT_REASON};
+use crate::control::requested::finish::KeyWriter as _;
+use crate::control::rollback::AUTOMATIC_AUTHOR;
+use crate::control::write::{WriteOptions, write_revision};
+use crate::control::{self, Action, ControlError, ModuleRef, Record, WriteOutcome};
+use crate::standing::lost_commits::{Decision, Former, consequences};
+
+/// How many actions a loss's record names, and how many the reason of a wait does.
+const MAX_RECORDED: usize = 20;
+const MAX_IN_REASON: usize = 3;
+
+/// Settles the losses that this node has noticed, and waits until its plugin set reflects the result.
+pub(super) async fn settle(context: &NodeContext) -> Result<(), LogError> {
+    let log = pinned(&context.deps.log);
+    while let Some(loss) = unsettled_loss(&log) {
+        match Box::pin(record(context, &log, &loss)).await {
+            Ok(()) => {}
+            Err(ControlError::Log(error)) => return Err(error),
+            Err(error) => {
+                let reason = format!("cannot record the loss of rows: {error}");
+                return Err(LogError::NotAppended { reason });
+            }
+        }
+        until_plugins_follow(context).await?;
+        mark_settled(&log, &loss);
+    }
+    Ok(())
+}
+
+async fn record(context: &NodeContext, log: &Log, loss: &Loss) -> Result<(), ControlError> {
+    let state = &loss.former.state;
+    let (earlier, lost) = loss.rows.split_at(loss.rows.len() - loss.lost_rows);
+    let former = Former::new(state, commands(state, earlier), commands(state, lost));
+    let freeze = lost_freeze::restore(context, log).await?;
+    // A round is repeated only after another writer's revision, which is usually the same wait.
+    let found = loop {
+        let view = log.catch_up(context.deps.options.catch_up).await?;
+        let found = consequences(&former, &view.state);
+        let writer = WaitWriter {
+            context,
+            log,
+            former: state,
+            current: &view.state,
+        };
+        let mut is_overtaken = false;
+        for plugin in &found.waits {
+            let outcome = writer.write(plugin, &found.decisions[plugin]).await?;
+            is_overtaken |= matches!(outcome, Some(WriteOutcome::Lost { .. }));
+        }
+        if !is_overtaken {
+            break found;
+        }
+    };
+    let mut actions = Vec::from_iter(freeze);
+    for (plugin, decisions) in &found.decisions {
+        actions.extend(
+            decisions
+                .iter()
+                .map(|decision| format!("{plugin}: {decision}")),
+        );
+    }
+    actions.extend(
+        found
+            .lost_requests
+            .iter()
+            .map(|id| format!("the request for run {id}")),
+    );
+    let record = LossRecord {
+        at_ms: log.database_now().await?.0,
+        node: context.deps.options.node.clone(),
+        applied: loss.former.index,
+        rows: loss.lost_rows.max(1) as u64,
+        actions: actions.iter().take(MAX_RECORDED).cloned().collect(),
+    };
+    let mut writes = found.repairs;
+    writes.extend(record.store(&log.view().state, loss.noticed.0));
+    log.write(writes).await?;
+    tracing::warn!(
+        rows = record.rows,
+        applied = record.applied,
+        actions = actions.join("; "),
+        "recorded that the database has lost rows"
+    );
+    Ok(())
+}
+
+fn commands(state: &State, rows: &[Arc<[u8]>]) -> impl Iterator<Item = Command> {
+    let rows = rows
+        .iter()
+        .flat_map(|row| codec::decode_row(state.dialect(), row));
+    rows.flatten().filter_map(Entry::into_command)
+}
+
+async fn until_plugins_follow(context: &NodeContext) -> Result<(), LogError> {
+    let deps = &context.deps;
+    let mut sets = context.plugins.set.subscribe();
+    let following = async {
+        while !sets.borrow_and_update().reflects(&deps.log.view().state) {
+            sets.another().await;
+        }
+    };
+    let limit = deps.options.catch_up;
+    let what = "reading the plugins' revisions again";
+    let result = deps.clock.timeout(limit, following).await;
+    result.map_err(|_| LogError::Timeout { what, limit })
+}
+
+/// Writes the revisions that make plugins wait.
+struct WaitWriter<'a> {
+    context: &'a NodeContext,
+    log: &'a Log,
+    former: &'a State,
+    current: &'a State,
+}
+
+impl WaitWriter<'_> {
+    /// `None` if there is no plugin that could run.
+    async fn write(
+        &self,
+        plugin: &str,
+        lost: &[Decision],
+    ) -> Result<Option<WriteOutcome>, ControlError> {
+        let mut options = WriteOptions {
+            reloads: true,
+            ..WriteOptions::default()
+        };
+        let mut requests = None;
+        // If no deployment has survived, the lost one gives the operator something to enable.
+        let deployed = [self.current, self.former].into_iter().find_map(|state| {
+            let latest = control::history(state, plugin)
+                .into_iter()
+                .flatten()
+                .next_back()?;
+            (!latest.record.removed).then_some((state, latest))
+        });
+        let (record, remedy) = if let Some((state, latest)) = deployed {
+            requests = requested_grants(state, plugin, &latest.record);
+            options.run_limits = Some(control::run_limits(state, plugin, latest.number));
+            (latest.record, Action::Enable)
+        } else if let Some(local) = self.local_settings(plugin) {
+            local
+        } else {
+            return Ok(None);
+        };
+        options.requests = requests.as_deref();
+        let who = format!("{AUTOMATIC_AUTHOR}{}", self.context.deps.options.node);
+        let why = reason(plugin, lost, remedy);
+        let record = Record {
+            enabled: false,
+            of: None,
+            ..record.by(Action::Disable, &who, &why)
+        };
+        let previous = control::latest_number(self.current, plugin);
+        let outcome = write_revision(self.log, plugin, previous, record, options).await?;
+        if let WriteOutcome::Written { number } = outcome {
+            tracing::warn!(plugin, revision = number, "disabled the plugin: {why}");
+        }
+        Ok(Some(outcome))
+    }
+
+    /// The record for a plugin that runs without a revision, and the action that lets it run again.
+    fn local_settings(&self, plugin: &str) -> Option<(Record, Action)> {
+        let set = self.context.plugins.set.borrow().clone();
+        let loaded = set.plugins.get(plugin).filter(|it| it.revision.is_none())?;
+        if loaded.origin.ends_with(".wasm") {
+            // Any revision displaces a file, until it is removed.
+            let placeholder = Record::new(Action::Disable, ModuleRef::Embedded, String::new());
+            return Some((placeholder, Action::Remove));
+        }
+        let grants = loaded.manifest().grants.iter().map(ToString::to_string);
+        let record = control::builtin_record(loaded.settings.clone(), grants.collect());
+        Some((record, Action::Enable))
+    }
+}
+
+fn reason(plugin: &str, lost: &[Decision], remedy: Action) -> String {
+    let mut named = Vec::from_iter(lost.iter().take(MAX_IN_REASON).map(ToString::to_string));
+    if lost.len() > named.len() {
+        named.push(format!("and {} more", lost.len() - named.len()));
+    }
+    format!(
+        "{WAIT_REASON} ({}). Repeat it if it still applies; then `aedile plugin {remedy} {plugin}` \
+         lets the job run again, and `aedile plugin disable {plugin}` keeps it off",
+        named.join(", ")
+    )
+}
