@@ -208,7 +208,7 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: The database does not continue its backups, so PicoMQ may be overwriting records
+          summary: The database does not continue its backups; PicoMQ may be overwriting records, and a standalone cluster runs no job
           runbook: docs/operate/runbook.md#aediledatabaseforked
       - alert: AedilePartsBlocked
         expr: max(aedile_parts_blocked) == 1

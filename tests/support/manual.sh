@@ -128,3 +128,25 @@ use_toolchains() {
     export PATH=$REPO/target/toolchains/python/bin:$PATH AEDILE_COMPILE_TIMEOUT=10m
     export CARGO_TARGET_DIR=${AEDILE_GUEST_TARGET_DIR:-$REPO/target/guests}
 }
+
+# Leaves a stopped cluster in ./aedile-data, whose last change has no backup. The buckets are folders
+# of $BUCKETS. Unless the test names servers, the new databases and stores are local.
+cluster_to_move() {
+    if [ -z "$BUCKETS" ]; then
+        BUCKETS=$work/buckets
+        export DATABASE=sqlite:$work/jobs.db STAGING_DATABASE=sqlite:$work/staging.db
+        export STORE=file://$BUCKETS/jobs STAGING_STORE=file://$BUCKETS/jobs-staging
+    fi
+    mkdir -p "$BUCKETS/jobs" "$BUCKETS/jobs-staging" &&
+        aedile run --standalone --until-idle &&
+        aedile plugin deploy "$REPO/host/builtins/modules/kv_ttl.wasm" \
+            --plugin-config '{"rules": [{"prefix": "a/", "ttl": "1h"}]}' \
+            --grant commands.put-kv,commands.delete-kv --kv-prefix a/ &&
+        aedile plugin keys set kv-ttl note kept
+}
+
+# Stands in for the AWS command line.
+aws() { # s3 sync FLAG FROM TO
+    local from=${4/#s3:\//${BUCKETS:?}} to=${5/#s3:\//$BUCKETS}
+    [ ! -d "$from" ] || { mkdir -p "$to" && cp -R "$from/." "$to"; }
+}

@@ -163,6 +163,10 @@ settings! {
     ALIAS = "alias", "AEDILE_ALIAS", None, file: false, secret: false,
         "Record another address of the same store, and keep the known ones",
         "Use it when nodes reach one store through different paths or endpoints.";
+    NEW_CLUSTER = "new-cluster", "AEDILE_NEW_CLUSTER", None, file: false, secret: false,
+        "Make a rehearsal a standalone cluster of its own, with every job disabled",
+        "The database must come from `aedile restore --rehearsal`. The store must be new, with a \
+         copy of the modules but no backups.";
     CONFIRM_EMPTY_STORE = "confirm-empty-store", "AEDILE_CONFIRM_EMPTY_STORE", None, file: false, secret: false,
         heading: "Deletion",
         "Confirm that the store is correct although it holds no object from the catalog",

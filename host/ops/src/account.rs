@@ -3,7 +3,7 @@
 use aedile_log::{LogError, NodeRecord, Reader, View};
 use aedile_runtime::control::{self, Record, Revision, SHARED_LEASE};
 use aedile_runtime::internal::{
-    ClusterPlugin, Heartbeat, JobHealth, Versions, cluster_plugins, configured_run_limits,
+    ClusterPlugin, Heartbeat, JobHealth, Refusal, Versions, cluster_plugins, configured_run_limits,
 };
 use aedile_runtime::{LeaseStatus, PluginStatus, Role, RunLimits, Status, WantedState};
 use aedile_state::State;
@@ -11,9 +11,11 @@ use aedile_state::internal::Mode;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use crate::Cluster;
 use crate::difference::Difference;
 use crate::health::stored_facts;
 use crate::standalone::is_unused_builtin;
+use crate::standing::report::known_refusal;
 use crate::version_settings::VersionSettings;
 
 /// What the database says about the nodes and their plugins.
@@ -30,26 +32,30 @@ pub struct Account {
     pub plugins: Vec<ClusterPlugin>,
     /// Each job's health, by name.
     pub jobs: Vec<JobHealth>,
+    /// Why a standalone database runs no job.
+    pub refusal: Option<Refusal>,
 }
 
 impl Account {
-    /// Reads it.
+    /// Reads it. The cluster's store is asked only briefly, and only about a standalone database.
     ///
     /// # Errors
     /// The database fails or its log is unreadable.
-    pub async fn read(reader: &Reader) -> Result<Self, LogError> {
+    pub async fn read(reader: &Reader, cluster: &Cluster) -> Result<Self, LogError> {
         let (nodes, leases, now) = heartbeats(reader).await?;
         let facts = stored_facts(reader).await?;
         // Read last, so that it has every revision that a heartbeat mentions.
         let view = reader.view().await?;
         let plugins = cluster_plugins(None, &nodes, &leases, now);
         let jobs = facts.assess(&view.state, &nodes, &plugins, now);
+        let refusal = known_refusal(reader, &view.state, (&nodes, now), Some(cluster)).await;
         Ok(Self {
             now,
             view,
             nodes,
             plugins,
             jobs,
+            refusal,
         })
     }
 

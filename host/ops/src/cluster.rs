@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aedile_clock::{SharedClock, SystemClock};
 use aedile_engine::{Engine, EngineOptions};
-use aedile_log::internal::{SnapshotRole, snapshot_control};
+use aedile_log::internal::{SnapshotRole, following, snapshot_control};
 use aedile_log::{DialectOptions, Log, LogError, LogErrorKind, LogOptions, MetaUrl, Reader};
 use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule};
 use aedile_runtime::internal::{Versions, instance_of};
@@ -19,6 +19,7 @@ use crate::in_force::Nodes;
 use crate::module::job_module;
 use crate::report::VersionRole;
 use crate::settings::add_missing;
+use crate::standing::notices::{Effect, notice};
 use crate::version_settings::VersionSettings;
 use crate::{
     Author, Change, Editor, Error, Report, Settings, check_name, deploy, older_nodes, review,
@@ -142,7 +143,7 @@ impl Cluster {
             (defaults, _) => defaults,
         };
         let log = self.open_log().await?;
-        let result = async {
+        let mut result = async {
             let editor = self.editor(&log, &name, author, defaults).await?;
             let mut report = match &step {
                 Step::Install(upload) => upload.draft(self, &editor).await?,
@@ -179,6 +180,17 @@ impl Cluster {
             }
         }
         .await;
+        let report = match &mut result {
+            Ok(report) => Some(report),
+            Err(Error::StillGranted(report)) => Some(&mut **report),
+            Err(_) => None,
+        };
+        if let Some(report) = report {
+            let notice = Box::pin(notice(self, &log, Effect::of(report.outcome))).await;
+            report
+                .notes
+                .extend(notice.map(|text| format!("warning: {text}")));
+        }
         log.close().await;
         result
     }
@@ -367,6 +379,11 @@ impl Cluster {
     pub(crate) async fn reader(&self) -> Result<Reader, LogError> {
         let reader = Reader::open(&self.url, &self.clock).await?;
         Ok(reader.with_dialect(self.dialect))
+    }
+
+    /// A reader whose later views read only the new rows.
+    pub(crate) async fn following_reader(&self) -> Result<Reader, LogError> {
+        self.reader().await.map(following)
     }
 
     pub(crate) fn engine(&self) -> Result<Engine, Error> {

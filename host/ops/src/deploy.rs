@@ -19,6 +19,7 @@ use crate::file_settings::{self, FileSettings};
 use crate::module::{Location, Module, origin};
 use crate::module_use::await_deletions;
 use crate::report::{VersionRole, added_destructive};
+use crate::standing::check_upload;
 use crate::validate::{check_manifest, revalidate};
 use crate::version_settings::VersionSettings;
 use crate::{Cluster, Deploy, Editor, Error, Grants, Import, Outcome, Report, local, rollout};
@@ -367,7 +368,11 @@ impl Upload {
     }
 
     /// Checks that the module could be stored.
-    pub(crate) async fn check_store(&self, editor: &Editor<'_>) -> Result<(), Error> {
+    pub(crate) async fn check_store(
+        &self,
+        cluster: &Cluster,
+        editor: &Editor<'_>,
+    ) -> Result<(), Error> {
         if self.module.location == Location::Binary {
             return Ok(());
         }
@@ -375,6 +380,10 @@ impl Upload {
             return Err(Error::Unsafe(format!("no module was stored: {REHEARSAL}")));
         }
         self.store.check().await?;
+        if self.module.upload_checked.get().is_none() {
+            check_upload(cluster, &editor.log.view().state, &self.store).await?;
+            self.module.upload_checked.get_or_init(|| ());
+        }
         Ok(())
     }
 
@@ -388,7 +397,7 @@ impl Upload {
         let Some(digest) = self.module.digest() else {
             return editor.write(report).await;
         };
-        self.check_store(editor).await?;
+        self.check_store(cluster, editor).await?;
         let reservation = editor.reserve(&report).await?;
         await_deletions(editor.log, &cluster.clock, digest).await?;
         let bytes = bytes::Bytes::from_owner(self.module.bytes.clone());

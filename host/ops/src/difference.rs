@@ -26,16 +26,24 @@ pub struct Difference {
 impl VersionSettings {
     /// Every setting that differs, in the order of their paths.
     pub fn differences_from(&self, before: Option<&Self>) -> Vec<Difference> {
-        let before = before.map(settings).unwrap_or_default();
-        let after = settings(self);
-        let keys: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
-        let differences = keys.into_iter().map(|key| Difference {
-            key: key.clone(),
-            before: before.get(key).cloned().unwrap_or_default(),
-            after: after.get(key).cloned().unwrap_or_default(),
-        });
-        differences.filter(|it| it.before != it.after).collect()
+        differences(before, Some(self))
     }
+}
+
+/// The same for two versions, of which either may be absent.
+pub(crate) fn differences(
+    before: Option<&VersionSettings>,
+    after: Option<&VersionSettings>,
+) -> Vec<Difference> {
+    let before = before.map(settings).unwrap_or_default();
+    let after = after.map(settings).unwrap_or_default();
+    let keys: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
+    let differences = keys.into_iter().map(|key| Difference {
+        key: key.clone(),
+        before: before.get(key).cloned().unwrap_or_default(),
+        after: after.get(key).cloned().unwrap_or_default(),
+    });
+    differences.filter(|it| it.before != it.after).collect()
 }
 
 /// A version's settings by path.

@@ -38,8 +38,10 @@ mod jobs;
 pub mod keys;
 mod local;
 mod logins;
+mod lost_commits;
 mod module;
 mod module_use;
+mod new_cluster;
 mod node;
 mod older_nodes;
 mod own_schema;
@@ -59,6 +61,7 @@ mod set;
 mod settings;
 mod standalone;
 mod standby;
+mod standing;
 pub mod status;
 pub mod task;
 pub mod usage;
@@ -86,6 +89,7 @@ pub mod internal {
         ApplyOptions, Entry, Job, JobOutcome, JobsFile, JobsPlan, Kept, Mistake, Modules, WaitFor,
     };
     pub use crate::module::{builtin_job, default_run_limits};
+    pub use crate::new_cluster::{NewCluster, new_cluster};
     pub use crate::node::plan_with_reports;
     pub use crate::own_schema::check_own_schema;
     pub use crate::removal::modules::{PrunedModules, prune_with_modules};
@@ -94,6 +98,7 @@ pub mod internal {
     pub use crate::schedule_preview::SchedulePreview;
     pub use crate::settings::split_grants;
     pub use crate::standalone::{is_unused_builtin, picomq_arrival};
+    pub use crate::standing::notices::{Effect, change_notice, log_notice};
     pub use crate::status::node_reports;
     pub use crate::version_settings::VersionSettings;
 }

@@ -1,6 +1,6 @@
 //! A module that is to be deployed, and the built-in jobs.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use aedile_engine::internal::check_deployable;
 use aedile_engine::{Engine, Inspection};
@@ -33,6 +33,8 @@ pub(crate) struct Module {
     pub(crate) inspection: Inspection,
     pub(crate) verdict: Verdict,
     pub(crate) engine: Arc<Engine>,
+    /// Set once the store is known to be the right one, so that many instances cost one check.
+    pub(crate) upload_checked: OnceLock<()>,
     source: String,
     signature: Option<String>,
 }
@@ -57,6 +59,7 @@ impl Module {
             inspection,
             verdict,
             engine,
+            upload_checked: OnceLock::new(),
             source: request.source.clone(),
             signature: request.signature.clone(),
         })

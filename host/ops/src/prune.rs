@@ -5,6 +5,7 @@ use std::num::NonZeroU64;
 use aedile_log::Log;
 use aedile_runtime::control::Prune;
 
+use crate::standing::notices::{Effect, log_notice};
 use crate::{Cluster, Error, check_name, local, rollout};
 
 impl Cluster {
@@ -22,10 +23,12 @@ impl Cluster {
         check_name(name)?;
         let log = self.open_log().await?;
         let result = async {
+            let index = log.view().index;
             let prune = plan(&log, name, keep).await?;
             if !dry_run {
                 prune.apply(&log).await?;
             }
+            log_notice(self, &log, Effect::since(index, &log)).await;
             Ok(prune)
         }
         .await;

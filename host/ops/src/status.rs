@@ -3,7 +3,7 @@
 use aedile_log::{DivergenceRecord, LogError, NodeRecord, Reader, RunRecord};
 use aedile_runtime::compat::{DialectStatus, LeasePolicy};
 use aedile_runtime::control::{NodeConfig, SHARED_LEASE};
-use aedile_runtime::internal::{Items, JobHealth, last_pass_warnings, why_pending};
+use aedile_runtime::internal::{Items, JobHealth, Refusal, last_pass_warnings, why_pending};
 use aedile_runtime::status::is_gone;
 use aedile_runtime::{Counted, LeaseStatus, Reclaimed, ReclaimedTotals, Status};
 use aedile_state::internal::{Mode, RestoreActivation};
@@ -16,7 +16,8 @@ use crate::in_force::Nodes;
 use crate::recovery::BackupStatus;
 use crate::recovery::internal::backup_status;
 use crate::standalone::{self, StoreUse};
-use crate::{health, review};
+use crate::standing::report::known_refusal;
+use crate::{Cluster, health, review};
 
 /// How many records of the lease history are searched for the last pass.
 const RECENT_TERMS: u32 = 50;
@@ -54,6 +55,9 @@ pub struct ClusterStatus {
     /// Each job's health, the failing and late ones first. Only its JSON is stable.
     #[doc(hidden)]
     pub jobs: Vec<JobHealth>,
+    /// Why a standalone database runs no job; also the first warning. Only its JSON is stable.
+    #[doc(hidden)]
+    pub refusal: Option<Refusal>,
     /// The position in `warnings` of the one about a database that only Aedile has used.
     #[serde(skip)]
     undecided: Option<usize>,
@@ -132,11 +136,28 @@ impl ClusterStatus {
     /// # Errors
     /// The database fails or its log is unreadable.
     pub async fn read(reader: &Reader, runs: u32, own: &NodeConfig) -> Result<Self, LogError> {
+        Self::read_with_store(reader, runs, own, None).await
+    }
+
+    /// [`Self::read`], which also briefly compares a standalone database with the cluster's store.
+    ///
+    /// # Errors
+    /// The same. The store causes none.
+    #[doc(hidden)]
+    pub async fn read_with_store(
+        reader: &Reader,
+        runs: u32,
+        own: &NodeConfig,
+        cluster: Option<&Cluster>,
+    ) -> Result<Self, LogError> {
         let (view, verification) = reader.verified_view().await?;
         let (nodes, leases, now) = heartbeats(reader).await?;
         let runs = reader.runs(runs).await?.into_iter();
         let divergences = reader.divergences().await?.into_iter();
-        let mut warnings = review::cluster(&view.state, &Nodes::new(&nodes, now), own);
+        let refusal = known_refusal(reader, &view.state, (&nodes, now), cluster).await;
+        let mut warnings = Vec::from_iter(refusal.iter().map(ToString::to_string));
+        warnings.extend(review::cluster(&view.state, &Nodes::new(&nodes, now), own));
+        warnings.extend(crate::lost_commits::warning(&view.state, now));
         warnings.extend(last_pass_warnings(&reader.terms(RECENT_TERMS).await?));
         let policy = LeasePolicy::of(view.state.dialect());
         if leases.iter().any(|row| picomq_leads(row, policy)) {
@@ -158,6 +179,7 @@ impl ClusterStatus {
             warnings,
             standalone: mode.is_reported_as_standalone(),
             jobs,
+            refusal,
             undecided,
             backup,
             leases,

@@ -50,6 +50,7 @@ mod shared_resources;
 mod sql_calls;
 mod sql_jobs;
 mod standalone;
+mod standalone_commands;
 mod storage;
 mod storage_ledger;
 mod store_access;

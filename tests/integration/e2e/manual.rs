@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use aedile_tests_support::manual::follow;
+use aedile_tests_support::databases::{Database, Kind};
+use aedile_tests_support::manual::{follow, follow_with};
+use aedile_tests_support::s3::S3Server;
 use aedile_tests_support::{binary, tools};
 
 #[test]
@@ -54,6 +56,28 @@ fn operations() {
 #[test]
 fn recovery() {
     follow("docs/operate/recovery.md");
+}
+
+#[test]
+fn moving() {
+    follow_with("docs/operate/moving.md", &[("BUCKETS", "")]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
+async fn moving_to_postgres_and_s3() {
+    let server = S3Server::start("jobs").await.expect("a server");
+    let production = Database::create(Kind::Postgres).await.expect("a database");
+    let staging = Database::create(Kind::Postgres).await.expect("a database");
+    let locations = [
+        ("BUCKETS", &*format!("{}/..", server.folder().display())),
+        ("DATABASE", &production.url()),
+        ("STORE", &server.uri()),
+        ("STAGING_DATABASE", &staging.url()),
+        ("STAGING_STORE", &server.uri_of("jobs-staging")),
+    ];
+    let variables = [&locations[..], &server.environment()].concat();
+    follow_with("docs/operate/moving.md", &variables);
 }
 
 #[test]

@@ -22,6 +22,7 @@ mod load_failures;
 mod lost_commits;
 mod many_jobs;
 mod modules;
+mod notices;
 mod parked;
 mod plugin_files;
 mod plugin_state;

@@ -32,9 +32,17 @@ impl Step {
 /// # Panics
 /// If the page has no examples, a command fails, or its output differs from the page.
 pub fn follow(page: &str) {
+    follow_with(page, &[]);
+}
+
+/// [`follow`] with further environment variables.
+///
+/// # Panics
+/// The same.
+pub fn follow_with(page: &str, variables: &[(&str, &str)]) {
     let steps = parse(&tools::text(page));
     assert!(!steps.is_empty(), "{page} has no examples");
-    let transcript = execute(&steps);
+    let transcript = execute(&steps, variables);
     let mut parts = transcript.split(SEPARATOR).peekable();
     let mut failures = String::new();
     for Step { command, output } in &steps {
@@ -103,7 +111,7 @@ fn parse_console(block: &[&str]) -> Vec<Step> {
 }
 
 /// Returns the output of the steps, up to the first that fails unexpectedly.
-fn execute(steps: &[Step]) -> String {
+fn execute(steps: &[Step], variables: &[(&str, &str)]) -> String {
     let mut script = "exec 2>&1; source \"$REPO/tests/support/manual.sh\" || exit\n".to_owned();
     for (index, step) in steps.iter().enumerate() {
         let _ = writeln!(script, "{}\ncode=$?", step.command);
@@ -125,6 +133,7 @@ fn execute(steps: &[Step]) -> String {
         .current_dir(dir.path())
         .env("PATH", format!("{}:{path}", bin.display()))
         .env("REPO", tools::root())
+        .envs(variables.iter().copied())
         .output()
         .expect("bash runs");
     String::from_utf8_lossy(&output.stdout).into_owned()

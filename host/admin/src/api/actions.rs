@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use aedile_ops::internal::{Effect, change_notice};
 use aedile_ops::task::{Failure, Task};
 use aedile_ops::{Author, Change, Difference, Edit, Editor, Error, Outcome};
 use aedile_runtime::control;
-use aedile_runtime::internal::own_run_limits;
+use aedile_runtime::internal::{own_heartbeat, own_run_limits};
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -79,6 +80,17 @@ impl Done {
             live_changes: None,
         })
     }
+
+    /// Adds a warning if this node runs no job, or if no node will back up the change.
+    pub(super) fn with_notice(mut self, app: &AppState, effect: Effect) -> Self {
+        let own = own_heartbeat(&app.observer);
+        let plugins = app.plugins(&own.status);
+        let state = &app.observer.log().view().state;
+        let notice = change_notice(effect, state, own.refusal.as_ref(), Some(&plugins));
+        self.notes
+            .extend(notice.map(|text| format!("warning: {text}")));
+        self
+    }
 }
 
 type App = State<Arc<AppState>>;
@@ -134,12 +146,13 @@ async fn apply(app: &AppState, name: &str, edit: Edit, body: EditRequest) -> Api
     let author = author(body.who, body.why, body.revision)?;
     let report = editor(app, name, &author)?.apply(&edit).await?;
     let written = report.outcome == Outcome::Written;
-    Ok(Json(Done {
+    let done = Done {
         outcome: if written { "written" } else { "unchanged" },
         revision: report.revision.filter(|number| *number > 0),
         notes: report.notes,
         live_changes: Some(report.live_changes),
-    }))
+    };
+    Ok(Json(done.with_notice(app, Effect::of(report.outcome))))
 }
 
 /// `POST /api/v1/plugins/{plugin}/enable`.

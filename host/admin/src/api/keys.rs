@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use aedile_ops::Outcome;
+use aedile_ops::internal::Effect;
 use aedile_ops::keys::{self, KeyChange, KeyList, KeyValue, Keys};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
@@ -117,10 +118,12 @@ pub(super) async fn set_version(
 
 async fn apply(app: &AppState, name: &str, change: KeyChange) -> ApiResult {
     require_plugin(app, name)?;
-    let outcome = match keys::change(app.observer.log(), name, change).await? {
+    let outcome = keys::change(app.observer.log(), name, change).await?;
+    let word = match outcome {
         Outcome::Written => "written",
         _ => "unchanged",
     };
     let note = "a tick in progress can overwrite the change";
-    Ok(Done::with_note(outcome, note.to_owned()))
+    let Json(done) = Done::with_note(word, note.to_owned());
+    Ok(Json(done.with_notice(app, Effect::of(outcome))))
 }

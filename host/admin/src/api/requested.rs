@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use aedile_ops::Author;
-use aedile_ops::internal::{RequestPage, request_page};
+use aedile_ops::internal::{Effect, RequestPage, request_page};
 use aedile_ops::runs::{RequestedRun, RunQueue, RunState, input_to_repeat};
 use aedile_runtime::internal::RequestFilter;
 use axum::extract::rejection::QueryRejection;
@@ -103,6 +103,7 @@ async fn submit(
         .submit_run(&app.clock, input)
         .await?;
     let Json(done) = Done::with_note("asked", format!("run {} is queued", request.id));
+    let done = done.with_notice(app, Effect::of_request(plugin));
     Ok(Json(QueuedRun { done, request }))
 }
 

@@ -30,7 +30,7 @@ pub(super) fn commands() -> [Command; 2] {
 }
 
 fn confirm() -> Command {
-    named("confirm", &[s::META_URL, s::STORAGE, s::WAL, s::ALIAS, s::WHO, s::WHY, s::JSON])
+    named("confirm", &[s::META_URL, s::STORAGE, s::WAL, s::ALIAS, s::NEW_CLUSTER, s::WHO, s::WHY, s::JSON])
         .about("Accept a moved store, or give up data that the database lacks")
         .long_about(
             "Record that --storage belongs to this database, so that deletes resume. Run `aedile \

@@ -11,6 +11,9 @@ use crate::{commands, settings};
 
 /// Record that the configured store belongs to the database.
 pub(crate) async fn store(config: &Config) -> anyhow::Result<Exit> {
+    if config.switch(settings::NEW_CLUSTER)? {
+        return Box::pin(new_cluster(config)).await;
+    }
     let json = config.switch(settings::JSON)?;
     let author = author(config, settings::WHY)?;
     let alias = config.switch(settings::ALIAS)?;
@@ -51,6 +54,30 @@ pub(crate) async fn store(config: &Config) -> anyhow::Result<Exit> {
              so copy any that you need first",
             format::count(confirmed.unissued, "object"),
         ));
+    }
+    Ok(Exit::Ok)
+}
+
+/// `aedile store confirm --new-cluster`.
+async fn new_cluster(config: &Config) -> anyhow::Result<Exit> {
+    let json = config.switch(settings::JSON)?;
+    let author = author(config, settings::WHY)?;
+    if config.switch(settings::ALIAS)? {
+        let reason = "cannot be used with --new-cluster, which needs another store";
+        return Err(config.invalid(settings::ALIAS, reason.to_owned()).into());
+    }
+    let cluster = commands::recovery::cluster(config)?;
+    let created = aedile_ops::internal::new_cluster(&cluster, &author).await?;
+    if json {
+        output::json(&created)?;
+        return Ok(Exit::Ok);
+    }
+    output::line(&format!("confirmed {} for a new cluster", created.location));
+    for name in &created.disabled {
+        output::line(&format!("  disabled   {name}"));
+    }
+    for id in &created.cancelled_runs {
+        output::line(&format!("  cancelled  {id}"));
     }
     Ok(Exit::Ok)
 }

@@ -34,8 +34,11 @@ mod watch;
 use std::sync::Arc;
 
 use aedile_clock::{SharedClock, SystemClock};
+use aedile_log::internal::following;
 use aedile_log::{NodeRecord, Reader};
 use aedile_ops::Cluster;
+use aedile_ops::internal::Account;
+use aedile_runtime::internal::Refusal;
 use aedile_state::State;
 
 use crate::config::Config;
@@ -61,6 +64,21 @@ async fn reader(config: &Config, clock: &SharedClock) -> anyhow::Result<Reader> 
     Ok(Reader::open(&config.meta_url()?, clock)
         .await?
         .with_dialect(dialect))
+}
+
+/// Reads what the database says about the nodes and their plugins.
+async fn read_account(config: &Config) -> anyhow::Result<Account> {
+    let reader = following(reader(config, &clock()).await?);
+    let account = Account::read(&reader, &database(config)?).await;
+    reader.close().await;
+    Ok(account?)
+}
+
+/// Prints why a standalone database runs no job.
+fn print_refusal(refusal: Option<&Refusal>) {
+    if let Some(refusal) = refusal {
+        status::alert("refused", &refusal.reason);
+    }
 }
 
 /// Reads the current metadata state.
@@ -104,6 +122,7 @@ fn database(config: &Config) -> anyhow::Result<Cluster> {
     let mut cluster = Cluster::new(config.meta_url()?);
     cluster.dialect = dialect::options(config)?;
     cluster.clock = clock();
+    cluster.storage = config.optional_storage();
     Ok(cluster)
 }
 

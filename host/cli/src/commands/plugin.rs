@@ -35,10 +35,7 @@ struct NodePlugin {
 pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     let clock = commands::clock();
-    let reader = commands::reader(config, &clock).await?;
-    let account = Account::read(&reader).await;
-    reader.close().await;
-    let account = account?;
+    let account = commands::read_account(config).await?;
     let (records, in_cluster, now) = (&account.nodes, &account.plugins, account.now);
     let jobs = listed_jobs(&account.view.state, account.jobs.clone());
     let cluster = commands::control::cluster(config, None)?;
@@ -69,11 +66,13 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
             "deployed": deployed_json,
             "cluster": in_cluster,
             "jobs": jobs,
+            "refusal": account.refusal,
             "nodes": on_nodes,
             "built_in": built_in,
         }))?;
         return Ok(Exit::Ok);
     }
+    commands::print_refusal(account.refusal.as_ref());
     if let Some(deployed) = deployed {
         output::line(&Style::stdout().bold("deployed"));
         print_indented(&deployed);

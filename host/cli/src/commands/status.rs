@@ -2,10 +2,11 @@
 
 use std::cmp::Reverse;
 
+use aedile_log::internal::following;
 use aedile_ops::internal::{describe_counts, is_unused_builtin};
 use aedile_ops::status::{ClusterStatus, NodeReport, NodeRole};
 use aedile_runtime::internal::HealthState;
-use aedile_runtime::{PluginState, PluginStatus, Status, Wanted, WantedState};
+use aedile_runtime::{PluginState, PluginStatus, Role, Status, Wanted, WantedState};
 use aedile_storage::Store;
 
 use crate::commands::lease;
@@ -73,9 +74,10 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     }
     let clock = commands::clock();
     let reading = async {
-        let reader = commands::reader(config, &clock).await?;
+        let reader = following(commands::reader(config, &clock).await?);
+        let (own, cluster) = (in_force::own_plugins(config), commands::database(config)?);
         let found =
-            ClusterStatus::read(&reader, extent.runs_read(), &in_force::own_plugins(config)).await;
+            ClusterStatus::read_with_store(&reader, extent.runs_read(), &own, Some(&cluster)).await;
         reader.close().await;
         anyhow::Ok(found?)
     };
@@ -106,7 +108,7 @@ fn field(label: &str, text: &str) {
     output::line(&hanging(label, LABEL_WIDTH, text));
 }
 
-fn alert(label: &str, text: &str) {
+pub(super) fn alert(label: &str, text: &str) {
     for line in hanging(label, LABEL_WIDTH, text).lines() {
         output::line(&Style::stdout().bad(line));
     }
@@ -114,6 +116,7 @@ fn alert(label: &str, text: &str) {
 
 pub(super) fn print(found: &ClusterStatus, extent: Extent) {
     let style = Style::stdout();
+    commands::print_refusal(found.refusal.as_ref());
     match found.leases.iter().find(|row| row.name == SHARED_LEASE) {
         Some(row) if row.frozen.is_some() => alert("lease", &lease::line(row, found.now)),
         Some(row) => field("lease", &lease::line(row, found.now)),
@@ -135,7 +138,9 @@ pub(super) fn print(found: &ClusterStatus, extent: Extent) {
     } else {
         maintenance(found);
     }
-    backup(found);
+    if found.refusal.is_none() {
+        backup(found);
+    }
     for record in &found.divergences {
         let ago = format::ago(record.found, found.now);
         alert(
@@ -145,11 +150,26 @@ pub(super) fn print(found: &ClusterStatus, extent: Extent) {
     }
     jobs(found, extent, style);
     nodes(found, extent, style);
-    warning_list("warnings", &found.warnings, extent, style);
+    let is_new = |line: &String| {
+        found
+            .refusal
+            .as_ref()
+            .is_none_or(|it| !line.contains(&it.reason))
+    };
+    let general = Vec::from_iter(found.warnings.iter().filter(|line| is_new(line)).cloned());
+    warning_list("warnings", &general, extent, style);
     // Nodes that run the same revisions mostly have the same warnings.
     let mut groups: Vec<(Vec<String>, Vec<&str>)> = Vec::new();
     for status in found.running() {
-        let lines = warnings(status);
+        let mut lines = warnings(status);
+        lines.retain(is_new);
+        // A stopped node's verdict on the store can predate a restore or a confirmation.
+        if found.standalone
+            && status.role == Role::Stopped
+            && let Some(verdict) = &status.store_suspect
+        {
+            lines.retain(|line| !line.contains(verdict));
+        }
         match groups.iter_mut().find(|(known, _)| *known == lines) {
             Some((_, names)) => names.push(&status.node),
             None => groups.push((lines, vec![&status.node])),
@@ -449,6 +469,7 @@ fn warnings(status: &Status) -> Vec<String> {
         lines.push(format!("storage: {note}"));
     }
     if !status.detail.is_empty()
+        && status.store_suspect.as_ref() != Some(&status.detail)
         && !matches!(
             word(&status.role).as_str(),
             "holder" | "follower" | "stopped"

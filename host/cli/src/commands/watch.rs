@@ -8,6 +8,7 @@ use std::time::Duration;
 use aedile_clock::{BootInstant, SharedClock};
 use aedile_log::internal::following;
 use aedile_log::{LogError, LogErrorKind, Reader};
+use aedile_ops::Cluster;
 use aedile_ops::status::ClusterStatus;
 use serde_json::{Value, json};
 
@@ -33,6 +34,7 @@ struct Watch<'a> {
     clock: SharedClock,
     limit: u32,
     reader: Option<Reader>,
+    cluster: Cluster,
 }
 
 impl Watch<'_> {
@@ -41,8 +43,9 @@ impl Watch<'_> {
             Some(reader) => reader,
             None => following(commands::reader(self.config, &self.clock).await?),
         };
+        let own = in_force::own_plugins(self.config);
         let report =
-            ClusterStatus::read(&reader, self.limit, &in_force::own_plugins(self.config)).await?;
+            ClusterStatus::read_with_store(&reader, self.limit, &own, Some(&self.cluster)).await?;
         self.reader = Some(reader);
         Ok(report)
     }
@@ -71,7 +74,7 @@ pub(super) async fn run(
     json: bool,
 ) -> anyhow::Result<Exit> {
     // Report configuration errors before taking over the screen.
-    config.meta_url()?;
+    let cluster = commands::database(config)?;
     let stop = signals::stop_token()?;
     let clock = commands::clock();
     let mut watch = Watch {
@@ -79,6 +82,7 @@ pub(super) async fn run(
         clock: clock.clone(),
         limit: extent.runs_read(),
         reader: None,
+        cluster,
     };
     let mut view = View {
         screen: if json { None } else { Screen::take() },
@@ -206,6 +210,7 @@ fn summary(report: &ClusterStatus) -> String {
     if !nodes.is_empty() {
         parts.push(nodes.join(", "));
     }
+    parts.extend(report.refusal.iter().map(ToString::to_string));
     for record in &report.divergences {
         parts.push(format!("{} has diverged", record.node));
     }

@@ -265,6 +265,19 @@ impl Config {
         self.storage_uri(settings::STORAGE, self.required(settings::STORAGE)?)
     }
 
+    /// The store for a command that does not need one, and so may lack the flag and its variable.
+    pub(crate) fn optional_storage(&self) -> Option<StorageUri> {
+        let variable = std::env::var(settings::STORAGE.env).unwrap_or_default();
+        let is_given = matches!(
+            self.source(settings::STORAGE),
+            Some(Source::Flag | Source::Env | Source::Local)
+        );
+        match is_given || variable.is_empty() {
+            true => self.storage().ok(),
+            false => self.storage_uri(settings::STORAGE, &variable).ok(),
+        }
+    }
+
     /// The store of the write-ahead log. One in PicoMQ's database is not a store.
     pub(crate) fn wal(&self) -> Result<Option<StorageUri>, ConfigError> {
         let text = self

@@ -10,7 +10,7 @@ pub(crate) fn wrap(text: &str, width: usize) -> Vec<String> {
     }
     let mut lines = Vec::new();
     let mut line = String::new();
-    for word in text.split_whitespace() {
+    for word in words(text, width) {
         if !line.is_empty() {
             if line.width() + 1 + word.width() <= width {
                 line.push(' ');
@@ -30,6 +30,21 @@ pub(crate) fn wrap(text: &str, width: usize) -> Vec<String> {
     lines
 }
 
+/// The words of a text. A command in backticks counts as one while it fits, so that it can be copied.
+fn words(text: &str, width: usize) -> Vec<String> {
+    let is_open = |word: &str| word.starts_with("`aedile") && word.matches('`').count() == 1;
+    let mut words: Vec<String> = Vec::new();
+    for word in text.split_whitespace() {
+        match words.last_mut() {
+            Some(command) if is_open(command) && command.width() + 1 + word.width() <= width => {
+                command.extend([" ", word]);
+            }
+            _ => words.push(word.to_owned()),
+        }
+    }
+    words
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -40,6 +55,14 @@ mod tests {
         assert_eq!(wrap("a bcdefgh i", 5), ["a", "bcdef", "gh i"]);
         assert_eq!(wrap("注文表", 5), ["注文", "表"]);
         assert_eq!(wrap("", 5), [""]);
+    }
+
+    #[test]
+    fn a_command_stays_on_one_line() {
+        assert_eq!(
+            wrap("run `aedile check` now", 15),
+            ["run", "`aedile check`", "now"]
+        );
     }
 
     proptest::proptest! {

@@ -17,7 +17,7 @@ use crate::recovery::reported_health;
 use crate::standalone::{self, StoreUse};
 use crate::{ErrorKind, format, rollout};
 
-const BACKUP: &str = "backup";
+pub(super) const BACKUP: &str = "backup";
 const UNDELETE: &str = "undelete";
 pub(super) const RESTORE_FIRST: &str = "check --meta-url. If this is the cluster's database, stop every \
     node, and do not start PicoMQ before `aedile restore`: it would discard its write-ahead log and \

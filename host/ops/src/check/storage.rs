@@ -1,11 +1,12 @@
 //! Checks the object store: access, bucket settings, and whether it belongs to the database.
 
 use aedile_clock::SharedClock;
+use aedile_log::Reader;
 use aedile_state::State;
 use aedile_state::internal::Mode;
 
 use aedile_runtime::guard::{StoreVerdict, check_clock};
-use aedile_runtime::internal::verify_objects_with_reader;
+use aedile_runtime::internal::{Refusal, RefusalKind, Scrutiny, verify_objects_with_reader};
 use aedile_storage::{
     DeleteAccess, Found, KeyKind, Leftover, LeftoverKind, Location, StorageError, Store,
     StoreOptions, StoreProbe, StoreReport, Versioning, key_kind,
@@ -13,7 +14,9 @@ use aedile_storage::{
 
 use super::database::Database;
 use super::{Finding, Findings, NodeSettings, recovery};
-use crate::ErrorKind;
+use crate::account::heartbeats;
+use crate::standing::report::of_running_nodes;
+use crate::{ErrorKind, standing};
 
 const TOPIC: &str = "storage";
 const MAX_CLOCK_OFFSET_MS: u64 = 60_000;
@@ -68,6 +71,13 @@ pub(super) async fn check(
         }
         Database::Unreadable => return Ok(()),
     };
+    // The later checks report a store or a database that fails.
+    let refusal = standing::refusal(reader, &view.state, &store, Scrutiny::Full).await;
+    if let Ok(Some(refusal)) = refusal {
+        // Their advice assumes that this is the cluster's database and store.
+        refused(reader, &refusal, findings).await;
+        return Ok(());
+    }
     match verify_objects_with_reader(reader, view, &store, &node.runtime).await {
         Ok(verdict) => ownership(verdict, Mode::of(&view.state), findings),
         Err(error) => findings.error(TOPIC, &error),
@@ -79,6 +89,20 @@ pub(super) async fn check(
     }
     super::modules::check(&view.state, &store, findings).await;
     recovery::check(node, (reader, view), (&store, versioned), findings).await
+}
+
+/// Reports why a node would run no job. The reason has the advice.
+async fn refused(reader: &Reader, refusal: &Refusal, findings: &mut Findings) {
+    let are_nodes_refused = async || match heartbeats(reader).await {
+        Ok((nodes, _, now)) => of_running_nodes(&nodes, now).is_some(),
+        Err(_) => false,
+    };
+    match refusal.kind {
+        // The other nodes may have crashed, and a failed check could keep their successor from starting.
+        RefusalKind::Copy if !are_nodes_refused().await => findings.warn(TOPIC, refusal, ""),
+        RefusalKind::Outdated => findings.fail(recovery::BACKUP, ErrorKind::Storage, refusal, ""),
+        _ => findings.fail(TOPIC, ErrorKind::Storage, refusal, ""),
+    }
 }
 
 /// Reports whether `multipart` can list and date the store's uploads.

@@ -36,7 +36,7 @@ impl Controls<'_> {
     pub async fn accept_clock(&self) -> Result<i64, Error> {
         let log = self.open().await?;
         let result = accept_clock(&log, self.clock(), self.by()).await;
-        self.close(&log, result.map(|now| now.0).map_err(Error::from))
+        self.close_changed(&log, result.map(|now| now.0).map_err(Error::from))
             .await
     }
 }

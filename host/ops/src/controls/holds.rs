@@ -60,7 +60,7 @@ impl Controls<'_> {
                 state,
             })
         };
-        self.close(&log, result.await).await
+        self.close_changed(&log, result.await).await
     }
 
     /// Releases every hold on a target. [`RESTORE_HOLDER`] stands for all that restores have placed.
@@ -84,6 +84,6 @@ impl Controls<'_> {
             }
             Ok(Released { holds })
         };
-        self.close(&log, result.await).await
+        self.close_changed(&log, result.await).await
     }
 }

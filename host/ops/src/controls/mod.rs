@@ -12,6 +12,7 @@ use aedile_runtime::parked::{self, Asked, ParkedList};
 
 pub use self::holds::{Held, Released};
 pub use self::leases::{Frozen, StepDown, SteppedDown, Unfrozen, find_lease};
+use crate::standing::notices::{Effect, log_notice};
 use crate::{Author, Cluster, Error};
 
 /// An operator's actions on holds, leases and parked objects. They have the same preconditions
@@ -99,6 +100,16 @@ impl<'a> Controls<'a> {
             Access::Database(cluster) => Ok(cluster.open_log().await?),
             Access::Node(node) => Ok(node.log().clone()),
         }
+    }
+
+    /// [`Controls::close`] for an action that a backup would hold.
+    async fn close_changed<T>(&self, log: &Log, result: Result<T, Error>) -> Result<T, Error> {
+        if let Access::Database(cluster) = self.access
+            && result.is_ok()
+        {
+            log_notice(cluster, log, Effect::Changed).await;
+        }
+        self.close(log, result).await
     }
 
     /// Closes a log from [`Controls::open`] unless it is the node's, and passes `result` on.

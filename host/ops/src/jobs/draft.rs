@@ -290,7 +290,7 @@ impl Drafter<'_> {
             JobOutcome::Valid => {
                 check_storable(&report.record, &report.requested, report.run_limits)?;
                 rollout::check_name_is_free(cluster, name).await?;
-                upload.check_store(editor).await?;
+                upload.check_store(cluster, editor).await?;
                 if self.options.force {
                     upload.validate(cluster, &report.record).await?;
                     report.notes.push(SKIPPED_PREFLIGHT.to_owned());

@@ -28,6 +28,7 @@ use self::draft::{Drafter, Step};
 pub use self::file::{Entry, JobsFile};
 pub use self::report::{Job, JobOutcome, Kept, Mistake};
 use crate::module::{Module, builtin_job};
+use crate::standing::notices::{Effect, log_notice};
 use crate::{Author, Cluster, Deploy, Error, ErrorKind, Grants, local, rollout};
 
 /// What the operator has decided on the command line.
@@ -156,6 +157,10 @@ impl JobsPlan {
             }
             plan.not_in_file = deployed_jobs(&log.view().state);
             plan.not_in_file.retain(|name| !file.has(name));
+            // Otherwise the notice follows the changes.
+            if options.previews_all || plan.pending() == 0 {
+                log_notice(cluster, &log, Effect::Unchanged).await;
+            }
             Ok(plan)
         };
         let planned = planned.await;
@@ -211,6 +216,7 @@ impl JobsPlan {
             return Ok(());
         }
         let log = cluster.open_log().await?;
+        let index = log.view().index;
         let written = async {
             let jobs = self.jobs.iter_mut();
             for job in jobs.filter(|job| job.outcome == JobOutcome::Valid) {
@@ -222,6 +228,7 @@ impl JobsPlan {
             Ok(())
         };
         let written = written.await;
+        log_notice(cluster, &log, Effect::since(index, &log)).await;
         log.close().await;
         written
     }

@@ -31,8 +31,9 @@ pub use self::archive::{BackupChain, Backups};
 pub use self::offsets::Offsets;
 pub use self::rename::{Rename, Renamed};
 pub use self::restore::{
-    Base, Changes, Consent, Diagnosis, LeftOut, NameChange, ProducerReset, RESTORE_HOLDER, Restore,
-    RestoreOutcome, RestoreReport, RestoredStream, StreamRecords,
+    Base, Changes, Consent, Diagnosis, LeftOut, NameChange, PluginChange, PluginChangeKind,
+    ProducerReset, RESTORE_HOLDER, Restore, RestoreOutcome, RestoreReport, RestoredStream,
+    StreamRecords,
 };
 pub(crate) use self::restore::{WalComparison, compare_wal};
 pub(crate) use self::status::reported_health;

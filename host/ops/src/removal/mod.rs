@@ -11,7 +11,7 @@ use aedile_runtime::RuntimeOptions;
 use aedile_runtime::guard::{StoreVerdict, verify_store_with_reader};
 use aedile_runtime::internal::delete_keys;
 use aedile_state::State;
-use aedile_storage::internal::own_key;
+use aedile_storage::internal::{CLUSTER_ID_KEY, own_key};
 use aedile_storage::{FileError, FileKey, Store, Stored};
 use futures_util::future::try_join_all;
 use serde::Serialize;
@@ -85,7 +85,10 @@ impl Selection {
         store: Option<&Store>,
         check: impl AsyncFn() -> Result<(), Error>,
     ) -> Result<(), Error> {
-        for files in self.files.chunks(BATCH) {
+        // Without its id, the store would be refused when an interrupted removal is repeated.
+        let is_id = |key: &&FileKey| key.as_str() == CLUSTER_ID_KEY;
+        let (id, others): (Vec<_>, Vec<_>) = self.files.iter().partition(is_id);
+        for files in others.chunks(BATCH).chain(id.chunks(1)) {
             check().await?;
             let store = store.ok_or(Error::NoStorage)?;
             let deletes = files

@@ -16,6 +16,8 @@ use serde::Serialize;
 use super::{BATCH, Connections, file_error, list_files, verify_store};
 use crate::cluster::Mode;
 use crate::module_use::{self, Deletion};
+use crate::standing::check_deletion;
+use crate::standing::notices::{Effect, log_notice};
 use crate::{Cluster, Error, check_name};
 
 /// Releases up to 0.1.2 reserve no module, so a new one may be about to be deployed.
@@ -148,6 +150,7 @@ async fn prune(
     mode: Mode,
 ) -> Result<(Prune, PrunedModules), Error> {
     let store = cluster.store()?;
+    check_deletion(reader, &log.view().state, &store).await?;
     let view = log.view();
     let history = crate::prune::plan(log, name, keep).await?;
     let archived = in_backups(&store, reader, &view.state).await?;
@@ -179,5 +182,6 @@ async fn prune(
     counts.in_use += (unused.len() - deleted.len()) as u64;
     counts.deleted = deleted.len() as u64;
     counts.bytes = deleted.iter().map(|module| module.size()).sum();
+    log_notice(cluster, log, Effect::since(view.index, log)).await;
     Ok((history, counts))
 }

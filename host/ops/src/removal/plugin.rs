@@ -8,6 +8,8 @@ use aedile_storage::{FileKey, Store};
 use super::modules::{self, Module};
 use super::{Connections, Removed, Selection, file_error};
 use crate::cluster::Mode;
+use crate::standing::check_deletion;
+use crate::standing::notices::{Effect, log_notice};
 use crate::{Cluster, Error, check_name, local, rollout};
 
 /// What purging a plugin deletes.
@@ -64,6 +66,7 @@ impl Cluster {
         mode: Mode,
     ) -> Result<Purge, Error> {
         let store = self.store()?;
+        check_deletion(reader, &log.view().state, &store).await?;
         let view = log.view();
         let prune = Prune::plan(&view.state, name, None, None)?;
         require_removed(log, name).await?;
@@ -96,6 +99,7 @@ impl Cluster {
             selection.remove(log, Some(&store), check).await?;
             modules::delete((log, &store, &self.clock), &unused, |key| !is_purged(key)).await?;
             prune.apply(log).await?;
+            log_notice(self, log, Effect::since(view.index, log)).await;
         }
         Ok(Purge {
             history: prune,

@@ -2,15 +2,22 @@
 
 use aedile_lease::{Freezer, RESERVED};
 use aedile_log::{Reader, View, internal};
-use aedile_runtime::internal::{Excluded, Lineage, PLUGIN_KEYS, is_pending};
+use aedile_runtime::internal::{
+    Excluded, Lineage, PLUGIN_KEYS, Scrutiny, Standing, is_pending, standing,
+};
 use aedile_runtime::parked::ParkedList;
 use aedile_runtime::{LeaseStatus, hold};
 use aedile_state::internal::Mode;
-use aedile_storage::internal::OWN_PREFIX;
+use aedile_storage::Store;
+use aedile_storage::internal::{CLUSTER_ID_KEY, OWN_PREFIX, PRESENCE_KEY, own_key};
 use serde::Serialize;
 
-use super::{Removed, Selection};
+use super::{REQUEST_TIMEOUT, Removed, Selection};
+use crate::standing::check_deletion;
+use crate::standing::report::responsive_store;
 use crate::{Cluster, Error, format, rollout};
+
+const CLUSTER_FILES: [&str; 2] = [PRESENCE_KEY, CLUSTER_ID_KEY];
 
 /// How to uninstall. The default is a preview that keeps the files.
 #[derive(Clone, Copy, Debug, Default)]
@@ -83,6 +90,10 @@ impl Cluster {
         let store = request.files.then(|| self.store()).transpose()?;
         if let Some(store) = &store {
             selection.add_files(store, OWN_PREFIX).await?;
+            // An interrupted uninstall can have removed every file, including the id.
+            if selection.totals.files > 0 {
+                check_deletion(reader, &view.state, store).await?;
+            }
             selection.verify(reader, &view, store).await?;
         }
         let blocks = |it: &LeaseStatus| {
@@ -111,14 +122,58 @@ impl Cluster {
             ));
         }
         if request.write && selection.totals != Removed::default() {
+            let vacant = match request.files {
+                true => None,
+                false => Box::pin(self.vacant_store(reader, &view)).await,
+            };
             let log = self.open_log().await?;
             let check = async || require_unused(reader, &log.view()).await.map(drop);
             let removed = selection.remove(&log, store.as_ref(), check).await;
             log.close().await;
             removed?;
+            if let Some(store) = vacant {
+                report.warnings.extend(release(&store).await);
+            }
         }
         Ok(report)
     }
+
+    /// A standalone cluster's store, if its id is all that would keep another cluster from using it.
+    async fn vacant_store(&self, reader: &Reader, view: &View) -> Option<Store> {
+        if !Mode::of(&view.state).pairs_with_store() {
+            return None;
+        }
+        let store = responsive_store(self).await?;
+        let files = store
+            .list(OWN_PREFIX, None, CLUSTER_FILES.len() + 1)
+            .await
+            .ok()?;
+        if !files
+            .iter()
+            .all(|it| CLUSTER_FILES.contains(&it.key.as_str()))
+        {
+            return None;
+        }
+        let standing = standing(reader, &store, Scrutiny::Conclusive).await.ok()?;
+        (standing == Standing::Active).then_some(store)
+    }
+}
+
+/// Deletes the files that tie a store to its cluster. Returns a warning if that fails.
+async fn release(store: &Store) -> Option<String> {
+    for key in CLUSTER_FILES {
+        let deleting = async {
+            store
+                .delete_file(&own_key(key)?, &|| Some(REQUEST_TIMEOUT))
+                .await
+        };
+        if let Err(error) = deleting.await {
+            return Some(format!(
+                "delete {CLUSTER_ID_KEY} before another cluster uses the store: {error}"
+            ));
+        }
+    }
+    None
 }
 
 /// Fails if a node runs or a hold is in force. Returns the leases.

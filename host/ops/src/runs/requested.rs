@@ -13,6 +13,7 @@ use aedile_runtime::runs::{self, Run};
 use aedile_state::State;
 
 use super::POLL_INTERVAL;
+use crate::standing::notices::{Effect, log_notice};
 use crate::{Author, Cluster, Editor, Error, ErrorKind, check_name};
 
 /// How long a lookup waits for the end of the log.
@@ -396,6 +397,11 @@ pub async fn follow_request(
             RunTarget::Existing(id) => queue.find(id).await?,
             RunTarget::Resume(id) => queue.resume(id).await?,
         };
+        let effect = match target {
+            RunTarget::Existing(_) => Effect::Unchanged,
+            _ => Effect::of_request(&request.plugin),
+        };
+        log_notice(cluster, &log, effect).await;
         (queue.observe(&cluster.clock, request, timeout, observer)).await
     })
     .await;
@@ -457,7 +463,9 @@ pub async fn wait(cluster: &Cluster, id: &str, timeout: Duration) -> Result<Requ
 /// As [`RunQueue::cancel`].
 pub async fn cancel(cluster: &Cluster, id: &str, author: &Author) -> Result<RequestedRun, Error> {
     let log = cluster.open_log().await?;
+    let index = log.view().index;
     let result = RunQueue::new(&log).cancel(id, author).await;
+    log_notice(cluster, &log, Effect::since(index, &log)).await;
     log.close().await;
     result
 }

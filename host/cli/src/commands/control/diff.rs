@@ -116,7 +116,7 @@ fn is_digest(text: &str) -> bool {
 }
 
 /// Prints one line for each changed setting, after a label. A module is named by its digest alone.
-pub(super) fn print_lines(label: &str, changes: &[Difference]) {
+pub(crate) fn print_lines(label: &str, changes: &[Difference]) {
     let is_detail = |key: &str| key.starts_with("module.") && key != "module.digest";
     for Difference {
         key, before, after, ..

@@ -2,6 +2,7 @@
 
 use std::io::{self, Read as _};
 
+use aedile_ops::internal::{Effect, log_notice};
 use aedile_ops::keys::{KeyChange, KeyList, Keys, MAX_VALUE_BYTES};
 use aedile_ops::{Outcome, format};
 use anyhow::Context as _;
@@ -38,8 +39,12 @@ pub(crate) async fn keys(config: &Config, leaf: &ArgMatches, action: &str) -> an
         }
         _ => return read(config, name, action, &key()).await,
     };
-    let log = commands::database(config)?.open_log().await?;
+    let cluster = commands::database(config)?;
+    let log = cluster.open_log().await?;
     let outcome = aedile_ops::keys::change(&log, name, change).await;
+    if let Ok(outcome) = outcome {
+        log_notice(&cluster, &log, Effect::of(outcome)).await;
+    }
     log.close().await;
     match outcome? {
         outcome if json => output::json(&json!({"plugin": name, "outcome": outcome}))?,

@@ -2,7 +2,7 @@
 
 mod activity;
 mod apply;
-mod diff;
+pub(crate) mod diff;
 pub(crate) mod flags;
 mod input;
 mod keys;
@@ -48,7 +48,6 @@ pub(crate) fn cluster(config: &Config, change: Option<&Change>) -> anyhow::Resul
         cluster.engine = config.engine()?;
         cluster.compile = config.compile();
     }
-    cluster.storage = config.storage().ok();
     if let Some(Change::Deploy(_) | Change::Import(_)) = change {
         prepare_deploys(config, &mut cluster)?;
     }

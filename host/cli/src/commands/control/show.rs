@@ -23,10 +23,7 @@ use crate::settings;
 /// Show one plugin.
 pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
     let name = name(leaf)?;
-    let reader = commands::reader(config, &commands::clock()).await?;
-    let account = Account::read(&reader).await;
-    reader.close().await;
-    let account = account?;
+    let account = commands::read_account(config).await?;
     let (view, now) = (&account.view, account.now);
     let in_cluster = account.plugin(name);
     let on_probation = in_cluster.is_some_and(|it| it.is_on_probation(&view.state));
@@ -79,8 +76,10 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
             "health": account.health(name),
             "on_probation": on_probation,
             "state_version": state_version,
+            "refusal": account.refusal,
         }))?;
     } else {
+        commands::print_refusal(account.refusal.as_ref());
         let run_limits = match (&live, &candidate) {
             (Some(live), _) => live.run_limits,
             (None, Some(candidate)) => candidate.run_limits,

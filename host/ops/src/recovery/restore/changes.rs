@@ -9,6 +9,7 @@ use aedile_runtime::{Builtin, control, hold};
 use aedile_state::{Registry, State, StreamId};
 use serde::Serialize;
 
+use super::plugins::{self, PluginChange};
 use super::report::RestoredStream;
 use super::revived::Revived;
 use super::sources::{SetAside, Sources};
@@ -39,6 +40,8 @@ pub struct Changes {
     pub returned: Vec<StreamRecords>,
     /// The streams that get another name.
     pub names: Vec<NameChange>,
+    /// The plugins whose module or settings change.
+    pub plugins: Vec<PluginChange>,
     /// For each plugin, how many of its keys are set back, added or removed.
     pub plugin_keys: BTreeMap<String, u64>,
     /// The same for the keys that belong neither to PicoMQ nor to one plugin.
@@ -142,6 +145,7 @@ impl Changes {
         }
         self.compare_names(states);
         self.compare_keys(states);
+        self.plugins = plugins::compare(states.current, states.restored);
         if let Some(fork) = states.fork {
             self.compare_decisions(fork, states.restored);
         }

@@ -4,7 +4,7 @@
 //!   with `succession` and `recorded`, and `evidence` reads the rest.
 //! - **Decide.** `fork` detects another history, and `boundary` says whose each write is. `sources`,
 //!   `refused`, `select` and `streams` find each stream's records. `rebuild` and `keys` turn them into
-//!   a state, which `changes` and `consent` describe.
+//!   a state, which `changes`, `plugins` and `consent` describe. `ownership` keeps standalone clusters apart.
 //! - **Write.** `write` adds only new keys to the store, and the only change to the database is one
 //!   snapshot, so an interrupted restore can be repeated.
 
@@ -19,6 +19,8 @@ mod inventory;
 mod keys;
 mod logs;
 mod lost_rows;
+mod ownership;
+mod plugins;
 mod rebuild;
 mod recorded;
 mod refused;
@@ -50,6 +52,8 @@ pub use self::changes::{Changes, NameChange, ProducerReset, StreamRecords};
 use self::evidence::Evidence;
 use self::inventory::Inventory;
 pub(crate) use self::lost_rows::{WalComparison, compare_wal};
+use self::ownership::Ownership;
+pub use self::plugins::{PluginChange, PluginChangeKind};
 pub use self::rebuild::RESTORE_HOLDER;
 use self::rebuild::{Context, Plan, check_skipped_ids, rebuild};
 pub use self::report::{
@@ -217,6 +221,8 @@ impl Cluster {
                     break (database, evidence, plan);
                 }
             };
+            let ownership = Ownership::read(&data, database.as_ref(), request, &plan.report).await;
+            ownership.check(request, &mut plan.report)?;
             if !request.write || plan.report.outcome == RestoreOutcome::Unchanged {
                 return Ok(plan.report);
             }
@@ -231,7 +237,7 @@ impl Cluster {
                             .await?;
                     check_stopped(running.as_deref(), request)?;
                 }
-                if let Some(database) = &database {
+                if let Some(database) = database.as_ref().filter(|_| ownership.may_archive()) {
                     Box::pin(write::back_up_database(
                         &data,
                         &mut evidence,
@@ -334,6 +340,9 @@ impl Planner<'_> {
             warnings: Vec::new(),
         };
         let mut origin = Box::pin(histories.choose(self.request)).await?;
+        if let Some(state) = state {
+            ownership::check_cluster(state, &origin)?;
+        }
         let latest = &origin.latest;
         (inventory.add_registered_logs(latest, self.wal, &mut self.node_wals, progress)).await?;
         if inventory.wal.is_empty() && Mode::of(latest).has_streams() {

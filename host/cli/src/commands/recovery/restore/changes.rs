@@ -1,10 +1,13 @@
 //! Shows how a restore changes the current state.
 
-use aedile_ops::recovery::{Changes, NameChange, ProducerReset, StreamRecords};
+use aedile_ops::recovery::{
+    Changes, NameChange, PluginChange, PluginChangeKind, ProducerReset, StreamRecords,
+};
 
+use crate::commands::control::diff::print_lines;
 use crate::output::{self, format};
 
-/// Prints a line for each kind of change. Each names up to `limit` items.
+/// Prints a line for each kind of change. Each names up to `limit` items, but no plugin is left out.
 pub(super) fn print(changes: &Changes, limit: Option<usize>) {
     let list = |items: Vec<String>| {
         let (shown, more) = output::cut(&items, limit);
@@ -100,12 +103,24 @@ pub(super) fn print(changes: &Changes, limit: Option<usize>) {
             ),
         ),
     ];
-    if lines.iter().any(|(_, text)| text.is_some()) {
+    if lines.iter().any(|(_, text)| text.is_some()) || !changes.plugins.is_empty() {
         output::heading("changes");
     }
     for (kind, text) in lines {
         text.inspect(|text| output::line(&format!("  {kind:<10} {text}")));
     }
+    changes.plugins.iter().for_each(plugin);
+}
+
+fn plugin(change: &PluginChange) {
+    let label = format!("  {:<10} {}", "plugin", change.plugin.escape_debug());
+    match change.kind {
+        PluginChangeKind::Removed => return output::line(&format!("{label} loses its deployment")),
+        PluginChangeKind::Added => output::line(&format!("{label} is deployed")),
+        _ => {}
+    }
+    print_lines(&format!("{label}: "), &change.live);
+    print_lines(&format!("{label}, candidate: "), &change.candidate);
 }
 
 fn label(stream: u64, name: Option<&str>) -> String {
