@@ -1,14 +1,16 @@
 //! Tells an operator about commits that a standalone database has lost.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use aedile_log::LogError;
+use aedile_log::{Log, LogError, LogHealth, View};
 use aedile_runtime::control;
 use aedile_runtime::internal::LossRecord;
 use aedile_state::State;
 use aedile_state::internal::Mode;
 
-use crate::{Error, Outcome, Report, format};
+use crate::rollout::CATCH_UP_TIMEOUT;
+use crate::{Outcome, Report, format};
 
 /// How long a loss is reported. A job that waits because of it is reported until that ends.
 const REPORTED_MS: i64 = 24 * 3_600_000;
@@ -35,20 +37,32 @@ pub(crate) fn warning(state: &State, now: i64) -> Option<String> {
     Some(text)
 }
 
-/// Fails if the database has lost revision `number` of a change. Another may have taken its number.
-pub(crate) fn check_survived(state: &State, report: &Report, number: u64) -> Result<(), Error> {
-    let name = &report.plugin;
-    let has_survived = match control::revision(state, name, number) {
+/// The current view. Fails if the database may have lost revision `number` of a change.
+pub(crate) async fn view_with_change(
+    log: &Log,
+    report: &Report,
+    number: u64,
+) -> Result<Arc<View>, LogError> {
+    let view = log.catch_up(CATCH_UP_TIMEOUT).await;
+    let is_in_doubt = match &view {
+        Ok(view) => !has_change(&view.state, report, number),
+        Err(_) => matches!(*log.health().borrow(), LogHealth::WentBack { .. }),
+    };
+    if is_in_doubt && Mode::of(&log.view().state).reloads_after_lost_rows() {
+        return Err(LogError::Stopped(format!(
+            "the database has lost rows, which may include this change; repeat it unless `aedile \
+             plugin history {}` shows it",
+            report.plugin
+        )));
+    }
+    view
+}
+
+/// Another revision may have taken the number of a lost one.
+fn has_change(state: &State, report: &Report, number: u64) -> bool {
+    match control::revision(state, &report.plugin, number) {
         Some(Ok(stored)) if report.outcome == Outcome::Written => stored.record == report.record,
         Some(_) => true,
-        None => number < control::first_number(state, name),
-    };
-    if has_survived || !Mode::of(state).reloads_after_lost_rows() {
-        return Ok(());
+        None => number < control::first_number(state, &report.plugin),
     }
-    let reason = format!(
-        "the database has lost revision {number} of `{name}`; see `aedile plugin history {name}`, \
-         and repeat the change"
-    );
-    Err(LogError::Stopped(reason).into())
 }

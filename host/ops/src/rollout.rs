@@ -550,8 +550,7 @@ pub(crate) async fn wait_since(
         let now = log.database_now().await?.0;
         // Heartbeats are read first, so the view has every revision that they mention.
         let nodes: Vec<_> = live(&log.records().nodes().await?, now).cloned().collect();
-        let view = log.catch_up(CATCH_UP_TIMEOUT).await?;
-        crate::lost_commits::check_survived(&view.state, report, number)?;
+        let view = crate::lost_commits::view_with_change(log, report, number).await?;
         let course = follow(&view.state, report, number);
         let carrier = course.carrier;
         let rows = match course.verdict {

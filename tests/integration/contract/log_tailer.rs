@@ -1,7 +1,11 @@
 //! What the client does with a log that cannot be read on, or that went back.
 #![allow(clippy::unwrap_used, reason = "a test ends with what went wrong")]
 
+use aedile_log::internal::{
+    for_term, is_void, mark_settled, reloads, survive_losses, unsettled_loss,
+};
 use aedile_log::{Log, LogError, LogErrorKind, LogHealth, LogOptions};
+use aedile_state::internal::STANDALONE_KEY;
 use aedile_state::{State, codec};
 use aedile_tests_support::databases::{Database, Kind, Raw};
 use aedile_tests_support::for_each_database;
@@ -15,6 +19,8 @@ for_each_database!(
     a_hole_without_a_snapshot_is_named,
     a_corrupt_snapshot_is_named,
     forgotten_rows_are_noticed,
+    only_a_node_reloads_a_standalone_log_and_its_earlier_terms_are_void,
+    a_node_does_not_reload_picomqs_log,
     another_row_at_the_last_index_is_noticed,
     a_snapshot_that_went_back_is_noticed,
     a_restored_backup_that_grew_again_is_noticed,
@@ -130,6 +136,50 @@ fn went_back(health: &LogHealth) {
 
 async fn forgotten_rows_are_noticed(kind: Kind) {
     let (_database, log, mut raw) = fresh(kind).await;
+    raw.run("DELETE FROM meta_log WHERE idx > 1").await.unwrap();
+    went_back(&ended(&log, &mut raw).await);
+    log.close().await;
+}
+
+async fn only_a_node_reloads_a_standalone_log_and_its_earlier_terms_are_void(kind: Kind) {
+    let database = Database::create(kind).await.unwrap();
+    let node = open(&database.url(), LogOptions::default()).await.unwrap();
+    let command = open(&database.url(), LogOptions::default()).await.unwrap();
+    let mut raw = database.raw().await.unwrap();
+    survive_losses(&node, |_, _| false);
+    for key in [STANDALONE_KEY, "lost", "also-lost"] {
+        node.propose(vec![put(key, "1")]).await.unwrap();
+    }
+    command.catch_up(BOUND).await.unwrap();
+    let earlier = for_term(&node);
+    raw.run("DELETE FROM meta_log WHERE idx > 1").await.unwrap();
+    went_back(&ended(&command, &mut raw).await);
+    assert_eq!(node.catch_up(BOUND).await.unwrap().index, 1);
+    let loss = unsettled_loss(&node).unwrap();
+    assert_eq!(
+        (reloads(&node), loss.former.index, loss.lost_rows),
+        (1, 3, 2)
+    );
+
+    let premature = for_term(&node);
+    mark_settled(&node, &loss);
+    for term in [earlier, premature] {
+        assert!(is_void(&term) && term.catch_up(BOUND).await.is_err());
+        let refused = term.propose(vec![put("late", "1")]).await;
+        assert!(matches!(refused, Err(LogError::NotAppended { .. })));
+    }
+    for_term(&node)
+        .propose(vec![put("next", "1")])
+        .await
+        .unwrap();
+    assert_eq!(node.tip().await.unwrap(), 2);
+    command.close().await;
+    node.close().await;
+}
+
+async fn a_node_does_not_reload_picomqs_log(kind: Kind) {
+    let (_database, log, mut raw) = fresh(kind).await;
+    survive_losses(&log, |_, _| false);
     raw.run("DELETE FROM meta_log WHERE idx > 1").await.unwrap();
     went_back(&ended(&log, &mut raw).await);
     log.close().await;
