@@ -21,6 +21,10 @@ use crate::{LeaseError, LeaseName, LeaseOptions};
 
 /// The timeout of one database request.
 const LIMIT: Duration = Duration::from_secs(5);
+/// The timeout of one login.
+const LOGIN_LIMIT: Duration = Duration::from_secs(10);
+/// The timeout of a whole change, which logs in several times.
+const TOTAL_LIMIT: Duration = Duration::from_secs(30);
 /// The maximum number of attempts when the row changes concurrently.
 const ATTEMPTS: usize = 10;
 
@@ -229,14 +233,17 @@ impl Freezer {
         };
         let reserves = self.reserves && *name == LeaseName::Shared;
         let connector = store::reserving::connector(&options, holder, Arc::new(reserves.into()))?;
-        connector.connect().await.map_err(unchanged)
+        match self.clock.timeout(LOGIN_LIMIT, connector.connect()).await {
+            Ok(connected) => connected.map_err(unchanged),
+            Err(elapsed) => Err(LeaseError::Unchanged(elapsed.to_string())),
+        }
     }
 
     async fn bounded<T>(
         &self,
         work: impl Future<Output = Result<T, LeaseError>>,
     ) -> Result<T, LeaseError> {
-        match self.clock.timeout(2 * LIMIT, work).await {
+        match self.clock.timeout(TOTAL_LIMIT, work).await {
             Ok(done) => done,
             Err(elapsed) => Err(LeaseError::Unchanged(elapsed.to_string())),
         }

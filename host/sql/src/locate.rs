@@ -109,7 +109,7 @@ async fn needs_search_path(host: &PgConnectOptions, path: &str) -> Result<bool, 
     if default.is_some() && named.is_none() {
         tracing::warn!(
             "the schema named in the database URL has no meta_log, so the one in the default \
-             schema is used, as PicoMQ does; remove or correct the parameter"
+             schema is used, as PicoMQ does; if that is the intended cluster, remove the parameter"
         );
         return Ok(false);
     }

@@ -80,6 +80,7 @@ impl Postgres {
         let pool = PgPoolOptions::new()
             .max_connections(1)
             .acquire_timeout(LOGIN_LIMIT.max(self.lease.timeout))
+            .acquire_slow_threshold(LOGIN_LIMIT)
             .idle_timeout(None)
             .max_lifetime(None)
             .test_before_acquire(false)

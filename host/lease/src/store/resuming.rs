@@ -19,6 +19,8 @@ use super::{Connector, Session, StoreError};
 /// How long a login is continued.
 pub(super) const LOGIN_LIMIT: Duration = Duration::from_secs(15);
 
+const FEWEST_LOGIN_ROUND_TRIPS: u32 = 3;
+
 type Connected = Result<Box<dyn Session>, StoreError>;
 
 struct Login {
@@ -71,19 +73,26 @@ impl Resuming {
         polled
     }
 
-    async fn start_or_resume(&self) -> Connected {
+    /// Also returns when the login began that has ended first.
+    async fn start_or_resume(&self, now: BootInstant) -> (Connected, BootInstant) {
         let kept = poll_fn(|context| self.poll_kept(context));
         let started = self.login().as_ref().map(|login| login.started);
-        if started.is_none_or(|started| self.clock.boot().since(started) >= LOGIN_LIMIT) {
+        let Some(started) = started.filter(|started| now.since(*started) < LOGIN_LIMIT) else {
             let server = self.server.clone();
             self.keep(Box::pin(async move { server.connect().await }));
-            return kept.await;
-        }
+            return (kept.await, now);
+        };
         tokio::select! {
             biased;
-            connected = kept => connected,
-            connected = self.server.connect() => connected,
+            connected = kept => (connected, started),
+            connected = self.server.connect() => (connected, now),
         }
+    }
+
+    /// The time to leave for a request after a login of this length. An attempt that has only just
+    /// begun always has it.
+    fn request_time(&self, login: Duration) -> Duration {
+        (login / FEWEST_LOGIN_ROUND_TRIPS).min(self.attempt_limit * 9 / 10)
     }
 }
 
@@ -93,9 +102,11 @@ impl Connector for Resuming {
         // A command connects only once, and has no next attempt.
         let caller_retries = self.was_called.swap(true, Ordering::Relaxed);
         let started = self.clock.boot();
-        let session = self.start_or_resume().await?;
-        let elapsed = self.clock.boot().since(started);
-        if caller_retries && elapsed > self.attempt_limit * 3 / 4 {
+        let (connected, login_started) = self.start_or_resume(started).await;
+        let session = connected?;
+        let now = self.clock.boot();
+        let remaining = self.attempt_limit.saturating_sub(now.since(started));
+        if caller_retries && remaining < self.request_time(now.since(login_started)) {
             // A request that runs out of time would take the connection with it.
             self.keep(Box::pin(ready(Ok(session))));
             return Err(StoreError::Lost(
@@ -161,7 +172,7 @@ mod tests {
         (1..20).find(|_| {
             let mut attempt = pin!(clock.timeout(ATTEMPT, async {
                 connector.connect().await.ok()?;
-                clock.sleep(ATTEMPT / 5).await;
+                clock.sleep((later / 4).min(ATTEMPT * 4 / 5)).await;
                 Some(())
             }));
             loop {

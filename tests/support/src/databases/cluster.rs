@@ -230,7 +230,11 @@ impl Cluster {
         self.watch = Some(command.spawn()?);
         let clock: SharedClock = Arc::new(SystemClock);
         let end = clock.boot() + START;
-        let url = self.maintenance_url();
+        let mut url = self.maintenance_url();
+        if self.kind == Kind::Postgres {
+            // A test may have installed a certificate that the driver refuses.
+            url += "?sslmode=disable";
+        }
         while clock.boot() < end {
             if super::Raw::connect(&url).await.is_ok() {
                 return Ok(());
