@@ -48,7 +48,8 @@ impl Account {
         let view = reader.view().await?;
         let plugins = cluster_plugins(None, &nodes, &leases, now);
         let jobs = facts.assess(&view.state, &nodes, &plugins, now);
-        let refusal = known_refusal(reader, &view.state, (&nodes, now), Some(cluster)).await;
+        let refusal =
+            known_refusal(reader, &view.state, (&nodes, &leases, now), Some(cluster)).await;
         Ok(Self {
             now,
             view,

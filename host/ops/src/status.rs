@@ -154,7 +154,7 @@ impl ClusterStatus {
         let (nodes, leases, now) = heartbeats(reader).await?;
         let runs = reader.runs(runs).await?.into_iter();
         let divergences = reader.divergences().await?.into_iter();
-        let refusal = known_refusal(reader, &view.state, (&nodes, now), cluster).await;
+        let refusal = known_refusal(reader, &view.state, (&nodes, &leases, now), cluster).await;
         let mut warnings = Vec::from_iter(refusal.iter().map(ToString::to_string));
         warnings.extend(review::cluster(&view.state, &Nodes::new(&nodes, now), own));
         warnings.extend(crate::lost_commits::warning(&view.state, now));

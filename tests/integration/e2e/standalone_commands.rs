@@ -200,6 +200,20 @@ async fn a_superseded_database_leaves_its_successors_store_as_it_is() {
     assert_ne!(shell.json("restore --yes")["warnings"], json!([]));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_that_has_fallen_behind_fails_its_check_without_advice_to_take_over() {
+    let mut shell = cluster();
+    shell.copy("original", "copy");
+    let _node = shell.node("a", "");
+    shell.aedile(0, "plugin run backup --wait 2m");
+    select(&mut shell, "copy", "store");
+    assert_eq!(refusal(&shell), "copy");
+    let text = shell.aedile(5, "check") + &shell.aedile(0, "plugin disable job");
+    for advice in ["store confirm", "aedile restore", "backup now"] {
+        assert!(!text.contains(advice), "{text}");
+    }
+}
+
 #[test]
 fn an_interrupted_uninstall_is_finished_and_frees_the_store() {
     let shell = cluster();

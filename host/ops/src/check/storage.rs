@@ -6,7 +6,7 @@ use aedile_state::State;
 use aedile_state::internal::Mode;
 
 use aedile_runtime::guard::{StoreVerdict, check_clock};
-use aedile_runtime::internal::{Refusal, RefusalKind, Scrutiny, verify_objects_with_reader};
+use aedile_runtime::internal::{Head, Refusal, RefusalKind, Scrutiny, verify_objects_with_reader};
 use aedile_storage::{
     DeleteAccess, Found, KeyKind, Leftover, LeftoverKind, Location, StorageError, Store,
     StoreOptions, StoreProbe, StoreReport, Versioning, key_kind,
@@ -75,7 +75,7 @@ pub(super) async fn check(
     let refusal = standing::refusal(reader, &view.state, &store, Scrutiny::Full).await;
     if let Ok(Some(refusal)) = refusal {
         // Their advice assumes that this is the cluster's database and store.
-        refused(reader, &refusal, findings).await;
+        refused(reader, &view.state, &store, &refusal, findings).await;
         return Ok(());
     }
     match verify_objects_with_reader(reader, view, &store, &node.runtime).await {
@@ -92,14 +92,26 @@ pub(super) async fn check(
 }
 
 /// Reports why a node would run no job. The reason has the advice.
-async fn refused(reader: &Reader, refusal: &Refusal, findings: &mut Findings) {
+async fn refused(
+    reader: &Reader,
+    state: &State,
+    store: &Store,
+    refusal: &Refusal,
+    findings: &mut Findings,
+) {
     let are_nodes_refused = async || match heartbeats(reader).await {
-        Ok((nodes, _, now)) => of_running_nodes(&nodes, now).is_some(),
+        Ok((nodes, leases, now)) => of_running_nodes(&nodes, &leases, now).is_some(),
         Err(_) => false,
+    };
+    let is_behind = async || {
+        let head = Box::pin(Head::of_reader(store, reader)).await;
+        head.is_ok_and(|head| head.refusal(state).is_some())
     };
     match refusal.kind {
         // The other nodes may have crashed, and a failed check could keep their successor from starting.
-        RefusalKind::Copy if !are_nodes_refused().await => findings.warn(TOPIC, refusal, ""),
+        RefusalKind::Copy if !are_nodes_refused().await && !is_behind().await => {
+            findings.warn(TOPIC, refusal, "")
+        }
         RefusalKind::Outdated => findings.fail(recovery::BACKUP, ErrorKind::Storage, refusal, ""),
         _ => findings.fail(TOPIC, ErrorKind::Storage, refusal, ""),
     }

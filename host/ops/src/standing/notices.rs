@@ -106,8 +106,8 @@ pub(crate) async fn notice(cluster: &Cluster, log: &Log, effect: Effect) -> Opti
     let plugins = reported
         .as_ref()
         .map(|(nodes, leases, now)| cluster_plugins(None, nodes, leases, *now));
-    let (nodes, _, now) = reported.unwrap_or_default();
-    let refusal = known_refusal(&reader, state, (&nodes, now), Some(cluster)).await;
+    let (nodes, leases, now) = reported.unwrap_or_default();
+    let refusal = known_refusal(&reader, state, (&nodes, &leases, now), Some(cluster)).await;
     reader.close().await;
     change_notice(effect, state, refusal.as_ref(), plugins.as_deref())
 }

@@ -7,6 +7,7 @@ use aedile_runtime::internal::{
     Heartbeat, Refusal, RefusalKind, Scrutiny, Standing, confirmed_at, is_pending, noted_refusal,
     standing,
 };
+use aedile_runtime::{LeaseStatus, Role};
 use aedile_state::State;
 use aedile_state::internal::Mode;
 use aedile_storage::Store;
@@ -24,23 +25,23 @@ const TIME_LIMIT: Duration = Duration::from_secs(2);
 pub(crate) async fn known_refusal(
     reader: &Reader,
     state: &State,
-    (nodes, now): (&[NodeRecord], i64),
+    (nodes, leases, now): (&[NodeRecord], &[LeaseStatus], i64),
     cluster: Option<&Cluster>,
 ) -> Option<Refusal> {
     if !Mode::of(state).pairs_with_store() || is_pending(state) {
         return None;
     }
-    // A running node has compared the histories itself.
-    let levels: &[_] = match live(nodes, now).next() {
-        Some(_) => &[Scrutiny::Quick],
-        None => &[Scrutiny::Quick, Scrutiny::Full],
+    // A leader has compared the histories itself.
+    let levels: &[_] = match has_leader(leases) {
+        true => &[Scrutiny::Quick],
+        false => &[Scrutiny::Quick, Scrutiny::Full],
     };
     let standing = match cluster {
         Some(cluster) => Box::pin(ask_store(reader, cluster, levels)).await,
         None => Standing::Unverified,
     };
     let current = standing.refusal().cloned();
-    let current = current.or_else(|| of_running_nodes(nodes, now));
+    let current = current.or_else(|| of_running_nodes(nodes, leases, now));
     if current.is_some() || !matches!(standing, Standing::Unverified) {
         return current;
     }
@@ -48,6 +49,10 @@ pub(crate) async fn known_refusal(
         None => noted_refusal(reader, state).await.ok().flatten(),
         refusal => refusal,
     }
+}
+
+fn has_leader(leases: &[LeaseStatus]) -> bool {
+    leases.iter().any(|lease| lease.holder.is_some())
 }
 
 /// The result of the last level that is completed in time.
@@ -96,8 +101,17 @@ async fn reach(cluster: &Cluster) -> Option<Store> {
 }
 
 /// The latest refusal of the running nodes, unless one of them has none.
-pub(crate) fn of_running_nodes(nodes: &[NodeRecord], now: i64) -> Option<Refusal> {
-    let refusals = live(nodes, now).map(|node| Some((node.seen, Heartbeat::of(node).refusal?)));
+pub(crate) fn of_running_nodes(
+    nodes: &[NodeRecord],
+    leases: &[LeaseStatus],
+    now: i64,
+) -> Option<Refusal> {
+    // A recent dump or copy has the heartbeat of the original's leader.
+    let is_here = |it: &Heartbeat| it.status.role != Role::Holder || has_leader(leases);
+    let refusals = live(nodes, now)
+        .map(|node| (node.seen, Heartbeat::of(node)))
+        .filter(|(_, heartbeat)| is_here(heartbeat))
+        .map(|(seen, heartbeat)| Some((seen, heartbeat.refusal?)));
     let refusals: Vec<_> = refusals.collect::<Option<_>>()?;
     let (_, latest) = refusals.into_iter().max_by_key(|(seen, _)| *seen)?;
     Some(latest)
