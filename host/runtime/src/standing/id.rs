@@ -176,14 +176,14 @@ pub async fn assign_new_id(log: &Log, store: &Store) -> Result<(), RuntimeError>
         key: STANDALONE_KEY.to_owned(),
         value: random_token(store).into(),
     });
-    let locations = vec![location];
-    commands.push(
-        Record {
-            locations,
-            confirmation: None,
-        }
-        .replace(),
-    );
+    let address = Record {
+        locations: vec![location],
+        confirmation: None,
+    };
+    // In a repeat it would be redundant, which counts as unconfirmed.
+    if Record::read(&view.state).as_ref() != Some(&address) {
+        commands.push(address.replace());
+    }
     record(log, commands).await?;
     let written = StoreId::expected(&log.view().state).write(store).await;
     written.map_err(|error| RuntimeError::Storage(error.to_string()))?;
