@@ -9,10 +9,11 @@ use aedile_tests_s3::{Objects, Quota, Request, Response};
 use bytes::Bytes;
 use http::Method;
 
+use crate::acts::Act;
 use crate::leftovers::{self, Kind, Leftovers};
 use crate::picomq::{Batch, Content};
 use crate::sites::Site;
-use crate::world::{Port, Server, World};
+use crate::world::{Nanos, Port, Server, World};
 
 /// The cluster's bucket.
 pub const OWN: &str = "bucket";
@@ -43,6 +44,8 @@ pub(crate) struct Bucket {
     pub(crate) module_reads: u64,
     /// How often each data object's delete has reached the store.
     pub(crate) delete_attempts: BTreeMap<u64, u32>,
+    /// When an Aedile process last sent a request.
+    pub(crate) last_request: Nanos,
     /// Limits the rate of bulk deletes.
     pub(crate) quota: Option<Quota>,
     /// Throttled requests per thousand.
@@ -157,7 +160,11 @@ fn leftover(request: &Request) -> Option<(Kind, u64, u64)> {
 
 /// Whether a delete only tests the permission, with a key that nothing is stored under.
 fn is_probe(request: &Request) -> bool {
-    let keys = [object_key(u64::MAX), "aedile/probe/bulk-delete".to_owned()];
+    let keys = [
+        object_key(u64::MAX),
+        "aedile/probe/bulk-delete".to_owned(),
+        "aedile/cluster/probe".to_owned(),
+    ];
     keys.into_iter()
         .any(|key| request.key == key || request.keys == [key])
 }
@@ -283,6 +290,12 @@ impl World {
 
     /// Checks a request as a machine sends it.
     fn check_request(&mut self, machine: usize, request: &Request) {
+        self.bucket.last_request = self.now;
+        let is_write = request.is_delete() || request.method == Method::PUT;
+        if is_write && !is_probe(request) && !request.key.contains("/probe") {
+            let key = request.keys.first().unwrap_or(&request.key);
+            self.acted(machine, Act::Write(key.clone()));
+        }
         if self.dated_bucket.is_some() {
             return;
         }

@@ -121,7 +121,7 @@ pub enum Suite {
     Trash,
     /// Lost and outdated databases, forks, damaged backups, rehearsals and restores.
     Disasters,
-    /// Jobs, failovers, truncation and restores without PicoMQ.
+    /// Jobs, failovers, truncation, restores, copies and wrong stores without PicoMQ.
     Standalone,
     /// Jobs with effects, run ids, attempts and deadlines, whose service and leaders fail.
     Jobs,
@@ -199,7 +199,7 @@ impl Suite {
     fn seeds_to_cover(self) -> u64 {
         match self {
             Self::Apply => 50,
-            Self::Jobs | Self::Health => 500,
+            Self::Standalone | Self::Jobs | Self::Health => 500,
             _ => 1000,
         }
     }

@@ -9,6 +9,7 @@ use aedile_lease::simulation::internal::{Call, Server as LeaseServer};
 use aedile_lease::{LeaseName, RESERVED, frozen_by};
 use async_trait::async_trait;
 
+use crate::acts::Act;
 use crate::commands::Model;
 use crate::database::Lease;
 use crate::ticks;
@@ -94,6 +95,9 @@ impl World {
             call.request,
             Request::Acquire { .. } | Request::Renew { .. }
         );
+        if extends {
+            self.acted(machine, Act::Lead);
+        }
         if extends && call.lease == self.row {
             self.renewed = self.now;
         }
@@ -198,6 +202,7 @@ impl World {
 
     /// Checks that an Aedile machine holds a plugin's lease when it starts a tick.
     pub(crate) fn begins_tick(&mut self, machine: usize, plugin: &str) {
+        self.acted(machine, Act::Tick(plugin.to_owned()));
         if self.has_fixed_leases() {
             self.needs_lease(machine, plugin, "begins a tick");
         }

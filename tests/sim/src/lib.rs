@@ -1,6 +1,7 @@
 //! Deterministic simulation of a whole cluster on one thread, driven by one seed. See
 //! `README.md`.
 
+mod acts;
 pub mod bucket;
 pub mod campaign;
 mod clock;

@@ -20,6 +20,7 @@ use aedile_storage::{Credentials, Store, StoreOptions};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
+use crate::acts::Act;
 use crate::bucket::{self, FOREIGN, OWN};
 use crate::commands;
 use crate::leases::LeaseLink;
@@ -290,6 +291,9 @@ impl World {
         let reply = self.database.carry_out(statement, now);
         if matches!(reply, Err(Failure::ReadOnly)) {
             self.fired("database read-only");
+        }
+        if let (Statement::Append { first, .. }, Ok(Reply::Landed(..))) = (statement, &reply) {
+            self.acted(machine, Act::Append(*first));
         }
         match (statement, &reply) {
             _ if !self.has_one_history => {}

@@ -12,6 +12,7 @@ use std::time::Duration;
 use aedile_lease::LeaseName;
 use aedile_runtime::compat::LeasePolicy;
 
+use crate::acts;
 use crate::bucket::Bucket;
 use crate::clock::Reading;
 use crate::cluster::Order;
@@ -114,6 +115,8 @@ pub struct World {
     pub(crate) model: Option<Model>,
     /// The ticks of the jobs, in a scenario that checks them.
     pub(crate) journal: Option<Journal>,
+    /// What the machines have done, oldest first, in a scenario that checks it.
+    pub(crate) acts: Option<Vec<acts::Entry>>,
     /// How often each kind of fault took effect.
     pub fired: BTreeMap<&'static str, u64>,
     pub(crate) wakes: Vec<(usize, Waker)>,
@@ -184,6 +187,7 @@ impl World {
             truth: Truth::new(plan),
             model: plan.setup.as_ref().map(|setup| Model::new(plan, setup)),
             journal: None,
+            acts: None,
             random: random.fork(),
             machines: Vec::new(),
             fired: BTreeMap::new(),

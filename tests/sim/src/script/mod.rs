@@ -31,7 +31,7 @@ use crate::machine::Up;
 use crate::plan::{Fault, Plan};
 use crate::run::Outcome;
 use crate::world::{Port, Shared, nanos};
-use crate::{node, operator};
+use crate::{logs, node, operator};
 
 pub use crate::database::Dump;
 pub use crate::sites::{Files, Site};
@@ -59,6 +59,11 @@ fn outcome(shared: &Shared, play: impl FnOnce()) -> Outcome {
         let what = panic.downcast::<String>().map(|text| *text);
         what.unwrap_or_else(|_| "a step panicked".to_owned())
     };
+    if world.verbose && ended.is_err() {
+        for machine in 0..world.native {
+            eprint!("the log of machine {machine}:\n{}", logs::read(machine));
+        }
+    }
     let at = Duration::from_nanos(world.now);
     Outcome {
         violation: ended.err().map(|panic| (at, describe(panic))),

@@ -134,10 +134,7 @@ impl Jobs<'_> {
             0 => sim.inject(Fault::Freeze(node, time)),
             1 => sim.inject(Fault::Lossy(node, Server::Database, time)),
             2 => sim.inject(Fault::Lossy(node, Server::Bucket, time)),
-            _ => {
-                sim.crash(node);
-                sim.boot(node);
-            }
+            _ => self.boot(node),
         }
     }
 }

@@ -1,25 +1,43 @@
-//! A cluster without PicoMQ: swaps, failovers, a growing log, and lost or outdated databases.
+//! A cluster without PicoMQ: swaps, failovers, a growing log, lost or outdated databases, copies
+//! and wrong stores. Its nodes and most commands run the command line.
 
+mod checks;
+mod copies;
 mod large_values;
+mod lost_commits;
+mod nodes;
+mod old_dumps;
+mod wrong_stores;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use aedile_engine::{Engine, Plugin};
 use aedile_ops::recovery::Restore;
 use aedile_ops::{Author, Change, Deploy, Error, Node};
 use aedile_state::{Command, Dialect, codec};
 use aedile_tests_support::guests::modules::Module;
 
+use self::checks::{OWN_NODES, PROMPTLY};
 use super::Scenario;
 use crate::database::Tables;
+use crate::node;
 use crate::plan::{Fault, Plan};
 use crate::run::Outcome;
+use crate::script::Sim;
 use crate::script::alarms::Alarm;
 use crate::world::Server;
 
 const NODES: usize = 2;
-const ACTIONS: usize = 6;
+/// The machine of a node that has the wrong database or store.
+const GUEST: usize = NODES;
+/// The job that the operator changes.
+const JOB: &str = "job";
+/// A job that nobody changes. It may have a lease of its own.
+const BYSTANDER: &str = "bystander";
+/// The seeds up to this one take two actions, to suit an unoptimised build. Later ones take ten.
+const SHORT_SEEDS: u64 = 500;
 /// The manual's interval between snapshots, and the rows that are kept below one.
 const ROW_LIMIT: u64 = 1024;
 const MAX_ROWS: usize = 2 * ROW_LIMIT as usize;
@@ -28,7 +46,39 @@ const BACKUP_DELAY: Duration = Duration::from_secs(75);
 const VERSION_KEY: &str = "aedile/kv/job/version";
 
 /// The events that a long campaign must include.
-pub(crate) const KINDS: [&str; 11] = [
+pub(crate) const KINDS: [&str; 43] = [
+    "C1: a node had a stale store",
+    "C1: a node had an empty store",
+    "C1: a node had another cluster's store",
+    "C1: a stale store did not get the first id",
+    "C1: a wrong store had the right address",
+    "C1: an empty store did not get the first id",
+    "C1: another cluster's store did not get the first id",
+    "C1: running nodes lost their store",
+    "C1: the database and the store were moved together",
+    "C1: the store was moved",
+    "C2: a job waited for a lost decision",
+    "C2: a job waited through a restart",
+    "C2: commits were lost while the store was down",
+    "C2: jobs resumed without an operator",
+    "C2: other rows replaced the lost ones",
+    "C3: a dump was loaded under running nodes",
+    "C3: a failover lost rows that a backup has",
+    "C3: a job stayed disabled through an old dump",
+    "C3: an old dump ran nothing while the store was down",
+    "C3: an old dump was kept",
+    "C3: an old dump was restored",
+    "C3: nodes started on an old dump",
+    "C4: a copy started while the store was down",
+    "C4: a copy waited beside its original",
+    "C4: a copy waited through a change of leader",
+    "C4: a copy waited through a restart",
+    "C4: a copy waited through an outage of the store",
+    "C4: a crashed cluster was moved",
+    "C4: a node kept the old address after a move",
+    "C4: an old database started before its successor",
+    "C4: an old database started beside its successor",
+    "C4: the database was moved",
     "PicoMQ started on a standalone database",
     "a job was swapped",
     "a restore to an earlier time was undone",
@@ -47,6 +97,17 @@ static VERSIONS: LazyLock<[Module; 2]> = LazyLock::new(|| {
     ["0", "1"].map(|value| Module::noter("job", &format!("1.{value}.0"), "version", value))
 });
 
+static BYSTANDER_MODULE: LazyLock<Module> =
+    LazyLock::new(|| Module::noter(BYSTANDER, "1.0.0", "note", "1"));
+
+static ENGINE: LazyLock<(Arc<Engine>, Vec<Plugin>)> = LazyLock::new(|| {
+    let builtins = node::DEFAULTS
+        .into_iter()
+        .filter_map(|name| Some(aedile_builtins::find(name)?.bytes));
+    let jobs = VERSIONS.iter().chain([&*BYSTANDER_MODULE]);
+    node::engine_with(builtins.chain(jobs.map(|module| &module.bytes[..])))
+});
+
 /// The cluster of a seed. Its nodes have no setting for running without PicoMQ.
 pub(crate) fn plan(seed: u64) -> Plan {
     Plan {
@@ -60,13 +121,14 @@ pub(crate) fn plan(seed: u64) -> Plan {
 
 /// Runs the scenario of [`plan`].
 pub(crate) fn run(plan: &Plan) -> Outcome {
-    super::play(plan, |scenario| {
-        scenario.picomq.sim.0.confirmed = false;
-        Jobs {
-            scenario,
-            version: 0,
-        }
-        .play();
+    let with_guest = Plan {
+        nodes: GUEST + 1,
+        ..plan.clone()
+    };
+    super::play(&with_guest, |scenario| {
+        scenario.picomq.sim.0.engine = ENGINE.0.clone();
+        scenario.picomq.sim.0.shared.lock().acts = Some(Vec::new());
+        Jobs { scenario }.play();
     })
 }
 
@@ -82,14 +144,15 @@ impl Scenario {
     }
 }
 
+type Action<Script> = fn(&mut Script);
+
 struct Jobs<'a> {
     scenario: &'a mut Scenario,
-    version: usize,
 }
 
 impl Jobs<'_> {
     fn play(&mut self) {
-        if self.scenario.random.in_thousand(500) {
+        if self.chance(500) {
             self.start();
             self.swap();
             let before = self.kept();
@@ -105,24 +168,67 @@ impl Jobs<'_> {
             self.start();
             self.swap();
         }
-        for _ in 0..ACTIONS {
-            match self.scenario.random.below(11) {
-                0 | 1 => self.swap(),
-                2 | 3 => self.disturb(),
-                4 | 5 => self.grow(),
-                6 => self.lose_database(),
-                7 => self.set_database_back(),
-                8 | 9 => self.rewrite_large_value(),
-                _ => self.go_back_and_undo(),
-            }
+        let lease = self.chance(400).then_some("named");
+        self.sim()
+            .expect_lease(BYSTANDER, lease.unwrap_or("shared"));
+        self.deploy(&BYSTANDER_MODULE, lease);
+        let actions: [(usize, Action<Self>); 14] = [
+            (1, Self::swap),
+            (2, Self::disturb),
+            (1, Self::grow),
+            (2, Self::lose_database),
+            (1, Self::set_database_back),
+            (1, Self::rewrite_large_value),
+            (1, Self::go_back_and_undo),
+            (6, Self::lose_commits),
+            (3, Self::load_old_dump),
+            (3, Self::run_copy),
+            (2, Self::replace_database),
+            (2, Self::relocate),
+            (5, Self::run_with_wrong_store),
+            (1, Self::lose_mount),
+        ];
+        let is_short = self.sim().0.plan.seed <= SHORT_SEEDS;
+        for _ in 0..if is_short { 2 } else { 10 } {
+            self.assert_running("a job has stopped", PROMPTLY);
+            self.scenario.random.weighted(&actions)(self);
             self.scenario
                 .picomq
                 .sim
                 .assert_only_alarms(&BTreeSet::from([Alarm::BackupStale]));
         }
-        if self.scenario.random.in_thousand(300) {
+        if self.chance(100) {
             self.start_picomq();
         }
+    }
+
+    fn sim(&mut self) -> &mut Sim {
+        &mut self.scenario.picomq.sim
+    }
+
+    fn fired(&self, event: &'static str) {
+        self.scenario.fired(event);
+    }
+
+    fn note(&mut self, step: String) {
+        self.sim().0.shared.lock().note("step", &step);
+    }
+
+    fn chance(&mut self, in_thousand: u64) -> bool {
+        self.scenario.random.in_thousand(in_thousand)
+    }
+
+    fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
+        self.scenario
+            .random
+            .pick(choices)
+            .expect("a choice")
+            .clone()
+    }
+
+    fn pause(&mut self, longest: Duration) {
+        let time = self.scenario.random.between(Duration::ZERO, longest);
+        self.advance(time);
     }
 
     fn advance(&mut self, time: Duration) {
@@ -165,41 +271,23 @@ impl Jobs<'_> {
         );
     }
 
-    fn start(&mut self) {
-        (0..NODES).for_each(|node| self.scenario.picomq.sim.boot(node));
-        self.scenario.picomq.sim.leader();
-        self.advance(Duration::from_secs(2));
-    }
-
-    fn crash(&mut self) {
-        (0..NODES).for_each(|node| self.scenario.picomq.sim.crash(node));
-        // Requests that were on their way still arrive.
-        self.advance(Duration::from_secs(1));
-    }
-
-    fn stop(&mut self) {
-        let sim = &mut self.scenario.picomq.sim;
-        sim.leader();
-        sim.advance(Duration::from_secs(1));
-        (0..NODES).for_each(|node| sim.stop(node));
-        sim.wait_until("the nodes have stopped", |sim| {
-            (0..NODES).all(|node| sim.status(node).is_none())
-        });
-        self.crash();
-    }
-
-    fn swap(&mut self) {
-        self.version = 1 - self.version;
-        let module = &VERSIONS[self.version];
+    fn deploy(&mut self, module: &Module, lease: Option<&str>) {
         let mut deploy = Deploy::new(module.bytes.to_vec(), "a test");
         deploy.grants.names.clone_from(&module.grants);
         deploy.settings.every = Some("5s".to_owned());
+        deploy.settings.lease = lease.map(str::to_owned);
         let author = Author::new("operator", "");
         let deployed = self
             .scenario
             .command(async move |cluster| cluster.apply(Change::Deploy(deploy), &author).await);
         deployed.expect("a deploy");
-        let expected = self.version.to_string();
+    }
+
+    fn swap(&mut self) {
+        let version = usize::from(self.kept().get(VERSION_KEY).is_none_or(|it| it == b"0"));
+        self.note(format!("version {version} is deployed"));
+        self.deploy(&VERSIONS[version], None);
+        let expected = version.to_string();
         self.until("the new version has run", |scenario| {
             scenario.picomq.state().kv_get(VERSION_KEY) == Some(expected.as_bytes())
         });
@@ -213,10 +301,7 @@ impl Jobs<'_> {
         match random.below(3) {
             0 => sim.inject(Fault::Freeze(leader, time)),
             1 => sim.inject(Fault::Lossy(leader, Server::Database, time)),
-            _ => {
-                sim.crash(leader);
-                sim.boot(leader);
-            }
+            _ => self.boot(leader),
         }
         self.grow();
         self.advance(time + Duration::from_secs(10));
@@ -243,7 +328,7 @@ impl Jobs<'_> {
     }
 
     fn grow(&mut self) {
-        let rows = self.scenario.random.below(1500);
+        let rows = self.scenario.random.below(2600);
         self.write(rows as usize);
         self.until("the log is bounded", |scenario| {
             scenario.tables().rows.len() <= MAX_ROWS
@@ -254,7 +339,7 @@ impl Jobs<'_> {
     }
 
     fn lose_database(&mut self) {
-        if self.scenario.random.in_thousand(700) {
+        if self.chance(700) {
             self.stop();
             self.scenario
                 .fired("the database was lost after a clean stop");
@@ -275,12 +360,13 @@ impl Jobs<'_> {
         self.stop();
         let expected = self.kept();
         self.scenario.load(dump);
-        if self.scenario.random.in_thousand(500) {
+        if self.chance(500) {
             self.assert_store_unchanged(|jobs| {
-                jobs.start();
+                jobs.boot_all();
+                jobs.advance(Duration::from_secs(2));
                 jobs.write(MAX_ROWS + 300);
                 jobs.crash();
-                jobs.start();
+                jobs.boot_all();
                 jobs.until("the fork is reported", |scenario| {
                     scenario
                         .picomq
@@ -288,7 +374,7 @@ impl Jobs<'_> {
                         .alarms()
                         .contains(&Alarm::DatabaseForked)
                 });
-                jobs.stop();
+                jobs.terminate(OWN_NODES);
             });
             self.scenario
                 .fired("an outdated database outgrew its backups");
@@ -331,7 +417,7 @@ impl Jobs<'_> {
             self.kept() == *expected,
             "the restore lacks revisions or keys: {report:?}"
         );
-        if self.scenario.random.in_thousand(500) {
+        if self.chance(500) {
             self.assert_store_unchanged(|jobs| {
                 jobs.start();
                 jobs.stop();
@@ -353,6 +439,7 @@ impl Jobs<'_> {
     }
 
     fn start_picomq(&mut self) {
+        self.scenario.picomq.forget_state();
         self.scenario.picomq.start();
         self.advance(Duration::from_secs(2));
         let first_row = |tables: Tables| tables.rows.keys().next().copied();
