@@ -322,3 +322,19 @@ fn pending_restore_writes_no_id() {
     cluster.terminate(&node);
     assert!(files == cluster.files());
 }
+
+#[test]
+fn store_without_an_id_is_not_replayed_at_every_look() {
+    let reads_of_busy_minutes = |prefix| {
+        let (mut cluster, _) = quiet();
+        cluster.deny(prefix, "AccessDenied");
+        cluster.advance(secs(600));
+        let before = cluster.archive_reads();
+        for round in 0..12 {
+            cluster.put("busy", &round.to_string());
+            cluster.advance(secs(30));
+        }
+        cluster.archive_reads() - before
+    };
+    assert!(reads_of_busy_minutes("aedile/cluster/") <= 2 * reads_of_busy_minutes("unused/"));
+}

@@ -174,7 +174,8 @@ impl NodeContext {
             fence: fence(term),
             plugins: Box::new(self.plugins.set.subscribe()),
         };
-        let trust = StoreTrust::new(self.deps.options.confirm_empty_store);
+        let trust = StoreTrust::new(self.deps.options.confirm_empty_store)
+            .unless(self.admission.is_store_unseen.clone());
         let guards = Guards::new(
             backend,
             self.deferred.clone(),

@@ -2,6 +2,7 @@
 
 mod activity_row;
 mod admission;
+mod admission_monitor;
 mod archive_health;
 mod archive_monitor;
 mod backlog_monitor;

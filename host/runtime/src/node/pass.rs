@@ -19,7 +19,7 @@ use crate::model::report::{Outcome, PassTotals};
 use crate::node::context::NodeContext;
 use crate::node::election::Election;
 use crate::node::lease_state::{PICOMQ_HOLDER_HINT, frozen_message};
-use crate::node::{admission, presence, truncation};
+use crate::node::{admission_monitor, presence, truncation};
 use crate::scheduler::{Leader, LeaderIdentity, Pass, left_over};
 
 /// Runs the pass once the node is admitted, and for as long as it stays so.
@@ -34,7 +34,7 @@ pub(crate) async fn run(
     }
     let work = async {
         let admitted = stop
-            .run_until_cancelled(admission::first_decision(context, wait))
+            .run_until_cancelled(admission_monitor::first_decision(context, wait))
             .await;
         if let Some(refusal) = admitted.ok_or(RuntimeError::Stopped)?? {
             return Ok(refused(&refusal.reason));
@@ -44,7 +44,7 @@ pub(crate) async fn run(
         tokio::select! {
             biased;
             outcome = &mut pass => outcome,
-            refusal = admission::until_refused(context) => {
+            refusal = admission_monitor::until_refused(context) => {
                 stop.cancel();
                 let _ = pass.await;
                 Ok(refused(&refusal.reason))
@@ -54,7 +54,7 @@ pub(crate) async fn run(
     let outcome = tokio::select! {
         biased;
         outcome = work => outcome,
-        never = Box::pin(admission::follow(context)) => match never {},
+        never = Box::pin(admission_monitor::follow(context)) => match never {},
     };
     presence::release(context).await;
     outcome

@@ -10,7 +10,7 @@ use crate::backend::Tailed;
 use crate::model::heartbeat::PresenceReport;
 use crate::model::status::Role;
 use crate::model::{elapsed, lock};
-use crate::standing::facts::{Asker, Facts};
+use crate::standing::facts::Facts;
 use crate::standing::id::StoreId;
 use crate::standing::judge::Verdict;
 use crate::standing::occupancy::{Database as _, Peer};
@@ -23,14 +23,13 @@ const RELEASE_LIMIT: Duration = Duration::from_secs(2);
 /// Whether an admitted node should write the file now. A follower leaves that to a leader that can, so
 /// that it notices if its own store is only a copy.
 pub(super) fn is_due(facts: &Facts) -> bool {
-    let leads = matches!(&facts.asker, Asker::Node(node) if node.leads);
     let refreshes =
         |it: &Peer| it.is_contending() && it.role == Role::Holder && it.presence.is_some();
     let is_current = facts.sighting.as_ref().is_some_and(|it| {
         let is_own = it.presence.is_at(&facts.addresses) || facts.knows_author(&it.presence);
         is_own && it.presence.phase == Phase::Running && it.age < REFRESH
     });
-    !is_current && (leads || !facts.peers().any(refreshes))
+    !is_current && (facts.leads() || !facts.peers().any(refreshes))
 }
 
 /// Replaces the file, whose `last` contents have just been read.

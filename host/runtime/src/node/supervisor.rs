@@ -16,7 +16,7 @@ use crate::node::named_leases::NamedLeases;
 use crate::node::status::{StatusBuilder, build_interval};
 use crate::node::store_health::StoreAccess;
 use crate::node::{
-    admission, archive_monitor, backlog_monitor, presence, store_monitor, truncation,
+    admission_monitor, archive_monitor, backlog_monitor, presence, store_monitor, truncation,
 };
 
 /// Minimum time between status updates.
@@ -82,7 +82,7 @@ impl Supervisor {
             let backlog = backlog_monitor::follow(&context);
             let truncation = truncation::follow(&context);
             let monitors = futures_util::future::join5(holds, store, archive, backlog, truncation);
-            let admission = admission::follow(&context);
+            let admission = admission_monitor::follow(&context);
             futures_util::future::join3(monitors, admission, context.job_health.sync()).await
         }));
         self.context

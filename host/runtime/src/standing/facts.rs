@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::contents::Contents;
 use super::id::Pairing;
+use super::judge::Verdict;
 use super::occupancy::{Liveness, Occupancy, Peer};
 use super::presence::Presence;
 use crate::model::heartbeat::PresenceReport;
@@ -30,6 +31,10 @@ pub(crate) struct NodeFacts {
     pub(crate) written: Option<PresenceReport>,
     /// Whether it has seen the database count more backups than it does now.
     pub(crate) has_lost_backup: bool,
+    /// Its verdict so far, unless the database has lost rows since.
+    pub(crate) verdict: Option<Verdict>,
+    /// For how long its verdict has been open.
+    pub(crate) open_for: Duration,
 }
 
 /// How the database relates to the archive.
@@ -63,6 +68,8 @@ pub(crate) struct Facts {
     pub(crate) occupancy: Occupancy,
     /// The other nodes. `None` in a routine look that has no need of them.
     pub(crate) peers: Option<Vec<Peer>>,
+    /// Why the store has not answered, if that may pass.
+    pub(crate) outage: Option<String>,
     pub(crate) pairing: Pairing,
     pub(crate) recorded: Recorded,
     pub(crate) sighting: Option<Sighting>,
@@ -79,6 +86,10 @@ impl Facts {
             Asker::Node(node) => Some(node),
             Asker::Command | Asker::Confirmation => None,
         }
+    }
+
+    pub(crate) fn leads(&self) -> bool {
+        self.node().is_some_and(|it| it.leads)
     }
 
     pub(crate) fn peers(&self) -> impl Iterator<Item = &Peer> {

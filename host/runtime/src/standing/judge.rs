@@ -39,11 +39,34 @@ pub(crate) enum Upkeep {
     ReplaceLocation,
 }
 
-/// Decides. The store comes first, because another cluster's archive says nothing about the database.
-pub(crate) fn judge(facts: &Facts) -> Verdict {
-    if matches!(facts.asker, Asker::Confirmation) {
-        return confirmation(facts);
+impl Verdict {
+    /// Whether time alone can change it.
+    pub(crate) fn is_open(&self) -> bool {
+        matches!(self, Self::Plausible(_) | Self::Doubtful(_))
     }
+}
+
+/// Decides what the asker may do.
+pub(crate) fn judge(facts: &Facts) -> Verdict {
+    let node = match &facts.asker {
+        Asker::Command => return by_evidence(facts),
+        Asker::Confirmation => return confirmation(facts),
+        Asker::Node(node) => node,
+    };
+    let is_uncompared = facts.continuity == Continuity::Unknown;
+    // An outage of the store neither causes a refusal nor ends one.
+    let is_blind = is_uncompared && facts.pairing == Pairing::Unknown;
+    match (by_evidence(facts), &node.verdict) {
+        (_, Some(Verdict::Active(_))) if is_blind => Verdict::Active(Vec::new()),
+        (Verdict::Plausible(refusal), _) if node.open_for >= EXPIRY => Verdict::Doubtful(refusal),
+        (_, Some(last)) if is_blind => last.clone(),
+        (Verdict::Unverified, Some(last @ Verdict::Refused(_))) if is_uncompared => last.clone(),
+        (verdict, _) => verdict,
+    }
+}
+
+/// The store comes first, because another cluster's archive says nothing about the database.
+fn by_evidence(facts: &Facts) -> Verdict {
     let store = store(facts);
     if matches!(store, Verdict::Refused(_) | Verdict::Rehearsal) {
         return store;
@@ -113,9 +136,7 @@ fn without_id(facts: &Facts, contents: &Contents) -> Verdict {
         Some(_) if !contents.is_empty() && has_address => Verdict::Unverified,
         Some(gap) if !contents.is_empty() => Verdict::Refused(Refusal::stale_store(&gap)),
         // Nothing tells two empty stores apart, so the lease chooses.
-        None if has_address && facts.node().is_some_and(|it| it.leads) => {
-            Verdict::Active(vec![Upkeep::AssignId])
-        }
+        None if has_address && facts.leads() => Verdict::Active(vec![Upkeep::AssignId]),
         None if has_address => Verdict::Unverified,
         Some(_) if has_address && may_lack_backups(facts, contents) => Verdict::Unverified,
         _ => Verdict::Refused(Refusal::unmarked_store()),
@@ -124,8 +145,7 @@ fn without_id(facts: &Facts, contents: &Contents) -> Verdict {
 
 /// Whether the counted backups may have failed in this store, or the first is being written.
 fn may_lack_backups(facts: &Facts, contents: &Contents) -> bool {
-    let leads = facts.node().is_some_and(|it| it.leads);
-    contents.missing_modules == 0 && (leads || !facts.is_writable)
+    contents.missing_modules == 0 && (facts.leads() || !facts.is_writable)
 }
 
 /// At a new address, the cluster's store has moved, is mounted twice, or has been copied.
@@ -183,7 +203,8 @@ fn rival(facts: &Facts) -> Option<Verdict> {
         facts.occupancy
     };
     match occupancy {
-        Occupancy::Proven if facts.knows_author(presence) => None,
+        // The asker's own renewals prove nothing.
+        Occupancy::Proven if facts.knows_author(presence) && !facts.leads() => None,
         Occupancy::Proven | Occupancy::Apparent => Some(Verdict::Plausible(refusal)),
         Occupancy::Idle if sighting.has_changed => Some(Verdict::Refused(refusal)),
         Occupancy::Idle => Some(Verdict::Doubtful(refusal)),
@@ -209,7 +230,8 @@ fn confirmation(facts: &Facts) -> Verdict {
         store(facts),
         Verdict::Active(_) | Verdict::Unverified | Verdict::Rehearsal
     );
-    let is_complete_copy = contents.gap().is_none() && facts.is_elsewhere();
+    let is_complete_copy =
+        facts.contents.is_some_and(|it| it.gap().is_none()) && facts.is_elsewhere();
     if is_accepted || is_complete_copy || facts.occupancy == Occupancy::Idle {
         return Verdict::Active(Vec::new());
     }

@@ -2,7 +2,8 @@
 //!
 //! `id` and `presence` are the two files in the store. `contents` is what else the store has of the
 //! cluster, and `occupancy` whether nodes use the database. `survey` gathers these as `facts`, and the
-//! pure function `judge` decides. `confirm` lets an operator overrule it.
+//! pure function `judge` decides. `confirm` lets an operator overrule it. `lost_commits` decides what
+//! follows from rows that an accepted database has lost.
 
 mod advice;
 pub(crate) mod confirm;
@@ -18,11 +19,11 @@ pub(crate) mod survey;
 use aedile_log::{LogError, Reader};
 use aedile_state::State;
 use aedile_state::internal::Mode;
-use aedile_storage::Store;
 use aedile_storage::internal::clock;
+use aedile_storage::{StorageError, Store};
 use futures_util::future::BoxFuture;
 
-use self::facts::Asker;
+use self::facts::{Asker, Facts};
 use self::id::StoreId;
 use self::judge::{Verdict, judge};
 use self::occupancy::Database;
@@ -46,6 +47,18 @@ pub enum Standing {
 }
 
 impl Standing {
+    fn of(facts: Option<&Facts>, scrutiny: Scrutiny) -> Self {
+        match facts.map(judge) {
+            None | Some(Verdict::Unverified) => Self::Unverified,
+            Some(Verdict::Active(_)) => Self::Active,
+            Some(Verdict::Rehearsal) => Self::Rehearsal,
+            Some(Verdict::Plausible(_)) if scrutiny != Scrutiny::Conclusive => Self::Unverified,
+            Some(Verdict::Plausible(it) | Verdict::Doubtful(it) | Verdict::Refused(it)) => {
+                Self::Refused(it)
+            }
+        }
+    }
+
     /// Why no job may run, if none may.
     pub fn refusal(&self) -> Option<&Refusal> {
         match self {
@@ -69,37 +82,44 @@ pub enum Scrutiny {
 /// Finds out what the database behind `reader` may do with `store`. Writes nothing.
 ///
 /// # Errors
-/// The database fails. A store that fails is no evidence.
+/// The database fails. A store that does not answer is an error only for [`Scrutiny::Conclusive`].
 pub async fn standing(
     reader: &Reader,
     store: &Store,
     scrutiny: Scrutiny,
 ) -> Result<Standing, ArchiveError> {
-    Ok(standing_of(reader, store, scrutiny).await?)
+    let facts = gather(reader, store, scrutiny).await?;
+    if scrutiny == Scrutiny::Conclusive
+        && let Some(reason) = facts.as_ref().and_then(|it| it.outage.clone())
+    {
+        let place = "the store's id".to_owned();
+        return Err(StorageError::Unavailable { place, reason }.into());
+    }
+    Ok(Standing::of(facts.as_ref(), scrutiny))
+}
+
+/// [`standing`] with [`Scrutiny::Full`], over any connection.
+pub(crate) async fn standing_of(
+    database: &dyn Database,
+    store: &Store,
+) -> Result<Standing, LogError> {
+    let facts = gather(database, store, Scrutiny::Full).await?;
+    Ok(Standing::of(facts.as_ref(), Scrutiny::Full))
 }
 
 #[inline(never)]
-pub(crate) fn standing_of<'a>(
+fn gather<'a>(
     database: &'a dyn Database,
     store: &'a Store,
     scrutiny: Scrutiny,
-) -> BoxFuture<'a, Result<Standing, LogError>> {
+) -> BoxFuture<'a, Result<Option<Facts>, LogError>> {
     Box::pin(async move {
         let mut survey = Survey::new(database, store);
-        let facts = match scrutiny {
-            Scrutiny::Quick => survey.look(Asker::Command, Depth::Listing).await?,
-            Scrutiny::Full => survey.look(Asker::Command, Depth::Replay).await?,
-            Scrutiny::Conclusive => survey.conclude(Asker::Command).await?,
-        };
-        Ok(match facts.as_ref().map(judge) {
-            None | Some(Verdict::Unverified) => Standing::Unverified,
-            Some(Verdict::Active(_)) => Standing::Active,
-            Some(Verdict::Rehearsal) => Standing::Rehearsal,
-            Some(Verdict::Plausible(_)) if scrutiny != Scrutiny::Conclusive => Standing::Unverified,
-            Some(Verdict::Plausible(it) | Verdict::Doubtful(it) | Verdict::Refused(it)) => {
-                Standing::Refused(it)
-            }
-        })
+        match scrutiny {
+            Scrutiny::Quick => survey.look(Asker::Command, Depth::Listing).await,
+            Scrutiny::Full => survey.look(Asker::Command, Depth::Replay).await,
+            Scrutiny::Conclusive => survey.conclude(Asker::Command).await,
+        }
     })
 }
 

@@ -12,14 +12,14 @@ use aedile_storage::{StorageError, Store};
 use super::contents::{Contents, LastBackup, last_backup};
 use super::facts::{Asker, Continuity, Facts, Sighting};
 use super::id::{Pairing, StoreId};
-use super::judge::{Verdict, judge};
+use super::judge::judge;
 use super::occupancy::{Database, Pulse};
 use super::presence::{EXPIRY, OVERDUE, Phase, Presence, REFRESH};
 use crate::archive::ArchiveError;
 use crate::archive::head::Head;
 use crate::model::elapsed;
 use crate::model::lineage::is_pending;
-use crate::model::store_record::Record;
+use crate::model::store_record::{Record, Recorded};
 
 /// How long the store may take to serve the id and the presence file.
 pub(crate) const ANSWER_LIMIT: Duration = Duration::from_secs(10);
@@ -27,13 +27,15 @@ pub(crate) const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 const REPLAY_LIMIT: Duration = Duration::from_secs(600);
 /// The time between looks while the verdict is open.
 pub(crate) const WATCH: Duration = Duration::from_secs(2);
+/// The longest time between comparisons with a store that has no id.
+const LONGEST_PAUSE: Duration = Duration::from_secs(3600);
 /// How long a command waits for a verdict. A running node refreshes the presence file sooner.
 const PATIENCE: Duration = Duration::from_secs(50);
 
 /// How closely the database is compared with the archive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Depth {
-    /// Not at all, while the store is as expected. The database is known to continue it.
+    /// Not again, while the store looks the same. The database is known to continue it.
     Routine,
     Listing,
     Replay,
@@ -47,11 +49,44 @@ struct Archive {
     last_backup: Option<LastBackup>,
 }
 
+/// What the last comparison found. A store that can get no id is compared less and less often.
+#[derive(Debug)]
+struct Comparison {
+    premises: (Pairing, Recorded, bool),
+    contents: Option<Contents>,
+    at: BootInstant,
+    valid_for: Duration,
+}
+
+impl Comparison {
+    fn premises(facts: &Facts) -> (Pairing, Recorded, bool) {
+        (facts.pairing, facts.recorded.clone(), facts.leads())
+    }
+
+    fn after(earlier: Option<&Self>, facts: &Facts, at: BootInstant) -> Self {
+        let premises = Self::premises(facts);
+        let repeated = earlier.filter(|it| it.premises == premises);
+        let valid_for = repeated.map_or(WATCH, |it| (it.valid_for * 2).min(LONGEST_PAUSE));
+        Self {
+            premises,
+            contents: facts.contents,
+            at,
+            valid_for,
+        }
+    }
+
+    fn applies_to(&self, facts: &Facts, now: BootInstant) -> bool {
+        let is_recent = now.since(self.at) < self.valid_for;
+        is_recent && facts.outage.is_none() && self.premises == Self::premises(facts)
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Survey<'a> {
     database: &'a dyn Database,
     store: &'a Store,
     archive: Option<Archive>,
+    last: Option<Comparison>,
     /// The presence file's present contents as they were first seen, and when.
     sighting: Option<(Sighting, BootInstant)>,
     first_pulse: Option<Pulse>,
@@ -64,6 +99,7 @@ impl<'a> Survey<'a> {
             database,
             store,
             archive: None,
+            last: None,
             sighting: None,
             first_pulse: None,
             is_writable: false,
@@ -76,8 +112,7 @@ impl<'a> Survey<'a> {
         let mut deadline = None;
         loop {
             let facts = self.look(asker.clone(), Depth::Replay).await?;
-            let verdict = facts.as_ref().map(judge);
-            let is_open = matches!(verdict, Some(Verdict::Plausible(_) | Verdict::Doubtful(_)));
+            let is_open = facts.as_ref().is_some_and(|it| judge(it).is_open());
             if !is_open || deadline.is_some_and(|it| clock.boot() >= it) {
                 return Ok(facts);
             }
@@ -116,18 +151,29 @@ impl<'a> Survey<'a> {
                 facts.sighting = Some(sighting.clone());
             }
         }
-        // A role may be allowed to read only the archive.
-        let answers = read.is_ok_and(|it| !it.is_err_and(|error| error.is_temporary()));
+        facts.outage = match read {
+            Err(elapsed) => Some(elapsed.to_string()),
+            Ok(Err(error)) if error.is_temporary() => Some(error.to_string()),
+            // A role may be allowed to read only the archive.
+            Ok(_) => None,
+        };
         let is_expected = facts.pairing == Pairing::Paired && !facts.is_elsewhere();
-        if depth == Depth::Routine && is_expected {
-            self.archive = None;
+        let recent = self
+            .last
+            .as_ref()
+            .filter(|it| it.applies_to(&facts, clock.boot()));
+        if depth == Depth::Routine && (is_expected || recent.is_some()) {
+            facts.contents = recent.and_then(|it| it.contents);
             facts.continuity = Continuity::Continues;
-        } else if answers && facts.pairing != Pairing::Foreign {
+        } else if facts.outage.is_none() && facts.pairing != Pairing::Foreign {
             let comparing = Box::pin(self.compare(&view, depth, &mut facts));
             match clock.timeout(REPLAY_LIMIT, comparing).await {
                 Ok(Err(ArchiveError::Log(error))) => return Err(error),
                 Ok(Err(error)) => tracing::debug!(%error, "cannot read the archive"),
-                Ok(Ok(())) | Err(_) => {}
+                Ok(Ok(())) => {
+                    self.last = Some(Comparison::after(self.last.as_ref(), &facts, clock.boot()))
+                }
+                Err(elapsed) => tracing::debug!(%elapsed, "cannot read the archive"),
             }
         }
         if facts.continuity == Continuity::Unknown

@@ -35,7 +35,7 @@ use crate::backend::{Catalog, Tailed};
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
 use crate::standing::occupancy::Database;
-use crate::standing::{Scrutiny, standing_of};
+use crate::standing::standing_of;
 
 /// Whether a store belongs to a database. Each text names the evidence.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -163,7 +163,7 @@ async fn with_archive(
 ) -> Result<Evidence, RuntimeError> {
     let mut evidence = gather(catalog, view, store, attested).await?;
     if Mode::of(&view.state).pairs_with_store() && evidence.pending.is_none() {
-        let standing = standing_of(catalog, store, Scrutiny::Full).await;
+        let standing = standing_of(catalog, store).await;
         let standing = standing.map_err(RuntimeError::Log)?;
         evidence.mismatch = standing.refusal().map(ToString::to_string);
         return Ok(evidence);

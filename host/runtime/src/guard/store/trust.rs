@@ -1,6 +1,7 @@
 //! Applies the store verdict to the deletes of one term.
 
 use std::collections::HashSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -30,6 +31,8 @@ pub(crate) struct StoreTrust {
     continuity: Arc<Continuity>,
     /// Set once the store of a standalone database has been inspected.
     inspected: OnceCell<()>,
+    /// Set while a standalone node leads without ever having read its store's id.
+    is_unseen: Arc<AtomicBool>,
     inner: Mutex<Inner>,
 }
 
@@ -61,8 +64,14 @@ impl StoreTrust {
             confirmed,
             continuity: Arc::default(),
             inspected: OnceCell::new(),
+            is_unseen: Arc::default(),
             inner: Mutex::default(),
         }
+    }
+
+    /// Treats the store as unavailable while the flag is set, because the database may be a copy.
+    pub(crate) fn unless(self, is_unseen: Arc<AtomicBool>) -> Self {
+        Self { is_unseen, ..self }
     }
 
     /// A verdict of its own for a dry run within this term, which shares the replay of the archive.
@@ -128,6 +137,10 @@ impl StoreTrust {
         candidates: &[ObjectId],
     ) -> Result<Evidence, BackendError> {
         term::check_lease(backend)?;
+        if self.is_unseen.load(Ordering::Relaxed) {
+            let reason = "the store has not answered since this node loaded the database";
+            return Err(BackendError::Unavailable(reason.to_owned()));
+        }
         let (verified, suspects) = {
             let inner = lock(&self.inner);
             (inner.verified.is_some(), inner.suspects.clone())
