@@ -338,3 +338,48 @@ fn store_without_an_id_is_not_replayed_at_every_look() {
     };
     assert!(reads_of_busy_minutes("aedile/cluster/") <= 2 * reads_of_busy_minutes("unused/"));
 }
+
+#[test]
+fn earlier_copy_at_the_same_address_stays_refused_through_restarts() {
+    for has_id in [true, false] {
+        let (mut cluster, anna) = quiet();
+        let early = cluster.files();
+        change_and_back_up(&mut cluster);
+        cluster.advance(secs(100));
+        cluster.terminate(&anna);
+        cluster.load_files(&early);
+        if !has_id {
+            remove_id(&mut cluster);
+        }
+        for _ in 0..2 {
+            let node = cluster.node("anna", "");
+            assert_never_leads(&mut cluster, &node);
+            cluster.terminate(&node);
+        }
+        cluster.aedile(0, "store confirm");
+        leads_within(&mut cluster, "anna", 5);
+    }
+}
+
+#[test]
+fn store_gets_its_first_id_after_a_crash_during_a_backup() {
+    let (mut cluster, anna) = quiet();
+    cluster.crash(anna.machine);
+    let last_backup = cluster.keys("aedile/backup/").pop().unwrap();
+    cluster.lose(&last_backup);
+    remove_id(&mut cluster);
+    cluster.leading("anna", "");
+    cluster.until("the store has its id", |it| it.has_key(ID_KEY));
+}
+
+#[test]
+fn deleted_presence_file_refuses_no_later_node() {
+    let (mut cluster, anna) = quiet();
+    cluster.advance(secs(150));
+    cluster.terminate(&anna);
+    cluster.lose("aedile/cluster/presence");
+    for name in ["ben", "cleo"] {
+        let node = leads_within(&mut cluster, name, 5);
+        cluster.terminate(&node);
+    }
+}

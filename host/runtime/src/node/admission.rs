@@ -1,7 +1,7 @@
 //! Keeps a standalone node from leading unless its database and its store are the cluster.
 
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use aedile_clock::watch;
 use aedile_log::Log;
@@ -12,6 +12,7 @@ use crate::model::heartbeat::PresenceReport;
 use crate::model::lock;
 use crate::model::refusal::{Refusal, RefusalKind};
 use crate::standing::judge::Verdict;
+use crate::standing::occupancy::Peer;
 
 /// The latest decision about this node.
 #[derive(Debug, Default)]
@@ -24,6 +25,8 @@ pub(crate) struct Admission {
     pub(super) failure: Mutex<Option<String>>,
     /// Whether the verdict was reached without any answer from the store.
     pub(super) is_store_unseen: Arc<AtomicBool>,
+    /// The heartbeat that its first one has replaced.
+    pub(super) predecessor: OnceLock<Option<Peer>>,
     /// Its last write of the presence file.
     pub(super) written: Mutex<Option<PresenceReport>>,
 }
@@ -38,6 +41,13 @@ impl Admission {
         }
         let (verdict, reloaded) = self.decision.borrow().clone()?;
         (reloaded == reloads(log)).then_some(verdict)
+    }
+
+    /// The last write of the presence file under this node's name. It outlasts a restart, because it
+    /// is the evidence against an earlier copy of the store.
+    pub(super) fn report(&self) -> Option<PresenceReport> {
+        let inherited = || self.predecessor.get()?.as_ref()?.presence.clone();
+        lock(&self.written).clone().or_else(inherited)
     }
 
     pub(crate) fn refusal(&self, log: &Log) -> Option<Refusal> {

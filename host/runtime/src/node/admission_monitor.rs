@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aedile_clock::BootInstant;
 use aedile_log::LogError;
-use aedile_log::internal::reloads;
+use aedile_log::internal::{for_term, reloads};
 use aedile_state::internal::Mode;
 
 use super::context::NodeContext;
@@ -250,6 +250,7 @@ impl Monitor<'_> {
             admitted,
             leads: leads(context),
             written: lock(&context.admission.written).clone(),
+            predecessor: context.admission.predecessor.get().cloned().flatten(),
             has_lost_backup: serial(&context.deps.log.view().state) < self.highest_serial,
             verdict: context.admission.verdict(&context.deps.log),
             open_for: self
@@ -277,7 +278,7 @@ impl Monitor<'_> {
 
     async fn write(&mut self, upkeep: &[Upkeep], facts: &Facts) -> Result<(), RuntimeError> {
         let context = self.context;
-        let (log, store) = (&context.deps.log, &context.deps.store);
+        let (log, store) = (&for_term(&context.deps.log), &context.deps.store);
         let failed = |error: aedile_storage::StorageError| RuntimeError::Storage(error.to_string());
         for &step in upkeep {
             if step == Upkeep::AssignId {
@@ -294,8 +295,10 @@ impl Monitor<'_> {
             id::record(log, vec![record.replace()]).await?;
         }
         if presence::is_due(facts) {
-            let last = facts.sighting.as_ref().map(|it| &it.presence);
-            let written = presence::write(context, Phase::Running, last, facts.leased_until).await;
+            let last = facts.sighting.as_ref().map(|it| &it.presence.report);
+            let earlier = Vec::from_iter(facts.reports().chain(last));
+            let written =
+                presence::write(context, Phase::Running, &earlier, facts.leased_until).await;
             self.survey.wrote(written.map_err(failed)?);
         }
         Ok(())

@@ -285,7 +285,7 @@ pub(super) fn compose(context: &NodeContext, status: Status) -> Heartbeat {
         canary_errors: Some(context.plugins.health.canary_errors()),
         zone_rules: Some(zone_rules().to_owned()),
         refusal: context.admission.refusal(&deps.log),
-        presence: crate::model::lock(&context.admission.written).clone(),
+        presence: context.admission.report(),
         stores_health: context.job_health.is_stored(),
     }
 }

@@ -32,11 +32,11 @@ pub(super) fn is_due(facts: &Facts) -> bool {
     !is_current && (facts.leads() || !facts.peers().any(refreshes))
 }
 
-/// Replaces the file, whose `last` contents have just been read.
+/// Replaces the file, and numbers the write after the `earlier` ones.
 pub(super) async fn write(
     context: &NodeContext,
     phase: Phase,
-    last: Option<&Presence>,
+    earlier: &[&PresenceReport],
     leased_until: Option<i64>,
 ) -> Result<Presence, StorageError> {
     let NodeContext {
@@ -48,7 +48,7 @@ pub(super) async fn write(
     let at = deps.clock.unix().0;
     let presence = Presence {
         phase,
-        report: PresenceReport::after(&id, own.iter().chain(last.map(|it| &it.report))),
+        report: PresenceReport::after(&id, own.iter().chain(earlier.iter().copied())),
         at,
         database: addresses_of_log(&deps.log),
         leased_until,
@@ -68,9 +68,14 @@ pub(super) async fn keep_while_disconnected(context: &NodeContext) {
         if elapsed(last.at, clock.unix().0) < REFRESH {
             return None;
         }
-        write(context, Phase::Disconnected, Some(&last), last.leased_until)
-            .await
-            .ok()
+        write(
+            context,
+            Phase::Disconnected,
+            &[&last.report],
+            last.leased_until,
+        )
+        .await
+        .ok()
     };
     // The next step tries again.
     let _ = clock.timeout(ANSWER_LIMIT, Box::pin(keeping)).await;
@@ -94,7 +99,7 @@ pub(super) async fn release(context: &NodeContext) {
     }
     let releasing = async {
         let last = own_file(context, &peers).await?;
-        write(context, Phase::Released, Some(&last), last.leased_until)
+        write(context, Phase::Released, &[&last.report], last.leased_until)
             .await
             .ok()
     };

@@ -13,6 +13,7 @@ use crate::model::heartbeat::Heartbeat;
 use crate::model::status::{LeaseStatus, Role, Status};
 use crate::node::archive_monitor::absent_since;
 use crate::node::context::NodeContext;
+use crate::standing::occupancy::Peer;
 
 /// The characters of the holder name that make a suffix.
 const SUFFIX_LENGTH: usize = 4;
@@ -56,6 +57,10 @@ impl RowName {
         context
             .backups_absent_since
             .get_or_init(|| absent_since(&rows));
+        context.admission.predecessor.get_or_init(|| {
+            let row = rows.iter().find(|row| row.node == own.node);
+            row.map(|row| Peer::of(row, context.started.0))
+        });
         // A failover can bring back the predecessor's row.
         let ignores_older =
             matches!(self, Self::Plain(_)) && Mode::of(&log.view().state).reloads_after_lost_rows();

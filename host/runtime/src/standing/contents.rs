@@ -83,6 +83,11 @@ impl Contents {
         self.backups == Backups::None && self.modules == 0
     }
 
+    /// Whether it is empty although modules were stored, which no failure of a backup explains.
+    pub(super) fn lacks_everything(&self) -> bool {
+        self.is_empty() && self.missing_modules > 0
+    }
+
     /// What the store lacks, if anything.
     pub(crate) fn gap(&self) -> Option<String> {
         let backups = (self.missing_backups > 0).then(|| "the database's last backup".to_owned());

@@ -8,6 +8,7 @@ use super::judge::Verdict;
 use super::occupancy::{Liveness, Occupancy, Peer};
 use super::presence::Presence;
 use crate::model::heartbeat::PresenceReport;
+use crate::model::status::Role;
 use crate::model::store_record::Recorded;
 
 /// Who needs the decision.
@@ -29,6 +30,8 @@ pub(crate) struct NodeFacts {
     pub(crate) leads: bool,
     /// Its last write of the presence file.
     pub(crate) written: Option<PresenceReport>,
+    /// The last heartbeat of the previous process with its name.
+    pub(crate) predecessor: Option<Peer>,
     /// Whether it has seen the database count more backups than it does now.
     pub(crate) has_lost_backup: bool,
     /// Its verdict so far, unless the database has lost rows since.
@@ -66,7 +69,7 @@ pub(crate) struct Facts {
     /// The latest expiry of a lease that was not released or frozen.
     pub(crate) leased_until: Option<i64>,
     pub(crate) occupancy: Occupancy,
-    /// The other nodes. `None` in a routine look that has no need of them.
+    /// The heartbeats. `None` in a routine look that has no need of them.
     pub(crate) peers: Option<Vec<Peer>>,
     /// Why the store has not answered, if that may pass.
     pub(crate) outage: Option<String>,
@@ -76,7 +79,7 @@ pub(crate) struct Facts {
     pub(crate) continuity: Continuity,
     /// Looked up only if the id and the address leave a doubt.
     pub(crate) contents: Option<Contents>,
-    /// Whether the store is known to accept files. Tried only if it is unexpectedly empty.
+    /// Whether the store is known to accept files. Tried only if it lacks an id and a backup.
     pub(crate) is_writable: bool,
 }
 
@@ -92,8 +95,30 @@ impl Facts {
         self.node().is_some_and(|it| it.leads)
     }
 
+    /// The other nodes.
     pub(crate) fn peers(&self) -> impl Iterator<Item = &Peer> {
-        self.peers.iter().flatten()
+        let own = self.node().map(|it| &it.name);
+        self.peers
+            .iter()
+            .flatten()
+            .filter(move |it| Some(&it.name) != own)
+    }
+
+    /// The writes of the presence file that any heartbeat reports.
+    pub(crate) fn reports(&self) -> impl Iterator<Item = &PresenceReport> {
+        self.peers
+            .iter()
+            .flatten()
+            .filter_map(|it| it.presence.as_ref())
+    }
+
+    /// The newest heartbeat of another process that was able to lead.
+    pub(super) fn last_worker(&self) -> Option<&Peer> {
+        let predecessor = self.node().and_then(|it| it.predecessor.as_ref());
+        let others = self.peers().chain(predecessor);
+        others
+            .filter(|it| !matches!(it.role, Role::Starting | Role::Ineligible))
+            .max_by_key(|it| it.seen)
     }
 
     pub(super) fn is_elsewhere(&self) -> bool {

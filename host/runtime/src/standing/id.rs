@@ -2,17 +2,16 @@
 //!
 //! The store's file is always written first. So a database that has the id proves that its store has one.
 
-use aedile_log::Log;
+use aedile_log::{Answer, Log};
 use aedile_state::internal::STANDALONE_KEY;
 use aedile_state::{Command, State};
 use aedile_storage::internal::{CLUSTER_ID_KEY, clock, read_cluster_file, write_cluster_file};
 use aedile_storage::{StorageError, Store};
 use serde::{Deserialize, Serialize};
 
-use crate::control::confirm::write_keys;
 use crate::model::cluster_id;
 use crate::model::entropy::nonce;
-use crate::model::error::{RuntimeError, chain};
+use crate::model::error::RuntimeError;
 use crate::model::refusal::Refusal;
 use crate::model::store_record::Record;
 
@@ -121,9 +120,15 @@ impl Pairing {
     }
 }
 
+/// Writes keys in one row. A key that has its value already is no failure.
 pub(crate) async fn record(log: &Log, commands: Vec<Command>) -> Result<(), RuntimeError> {
-    let written = write_keys(log, commands).await;
-    written.map_err(|error| RuntimeError::NotRecorded(chain(&error)))
+    let answers = log.propose(commands).await.map_err(RuntimeError::Log)?;
+    let is_stored = |it: &Answer| matches!(it, Answer::Applied(_) | Answer::Redundant(_));
+    if answers.iter().all(is_stored) {
+        return Ok(());
+    }
+    let reason = "the write was not acknowledged; try again";
+    Err(RuntimeError::NotRecorded(reason.to_owned()))
 }
 
 pub(super) fn random_token(store: &Store) -> String {
@@ -151,8 +156,7 @@ pub async fn claim_store(log: &Log, store: &Store) -> Result<(), RuntimeError> {
     if let Some((key, value)) = note.filter(|(key, _)| view.state.kv_get(key).is_none()) {
         // It must not replace the id of a concurrent confirmation.
         let key = key.to_owned();
-        let noting = log.propose(vec![Command::PutKvIfAbsent { key, value }]);
-        noting.await.map_err(RuntimeError::Log)?;
+        record(log, vec![Command::PutKvIfAbsent { key, value }]).await?;
     }
     written.map_err(|error| RuntimeError::Storage(error.to_string()))
 }
@@ -180,10 +184,7 @@ pub async fn assign_new_id(log: &Log, store: &Store) -> Result<(), RuntimeError>
         locations: vec![location],
         confirmation: None,
     };
-    // In a repeat it would be redundant, which counts as unconfirmed.
-    if Record::read(&view.state).as_ref() != Some(&address) {
-        commands.push(address.replace());
-    }
+    commands.push(address.replace());
     record(log, commands).await?;
     let written = StoreId::expected(&log.view().state).write(store).await;
     written.map_err(|error| RuntimeError::Storage(error.to_string()))?;

@@ -10,6 +10,7 @@ use super::presence::{EXPIRY, OVERDUE, Phase, RESTART};
 use crate::model::elapsed;
 use crate::model::heartbeat::PresenceReport;
 use crate::model::refusal::Refusal;
+use crate::model::status::Role;
 
 /// A database that is further behind the running nodes' is not their replica, whatever its address.
 const REPLICA_LAG: Duration = Duration::from_secs(60);
@@ -115,7 +116,7 @@ fn store(facts: &Facts) -> Verdict {
     }
 }
 
-/// Whether other nodes have written a presence file that this store lacks. One write may be in flight.
+/// Whether nodes have written a presence file that this store lacks. One write may be in flight.
 fn misses_refreshes(facts: &Facts) -> bool {
     let Some(Sighting { presence, .. }) = &facts.sighting else {
         return false;
@@ -123,8 +124,7 @@ fn misses_refreshes(facts: &Facts) -> bool {
     let PresenceReport { token, sequence } = &presence.report;
     let own = facts.node().and_then(|it| it.written.as_ref());
     let known = PresenceReport::latest(token, own.into_iter()).max(*sequence);
-    let reported = facts.peers().filter_map(|it| it.presence.as_ref());
-    PresenceReport::latest(token, reported) > known.saturating_add(1)
+    PresenceReport::latest(token, facts.reports()) > known.saturating_add(1)
 }
 
 /// Identifies a store by what it holds.
@@ -133,19 +133,25 @@ fn without_id(facts: &Facts, contents: &Contents) -> Verdict {
     let has_address = facts.pairing == Pairing::Unassigned && !facts.is_elsewhere();
     match contents.gap() {
         None if !contents.is_empty() => location(facts, vec![Upkeep::AssignId]),
-        Some(_) if !contents.is_empty() && has_address => Verdict::Unverified,
+        Some(_) if has_address && is_gap_explained(facts, contents) => Verdict::Unverified,
         Some(gap) if !contents.is_empty() => Verdict::Refused(Refusal::stale_store(&gap)),
         // Nothing tells two empty stores apart, so the lease chooses.
         None if has_address && facts.leads() => Verdict::Active(vec![Upkeep::AssignId]),
         None if has_address => Verdict::Unverified,
-        Some(_) if has_address && may_lack_backups(facts, contents) => Verdict::Unverified,
         _ => Verdict::Refused(Refusal::unmarked_store()),
     }
 }
 
-/// Whether the counted backups may have failed in this store, or the first is being written.
-fn may_lack_backups(facts: &Facts, contents: &Contents) -> bool {
-    contents.missing_modules == 0 && (facts.leads() || !facts.is_writable)
+/// Whether the cluster's own store could lack this much. The database also counts a backup that has
+/// failed, was interrupted or is being written.
+fn is_gap_explained(facts: &Facts, contents: &Contents) -> bool {
+    let last = facts.last_worker();
+    let has_crashed =
+        facts.occupancy == Occupancy::Idle && last.is_some_and(|it| it.role != Role::Stopped);
+    let has_failed = !facts.is_writable || last.is_some_and(|it| it.are_backups_failing);
+    let is_interrupted = contents.missing_backups == 1 && has_crashed && !contents.is_empty();
+    let has_backups = contents.missing_backups == 0 || contents.backups == Backups::Unreadable;
+    !contents.lacks_everything() && (has_backups || has_failed || is_interrupted || facts.leads())
 }
 
 /// At a new address, the cluster's store has moved, is mounted twice, or has been copied.

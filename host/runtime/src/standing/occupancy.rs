@@ -8,7 +8,7 @@ use async_trait::async_trait;
 
 use crate::backend::{Catalog, Tailed};
 use crate::model::elapsed;
-use crate::model::heartbeat::{Heartbeat, PresenceReport};
+use crate::model::heartbeat::{ArchiveHealth, Heartbeat, PresenceReport};
 use crate::model::status::{LeaseStatus, Role, is_gone, lease_statuses};
 
 /// How late the heartbeat of a running node can be.
@@ -88,12 +88,16 @@ pub(crate) struct Peer {
     pub(crate) role: Role,
     pub(crate) liveness: Liveness,
     pub(crate) presence: Option<PresenceReport>,
+    pub(crate) are_backups_failing: bool,
 }
 
 impl Peer {
-    fn of(record: &NodeRecord, now: i64) -> Self {
+    pub(crate) fn of(record: &NodeRecord, now: i64) -> Self {
         let Heartbeat {
-            status, presence, ..
+            status,
+            presence,
+            archive,
+            ..
         } = Heartbeat::of(record);
         let is_late =
             elapsed(record.seen.0, now) > Duration::from_millis(status.heartbeat_ms) + LATENESS;
@@ -111,6 +115,10 @@ impl Peer {
             role: status.role,
             liveness,
             presence,
+            are_backups_failing: archive.is_some_and(|it| {
+                let is_stale = it.age(record.seen.0) > Some(ArchiveHealth::STALE);
+                !it.diverged && (it.problem.is_some() || it.absent_since.is_some() || is_stale)
+            }),
         }
     }
 
@@ -140,7 +148,11 @@ pub(super) struct Pulse {
 
 impl Pulse {
     /// `author` is when the node that wrote the presence file started.
-    pub(super) fn of(leases: &[LeaseStatus], peers: &[Peer], author: Option<i64>) -> Self {
+    pub(super) fn of<'a>(
+        leases: &[LeaseStatus],
+        peers: impl Iterator<Item = &'a Peer>,
+        author: Option<i64>,
+    ) -> Self {
         let held = leases.iter().filter(|it| it.holder.is_some());
         let counts = |peer: &&Peer| match peer.role {
             // Its lease says more.
@@ -148,7 +160,7 @@ impl Pulse {
             Role::Follower => true,
             _ => Some(peer.started) == author,
         };
-        let on_time = peers.iter().filter(|it| it.liveness == Liveness::OnTime);
+        let on_time = peers.filter(|it| it.liveness == Liveness::OnTime);
         Self {
             lease: held.map(|it| it.expires).max(),
             heartbeat: on_time.filter(counts).map(|it| it.seen).max(),

@@ -243,14 +243,10 @@ impl<'a> Survey<'a> {
             .filter(|it| it.frozen.is_none() && it.expires > 0);
         facts.leased_until = taken.map(|it| it.expires).max();
         if depth != Depth::Routine || needs_peers(facts) {
-            let mut peers = self.database.peers().await?;
-            if let Some(node) = facts.node() {
-                peers.retain(|it| it.name != node.name);
-            }
-            facts.peers = Some(peers);
+            facts.peers = Some(self.database.peers().await?);
         }
         let author = facts.sighting.as_ref().map(|it| it.presence.started);
-        let pulse = Pulse::of(&leases, facts.peers.as_deref().unwrap_or_default(), author);
+        let pulse = Pulse::of(&leases, facts.peers(), author);
         facts.occupancy = pulse.since(*self.first_pulse.get_or_insert(pulse));
         Ok(())
     }
@@ -285,11 +281,14 @@ impl<'a> Survey<'a> {
             unknown => unknown.insert(last_backup(store, &head.chains).await?),
         };
         let contents = Contents::of(store, state, &head.chains, last).await?;
-        let lacks_only_backups = contents.missing_backups > 0 && contents.missing_modules == 0;
         let may_be_read_only = facts.pairing == Pairing::Unassigned && !facts.is_elsewhere();
         // Trying a bucket takes a write, which a command that only reads must not send.
         let may_try = !matches!(facts.asker, Asker::Command) || store.uri().directory().is_some();
-        if contents.is_empty() && lacks_only_backups && may_be_read_only && may_try {
+        if contents.missing_backups > 0
+            && !contents.lacks_everything()
+            && may_be_read_only
+            && may_try
+        {
             self.is_writable = self.is_writable || accepts_files(store).await?;
         }
         (facts.contents, facts.is_writable) = (Some(contents), self.is_writable);
