@@ -116,7 +116,7 @@ pub mod internal {
     pub use crate::archive::lost_rows::LostRows;
     pub use crate::archive::modules::{archived_modules, named_modules};
     pub use crate::archive::replay::{Replay, Step, Unusable, replay};
-    pub use crate::archive::serial::raise_serial;
+    pub use crate::archive::serial::{note_failure, raise_serial};
     pub use crate::backend::databases::{check_databases, database_urls};
     pub use crate::backend::named_secrets::{TestSecrets, check_secret_name, check_secrets};
     pub use crate::capability::orphans::describe::describe_uncatalogued;
@@ -187,7 +187,9 @@ pub mod internal {
     pub use crate::source::settings::{SETTINGS_KEYS, check_keys, settings_of, warnings_of};
     pub use crate::source::settings_file::read_with_defaults;
     pub use crate::standing::id::{assign_new_id, claim_store};
-    pub use crate::standing::{Scrutiny, Standing, is_store_in_use, noted_refusal, standing};
+    pub use crate::standing::{
+        Scrutiny, Standing, is_store_in_use, noted_refusal, running_rival, standing,
+    };
     pub use crate::trial::measure::measure_scenario;
     pub use crate::trial::records::TestRecords;
     pub use crate::trial::responses::TestResponses;

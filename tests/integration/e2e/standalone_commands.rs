@@ -287,3 +287,37 @@ fn only_a_rehearsal_with_a_new_store_becomes_a_new_cluster() {
         assert_refused(&shell, store, 5, &restores);
     }
 }
+
+#[test]
+fn store_moves_without_a_confirmation_after_failed_backups() {
+    let mut shell = cluster();
+    // A file in place of the staging folder fails every write, also for root.
+    let staging = shell.dir.path().join("store/aedile/backup/.aedile-staging");
+    let _ = fs::remove_dir_all(&staging);
+    fs::write(&staging, "").unwrap();
+    shell.aedile(0, "plugin disable job");
+    for _ in 0..2 {
+        shell.aedile(5, "backup now");
+    }
+    fs::remove_file(staging).unwrap();
+    shell.copy("store", "moved");
+    select(&mut shell, "original", "moved");
+    shell.aedile(0, "run --until-idle");
+    shell.aedile(0, "check");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_stops_while_an_empty_directory_has_its_stores_place() {
+    let shell = cluster();
+    let node = shell.node("a", "");
+    logged(&node, "leading").await;
+    let [store, aside] = ["store", "aside"].map(|name| shell.dir.path().join(name));
+    fs::rename(&store, &aside).unwrap();
+    fs::create_dir(&store).unwrap();
+    logged(&node, "no longer leading").await;
+    assert_eq!(shell.json("status")["refusal"]["kind"], "wrong-store");
+    // This fails unless it is still empty.
+    fs::remove_dir(&store).unwrap();
+    fs::rename(aside, store).unwrap();
+    logged(&node, "epoch=3").await;
+}

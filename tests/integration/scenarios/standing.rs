@@ -383,3 +383,39 @@ fn deleted_presence_file_refuses_no_later_node() {
         cluster.terminate(&node);
     }
 }
+
+#[test]
+fn former_primary_at_the_same_address_is_known_by_the_change_of_leader() {
+    let (mut cluster, anna) = quiet();
+    cluster.copy_database(Site::Second);
+    cluster.terminate(&anna);
+    leads_within(&mut cluster, "ben", 5);
+    cluster.use_database(Site::Second);
+    cluster.address = Some(Site::First);
+    let former = cluster.node("anna", "");
+    assert_never_leads(&mut cluster, &former);
+}
+
+#[test]
+fn dump_from_before_a_confirmation_is_restored_right_after_a_crash() {
+    let (mut cluster, anna) = quiet();
+    cluster.terminate(&anna);
+    let dump = cluster.dump();
+    cluster.aedile(0, "store confirm");
+    let anna = cluster.leading("anna", "");
+    change_and_back_up(&mut cluster);
+    cluster.crash(anna.machine);
+    cluster.load(&dump);
+    cluster.aedile(0, "restore --yes");
+    assert!(!cluster.newest("job").unwrap().record.enabled);
+}
+
+#[test]
+fn copy_cannot_be_confirmed_just_after_an_outage_of_the_store() {
+    let (mut cluster, anna) = quiet();
+    cluster.copy_database(Site::Second);
+    cluster.use_database(Site::Second);
+    cluster.inject(Fault::Cut(anna.machine, Server::Bucket, secs(100)));
+    cluster.advance(secs(100));
+    cluster.aedile(5, "store confirm");
+}

@@ -7,7 +7,7 @@ use aedile_log::internal::rows_of_reader;
 use aedile_log::{Reader, View};
 use aedile_runtime::RuntimeOptions;
 use aedile_runtime::internal::{
-    Addition, Chain, Head, RefusalKind, Scrutiny, Unusable, raise_serial, standing,
+    Addition, Chain, Head, RefusalKind, Scrutiny, Unusable, note_failure, raise_serial, standing,
     verify_objects_with_reader, why_pending,
 };
 use aedile_state::Command;
@@ -85,7 +85,14 @@ async fn back_up(
             view = Arc::new(reader.view().await?);
             time = reader.database_now().await?.0;
         }
-        archive_rows(&mut head, store, reader, view, time).await?;
+        let written = archive_rows(&mut head, store, reader, view.clone(), time).await;
+        if written.is_err()
+            && let Some(command) = note_failure(&view.state)
+            && let Err(error) = append(cluster, vec![command]).await
+        {
+            tracing::debug!(%error, "failed to note the failed backup in the database");
+        }
+        written?;
     }
     head.chains.last().map(BackupChain::of).ok_or_else(nothing)
 }

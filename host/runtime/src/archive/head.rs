@@ -19,6 +19,7 @@ use super::{ArchiveError, compute};
 use crate::backend::Catalog;
 use crate::model::entropy::nonce;
 use crate::model::lineage::{Lineage, Position, STALE_RESTORE, is_pending};
+use crate::model::refusal::STAGING_ADVICE;
 
 /// How far a chain's times may be ahead of the database's clock.
 const CLOCK_SKEW_MS: i64 = 15 * 60_000;
@@ -287,7 +288,7 @@ impl Head {
             return Some(format!(
                 "{divergence}. If this is the cluster's only database, stop every node and run \
                  `aedile restore --yes`, or keep it and give up the archived history with `aedile \
-                 store confirm`. If it is a copy, give it a store of its own"
+                 store confirm`. {STAGING_ADVICE}"
             ));
         }
         let writers = if Mode::of(state).has_picomq_nodes() {

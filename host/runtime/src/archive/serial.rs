@@ -12,11 +12,37 @@ use super::file::generation;
 /// The number is in the key, so that a delayed write cannot lower it.
 const PREFIX: &str = "aedile/backup/serial/";
 
+/// The first and the last number of the latest series of backups that could not be written.
+const FAILED_KEY: &str = "aedile/backup/failed";
+
 /// How many backups the database has counted.
 pub(crate) fn serial(state: &State) -> u64 {
     let keys = state.kv_scan(PREFIX, None);
     let numbers = keys.filter_map(|(key, _)| key[PREFIX.len()..].parse().ok());
     numbers.max().unwrap_or(0)
+}
+
+fn failed_series(state: &State) -> Option<(u64, u64)> {
+    serde_json::from_slice(state.kv_get(FAILED_KEY)?).ok()
+}
+
+/// The number of the last backup that is not known to have failed.
+pub(crate) fn last_written(state: &State) -> u64 {
+    match (serial(state), failed_series(state)) {
+        (number, Some((first, last))) if last == number => first.saturating_sub(1),
+        (number, _) => number,
+    }
+}
+
+/// The command that notes that the backup of `state` could not be written, if it is standalone.
+pub fn note_failure(state: &State) -> Option<Command> {
+    let number = serial(state);
+    let series = failed_series(state).filter(|(_, last)| last.saturating_add(1) >= number);
+    let first = series.map_or(number, |(first, _)| first);
+    Mode::of(state).pairs_with_store().then(|| Command::PutKv {
+        key: FAILED_KEY.to_owned(),
+        value: format!("[{first},{number}]").into(),
+    })
 }
 
 /// The commands that must precede a backup of `state`, if it is standalone.
@@ -57,6 +83,25 @@ mod tests {
     fn with_key(state: &State, key: &str) -> State {
         let (key, value) = (key.to_owned(), b"1".to_vec());
         applied(state, &[Command::PutKv { key, value }])
+    }
+
+    #[test]
+    fn failed_backups_are_not_expected_in_the_store() {
+        let mut state = with_key(&State::new(), STANDALONE_KEY);
+        for (fails, written) in [
+            (true, 0),
+            (false, 2),
+            (true, 2),
+            (true, 2),
+            (false, 5),
+            (true, 5),
+        ] {
+            state = applied(&state, &raise_serial(&state).unwrap());
+            if fails {
+                state = applied(&state, &[note_failure(&state).unwrap()]);
+            }
+            assert_eq!(last_written(&state), written);
+        }
     }
 
     #[test]

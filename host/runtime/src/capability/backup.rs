@@ -16,7 +16,7 @@ use crate::archive::continuity::find_fork;
 use crate::archive::coverage::is_change;
 use crate::archive::head::{Addition, Head};
 use crate::archive::replay::Unusable;
-use crate::archive::serial::raise_serial;
+use crate::archive::serial::{note_failure, raise_serial};
 use crate::archive::{ArchiveError, replay};
 use crate::backend::{Backend, BackendError};
 use crate::guard::{Action, Guards};
@@ -272,8 +272,16 @@ impl Progress {
         if let Some(addition) = addition {
             let damage = head.damage.clone();
             let gate = || backend.authority();
-            head.append(backend.store(), addition, view, time, &gate)
-                .await?;
+            let written = head
+                .append(backend.store(), addition, view.clone(), time, &gate)
+                .await;
+            if written.is_err()
+                && let Some(command) = note_failure(&view.state)
+            {
+                // Without the note, the backup counts as missing from the store.
+                let _ = guards.propose("aedile", vec![command]).await;
+            }
+            written?;
             if let Some(damage) = damage {
                 tracing::warn!(
                     "started a new chain of backups, because the last is damaged: {damage}"

@@ -2,6 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+/// A copy that only gets another store would run every job a second time.
+pub(crate) const STAGING_ADVICE: &str = "To make a staging copy, use `aedile restore --rehearsal` and `aedile store confirm --new-cluster`";
+
 /// The class of a [`Refusal`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

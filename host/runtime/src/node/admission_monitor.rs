@@ -244,7 +244,7 @@ impl Monitor<'_> {
     fn asker(&self) -> Asker {
         let context = self.context;
         let admitted = *lock(&context.admission.since);
-        Asker::Node(NodeFacts {
+        Asker::Node(Box::new(NodeFacts {
             name: context.deps.options.node.clone(),
             started: context.started.0,
             admitted,
@@ -256,7 +256,7 @@ impl Monitor<'_> {
             open_for: self
                 .open_since
                 .map_or(Duration::ZERO, |it| context.deps.clock.boot().since(it)),
-        })
+        }))
     }
 
     /// Writes what is due. A failure stops no job, and the next step tries again.
@@ -297,8 +297,7 @@ impl Monitor<'_> {
         if presence::is_due(facts) {
             let last = facts.sighting.as_ref().map(|it| &it.presence.report);
             let earlier = Vec::from_iter(facts.reports().chain(last));
-            let written =
-                presence::write(context, Phase::Running, &earlier, facts.leased_until).await;
+            let written = presence::write(context, Phase::Running, &earlier, facts.leases).await;
             self.survey.wrote(written.map_err(failed)?);
         }
         Ok(())

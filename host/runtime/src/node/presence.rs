@@ -14,7 +14,7 @@ use crate::standing::facts::Facts;
 use crate::standing::id::StoreId;
 use crate::standing::judge::Verdict;
 use crate::standing::occupancy::{Database as _, Peer};
-use crate::standing::presence::{Phase, Presence, REFRESH};
+use crate::standing::presence::{LeaseProgress, Phase, Presence, REFRESH};
 use crate::standing::survey::ANSWER_LIMIT;
 
 /// How long the database, and then the store, may delay a stop.
@@ -27,7 +27,8 @@ pub(super) fn is_due(facts: &Facts) -> bool {
         |it: &Peer| it.is_contending() && it.role == Role::Holder && it.presence.is_some();
     let is_current = facts.sighting.as_ref().is_some_and(|it| {
         let is_own = it.presence.is_at(&facts.addresses) || facts.knows_author(&it.presence);
-        is_own && it.presence.phase == Phase::Running && it.age < REFRESH
+        let lacks_term = facts.leads() && it.presence.leases.terms != facts.leases.terms;
+        is_own && !lacks_term && it.presence.phase == Phase::Running && it.age < REFRESH
     });
     !is_current && (facts.leads() || !facts.peers().any(refreshes))
 }
@@ -37,7 +38,7 @@ pub(super) async fn write(
     context: &NodeContext,
     phase: Phase,
     earlier: &[&PresenceReport],
-    leased_until: Option<i64>,
+    leases: LeaseProgress,
 ) -> Result<Presence, StorageError> {
     let NodeContext {
         deps, admission, ..
@@ -51,7 +52,7 @@ pub(super) async fn write(
         report: PresenceReport::after(&id, own.iter().chain(earlier.iter().copied())),
         at,
         database: addresses_of_log(&deps.log),
-        leased_until,
+        leases,
         started: context.started.0,
         admitted: admitted.unwrap_or(at),
     };
@@ -68,14 +69,9 @@ pub(super) async fn keep_while_disconnected(context: &NodeContext) {
         if elapsed(last.at, clock.unix().0) < REFRESH {
             return None;
         }
-        write(
-            context,
-            Phase::Disconnected,
-            &[&last.report],
-            last.leased_until,
-        )
-        .await
-        .ok()
+        write(context, Phase::Disconnected, &[&last.report], last.leases)
+            .await
+            .ok()
     };
     // The next step tries again.
     let _ = clock.timeout(ANSWER_LIMIT, Box::pin(keeping)).await;
@@ -91,15 +87,16 @@ pub(super) async fn release(context: &NodeContext) {
     let database = Tailed(deps.log.clone(), deps.options.catch_up);
     let peers = deps.clock.timeout(RELEASE_LIMIT, database.peers()).await;
     let peers = peers.ok().and_then(Result::ok).unwrap_or_default();
-    if peers
-        .iter()
-        .any(|it| it.is_contending() && it.name != deps.options.node)
-    {
+    // An older heartbeat may have come with a dump, or be that of a node that this one replaced.
+    let carries_on = |it: &Peer| {
+        it.is_contending() && it.name != deps.options.node && it.seen >= context.started.0
+    };
+    if peers.iter().any(carries_on) {
         return;
     }
     let releasing = async {
         let last = own_file(context, &peers).await?;
-        write(context, Phase::Released, &[&last.report], last.leased_until)
+        write(context, Phase::Released, &[&last.report], last.leases)
             .await
             .ok()
     };

@@ -4,7 +4,7 @@
 use aedile_storage::internal::CLUSTER_ID_KEY;
 
 use super::presence::Presence;
-use crate::model::refusal::{Refusal, RefusalKind};
+use crate::model::refusal::{Refusal, RefusalKind, STAGING_ADVICE};
 
 impl RefusalKind {
     fn because(self, reason: impl Into<String>) -> Refusal {
@@ -26,7 +26,8 @@ impl Refusal {
         RefusalKind::WrongStore.because(format!(
             "this is not the cluster's store: it has neither its id ({CLUSTER_ID_KEY}) nor its \
              backups and modules. Every node needs the same store, so mount it, or correct \
-             --storage. Only if the cluster's store is lost for good, run `aedile store confirm`"
+             --storage. Only if that store is lost for good, and this database is not a copy, run \
+             `aedile store confirm`. {STAGING_ADVICE}"
         ))
     }
 
@@ -79,8 +80,8 @@ impl Refusal {
         let database = presence.database.first().map_or("", String::as_str);
         RefusalKind::Copy.because(format!(
             "the store is in use by the nodes of another database ({}), and one of the two is a \
-             copy. Give a staging copy a store of its own. If the cluster has moved to this \
-             database, it takes over within two minutes after those nodes have stopped",
+             copy. If the cluster has moved to this database, stop those nodes; it then takes over \
+             within two minutes, unless it is outdated. {STAGING_ADVICE}",
             database.escape_debug()
         ))
     }

@@ -9,7 +9,7 @@ use super::id::{READ_ONLY_KEY, cluster_of};
 use crate::archive::ArchiveError;
 use crate::archive::chain::Chain;
 use crate::archive::replay::replay;
-use crate::archive::serial::serial;
+use crate::archive::serial::{last_written, serial};
 use crate::control::{self, ModuleRef};
 
 /// Whose backups a store has.
@@ -25,7 +25,8 @@ pub(crate) enum Backups {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Contents {
     pub(crate) backups: Backups,
-    /// How many more backups the database has counted. It also counts attempts that fail.
+    /// How many more backups the database has counted. That includes interrupted ones, and those
+    /// that failed under release 0.1.3.
     pub(crate) missing_backups: u64,
     /// The modules of the plugins' latest revisions that the store has.
     pub(crate) modules: u64,
@@ -56,7 +57,7 @@ impl Contents {
         chains: &[Chain],
         last: &LastBackup,
     ) -> Result<Self, ArchiveError> {
-        let counted = serial(state);
+        let counted = last_written(state);
         let (backups, archived) = match last {
             Some((cluster, serial)) if *cluster == cluster_of(state) => (Backups::Own, *serial),
             Some(_) => (Backups::Foreign, 0),

@@ -6,7 +6,7 @@ use super::contents::Contents;
 use super::id::Pairing;
 use super::judge::Verdict;
 use super::occupancy::{Liveness, Occupancy, Peer};
-use super::presence::Presence;
+use super::presence::{LeaseProgress, Presence};
 use crate::model::heartbeat::PresenceReport;
 use crate::model::status::Role;
 use crate::model::store_record::Recorded;
@@ -18,7 +18,7 @@ pub(crate) enum Asker {
     Command,
     /// An operator's `store confirm`.
     Confirmation,
-    Node(NodeFacts),
+    Node(Box<NodeFacts>),
 }
 
 #[derive(Clone, Debug, Default)]
@@ -66,8 +66,7 @@ pub(crate) struct Facts {
     pub(crate) is_pending: bool,
     /// The database's names.
     pub(crate) addresses: Vec<String>,
-    /// The latest expiry of a lease that was not released or frozen.
-    pub(crate) leased_until: Option<i64>,
+    pub(crate) leases: LeaseProgress,
     pub(crate) occupancy: Occupancy,
     /// The heartbeats. `None` in a routine look that has no need of them.
     pub(crate) peers: Option<Vec<Peer>>,

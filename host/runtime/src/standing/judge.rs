@@ -7,7 +7,6 @@ use super::facts::{Asker, Continuity, Facts, Sighting};
 use super::id::Pairing;
 use super::occupancy::Occupancy;
 use super::presence::{EXPIRY, OVERDUE, Phase, RESTART};
-use crate::model::elapsed;
 use crate::model::heartbeat::PresenceReport;
 use crate::model::refusal::Refusal;
 use crate::model::status::Role;
@@ -197,8 +196,14 @@ fn rival(facts: &Facts) -> Option<Verdict> {
         (_, Asker::Node(_)) => EXPIRY,
         (_, Asker::Command | Asker::Confirmation) => OVERDUE,
     };
-    let leases = facts.leased_until.zip(presence.leased_until);
-    let is_behind = leases.is_some_and(|(here, there)| elapsed(here, there) > REPLICA_LAG);
+    // One host of the nodes' list may be their former primary.
+    let has_all_hosts = presence.database.len() == facts.addresses.len();
+    let tolerance = if has_all_hosts {
+        REPLICA_LAG
+    } else {
+        Duration::ZERO
+    };
+    let is_behind = facts.leases.is_behind(presence.leases, tolerance);
     if sighting.age >= patience || (has_address && !is_behind) {
         return None;
     }

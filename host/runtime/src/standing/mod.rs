@@ -31,7 +31,7 @@ use self::presence::{OVERDUE, Phase, Presence};
 use self::survey::{Depth, Survey};
 use crate::archive::ArchiveError;
 use crate::model::elapsed;
-use crate::model::refusal::Refusal;
+use crate::model::refusal::{Refusal, RefusalKind};
 
 /// What a database may do with a store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -146,4 +146,18 @@ pub async fn is_store_in_use(store: &Store) -> Result<bool, ArchiveError> {
     let now = clock(store).unix().0;
     let presence = Presence::read(store, &id).await?;
     Ok(presence.is_some_and(|it| it.phase == Phase::Running && elapsed(it.at, now) < OVERDUE))
+}
+
+/// The refusal of a confirmation because another database's nodes are running, if they are. It waits
+/// as [`Scrutiny::Conclusive`] does.
+///
+/// # Errors
+/// The database fails.
+pub async fn running_rival(reader: &Reader, store: &Store) -> Result<Option<Refusal>, LogError> {
+    let facts = Box::pin(Survey::new(reader, store).conclude(Asker::Confirmation)).await?;
+    let standing = Standing::of(facts.as_ref(), Scrutiny::Conclusive);
+    Ok(standing
+        .refusal()
+        .filter(|it| it.kind == RefusalKind::Copy)
+        .cloned())
 }

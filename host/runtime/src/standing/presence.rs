@@ -8,7 +8,9 @@ use aedile_storage::{StorageError, Store};
 use serde::{Deserialize, Serialize};
 
 use super::id::StoreId;
+use crate::model::elapsed;
 use crate::model::heartbeat::PresenceReport;
+use crate::model::status::LeaseStatus;
 
 /// How often a running node reads the file.
 pub(crate) const POLL: Duration = Duration::from_secs(15);
@@ -33,6 +35,39 @@ pub(crate) enum Phase {
     Running,
 }
 
+/// How far a database's leases have come. They advance even while its log is idle.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LeaseProgress {
+    /// The sum of their epochs.
+    pub(crate) terms: u64,
+    /// The latest expiry of one that was not released or frozen, by the database's clock.
+    until: Option<i64>,
+}
+
+impl LeaseProgress {
+    pub(super) fn of(leases: &[LeaseStatus]) -> Self {
+        let taken = leases
+            .iter()
+            .filter(|it| it.frozen.is_none() && it.expires > 0);
+        Self {
+            terms: leases
+                .iter()
+                .map(|it| it.epoch)
+                .fold(0, u64::saturating_add),
+            until: taken.map(|it| it.expires).max(),
+        }
+    }
+
+    /// A database without any lease, such as a restore, is not behind.
+    pub(super) fn is_behind(self, other: Self, tolerance: Duration) -> bool {
+        let lag = self
+            .until
+            .zip(other.until)
+            .map(|(own, other)| elapsed(own, other));
+        (1..other.terms).contains(&self.terms) || lag > Some(tolerance)
+    }
+}
+
 /// Times are Unix milliseconds, by the author's clock unless stated.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Presence {
@@ -43,8 +78,7 @@ pub(crate) struct Presence {
     pub(crate) at: i64,
     /// The names of the author's database.
     pub(crate) database: Vec<String>,
-    /// The latest expiry of a lease there, by that database's clock.
-    pub(crate) leased_until: Option<i64>,
+    pub(crate) leases: LeaseProgress,
     /// When the author started, which identifies its heartbeat.
     pub(crate) started: i64,
     /// When the author was first allowed to lead.

@@ -14,7 +14,7 @@ use super::facts::{Asker, Continuity, Facts, Sighting};
 use super::id::{Pairing, StoreId};
 use super::judge::judge;
 use super::occupancy::{Database, Pulse};
-use super::presence::{EXPIRY, OVERDUE, Phase, Presence, REFRESH};
+use super::presence::{EXPIRY, LeaseProgress, OVERDUE, Phase, Presence, REFRESH};
 use crate::archive::ArchiveError;
 use crate::archive::head::Head;
 use crate::model::elapsed;
@@ -91,6 +91,8 @@ pub(crate) struct Survey<'a> {
     sighting: Option<(Sighting, BootInstant)>,
     first_pulse: Option<Pulse>,
     is_writable: bool,
+    /// The most that a command believes of the presence file's age at its first look.
+    credited_age: Duration,
 }
 
 impl<'a> Survey<'a> {
@@ -103,6 +105,7 @@ impl<'a> Survey<'a> {
             sighting: None,
             first_pulse: None,
             is_writable: false,
+            credited_age: Duration::MAX,
         }
     }
 
@@ -110,6 +113,8 @@ impl<'a> Survey<'a> {
     pub(super) async fn conclude(&mut self, asker: Asker) -> Result<Option<Facts>, LogError> {
         let clock = clock(self.store);
         let mut deadline = None;
+        // This leaves more than one poll to nodes whose store has only just come back.
+        self.credited_age = REFRESH;
         loop {
             let facts = self.look(asker.clone(), Depth::Replay).await?;
             let is_open = facts.as_ref().is_some_and(|it| judge(it).is_open());
@@ -144,7 +149,8 @@ impl<'a> Survey<'a> {
         };
         let reading = Box::pin(self.read_files(&view, &mut facts));
         let read = clock.timeout(ANSWER_LIMIT, reading).await;
-        if !matches!(read, Ok(Ok(()))) {
+        let is_admitted = facts.node().is_some_and(|it| it.admitted.is_some());
+        if !matches!(read, Ok(Ok(()))) && !is_admitted {
             // The other nodes may be unable to refresh the file, so this time does not count.
             if let Some((sighting, at)) = &mut self.sighting {
                 (sighting.age, *at) = (Duration::ZERO, clock.boot());
@@ -187,6 +193,13 @@ impl<'a> Survey<'a> {
     }
 
     async fn read_files(&mut self, view: &View, facts: &mut Facts) -> Result<(), StorageError> {
+        // A directory that has taken the store's place is only judged here; a node adopts it elsewhere.
+        if let Some(replacement) = self.store.replacement().await? {
+            let pairing = Pairing::of(&view.state, StoreId::read(&replacement).await?.as_ref());
+            if pairing.refusal().is_some() {
+                facts.pairing = pairing;
+            }
+        }
         let location = self.store.identity().await?;
         let id = StoreId::read(self.store).await?;
         let expected = StoreId::expected(&view.state);
@@ -207,7 +220,7 @@ impl<'a> Survey<'a> {
             (Some(_), _) => Duration::ZERO,
             // A node always watches for one refresh: a clock may be wrong, or the store just back.
             (None, Asker::Node(_)) => stated.min(EXPIRY.saturating_sub(OVERDUE)),
-            (None, Asker::Command | Asker::Confirmation) => stated,
+            (None, Asker::Command | Asker::Confirmation) => stated.min(self.credited_age),
         };
         let has_changed = earlier.is_some();
         let unchanged = earlier.filter(|(it, _)| it.presence == presence);
@@ -238,10 +251,7 @@ impl<'a> Survey<'a> {
 
     async fn read_tables(&mut self, depth: Depth, facts: &mut Facts) -> Result<(), LogError> {
         let leases = self.database.leases().await?;
-        let taken = leases
-            .iter()
-            .filter(|it| it.frozen.is_none() && it.expires > 0);
-        facts.leased_until = taken.map(|it| it.expires).max();
+        facts.leases = LeaseProgress::of(&leases);
         if depth != Depth::Routine || needs_peers(facts) {
             facts.peers = Some(self.database.peers().await?);
         }

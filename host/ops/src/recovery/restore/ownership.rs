@@ -1,6 +1,6 @@
 //! Keeps a restore from mixing two standalone clusters, or two databases of one.
 
-use aedile_runtime::internal::{Refusal, RefusalKind, Scrutiny, is_store_in_use};
+use aedile_runtime::internal::{Refusal, RefusalKind, Scrutiny, is_store_in_use, running_rival};
 use aedile_state::State;
 use aedile_state::internal::{Mode, STANDALONE_KEY};
 use aedile_storage::Store;
@@ -59,6 +59,14 @@ impl Ownership {
             };
             let refusal = standing::refusal(reader, &view.state, store, scrutiny).await;
             ownership.refusal = refusal.unwrap_or_default();
+            // An old dump may be restored, unless its successor is running.
+            let kind = ownership.refusal.as_ref().map(|it| it.kind);
+            if request.write
+                && kind == Some(RefusalKind::Superseded)
+                && let Ok(Some(rival)) = running_rival(reader, store).await
+            {
+                ownership.refusal = Some(rival);
+            }
         }
         ownership.is_in_use =
             report.running.is_none() && is_store_in_use(store).await.unwrap_or_default();
@@ -84,7 +92,6 @@ impl Ownership {
             RefusalKind::Copy => true,
             // The cluster's own backups identify a store that has lost its id.
             RefusalKind::WrongStore => !matches!(report.base, Base::Archive { .. }),
-            RefusalKind::Superseded => self.is_in_use,
             _ => false,
         };
         let writes = request.write && report.outcome != RestoreOutcome::Unchanged;

@@ -57,7 +57,7 @@ pub struct StoreConfirmation {
     /// The newest chain of the archived history that was given up, if the database did not continue it.
     pub superseded: Option<String>,
     /// How many more backups a standalone database has counted than the store has. It also counts
-    /// attempts that have failed.
+    /// one that a crash has interrupted.
     pub missing_backups: u64,
     /// The modules of a standalone cluster's plugins that the store lacks.
     pub missing_modules: u64,
