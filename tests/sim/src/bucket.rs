@@ -292,7 +292,7 @@ impl World {
     fn check_request(&mut self, machine: usize, request: &Request) {
         self.bucket.last_request = self.now;
         let is_write = request.is_delete() || request.method == Method::PUT;
-        if is_write && !is_probe(request) && !request.key.contains("/probe") {
+        if is_write && !is_probe(request) {
             let key = request.keys.first().unwrap_or(&request.key);
             self.acted(machine, Act::Write(key.clone()));
         }

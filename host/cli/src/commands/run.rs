@@ -62,6 +62,8 @@ pub(crate) fn runtime_options(config: &Config) -> anyhow::Result<RuntimeOptions>
         min_age: config.min_age()?.unwrap_or_default(),
         orphans: config.orphans()?,
         heartbeat: config.heartbeat()?.unwrap_or(defaults.heartbeat),
+        #[cfg(feature = "simulation")]
+        seed: crate::simulation::process().map(|it| aedile_runtime::internal::nonce(&it.clock())),
         ..defaults
     };
     options.validate()?;

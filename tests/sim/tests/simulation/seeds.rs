@@ -125,6 +125,13 @@ fn a_seed_with_jobs_repeats() {
 }
 
 #[test]
+fn a_standalone_seed_repeats() {
+    let suite = Suite::Standalone;
+    let plan = suite.plan(number("AEDILE_SIM_SEED").unwrap_or(1));
+    assert_eq!(suite.run(&plan, false), suite.run(&plan, false));
+}
+
+#[test]
 fn a_seed_with_commands_repeats() {
     let plan = Plan::with_commands(number("AEDILE_SIM_SEED").unwrap_or(1));
     assert_eq!(run(&plan, false), run(&plan, false));

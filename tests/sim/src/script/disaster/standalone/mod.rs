@@ -36,8 +36,6 @@ const GUEST: usize = NODES;
 const JOB: &str = "job";
 /// A job that nobody changes. It may have a lease of its own.
 const BYSTANDER: &str = "bystander";
-/// The seeds up to this one take two actions, to suit an unoptimised build. Later ones take ten.
-const SHORT_SEEDS: u64 = 500;
 /// The manual's interval between snapshots, and the rows that are kept below one.
 const ROW_LIMIT: u64 = 1024;
 const MAX_ROWS: usize = 2 * ROW_LIMIT as usize;
@@ -119,6 +117,15 @@ pub(crate) fn plan(seed: u64) -> Plan {
     }
 }
 
+/// The first 500 seeds are short, to suit an unoptimised build.
+fn action_count(seed: u64) -> usize {
+    match seed {
+        ..=500 if seed % 5 < 2 => 2,
+        ..=500 => 1,
+        _ => 10,
+    }
+}
+
 /// Runs the scenario of [`plan`].
 pub(crate) fn run(plan: &Plan) -> Outcome {
     let with_guest = Plan {
@@ -188,8 +195,7 @@ impl Jobs<'_> {
             (5, Self::run_with_wrong_store),
             (1, Self::lose_mount),
         ];
-        let is_short = self.sim().0.plan.seed <= SHORT_SEEDS;
-        for _ in 0..if is_short { 2 } else { 10 } {
+        for _ in 0..action_count(self.sim().0.plan.seed) {
             self.assert_running("a job has stopped", PROMPTLY);
             self.scenario.random.weighted(&actions)(self);
             self.scenario

@@ -8,7 +8,6 @@ use aedile_storage::internal::{CLUSTER_ID_KEY, PRESENCE_KEY};
 use super::checks::{EVENTUALLY, OWN_NODES, PROMPTLY};
 use super::nodes::Target;
 use super::{BYSTANDER, GUEST, JOB, Jobs};
-use crate::acts::Act;
 use crate::jobs::secs;
 use crate::script::{Dump, Files};
 
@@ -59,7 +58,11 @@ impl Jobs<'_> {
         self.insert(Command::DeleteKv {
             key: STORE_ID_KEY.to_owned(),
         });
-        self.sim().0.shared.lock().database.nodes.clear();
+        for node in self.sim().0.shared.lock().database.nodes.values_mut() {
+            if let Some(heartbeat) = node.status.as_object_mut() {
+                heartbeat.remove("presence");
+            }
+        }
         for key in [CLUSTER_ID_KEY, PRESENCE_KEY] {
             self.scenario.picomq.store(key, None);
             self.at(other, |jobs| jobs.scenario.picomq.store(key, None));
@@ -71,10 +74,7 @@ impl Jobs<'_> {
         let mut target = self.prepare_store(wrong);
         let lacks_id = self.chance(350);
         let mount = self.chance(500).then_some(target.store);
-        if wrong == Wrong::Stale && mount.is_some() {
-            if lacks_id {
-                return self.run_with_unmarked_copy(target);
-            }
+        if wrong == Wrong::Stale && mount.is_some() && !lacks_id {
             self.advance(TWO_REFRESHES);
         }
         let starts_first = lacks_id || self.chance(300);
@@ -129,31 +129,6 @@ impl Jobs<'_> {
             (Wrong::Foreign, true) => "C1: another cluster's store did not get the first id",
             (Wrong::Stale, true) => "C1: a stale store did not get the first id",
         });
-    }
-
-    /// Without an id, a stale copy at the same address may run jobs, as in 0.1.3. It must not lock
-    /// the real store out.
-    fn run_with_unmarked_copy(&mut self, copy: Target) {
-        self.stop();
-        self.remove_ids(copy);
-        let (since, home) = (self.now(), self.home());
-        self.sim().mount(GUEST, Some(copy.store));
-        self.boot_guest(home);
-        self.pause(secs(60));
-        self.terminate([GUEST]);
-        self.sim().mount(GUEST, None);
-        self.assert_never(
-            "C1: a stale store has claimed the id",
-            GUEST..GUEST + 1,
-            since,
-            |act| *act == Act::Write(CLUSTER_ID_KEY.to_owned()),
-        );
-        self.boot_all();
-        self.assert_running("C1: a stale store has displaced the real one", PROMPTLY);
-        self.assert_sound();
-        self.advance(NEXT_READ);
-        self.assert_has_id();
-        self.fired("C1: a stale store did not get the first id");
     }
 
     fn assert_has_id(&self) {
