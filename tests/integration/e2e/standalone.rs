@@ -390,7 +390,8 @@ async fn no_file_is_written_from_an_outdated_database_or_to_another_store() {
         if is_written {
             shell.aedile(0, "plugin run job --wait 2m");
         } else {
-            logged(&node, "is not changed while the store fails verification").await;
+            logged(&node, "does not contend").await;
+            shell.aedile(5, "run --until-idle");
         }
         assert_eq!(node.stop(), Some(0));
         let file = root.join(store).join("aedile/data/job/file");

@@ -300,7 +300,8 @@ fn store_moves_without_a_confirmation_after_failed_backups() {
         shell.aedile(5, "backup now");
     }
     fs::remove_file(staging).unwrap();
-    shell.copy("store", "moved");
+    let [store, moved] = ["store", "moved"].map(|name| shell.dir.path().join(name));
+    fs::rename(store, moved).unwrap();
     select(&mut shell, "original", "moved");
     shell.aedile(0, "run --until-idle");
     shell.aedile(0, "check");

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// A copy that only gets another store would run every job a second time.
-pub(crate) const STAGING_ADVICE: &str = "To make a staging copy, use `aedile restore --rehearsal` and `aedile store confirm --new-cluster`";
+pub(crate) const STAGING_ADVICE: &str = "For a staging copy, follow docs/operate/moving.md";
 
 /// The class of a [`Refusal`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

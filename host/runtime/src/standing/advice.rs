@@ -43,6 +43,13 @@ impl Refusal {
         Self::stale_store("it lacks the last confirmation")
     }
 
+    pub(super) fn copied_store() -> Self {
+        RefusalKind::StaleStore.because(
+            "the store is a copy of the cluster's, which is still in its directory; correct --storage. \
+             To move the cluster here, stop every node, complete the copy, and run `aedile store confirm`",
+        )
+    }
+
     pub(super) fn second_store() -> Self {
         RefusalKind::StaleStore.because(
             "the cluster's running nodes use a store at another address, and have not been seen to \

@@ -78,6 +78,8 @@ pub(crate) struct Facts {
     pub(crate) continuity: Continuity,
     /// Looked up only if the id and the address leave a doubt.
     pub(crate) contents: Option<Contents>,
+    /// Whether another directory, at a recorded address, still has the same id.
+    pub(crate) has_original: bool,
     /// Whether the store is known to accept files. Tried only if it lacks an id and a backup.
     pub(crate) is_writable: bool,
 }

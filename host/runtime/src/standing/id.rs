@@ -2,6 +2,11 @@
 //!
 //! The store's file is always written first. So a database that has the id proves that its store has one.
 
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::time::Duration;
+
 use aedile_log::{Answer, Log};
 use aedile_state::internal::STANDALONE_KEY;
 use aedile_state::{Command, State};
@@ -118,6 +123,27 @@ impl Pairing {
             Self::DatabaseReplaced => Some(Refusal::superseded()),
         }
     }
+}
+
+/// Whether `store` is a copy of a directory that is still at a recorded address. A second mount of that
+/// directory is not, and one that does not answer is no evidence.
+pub(super) async fn has_original(store: &Store, state: &State) -> bool {
+    const LIMIT: Duration = Duration::from_secs(5);
+    let locations = Record::read(state).unwrap_or_default().locations;
+    let own = store.uri().directory().map(|it| it.join(CLUSTER_ID_KEY));
+    let id = StoreId::expected(state).encode();
+    let search = move || {
+        let inode = |path: &Path| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
+        let own = own.as_deref().and_then(inode);
+        let directories = locations.iter().filter_map(|it| it.strip_prefix("file://"));
+        let mut files = directories.map(|it| Path::new(it).join(CLUSTER_ID_KEY));
+        files.any(|file| inode(&file) != own && fs::read(&file).is_ok_and(|it| it == id))
+    };
+    let clock = clock(store);
+    matches!(
+        clock.timeout(LIMIT, clock.workers().run(search)).await,
+        Ok(Ok(true))
+    )
 }
 
 /// Writes keys in one row. A key that has its value already is no failure.

@@ -161,12 +161,17 @@ fn location(facts: &Facts, upkeep: Vec<Upkeep>) -> Verdict {
     let and = |more| Verdict::Active([upkeep.as_slice(), &[more]].concat());
     let is_current = |it: &&Sighting| is_running(it) && facts.knows_author(&it.presence);
     let sighting = facts.sighting.as_ref().filter(is_current);
+    let has_database_moved =
+        (facts.sighting.as_ref()).is_some_and(|it| !it.presence.is_at(&facts.addresses));
     let is_idle = facts.occupancy == Occupancy::Idle;
     match (sighting, facts.contents.as_ref().map(Contents::gap)) {
         (Some(it), _) if it.has_changed => and(Upkeep::AddLocation),
         (Some(_), _) if !is_idle => Verdict::Plausible(Refusal::second_store()),
         (_, Some(Some(gap))) => Verdict::Refused(Refusal::stale_store(&gap)),
         (_, None) => Verdict::Unverified,
+        _ if is_idle && facts.has_original && !has_database_moved => {
+            Verdict::Refused(Refusal::copied_store())
+        }
         _ if is_idle => and(Upkeep::ReplaceLocation),
         // The nodes of earlier releases write no presence file.
         _ if facts.sighting.is_none() => Verdict::Plausible(Refusal::second_store()),

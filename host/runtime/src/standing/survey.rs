@@ -11,7 +11,7 @@ use aedile_storage::{StorageError, Store};
 
 use super::contents::{Contents, LastBackup, last_backup};
 use super::facts::{Asker, Continuity, Facts, Sighting};
-use super::id::{Pairing, StoreId};
+use super::id::{Pairing, StoreId, has_original};
 use super::judge::judge;
 use super::occupancy::{Database, Pulse};
 use super::presence::{EXPIRY, LeaseProgress, OVERDUE, Phase, Presence, REFRESH};
@@ -300,6 +300,9 @@ impl<'a> Survey<'a> {
             && may_try
         {
             self.is_writable = self.is_writable || accepts_files(store).await?;
+        }
+        if facts.is_elsewhere() {
+            facts.has_original = has_original(store, state).await;
         }
         (facts.contents, facts.is_writable) = (Some(contents), self.is_writable);
         Ok(())

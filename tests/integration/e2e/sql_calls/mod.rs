@@ -307,12 +307,17 @@ async fn no_write_succeeds_while_the_metadata_is_in_doubt() {
             fixture.shell.aedile(0, cause);
         }
         let mut node = fixture.shell.node(state, "");
-        logged(&node, "leading").await;
-        let (outcome, _) = until(state, BOUND, async || {
-            fixture.last_run().get("outcome").cloned()
-        })
-        .await;
-        assert_eq!(outcome, "retry", "{state}");
+        if matches!(state, "outdated" | "forked") {
+            logged(&node, "does not contend").await;
+            fixture.shell.aedile(5, PASS);
+        } else {
+            logged(&node, "leading").await;
+            let (outcome, _) = until(state, BOUND, async || {
+                fixture.last_run().get("outcome").cloned()
+            })
+            .await;
+            assert_eq!(outcome, "retry", "{state}");
+        }
         assert_eq!(node.stop(), Some(0));
         assert_eq!(fixture.balance().await, 0, "{state}");
     }

@@ -55,11 +55,11 @@ async fn a_password_rotates_and_no_secret_is_disclosed(kind: Kind) {
     site.command(0, &["runs", "show", &request, "--wait=2m"]);
     assert_eq!(ledger.balance().await, 2);
 
-    // With a column of another type, the database's message quotes the parameter.
+    // With a column of another type, the database's message quotes the parameter, which the host hides.
     let retype = "DROP TABLE entry; CREATE TABLE entry (step BIGINT, run TEXT, memo INTEGER)";
     ledger.0.run(retype).await.unwrap();
     let rejected = site.run(6, JOB, &json!({}));
-    assert!(rejected.to_string().contains("quotes-memo"), "{rejected}");
+    assert!(rejected.to_string().contains("***"), "{rejected}");
 
     let responses = api_responses(&node).await;
     assert_eq!(node.stop(), Some(0));
