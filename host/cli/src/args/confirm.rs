@@ -39,7 +39,9 @@ fn confirm() -> Command {
              deletes again. A store whose objects have other sizes than the catalog's cannot be \
              confirmed. If the database does not continue the backups, their history is given up.\n\n\
              If the database was lost or set back, run `aedile restore` instead. \
-             Never confirm a store that another database still uses: its live data would be deleted.",
+             Never confirm a store that another database still uses: its live data would be deleted.\n\n\
+             On a standalone cluster, it makes this database and this store the cluster, and every \
+             other copy of either is refused afterwards. It exits 5 while nodes run on such a copy.",
         )
         .after_long_help("Example:\n  aedile store confirm --why \"moved to the new bucket\"")
 }

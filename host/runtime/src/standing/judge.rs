@@ -74,11 +74,10 @@ fn by_evidence(facts: &Facts) -> Verdict {
     let has_lost_backup = facts.node().is_some_and(|it| it.has_lost_backup);
     match (rival(facts), &facts.continuity) {
         // A copy falls behind too, but restoring it is the wrong advice.
-        (Some(rival @ (Verdict::Doubtful(_) | Verdict::Refused(_))), Continuity::Diverges(_))
-            if is_copy_rather_than_dump(facts) =>
-        {
-            rival
-        }
+        (Some(rival), Continuity::Diverges(_)) if is_copy_rather_than_dump(facts) => match rival {
+            Verdict::Plausible(refusal) => Verdict::Doubtful(refusal),
+            rival => rival,
+        },
         (_, Continuity::Diverges(reason)) => Verdict::Refused(Refusal::outdated(reason)),
         (Some(rival), _) => rival,
         (None, Continuity::Unknown) if has_lost_backup => Verdict::Doubtful(Refusal::lost_backup()),

@@ -117,7 +117,11 @@ impl Peer {
             presence,
             are_backups_failing: archive.is_some_and(|it| {
                 let is_stale = it.age(record.seen.0) > Some(ArchiveHealth::STALE);
-                !it.diverged && (it.problem.is_some() || it.absent_since.is_some() || is_stale)
+                match it.problem {
+                    // Any other node has only failed to read the archive.
+                    Some(_) => status.role == Role::Holder && !it.diverged,
+                    None => it.absent_since.is_some() || is_stale,
+                }
             }),
         }
     }

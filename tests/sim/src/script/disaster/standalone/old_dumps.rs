@@ -108,6 +108,8 @@ impl Jobs<'_> {
                 "C3: a confirmation has changed the job"
             );
             if !grace.is_zero() {
+                // Until every node has recorded its loss, there may be no wait to end.
+                self.advance(NOTICE);
                 self.aedile(0, "plugin enable job");
             }
             self.fired("C3: an old dump was kept");
