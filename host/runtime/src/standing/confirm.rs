@@ -10,7 +10,7 @@ use super::occupancy::{Database, Occupancy};
 use super::survey::Survey;
 use crate::model::error::RuntimeError;
 
-/// The facts on which a confirmation may go ahead; `None` unless the database is standalone.
+/// Checks that a confirmation is allowed, and returns the evidence. `None` unless the database is standalone.
 pub(crate) async fn review(
     database: &dyn Database,
     store: &Store,

@@ -114,8 +114,8 @@ impl Jobs<'_> {
 
     /// Starts or restarts the guest. On another database, it may have the name of an own node.
     pub(super) fn boot_guest(&mut self, target: Target) {
-        let is_namesake = target.database != self.home().database && self.chance(400);
-        let name = node::name(if is_namesake { 0 } else { GUEST });
+        let reuses_name = target.database != self.home().database && self.chance(400);
+        let name = node::name(if reuses_name { 0 } else { GUEST });
         let flags = if self.chance(500) { "--standalone" } else { "" };
         self.at(target, |jobs| jobs.boot_as(GUEST, &name, flags));
     }
