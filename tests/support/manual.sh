@@ -48,7 +48,12 @@ empty_directory() {
 
 # Makes this directory look like a checkout after `make demo`.
 built_checkout() {
-    mkdir target && mv .bin target/debug && ln -s "$REPO/host" host
+    mkdir target && mv .bin target/debug && export TMPDIR=$work
+}
+
+# Fails unless the database of `aedile sample` has that many sessions.
+expect_sessions() { # COUNT
+    python3 -c "import sqlite3; print(*sqlite3.connect('app.db').execute('SELECT count(*) FROM sessions').fetchone())" | grep -x "$1"
 }
 
 # Moves to a new copy of the sample cluster.

@@ -10,6 +10,7 @@ mod inspect;
 mod install;
 mod keys;
 mod recovery;
+mod sample;
 mod supply;
 mod wait;
 
@@ -65,6 +66,7 @@ pub(crate) fn public() -> Command {
         .subcommand(state())
         .subcommand(bench::command())
         .subcommand(demo())
+        .subcommand(sample::command())
         .subcommands(install::commands());
     help::arrange(root)
 }

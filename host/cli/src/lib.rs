@@ -124,6 +124,9 @@ fn execute(matches: &ArgMatches) -> anyhow::Result<Exit> {
     if let Some(exit) = commands::install::unconfigured(&path, leaf)? {
         return Ok(exit);
     }
+    if path == ["sample"] {
+        return block_on(commands::sample::run(path_of(leaf)));
+    }
     if path == [aedile_ops::task::COMMAND] {
         return block_on(commands::task::run(leaf));
     }

@@ -28,6 +28,7 @@ mod postgres;
 mod privileges;
 mod redact;
 mod remedy;
+mod script;
 pub mod sqlite;
 mod tls;
 
@@ -48,4 +49,5 @@ pub mod internal {
     pub use crate::privileges::other_roles;
     pub use crate::redact::{mariadb_message, metadata_message, postgres_message};
     pub use crate::remedy::with_remedy;
+    pub use crate::script::run_sqlite_script;
 }

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use aedile_tests_support::databases::{Database, Kind};
-use aedile_tests_support::manual::{follow, follow_with};
+use aedile_tests_support::manual::{follow, follow_until, follow_with};
 use aedile_tests_support::s3::S3Server;
 use aedile_tests_support::{binary, tools};
 
 #[test]
 fn readme() {
-    follow("README.md");
+    follow_until("README.md", "## Write your own job");
 }
 
 #[test]

@@ -40,7 +40,21 @@ pub fn follow(page: &str) {
 /// # Panics
 /// The same.
 pub fn follow_with(page: &str, variables: &[(&str, &str)]) {
-    let steps = parse(&tools::text(page));
+    follow_text(page, &tools::text(page), variables);
+}
+
+/// [`follow`] up to a heading, such as `## Limits`.
+///
+/// # Panics
+/// The same, or if the page lacks the heading.
+pub fn follow_until(page: &str, heading: &str) {
+    let text = tools::text(page);
+    let (before, _) = text.split_once(&format!("\n{heading}\n")).expect(heading);
+    follow_text(page, before, &[]);
+}
+
+fn follow_text(page: &str, text: &str, variables: &[(&str, &str)]) {
+    let steps = parse(text);
     assert!(!steps.is_empty(), "{page} has no examples");
     let transcript = execute(&steps, variables);
     let mut parts = transcript.split(SEPARATOR).peekable();

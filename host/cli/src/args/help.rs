@@ -16,7 +16,7 @@ type Task = (&'static str, &'static [&'static str]);
 const TASKS: &[Task] = &[
     (
         "Run maintenance",
-        &["demo", "check", "plan", "run", "apply", "plugin"],
+        &["sample", "demo", "check", "plan", "run", "apply", "plugin"],
     ),
     (
         "Inspect",

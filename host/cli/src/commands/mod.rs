@@ -21,6 +21,7 @@ pub(crate) mod probe;
 pub(crate) mod recovery;
 pub(crate) mod run;
 pub(crate) mod runs;
+pub(crate) mod sample;
 mod settings_file;
 mod start;
 pub(crate) mod state;

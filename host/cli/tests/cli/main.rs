@@ -11,5 +11,6 @@ mod databases;
 mod demo;
 mod progress;
 mod read_only;
+mod sample;
 mod signals;
 mod status;

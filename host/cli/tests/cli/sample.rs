@@ -1,0 +1,36 @@
+//! `aedile sample`. The test of the README runs its job.
+
+use std::fs;
+
+use crate::cluster::{run, sql};
+
+#[test]
+fn the_sample_has_a_session_for_each_day_in_any_directory() {
+    let root = tempfile::tempdir().unwrap();
+    let root = root.path();
+    fs::write(root.join("aedile.toml"), "not read").unwrap();
+    fs::create_dir(root.join("empty")).unwrap();
+    for name in ["empty", "new/first job", "file:é?mode=memory"] {
+        run(root, &["sample", name]).exits(0);
+        sql(
+            &root.join(name).join("app.db"),
+            "CREATE TABLE counted (days CHECK (days IS 100), expired CHECK (expired IS 70));
+             INSERT INTO counted
+             SELECT count(DISTINCT date(last_seen)), sum(last_seen < datetime('now', '-30 days'))
+             FROM sessions",
+        );
+    }
+}
+
+#[test]
+fn the_sample_leaves_existing_files_alone() {
+    for existing in ["app.db", "aedile.toml", "notes.txt"] {
+        let root = tempfile::tempdir().unwrap();
+        let root = root.path();
+        fs::write(root.join(existing), "mine").unwrap();
+        run(root, &["sample", "."]).exits(2);
+        run(root, &["sample", existing]).exits(2);
+        assert_eq!(fs::read_dir(root).unwrap().count(), 1);
+        assert_eq!(fs::read_to_string(root.join(existing)).unwrap(), "mine");
+    }
+}
