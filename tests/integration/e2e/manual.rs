@@ -24,6 +24,41 @@ fn jobs() {
 }
 
 #[test]
+fn operating_jobs() {
+    follow("docs/operate/jobs.md");
+}
+
+#[test]
+fn standalone_recovery() {
+    follow("docs/operate/standalone-recovery.md");
+}
+
+#[test]
+fn job_risks() {
+    follow("docs/operate/job-risks.md");
+}
+
+#[test]
+fn guides_for_own_jobs_need_no_checkout_or_sample_cluster() {
+    for page in [
+        "start/jobs",
+        "start/standalone",
+        "operate/jobs",
+        "operate/standalone-recovery",
+        "operate/job-risks",
+        "plugins/deploying",
+    ] {
+        for line in tools::text(&format!("docs/{page}.md")).lines() {
+            let needs_either = match line.trim_start().strip_prefix("<!-- test: ") {
+                Some(hidden) => hidden.starts_with("sample"),
+                None => line.contains("$REPO"),
+            };
+            assert!(!needs_either, "{page}: {line}");
+        }
+    }
+}
+
+#[test]
 fn event_poller() {
     follow("examples/python-event-poller/README.md");
 }
