@@ -305,12 +305,16 @@ fn unknown_key(key: &str) -> String {
              AWS_SECRET_ACCESS_KEY"
         );
     }
+    let plain = lower.replace(['-', '_'], "");
+    let length = plain.chars().count();
     let nearest = S3_KEYS
         .into_iter()
         .chain(IGNORED_KEYS)
+        // The distance to a much longer key is slow to compute, and too large anyway.
+        .filter(|known| length <= 2 * known.len())
         .map(|known| {
             (
-                strsim::damerau_levenshtein(&known.to_lowercase(), &lower.replace(['-', '_'], "")),
+                strsim::damerau_levenshtein(&known.to_lowercase(), &plain),
                 known,
             )
         })

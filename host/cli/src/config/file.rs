@@ -287,7 +287,10 @@ fn plain_value(value: &DeValue<'_>) -> toml::Value {
 /// The known name that resembles `name`, if one does.
 pub(crate) fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let lower = name.to_lowercase().replace('_', "-");
+    let length = lower.chars().count();
     known
+        // The distance to a much longer name is slow to compute, and too large anyway.
+        .filter(|known| length <= 2 * known.len())
         .map(|known| {
             (
                 strsim::damerau_levenshtein(&known.to_lowercase().replace('_', "-"), &lower),

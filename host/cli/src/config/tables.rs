@@ -66,6 +66,11 @@ impl Section {
     }
 
     fn resembled_setting(self, variable: &str) -> Option<(String, &'static str)> {
+        // Longer than any valid variable. Trying every split takes quadratic time.
+        const MAX_BYTES: usize = 256;
+        if variable.len() > MAX_BYTES {
+            return None;
+        }
         let words = variable.to_lowercase().replace('_', "-");
         let (section, rest) = words.strip_prefix("aedile-")?.split_once('-')?;
         nearest(section, [self.name()].into_iter())?;

@@ -36,8 +36,13 @@ enum Meant {
     Interval(String),
 }
 
-/// `None` if the expression is plain or invalid.
+/// `None` if the expression is plain, invalid or too long to examine.
 fn doubts(text: &str) -> Option<Doubts> {
+    // Enough to list every value of every field. The search takes quadratic time.
+    const MAX_BYTES: usize = 1024;
+    if text.len() > MAX_BYTES {
+        return None;
+    }
     let mut fields = Fields::split(&Cron::parse(text).ok()?.text)?;
     let mut reasons = Vec::from_iter(trailing_year(&mut fields));
     reasons.extend(misplaced_name(&mut fields, Weekday));
@@ -294,6 +299,13 @@ mod tests {
             let found = doubts(text).expect(text).meant;
             assert_eq!(found, Some(Meant::Interval(interval.to_owned())));
         }
+    }
+
+    #[test]
+    fn an_oversized_expression_is_not_examined() {
+        let steps = |count| format!("{} * * * *", vec!["*/90"; count].join(","));
+        assert!(cron_warning(&steps(2)).is_some());
+        assert_eq!(cron_warning(&steps(10_000)), None);
     }
 
     #[test]
