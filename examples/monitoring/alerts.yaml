@@ -186,7 +186,7 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.instance }} saw the database clock jump; age-based decisions are paused"
+          summary: "{{ $labels.instance }} saw the database clock jump; backups and nearly all jobs are paused"
           runbook: docs/operate/runbook.md#aedileclockjumped
       - alert: AedileOrphanBreaker
         expr: max(aedile_orphan_breaker_tripped) == 1

@@ -33,7 +33,7 @@ pub(crate) async fn notes(log: &Log, report: &Report) -> Vec<String> {
             .filter(|(release, _)| predates(&record, *release))
         {
             notes.push(format!(
-                "node {node} runs {version}, which {gap}; upgrade it"
+                "node {node} runs Aedile {version}, which {gap}; upgrade it"
             ));
         }
     }

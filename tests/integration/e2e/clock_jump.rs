@@ -50,7 +50,7 @@ async fn a_hold_outlasts_a_clock_jump_and_a_restart_until_the_time_is_accepted()
     deleted(env.catalog.marked[1]).await;
 
     set_offset("+365d");
-    logged(&node, "age-based decisions are paused").await;
+    logged(&node, "backups and nearly all jobs are paused").await;
     let mut raw = env.raw().await;
     until("the jump is recorded", BOUND, async || {
         let state = inspect::state(&mut raw).await;

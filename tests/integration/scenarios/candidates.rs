@@ -322,5 +322,5 @@ fn a_change_names_the_older_nodes_that_may_not_honour_it() {
     let written = cluster.operate(async move |log: Log, _| log.records().heartbeat(&old).await);
     written.unwrap();
     let notes = cluster.json(0, "plugin set job --every 3s")["notes"].to_string();
-    assert!(notes.contains("node old runs 0.1.2"), "{notes}");
+    assert!(notes.contains("node old runs Aedile 0.1.2"), "{notes}");
 }

@@ -172,7 +172,7 @@ pub const TABLE: &[Metric] = &[
     gauge(
         "aedile_database_clock_jumped",
         &[],
-        "1 while age-based decisions are paused because the database clock jumped.",
+        "1 while backups and nearly all jobs are paused because the database clock jumped.",
     ),
     gauge(
         "aedile_log_applied_index",

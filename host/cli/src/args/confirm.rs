@@ -50,7 +50,7 @@ fn accept() -> Command {
     named("accept", &[s::META_URL, s::WHO, s::WHY, s::JSON])
         .about("Accept the database's time after a clock jump")
         .long_about(
-            "Record that the database clock is right, so that age-based decisions resume on every \
+            "Record that the database clock is right, so that backups and jobs resume on every \
              node. Holds, retention and expiry are then judged by the new time, which can delete \
              data at once. If the clock is wrong, correct it instead: nodes resume automatically.",
         )

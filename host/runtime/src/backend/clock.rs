@@ -43,8 +43,8 @@ impl fmt::Display for ClockJump {
         let by = Duration::from_secs(self.by_ms.unsigned_abs().saturating_add(500) / 1000);
         write!(
             f,
-            "the database clock is {} {} the time this node expects, so age-based decisions are \
-             paused. Correct the clock that is wrong, or run `aedile clock accept` if the \
+            "the database clock is {} {} the time this node expects, so backups and nearly all \
+             jobs are paused. Correct the clock that is wrong, or run `aedile clock accept` if the \
              database's time is right",
             humantime::format_duration(by),
             if self.by_ms > 0 { "ahead of" } else { "behind" },
@@ -177,7 +177,7 @@ impl ClockGuard {
         match jump {
             _ if jump == before => {}
             Some(jump) => tracing::error!("{jump}"),
-            None => tracing::warn!("the database clock is trusted again; age-based work resumes"),
+            None => tracing::warn!("the database clock is trusted again; backups and jobs resume"),
         }
         Ok(DatabaseTime { now, jump })
     }

@@ -352,7 +352,7 @@ impl<'a> Histories<'a> {
                 Ok(Origin::new(State::in_dialect(dialect), Base::Bucket, None))
             }
             (None, None, None) => Err(Error::Precondition(format!(
-                "there is no usable archive, so pass --dialect: base before PicoMQ 0.1.0, kafka for 0.1.0 and 0.1.1, retention for later releases{}",
+                "there is no usable archive, so pass --dialect: base before PicoMQ 0.1.0, kafka for PicoMQ 0.1.0 and 0.1.1, retention for later releases{}",
                 String::from_iter(self.warnings.iter().map(|warning| format!("; {warning}")))
             ))),
         };

@@ -57,7 +57,7 @@ pub struct RestoreReport {
     pub repeats: Option<i64>,
     /// Whether it is a declared rehearsal.
     pub rehearsal: bool,
-    /// Whether the database is standalone, and so a rehearsal until `aedile store confirm`.
+    /// Whether the database is standalone, and so pending until `aedile store confirm`.
     pub standalone: bool,
     /// The state that was rolled forward.
     pub base: Base,

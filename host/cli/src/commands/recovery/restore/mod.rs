@@ -234,7 +234,7 @@ fn conclusion(request: &Restore, report: &RestoreReport, next_command: Option<&s
             style.good("rehearsed; the store is unchanged. Examine the database with `aedile check`")
         }
         RestoreOutcome::Restored if report.standalone => style.good(
-            "restored; the database is a rehearsal until you confirm it. Once no node uses the former \
+            "restored; the database is pending until you confirm it. Once no node uses the former \
              database, run `aedile store confirm` and start the nodes",
         ),
         RestoreOutcome::Restored if report.rehearsal => style.good(
