@@ -7,6 +7,9 @@ use aedile::settings::{self, Setting};
 /// Path of the page.
 pub const PAGE: &str = "docs/reference/configuration.md";
 
+/// The commands of a flag are named unless there are more than this.
+const MAX_COMMANDS: usize = 40;
+
 const HEAD: &str = "\
 # Configuration
 
@@ -33,7 +36,7 @@ const REST: &str = "
 
 | flag | command | variable | meaning |
 |---|---|---|---|
-| `--at` | `restore` | `AEDILE_RESTORE_AT` | Undo the trims and deletions after [this time](restore.md#choosing-a-time-or-a-history). |
+| `--at` | `restore` | `AEDILE_RESTORE_AT` | Start from the last backup up to [this time](restore.md#choosing-a-time-or-a-history). |
 | `--until` | `restore` | `AEDILE_RESTORE_UNTIL` | Set aside the records that were stored after this time. |
 | `--wait` | changes to a plugin | `AEDILE_WAIT` | Wait for the [rollout](deployments.md#deploy-to-the-cluster). |
 | `--wait` | `plugin run`, `runs` | none | Wait for the [requested run](requested-runs.md). |
@@ -86,11 +89,11 @@ pub fn page() -> String {
     let mut page = HEAD.to_owned();
     let (file, rest): (Vec<&Setting>, Vec<_>) =
         settings::ALL.iter().partition(|setting| setting.in_file);
-    let columns = "variable | value | default | meaning |\n|---|---|---|---|---|\n";
+    let columns = "variable | value | default | meaning |\n|---|---|---|---|---|";
     let _ = write!(
         page,
         "\n## General settings\n\nThe file key is the flag without the leading `--`.\n\n\
-         | flag | {columns}"
+         | flag | {columns}\n"
     );
     file.iter().for_each(|setting| row(&mut page, setting));
     let _ = write!(
@@ -98,7 +101,7 @@ pub fn page() -> String {
         "\n## Command options\n\nThese cannot be set in the file. `aedile COMMAND --help` gives \
          their syntax, ranges and cautions.\nA few have \
          [another meaning on some commands](#flags-with-another-meaning-on-some-commands).\n\n\
-         | flag | {columns}"
+         | flag | commands | {columns}---|\n"
     );
     rest.iter().for_each(|setting| row(&mut page, setting));
     page.push_str(REST);
@@ -115,13 +118,24 @@ fn row(page: &mut String, setting: &Setting) {
         more if setting.in_file && !more.is_empty() => format!(" {more}"),
         _ => String::new(),
     };
-    let cells = [
+    let mut cells = vec![
         format!("`--{}`", setting.name),
         format!("`{}`", setting.env),
         setting.value.unwrap_or("switch").to_owned(),
         default.to_owned(),
         format!("{help}.{more}"),
     ];
-    let cells = cells.map(|cell| cell.replace('|', "\\|"));
+    if !setting.in_file {
+        cells.insert(1, commands(setting));
+    }
+    let cells = Vec::from_iter(cells.iter().map(|cell| cell.replace('|', "\\|")));
     let _ = writeln!(page, "| {} |", cells.join(" | "));
+}
+
+fn commands(setting: &Setting) -> String {
+    let commands = settings::internal::commands_with(setting);
+    if commands.len() > MAX_COMMANDS {
+        return "nearly all".to_owned();
+    }
+    format!("`{}`", commands.join("`, `"))
 }

@@ -33,17 +33,22 @@ pub(crate) const SCRATCH_DATABASE: &str = "scratch-database";
 pub(crate) fn public() -> Command {
     let root = Command::new("aedile")
         .version(version::TEXT)
-        .about("Run a PicoMQ cluster's maintenance as WebAssembly plugins")
+        .about("Run scheduled WebAssembly jobs on one elected node, standalone or beside PicoMQ")
         .long_about(
-            "Aedile runs the maintenance of a PicoMQ cluster: it expires abandoned reservations \
-             and deletes destroyed objects. A lease in the metadata database elects the node that \
-             does the work. The jobs are WebAssembly plugins, built in or your own.\n\n\
-             New here:              aedile demo\n\
-             Before production:     aedile usage, aedile check, aedile plan (none writes anything)\n\
-             In production:         aedile run, on two or more machines",
+            "Aedile runs scheduled jobs as sandboxed WebAssembly plugins, and swaps them without a \
+             restart. A lease in SQLite, PostgreSQL or MariaDB elects the node that does the work.\n\n\
+             Standalone, it runs your own jobs. Expiring rows, running SQL and calling a URL are built in:\n  \
+             aedile sample first-job && cd first-job      # a database and a job\n  \
+             aedile run --standalone                      # start a node\n  \
+             aedile apply jobs.toml --grant sql.execute   # in a second terminal\n  \
+             aedile plugin new my-job --lang python       # or write your own\n\n\
+             Beside the message broker PicoMQ, it also deletes leaked data and backs up the metadata. \
+             Set AEDILE_META_URL and AEDILE_STORAGE to PicoMQ's database and store:\n  \
+             aedile usage; aedile check; aedile plan      # these write nothing\n  \
+             aedile run                                   # on several machines",
         )
         .after_long_help(exit::help())
-        .after_help("Exit codes and examples: aedile --help, aedile COMMAND --help")
+        .after_help("`aedile --help` adds examples, exit codes and the commands for PicoMQ.")
         .subcommand_required(true)
         .arg_required_else_help(true)
         .disable_help_subcommand(true)
@@ -92,6 +97,18 @@ pub(crate) fn command() -> Command {
         ))
 }
 
+/// Every command below `parent`, each with its path, such as `plugin deploy`.
+pub(crate) fn descendants(parent: &Command) -> Vec<(String, &Command)> {
+    let mut found = Vec::new();
+    for child in parent.get_subcommands() {
+        let name = child.get_name();
+        found.push((name.to_owned(), child));
+        let below = descendants(child).into_iter();
+        found.extend(below.map(|(path, command)| (format!("{name} {path}"), command)));
+    }
+    found
+}
+
 fn named(name: &'static str, settings: &[Setting]) -> Command {
     let opens_log = settings.contains(&s::META_URL) || settings.contains(&s::STATE);
     let dialect: &[Setting] = if opens_log { &DIALECT } else { &[] };
@@ -106,7 +123,6 @@ fn run() -> Command {
         s::UNTIL_IDLE,
         s::NODE,
         s::ADMIN,
-        s::TAKE_OVER,
         s::META_URL,
         s::STORAGE,
         s::CONFIG,
@@ -122,12 +138,16 @@ fn run() -> Command {
     named("run", &s::of_node(&run_only))
         .mut_args(|arg| {
             let is_essential = essential.iter().any(|setting| arg.get_id() == setting.name);
-            arg.hide_short_help(!is_essential)
+            if is_essential {
+                arg
+            } else {
+                help::only_in_long_help(arg)
+            }
         })
         .after_help("`aedile run --help` lists every setting.")
-        .about("Start a node that runs maintenance while it holds the lease")
+        .about("Start a node that runs the jobs while it holds the lease")
         .long_about(
-            "Start a node that runs maintenance while it holds the lease. Run it on two or more \
+            "Start a node that runs the jobs while it holds the lease. Run it on two or more \
              machines: if the leader fails, another node takes over within seconds.\n\n\
              On SIGTERM or SIGINT the node stops its ticks and releases the lease for an \
              immediate handover. A second signal exits at once and leaves the lease to expire. \
@@ -135,17 +155,19 @@ fn run() -> Command {
         )
         .after_long_help(
             "Examples:\n  \
-         aedile run --standalone            jobs only, in ./aedile-data\n  \
+         aedile run --standalone            your own jobs, in ./aedile-data\n  \
+         aedile run --standalone --meta-url postgres://jobs@db/jobs --storage file:///mnt/aedile\n  \
+         aedile run --until-idle            run one pass and exit\n  \
+         aedile run --plugin-dir plugins.d  with plugins from a directory\n\n\
+         Beside PicoMQ:\n  \
          aedile run --meta-url sqlite:./pico.db --storage -2@file://./objects\n  \
          aedile run --meta-url postgres://pico@db/pico \\\n      \
-         --storage='-2@s3://records?region=eu-central-1'\n  \
-         aedile run --until-idle            run one pass and exit\n  \
-         aedile run --plugin-dir plugins.d  with plugins of your own",
+         --storage='-2@s3://records?region=eu-central-1'",
         )
 }
 
 fn plan() -> Command {
-    named("plan", &s::of_pass(&[s::CONFIRM_EMPTY_STORE, s::EVERY, s::JSON])).about("Show what a pass would delete and propose now; writes nothing")
+    named("plan", &s::of_pass(&[s::CONFIRM_EMPTY_STORE, s::EVERY, s::JSON])).about("Show what one pass of the jobs would do now; writes nothing")
         .long_about(
             "Show what a pass would delete and propose now, with reasons and sizes, and what it \
              would keep and why. Does not modify the database or the store. Run this first \
@@ -169,7 +191,7 @@ fn check() -> Command {
          support is tested on keys that do not exist. Exits with the code of the first failure, or 0.",
         )
         .after_long_help(
-            "Example:\n  aedile check --meta-url sqlite:./pico.db --storage -2@file://./objects",
+            "Examples:\n  aedile check\n  aedile check --meta-url sqlite:./pico.db --storage -2@file://./objects",
         )
 }
 
@@ -178,7 +200,7 @@ fn status() -> Command {
         "status",
         &[s::META_URL, s::STORAGE, s::WATCH, s::EVERY, s::JSON],
     )
-    .about("Show the leader, backlog, plugins and recent runs")
+    .about("Show the leader, jobs, nodes and recent runs")
     .long_about(
         "Show the lease (holder, epoch, time left), the log index, the backlog, each job's \
              health, the cluster's nodes, and recent ticks that did work or failed. Needs only \
@@ -228,9 +250,9 @@ fn lease() -> Command {
         )
         .subcommand(
             named("freeze", &[s::META_URL, s::UNTIL, s::WHO, s::WHY, s::JSON])
-                .about("Pause maintenance by blocking all leases")
+                .about("Pause all jobs by blocking all leases")
                 .long_about(
-                    "Pause maintenance by blocking all leases until `aedile lease unfreeze` or \
+                    "Pause all jobs by blocking all leases until `aedile lease unfreeze` or \
                      --until. Released PicoMQ keeps running its own cleaner unless Aedile had \
                      taken over its lease; the output says which applies.\n\n\
                      The leader stops at its next renewal, or at the latest when its lease \
@@ -245,7 +267,7 @@ fn lease() -> Command {
         )
         .subcommand(
             named("unfreeze", &[s::META_URL, s::WHO, s::WHY, s::JSON])
-                .about("Resume maintenance")
+                .about("Resume the jobs")
                 .after_long_help("Example:\n  aedile lease unfreeze"),
         )
         .subcommand(
@@ -271,7 +293,7 @@ fn lease() -> Command {
 
 fn log() -> Command {
     Command::new("log")
-        .about("Convert the metadata log or recover from a divergence")
+        .about("Recover from a divergence, or convert the metadata log")
         .subcommand_required(true)
         .arg_required_else_help(true)
         .disable_help_subcommand(true)
@@ -428,18 +450,6 @@ fn hidden(name: &'static str, about: &'static str) -> Command {
 mod tests {
     use super::*;
 
-    fn leaves<'a>(command: &'a Command, path: String, found: &mut Vec<(String, &'a Command)>) {
-        let mut any = false;
-        for child in command.get_subcommands() {
-            any = true;
-            leaves(child, format!("{path} {}", child.get_name()), found);
-        }
-        // Some commands run on their own and also have subcommands.
-        if (!any || !command.is_subcommand_required_set()) && !command.is_hide_set() {
-            found.push((path, command));
-        }
-    }
-
     #[test]
     fn the_command_line_is_consistent() {
         command().debug_assert();
@@ -447,9 +457,8 @@ mod tests {
 
     #[test]
     fn every_flag_has_help_and_an_environment_variable() {
-        let root = command();
-        let mut found = Vec::new();
-        leaves(&root, "aedile".to_owned(), &mut found);
+        let root = public();
+        let found = descendants(&root);
         assert!(found.len() >= 30, "commands are missing from this test");
         for (path, command) in found {
             assert!(command.get_about().is_some(), "{path} has no description");
@@ -479,15 +488,8 @@ mod tests {
 
     #[test]
     fn every_setting_is_a_flag_of_some_command() {
-        let root = command();
-        let mut found = Vec::new();
-        leaves(&root, String::new(), &mut found);
         for setting in s::ALL {
-            let used = found.iter().any(|(_, command)| {
-                command
-                    .get_arguments()
-                    .any(|arg| arg.get_id() == setting.name)
-            });
+            let used = !s::internal::commands_with(setting).is_empty();
             assert!(used, "--{} belongs to no command", setting.name);
         }
     }

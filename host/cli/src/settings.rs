@@ -59,6 +59,18 @@ pub(crate) fn heading(setting: &Setting) -> Option<&'static str> {
     row.map(|(_, heading)| *heading)
 }
 
+/// Unstable: only for Aedile's documentation generator.
+#[doc(hidden)]
+pub mod internal {
+    /// The commands that take a setting, such as `plugin deploy`.
+    pub fn commands_with(setting: &super::Setting) -> Vec<String> {
+        let root = crate::args::public();
+        let mut commands = crate::args::descendants(&root);
+        commands.retain(|(_, it)| it.get_arguments().any(|arg| arg.get_id() == setting.name));
+        commands.into_iter().map(|(path, _)| path).collect()
+    }
+}
+
 macro_rules! settings {
     ($($id:ident = $name:literal, $env:literal, $value:expr, file: $file:literal, secret: $secret:literal,
         $(scope: $scope:ident,)? $(heading: $heading:literal,)?
@@ -77,19 +89,21 @@ macro_rules! settings {
 settings! {
     META_URL = "meta-url", "AEDILE_META_URL", Some("URL"), file: true, secret: true,
         scope: Pass,
-        "The metadata database; the same value as PicoMQ's --meta-url",
+        "The metadata database, in which the cluster keeps its state",
         "sqlite:PATH, sqlite://PATH, postgres://USER:PASSWORD@HOST:PORT/DATABASE, the same with \
-         mariadb:// or mysql://, or a libpq key=value string. Falls back to PICO_META_URL. Pass \
+         mariadb:// or mysql://, or a libpq key=value string. Beside PicoMQ, use the value of \
+         its --meta-url. Falls back to PICO_META_URL. Pass \
          a password in the environment, not on the command line. It is masked in all output.";
-    STORAGE = "storage", "AEDILE_STORAGE", Some("BUCKET-ID@URI"), file: true, secret: true,
+    STORAGE = "storage", "AEDILE_STORAGE", Some("URI"), file: true, secret: true,
         scope: Pass,
-        "The object store; the same value as PicoMQ's --storage",
-        "-2@file://./objects or -2@s3://bucket?region=…&endpoint=…. The bucket id is optional, \
+        "The object store: file://PATH or s3://BUCKET",
+        "Such as file://./objects or s3://bucket?region=…&endpoint=…. Beside PicoMQ, use the value \
+         of its --storage, such as -2@s3://bucket. The bucket id is optional, \
          and its leading dash needs no escaping. Falls back to PICO_STORAGE. S3 credentials \
          come from the AWS_* variables, an AWS profile or the machine's role.";
     DIALECT = "dialect", "AEDILE_DIALECT", Some("NAME"), file: true, secret: false,
         "PicoMQ's metadata format: base, auth, kafka, proposer or retention [default: detected]",
-        "PicoMQ 0.1.0 and 0.1.1 use kafka; 0.1.2 and 0.1.3 use retention. Set it to write to a log \
+        "PicoMQ 0.1.0 and 0.1.1 use kafka; PicoMQ 0.1.2 and 0.1.3 use retention. Set it to write to a log \
          before PicoMQ's first start. A value that the data contradicts is refused.";
     TRUST_DIALECT = "trust-dialect", "AEDILE_TRUST_DIALECT", None, file: true, secret: false,
         "Do not wait for the dialect to be verified against a PicoMQ snapshot",
@@ -134,7 +148,7 @@ settings! {
         "Take the lease from a PicoMQ node that holds it",
         "A PicoMQ leader renews its lease indefinitely. With this flag, a healthy Aedile node \
          that has caught up takes it. PicoMQ keeps serving, and leads again after Aedile stops. \
-         The lease is never taken from another Aedile node. On 0.1.0 and 0.1.1 this also stops \
+         The lease is never taken from another Aedile node. On PicoMQ 0.1.0 and 0.1.1 this also stops \
          PicoMQ's token and TTL sweeps. After PicoMQ 0.1.1 it is refused, because it would stop \
          node failover.";
     NO_LEASE = "no-lease", "AEDILE_NO_LEASE", None, file: true, secret: false,
@@ -152,7 +166,7 @@ settings! {
          refused if PicoMQ has written to the database or the store. Only the flag itself, with \
          neither --meta-url nor --storage, creates the local directory.";
     SNAPSHOT_EVERY = "snapshot-every", "AEDILE_SNAPSHOT_EVERY", Some("ROWS"), file: true, secret: false,
-        scope: Node, heading: "PicoMQ",
+        scope: Node, heading: "Metadata log",
         "Number of log rows between metadata snapshots [default: never, or by size if standalone]",
         "Leave this unset when PicoMQ nodes are running, because they write the snapshots.";
     DELETE_RATE = "delete-rate", "AEDILE_DELETE_RATE", Some("KEYS"), file: true, secret: false,
@@ -412,7 +426,7 @@ settings! {
         "Restore the stream under this name",
         "Use it when the original name has been taken again.";
     ACCEPT_LOSS = "accept-loss", "AEDILE_ACCEPT_LOSS", None, file: false, secret: false,
-        "Restore although some records are gone or must be set aside",
+        "Restore although some data is gone or must be set aside",
         "The remaining records keep their offsets, and gaps are filled. For `aedile restore`, it \
          includes --copy-records.";
     COPY_RECORDS = "copy-records", "AEDILE_COPY_RECORDS", None, file: false, secret: false,

@@ -317,7 +317,7 @@ fn withdraw() -> Command {
              was another rollback.",
         )
         .after_long_help(
-            "Example:\n  aedile plugin withdraw kv-ttl --why \"deletes more than 0.1.0\"",
+            "Example:\n  aedile plugin withdraw kv-ttl --why \"deletes more than kv-ttl 0.1.0\"",
         )
 }
 

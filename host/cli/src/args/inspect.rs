@@ -3,6 +3,7 @@
 use clap::{Arg, Command};
 
 use super::control::wait_for_run;
+use super::help::only_in_long_help;
 use super::named;
 use crate::settings as s;
 
@@ -24,7 +25,7 @@ pub(super) fn usage() -> Command {
     ];
     named("usage", &settings)
         .mut_arg(s::EVERY.name, |arg| {
-            arg.help("List every stream instead of the 10 largest")
+            only_in_long_help(arg.help("List every stream instead of the 10 largest"))
         })
         .about("Show what the store holds, and how much can be reclaimed")
         .long_about(
@@ -62,7 +63,7 @@ pub(super) fn runs() -> Command {
     .after_long_help(
         "Examples:\n  \
          aedile runs --failed --since 2h\n  \
-         aedile runs --plugin cleaner\n  \
+         aedile runs --plugin backup\n  \
          aedile runs show 1204",
     )
     .args_conflicts_with_subcommands(true)

@@ -17,9 +17,9 @@ fn uninstall() -> Command {
             arg.help("Also delete the backups, modules and plugin files in the store")
                 .long_help(None)
         })
-        .about("Remove Aedile from a PicoMQ cluster")
+        .about("Remove Aedile's keys and tables from the database")
         .long_about(
-            "Remove Aedile's keys and tables, and end any freeze, so that PicoMQ runs its own \
+            "Remove Aedile's keys and tables, and end any freeze. PicoMQ, if present, then runs its own \
              maintenance again. Refuses while an Aedile node runs or a hold exists. PicoMQ can keep \
              running. Nothing is written without --yes.",
         )

@@ -2,6 +2,7 @@
 
 use clap::{Arg, Command};
 
+use super::help::only_in_long_help;
 use super::named;
 use crate::settings as s;
 
@@ -71,18 +72,19 @@ fn restore() -> Command {
     // The usual variables of these two are meant for other commands.
     .mut_arg(s::AT.name, |arg| {
         arg.env("AEDILE_RESTORE_AT")
-            .help("Undo the trims and deletions after this time")
+            .help("Start from the last backup up to this time")
             .long_help(
-                "Undo the trims and deletions after this time\n\n\
+                "Start from the last backup up to this time\n\n\
              A timestamp (2026-12-31T23:59:59Z, '2026-12-31 23:59+00') or a duration before now \
-             (2h). Without an offset, it is in UTC. The restore starts from the last backup up to \
-             that time, and keeps later records and operators' decisions.",
+             (2h). Without an offset, it is in UTC. Operators' later decisions are kept. Beside \
+             PicoMQ, this undoes later trims and deletions, and keeps later records.",
             )
     })
     .mut_arg(s::UNTIL.name, |arg| {
-        arg.env("AEDILE_RESTORE_UNTIL")
+let arg = arg.env("AEDILE_RESTORE_UNTIL")
             .help("Set aside the records that were stored after this time")
-            .long_help(None)
+            .long_help(None);
+only_in_long_help(arg)
     })
     .about("Rebuild a lost or outdated database from the store")
     .long_about(
@@ -93,7 +95,9 @@ fn restore() -> Command {
              Without --yes, it changes nothing and also works beside a running cluster: it says what \
              is wrong, what would change, and which command to run next. If the database is lost or \
              outdated, do not start PicoMQ until the restore is done. No object is deleted or \
-             overwritten, and the state that is replaced is saved in the store.",
+             overwritten, and the state that is replaced is saved in the store.\n\n\
+             A restored database is pending until PicoMQ starts on it or, if it is standalone, until \
+             you run `aedile store confirm`.",
     )
     .after_long_help(
         "Examples:\n  \
