@@ -1,5 +1,6 @@
 //! JSON bodies and error responses.
 
+use aedile_engine::internal::shorten;
 use aedile_log::{LogError, LogErrorKind};
 use aedile_runtime::control::{ChangeError, ControlError};
 use axum::body::Bytes;
@@ -117,7 +118,8 @@ impl Problem {
 }
 
 impl IntoResponse for Problem {
-    fn into_response(self) -> Response {
+    fn into_response(mut self) -> Response {
+        self.message = shorten(&self.message).into_owned();
         let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let mut response = (status, Json(&self)).into_response();
         let more = match self.status {

@@ -10,7 +10,7 @@ use std::io;
 use std::sync::{PoisonError, RwLock};
 
 use crate::output::style::Style;
-use crate::output::{escape, stderr};
+use crate::output::{diagnostic, escape, stderr};
 
 /// The replacement for a secret.
 pub(crate) const MASK: &str = "***";
@@ -64,7 +64,7 @@ pub(crate) fn print_usage_error(error: &clap::Error) -> io::Result<()> {
         register_url(&argument.to_string_lossy());
     }
     let plain = error.to_string();
-    let is_clean = mask(&plain) == plain && arguments_are_printable();
+    let is_clean = diagnostic(&plain) == plain && arguments_are_printable();
     if is_clean || !error.use_stderr() {
         return error.print();
     }

@@ -30,7 +30,7 @@ pub enum Grant {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{text}` is not a grant; valid grants are {}", all_grants())]
 pub struct UnknownGrant {
-    /// The input, truncated to 64 characters.
+    /// The input, escaped and truncated to 64 bytes.
     pub text: String,
 }
 
@@ -160,7 +160,7 @@ impl FromStr for Grant {
         }
         .filter(|grant| grant.to_string() == name && (name == text || grant.needs_scope()))
         .ok_or_else(|| UnknownGrant {
-            text: text.chars().take(64).collect(),
+            text: crate::text::sanitize_to(text, 64),
         })
     }
 }

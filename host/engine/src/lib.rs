@@ -67,6 +67,7 @@ mod options;
 mod plugin;
 mod run;
 pub mod series;
+mod shorten;
 mod sql;
 mod text;
 mod tick;
@@ -107,4 +108,6 @@ pub mod internal {
     pub use crate::engine::route;
     pub use crate::grant::{can_act_on_age, functions, has_effects};
     pub use crate::manifest::check_deployable;
+    pub use crate::shorten::shorten;
+    pub use crate::text::sanitize_to;
 }

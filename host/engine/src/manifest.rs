@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use crate::grant::{Grant, UnknownGrant};
+use crate::shorten::shorten;
 
 /// Name of the custom section that carries the manifest.
 pub const MANIFEST_SECTION: &str = "aedile:manifest";
@@ -170,8 +171,9 @@ impl Manifest {
         if bytes.len() > MAX_BYTES {
             return Err(ManifestError::TooLarge(bytes.len()));
         }
-        let raw: Raw = serde_json::from_slice(bytes)
-            .map_err(|error| ManifestError::Json(crate::text::sanitize(&error.to_string())))?;
+        let raw: Raw = serde_json::from_slice(bytes).map_err(|error| {
+            ManifestError::Json(crate::text::sanitize(&shorten(&error.to_string())))
+        })?;
         check_name(&raw.name)?;
         check_version(&raw.version)?;
         let mut grants = Vec::with_capacity(raw.grants.len());

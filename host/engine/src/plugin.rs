@@ -15,6 +15,7 @@ use crate::limits::Limits;
 use crate::load::Inspection;
 use crate::manifest::{Declarations, Manifest};
 use crate::run::{self, Context, Returned};
+use crate::shorten::shorten;
 use crate::text::sanitize;
 use crate::tick::{Control, Metrics, Tick, TickEnd, TickInput, Usage};
 use crate::wit::{Failure, Report};
@@ -148,7 +149,7 @@ impl Plugin {
         let call = run::Call::ValidateConfig(json.to_owned());
         match self.run(call, input, None, limits, control).await.end? {
             Returned::Config(Ok(())) => Ok(Ok(())),
-            Returned::Config(Err(text)) => Ok(Err(sanitize(&text))),
+            Returned::Config(Err(text)) => Ok(Err(sanitize(&shorten(&text)))),
             Returned::Tick(_) => Err(TickEnd::HostError(
                 "the engine called the wrong export".to_owned(),
             )),

@@ -16,7 +16,7 @@ pub(crate) fn sanitize(text: &str) -> String {
 /// Escapes `text` and truncates it to `max` bytes, including the ellipsis. Control,
 /// bidirectional and line-breaking characters are escaped so that a plugin cannot forge log
 /// lines or terminal commands.
-pub(crate) fn sanitize_to(text: &str, max: usize) -> String {
+pub fn sanitize_to(text: &str, max: usize) -> String {
     const ELLIPSIS: char = '…';
     let mut out = String::with_capacity(text.len().min(max));
     let mut ellipsis_at = 0;

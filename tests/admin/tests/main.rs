@@ -9,6 +9,7 @@ mod cost;
 mod disk_full;
 mod fuzz;
 mod history;
+mod long_input;
 mod monitoring;
 mod prometheus;
 mod schema;

@@ -18,7 +18,6 @@ pub(super) async fn clear(
 ) -> ApiResult {
     let cleared = app.observer.log().records().clear_divergence(&node).await;
     let Some(noted) = cleared? else {
-        let node: String = node.chars().take(64).collect();
         let text = format!("`{}` has not diverged", node.escape_debug());
         return Err(Problem::conflict(text));
     };

@@ -204,7 +204,6 @@ fn unknown(name: &str, mut names: Vec<String>) -> Problem {
         Some(first) => format!("; did you mean `{first}`?"),
         None => "; see /api/v1/plugins for the available plugins".to_owned(),
     };
-    let name: String = name.chars().take(64).collect();
     let text = format!("unknown plugin `{}`{hint}", name.escape_debug());
     Problem::new(404, "unknown-plugin", text).near(near)
 }

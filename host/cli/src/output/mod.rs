@@ -1,8 +1,10 @@
 //! Terminal output: tables, formatting, wrapping and colour.
 
+mod diagnostic;
 pub(crate) mod escape;
 pub(crate) mod progress;
 pub(crate) mod screen;
+pub(crate) mod shell;
 pub(crate) mod stderr;
 pub(crate) mod style;
 pub(crate) mod table;
@@ -15,6 +17,7 @@ use std::sync::OnceLock;
 pub(crate) use aedile_ops::format;
 use serde::Serialize;
 
+pub(crate) use self::diagnostic::diagnostic;
 use self::style::Style;
 
 thread_local! {

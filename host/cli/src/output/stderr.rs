@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use rustix::fs::{FileType, fstat};
 
+use super::diagnostic::{diagnostic, log_event};
 use super::escape;
 use super::style::Style;
-use crate::secrets;
 
 /// The most bytes that wait for the reader.
 const QUEUE_BYTES: usize = 1 << 20;
@@ -98,10 +98,11 @@ pub(crate) fn never_block() -> io::Result<()> {
     })?;
     let _ = QUEUE.set(queue);
     std::panic::set_hook(Box::new(|panic| {
+        let message = diagnostic(&panic.to_string());
         let trace = std::backtrace::Backtrace::capture();
         match trace.status() {
-            std::backtrace::BacktraceStatus::Captured => line(&format!("{panic}\n{trace}")),
-            _ => line(&panic.to_string()),
+            std::backtrace::BacktraceStatus::Captured => write_line(&format!("{message}\n{trace}")),
+            _ => write_line(&message),
         }
     }));
     Ok(())
@@ -119,14 +120,17 @@ pub(super) fn raw(text: String) {
     }
 }
 
-/// Prints a line, with secrets masked and control characters escaped.
+/// Prints a line, with secrets masked, oversized input shortened and control characters escaped.
 pub(crate) fn line(text: &str) {
-    let masked = secrets::mask(text);
+    write_line(&diagnostic(text));
+}
+
+fn write_line(masked: &str) {
     #[cfg(feature = "simulation")]
     if let Some(process) = crate::simulation::process() {
-        return process.stderr(&masked);
+        return process.stderr(masked);
     }
-    raw(format!("{}\n", escape::controls(&masked, Style::stderr)));
+    raw(format!("{}\n", escape::controls(masked, Style::stderr)));
 }
 
 /// Waits briefly for queued lines to be written.
@@ -160,9 +164,7 @@ pub(crate) struct LogWriter;
 impl Write for LogWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let event = String::from_utf8_lossy(bytes);
-        // A line break within a value could forge another event.
-        let event = secrets::mask(event.trim_end_matches('\n'));
-        line(&event.replace('\n', "\\n"));
+        write_line(&log_event(event.trim_end_matches('\n')));
         Ok(bytes.len())
     }
 

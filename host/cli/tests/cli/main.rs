@@ -9,6 +9,7 @@ mod configuration;
 mod cron;
 mod databases;
 mod demo;
+mod long_input;
 mod progress;
 mod read_only;
 mod sample;

@@ -68,7 +68,7 @@ impl StopList {
                     stops.problem = Some(format!(
                         "the stop file contains `{}`, which is not a valid plugin name; write \
                          one name per line, or * for all",
-                        name.chars().take(64).collect::<String>().escape_debug()
+                        aedile_engine::internal::sanitize_to(name, 64)
                     ));
                 }
             }

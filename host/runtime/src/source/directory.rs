@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use aedile_clock::{BootInstant, SharedClock, Workers};
 use aedile_engine::Engine;
-use aedile_engine::internal::check_deployable;
+use aedile_engine::internal::{check_deployable, shorten};
 use aedile_supply::Trust;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -399,7 +399,8 @@ impl File {
                 self.problem = Some(Problem {
                     origin: path.display().to_string(),
                     plugin,
-                    text,
+                    // Every heartbeat repeats it.
+                    text: shorten(&text).into_owned(),
                     keeps_running,
                 });
             }
