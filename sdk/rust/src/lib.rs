@@ -3,7 +3,7 @@
 //! A plugin is a type that implements [`Plugin`]: a manifest, a configuration
 //! and a [`run`](Plugin::run) function. The host calls it on the node that holds the
 //! lease, each time in a fresh instance, so state persists between ticks only in
-//! the replicated key-value map.
+//! the replicated key-value map and in the plugin's files.
 //!
 //! ```
 //! use aedile_plugin::{Error, Host, Plugin, Report};

@@ -25,9 +25,10 @@ pub fn duration(text: &str) -> Result<Duration, String> {
         return Ok(Duration::ZERO);
     }
     let terms = terms(text).ok_or_else(invalid)?;
+    let has_other_capitals = text.contains(|c: char| c.is_ascii_uppercase() && c != 'M');
     let mut nanos: u128 = 0;
     for (number, unit) in &terms {
-        if *unit == "M" && text.contains(|c: char| c.is_ascii_uppercase() && c != 'M') {
+        if *unit == "M" && has_other_capitals {
             return Err(format!(
                 "`{text}` is ambiguous; write `m` for minutes or `months`"
             ));

@@ -2,7 +2,7 @@
 # It is not intended for manual editing.
 """
 The functions that a plugin exports. The host makes each call on a fresh instance, so
-state persists between ticks only in the key-value map.
+state persists between ticks only in the key-value map and in the plugin's files.
 """
 from typing import TypeVar, Generic, Union, Optional, Protocol, Tuple, List, Any, Self, Callable
 from types import TracebackType
