@@ -1,74 +1,83 @@
-# Single-machine evaluation setup: two nodes, a database and an S3-compatible store.
+# Two standalone nodes and PostgreSQL on one machine. In this directory, write a file .env
+# that sets POSTGRES_PASSWORD and AEDILE_ADMIN_TOKEN, each from `openssl rand -hex 16`. Then:
 #
-#   export AEDILE_ADMIN_TOKEN=$(openssl rand -hex 16)
-#   docker compose -f examples/deployment/compose.yaml up --build
+#   docker compose build
+#   docker compose up --wait
+#   docker compose exec -T node-a aedile apply - --grant sql.execute --yes --wait < jobs.toml
 #
 # The dashboards are at http://127.0.0.1:7460 and :7461 and ask for the token.
-name: aedile
+# docs/start/install.md has the details.
+#
+# For PicoMQ, set AEDILE_META_URL and AEDILE_STORAGE to its nodes' values, and add the AWS_*
+# credentials. Remove AEDILE_STANDALONE, AEDILE_DATABASES_*, `depends_on` and the service
+# `database`. docs/reference/compatibility.md says whether you need AEDILE_TAKE_OVER.
+name: aedile-jobs
+
+x-node: &node
+  image: aedile
+  # The image is built here, and is not on Docker Hub.
+  pull_policy: never
+  environment:
+    AEDILE_STANDALONE: "true"
+    AEDILE_META_URL: "postgres://aedile:${POSTGRES_PASSWORD:?set it in .env}@database/aedile"
+    AEDILE_STORAGE: file:///var/lib/aedile-data/store
+    # The database that jobs know as `app`, and the jobs that may use it.
+    AEDILE_DATABASES_APP_URL: postgres://jobs:sample@database/app
+    AEDILE_DATABASES_APP_PLUGINS: "row-ttl.*,sql.*"
+    AEDILE_ADMIN: 0.0.0.0:7460
+    AEDILE_ADMIN_TOKEN: "${AEDILE_ADMIN_TOKEN:?set it in .env}"
+    AEDILE_CACHE_DIR: /home/nonroot/cache
+  volumes:
+    # A new volume takes its owner from the image, whose user owns both directories.
+    - store:/var/lib/aedile-data/store
+    - cache:/home/nonroot
+  depends_on:
+    database:
+      condition: service_healthy
+  # Unlike the image's own check, this one also needs the database and the store.
+  healthcheck:
+    test: ["CMD", "/usr/local/bin/aedile", "probe", "ready"]
+    interval: 5s
+    timeout: 6s
+    start_period: 5m
+  restart: unless-stopped
+  # Shutdown waits for running ticks to finish.
+  stop_grace_period: 90s
+  read_only: true
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+
 services:
-  aedile:
-    image: aedile
+  # Two services instead of replicas, so that each node keeps its name and its port.
+  node-a:
+    <<: *node
     build:
       context: ../..
-    deploy:
-      replicas: 2
-    environment:
-      AEDILE_META_URL: postgres://pico:pico@database/pico
-      AEDILE_STORAGE: "-2@s3://records?region=us-east-1&endpoint=http://storage:9000&pathStyle=true"
-      # Required for PicoMQ before 0.1.0, and refused after 0.1.1: see docs/reference/compatibility.md.
-      # AEDILE_TAKE_OVER: "true"
-      AEDILE_ADMIN: 0.0.0.0:7460
-      AEDILE_ADMIN_TOKEN: "${AEDILE_ADMIN_TOKEN:?make one with openssl rand -hex 16}"
-      AEDILE_CACHE_DIR: /home/nonroot/cache
-      AWS_ACCESS_KEY_ID: picomq
-      AWS_SECRET_ACCESS_KEY: picomq-secret
-    volumes:
-      # A new volume takes its owner from the image, whose user owns this directory.
-      - cache:/home/nonroot
-    ports:
-      - target: 7460
-        published: "7460-7461"
-        host_ip: 127.0.0.1
-    depends_on:
-      database:
-        condition: service_healthy
-      storage:
-        condition: service_healthy
-    restart: unless-stopped
-    # Shutdown waits for running ticks to finish.
-    stop_grace_period: 90s
-    read_only: true
-    cap_drop: [ALL]
-    security_opt: ["no-new-privileges:true"]
+    hostname: node-a
+    ports: ["127.0.0.1:7460:7460"]
+
+  node-b:
+    <<: *node
+    hostname: node-b
+    ports: ["127.0.0.1:7461:7460"]
 
   database:
-    image: postgres:15-alpine
+    image: postgres:17-alpine
     environment:
-      POSTGRES_USER: pico
-      POSTGRES_PASSWORD: pico
+      POSTGRES_USER: aedile
+      POSTGRES_PASSWORD: "${POSTGRES_PASSWORD:?set it in .env}"
     healthcheck:
       # Use TCP: during initialization, PostgreSQL accepts only Unix socket connections.
-      test: ["CMD", "pg_isready", "--host=127.0.0.1", "--username=pico"]
+      test: ["CMD", "pg_isready", "--host=127.0.0.1", "--username=aedile"]
       interval: 2s
       retries: 30
     volumes:
       - database:/var/lib/postgresql/data
-
-  storage:
-    image: minio/minio:RELEASE.2025-04-22T22-12-26Z
-    # MinIO treats each directory that exists at startup as a bucket.
-    entrypoint: ["/bin/sh", "-c", "mkdir -p /data/records && exec minio server /data"]
-    environment:
-      MINIO_ROOT_USER: picomq
-      MINIO_ROOT_PASSWORD: picomq-secret
-    healthcheck:
-      test: ["CMD", "mc", "ready", "local"]
-      interval: 2s
-      retries: 30
-    volumes:
-      - storage:/data
+      - ./sample-app.sql:/docker-entrypoint-initdb.d/sample-app.sql:ro,z
+    restart: unless-stopped
 
 volumes:
   cache:
   database:
-  storage:
+  # Backups, deployed modules and the jobs' files.
+  store:

@@ -1,9 +1,22 @@
-# Two nodes on Kubernetes. Set your image, storage URL and region below, then run:
+# Two nodes on Kubernetes, with your database server and S3 bucket. Set the image and
+# AEDILE_STORAGE below, and create one of these two Secrets.
 #
+# For your own jobs, which here may use the database `app`:
+#   kubectl create secret generic aedile \
+#     --from-literal=AEDILE_STANDALONE=true \
+#     --from-literal=AEDILE_META_URL='postgres://aedile:…@db/aedile' \
+#     --from-literal=AEDILE_DATABASES_APP_URL='postgres://jobs:…@db/app' \
+#     --from-literal=AEDILE_DATABASES_APP_PLUGINS='row-ttl.*,sql.*' \
+#     --from-literal=AEDILE_ADMIN_TOKEN="$(openssl rand -hex 16)" \
+#     --from-literal=AWS_ACCESS_KEY_ID=… --from-literal=AWS_SECRET_ACCESS_KEY=…
+#
+# For PicoMQ, with the database and the store of its nodes:
 #   kubectl create secret generic aedile \
 #     --from-literal=AEDILE_META_URL='postgres://pico:…@db/pico' \
 #     --from-literal=AEDILE_ADMIN_TOKEN="$(openssl rand -hex 16)" \
 #     --from-literal=AWS_ACCESS_KEY_ID=… --from-literal=AWS_SECRET_ACCESS_KEY=…
+#
+# Then run:
 #   kubectl apply -f kubernetes.yaml
 #   kubectl port-forward deployment/aedile 7460    # the dashboard; it asks for the token
 apiVersion: apps/v1
@@ -46,11 +59,13 @@ spec:
           image: registry.example/aedile:0.1.4
           # Pre-release PicoMQ also needs --take-over: see docs/reference/compatibility.md.
           args: ["run"]
-          # The database URL and password, the admin token and the storage credentials.
+          # The choice of standalone is in the Secret, beside the database that it applies
+          # to, so that a newer version of this file cannot change it.
           envFrom:
             - secretRef:
                 name: aedile
           env:
+            # Your bucket and its region. Only PicoMQ needs the bucket id before the @.
             - name: AEDILE_STORAGE
               value: "-2@s3://records?region=eu-central-1"
             - name: AEDILE_ADMIN

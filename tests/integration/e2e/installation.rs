@@ -6,11 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
+use std::path::Path;
+use std::process::Command;
 
 use aedile_tests_support::binary::{self, Node, unconfigured};
-use aedile_tests_support::databases::Kind;
+use aedile_tests_support::databases::{Kind, Raw};
 use aedile_tests_support::environment::{BOUND, Environment, drained};
 use aedile_tests_support::tools::{passes, program, text};
+
+use crate::containers::image::{Image, USER, Variables};
+use crate::containers::operator::{GUIDE, JOBS, Operator, SESSIONS, documented};
 
 const UNIT: &str = "examples/deployment/aedile.service";
 /// Where the unit has the binary.
@@ -24,18 +29,28 @@ fn values(key: &str) -> Vec<String> {
     lines.map(str::to_owned).collect()
 }
 
+/// The code block of the installation guide that contains `needle`.
+fn example(needle: &str) -> String {
+    let guide = text(GUIDE);
+    let mut blocks = guide.split("```").skip(1).step_by(2);
+    let block = blocks.find(|block| block.contains(needle)).unwrap();
+    block.split_once('\n').unwrap().1.to_owned()
+}
+
 #[test]
 fn systemd_takes_the_unit_and_finds_it_well_confined() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("aedile.service");
     let here = binary::path().to_str().unwrap();
-    std::fs::write(&path, text(UNIT).replace(INSTALLED, here)).unwrap();
-    let mut verify = program("systemd-analyze");
-    let printed = passes(verify.args(["verify", "--man=no"]).arg(&path));
-    assert_eq!(printed, "", "systemd has remarks");
-    // In tenths of its exposure level, from 0 to 100.
-    let bound = ["security", "--offline=yes", "--no-pager", "--threshold=15"];
-    passes(program("systemd-analyze").args(bound).arg(&path));
+    for drop_in in [String::new(), example("[Service]")] {
+        std::fs::write(&path, text(UNIT).replace(INSTALLED, here) + &drop_in).unwrap();
+        let mut verify = program("systemd-analyze");
+        let printed = passes(verify.args(["verify", "--man=no"]).arg(&path));
+        assert_eq!(printed, "", "systemd has remarks");
+        // In tenths of its exposure level, from 0 to 100.
+        let bound = ["security", "--offline=yes", "--no-pager", "--threshold=15"];
+        passes(program("systemd-analyze").args(bound).arg(&path));
+    }
 }
 
 /// The system calls of a group that systemd names.
@@ -121,13 +136,8 @@ async fn the_unit_starts_a_node_and_allows_every_system_call_that_it_makes() {
         .replace("/etc/aedile/aedile.toml", config.to_str().unwrap());
     let credentials = credentials(&env);
     let calls_made = env.dir().join("calls");
-    let mut command = unconfigured(program("strace").get_program());
-    // As a grandchild, so that the signal goes to the node itself.
-    command
-        .args(["-D", "-f", "-qq", "--signal=none", "-o"])
-        .arg(&calls_made)
-        .args(start.split(' '))
-        .envs(credentials.iter());
+    let mut command = strace(&calls_made);
+    command.args(start.split(' ')).envs(&credentials);
     let mut node = Node::of(command, "unit", env.dir());
     drained(&mut env.raw().await, BOUND).await;
     let disable = |token: &str| post(&node, "/api/v1/plugins/cleaner/disable", token);
@@ -137,7 +147,98 @@ async fn the_unit_starts_a_node_and_allows_every_system_call_that_it_makes() {
         "HTTP/1.1 200 OK"
     );
     assert_eq!(node.stop(), Some(0));
+    assert_allowed(&std::fs::read_to_string(&calls_made).unwrap(), "connect");
+}
 
+/// Follows the guide, and creates the directories as systemd does for a dynamic user.
+fn install_standalone(image: &Image) {
+    let settings = example("standalone = true") + &example("[databases.app]");
+    std::fs::create_dir_all(image.path("/etc/aedile")).unwrap();
+    std::fs::write(image.path("/etc/aedile/aedile.toml"), settings).unwrap();
+    std::fs::write(image.path("/jobs.toml"), text(JOBS)).unwrap();
+    for (key, parent) in [
+        ("StateDirectory", "/var/lib"),
+        ("CacheDirectory", "/var/cache"),
+    ] {
+        let name = values(key).remove(0);
+        image.make_writable(&format!("{parent}/private/{name}"));
+        let link = image.path(parent).join(&name);
+        std::os::unix::fs::symlink(format!("private/{name}"), link).unwrap();
+    }
+    image.make_writable(&documented("install -d -m 700 ")[0]);
+    image.make_writable(&documented("ReadWritePaths=")[0]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_standalone_service_keeps_a_job_that_root_applies() {
+    let image = Image::new();
+    install_standalone(&image);
+    let connect = async |file: &str| {
+        let url = format!("sqlite:{}", image.path(file).display());
+        Raw::connect(&url).await.unwrap()
+    };
+    std::fs::write(image.path("/srv/app/app.db"), "").unwrap();
+    image.make_writable("/srv/app/app.db");
+    let mut app = connect("/srv/app/app.db").await;
+    app.run(SESSIONS).await.unwrap();
+    let variables = Variables::from([("AEDILE_ADMIN".to_owned(), "127.0.0.1:0".to_owned())]);
+    let sudo = Operator {
+        image: &image,
+        user: 0,
+        variables: &variables,
+    };
+    let logs = tempfile::tempdir().unwrap();
+    let calls_made = logs.path().join("calls");
+    let start = || {
+        let service = image.command(USER, values("ExecStart")[0].split(' '), &variables);
+        let mut command = strace(&calls_made);
+        command.arg(service.get_program()).args(service.get_args());
+        command
+            .envs(&variables)
+            .env("CACHE_DIRECTORY", "/var/cache/aedile");
+        Node::of(command, "unit", logs.path())
+    };
+    let stop = |mut node: Node| {
+        assert_eq!(node.stop(), Some(0));
+        let trace = std::fs::read_to_string(&calls_made).unwrap();
+        // The earlier calls are those of `chroot`.
+        let (_, trace) = trace.split_once(&format!("execve(\"{INSTALLED}")).unwrap();
+        assert_allowed(trace, "fsync");
+    };
+
+    sudo.run("check");
+    let node = start();
+    sudo.await_leader().await;
+    sudo.run(&format!("{} --yes", documented("sudo aedile ")[0]));
+    let mut metadata = connect("/var/lib/aedile-data/meta.db").await;
+    sudo.await_run_and_backup(&mut app, &mut metadata).await;
+    metadata.close().await.unwrap();
+    stop(node);
+
+    sudo.run("plugin set row-ttl.sessions --every 10m");
+    sudo.run("backup now");
+    let directories = ["/var/lib/aedile-data/", "/srv/app"].map(|path| image.path(path));
+    let owned_by_root = passes(program("find").args(directories).args(["-uid", "0"]));
+    assert_eq!(owned_by_root, "");
+
+    let node = start();
+    sudo.await_leader().await;
+    sudo.run_job_again(&mut app).await;
+    stop(node);
+}
+
+/// Records the system calls of the command in the further arguments.
+fn strace(output: &Path) -> Command {
+    let mut command = unconfigured(program("strace").get_program());
+    // As a grandchild, so that the signal goes to the node itself.
+    command
+        .args(["-D", "-f", "-qq", "--signal=none", "-o"])
+        .arg(output);
+    command
+}
+
+/// Asserts that a trace has the call `expected`, and none that the unit refuses.
+fn assert_allowed(trace: &str, expected: &str) {
     let groups = groups();
     let mut allowed = BTreeSet::new();
     for filter in values("SystemCallFilter") {
@@ -150,13 +251,12 @@ async fn the_unit_starts_a_node_and_allows_every_system_call_that_it_makes() {
             allowed.extend(named);
         }
     }
-    let made = std::fs::read_to_string(&calls_made).unwrap();
-    let made: BTreeSet<String> = made
+    let made: BTreeSet<String> = trace
         .lines()
         .filter_map(|line| line.split_whitespace().nth(1)?.split_once('('))
         .map(|(name, _)| name.to_owned())
         .collect();
-    assert!(made.contains("connect") && made.len() > 30, "{made:?}");
+    assert!(made.contains(expected) && made.len() > 30, "{made:?}");
     let refused = &made - &allowed;
     assert!(refused.is_empty(), "the unit refuses {refused:?}");
 }
