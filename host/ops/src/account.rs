@@ -5,16 +5,15 @@ use aedile_runtime::control::{self, Record, Revision, SHARED_LEASE};
 use aedile_runtime::internal::{
     ClusterPlugin, Heartbeat, JobHealth, Refusal, Versions, cluster_plugins, configured_run_limits,
 };
-use aedile_runtime::{LeaseStatus, PluginStatus, Role, RunLimits, Status, WantedState};
+use aedile_runtime::{LeaseStatus, Role, RunLimits, Status, WantedState};
 use aedile_state::State;
-use aedile_state::internal::Mode;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::Cluster;
 use crate::difference::Difference;
 use crate::health::stored_facts;
-use crate::standalone::is_unused_builtin;
+use crate::listing::Listing;
 use crate::standing::report::known_refusal;
 use crate::version_settings::VersionSettings;
 
@@ -87,9 +86,11 @@ impl Account {
         }
     }
 
-    /// Whether a summary for people lists the plugin.
-    pub fn lists(&self, plugin: &PluginStatus) -> bool {
-        Mode::of(&self.view.state).has_streams() || !is_unused_builtin(plugin)
+    /// What a summary for people shows.
+    pub fn listing(&self) -> Listing {
+        Listing::of(&self.view.state)
+            .with_nodes(&self.nodes)
+            .with_jobs(&self.jobs)
     }
 
     /// A plugin's versions. `builtin` has the local settings of a built-in plugin.

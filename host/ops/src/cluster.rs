@@ -16,6 +16,7 @@ use aedile_supply::{Bundle, Trust};
 
 use crate::edit::existing;
 use crate::in_force::Nodes;
+use crate::listing::Listing;
 use crate::module::job_module;
 use crate::report::VersionRole;
 use crate::settings::add_missing;
@@ -163,6 +164,7 @@ impl Cluster {
                 crate::rollout::check_name_is_free(self, &name).await?;
             }
             editor.describe(&mut report);
+            report.listing = Listing::of(&log.view().state);
             match (step, mode) {
                 (Step::Install(_), Mode::DryRun) => {
                     let notes = older_nodes::notes(&log, &report).await;

@@ -5,11 +5,10 @@ use aedile_log::{LogError, NodeRecord, Reader};
 use aedile_runtime::LeaseStatus;
 use aedile_runtime::internal::{HealthState, JobHealth, KnownFacts, cluster_plugins};
 use aedile_state::State;
-use aedile_state::internal::Mode;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::standalone::maintains_picomq;
+use crate::listing::{Listing, Subject};
 
 /// The number of jobs in each state.
 #[derive(Clone, Copy, Debug, Serialize, ToSchema)]
@@ -52,9 +51,8 @@ pub fn describe_counts(jobs: &[JobHealth]) -> String {
 /// Puts the failing jobs first and the late ones next, and leaves out the built-in plugins that a
 /// standalone cluster has no use for.
 pub fn listed_jobs(state: &State, mut jobs: Vec<JobHealth>) -> Vec<JobHealth> {
-    if !Mode::of(state).has_streams() {
-        jobs.retain(|job| job.state != HealthState::Off || !maintains_picomq(&job.plugin));
-    }
+    let listing = Listing::of(state).with_jobs(&jobs);
+    jobs.retain(|job| listing.shows(Subject::Plugin(&job.plugin)));
     jobs.sort_by_key(|job| {
         (
             job.state != HealthState::Failing,

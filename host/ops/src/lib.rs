@@ -36,6 +36,7 @@ pub mod in_force;
 mod input;
 mod jobs;
 pub mod keys;
+mod listing;
 mod local;
 mod logins;
 mod lost_commits;
@@ -88,6 +89,7 @@ pub mod internal {
     pub use crate::jobs::{
         ApplyOptions, Entry, Job, JobOutcome, JobsFile, JobsPlan, Kept, Mistake, Modules, WaitFor,
     };
+    pub use crate::listing::{Listing, Subject};
     pub use crate::module::{builtin_job, default_run_limits};
     pub use crate::new_cluster::{NewCluster, new_cluster};
     pub use crate::node::plan_with_reports;
@@ -97,7 +99,7 @@ pub mod internal {
     pub use crate::runs::search::{RunSearch, known_plugins};
     pub use crate::schedule_preview::SchedulePreview;
     pub use crate::settings::split_grants;
-    pub use crate::standalone::{is_unused_builtin, picomq_arrival};
+    pub use crate::standalone::picomq_arrival;
     pub use crate::standing::notices::{Effect, change_notice, log_notice};
     pub use crate::status::node_reports;
     pub use crate::version_settings::VersionSettings;

@@ -16,6 +16,7 @@ use aedile_state::State;
 use aedile_storage::{StorageUri, Store, StoreOptions};
 
 use crate::check::{NodeSettings, log_store_properties};
+use crate::listing::Listing;
 use crate::own_schema::check_own_schema;
 use crate::standalone::{self, StoreUse};
 use crate::{Error, review};
@@ -51,11 +52,11 @@ pub struct Node {
     pub standalone: bool,
 }
 
-/// [`Node::plan`], with what the plugins that use outside services say.
+/// [`Node::plan`], with what the plugins that use outside services say, and what its text shows.
 ///
 /// # Errors
 /// The same.
-pub async fn plan_with_reports(node: Node) -> Result<PlannedPass, Error> {
+pub async fn plan_with_reports(node: Node) -> Result<(PlannedPass, Listing), Error> {
     node.plan_pass().await
 }
 
@@ -154,10 +155,11 @@ impl Node {
     /// # Errors
     /// The store or the database fails, or the settings are unsafe for it.
     pub async fn plan(self) -> Result<WithReclaimed<Plan>, Error> {
-        Ok(self.plan_pass().await?.plan)
+        let (pass, _) = self.plan_pass().await?;
+        Ok(pass.plan)
     }
 
-    async fn plan_pass(self) -> Result<PlannedPass, Error> {
+    async fn plan_pass(self) -> Result<(PlannedPass, Listing), Error> {
         let clock = self.clock.clone();
         let engine = self.start_engine()?;
         let store = Store::open(&self.storage, self.store.clone(), clock.clone())?;
@@ -178,7 +180,9 @@ impl Node {
             reader,
             store,
         };
-        Ok(plan_pass(view, self.runtime, parts, &self.services).await?)
+        let listing = Listing::of(&view.state);
+        let pass = plan_pass(view, self.runtime, parts, &self.services).await?;
+        Ok((pass, listing))
     }
 
     async fn reviewed_view(&self, reader: &Reader) -> Result<View, Error> {

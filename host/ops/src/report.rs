@@ -3,12 +3,13 @@
 use aedile_engine::Grant;
 use aedile_runtime::control::{ModuleRef, Record};
 use aedile_runtime::internal::{PREPARED_WRITES, Preflight, instance_of};
-use aedile_runtime::plan::{NotExercised, TickReport};
+use aedile_runtime::plan::{DataSource, NotExercised, TickReport};
 use aedile_runtime::{Plan, RunLimits};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::Difference;
+use crate::listing::Listing;
 use crate::version_settings::VersionSettings;
 
 /// `written`: a revision was added. `unchanged`: the plugin already has these settings.
@@ -138,6 +139,10 @@ pub struct Report {
     /// Whether the plugin had a live version before the change.
     #[serde(skip)]
     pub had_live_version: bool,
+    /// What the text of a dry run shows. Not a stable interface.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub listing: Listing,
     /// Whether it revokes a grant that the live version needs.
     #[serde(skip)]
     pub(crate) stops_plugin: bool,
@@ -205,6 +210,13 @@ impl Report {
             self.record.module == ModuleRef::Embedded && instance_of(&self.plugin).is_some();
         // The operator of a built-in job needs to know what was not checked, not which code.
         let note = |gap: &NotExercised| match (&gap.failure, gap.reason.as_str()) {
+            // A correct plugin fails on an empty response, so its error would be a false alarm.
+            (Some(_), reason) if !is_builtin_job && gap.source == DataSource::Http => {
+                Some(format!(
+                    "the preflight did not finish, which is normal for a plugin that reads HTTP \
+                 responses: {reason}; --json shows the error as `not_exercised`"
+                ))
+            }
             _ if !is_builtin_job => Some(format!("in the preflight, {gap}")),
             (None, PREPARED_WRITES) => None,
             (None, reason) => Some(format!("warning: the job was not checked: {reason}")),
@@ -238,6 +250,7 @@ impl Report {
             had_live_version: false,
             live_draft: None,
             reloads: false,
+            listing: Listing::default(),
             stops_plugin: false,
             changes_lease: false,
             reconfigures_effects: false,

@@ -4,9 +4,9 @@ mod store_use;
 
 use aedile_engine::Manifest;
 use aedile_log::Log;
+use aedile_runtime::Builtin;
 use aedile_runtime::control::{self, ModuleRef};
-use aedile_runtime::internal::{claim_store, nonce, record_store};
-use aedile_runtime::{Builtin, PluginState, PluginStatus};
+use aedile_runtime::internal::{STANDALONE_REASON, claim_store, nonce, record_store};
 use aedile_state::internal::{Mode, STANDALONE_KEY};
 use aedile_state::{Command, State};
 use aedile_storage::Store;
@@ -94,7 +94,7 @@ pub(crate) async fn declare(
     if Mode::of(&log.view().state).is_claimed() {
         return Ok(());
     }
-    let author = Author::new(node, "a standalone cluster has no work for it");
+    let author = Author::new(node, STANDALONE_REASON);
     for builtin in builtins {
         let name = builtin.name.as_str();
         let latest = control::latest(&log.view().state, name).and_then(Result::ok);
@@ -127,16 +127,6 @@ pub(crate) async fn declare(
     }
     tracing::info!("the database is now standalone; other nodes and commands need no flag");
     Ok(())
-}
-
-/// Whether a standalone cluster has no use for a plugin, so that its summaries omit it.
-pub fn is_unused_builtin(plugin: &PluginStatus) -> bool {
-    maintains_picomq(&plugin.name) && plugin.state == PluginState::Disabled
-}
-
-/// Whether this is a built-in plugin that works only on PicoMQ's data.
-pub(crate) fn maintains_picomq(name: &str) -> bool {
-    !["backup", "kv-ttl"].contains(&name) && aedile_builtins::find(name).is_some()
 }
 
 /// Says that PicoMQ has started on a standalone database, until an operator has resumed cleaning.

@@ -13,6 +13,7 @@ use serde::{Deserialize as _, Serialize};
 pub use crate::account::NodeRole;
 use crate::account::heartbeats;
 use crate::in_force::Nodes;
+use crate::listing::Listing;
 use crate::recovery::BackupStatus;
 use crate::recovery::internal::backup_status;
 use crate::standalone::{self, StoreUse};
@@ -58,6 +59,10 @@ pub struct ClusterStatus {
     /// Why a standalone database runs no job; also the first warning. Only its JSON is stable.
     #[doc(hidden)]
     pub refusal: Option<Refusal>,
+    /// What its text shows. Not a stable interface.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub listing: Listing,
     /// The position in `warnings` of the one about a database that only Aedile has used.
     #[serde(skip)]
     undecided: Option<usize>,
@@ -173,6 +178,7 @@ impl ClusterStatus {
         }
         let backup = backup_status(&nodes, now);
         let jobs = health::read(reader, &view.state, &nodes, &leases, now).await?;
+        let listing = Listing::of(&view.state).with_nodes(&nodes).with_jobs(&jobs);
         let nodes = node_reports(&nodes, &leases, now);
         Ok(Self {
             now,
@@ -180,6 +186,7 @@ impl ClusterStatus {
             standalone: mode.is_reported_as_standalone(),
             jobs,
             refusal,
+            listing,
             undecided,
             backup,
             leases,

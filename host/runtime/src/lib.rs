@@ -146,6 +146,7 @@ pub mod internal {
     pub use crate::control::run_now::submit_run;
     pub use crate::control::settings::{check_declared_lease, check_scope};
     pub use crate::control::stand_in::{NO_STAND_IN, reconfigures_effects};
+    pub use crate::control::standalone::{STANDALONE_REASON, is_standalone_default};
     pub use crate::control::state_version::{
         key as state_version_key, read as state_version, write as put_state_version,
     };

@@ -39,3 +39,22 @@ fn running_nodes_of_which_none_can_lead_are_reported() {
     cluster.terminate(&watcher);
     assert!(!warns(&mut cluster));
 }
+
+#[test]
+fn an_enabled_job_without_an_origin_is_reported_before_it_runs() {
+    let mut cluster = Cluster::stopped(plan(Base));
+    let warns = |cluster: &mut Cluster| warned_topics(cluster).contains(&"jobs".into());
+    cluster.leading(
+        "anna",
+        "--standalone --http-allow http.ping=http://127.0.0.1:9",
+    );
+    cluster.write("ping.json", r#"{"url": "http://127.0.0.1:9"}"#);
+    let deploy = "plugin deploy http --instance ping --on-demand --force \
+                  --plugin-config DIR/ping.json --grant http.send,commands.put-kv";
+    cluster.aedile(0, deploy);
+    assert!(!warns(&mut cluster));
+    cluster.node("ben", "");
+    cluster.until("check warns", warns);
+    cluster.aedile(0, "plugin disable http.ping");
+    assert!(!warns(&mut cluster));
+}

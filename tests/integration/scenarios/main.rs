@@ -18,6 +18,7 @@ mod holds;
 mod jobs_file;
 mod leases;
 mod lifecycle;
+mod listings;
 mod load_failures;
 mod lost_commits;
 mod many_jobs;

@@ -10,7 +10,7 @@ use crate::config::{Config, ConfigError, misspelt_variables};
 use crate::exit::Exit;
 use crate::output::style::Style;
 use crate::output::{self, progress};
-use crate::{builtins, secrets, settings, version};
+use crate::{builtins, settings, version};
 
 /// Runs all checks, and exits with the code of the first failure.
 pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
@@ -22,7 +22,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let cluster = progress::during(&clock, "checking", check::run(&node, &clock), || None).await;
     findings.0.extend(cluster.0);
     for Finding { text, fix, .. } in &mut findings.0 {
-        (*text, *fix) = (secrets::mask(text).into(), secrets::mask(fix).into());
+        (*text, *fix) = (output::diagnostic(text), output::diagnostic(fix));
     }
     let exit = findings.failure().map_or(Exit::Ok, Exit::from);
     if json {
@@ -151,7 +151,7 @@ fn configuration(config: &Config, findings: &mut Findings) {
 
 fn print(findings: &[Finding]) {
     let style = Style::stdout();
-    for item in findings {
+    for item in findings.iter().filter(|item| item.is_listed) {
         let state = match item.severity {
             Severity::Ok => style.good("ok  "),
             Severity::Warn => style.warn("warn"),

@@ -1,6 +1,7 @@
 //! `aedile store confirm` and `aedile clock accept`.
 
 use aedile_ops::describe;
+use aedile_ops::internal::Subject;
 use aedile_storage::{StorageUri, Store};
 
 use crate::commands::control::author;
@@ -30,18 +31,24 @@ pub(crate) async fn store(config: &Config) -> anyhow::Result<Exit> {
         result => result?,
     };
     let controls = cluster.controls(&author);
-    let confirming = controls.confirm_store(alias);
-    let confirmed = progress::during(&cluster.clock, "listing", confirming, || None).await?;
+    let confirming = controls.confirm_store_with_listing(alias);
+    let (confirmed, listing) =
+        progress::during(&cluster.clock, "listing", confirming, || None).await?;
     if json {
         output::json(&confirmed)?;
         return Ok(Exit::Ok);
     }
-    output::line(&format!(
-        "confirmed {}: {} present, {} missing",
-        confirmed.locations.join(" and "),
-        format::count(confirmed.present, "live object"),
-        format::grouped(confirmed.missing),
-    ));
+    let locations = confirmed.locations.join(" and ");
+    let objects = [confirmed.present, confirmed.missing];
+    if listing.shows(Subject::PicomqFigures(&objects)) {
+        output::line(&format!(
+            "confirmed {locations}: {} present, {} missing",
+            format::count(confirmed.present, "live object"),
+            format::grouped(confirmed.missing),
+        ));
+    } else {
+        output::line(&format!("confirmed {locations} as this cluster's store"));
+    }
     if let Some(chain) = &confirmed.superseded {
         output::line(&format!(
             "gave up the archived history; `aedile restore --chain {}` goes back to it while that chain is readable and not pruned",

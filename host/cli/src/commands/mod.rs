@@ -50,6 +50,9 @@ pub(crate) const SHARED_LEASE: &str = "shared";
 /// Number of entries per list without `--all`.
 const LISTED: usize = 20;
 
+/// What a report calls a command if it counts no other kind. SQL and HTTP requests are not commands.
+const METADATA_COMMAND: &str = "metadata command";
+
 /// The machine's clock.
 pub(crate) fn clock() -> SharedClock {
     #[cfg(feature = "simulation")]

@@ -1,13 +1,13 @@
 //! `aedile plan`: what a pass would do now. Writes nothing.
 
 use aedile_ops::Node;
-use aedile_ops::internal::plan_with_reports;
+use aedile_ops::internal::{Listing, Subject, plan_with_reports};
 use aedile_runtime::internal::PlannedPass;
-use aedile_runtime::plan::LeftObject;
+use aedile_runtime::plan::{LeftObject, PlanTotals};
 use aedile_runtime::{Plan, Reclaimed};
 
 use crate::commands::in_force::InForce;
-use crate::commands::{self, LISTED, run::runtime_options};
+use crate::commands::{self, LISTED, METADATA_COMMAND, run::runtime_options};
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
@@ -35,7 +35,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     node.compile = config.compile();
     node.dialect = commands::dialect::options(config)?;
     let planned = Box::pin(plan_with_reports(node));
-    let pass = progress::during(&clock, "planning", planned, || None).await?;
+    let (pass, listing) = progress::during(&clock, "planning", planned, || None).await?;
     if json {
         in_force.json(&pass)?;
     } else {
@@ -44,7 +44,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
         for note in &in_force.notes {
             output::line(&format!("settings {note}"));
         }
-        print(&pass, limit);
+        print(&pass, limit, &listing);
     }
     Ok(exit_of(&pass.plan.report))
 }
@@ -62,7 +62,22 @@ fn exit_of(plan: &Plan) -> Exit {
     }
 }
 
-fn print(pass: &PlannedPass, limit: Option<usize>) {
+/// Whether the plan reports on PicoMQ's objects.
+fn shows_objects(totals: &PlanTotals, listing: &Listing) -> bool {
+    listing.shows(Subject::PicomqFigures(&[
+        totals.deletes,
+        totals.bytes,
+        totals.cleans,
+        totals.expires,
+        totals.parked,
+        totals.conflicts,
+        totals.refused,
+        totals.held,
+        totals.waiting,
+    ]))
+}
+
+fn print(pass: &PlannedPass, limit: Option<usize>, listing: &Listing) {
     let (plan, reclaimed) = (&pass.plan.report, &pass.plan.reclaimed);
     let style = Style::stdout();
     output::line(&format!(
@@ -81,7 +96,13 @@ fn print(pass: &PlannedPass, limit: Option<usize>) {
     cleans(plan, limit, style);
     orphans(plan, limit, style);
     expires(plan, limit, style);
-    others(plan, limit, style);
+    let shows_objects = shows_objects(&plan.totals, listing) || !reclaimed.is_empty();
+    let noun = if shows_objects {
+        "other command"
+    } else {
+        METADATA_COMMAND
+    };
+    others(plan, noun, limit, style);
     if pass.reports.iter().any(|tick| !tick.summary.is_empty()) {
         output::heading(&style.bold("jobs"));
     }
@@ -118,7 +139,13 @@ fn print(pass: &PlannedPass, limit: Option<usize>) {
             problem.origin, problem.text
         )));
     }
-    totals(plan, reclaimed, style);
+    if shows_objects {
+        totals(plan, reclaimed, style);
+    } else {
+        let commands = format::count(plan.totals.commands, noun);
+        output::heading(&style.bold(&format!("total: {commands}")));
+    }
+    output::line("nothing was written");
 }
 
 fn show(table: &Table, more: Option<String>) {
@@ -244,13 +271,13 @@ fn expires(plan: &Plan, limit: Option<usize>, style: Style) {
     show(&table, more);
 }
 
-fn others(plan: &Plan, limit: Option<usize>, style: Style) {
+fn others(plan: &Plan, noun: &str, limit: Option<usize>, style: Style) {
     if plan.commands.is_empty() {
         return;
     }
     output::heading(&style.bold(&format!(
         "would propose {}",
-        format::count(plan.totals.commands, "other command")
+        format::count(plan.totals.commands, noun)
     )));
     let mut table = Table::new(&[
         ("plugin", Align::Left),
@@ -314,5 +341,4 @@ fn totals(plan: &Plan, reclaimed: &Reclaimed, style: Style) {
         ));
     }
     output::line("`aedile usage` shows what else the store holds and how to reclaim it");
-    output::line("nothing was written");
 }

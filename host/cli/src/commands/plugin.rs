@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aedile_engine::{Engine, EngineOptions, Grant, Inspection, Kind};
 use aedile_ops::format;
-use aedile_ops::internal::{Account, listed_jobs};
+use aedile_ops::internal::{Account, Subject, listed_jobs};
 use aedile_runtime::PluginStatus;
 use aedile_runtime::internal::{ClusterPlugin, JobHealth};
 use anyhow::Context;
@@ -39,7 +39,8 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     let (records, in_cluster, now) = (&account.nodes, &account.plugins, account.now);
     let jobs = listed_jobs(&account.view.state, account.jobs.clone());
     let cluster = commands::control::cluster(config, None)?;
-    let (deployed, deployed_json) = commands::control::deployed(&account, &cluster);
+    let listing = account.listing();
+    let (deployed, deployed_json) = commands::control::deployed(&account, &cluster, &listing);
     let mut on_nodes: Vec<NodePlugin> = records
         .iter()
         .filter_map(|record| Some((record, node_status(record)?)))
@@ -79,7 +80,7 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
         output::line("");
     }
     print_jobs(&account, &jobs);
-    on_nodes.retain(|it| account.lists(&it.plugin));
+    on_nodes.retain(|it| listing.shows(Subject::Plugin(&it.plugin.name)));
     print_nodes(&on_nodes, now);
     output::line("");
     output::line(&Style::stdout().bold("built into this binary"));
@@ -92,6 +93,9 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     ]);
     for found in built_in {
         let manifest = found.manifest;
+        if !listing.shows(Subject::Plugin(&manifest.name)) {
+            continue;
+        }
         let default = if builtins::is_job(&manifest.name) {
             "off; see `aedile apply`"
         } else if builtins::on_by_default(&manifest.name) {

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aedile_admin::Listener;
+use aedile_ops::internal::{Listing, Subject};
 use aedile_ops::{Logins, Node};
 use aedile_runtime::plan::LeftObject;
 use aedile_runtime::{Observer, Outcome, Parts, Reclaimed, Runtime, RuntimeOptions};
@@ -278,8 +279,9 @@ async fn pass(
     if json {
         output::json(&pass)?;
     } else {
-        let disputed = log.view().state.disputed_marks() as u64;
-        print(&pass.report, &pass.reclaimed, disputed);
+        let view = log.view();
+        print_totals(&pass.report, &pass.reclaimed, &Listing::of(&view.state));
+        print_remaining(&pass.report, view.state.disputed_marks() as u64);
     }
     Ok(exit_of(&pass.report))
 }
@@ -297,8 +299,16 @@ fn exit_of(outcome: &Outcome) -> Exit {
     }
 }
 
-fn print(outcome: &Outcome, reclaimed: &Reclaimed, disputed: u64) {
+fn print_totals(outcome: &Outcome, reclaimed: &Reclaimed, listing: &Listing) {
     let totals = outcome.totals();
+    let figures = [totals.deleted, totals.cleaned, totals.expired];
+    if !listing.shows(Subject::PicomqFigures(&figures)) && reclaimed.is_empty() {
+        return output::line(&format!(
+            "ran {} with {}",
+            format::count(totals.ticks, "tick"),
+            format::count(totals.commands, commands::METADATA_COMMAND)
+        ));
+    }
     output::line(&format!(
         "deleted {}, cleaned {}, expired {}, {} in {}",
         format::count(totals.deleted, "object"),
@@ -308,6 +318,10 @@ fn print(outcome: &Outcome, reclaimed: &Reclaimed, disputed: u64) {
         format::count(totals.ticks, "tick"),
     ));
     output::line(&format!("reclaimed {}", format::reclaimed(reclaimed)));
+}
+
+fn print_remaining(outcome: &Outcome, disputed: u64) {
+    let totals = outcome.totals();
     if totals.held > 0 {
         output::line(&format!(
             "kept by holds: {}; see `aedile hold list`",

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use aedile_log::internal::RunHistory;
 use aedile_log::{LogError, Reader, RunRecord};
-use aedile_ops::internal::{RunSearch, known_plugins};
+use aedile_ops::internal::{Listing, RunSearch, Subject, known_plugins};
 use aedile_runtime::Reclaimed;
 use aedile_runtime::activity::{self, LogLine, Running};
 use aedile_runtime::internal::{Items, RunDetail, RunTrigger};
@@ -93,7 +93,7 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
         let runs: Vec<Value> = found.iter().map(as_json).collect();
         output::json(&json!({ "now": now, "runs": runs, "running": running, "more": more }))?;
     } else {
-        print(&running, &found, now, more);
+        print(&running, &found, now, more, &Listing::of_heartbeats(&nodes));
     }
     Ok(Exit::Ok)
 }
@@ -124,13 +124,23 @@ pub(super) fn progress(run: &Running) -> String {
     )
 }
 
-fn print(running: &[Running], runs: &[RunRecord], now: i64, more: bool) {
+/// Whether a report about runs shows these amounts.
+pub(super) fn shows_reclaimed(
+    listing: &Listing,
+    amounts: impl IntoIterator<Item = Option<Reclaimed>>,
+) -> bool {
+    let reclaiming = amounts.into_iter().flatten().filter(|it| !it.is_empty());
+    listing.shows(Subject::PicomqFigures(&[reclaiming.count() as u64]))
+}
+
+fn print(running: &[Running], runs: &[RunRecord], now: i64, more: bool, listing: &Listing) {
     if runs.is_empty() && running.is_empty() {
         output::line("no matching runs; idle ticks are not recorded");
         return;
     }
     let style = Style::stdout();
-    let mut table = Table::new(&[
+    let shows_reclaimed = shows_reclaimed(listing, runs.iter().map(Reclaimed::of_run));
+    let mut columns = vec![
         ("run", Align::Right),
         ("when", Align::Left),
         ("took", Align::Right),
@@ -139,12 +149,13 @@ fn print(running: &[Running], runs: &[RunRecord], now: i64, more: bool) {
         ("epoch", Align::Right),
         ("trigger", Align::Left),
         ("outcome", Align::Left),
-        ("reclaimed", Align::Right),
-        ("summary", Align::Left),
-    ]);
+    ];
+    columns.extend(shows_reclaimed.then_some(("reclaimed", Align::Right)));
+    columns.push(("summary", Align::Left));
+    let mut table = Table::new(&columns);
     for run in running {
         let separator = if run.latest.is_empty() { "" } else { ": " };
-        table.row([
+        let mut row = vec![
             "-".to_owned(),
             format::ago(run.started, now),
             format::span(Duration::from_millis(run.elapsed_ms)),
@@ -153,12 +164,13 @@ fn print(running: &[Running], runs: &[RunRecord], now: i64, more: bool) {
             "-".to_owned(),
             run.trigger.clone().unwrap_or_else(|| "-".to_owned()),
             "running".to_owned(),
-            "-".to_owned(),
-            format!("{}{separator}{}", progress(run), run.latest),
-        ]);
+        ];
+        row.extend(shows_reclaimed.then(|| "-".to_owned()));
+        row.push(format!("{}{separator}{}", progress(run), run.latest));
+        table.row(row);
     }
     for run in runs {
-        table.row([
+        let mut row = vec![
             run.id.to_string(),
             format::ago(run.started.0, now),
             took(run),
@@ -167,9 +179,10 @@ fn print(running: &[Running], runs: &[RunRecord], now: i64, more: bool) {
             run.epoch.to_string(),
             trigger(run).to_owned(),
             outcome(run),
-            format::reclaimed_cell(Reclaimed::of_run(run)),
-            run.summary.clone(),
-        ]);
+        ];
+        row.extend(shows_reclaimed.then(|| format::reclaimed_cell(Reclaimed::of_run(run))));
+        row.push(run.summary.clone());
+        table.row(row);
     }
     let mut lines = table.lines().into_iter();
     output::line(&style.bold(&lines.next().unwrap_or_default()));
@@ -197,6 +210,8 @@ pub(crate) async fn show(config: &Config, wanted: &str) -> anyhow::Result<Exit> 
     let reader = commands::reader(config, &commands::clock()).await?;
     let found = find(&reader, wanted).await;
     let now = reader.database_now().await;
+    // Showing a run needs no privilege on the heartbeats.
+    let nodes = reader.nodes().await.unwrap_or_default();
     reader.close().await;
     let Some(run) = found? else {
         return Err(aedile_ops::Error::Invalid(format!(
@@ -210,7 +225,7 @@ pub(crate) async fn show(config: &Config, wanted: &str) -> anyhow::Result<Exit> 
         value["detail"] = run.detail.clone();
         output::json(&value)?;
     } else {
-        print_one(&run, now?.0);
+        print_one(&run, now?.0, &Listing::of_heartbeats(&nodes));
     }
     Ok(Exit::Ok)
 }
@@ -227,7 +242,7 @@ async fn find(reader: &Reader, wanted: &str) -> Result<Option<RunRecord>, LogErr
         .pop())
 }
 
-fn print_one(run: &RunRecord, now: i64) {
+fn print_one(run: &RunRecord, now: i64, listing: &Listing) {
     let style = Style::stdout();
     let detail = &RunDetail::of(run);
     output::line(&style.bold(&format!(
@@ -253,7 +268,9 @@ fn print_one(run: &RunRecord, now: i64) {
             ticks => format!(" in {}", format::count(ticks, "tick")),
         }
     ));
-    if let Some(reclaimed) = Reclaimed::of_run(run) {
+    if let Some(reclaimed) = Reclaimed::of_run(run)
+        && shows_reclaimed(listing, [Some(reclaimed)])
+    {
         output::line(&format!("reclaimed {}", format::reclaimed(&reclaimed)));
     }
     if detail.changed_rows > 0 {

@@ -9,7 +9,7 @@ use aedile_ops::{Error, Node};
 use aedile_runtime::Parts;
 use aedile_storage::StorageError;
 
-use crate::secrets;
+use crate::output;
 
 /// The initial and maximum retry delays.
 const MIN_DELAY: Duration = Duration::from_secs(1);
@@ -46,7 +46,7 @@ pub(super) async fn open_with_retry(
         let Some(part) = unavailable(&error, node.url.path().is_none()) else {
             return Err(error.into());
         };
-        let reason = secrets::mask(&error.to_string()).into_owned();
+        let reason = output::diagnostic(&error.to_string());
         if reason != last_reason {
             tracing::warn!("{reason}; retrying until it is available");
             last_reason.clone_from(&reason);

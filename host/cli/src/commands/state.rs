@@ -1,5 +1,6 @@
 //! `aedile state`: a summary of the metadata.
 
+use aedile_ops::internal::{Listing, Subject};
 use aedile_runtime::Counted;
 
 use crate::commands;
@@ -20,12 +21,12 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     if json {
         output::json(&counted)?;
     } else {
-        print(&counted);
+        print(&counted, &Listing::of(&view.state));
     }
     Ok(Exit::Ok)
 }
 
-fn print(counted: &Counted) {
+fn print(counted: &Counted, listing: &Listing) {
     let mut table = Table::new(&[
         ("item", Align::Left),
         ("count", Align::Right),
@@ -34,6 +35,17 @@ fn print(counted: &Counted) {
     let number = |count: usize| format::grouped(count as u64);
     let mut row = |what: &str, count: String, of: String| table.row([what.to_owned(), count, of]);
     row("log index", format::grouped(counted.index), String::new());
+    let figures = [
+        counted.streams,
+        counted.nodes,
+        counted.objects,
+        counted.reservations,
+        counted.destroyed,
+    ];
+    if !listing.shows(Subject::PicomqFigures(&figures.map(|count| count as u64))) {
+        row("keys", number(counted.keys), String::new());
+        return table.print(0);
+    }
     row(
         "streams",
         number(counted.streams),

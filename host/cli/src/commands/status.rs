@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use aedile_log::internal::following;
-use aedile_ops::internal::{describe_counts, is_unused_builtin};
+use aedile_ops::internal::{Subject, describe_counts};
 use aedile_ops::status::{ClusterStatus, NodeReport, NodeRole};
 use aedile_runtime::internal::HealthState;
 use aedile_runtime::{PluginState, PluginStatus, Role, Status, Wanted, WantedState};
@@ -334,7 +334,7 @@ fn nodes(found: &ClusterStatus, extent: Extent, style: Style) {
     ])
     .max_width(WIDTH - INDENT);
     let mut nodes = Vec::from_iter(found.nodes.iter().map(|node| {
-        let is_listed = |it: &&PluginStatus| !found.standalone || !is_unused_builtin(it);
+        let is_listed = |it: &&PluginStatus| found.listing.shows(Subject::Plugin(&it.name));
         let plugins = node.status.iter().flat_map(|status| &status.plugins);
         (node, Vec::from_iter(plugins.filter(is_listed)))
     }));
@@ -540,31 +540,34 @@ fn runs(found: &ClusterStatus, extent: Extent, style: Style) {
         output::line("  none");
         return;
     }
-    let mut table = Table::new(&[
+    let amounts = found.runs.iter().map(|run| run.reclaimed);
+    let shows_reclaimed = commands::runs::shows_reclaimed(&found.listing, amounts);
+    let mut columns = vec![
         ("when", Align::Left),
         ("plugin", Align::Left),
         ("node", Align::Left),
         ("epoch", Align::Right),
         ("outcome", Align::Left),
-        ("reclaimed", Align::Right),
-        ("summary", Align::Left),
-    ])
-    .max_width(WIDTH - INDENT);
+    ];
+    columns.extend(shows_reclaimed.then_some(("reclaimed", Align::Right)));
+    columns.push(("summary", Align::Left));
+    let mut table = Table::new(&columns).max_width(WIDTH - INDENT);
     let has_errors = found
         .jobs
         .iter()
         .any(|job| job.state == HealthState::Failing);
     let on_screen = if has_errors { SHOWN_ERRORS } else { SHOWN_ROWS };
     for run in extent.cut(&found.runs, on_screen).0 {
-        table.row([
+        let mut row = vec![
             format::ago(run.started, found.now),
             format!("{} {}", run.plugin, run.version),
             run.node.clone(),
             run.epoch.to_string(),
             run.outcome.clone(),
-            format::reclaimed_cell(run.reclaimed),
-            run.summary.clone(),
-        ]);
+        ];
+        row.extend(shows_reclaimed.then(|| format::reclaimed_cell(run.reclaimed)));
+        row.push(run.summary.clone());
+        table.row(row);
     }
     table.print(INDENT);
 }

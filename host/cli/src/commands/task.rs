@@ -20,7 +20,7 @@ pub(crate) async fn run(leaf: &ArgMatches) -> anyhow::Result<Exit> {
             Exit::Usage => ErrorKind::Invalid,
             _ => ErrorKind::of(&*error).unwrap_or(ErrorKind::Internal),
         },
-        message: secrets::mask(&describe(&*error)).into_owned(),
+        message: output::diagnostic(&describe(&*error)),
     });
     output::line(&serde_json::to_string(&result)?);
     Ok(Exit::Ok)

@@ -14,6 +14,7 @@ use aedile_state::internal::Mode;
 
 use super::{Findings, NodeSettings, health, latency, leader, privileges, schedules};
 use crate::in_force::{self, Nodes};
+use crate::listing::{Listing, Subject};
 use crate::own_schema::check_own_schema;
 use crate::status::picomq_leads;
 use crate::{ErrorKind, format, review};
@@ -30,7 +31,7 @@ pub(super) enum Database {
     Uninitialized,
     /// The findings say why.
     Unreadable,
-    Open(Box<(Reader, View)>),
+    Open(Box<(Reader, View, Listing)>),
 }
 
 pub(super) async fn check(
@@ -81,6 +82,7 @@ pub(super) async fn check(
         history_index(&reader, url.backend(), findings).await;
     }
     divergences(&reader, findings).await;
+    let mut listing = Listing::default();
     match (leases(node, &reader, policy, clock, findings).await, &view) {
         (Err(error), _) => findings.error(LEASE, &error),
         (Ok(_), None) => {}
@@ -96,14 +98,24 @@ pub(super) async fn check(
             findings.0.extend(review::node(node, view, Some(&leases)).0);
             settings(node, &reader, view, findings).await;
             schedules::check(&reader, &view.state, now, findings).await;
-            health::check(&reader, &view.state, &leases, now, findings).await;
+            // The check of the settings reports unreadable heartbeats.
+            let nodes = reader.nodes().await.unwrap_or_default();
+            health::check(&reader, &view.state, &nodes, &leases, now, findings).await;
+            listing = own_listing(node, view).with_nodes(&nodes);
         }
     }
     let Some(view) = view else {
         reader.close().await;
         return otherwise;
     };
-    Database::Open(Box::new((reader, view)))
+    Database::Open(Box::new((reader, view, listing)))
+}
+
+/// The cluster's listing, with the plugins that this node would enable.
+fn own_listing(node: &NodeSettings, view: &View) -> Listing {
+    let builtins = in_force::builtins(&node.runtime.builtins, &node.services.standby, &view.state);
+    let enabled = builtins.iter().filter(|builtin| builtin.settings.enabled);
+    Listing::of(&view.state).with_plugins(enabled.map(|builtin| builtin.name.as_str()))
 }
 
 fn can_be_created(file: &Path) -> bool {
@@ -238,7 +250,8 @@ async fn settings(node: &NodeSettings, reader: &Reader, view: &View, findings: &
     let own = node.services.node_config(&node.runtime);
     match Nodes::read(reader).await {
         Ok(nodes) => {
-            findings.ok(TOPIC, nodes.describe(&own));
+            let (text, listing) = (nodes.describe(&own), Listing::of(state));
+            findings.ok_about(TOPIC, text, Subject::PicomqSettings, &listing);
             if nodes.leader().is_some() {
                 for note in nodes.adopt(&own, |_| true).notes {
                     findings.ok(TOPIC, format!("checked {note}"));

@@ -1,21 +1,22 @@
 //! Warns of failing and late jobs, and of lost commits. They never fail the check, because they keep
 //! no node from starting.
 
-use aedile_log::Reader;
+use aedile_log::{NodeRecord, Reader};
 use aedile_runtime::LeaseStatus;
 use aedile_runtime::internal::HealthState;
 use aedile_state::State;
 
-use super::Findings;
+use super::{Findings, services};
 use crate::{describe, health, lost_commits, rollout};
 
-const TOPIC: &str = "jobs";
+pub(super) const TOPIC: &str = "jobs";
 /// How many jobs get a finding of their own.
-const NAMED: usize = 5;
+pub(super) const NAMED: usize = 5;
 
 pub(super) async fn check(
     reader: &Reader,
     state: &State,
+    nodes: &[NodeRecord],
     leases: &[LeaseStatus],
     now: i64,
     findings: &mut Findings,
@@ -23,14 +24,14 @@ pub(super) async fn check(
     if let Some(warning) = lost_commits::warning(state, now) {
         findings.warn("database", warning, "");
     }
-    // The check of the settings reports unreadable heartbeats.
-    let nodes = reader.nodes().await.unwrap_or_default();
-    let mut jobs = match health::read(reader, state, &nodes, leases, now).await {
+    let running = Vec::from_iter(rollout::live(nodes, now).cloned());
+    services::check(state, &running, findings);
+    let mut jobs = match health::read(reader, state, nodes, leases, now).await {
         Ok(jobs) => jobs,
         Err(error) => return findings.warn(TOPIC, describe(&error), ""),
     };
     // The check usually precedes the start of a node, and until then every job is late.
-    let is_running = rollout::live(&nodes, now).next().is_some();
+    let is_running = !running.is_empty();
     jobs.retain(|job| {
         job.state == HealthState::Failing || (job.state == HealthState::Late && is_running)
     });

@@ -13,6 +13,7 @@ mod privileges;
 mod recovery;
 mod schedules;
 mod secrets;
+mod services;
 mod storage;
 mod truncation;
 pub(crate) mod wal;
@@ -31,6 +32,7 @@ use utoipa::ToSchema;
 
 pub use storage::log_store_properties;
 
+use crate::listing::{Listing, Subject};
 use crate::{ErrorKind, describe};
 
 /// The settings that a node would start with.
@@ -73,13 +75,17 @@ pub async fn run(node: &NodeSettings, clock: &SharedClock) -> Findings {
     if let Err(error) = storage::check(node, clock, &database, &mut findings).await {
         findings.error("storage", &error);
     }
+    let mut listing = Listing::default();
     if let database::Database::Open(open) = database {
-        open.0.close().await;
+        let (reader, _, of_cluster) = *open;
+        reader.close().await;
+        listing = of_cluster;
     }
     disks::check(node, &mut findings);
     plugins::check(
         &node.runtime,
         (&node.engine, &node.compile),
+        &listing,
         clock,
         &mut findings,
     )
@@ -121,6 +127,10 @@ pub struct Finding {
     /// The category of a failure.
     #[serde(skip)]
     pub kind: Option<ErrorKind>,
+    /// Whether the text report shows it, as it does every warning and failure. Not a stable interface.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub is_listed: bool,
 }
 
 /// Findings in the order of their checks.
@@ -136,6 +146,24 @@ impl Findings {
     /// Records a passed check.
     pub fn ok(&mut self, topic: &'static str, text: impl ToString) {
         self.push(topic, Severity::Ok, text.to_string(), "", None);
+    }
+
+    /// Records a passed check that the text report may leave out.
+    fn ok_about(
+        &mut self,
+        topic: &'static str,
+        text: String,
+        subject: Subject<'_>,
+        listing: &Listing,
+    ) {
+        self.0.push(Finding {
+            topic,
+            severity: Severity::Ok,
+            text,
+            fix: String::new(),
+            kind: None,
+            is_listed: listing.shows(subject),
+        });
     }
 
     /// Records a warning; `fix` may be empty.
@@ -167,6 +195,7 @@ impl Findings {
             text,
             fix: fix.to_owned(),
             kind,
+            is_listed: true,
         });
     }
 }

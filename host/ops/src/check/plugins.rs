@@ -10,6 +10,7 @@ use aedile_runtime::{Builtin, PluginSettings, RuntimeOptions};
 
 use super::{Findings, schedules};
 use crate::error::Cause;
+use crate::listing::{Listing, Subject};
 use crate::validate::validate_config;
 use crate::{ErrorKind, format};
 
@@ -18,6 +19,7 @@ const TOPIC: &str = "plugins";
 pub(super) async fn check(
     options: &RuntimeOptions,
     (engine, compile): (&EngineOptions, &aedile_engine::CompileOptions),
+    listing: &Listing,
     clock: &SharedClock,
     findings: &mut Findings,
 ) {
@@ -30,7 +32,8 @@ pub(super) async fn check(
             Ok(found) => {
                 let version = found.manifest.version;
                 let digest = format::short(&found.digest);
-                findings.ok(TOPIC, format!("{name} {version}, built in ({digest})"));
+                let text = format!("{name} {version}, built in ({digest})");
+                findings.ok_about(TOPIC, text, Subject::Plugin(name), listing);
             }
             Err(error) => {
                 let text = format!("the built-in {name}: {error}");

@@ -64,7 +64,7 @@ pub(super) async fn check(
     if super::any_requests(&node.runtime.builtins, "uploads.abort") {
         uploads(&store, findings).await;
     }
-    let (reader, view) = match database {
+    let (reader, view, _) = match database {
         Database::Open(open) => &**open,
         Database::Uninitialized => {
             return recovery::empty_database(&State::new(), &store, findings).await;

@@ -3,6 +3,7 @@
 use aedile_runtime::guard::{ConfirmStore, StoreConfirmation, accept_clock, confirm_store};
 
 use super::{Access, Controls};
+use crate::listing::Listing;
 use crate::{Error, check};
 
 impl Controls<'_> {
@@ -12,6 +13,19 @@ impl Controls<'_> {
     /// # Errors
     /// The store contradicts the catalog, or it or the database fails.
     pub async fn confirm_store(&self, alias: bool) -> Result<StoreConfirmation, Error> {
+        let (confirmation, _) = self.confirm_store_with_listing(alias).await?;
+        Ok(confirmation)
+    }
+
+    /// [`Self::confirm_store`], and what its text shows. Not a stable interface.
+    ///
+    /// # Errors
+    /// The same.
+    #[doc(hidden)]
+    pub async fn confirm_store_with_listing(
+        &self,
+        alias: bool,
+    ) -> Result<(StoreConfirmation, Listing), Error> {
         let Access::Database(cluster) = self.access else {
             return Err(Error::NoStorage);
         };
@@ -26,7 +40,7 @@ impl Controls<'_> {
         let view = log.view();
         let confirmation = self.close(&log, result.map_err(Error::from)).await?;
         check::wal::log_problems(cluster, &view.state, &store, &wal).await;
-        Ok(confirmation)
+        Ok((confirmation, Listing::of(&view.state)))
     }
 
     /// Records that the database's clock is right, and returns its time in Unix milliseconds.

@@ -19,6 +19,7 @@ pub use aedile_runtime::usage::{
 pub use price::Price;
 
 use self::advice::Advisor;
+use crate::listing::Listing;
 use crate::{Cluster, Error};
 
 impl Cluster {
@@ -28,6 +29,16 @@ impl Cluster {
     /// # Errors
     /// The database cannot be read, or the store cannot be listed at all.
     pub async fn usage(&self, scan: &Scan) -> Result<Usage, Error> {
+        let (usage, _) = self.usage_with_listing(scan).await?;
+        Ok(usage)
+    }
+
+    /// [`Self::usage`], and what its text shows. Not a stable interface.
+    ///
+    /// # Errors
+    /// The same.
+    #[doc(hidden)]
+    pub async fn usage_with_listing(&self, scan: &Scan) -> Result<(Usage, Listing), Error> {
         let store = self.store()?;
         store.check().await?;
         let reader = self.reader().await?;
@@ -36,7 +47,7 @@ impl Cluster {
             Advisor::read(self, &reader, &state)
                 .await?
                 .advise(&mut usage);
-            Ok(usage)
+            Ok((usage, Listing::of(&state)))
         }
         .await;
         reader.close().await;

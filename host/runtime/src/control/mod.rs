@@ -50,6 +50,7 @@ mod run_limits;
 pub(crate) mod run_now;
 pub(crate) mod settings;
 pub(crate) mod stand_in;
+pub(crate) mod standalone;
 pub(crate) mod state_version;
 mod step_down;
 pub(crate) mod stop_file;

@@ -43,6 +43,9 @@ pub struct Heartbeat {
     /// Whether it keeps the table `aedile_health` current. Releases up to 0.1.3 do not.
     #[serde(default)]
     pub(crate) stores_health: bool,
+    /// Whether its cluster runs without PicoMQ. Releases up to 0.1.3 omit it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub standalone: bool,
     /// Why its standalone database and its store may not run jobs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refusal: Option<Refusal>,

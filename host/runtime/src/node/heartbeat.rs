@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use aedile_clock::BootInstant;
 use aedile_log::NodeRecord;
+use aedile_state::internal::Mode;
 use tokio_util::sync::CancellationToken;
 
 use crate::control::listings::Listings;
@@ -284,6 +285,7 @@ pub(super) fn compose(context: &NodeContext, status: Status) -> Heartbeat {
         permissions: permissions.collect(),
         canary_errors: Some(context.plugins.health.canary_errors()),
         zone_rules: Some(zone_rules().to_owned()),
+        standalone: Mode::of(&deps.log.view().state).is_reported_as_standalone(),
         refusal: context.admission.refusal(&deps.log),
         presence: context.admission.report(),
         stores_health: context.job_health.is_stored(),

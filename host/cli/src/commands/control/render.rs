@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use aedile_clock::UnixMillis;
 use aedile_engine::Grant;
+use aedile_ops::internal::{Listing, Subject};
 use aedile_ops::rollout::{NodeProgress, Progress, Rollout, Verdict};
 use aedile_ops::{Conflict, Outcome, Report, format};
 use aedile_runtime::control::{Action, DEFAULT_GRANTS, Record, grant_command, missing_grants};
 use aedile_runtime::internal::{cron_local_time, cron_zone};
+use aedile_runtime::plan::PlanTotals;
 use chrono::Datelike as _;
 use serde_json::{Value, json};
 
@@ -84,14 +86,7 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
         commands::print_tick("  preflight ", tick);
     }
     if let Some(plan) = &report.first_tick {
-        line(&format!(
-            "its first tick would delete {} ({}), clean {}, expire {} and propose {}",
-            format::count(plan.totals.deletes, "object"),
-            format::bytes(plan.totals.bytes),
-            format::count(plan.totals.cleans, "mark"),
-            format::count(plan.totals.expires, "reservation"),
-            format::count(plan.totals.commands, "other command"),
-        ));
+        line(&first_tick(&plan.totals, &report.listing));
         if let Some(reason) = &plan.store_suspect {
             let what = match plan.totals.deletes {
                 0 => "nothing would be deleted",
@@ -103,6 +98,22 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
     if report.revision.is_none() {
         line("nothing was written");
     }
+}
+
+fn first_tick(totals: &PlanTotals, listing: &Listing) -> String {
+    let figures = [totals.deletes, totals.cleans, totals.expires];
+    if !listing.shows(Subject::PicomqFigures(&figures)) {
+        let commands = format::count(totals.commands, commands::METADATA_COMMAND);
+        return format!("its first tick would propose {commands}");
+    }
+    format!(
+        "its first tick would delete {} ({}), clean {}, expire {} and propose {}",
+        format::count(totals.deletes, "object"),
+        format::bytes(totals.bytes),
+        format::count(totals.cleans, "mark"),
+        format::count(totals.expires, "reservation"),
+        format::count(totals.commands, "other command"),
+    )
 }
 
 /// A run's time in UTC, after its weekday in the schedule's zone.

@@ -1,7 +1,7 @@
 //! `aedile plugin show` and `history`, and the deployed part of `list`.
 
 use aedile_log::NodeRecord;
-use aedile_ops::internal::{Account, Candidate, PluginVersions};
+use aedile_ops::internal::{Account, Candidate, Listing, PluginVersions, Subject};
 use aedile_ops::{Cluster, format, rollout};
 use aedile_runtime::control::{self, Damaged, ModuleRef, Record, Revision};
 use aedile_runtime::internal::{Heartbeat, state_version};
@@ -441,10 +441,14 @@ fn desired_state(latest: &Record, versions: &PluginVersions) -> String {
     }
 }
 
-/// The newest revision of every plugin that has one: as a table and as JSON.
-pub(crate) fn deployed(account: &Account, cluster: &Cluster) -> (Option<Table>, Value) {
+/// The newest revision of every plugin that has one: a table of those listed, and all as JSON.
+pub(crate) fn deployed(
+    account: &Account,
+    cluster: &Cluster,
+    listing: &Listing,
+) -> (Option<Table>, Value) {
     let (state, now) = (&account.view.state, account.now);
-    let all: Vec<(String, Result<Revision, Damaged>, PluginVersions)> = control::names(state)
+    let mut all: Vec<(String, Result<Revision, Damaged>, PluginVersions)> = control::names(state)
         .into_iter()
         .filter_map(|name| {
             let newest = control::latest(state, &name)?;
@@ -469,6 +473,7 @@ pub(crate) fn deployed(account: &Account, cluster: &Cluster) -> (Option<Table>, 
             value
         })
         .collect();
+    all.retain(|(name, ..)| listing.shows(Subject::Plugin(name)));
     if all.is_empty() {
         return (None, json);
     }

@@ -10,7 +10,7 @@ use crate::commands::{self, control};
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::{self, format, progress};
-use crate::{secrets, settings};
+use crate::settings;
 
 /// Measures the store and prints the breakdown, even an incomplete one.
 pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
@@ -33,10 +33,11 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
         scan.streams = usize::MAX;
     }
 
-    let work = Box::pin(cluster.usage(&scan));
-    let mut usage = progress::reporting(&cluster.clock, work, || status(scan.progress())).await?;
+    let work = Box::pin(cluster.usage_with_listing(&scan));
+    let (mut usage, listing) =
+        progress::reporting(&cluster.clock, work, || status(scan.progress())).await?;
     for text in usage.problems.iter_mut().chain(&mut usage.notes) {
-        *text = secrets::mask(text).into_owned();
+        *text = output::diagnostic(text);
     }
     if let Some(price) = &price {
         price.apply(&mut usage);
@@ -44,7 +45,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     if json {
         in_force.json(&usage)?;
     } else {
-        render::print(&usage, price.as_ref(), &in_force.notes);
+        render::print(&usage, price.as_ref(), &in_force.notes, &listing);
     }
     let exit = if usage.complete {
         Exit::Ok

@@ -1,6 +1,7 @@
 //! The breakdown as text.
 
-use aedile_ops::usage::{Category, LiveUsage, Price, Usage};
+use aedile_ops::internal::{Listing, Subject};
+use aedile_ops::usage::{Category, CategoryUsage, LiveUsage, Price, Usage};
 use unicode_width::UnicodeWidthStr as _;
 
 use crate::output::style::Style;
@@ -15,14 +16,36 @@ const INDENT: usize = 2;
 /// Longer stream names are shortened to this many characters.
 const NAME_CHARS: usize = 120;
 
-pub(super) fn print(usage: &Usage, price: Option<&Price>, settings: &[String]) {
-    summary(usage, price);
+pub(super) fn print(usage: &Usage, price: Option<&Price>, settings: &[String], listing: &Listing) {
+    summary(usage, price, listing);
     list(&Style::stdout().bad("INCOMPLETE"), &usage.problems);
-    categories(usage, price);
+    categories(usage, price, listing);
     live(&usage.live);
     remedies(usage, price);
     list(&Style::stdout().bold("Notes"), &usage.notes);
-    list(&Style::stdout().bold("Settings"), settings);
+    if listing.shows(Subject::PicomqSettings) || shows_reclaimable(usage, listing) {
+        list(&Style::stdout().bold("Settings"), settings);
+    }
+}
+
+fn shows_reclaimable(usage: &Usage, listing: &Listing) -> bool {
+    !usage.complete || listing.shows(Subject::PicomqFigures(&[usage.reclaimable_bytes]))
+}
+
+fn shows_category(category: Category, found: &CategoryUsage, listing: &Listing) -> bool {
+    let is_general = matches!(
+        category,
+        Category::Aedile
+            | Category::Foreign
+            | Category::NoncurrentVersions
+            | Category::IncompleteUploads
+    );
+    match (found.bytes, found.objects) {
+        (Some(bytes), Some(objects)) if found.complete && !is_general => {
+            listing.shows(Subject::PicomqFigures(&[bytes, objects]))
+        }
+        _ => true,
+    }
 }
 
 /// A category's name and meaning.
@@ -44,7 +67,7 @@ fn label(category: Category) -> (&'static str, &'static str) {
     }
 }
 
-fn summary(usage: &Usage, price: Option<&Price>) {
+fn summary(usage: &Usage, price: Option<&Price>, listing: &Listing) {
     paragraph("Store        ", &escape(&usage.store));
     let mut stored = format!(
         "{} in {}",
@@ -78,7 +101,9 @@ fn summary(usage: &Usage, price: Option<&Price>) {
         reclaimable += "; more is blocked, see below";
     }
     paragraph("Stored       ", &stored);
-    paragraph("Reclaimable  ", &reclaimable);
+    if shows_reclaimable(usage, listing) {
+        paragraph("Reclaimable  ", &reclaimable);
+    }
     if let Some(backup) = usage.backup {
         let age = format::ago(backup.written_at, usage.measured_at);
         paragraph(
@@ -88,7 +113,7 @@ fn summary(usage: &Usage, price: Option<&Price>) {
     }
 }
 
-fn categories(usage: &Usage, price: Option<&Price>) {
+fn categories(usage: &Usage, price: Option<&Price>, listing: &Listing) {
     let mut columns = vec![
         ("category", Left),
         ("size", Right),
@@ -99,6 +124,9 @@ fn categories(usage: &Usage, price: Option<&Price>) {
     columns.push(("", Left));
     let mut table = Table::new(&columns).max_width(WIDTH - INDENT);
     for (&category, found) in &usage.categories {
+        if !shows_category(category, found, listing) {
+            continue;
+        }
         let figure = |text: Option<String>| match text {
             Some(text) if found.complete => text,
             Some(text) => format!("≥ {text}"),

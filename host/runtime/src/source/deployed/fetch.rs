@@ -10,6 +10,7 @@ use tokio::sync::mpsc;
 
 use super::select::LoadState;
 use crate::control::instance::module_of;
+use crate::control::standalone::is_standalone_default;
 use crate::control::{ModuleRef, Record, missing_grants};
 use crate::model::options::Builtin;
 use crate::model::run_limits::RunLimits;
@@ -83,13 +84,15 @@ impl RevisionLoader {
         compiling: &mpsc::UnboundedSender<(String, u64)>,
     ) -> Result<Arc<LoadedPlugin>, FetchError> {
         let loaded = self.prepare(job, claim, compiling).await?;
-        tracing::info!(
-            plugin = job.name,
-            revision = job.number,
-            version = loaded.manifest().version,
-            digest = loaded.plugin.digest(),
-            "revision ready"
-        );
+        if !is_standalone_default(job.number, &job.record) {
+            tracing::info!(
+                plugin = job.name,
+                revision = job.number,
+                version = loaded.manifest().version,
+                digest = loaded.plugin.digest(),
+                "revision ready"
+            );
+        }
         Ok(Arc::new(loaded))
     }
 

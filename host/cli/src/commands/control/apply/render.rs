@@ -58,7 +58,7 @@ pub(super) fn mask_secrets(plan: &mut JobsPlan) {
         }
     }
     for mistake in &mut plan.mistakes {
-        mistake.message = secrets::mask(&mistake.message).into_owned();
+        mistake.message = output::diagnostic(&mistake.message);
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use aedile_ops::recovery::{Consent, Diagnosis, Restore, RestoreOutcome, RestoreReport};
 
 use crate::config::{Config, Source};
+use crate::output::shell::quoted;
 use crate::{secrets, settings};
 
 /// Whether a preview beside a running cluster is taken for the first step of a rehearsal.
@@ -73,26 +74,4 @@ pub(super) fn exact(unix_ms: i64) -> String {
     humantime::format_rfc3339_millis(time)
         .to_string()
         .replace(".000Z", "Z")
-}
-
-/// A text as one word of a shell command.
-fn quoted(text: &str) -> String {
-    if text
-        .bytes()
-        .all(|byte| byte.is_ascii_alphanumeric() || b"-_./:@=,+".contains(&byte))
-    {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn text_stays_one_word() {
-        assert_eq!(quoted("-2@file://./objects"), "-2@file://./objects");
-        assert_eq!(quoted("s3://b?a=1&b='$x'"), r"'s3://b?a=1&b='\''$x'\'''");
-    }
 }
