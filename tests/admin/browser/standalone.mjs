@@ -17,6 +17,20 @@ try {
   assert.doesNotMatch(await jobs.innerText(), /cleaner/);
   assert.doesNotMatch(await page.locator('body').innerText(), /PicoMQ|Backlog|Reclaim/);
   await page.screenshot({ path: `${process.env.SHOTS}/standalone.png`, fullPage: true });
+
+  await page.locator('.nodes li', { hasText: /\D3 plugins/ }).waitFor();
+  const choices = await page.getByLabel('Plugin').locator('option').allTextContents();
+  assert.deepEqual(choices.sort(), ['All plugins', 'backup', 'broken', 'notes']);
+
+  const summaries = await page.evaluate(async () => {
+    const { groupSummary } = await import(`${location.origin}/assets/groups.js`);
+    return [['b', 'a'], ['', 'a'], ['', '']].map((texts) => groupSummary(texts.map((summary) => ({ summary }))));
+  });
+  assert.deepEqual(summaries, [{ label: 'latest', text: 'b' }, { label: 'earlier', text: 'a' }, { label: '', text: '' }]);
+
+  await page.getByRole('link', { name: 'Operations' }).click();
+  await page.getByRole('button', { name: 'Plan a pass' }).waitFor();
+  assert.doesNotMatch(await page.locator('body').innerText(), /PicoMQ|orphan|stream/);
 } finally {
   await browser.close();
 }

@@ -70,7 +70,8 @@ async fn a_standalone_dashboard_starts_with_the_jobs() {
     let path = dir.path().display();
     let (url, storage) = (format!("sqlite:{path}/meta.db"), format!("file://{path}"));
     let variables = [("AEDILE_META_URL", &*url), ("AEDILE_STORAGE", &*storage)];
-    let node = Node::start_with("anna", dir.path(), &["--standalone"], &variables);
+    let args = ["--standalone", "--admin-token", TOKEN];
+    let node = Node::start_with("anna", dir.path(), &args, &variables);
     logged(&node, "leading").await;
     for module in [
         Module::noter("notes", "1.0.0", "k", "v"),

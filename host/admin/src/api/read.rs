@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aedile_clock::UnixMillis;
 use aedile_log::NodeRecord;
-use aedile_ops::internal::{HealthCounts, node_reports, picomq_arrival};
+use aedile_ops::internal::{HealthCounts, Listing, node_reports, picomq_arrival};
 use aedile_ops::recovery::BackupStatus;
 use aedile_ops::recovery::internal::backup_status;
 use aedile_ops::status::NodeRole;
@@ -90,6 +90,8 @@ pub(crate) struct Overview {
     node: Status,
     /// Each plugin as the holder of its lease reports it.
     plugins: Vec<ClusterPlugin>,
+    /// The built-in plugins that lists leave out, because this standalone cluster does not use them.
+    unlisted_plugins: Vec<String>,
     health: HealthCounts,
     leader: Leader,
     reclaimed: ReclaimedTotals,
@@ -139,11 +141,15 @@ pub(crate) fn overview(app: &AppState) -> Overview {
     let needs_confirmation = mode.restore_activation() == RestoreActivation::OperatorConfirmation;
     let unconfirmed = why_pending(state).filter(|_| needs_confirmation);
     let plugins = app.plugins(&node);
+    let jobs = app.listed_jobs(&plugins);
+    let listing = Listing::of(state).with_jobs(&jobs);
+    let unlisted = listing.unlisted_plugins().iter();
     Overview {
         standalone: mode.is_reported_as_standalone(),
         standalone_warning: unconfirmed.map(str::to_owned).or(picomq_arrival(state)),
         now: app.clock.unix().0,
-        health: HealthCounts::of(&app.listed_jobs(&plugins)),
+        health: HealthCounts::of(&jobs),
+        unlisted_plugins: unlisted.map(|&name| name.to_owned()).collect(),
         plugins,
         leader,
         reclaimed: ReclaimedTotals::new(state),

@@ -7,6 +7,7 @@
  * @property {string} node
  * @property {string} digest
  * @property {string} outcome
+ * @property {string} summary
  * @property {string | null} trigger
  * @property {boolean} routine
  * @property {boolean} failed
@@ -49,4 +50,15 @@ export function groupRuns(runs) {
     }
   }
   return groups;
+}
+
+/**
+ * The newest summary in a group, and which run it is from. Both are empty if no run has one.
+ * @param {Run[]} runs Newest first.
+ * @returns {{label: string, text: string}}
+ */
+export function groupSummary(runs) {
+  const run = runs.find(({ summary }) => summary.trim() !== '');
+  if (!run) return { label: '', text: '' };
+  return { label: run === runs[0] ? 'latest' : 'earlier', text: run.summary };
 }

@@ -66,8 +66,11 @@ function rows(items, empty, command) {
       h('span', null, `${number(items.length - MAX_ROWS)} more; see `, h('code', null, command))));
 }
 
-/** @param {import('./tasks.js').Plan} plan */
-function planned(plan) {
+/**
+ * @param {import('./tasks.js').Plan} plan
+ * @param {boolean} standalone
+ */
+function planned(plan, standalone) {
   const { totals, orphans } = plan;
   const kept = totals.waiting + totals.held + totals.parked + totals.conflicts + totals.refused + (orphans?.left ?? 0);
   const problems = [
@@ -76,8 +79,10 @@ function planned(plan) {
     ...plan.problems.map(({ text }) => text),
     ...plan.plugins.map(({ plugin, failure }) => failure && `${plugin}: ${failure}`),
   ];
+  const showsObjects = !standalone || totals.deletes + totals.expires + kept > 0;
   return [
-    h('p', null, `Would delete ${count(totals.deletes, 'object')} (${bytes(totals.bytes)}), expire ${count(totals.expires, 'reservation')} `,
+    !showsObjects && h('p', null, `Would send ${count(totals.commands, 'metadata command')}.`),
+    showsObjects && h('p', null, `Would delete ${count(totals.deletes, 'object')} (${bytes(totals.bytes)}), expire ${count(totals.expires, 'reservation')} `,
       `and send ${count(totals.commands, 'other command')}. Would keep ${count(kept, 'object')} for now.`),
     problems.map((text) => text && warning(text)),
     rows([
@@ -126,12 +131,12 @@ const explain = ({ tasks }) =>
     ]));
 
 /** @param {Props} props */
-const plan = ({ tasks }) =>
+const plan = ({ tasks, standalone }) =>
   card('plan', 'Plan', 'Shows what a pass would do now, and changes nothing.',
     form((values) => tasks.plan(values.getAll('enable').map(String)), { class: 'inline' },
       h('button', { disabled: tasks.slots.plan.busy }, 'Plan a pass'),
-      h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'enable', value: 'orphans' }), 'Include orphans')),
-    result(tasks.slots.plan, planned));
+      !standalone && h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'enable', value: 'orphans' }), 'Include orphans')),
+    result(tasks.slots.plan, (found) => planned(found, standalone)));
 
 /** @param {Props} props */
 const undelete = ({ tasks }) =>
@@ -152,7 +157,7 @@ const undelete = ({ tasks }) =>
     ]));
 
 /** @param {Props} props */
-const deploy = ({ tasks }) =>
+const deploy = ({ tasks, standalone }) =>
   card('deploy', 'Deploy', 'Reviews a module with a dry run, then deploys or upgrades it on all nodes.',
     // An edit discards the review, so that only the reviewed request can be deployed.
     form(tasks.review, { class: 'fields', oninput: tasks.discardReview },
@@ -166,7 +171,7 @@ const deploy = ({ tasks }) =>
       h('p', null, h('strong', null, `${review.plugin} ${review.record.version}`), ` with grants: ${review.record.grants.join(', ') || 'none'}`),
       review.waiting_runs ? warning(`This module will serve ${count(review.waiting_runs, 'waiting requested run')}.`) : null,
       review.notes?.map(warning),
-      review.first_tick && [h('h3', null, 'First tick'), planned(review.first_tick)],
+      review.first_tick && [h('h3', null, 'First tick'), planned(review.first_tick, standalone)],
       review.needs_approval?.length
         ? warning(`The module also needs ${review.needs_approval.join(', ')}. If you trust it, add these grants and review it again.`)
         : h('button', { class: 'main', onclick: () => tasks.deploy(review) }, 'Deploy…'),

@@ -3,7 +3,7 @@
 import { BYTES, curve } from './chart.js';
 import { h } from './dom.js';
 import { durationsCard } from './durations.js';
-import { groupRuns } from './groups.js';
+import { groupRuns, groupSummary } from './groups.js';
 import { OUTCOMES, symbol } from './health.js';
 import { columnTitles, jobRow } from './job.js';
 import { operations } from './operations.js';
@@ -275,6 +275,9 @@ function history(s, act, report) {
     })));
 }
 
+// The names of those plugins that this cluster has a use for.
+const listed = (s, plugins) => plugins.map(({ name }) => name).filter((name) => !s.overview.unlisted_plugins.includes(name));
+
 const reportOf = (s, name) => s.overview.plugins.find(({ status }) => status.name === name);
 
 function scheduleFacts({ health, live }, report) {
@@ -385,9 +388,10 @@ function groupRow(s, act, { key, runs: all }) {
   const open = s.open.has(key);
   // A run that is being read stays visible when it joins a group.
   const shown = all.filter((run) => open || s.open.has(run.run));
+  const { label, text } = groupSummary(all);
   return h('li', { key, class: 'run group' },
     h('button', { class: 'row', 'aria-expanded': `${open}`, onclick: () => act.openGroup(key, all) },
-      runCells(s, all, [h('span', { class: 'when' }, `over ${span(all[0].ended - all.at(-1).started)}, latest: `), all[0].summary])),
+      runCells(s, all, [h('span', { class: 'when' }, `over ${span(all[0].ended - all.at(-1).started)}${label && `, ${label}: `}`), text])),
     shown.length > 0 && h('ul', { class: 'list' }, shown.map((run) => runRow(s, act, run))));
 }
 
@@ -404,7 +408,7 @@ function runningRow(run) {
 }
 
 function runs(s, act) {
-  const names = s.overview.plugins.map(({ status }) => status.name);
+  const names = listed(s, s.overview.plugins.map(({ status }) => status));
   const running = s.overview.running.filter((run) => !s.filter.failed && [run.plugin, ''].includes(s.plugin ?? s.filter.plugin));
   return h('section', { 'aria-labelledby': 'runs' },
     h('div', { class: 'head' }, h('h2', { id: 'runs' }, 'Runs'),
@@ -444,7 +448,7 @@ function nodes(s, act) {
       h('li', { key: node.node, class: 'row' },
         h('strong', null, node.node),
         chip(...role(s, node)),
-        h('span', { class: 'last' }, node.status?.detail || `${count(node.status?.plugins.length ?? 0, 'plugin')}, log row ${number(node.applied_index)}`),
+        h('span', { class: 'last' }, node.status?.detail || `${count(listed(s, node.status?.plugins ?? []).length, 'plugin')}, log row ${number(node.applied_index)}`),
         h('span', { class: 'next' }, `${node.version}, seen ${ago(node.seen, at)}`)))),
     s.overview.writes && s.overview.leader.holder && !s.overview.leader.native && h('p', { class: 'under' },
       h('button', { onclick: act.stepDown, id: 'step-down' }, 'Ask the leader to step down…')));
