@@ -477,7 +477,7 @@ async fn a_failed_run_shows_its_error_and_log() {
     );
     let summary = run["summary"].as_str().unwrap();
     assert!(
-        summary.contains("unreachable") && summary.contains(words),
+        summary.contains("aborted") && summary.contains(words),
         "{summary}"
     );
     let path = format!("/api/v1/runs/{}", run["run"].as_str().unwrap());

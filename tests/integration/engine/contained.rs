@@ -363,7 +363,7 @@ async fn last_words() {
     let tick = run("last_words").await;
     let message = trapped(
         &tick.end,
-        "panicked at lib.rs:7: boom\\nFORGED; then wasm trap",
+        "panicked at lib.rs:7: boom\\nFORGED; the plugin then aborted",
     );
     assert!(!message.contains('\n'), "{message}");
 }

@@ -89,7 +89,7 @@ pub(crate) fn classify(
     if let Some(Trap::UnreachableCodeReached) = error.downcast_ref::<Trap>()
         && let Some(cause) = last_error.take().or_else(|| stderr.take())
     {
-        message = format!("{cause}; then {message}");
+        message = format!("{cause}; the plugin then aborted");
     }
     for (label, text) in [
         ("; its last error: ", last_error),

@@ -23,6 +23,12 @@ const WRITE_BYTES: usize = 64 << 10;
 /// How many lines of standard error are kept to explain a trap.
 const TAIL_LINES: usize = 16;
 
+/// What the JavaScript engine prints when the SDK traps, after it has logged the real exception.
+const ABORT_NOTICES: [&str; 2] = [
+    "\"uncaught exception\"",
+    "Redirecting call to abort() to mozalloc_abort",
+];
+
 #[derive(Default)]
 pub(super) struct Output {
     pub(super) stdout: Pipe,
@@ -38,6 +44,7 @@ impl Context {
         let output = &mut wasi.output;
         let mut stdout = output.stdout.take();
         let mut stderr = output.stderr.take();
+        stderr.retain(|line| !ABORT_NOTICES.contains(&line.as_str()));
         for line in stdout.iter_mut().chain(&mut stderr) {
             self.mask.apply(line);
         }
