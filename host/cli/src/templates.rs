@@ -7,7 +7,6 @@
 //!   otherwise interpret these files.
 //! - `{{name}}` in paths and contents becomes the plugin name, and `{{crate}}` the name
 //!   with underscores. Files under `vendor/` and `wit/` are copied verbatim.
-//! - `NEXT.txt` is printed instead of written.
 
 use std::borrow::Cow;
 use std::path::PathBuf;
@@ -16,8 +15,6 @@ use include_dir::{Dir, DirEntry, include_dir};
 
 static TEMPLATES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/templates");
 
-/// The file that lists the commands to run next.
-const NEXT: &str = "NEXT.txt";
 /// Directories copied without placeholder substitution.
 const VERBATIM: [&str; 2] = ["vendor", "wit"];
 
@@ -26,8 +23,6 @@ const VERBATIM: [&str; 2] = ["vendor", "wit"];
 pub(crate) struct Project {
     /// File contents by relative path.
     pub(crate) files: Vec<(PathBuf, Cow<'static, [u8]>)>,
-    /// Commands to run next in the project directory.
-    pub(crate) next: Vec<String>,
 }
 
 /// The languages that have a template, sorted by name.
@@ -61,12 +56,7 @@ pub(crate) fn project(language: &str, name: &str) -> Option<Project> {
                         }
                         _ => Cow::Borrowed(file.contents()),
                     };
-                    if path == NEXT {
-                        let text = String::from_utf8_lossy(&bytes);
-                        project.next = text.lines().map(str::to_owned).collect();
-                    } else {
-                        project.files.push((output_path(&path, name), bytes));
-                    }
+                    project.files.push((output_path(&path, name), bytes));
                 }
             }
         }
@@ -77,7 +67,12 @@ pub(crate) fn project(language: &str, name: &str) -> Option<Project> {
 
 fn substitute(text: &str, name: &str) -> String {
     text.replace("{{name}}", name)
-        .replace("{{crate}}", &name.replace('-', "_"))
+        .replace("{{crate}}", &crate_name(name))
+}
+
+/// The name of a plugin's crate, and of its module without the extension.
+pub(crate) fn crate_name(name: &str) -> String {
+    name.replace('-', "_")
 }
 
 fn output_path(path: &str, name: &str) -> PathBuf {
@@ -102,7 +97,6 @@ mod tests {
         assert!(languages().contains(&"rust"), "{:?}", languages());
         for language in languages() {
             let project = project(language, "night-watch").expect(language);
-            assert!(!project.next.is_empty(), "{language}: {NEXT}");
             for what in ["README.md", "manifest.json", ".gitignore"] {
                 let found = project.files.iter().any(|(path, _)| path.ends_with(what));
                 assert!(found, "{language}: {what}");

@@ -59,19 +59,11 @@ async fn a_rust_plugin_runs_on_three_nodes_after_five_commands() {
     // Cargo does not build through a link to a folder that is not there yet.
     create_dir_all(guests()).expect("a folder can be made");
     symlink(guests(), project.join("target")).expect("a link");
-    let mut state_tests = 0;
     for line in &next {
-        state_tests += usize::from(line.contains("DATABASE-URL"));
-        shell(
-            &line.replace("DATABASE-URL", three.env.url()),
-            &project,
-            &three,
-        );
+        shell(line, &project, &three);
     }
-    assert_eq!(
-        state_tests, 1,
-        "one of them tries it on the live state: {next:?}"
-    );
+    let on_live_state = r#"aedile plugin test night_count.wasm --state "$AEDILE_META_URL""#;
+    shell(on_live_state, &project, &three);
     let newest = three.operator.newest(NAME).await.expect("a revision");
     let digest = newest.record.module.digest().expect("a module").to_owned();
     three
@@ -80,6 +72,6 @@ async fn a_rust_plugin_runs_on_three_nodes_after_five_commands() {
             plugin.digest == digest
         })
         .await;
-    three.operator.key(&key(NAME, "keys"), true).await;
+    three.operator.key(&key(NAME, "started"), true).await;
     three.end().await;
 }

@@ -82,19 +82,22 @@ async fn dev_retests_after_each_save_and_survives_errors() {
             .modified()
             .unwrap()
     };
-    assert_passes(&dev.report().await, "0 keys begin with /");
+    assert_passes(&dev.report().await, "Rotate the API keys: due in 90 days");
     let first_build = built_at();
     let record = r#"{"stream": "/orders", "body": "a"}"#;
     let report = dev.edit("records.jsonl", "\n", record).await;
-    assert_passes(&report, "1 keys begin with /");
-    let report = dev.edit("job.toml", "\"/\"", "\"zzz\"").await;
-    assert_passes(&report, "0 keys begin with zzz");
+    assert_eq!(report["passed"], true, "{report}");
+    let report = dev.edit("records.jsonl", record, "not JSON").await;
+    assert_fails(&report, "error", "records.jsonl");
+    dev.edit("records.jsonl", "not JSON", record).await;
+    let report = dev.edit("job.toml", "# days = 90", "days = 7").await;
+    assert_passes(&report, "Rotate the API keys: due in 7 days");
     assert_eq!(built_at(), first_build, "a test's inputs need no rebuild");
-    let report = dev.edit("plugin.c", "\" keys begin with \"", "oops").await;
+    let report = dev.edit("plugin.c", "\": due in \"", "oops").await;
     assert_eq!(report["passed"], false);
     assert_contains(&dev.process.log(), "oops");
-    let report = dev.edit("plugin.c", "oops", "\" under \"").await;
-    assert_passes(&report, "0 under zzz");
+    let report = dev.edit("plugin.c", "oops", "\" within \"").await;
+    assert_passes(&report, "Rotate the API keys within 7 days");
     assert_eq!(dev.process.stop(), Some(0));
 }
 
@@ -102,7 +105,7 @@ async fn dev_retests_after_each_save_and_survives_errors() {
 async fn check_interpreter(project: &Path, file: &str, crash: &str) -> Dev {
     let module = project.join("job.wasm");
     let mut dev = Dev::start(project, &[]);
-    assert_passes(&dev.report().await, r#"één 1 {"prefix":"/"}"#);
+    assert_passes(&dev.report().await, "één 1 {}");
     assert!(!module.exists());
     assert_eq!(dev.process.stop(), Some(0));
 
@@ -112,6 +115,9 @@ async fn check_interpreter(project: &Path, file: &str, crash: &str) -> Dev {
     assert!(module.exists());
     let report = dev.edit(file, "'één'", crash).await;
     assert_fails(&report, "failure", &format!("({file}:3)"));
+    for internal in ["`unreachable`", "mozalloc", "stderr:"] {
+        assert!(!report.to_string().contains(internal), "{report}");
+    }
     assert!(!module.exists(), "a stale module could be deployed");
 
     let report = dev.edit(file, crash, "= =").await;
@@ -120,9 +126,9 @@ async fn check_interpreter(project: &Path, file: &str, crash: &str) -> Dev {
     let shown = format!("{} {}", report["error"], dev.process.log());
     assert_contains(&shown.replace('(', ":"), &format!("{file}:3"));
     let report = dev.edit(file, "= =", "'two'").await;
-    assert_passes(&report, r#"two 1 {"prefix":"/"}"#);
-    let report = dev.edit("job.toml", "\"/\"", "\"z\"").await;
-    assert_passes(&report, r#"two 1 {"prefix":"z"}"#);
+    assert_passes(&report, "two 1 {}");
+    let report = dev.edit("job.toml", "# days = 90", "days = 7").await;
+    assert_passes(&report, r#"two 1 {"days":7}"#);
     assert_eq!(interpreters_built(&dev), 1);
     dev
 }

@@ -1,6 +1,7 @@
 //! The project that `aedile plugin new` writes in each language: it builds with
 //! the commands that it prints, and what it builds runs.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -99,23 +100,16 @@ async fn build_and_run(language: &str, prepare: impl FnOnce(&Path)) {
     assert!(!inspection.functions.contains(&"run.current".to_owned()));
 
     let stage = Stage::new();
-    for key in ["/orders", "/payments", "other"] {
-        stage.put(key, "1").await;
-    }
-    let state = stage.state().await;
-    let keys = state.kv_scan("/", None).count();
     let outcome = stage
-        .pass(NAME, bytes.into(), json!({ "prefix": "/" }))
+        .pass(NAME, bytes.into(), json!({ "task": "Renew", "days": 7 }))
         .await;
     if let Outcome::LeftOver { plugins, .. } = outcome {
         assert_eq!(plugins, []);
     }
-    let noted = stage.text("aedile/kv/night-count/keys").await;
-    assert_eq!(noted, Some(keys.to_string()));
-    // Recorded only once, although the write triggers another tick.
+    assert!(stage.text("aedile/kv/night-count/started").await.is_some());
     let runs = stage.runs().await;
-    let summaries: Vec<_> = runs.iter().map(|run| run.summary.as_str()).collect();
-    assert_eq!(summaries, [format!("{keys} keys begin with /")]);
+    let summaries = BTreeSet::from_iter(runs.iter().map(|run| run.summary.as_str()));
+    assert_eq!(summaries, ["Renew: due in 7 days"].into());
 }
 
 /// One test, one after the other: compiling a runtime takes all cores.
@@ -171,8 +165,8 @@ fn a_typescript_project_is_checked_against_the_sdk_and_builds() {
     run(&mut npm_test(&project));
     replace(
         &project.join("plugin.ts"),
-        "gauge('keys', keys)",
-        "gauge('keys', 1n)",
+        "gauge('days_left', left)",
+        "gauge('days_left', 1n)",
     );
     assert_fails(
         &mut build_command(&project),

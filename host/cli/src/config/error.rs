@@ -10,6 +10,9 @@ pub(crate) enum ConfigError {
     /// A setting that the command needs is not set.
     #[error("`{0}` is not set: pass --{0} {1}, set {2}, or add {0} = \"…\" to aedile.toml", setting.name, setting.value.unwrap_or("true"), setting.env)]
     Missing { setting: Setting },
+    /// A setting that is not set here, but would be in another directory.
+    #[error("`{}` is not set in this directory; {advice}", setting.name)]
+    MissingHere { setting: Setting, advice: String },
     /// An invalid value.
     #[error("{place}: {reason}")]
     Value { place: String, reason: String },

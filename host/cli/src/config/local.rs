@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use aedile_storage::internal::{create_file, create_private_directory};
 
 use super::{Config, ConfigError, Source, file, misspelt_variables};
+use crate::output::shell::quoted;
 use crate::settings::{self, Setting};
 
 pub(super) const DIRECTORY: &str = "aedile-data";
@@ -49,6 +50,12 @@ impl Config {
                 .push(format!("./{DIRECTORY} is not used, because {doubt}"));
             return Ok(());
         }
+        if !Path::new(DIRECTORY).is_dir()
+            && let Some(advice) = self.advice_for_missing(settings::META_URL)
+        {
+            self.file_warnings
+                .push(format!("./{DIRECTORY} will be a new cluster; {advice}"));
+        }
         let values = [
             format!("sqlite:./{DIRECTORY}/{DATABASE}"),
             format!("file://./{DIRECTORY}/{STORE}"),
@@ -57,6 +64,39 @@ impl Config {
             self.values.insert(setting.name, (value, Source::Local));
         }
         Ok(())
+    }
+
+    /// Whether commands here are meant to find a cluster. A command reads only the variables of its
+    /// own flags, so this also looks at the environment.
+    pub(crate) fn names_cluster(&self) -> bool {
+        let is_set = |setting: Setting| {
+            self.text(setting).is_some() || std::env::var_os(setting.env).is_some()
+        };
+        LOCATIONS.into_iter().any(is_set) || self.doubt().is_some()
+    }
+
+    /// The nearest ancestor with a local directory, if nothing here names a cluster. It is only ever
+    /// suggested, because a command must not change a cluster that its user did not choose.
+    pub(crate) fn cluster_above(&self) -> Option<PathBuf> {
+        if self.names_cluster() {
+            return None;
+        }
+        let current = std::env::current_dir().ok()?;
+        let mut ancestors = current.ancestors().skip(1);
+        let found = ancestors.find(|ancestor| ancestor.join(DIRECTORY).is_dir());
+        found.map(Path::to_owned)
+    }
+
+    /// How to reach [`Self::cluster_above`], for a command that lacks `setting`.
+    pub(super) fn advice_for_missing(&self, setting: Setting) -> Option<String> {
+        let directory = self
+            .cluster_above()
+            .filter(|_| LOCATIONS.contains(&setting))?;
+        Some(format!(
+            "to use the cluster in {}, first run `cd {}`",
+            directory.join(DIRECTORY).display(),
+            quoted(&directory.to_string_lossy()),
+        ))
     }
 
     /// A sign that the operator meant to configure another database or store.

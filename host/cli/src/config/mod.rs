@@ -591,7 +591,11 @@ impl Config {
     }
 
     fn required(&self, setting: Setting) -> Result<&str, ConfigError> {
-        let text = self.text(setting).ok_or(ConfigError::Missing { setting })?;
+        let missing = || match self.advice_for_missing(setting) {
+            Some(advice) => ConfigError::MissingHere { setting, advice },
+            None => ConfigError::Missing { setting },
+        };
+        let text = self.text(setting).ok_or_else(missing)?;
         if text.starts_with("--") {
             // The value was omitted, so clap consumed the next flag.
             return Err(self.invalid(

@@ -1,64 +1,63 @@
-/* {{name}}: counts the keys that begin with a prefix, and records each change.
+/* {{name}}: a reminder that counts down the days until a task is due.
  *
- * This starter shows configuration, a metric, state that survives failover, and
- * idempotent writes. The default prefix `/` matches PicoMQ's stream names. */
+ * This starter shows configuration, a metric, state that survives a restart or a
+ * failover, and a write that is safe to repeat. */
 #include "aedile.h"
 
 AEDILE_MANIFEST("manifest.json");
 
+#define DAY_MS (24 * 60 * 60 * 1000)
+
+typedef struct {
+    plugin_string_t task;
+    uint64_t days;
+} config_t;
+
 /* The plugin's configuration. Unknown keys are rejected. */
-static bool configure(const plugin_string_t *json, plugin_string_t *prefix,
-                      plugin_string_t *error) {
-    *prefix = aedile_static("/");
-    const aedile_field_t fields[] = {{"prefix", AEDILE_STRING, prefix, 0, 0}};
-    if (!aedile_configure(json, fields, sizeof fields / sizeof *fields, error)) return false;
-    if (prefix->len > 0) return true;
-    plugin_string_dup(error, "configuration: prefix must not be empty");
-    return false;
+static bool configure(const plugin_string_t *json, config_t *config, plugin_string_t *error) {
+    *config = (config_t){.task = aedile_static("Rotate the API keys"), .days = 90};
+    const aedile_field_t fields[] = {
+        {"task", AEDILE_STRING, &config->task, 0, 0},
+        {"days", AEDILE_NUMBER, &config->days, 1, 3650},
+    };
+    return aedile_configure(json, fields, sizeof fields / sizeof *fields, error);
 }
 
 bool exports_aedile_maintenance_maintenance_validate_config(plugin_string_t *json,
                                                             plugin_string_t *error) {
-    plugin_string_t prefix;
-    return configure(json, &prefix, error);
-}
-
-/* Counts page by page: an empty page is the last one. */
-static uint64_t count(plugin_string_t *prefix) {
-    uint64_t keys = 0;
-    plugin_string_t after = {0};
-    for (;;) {
-        plugin_list_string_t page;
-        aedile_maintenance_state_kv_keys(prefix, keys ? &after : NULL, AEDILE_PAGE, &page);
-        if (page.len == 0) return keys;
-        keys += page.len;
-        plugin_string_dup_n(&after, (const char *)page.ptr[page.len - 1].ptr,
-                            page.ptr[page.len - 1].len);
-        plugin_list_string_free(&page);
-    }
+    config_t config;
+    return configure(json, &config, error);
 }
 
 bool exports_aedile_maintenance_maintenance_tick(aedile_report_t *report,
                                                  aedile_failure_t *failure) {
-    plugin_string_t json, prefix, error;
+    plugin_string_t json, error;
+    config_t config;
     aedile_maintenance_job_config(&json);
-    if (!configure(&json, &prefix, &error)) return aedile_reject(failure, error);
+    if (!configure(&json, &config, &error)) return aedile_reject(failure, error);
 
-    uint64_t keys = count(&prefix);
-    aedile_gauge("keys", (double)keys);
-
-    /* Persist the count under the plugin's own prefix. Skip unchanged values,
-     * because every write appends to the metadata log. */
-    uint64_t stored = UINT64_MAX;
-    if (!aedile_get_u64("keys", &stored, failure)) return false;
-    bool same = stored == keys;
-    aedile_buffer_t summary = {0};
-    if (!same) {
-        if (!aedile_set_u64("keys", keys, failure)) return false;
-        aedile_add_u64(&summary, keys);
-        aedile_add(&summary, " keys begin with ");
-        aedile_add_bytes(&summary, prefix.ptr, prefix.len);
+    /* Nothing stays in memory between ticks, so the start is kept in a key. It is written
+     * only if it is missing, so a repeated tick does not restart the countdown. */
+    uint64_t now = aedile_maintenance_job_now(), started = UINT64_MAX;
+    if (!aedile_get_u64("started", &started, failure)) return false;
+    if (started == UINT64_MAX) {
+        started = now;
+        if (!aedile_set_u64("started", started, failure)) return false;
     }
-    *report = (aedile_report_t){aedile_text(&summary), same ? 0 : 1, 0, false};
+
+    int64_t elapsed = now > started ? (now - started) / DAY_MS : 0;
+    int64_t left = (int64_t)config.days - elapsed;
+    aedile_gauge("days_left", (double)left);
+
+    aedile_buffer_t summary = {0};
+    aedile_add_bytes(&summary, config.task.ptr, config.task.len);
+    if (left > 0) {
+        aedile_add(&summary, ": due in ");
+        aedile_add_u64(&summary, left);
+        aedile_add(&summary, " days");
+    } else {
+        aedile_add(&summary, ": due now");
+    }
+    *report = (aedile_report_t){.summary = aedile_text(&summary), .done = 1};
     return true;
 }

@@ -1,26 +1,37 @@
-// {{name}}: counts the keys that begin with a prefix, and records each change.
+// {{name}}: a reminder that counts down the days until a task is due.
 //
-// This starter shows configuration, a metric, state that survives failover, and
-// idempotent writes. The default prefix `/` matches PicoMQ's stream names.
+// This starter shows configuration, a metric, state that survives a restart or a
+// failover, and a write that is safe to repeat.
 
-import { each, fields, getJson, idle, metrics, plugin, report, setJson, state } from './vendor/aedile-plugin/aedile.js';
+import { fields, getJson, job, metrics, plugin, report, setJson } from './vendor/aedile-plugin/aedile.js';
 
-// The plugin's configuration. Unknown keys are rejected.
+const DAY_MS = 24 * 60 * 60 * 1000;
+
+/**
+ * The plugin's configuration. Unknown keys are rejected.
+ * @param {string} json
+ */
 function configure(json) {
-  const config = fields(json, { prefix: { text: true, or: '/' } });
-  if (config.prefix === '') throw new Error('configuration: prefix must not be empty');
-  return config;
+  const { task, days } = fields(json, {
+    task: { text: true, or: 'Rotate the API keys' },
+    days: { number: [1, 3650], or: 90 },
+  });
+  return { task, days };
 }
 
-function tick({ prefix }) {
-  let keys = 0;
-  for (const _ of each((after, limit) => state.kvKeys(prefix, after, limit), (key) => key)) keys += 1;
-  metrics.gauge('keys', keys);
-  // Persist the count under the plugin's own prefix. Skip unchanged values, because every
-  // write appends to the metadata log.
-  if (getJson('keys') === keys) return idle();
-  setJson('keys', keys);
-  return report(`${keys} keys begin with ${prefix}`, 1n);
+/** @param {{ task: string, days: number }} config */
+function tick({ task, days }) {
+  const now = Number(job.now());
+  // Nothing stays in memory between ticks, so the start is kept in a key. It is written
+  // only if it is missing, so a repeated tick does not restart the countdown.
+  const stored = getJson('started');
+  if (stored === undefined) setJson('started', now);
+  const started = Number(stored ?? now);
+
+  const left = days - Math.floor(Math.max(now - started, 0) / DAY_MS);
+  metrics.gauge('days_left', left);
+  const status = left > 0 ? `due in ${left} days` : 'due now';
+  return report(`${task}: ${status}`, 1n);
 }
 
 export const maintenance = plugin({ configure, tick });

@@ -1,28 +1,31 @@
-"""{{name}}: counts the keys that begin with a prefix, and records each change.
+"""{{name}}: a reminder that counts down the days until a task is due.
 
-This starter shows configuration, a metric, state that survives failover, and
-idempotent writes. The default prefix ``/`` matches PicoMQ's stream names.
+This starter shows configuration, a metric, state that survives a restart or a
+failover, and a write that is safe to repeat.
 """
 
-from aedile_plugin import IDLE, Plugin, Report, Text, each, fields, get_json, metrics, set_json, state
+from typing import Any
+
+from aedile_plugin import Number, Plugin, Report, Text, fields, get_json, job, metrics, set_json
+
+DAY_MS = 24 * 60 * 60 * 1000
 
 
 class Maintenance(Plugin):
-    def configure(self, json: str) -> dict:
+    def configure(self, json: str) -> dict[str, Any]:
         """The plugin's configuration. Unknown keys are rejected."""
-        config = fields(json, {"prefix": Text(default="/")})
-        if not config["prefix"]:
-            raise ValueError("configuration: prefix must not be empty")
-        return config
+        known = {"task": Text(default="Rotate the API keys"), "days": Number(1, 3650, default=90)}
+        return fields(json, known)
 
-    def run(self, config: dict) -> Report:
-        prefix = config["prefix"]
-        pages = each(lambda after, limit: state.kv_keys(prefix, after, limit), lambda key: key)
-        keys = sum(1 for _ in pages)
-        metrics.gauge("keys", float(keys))
-        # Persist the count under the plugin's own prefix. Skip unchanged values,
-        # because every write appends to the metadata log.
-        if get_json("keys") == keys:
-            return IDLE
-        set_json("keys", keys)
-        return Report(f"{keys} keys begin with {prefix}", done=1, failed=0, more=False)
+    def run(self, config: dict[str, Any]) -> Report:
+        # Nothing stays in memory between ticks, so the start is kept in a key. It is written
+        # only if it is missing, so a repeated tick does not restart the countdown.
+        started = get_json("started")
+        if started is None:
+            started = job.now()
+            set_json("started", started)
+
+        left = config["days"] - max(job.now() - started, 0) // DAY_MS
+        metrics.gauge("days_left", float(left))
+        status = f"due in {left} days" if left > 0 else "due now"
+        return Report(f"{config['task']}: {status}", done=1, failed=0, more=False)

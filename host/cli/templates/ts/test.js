@@ -4,16 +4,17 @@ import { test } from 'node:test';
 import { maintenance } from './dist/plugin.js';
 import { FakeHost } from './vendor/aedile-plugin/testing.mjs';
 
-test('records the count once', async () => {
-  const host = new FakeHost('{{name}}', { prefix: '/logs/' });
-  for (const key of ['/logs/a', '/logs/b', '/orders']) host.kv.set(key, '');
-  await maintenance.tick();
-  await maintenance.tick();
-  assert.equal(host.kv.get('aedile/kv/{{name}}/keys'), '2');
-  assert.equal(host.metrics.keys, 2);
-  assert.equal(host.commands, 1);
+const DAY_MS = 24n * 60n * 60n * 1000n;
+
+test('counts down from the first tick', async () => {
+  const host = new FakeHost('{{name}}', { task: 'Renew', days: 7 });
+  assert.equal((await maintenance.tick()).summary, 'Renew: due in 7 days');
+  host.now += 7n * DAY_MS;
+  assert.equal((await maintenance.tick()).summary, 'Renew: due now');
+  assert.equal(host.metrics.days_left, 0);
+  assert.equal(host.commands, 1, 'the start is written once');
 });
 
-test('rejects an empty prefix', () => {
-  assert.throws(() => maintenance.validateConfig('{"prefix": ""}'), /must not be empty/);
+test('rejects zero days', () => {
+  assert.throws(() => maintenance.validateConfig('{"days": 0}'), /days must be/);
 });

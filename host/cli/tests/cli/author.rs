@@ -20,11 +20,10 @@ fn plugin_new_creates_a_project_and_prints_next_steps() {
     cluster::run(root, &["plugin", "new", "night-watch"])
         .exits(0)
         .assert_prints(&[
-            "cd night-watch",
-            "cargo test",
-            "aedile plugin build",
-            "aedile plugin test night_watch.wasm",
-            "aedile plugin deploy night_watch.wasm",
+            "aedile run --standalone",
+            "aedile plugin build night-watch",
+            "aedile plugin test night-watch/night_watch.wasm",
+            "aedile plugin deploy night-watch/night_watch.wasm",
         ]);
     let project = root.join("night-watch");
     assert_eq!(
@@ -43,6 +42,26 @@ fn plugin_new_creates_a_project_and_prints_next_steps() {
     let manifest = std::fs::read_to_string(project.join("manifest.json")).unwrap();
     assert!(manifest.contains(r#""name": "night-watch""#), "{manifest}");
     assert!(project.join("vendor/aedile-plugin/wit/world.wit").is_file());
+}
+
+#[test]
+fn a_cluster_in_a_parent_directory_is_named_but_not_used() {
+    let directory = tempfile::tempdir().unwrap();
+    let root = directory.path().canonicalize().unwrap();
+    let start = ["run", "--standalone", "--until-idle", "--admin=off"];
+    cluster::run(&root, &start).exits(0);
+    let below = root.join("job/src");
+    std::fs::create_dir_all(&below).unwrap();
+    let advice = format!("`cd {}`", root.display());
+    for command in [&["status"][..], &["plugin", "disable", "backup"]] {
+        cluster::run(&below, command)
+            .exits(2)
+            .assert_prints(&["aedile-data", &advice]);
+    }
+    cluster::run(&below, &start)
+        .exits(0)
+        .assert_prints(&[&advice]);
+    assert_eq!(files(&below), ["aedile-data"]);
 }
 
 #[test]

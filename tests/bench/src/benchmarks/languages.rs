@@ -91,8 +91,8 @@ async fn edits(context: &Context, project: &Path, source: &str) -> anyhow::Resul
     dev.report().await;
     let mut costs = Vec::new();
     for round in 0..context.rounds {
-        let (process, edited) = (dev.process.id(), format!("keys begin {round}"));
-        let edit = async { Ok(dev.edit(source, "keys begin", &edited).await) };
+        let (process, edited) = (dev.process.id(), format!("due in {round}"));
+        let edit = async { Ok(dev.edit(source, "due in", &edited).await) };
         let (report, cost) = cost(context, process, edit).await?;
         let summary = report["ticks"][0]["text"].to_string();
         anyhow::ensure!(
@@ -173,7 +173,7 @@ async fn measure(
     for round in 0..context.rounds {
         let began = context.now();
         plugin(&format!(
-            r#"set job --plugin-config {{"prefix":"/{round}"}} --cache-dir DIR/cache --wait"#
+            r#"set job --plugin-config {{"task":"{round}"}} --cache-dir DIR/cache --wait"#
         ));
         set.push(context.since(began).as_secs_f64() * 1e3);
     }

@@ -21,7 +21,7 @@ use crate::output::style::Style;
 use crate::project::development::Built;
 use crate::project::files::Snapshot;
 use crate::project::{BuildError, Project, sdk};
-use crate::{secrets, settings, signals};
+use crate::{settings, signals};
 
 /// How often `dev` looks for changes, and how long they must have stopped before it builds.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -160,7 +160,7 @@ impl Session<'_> {
                 Ok(tested) => tested.json(),
                 Err(error) => {
                     let error = aedile_ops::describe(&*error);
-                    json!({"passed": false, "error": secrets::mask(&error)})
+                    json!({"passed": false, "error": output::diagnostic(&error)})
                 }
             };
             return Ok(output::follow(&document.to_string()));

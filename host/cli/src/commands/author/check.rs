@@ -107,6 +107,9 @@ pub(crate) async fn check(config: &Config, leaf: &ArgMatches, file: &Path) -> an
             });
         }
     }
+    for checked in &mut all {
+        checked.text = output::diagnostic(&checked.text);
+    }
     let ok = all.iter().all(|checked| checked.ok);
     if json {
         output::json(&json!({

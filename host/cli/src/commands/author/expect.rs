@@ -2,6 +2,8 @@
 
 use serde_json::Value;
 
+use crate::output;
+
 /// Maximum number of mismatches to report.
 const MAX_MISMATCHES: usize = 20;
 
@@ -10,7 +12,7 @@ pub(super) fn unmet(expected: &Value, found: &Value) -> Vec<String> {
     let mut unmet = Vec::new();
     compare("", expected, found, &mut unmet);
     unmet.truncate(MAX_MISMATCHES);
-    unmet
+    unmet.iter().map(|text| output::diagnostic(text)).collect()
 }
 
 fn compare(location: &str, expected: &Value, found: &Value, unmet: &mut Vec<String>) {

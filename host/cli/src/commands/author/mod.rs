@@ -8,6 +8,7 @@ mod environment;
 mod expect;
 mod export;
 mod new;
+mod next_steps;
 mod scratch;
 mod script;
 mod test;

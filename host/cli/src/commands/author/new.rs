@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::json;
 
+use super::next_steps::{self, Situation};
 use crate::config::{Config, ConfigError};
 use crate::exit::Exit;
 use crate::output::{self, style::Style};
@@ -55,6 +56,7 @@ pub(crate) fn new(config: &Config, name: &str) -> anyhow::Result<Exit> {
         workspace::make_member(&mut project, name);
     }
     write(&folder, &project)?;
+    let situation = Situation::of(config, &folder)?;
     if json {
         let files: Vec<_> = project.files.iter().map(|(path, _)| path).collect();
         output::json(&json!({
@@ -62,7 +64,8 @@ pub(crate) fn new(config: &Config, name: &str) -> anyhow::Result<Exit> {
             "language": language,
             "folder": folder,
             "files": files,
-            "next": project.next,
+            "next": next_steps::inside_project(name, language),
+            "steps": situation.steps(name),
         }))?;
         return Ok(Exit::Ok);
     }
@@ -80,10 +83,14 @@ pub(crate) fn new(config: &Config, name: &str) -> anyhow::Result<Exit> {
     }
     output::line("");
     output::line("next:");
-    output::line(&format!("  cd {}", folder.display()));
-    for line in &project.next {
-        output::line(&format!("  {line}"));
+    for step in situation.steps(name) {
+        output::line(&format!("  {step}"));
     }
+    output::line("");
+    output::line("The last two commands need a running node.");
+    output::line(
+        "After an edit, repeat the last four: the node swaps the module without a restart.",
+    );
     Ok(Exit::Ok)
 }
 

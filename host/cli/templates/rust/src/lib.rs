@@ -1,7 +1,7 @@
-//! {{name}}: counts the keys that begin with a prefix, and records each change.
+//! {{name}}: a reminder that counts down the days until a task is due.
 //!
-//! This starter shows configuration, a metric, state that survives failover, and
-//! idempotent writes. The default prefix `/` matches PicoMQ's stream names.
+//! This starter shows configuration, a metric, state that survives a restart or a
+//! failover, and a write that is safe to repeat.
 
 use aedile_plugin::{Error, Host, Plugin, Report};
 use serde::Deserialize;
@@ -9,52 +9,61 @@ use serde::Deserialize;
 #[cfg(test)]
 mod tests;
 
-/// Keys in one page.
-const PAGE: u32 = 1000;
+const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 
 /// The plugin.
 #[derive(Debug)]
-pub struct KeyCount;
+pub struct Reminder;
 
 /// The plugin's configuration. Unknown keys are rejected.
 #[derive(Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// Prefix of the keys to count.
-    pub prefix: String,
+    /// What has to be done.
+    pub task: String,
+    /// Days until it is due.
+    pub days: i64,
 }
 
 impl Default for Config {
     fn default() -> Self {
         Self {
-            prefix: "/".to_owned(),
+            task: "Rotate the API keys".to_owned(),
+            days: 90,
         }
     }
 }
 
-impl Plugin for KeyCount {
+impl Plugin for Reminder {
     type Config = Config;
 
     const MANIFEST: &'static str = include_str!("../manifest.json");
 
     fn validate(config: &Config) -> Result<(), String> {
-        if config.prefix.is_empty() {
-            return Err("prefix: must not be empty".to_owned());
+        if !(1..=3650).contains(&config.days) {
+            return Err("days must be from 1 to 3650".to_owned());
         }
         Ok(())
     }
 
     fn run(host: &mut impl Host, config: &Config) -> Result<Report, Error> {
-        let keys = count(host, &config.prefix);
-        host.gauge("keys", keys as f64);
-        // Persist the count under the plugin's own prefix. Skip unchanged values, because
-        // every write appends to the metadata log.
-        if host.get_json("keys")? == Some(keys) {
-            return Ok(Report::idle());
+        let now = host.now();
+        // Nothing stays in memory between ticks, so the start is kept in a key. It is written
+        // only if it is missing, so a repeated tick does not restart the countdown.
+        let stored: Option<i64> = host.get_json("started")?;
+        if stored.is_none() {
+            host.set_json("started", &now)?;
         }
-        host.set_json("keys", &keys)?;
+        let started = stored.unwrap_or(now);
+
+        let left = config.days - (now - started).max(0) / DAY_MS;
+        host.gauge("days_left", left as f64);
+        let summary = match left {
+            1.. => format!("{}: due in {left} days", config.task),
+            _ => format!("{}: due now", config.task),
+        };
         Ok(Report {
-            summary: format!("{keys} keys begin with {}", config.prefix),
+            summary,
             done: 1,
             failed: 0,
             more: false,
@@ -62,17 +71,4 @@ impl Plugin for KeyCount {
     }
 }
 
-/// Counts page by page: an empty page is the last one.
-fn count(host: &impl Host, prefix: &str) -> u64 {
-    let (mut keys, mut after) = (0, None);
-    loop {
-        let page = host.kv_keys(prefix, after.as_deref(), PAGE);
-        let Some(last) = page.last() else {
-            return keys;
-        };
-        keys += page.len() as u64;
-        after = Some(last.clone());
-    }
-}
-
-aedile_plugin::export!(KeyCount);
+aedile_plugin::export!(Reminder);
