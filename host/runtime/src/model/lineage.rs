@@ -11,7 +11,7 @@ const PENDING: &str = "no PicoMQ node has started on this database since it was 
     it may be a rehearsal; Aedile changes nothing outside the database until one does";
 
 /// The same for a standalone database, which no start can put to use.
-const UNCONFIRMED: &str = "this database was restored, and is a rehearsal until you run `aedile store \
+const UNCONFIRMED: &str = "this database was restored, and is pending until you run `aedile store \
     confirm`; until then, Aedile changes nothing outside it";
 
 /// Why a declared rehearsal never does.
