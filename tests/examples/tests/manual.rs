@@ -1,7 +1,6 @@
 //! The plugins in the manual build, and give the output that their pages show.
 
 use aedile_tests_support::manual::follow;
-use aedile_tests_support::tools::text;
 
 #[test]
 fn first_plugin() {
@@ -19,9 +18,11 @@ fn row_archive() {
 }
 
 #[test]
-fn the_readme_shows_the_tested_plugin() {
-    let readme = text("README.md");
-    let (_, rest) = readme.split_once("```python\n").expect("a plugin");
-    let (plugin, _) = rest.split_once("```").expect("its end");
-    assert!(text("docs/plugins/first-plugin.md").contains(&format!("\"plugin.py\"\n{plugin}```")));
+fn picomq_recipes() {
+    follow("docs/plugins/picomq-recipes.md");
+}
+
+#[test]
+fn readme() {
+    follow("README.md");
 }

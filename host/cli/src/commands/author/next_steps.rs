@@ -10,7 +10,7 @@ use crate::output::shell::quoted;
 use crate::{settings, templates};
 
 const START_NODE: [&str; 2] = [
-    "aedile run --standalone --log-level warn &",
+    "aedile run --standalone --log-level=warn &",
     // The loop also ends if the node has failed to start.
     "until aedile status > /dev/null 2>&1 || ! kill -0 $!; do sleep 1; done",
 ];
