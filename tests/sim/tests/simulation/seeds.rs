@@ -221,3 +221,10 @@ fn held_object_that_a_second_fork_deletes_is_a_cause_for_an_alarm() {
     let plan = Suite::Disasters.plan(1249);
     assert_eq!(Suite::Disasters.run(&plan, false).violation, None);
 }
+
+#[test]
+#[ignore = "slow without optimisation"]
+fn first_backup_after_a_restore_is_reported_with_the_next_heartbeat() {
+    let plan = Suite::Disasters.plan(457);
+    assert_eq!(Suite::Disasters.run(&plan, false).violation, None);
+}

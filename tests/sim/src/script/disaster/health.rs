@@ -17,6 +17,8 @@ const DECISION_DELAY: Duration = Duration::from_secs(8);
 /// Keys that the host takes for an operator's change, and for any other.
 const DECISION: &str = "auth/health/";
 const DATA: &str = "health/";
+/// How long a node's first backup may take to appear in its heartbeat.
+const FIRST_REPORT_DELAY: Duration = Duration::from_secs(1);
 
 impl Scenario {
     fn shown_health(&mut self) -> Option<BackupStatus> {
@@ -51,7 +53,12 @@ impl Scenario {
         let (key, changed) = self.change(if is_decision { DECISION } else { DATA });
         let waited = self.random.between(Duration::ZERO, Duration::from_secs(70));
         self.picomq.sim.advance(waited);
-        let shown = self.shown_health().expect("a report");
+        let mut shown = self.shown_health();
+        if shown.is_none() && waited < FIRST_REPORT_DELAY {
+            self.picomq.sim.advance(FIRST_REPORT_DELAY);
+            shown = self.shown_health();
+        }
+        let shown = shown.expect("a report");
         assert!(
             !shown.failing && !shown.stale && !shown.off,
             "an alarm without a cause: {shown:?}"
