@@ -321,7 +321,7 @@ settings! {
         "Confirm that the forgotten objects remain in the store",
         "They become orphans, which the orphans plugin can delete later.";
     UNTIL_IDLE = "until-idle", "AEDILE_UNTIL_IDLE", None, file: false, secret: false,
-        "Run one pass, trying each object once, then exit",
+        "Run one pass of the jobs, then exit",
         "Exits 0 if no work remains, or 7 if only conflicts and parked objects remain, which \
          another pass would not resolve.";
     ONLY = "only", "AEDILE_ONLY", Some("NAMES"), file: false, secret: false,

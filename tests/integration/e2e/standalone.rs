@@ -505,3 +505,18 @@ async fn three_nodes_keep_the_log_and_their_memory_bounded_through_kills() {
     let restored = inspect::state(&mut empty.raw().await.unwrap()).await;
     assert_eq!(restored.kv_get(COUNT), Some(&ticks.to_le_bytes()[..]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_configuration_file_that_appears_after_the_start_is_loaded() {
+    let shell = Shell::with_noter();
+    let node = shell.node("a", "--standalone");
+    logged(&node, "leading").await;
+    // A node that looks only once, just after its start, could still find the first of these.
+    for reloads in 1..=2 {
+        let entry = format!("http-allow = ['job=http://127.0.0.1:{reloads}']");
+        fs::write(shell.dir.path().join("aedile.toml"), entry).unwrap();
+        let reloaded =
+            async || (node.log().matches("reloaded http-allow").count() >= reloads).then_some(());
+        until("a reload", BOUND, reloaded).await;
+    }
+}

@@ -171,9 +171,17 @@ impl Config {
         self.file.as_deref()
     }
 
-    /// The configuration file and the credentials file, as far as they apply.
-    pub(crate) fn files(&self) -> impl Iterator<Item = &PathBuf> {
-        self.file.iter().chain(&self.credentials)
+    /// The configuration file and the credentials file, as far as they apply. Without a
+    /// configuration file, these include the places where one would be found.
+    pub(crate) fn files(&self) -> Vec<PathBuf> {
+        let mut files = Vec::from_iter(self.file.iter().chain(&self.credentials).cloned());
+        if let (None, Some(credentials)) = (&self.file, &self.credentials) {
+            files.extend([
+                file::DEFAULT.into(),
+                credentials.with_file_name(file::DEFAULT),
+            ]);
+        }
+        files
     }
 
     /// A message for each of the system service's files that could not be read.

@@ -22,3 +22,15 @@ fn check_warns_of_a_doubtful_schedule_until_it_is_corrected() {
         .assert_prints(&["Sun 03:00", "T18:00:00Z"]);
     assert_eq!(warnings(), 0);
 }
+
+#[test]
+fn only_an_interval_is_shown_with_its_jitter() {
+    let cluster = Cluster::unpack("node-a");
+    for (schedule, has_jitter) in [("--every=1h", true), ("--cron=0 3 * * *", false)] {
+        cluster
+            .run(&["plugin", "set", "expiry", schedule, "--jitter=7m"])
+            .exits(0);
+        let shown = cluster.run(&["plugin", "show", "expiry"]).exits(0).stdout;
+        assert_eq!(shown.contains("up to 7m"), has_jitter, "{shown}");
+    }
+}

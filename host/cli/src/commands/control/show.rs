@@ -285,7 +285,8 @@ fn schedule(record: &Record) -> String {
         (_, _, true) => "on demand".to_owned(),
         _ => "manifest default".to_owned(),
     };
-    if let Some(jitter) = schedule.jitter_ms {
+    let is_interval = schedule.cron.is_none() && !schedule.on_demand;
+    if let Some(jitter) = schedule.jitter_ms.filter(|_| is_interval) {
         text.push_str(&format!(", with up to {} of jitter", time(jitter)));
     }
     text

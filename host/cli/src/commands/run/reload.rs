@@ -107,7 +107,7 @@ pub(super) async fn follow(
 ) -> Infallible {
     let clock = commands::clock();
     warn_of_unreadable_secrets(&access.secrets).await;
-    let files = Vec::from_iter(config.files().cloned());
+    let files = config.files();
     // They may have changed since the node read them.
     let mut loaded = Vec::new();
     let mut seen = Vec::new();
