@@ -10,7 +10,7 @@ mod sql;
 use std::fs;
 
 use aedile_tests_support::databases::Kind;
-use aedile_tests_support::environment::{BOUND, SHORT_TTL};
+use aedile_tests_support::environment::BOUND;
 use aedile_tests_support::ledger::Site;
 use aedile_tests_support::wait::until;
 use serde_json::Value;
@@ -26,7 +26,7 @@ struct Project {
 
 impl Project {
     async fn new(metadata: Kind, config: &str) -> Self {
-        let config = format!("ttl = '{SHORT_TTL}'\nheartbeat = '1s'\n{config}");
+        let config = format!("heartbeat = '1s'\n{config}");
         let site = Site::new(metadata, &config).await;
         site.command(0, &["run", "--standalone", "--until-idle"]);
         let dir = tempfile::tempdir().unwrap();
