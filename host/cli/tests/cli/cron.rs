@@ -1,6 +1,6 @@
 //! Warnings and previews for cron schedules.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, run};
 
 #[test]
 fn check_warns_of_a_doubtful_schedule_until_it_is_corrected() {
@@ -30,7 +30,8 @@ fn only_an_interval_is_shown_with_its_jitter() {
         cluster
             .run(&["plugin", "set", "expiry", schedule, "--jitter=7m"])
             .exits(0);
-        let shown = cluster.run(&["plugin", "show", "expiry"]).exits(0).stdout;
+        let show = ["plugin", "show", "expiry", &cluster.meta()];
+        let shown = run(cluster.path(), &show).exits(0).stdout;
         assert_eq!(shown.contains("up to 7m"), has_jitter, "{shown}");
     }
 }
