@@ -55,10 +55,7 @@ fn long_run_results_are_well_formed() {
 }
 
 /// The files that have no checksums, and the start of their SHA-256. Never add or change an entry.
-const WITHOUT_CHECKSUM: [(&str, &str); 6] = [
-    ("chaos-on-PostgreSQL", "c11c8e7a10a417ee"),
-    ("chaos-on-SQLite", "925ec5780e46a5de"),
-    ("handovers", "a8af24ced103ee80"),
+const WITHOUT_CHECKSUM: [(&str, &str); 3] = [
     ("hostile-plugins", "54b454dfd92e9d01"),
     ("operator", "f6055a4a153cb06e"),
     ("simulation", "7be7859b9f5af2da"),
