@@ -5,6 +5,7 @@
 //! only when a row is deleted, never whether.
 
 mod catalog;
+mod clocks;
 mod condition;
 mod config;
 mod cursor;
@@ -61,7 +62,11 @@ impl Plugin for RowTtl {
 
         let owner = cursor::owner(&run, keys, &target);
         let stored = Cursor::load(host, owner);
-        let now = host.now();
+        let now = match run.as_str() {
+            // `plugin test --at` simulates a time that the database does not share.
+            DRY_RUN => host.now(),
+            _ => clocks::now(host, db)?,
+        };
         let began = stored.as_ref().map_or(now, |cursor| cursor.began.min(now));
         let statements = Statements::new(&target, began, config.ttl).map_err(Failure::Reject)?;
         if run == DRY_RUN && stored.is_none() {

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::Output;
 
 use aedile_tests_support::binary::{self, Node};
+use aedile_tests_support::chaos::nodes::offset_by;
 use aedile_tests_support::databases::{Database, Kind, Raw};
 use aedile_tests_support::environment::BOUND;
 use aedile_tests_support::wait::until;
@@ -34,6 +35,8 @@ pub(super) struct Fixture {
     pub(super) app: Database,
     /// The number of the latest job.
     jobs: usize,
+    /// The environment of the node and of every command.
+    variables: Vec<(String, String)>,
     dir: TempDir,
 }
 
@@ -45,6 +48,7 @@ impl Fixture {
             raw: app.raw().await.unwrap(),
             app,
             jobs: 0,
+            variables: Vec::new(),
             dir: tempfile::tempdir().unwrap(),
         };
         fs::create_dir(fixture.dir.path().join("store")).unwrap();
@@ -65,6 +69,16 @@ impl Fixture {
         fs::write(self.dir.path().join("aedile.toml"), config).unwrap();
     }
 
+    /// Offsets the cluster's clock, but not a database server's. Call it before a node starts.
+    pub(super) fn offset_clock(&mut self, offset: &str) {
+        self.variables = offset_by(offset).into();
+    }
+
+    fn variables(&self) -> Vec<(&str, &str)> {
+        let pairs = self.variables.iter();
+        pairs.map(|(name, value)| (&**name, &**value)).collect()
+    }
+
     fn config_flag(&self) -> String {
         format!("--config={}/aedile.toml", self.dir.path().display())
     }
@@ -75,7 +89,7 @@ impl Fixture {
             let args = ["--standalone", &self.config_flag()];
             let log = self.dir.path().join("node.log");
             fs::write(log, "").unwrap();
-            let node = Node::start("node", self.dir.path(), &args);
+            let node = Node::start_with("node", self.dir.path(), &args, &self.variables());
             aedile_tests_support::environment::logged(&node, "leading").await;
             self.leader = Some(node);
         }
@@ -134,11 +148,12 @@ impl Fixture {
     }
 
     pub(super) fn output(&self, args: &[&str]) -> Output {
-        binary::run(&[args, &[&self.config_flag()]].concat())
+        binary::run_with(&[args, &[&self.config_flag()]].concat(), &self.variables())
     }
 
     pub(super) fn json(&self, code: i32, args: &[&str]) -> Value {
-        binary::json_for(code, &[args, &["--json", &self.config_flag()]].concat())
+        let flags = ["--json", &self.config_flag()];
+        binary::json_with(code, &[args, &flags].concat(), &self.variables())
     }
 
     /// The name of the latest job.

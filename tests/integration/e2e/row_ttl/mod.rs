@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod backlog;
+mod clocks;
 mod dry_runs;
 mod fixture;
 mod model;
