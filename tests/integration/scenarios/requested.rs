@@ -386,3 +386,50 @@ fn suspended_runs_wait_for_an_operator_and_hold_up_no_other() {
     assert_no_keys(&mut cluster);
     assert_eq!(inputs(&cluster), ["3", "1"]);
 }
+
+#[test]
+fn a_restored_request_reports_its_new_outcome() {
+    let mut cluster = deployed();
+    let id = request(&mut cluster, "1", SUCCEED);
+    let backup = cluster.state();
+    let queue = backup.kv_scan("aedile/plugin/job/run/", None);
+    let mut restored = Vec::from_iter(suspend_runs(&backup).into_iter().flat_map(|it| it.1));
+    restored.extend(queue.map(|(key, value)| (key.to_owned(), value.to_vec())));
+    let assert_state = |cluster: &mut Cluster, state: &str| {
+        assert_eq!(show(cluster, &id)["state"], state);
+        let listed = cluster.json(0, "runs requested")["requests"].take();
+        assert_eq!(listed.as_array().unwrap().len(), 1);
+        assert_eq!(listed[0]["state"], state);
+    };
+    let mut node = cluster.leading("a", "");
+    let first = wait_for(&mut cluster, &id, "succeeded");
+    assert_no_keys(&mut cluster);
+
+    for (round, (action, mode, at_once, outcome, code)) in [
+        ("resume", REJECT, "waiting", "failed", 6),
+        ("resume", SUCCEED, "waiting", "succeeded", 0),
+        ("cancel", SUCCEED, "cancelled", "cancelled", 6),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        cluster.crash(node.machine);
+        cluster.put("1", mode);
+        for (key, value) in &restored {
+            cluster.put(key, std::str::from_utf8(value).unwrap());
+        }
+        cluster.aedile(0, &format!("runs {action} {id}"));
+        assert_state(&mut cluster, at_once);
+        node = cluster.leading(&format!("n{round}"), "");
+        cluster.aedile(code, &format!("runs show {id} --wait"));
+        assert_no_keys(&mut cluster);
+        assert_state(&mut cluster, outcome);
+    }
+
+    // A late writer still cannot change it.
+    let key = format!("aedile/plugin-run/outcome/{id}");
+    cluster.put(&key, &first.to_string());
+    assert_state(&mut cluster, "cancelled");
+    assert_no_keys(&mut cluster);
+    assert_state(&mut cluster, "cancelled");
+}

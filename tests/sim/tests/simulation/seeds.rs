@@ -228,3 +228,12 @@ fn first_backup_after_a_restore_is_reported_with_the_next_heartbeat() {
     let plan = Suite::Disasters.plan(457);
     assert_eq!(Suite::Disasters.run(&plan, false).violation, None);
 }
+
+#[test]
+#[ignore = "slow without optimisation"]
+fn request_that_succeeded_before_a_restore_can_be_cancelled_after_it() {
+    for seed in [1564, 1787] {
+        let plan = Suite::Disasters.plan(seed);
+        assert_eq!(Suite::Disasters.run(&plan, false).violation, None);
+    }
+}

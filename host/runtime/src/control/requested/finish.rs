@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use aedile_clock::UnixMillis;
-use aedile_log::internal::{OF_REQUEST, record_runs};
-use aedile_log::{Answer, Log, LogError, RunRecord};
+use aedile_log::internal::record_runs;
+use aedile_log::{Answer, Log, LogError};
 use aedile_state::{Command, State};
 use async_trait::async_trait;
 
@@ -147,31 +147,13 @@ pub(crate) async fn archive(
     plugin: &str,
     ids: &[String],
 ) -> Result<(), LogError> {
-    let mut outcomes = Vec::from_iter(ids.iter().filter_map(|id| outcome(state, id)));
+    let outcomes = Vec::from_iter(ids.iter().filter_map(|id| outcome(state, id)));
     if outcomes.is_empty() {
         return Ok(());
     }
     let ids = Vec::from_iter(ids.iter().map(String::as_str));
-    let archived = Tables::Log(log).archived_rows(plugin, &ids).await?;
-    outcomes.retain(|outcome| archived.iter().all(|row| row.digest != outcome.id));
-    record_runs(log, outcomes.iter().map(history_row).collect()).await
-}
-
-fn history_row(outcome: &RequestedRun) -> RunRecord {
-    RunRecord {
-        id: 0,
-        plugin: format!("{OF_REQUEST}{}", outcome.plugin),
-        version: String::new(),
-        digest: outcome.id.clone(),
-        node: String::new(),
-        epoch: 0,
-        started: UnixMillis(outcome.at),
-        ended: UnixMillis(outcome.ended.unwrap_or(outcome.at)),
-        // Earlier releases list the row as a run, and take any other word for a failure.
-        outcome: "done".to_owned(),
-        summary: format!("{} {}", outcome.id, outcome.state.as_str()),
-        detail: serde_json::json!(outcome),
-    }
+    let archived = Tables::Log(log).archived(plugin, &ids).await?;
+    record_runs(log, archived.missing_rows(state, outcomes)).await
 }
 
 /// The commands that delete what remains of an ended request.

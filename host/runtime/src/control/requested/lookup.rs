@@ -7,6 +7,7 @@ use aedile_log::internal::{Condition, HistoryQuery, RowKind, RunHistory};
 use aedile_log::{Log, LogError, Reader, RunRecord};
 use aedile_state::State;
 
+use super::history::Outcomes;
 use super::queue::{self, OUTCOME, Pending};
 use super::{RequestedRun, RunState, finish, plugin_of};
 use crate::control::cluster_plugins::cluster_plugins;
@@ -50,10 +51,11 @@ impl Tables<'_> {
             let leases = self.leases_for(std::slice::from_ref(&request)).await?;
             return Ok(Some(describe(&request, state, &leases)));
         }
-        Ok(self
-            .archived(id)
-            .await?
-            .or_else(|| finish::outcome(state, id)))
+        let Some(plugin) = plugin_of(id) else {
+            return Ok(None);
+        };
+        let archived = self.archived(plugin, &[id]).await?;
+        Ok(archived.merge(state, finish::outcome(state, id)).pop())
     }
 
     /// The matching requested runs: the unfinished ones in their order, then the latest others.
@@ -82,18 +84,7 @@ impl Tables<'_> {
         let unfinished = pending
             .iter()
             .map(|request| describe(request, state, &leases));
-        // Later entries replace earlier ones, so the oldest row of the history wins.
-        let mut by_id = BTreeMap::new();
-        by_id.extend(
-            unfinished
-                .chain(decided)
-                .chain(archived)
-                .map(|run| (run.id.clone(), run)),
-        );
-        // After a restore, the history can have an outcome from another history.
-        let suspended = pending.iter().filter(|request| request.is_suspended);
-        by_id.extend(suspended.map(|it| (it.id.clone(), describe(it, state, &leases))));
-        let mut runs: Vec<_> = by_id.into_values().collect();
+        let mut runs = archived.merge(state, unfinished.chain(decided));
         runs.retain(|run| filter.state.is_none_or(|wanted| run.state == wanted));
         runs.sort_by_key(|run| (run.ended.map(Reverse), run.at));
         runs.drain(..filter.offset.min(runs.len()));
@@ -130,28 +121,16 @@ impl Tables<'_> {
         Ok(())
     }
 
-    /// The history's first outcome for an id.
-    pub(super) async fn archived(self, id: &str) -> Result<Option<RequestedRun>, LogError> {
-        let Some(plugin) = plugin_of(id) else {
-            return Ok(None);
-        };
-        Ok(outcomes(self.archived_rows(plugin, &[id]).await?).pop())
-    }
-
-    /// The history's rows for these requests of a plugin, newest first.
-    pub(super) async fn archived_rows(
-        self,
-        plugin: &str,
-        ids: &[&str],
-    ) -> Result<Vec<RunRecord>, LogError> {
+    /// The history's outcomes for these requests of a plugin.
+    pub(super) async fn archived(self, plugin: &str, ids: &[&str]) -> Result<Outcomes, LogError> {
         let has_id = [Condition::DigestIn(ids)];
         let query = RowKind::Requests(Some(plugin)).matching(&has_id);
-        self.read(query, usize::MAX).await
+        self.read(query, usize::MAX).await.map(Outcomes::of)
     }
 
     /// The outcomes that a page needs: those in the wanted state, and then the newest of any state,
     /// which overrule what the replicated state still says about them.
-    async fn archived_page(self, filter: RequestFilter<'_>) -> Result<Vec<RequestedRun>, LogError> {
+    async fn archived_page(self, filter: RequestFilter<'_>) -> Result<Outcomes, LogError> {
         let kind = RowKind::Requests(filter.plugin);
         let limit = (filter.offset.saturating_add(filter.limit)).saturating_add(ORDER_MARGIN);
         let mut rows = Vec::new();
@@ -160,7 +139,7 @@ impl Tables<'_> {
             rows = self.read(kind.matching(&has_state), limit).await?;
         }
         rows.extend(self.read(kind.all(), limit).await?);
-        Ok(outcomes(rows))
+        Ok(Outcomes::of(rows))
     }
 
     async fn read(self, query: HistoryQuery<'_>, limit: usize) -> Result<Vec<RunRecord>, LogError> {
@@ -198,12 +177,6 @@ impl Tables<'_> {
             }
         }
     }
-}
-
-fn outcomes(rows: Vec<RunRecord>) -> Vec<RequestedRun> {
-    rows.into_iter()
-        .filter_map(|row| serde_json::from_value(row.detail).ok())
-        .collect()
 }
 
 fn describe(request: &Pending, state: &State, leases: &[LeaseStatus]) -> RequestedRun {

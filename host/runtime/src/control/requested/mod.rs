@@ -14,8 +14,11 @@
 //!    The log orders the two, so a run is never reported as cancelled while a term may tick it.
 //! 2. An outcome leaves the state only after the history has it, and the history's first row for
 //!    an id takes precedence. A late writer therefore cannot change a reported outcome.
+//! 3. A restore can put a request that has ended back in its queue, and keeps the history. The state
+//!    then takes precedence, and the new outcome replaces the old one.
 
 pub(crate) mod finish;
+mod history;
 pub(crate) mod lookup;
 pub(crate) mod queue;
 pub(crate) mod suspension;

@@ -73,9 +73,19 @@ pub(crate) struct Progress {
     /// The run that serves it, once a tick has read that.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) run: Option<RunIdentity>,
+    /// Whether a restore has suspended it. This outlasts the suspension.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) restored: bool,
 }
 
 impl Progress {
+    fn read(state: &State, id: &str) -> Self {
+        let value = state.kv_get(&format!("{PROGRESS}{id}"));
+        value
+            .and_then(|value| serde_json::from_slice(value).ok())
+            .unwrap_or_default()
+    }
+
     /// The attempt counts from now, because a crash leaves no other trace.
     pub(crate) fn begin_attempt(&mut self, claim: Claim) {
         self.attempts = self.attempts.saturating_add(1);
@@ -120,6 +130,16 @@ pub(crate) fn id(plugin: &str, key: &str) -> String {
 
 pub(super) fn has_outcome(state: &State, id: &str) -> bool {
     state.kv_get(&format!("{OUTCOME}{id}")).is_some()
+}
+
+fn is_suspended(state: &State, id: &str) -> bool {
+    state.kv_get(&format!("{SUSPENDED}{id}")).is_some()
+}
+
+/// Whether a request comes from a backup, so that the history may have an earlier outcome for it.
+/// A restore by Aedile 0.1.3 records only the suspension.
+pub(super) fn was_restored(state: &State, id: &str) -> bool {
+    Progress::read(state, id).restored || is_suspended(state, id)
 }
 
 /// The plugins that have any key of a request.
@@ -204,12 +224,8 @@ impl Pending {
             is_damaged: stored.is_err(),
             ..Self::new(plugin, key.to_owned(), stored.unwrap_or_default())
         };
-        if let Some(progress) = state.kv_get(&format!("{PROGRESS}{}", request.id)) {
-            request.progress = serde_json::from_slice(progress).unwrap_or_default();
-        }
-        request.is_suspended = state
-            .kv_get(&format!("{SUSPENDED}{}", request.id))
-            .is_some();
+        request.progress = Progress::read(state, &request.id);
+        request.is_suspended = is_suspended(state, &request.id);
         let mut interruptions = request.interruptions(state).into_iter();
         let claim = request.progress.claim.as_ref();
         if let Some(interruption) = interruptions.find(|it| Some(&it.claim) == claim) {

@@ -21,6 +21,7 @@ pub fn suspend_runs(state: &State) -> Vec<(String, Suspension)> {
             if request.progress.claim.take().is_some() {
                 request.progress.refund_attempt();
             }
+            request.progress.restored = true;
             let progress = serde_json::to_vec(&request.progress).unwrap_or_default();
             let keys = [
                 (format!("{PROGRESS}{}", request.id), progress),
