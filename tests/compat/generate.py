@@ -216,7 +216,12 @@ def implementations(crate: Crate, keys: list[int]) -> Iterator[str]:
                 _, declared = tagged(crate.item(block["for"]["resolved_path"]["id"])["inner"])
                 _, where = crate.generics(declared["generics"], block["generics"])
             types = "".join(f"{name}, " for name in names if name[0] != "'")
-            key = (owner, "".join(f"{name}, " for name in names), types, where)
+            declarations = {
+                param["name"]: f"const {param['name']}: {crate.type(const['type'])}"
+                for param in block["generics"]["params"]
+                if (const := param["kind"].get("const"))
+            }
+            key = (owner, "".join(f"{declarations.get(name, name)}, " for name in names), types, where)
             # A conversion from a type that is not exported cannot be written down.
             if "<_>" not in (bound := crate.path(block["trait"])):
                 traits.setdefault(key, []).append(bound)

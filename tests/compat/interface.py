@@ -24,11 +24,18 @@ def commands(binary: Path, words: list[str]) -> Iterator[str]:
         yield from commands(binary, [*words, name])
 
 
+def keys(toml: str) -> str:
+    """Lists the keys in a part of the reference file, each once."""
+    return " ".join(dict.fromkeys(re.findall(r"^(?:#: )?([a-z-]+) = ", toml, re.MULTILINE)))
+
+
 def records(release: Path, binary: Path) -> Iterator[str]:
     yield from commands(binary, [])
-    reference = (release / "host/cli/reference.toml").read_text().partition("[plugins.")[0]
-    keys = re.findall(r"^(?:#: )?([a-z-]+) = ", reference, re.MULTILINE)
-    yield f"file aedile.toml: {' '.join(keys)}"
+    reference = (release / "host/cli/reference.toml").read_text()
+    yield f"file aedile.toml: {keys(reference.partition('[plugins.')[0])}"
+    for kind in ["databases", "secrets"]:
+        if tables := re.findall(rf"^#: \[{kind}\.[^\n]*\n(.*?)(?=^#: \[|\Z)", reference, re.MULTILINE | re.DOTALL):
+            yield f"file aedile.toml [{kind}.NAME]: {keys(''.join(tables))}"
     api = json.loads((release / "host/admin/openapi.json").read_text())
     for path, methods in api["paths"].items():
         yield f"route {path}: {' '.join(methods)}"

@@ -20,3 +20,7 @@ mod release_9fb33d2 {
 mod release_973eee0 {
     include!("../released/973eee0/host-api.rs.in");
 }
+
+mod release_5d7a24f6 {
+    include!("../released/5d7a24f6/host-api.rs.in");
+}

@@ -7,12 +7,13 @@ use aedile_tests_support::binary::run_for;
 use serde_json::Value;
 
 /// One line for each item: `KIND NAME: MEMBER MEMBER ...`.
-const RELEASED: [&str; 5] = [
+const RELEASED: [&str; 6] = [
     include_str!("../../compat/released/4f33a1e/interface.txt"),
     include_str!("../../compat/released/c876ba0/interface.txt"),
     include_str!("../../compat/released/946db57/interface.txt"),
     include_str!("../../compat/released/9fb33d2/interface.txt"),
     include_str!("../../compat/released/973eee0/interface.txt"),
+    include_str!("../../compat/released/5d7a24f6/interface.txt"),
 ];
 const REFERENCE: &str = include_str!("../../../host/cli/reference.toml");
 // Other tests check these two against a running node.

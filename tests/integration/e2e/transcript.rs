@@ -74,6 +74,11 @@ async fn commands_of_973eee0_keep_their_exit_codes_and_json_fields() {
     replay("973eee0", 5, "jobs.wasm", "jobs").await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_of_5d7a24f6_keep_their_exit_codes_and_json_fields() {
+    replay("5d7a24f6", 6, "sql.wasm", "sql").await;
+}
+
 /// Replays a release's transcript on the fixture of this format, which has this plugin.
 async fn replay(release: &str, format: u32, module: &str, plugin: &str) {
     let dir = tempfile::tempdir().unwrap();

@@ -126,7 +126,7 @@ fn the_readme_repeats_the_measured_gap_between_leaders() {
 fn links_in_released_alert_rules_resolve() {
     let released = files("tests/compat/released").into_iter();
     let lists = Vec::from_iter(released.filter(|path| path.ends_with("/alert-links.txt")));
-    assert!(lists.len() >= 5, "{lists:?}");
+    assert!(lists.len() >= 6, "{lists:?}");
     for list in lists {
         for link in text(&list).lines() {
             assert!(resolves("README.md", link), "{list}: {link}");

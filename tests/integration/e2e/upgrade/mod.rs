@@ -1,8 +1,9 @@
-//! Data written by Aedile 4f33a1e (format version 1), c876ba0 (2), 946db57 (3), 9fb33d2 (4) and
-//! 973eee0 (5) opens whole and keeps working.
+//! Data written by Aedile 4f33a1e (format version 1), c876ba0 (2), 946db57 (3), 9fb33d2 (4),
+//! 973eee0 (5) and 5d7a24f6 (6) opens whole and keeps working.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod format_5;
+mod format_6;
 
 use std::path::Path;
 
