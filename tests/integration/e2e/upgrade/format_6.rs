@@ -263,7 +263,11 @@ async fn a_compiled_plugin_still_commits_a_keyed_transaction() {
     let _node = old.unconfirmed_node();
     old.json("plugin run backup --wait");
     let deploy = ["plugin", "deploy", &module, "--plugin-config", &config];
-    let flags = ["--instance=own", "--grant=commands.put-kv,sql.execute", "--on-demand"];
+    let flags = [
+        "--instance=own",
+        "--grant=commands.put-kv,sql.execute",
+        "--on-demand",
+    ];
     old.configured(0, &[&deploy[..], &flags].concat());
     old.json("plugin run sql.own --wait");
     assert_eq!(old.ledger().await, ["totals", "charge", "own"]);
