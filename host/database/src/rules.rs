@@ -50,6 +50,18 @@ pub(crate) fn refused_write(error: Error) -> Error {
         .with_note("a write needs a transaction or autocommit, and the grant sql.execute")
 }
 
+/// Whether the statement does nothing but set a MySQL session's time zone to an offset.
+pub(crate) fn sets_time_zone(text: &str, dialect: Dialect) -> bool {
+    let is_offset = |zone: &str| {
+        zone.chars()
+            .all(|c| c.is_ascii_digit() || "+-:".contains(c))
+    };
+    let leading = Vec::from_iter(tokens(text, dialect).take(5));
+    dialect == Dialect::Mysql
+        && matches!(leading[..], [set, name, Token::Symbol('='), Token::Text(zone)]
+            if set.is("SET") && name.is("time_zone") && is_offset(zone))
+}
+
 fn classify(text: &str, dialect: Dialect) -> Result<Kind, &'static str> {
     if text.contains('\0') {
         return Err("the statement contains a NUL character");
@@ -120,6 +132,20 @@ mod tests {
             assert_eq!(classify(text, dialect), Err(TRANSACTION_CONTROL), "{text}");
         }
         assert!(classify("/*!CREATE TABLE t*/ SELECT 1", Mysql).is_err());
+    }
+
+    #[test]
+    fn nothing_can_accompany_a_change_of_the_time_zone() {
+        assert!(sets_time_zone("set Time_Zone='+00:00'", Mysql));
+        for text in [
+            "SET time_zone = '+00:00', GLOBAL read_only = 1",
+            "SET time_zone = '+00:00' /*!, @a = f() */",
+            r"SET time_zone = '\', @a = f() -- '",
+            "SET time_zone = f()",
+            "SET GLOBAL time_zone = '+00:00'",
+        ] {
+            assert!(!sets_time_zone(text, Mysql), "{text}");
+        }
     }
 
     #[test]

@@ -220,7 +220,8 @@ impl Session {
                 return Ok(invented(Reply::Rows(Rows::default())));
             }
         };
-        let kind = match admit(&mut statement, link.dialect().await?, place) {
+        let dialect = link.dialect().await?;
+        let kind = match admit(&mut statement, dialect, place) {
             // A misspelt `SELECT` deserves the database's own message.
             Err(refusal) if refusal.kind == ErrorKind::Denied => {
                 let prepared = link
@@ -231,7 +232,10 @@ impl Session {
             }
             admitted => admitted?,
         };
-        let Some(schema) = dry else {
+        // The zone decides which rows later queries select, and setting it changes no data.
+        let is_harmless =
+            place == Place::Autocommit && rules::sets_time_zone(&statement.text, dialect);
+        let Some(schema) = dry.filter(|_| !is_harmless) else {
             let reply = link
                 .perform(Operation::Run(&statement, kind, place), budget)
                 .await?;

@@ -86,3 +86,14 @@ async fn missing_privileges_are_found(kind: Kind) {
     fails(tick.autocommit(ADD).await, ErrorKind::Denied);
     fails(tick.claim("key").await, ErrorKind::Denied);
 }
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn queries_use_the_time_zone_that_the_tick_has_set() {
+    let app = App::new(Kind::Mariadb).await;
+    let mut tick = dry(&app.database.url());
+    tick.autocommit("SET time_zone = '+09:00'").await.unwrap();
+    let hour = tick.value("SELECT HOUR(FROM_UNIXTIME(86400))").await;
+    assert_eq!(hour, Value::Integer(9));
+    fails(tick.query("SELECT n FROM typo").await, ErrorKind::Statement);
+}

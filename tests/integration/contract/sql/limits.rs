@@ -86,6 +86,18 @@ async fn a_sleep_on_sqlite_ends_with_its_time_and_frees_its_lock() {
     assert_eq!(app.balance().await, 1);
 }
 
+#[tokio::test]
+async fn a_query_in_autocommit_needs_no_write_lock_on_sqlite() {
+    let mut app = App::new(Kind::Sqlite).await;
+    app.run(&format!("BEGIN; {ADD}")).await;
+    let mut tick = app.tick_with(|options| options.lock_timeout = BRIEF);
+    tick.autocommit("SELECT aedile_sleep(0)").await.unwrap();
+    let write = "WITH x AS (SELECT 1) DELETE FROM account";
+    fails(tick.autocommit(write).await, ErrorKind::Conflict);
+    app.run("COMMIT").await;
+    assert_eq!(tick.autocommit(write).await.unwrap().changed, 2);
+}
+
 async fn a_large_result_is_an_error(kind: Kind) {
     let mut app = App::new(kind).await;
     let mut tick = app.tick();

@@ -18,6 +18,7 @@ use self::authorizer::Access;
 use self::file::{File, lock, open_existing};
 use self::values::convert;
 use super::{Begin, Connection, KEY_TABLE, OWN_RESULT_BYTES, Server};
+use crate::lexer::tokens;
 use crate::rules::Kind;
 use crate::{Column, Dialect, Error, ErrorKind, Options, Rows, Statement};
 
@@ -29,8 +30,8 @@ pub(crate) struct Sqlite {
     cancelled: Arc<AtomicBool>,
     interrupt: InterruptHandle,
     _waker: sleep::Waker,
-    /// What opens the transaction before its first statement.
-    deferred_begin: Option<&'static str>,
+    /// The transaction to open before the next statement.
+    deferred_begin: Option<Begin>,
     access: Access,
     is_ready: bool,
 }
@@ -93,8 +94,11 @@ impl Sqlite {
             let file = file
                 .as_ref()
                 .ok_or_else(|| Error::connection("it is closed"))?;
-            if let Some(begin) = begin {
-                file.control(begin)?;
+            match begin {
+                None => {}
+                Some(Begin::ReadOnly) => file.control("BEGIN")?,
+                // A reader that starts to write would fail at once instead of waiting.
+                Some(Begin::Single | Begin::Guarded) => file.control("BEGIN IMMEDIATE")?,
             }
             work(file)
         })
@@ -124,10 +128,10 @@ impl Connection for Sqlite {
     }
 
     async fn begin(&mut self, purpose: Begin) -> Result<(), Error> {
-        (self.deferred_begin, self.access) = match purpose {
-            Begin::ReadOnly => (Some("BEGIN"), Access::Read),
-            // A reader that starts to write would fail at once instead of waiting.
-            Begin::Single | Begin::Guarded => (Some("BEGIN IMMEDIATE"), Access::Write),
+        self.deferred_begin = Some(purpose);
+        self.access = match purpose {
+            Begin::ReadOnly => Access::Read,
+            Begin::Single | Begin::Guarded => Access::Write,
         };
         Ok(())
     }
@@ -138,6 +142,12 @@ impl Connection for Sqlite {
         kind: Kind,
         limit: usize,
     ) -> Result<Rows, Error> {
+        let first = tokens(&statement.text, Dialect::Sqlite).next();
+        let is_select = first.is_some_and(|token| token.is("SELECT"));
+        if is_select && matches!(self.deferred_begin, Some(Begin::Single)) {
+            // A query by itself, such as a pause, must not hold the write lock.
+            self.deferred_begin = Some(Begin::ReadOnly);
+        }
         let (statement, access) = (statement.clone(), self.access);
         self.with_file(move |file| file.run(&statement, kind, access, limit))
             .await
