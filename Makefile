@@ -122,6 +122,8 @@ SMOKE += handovers:: takeover::
 SMOKE += sql_calls::
 # The built-in jobs and their file.
 SMOKE += manual::jobs jobs_file::
+# What keeps `row-ttl` from deleting the wrong rows.
+SMOKE += row_ttl::limits:: row_ttl::row_security::
 # Named secrets.
 SMOKE += secrets::
 # Restores, standalone and beside PicoMQ.

@@ -12,13 +12,20 @@ use crate::db::Db;
 const TOLERATED_LAG_SECONDS: i64 = 300;
 
 #[derive(Clone, Copy, Debug)]
-struct Clocks {
+pub(crate) struct Clocks {
     cluster: TimestampMs,
     database: TimestampMs,
 }
 
 impl Clocks {
-    fn earlier(self) -> TimestampMs {
+    pub(crate) fn read(host: &impl Host, db: Db<'_>) -> Result<Self, Failure> {
+        Ok(Self {
+            cluster: host.now(),
+            database: database_time(host, db)?,
+        })
+    }
+
+    pub(crate) fn earlier(self) -> TimestampMs {
         self.cluster.min(self.database)
     }
 
@@ -27,21 +34,15 @@ impl Clocks {
         let lag = self.cluster.saturating_sub(self.database) / 1000;
         (lag > TOLERATED_LAG_SECONDS).then_some(lag)
     }
-}
 
-/// The earlier of the cluster's time and the database's. Warns if the database is far behind.
-pub(crate) fn now(host: &mut impl Host, db: Db<'_>) -> Result<TimestampMs, Failure> {
-    let clocks = Clocks {
-        cluster: host.now(),
-        database: database_time(host, db)?,
-    };
-    if let Some(lag) = clocks.notable_lag_seconds() {
-        host.warn(&format!(
-            "the clock of the table's database is {lag} s behind the cluster's, so rows expire by \
-             the database's clock; correct the one that is wrong"
-        ));
+    pub(crate) fn warn_of_lag(self, host: &impl Host) {
+        if let Some(lag) = self.notable_lag_seconds() {
+            host.warn(&format!(
+                "the clock of the table's database is {lag} s behind the cluster's, so rows expire \
+                 by the database's clock; correct the one that is wrong"
+            ));
+        }
     }
-    Ok(clocks.earlier())
 }
 
 /// The time in whole seconds, like the cutoff. No query depends on the session's zone.

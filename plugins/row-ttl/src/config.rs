@@ -6,10 +6,11 @@ use aedile_plugin::duration;
 use jiff::tz::TimeZone;
 use serde_json::{Map, Value};
 
+use crate::limit::Limit;
 use crate::unit::Unit;
 use crate::{condition, zone};
 
-const KEYS: [&str; 10] = [
+const KEYS: [&str; 13] = [
     "database",
     "schema",
     "table",
@@ -20,12 +21,15 @@ const KEYS: [&str; 10] = [
     "zone",
     "batch-size",
     "rate-limit",
+    "max-delete",
+    "max-overdue",
+    "row-security",
 ];
 const DEFAULT_BATCH_SIZE: u64 = 1000;
 const MAX_BATCH_SIZE: u64 = 100_000;
 const MAX_RATE_LIMIT: u64 = 1_000_000_000;
 /// 100 years.
-const MAX_TTL: Duration = Duration::from_hours(36_525 * 24);
+const MAX_AGE: Duration = Duration::from_hours(36_525 * 24);
 
 /// A valid configuration.
 #[derive(Debug)]
@@ -40,6 +44,17 @@ pub(crate) struct Config {
     pub(crate) zone: Option<TimeZone>,
     pub(crate) batch_size: u64,
     pub(crate) rate_limit: Option<u64>,
+    pub(crate) max_delete: Option<Limit>,
+    pub(crate) max_overdue: Option<Duration>,
+    pub(crate) hidden_rows: HiddenRows,
+}
+
+/// What a run does if row security may hide rows that `where` reads.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum HiddenRows {
+    #[default]
+    Refuse,
+    Accept,
 }
 
 impl Config {
@@ -55,7 +70,7 @@ impl Config {
             schema: keys.optional("schema", name)?,
             table: keys.required("table", name)?,
             column: keys.required("column", name)?,
-            ttl: keys.required("ttl", ttl)?,
+            ttl: keys.required("ttl", age)?,
             condition: keys.optional("where", condition::parse)?,
             unit: keys.optional("unit", str::parse)?,
             zone: keys.optional("zone", zone::parse)?,
@@ -63,6 +78,11 @@ impl Config {
                 .count("batch-size", MAX_BATCH_SIZE)?
                 .unwrap_or(DEFAULT_BATCH_SIZE),
             rate_limit: keys.count("rate-limit", MAX_RATE_LIMIT)?,
+            max_delete: keys.limit("max-delete")?,
+            max_overdue: keys.optional("max-overdue", age)?,
+            hidden_rows: keys
+                .optional("row-security", hidden_rows)?
+                .unwrap_or_default(),
         })
     }
 }
@@ -94,6 +114,14 @@ impl Keys<'_> {
         };
         self.0.get(key).map(parse).transpose()
     }
+
+    fn limit(&self, key: &str) -> Result<Option<Limit>, String> {
+        let limit = self.0.get(key).map(|value| match value {
+            Value::String(text) => text.parse(),
+            other => other.to_string().parse(),
+        });
+        (limit.transpose()).map_err(|problem| format!("`{key}` {problem}"))
+    }
 }
 
 fn name(text: &str) -> Result<String, String> {
@@ -103,12 +131,20 @@ fn name(text: &str) -> Result<String, String> {
     Ok(text.to_owned())
 }
 
-fn ttl(text: &str) -> Result<Duration, String> {
-    let ttl = duration::parse(text)?;
-    if ttl > MAX_TTL {
+fn age(text: &str) -> Result<Duration, String> {
+    let age = duration::parse(text)?;
+    if age > MAX_AGE {
         return Err(format!("`{text}` is too long; the maximum is 100 years"));
     }
-    Ok(ttl)
+    Ok(age)
+}
+
+fn hidden_rows(text: &str) -> Result<HiddenRows, String> {
+    match text {
+        "refuse" => Ok(HiddenRows::Refuse),
+        "accept" => Ok(HiddenRows::Accept),
+        _ => Err("write accept or refuse".to_owned()),
+    }
 }
 
 #[cfg(test)]
@@ -145,6 +181,14 @@ pub(crate) mod tests {
             ("batch-size", json!(0)),
             ("batch-size", json!(1.5)),
             ("rate-limit", json!(u64::MAX)),
+            ("max-delete", json!(0.05)),
+            ("max-delete", json!(-1)),
+            ("max-delete", json!([5])),
+            ("max-delete", json!("101%")),
+            ("max-overdue", json!(2)),
+            ("max-overdue", json!("soon")),
+            ("row-security", json!(true)),
+            ("row-security", json!("ignore")),
             ("batch_size", json!(5)),
         ] {
             let error = with(&json!({key: value})).unwrap_err();

@@ -1,13 +1,15 @@
 //! What a run carries from one tick to the next.
 
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-
 use aedile_plugin::{Failure, Host, TimestampMs};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use crate::counts::Kept;
+use crate::faults::Faults;
+use crate::keys;
 use crate::pace::Pace;
-use crate::report::Kept;
+use crate::scan::{Counter, Tally};
+use crate::survey::Survey;
 use crate::target::Target;
 use crate::walk::Route;
 
@@ -22,36 +24,62 @@ pub(crate) enum Precaution {
     ShortWaits,
 }
 
+/// What a run is doing. The stages are in order, and it skips those that it does not need.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Stage {
+    /// It counts the expired rows for `max-delete`.
+    Survey(Box<Survey>),
+    #[default]
+    Sweep,
+    /// It has met only unreadable times, and looks for one that it can read.
+    FindTime(Counter),
+    /// It counts the rows that were overdue at this time.
+    FindOverdue(TimestampMs, Tally),
+}
+
+/// The fields with a default are missing from a cursor of Aedile 0.1.4.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Cursor {
-    owner: u64,
+    pub(crate) owner: u64,
     /// The time of the run's first tick. Rows that expire later are left to the next run.
     pub(crate) began: TimestampMs,
-    /// `None` until the run has planned it.
-    pub(crate) route: Option<Route>,
+    #[serde(default)]
+    pub(crate) stage: Stage,
+    /// The rest of the sweep.
+    pub(crate) route: Route,
     pub(crate) pace: Pace,
     pub(crate) precautions: Vec<Precaution>,
     pub(crate) kept: Kept,
+    /// The rows that all ticks have deleted.
+    #[serde(default)]
+    pub(crate) deleted: u64,
+    #[serde(default)]
+    pub(crate) faults: Faults,
+    /// Whether the sweep has stopped early, because it has used up what `max-delete` allowed.
+    #[serde(default)]
+    pub(crate) is_exhausted: bool,
 }
 
 /// Identifies a run, its configuration and its table's indexes. Another build may compute another
 /// number, which only restarts the walk.
 pub(crate) fn owner(run: &str, config: &Map<String, Value>, target: &Target) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    (run, config, &target.table, &target.column.type_name).hash(&mut hasher);
-    (&target.key, &target.time_index).hash(&mut hasher);
-    hasher.finish()
+    let subject = (run, config, &target.table, &target.column.type_name);
+    keys::fingerprint((subject, &target.key, &target.time_index))
 }
 
 impl Cursor {
-    pub(crate) fn new(owner: u64, began: TimestampMs) -> Self {
+    pub(crate) fn new(owner: u64, began: TimestampMs, route: Route) -> Self {
         Self {
             owner,
             began,
-            route: None,
-            pace: Pace::FULL,
+            stage: Stage::Sweep,
+            route,
+            pace: Pace::FIRST,
             precautions: Vec::new(),
             kept: Kept::default(),
+            deleted: 0,
+            faults: Faults::default(),
+            is_exhausted: false,
         }
     }
 
@@ -61,15 +89,27 @@ impl Cursor {
         (stored.owner == owner).then_some(stored)
     }
 
+    /// Whether a tick that starts here has less to do, or an easier task, than one that starts there.
+    pub(crate) fn is_ahead_of(&self, earlier: &Self) -> bool {
+        self.stage != earlier.stage
+            || self.route != earlier.route
+            || self.deleted > earlier.deleted
+            || self.pace.is_smaller_than(earlier.pace)
+    }
+
+    /// Whether the sweep has deleted nothing, and has met rows that would then fail the run.
+    pub(crate) fn is_failing_so_far(&self) -> bool {
+        self.deleted == 0 && (self.faults.first.is_some() || self.kept.are_only_unreadable())
+    }
+
     pub(crate) fn save(&self, host: &mut impl Host) -> Result<(), Failure> {
         host.set_json(KEY, self)
     }
 
-    /// Deletes any stored cursor, because it contains a row's key. One that remains does no harm.
+    /// Deletes any stored cursor, because it contains a row's key.
     pub(crate) fn clear(host: &mut impl Host) {
-        let key = format!("aedile/kv/{}/{KEY}", host.plugin());
-        if host.kv_get(&key).is_some() && host.delete_kv(&[key]).is_err() {
-            host.debug("the cursor could not be deleted");
+        if keys::exists(host, KEY) {
+            keys::discard(host, KEY);
         }
     }
 }

@@ -54,6 +54,12 @@ impl<'a> Db<'a> {
         self.query(host, &statement.text, &statement.parameters)
     }
 
+    /// Reads the one number that a statement returns.
+    pub(crate) fn count(self, host: &impl Host, statement: &Statement) -> Result<u64, Error> {
+        let rows = self.read(host, statement)?;
+        rows.first().map_or(Ok(0), |row| row.get_at(0))
+    }
+
     /// Runs a statement in a transaction of its own, and returns the number of changed rows.
     pub(crate) fn write(self, host: &mut impl Host, statement: &Statement) -> Result<u64, Error> {
         let rows = (self.handle).autocommit(host, &statement.text, &statement.parameters)?;

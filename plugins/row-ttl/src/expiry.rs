@@ -15,14 +15,25 @@ use crate::range::Range;
 use crate::unit::Unit;
 use crate::zone;
 
+const DAY_SECONDS: i64 = 24 * 3600;
 /// Anything earlier is a placeholder such as zero, or a number in a larger unit.
 const FIRST_DAY: &str = "1971-01-01";
 /// The same in Unix seconds.
-const FIRST_SECOND: i64 = 365 * 24 * 3600;
+const FIRST_SECOND: i64 = 365 * DAY_SECONDS;
 /// With this end, in the year 2969, no number is a time in two units.
 const END_SECOND: i64 = FIRST_SECOND * 1000;
 /// SQLite sorts most text that is no time, and all blobs, after this.
 const END_DAY: &str = "2969-01-01";
+/// An earlier time is zero or less in some zone, and so means "never".
+const AFTER_ZERO_DAY: &str = "1970-01-02";
+/// From here on, a time is the last day of the year 9999 in some zone, and so means "never".
+const LAST_DAY: &str = "9999-12-30";
+/// The same in Unix seconds, up to that day's end in any zone.
+const LAST_DAY_SECONDS: [i64; 2] = [253_402_128_000, 253_402_387_200];
+/// The last values of 32-bit types, which mean "never".
+const LAST_INTEGERS: &str = "(2147483647, 4294967295)";
+/// SQLite sorts empty text and the usual first dates before this, which is no number.
+const AFTER_FIRST_TEXTS: &str = "0002-";
 /// The date in a text with an offset is less than this far ahead of UTC, when rounded up.
 const TEXT_MARGIN: SignedDuration = SignedDuration::from_hours(48);
 
@@ -103,10 +114,17 @@ pub(crate) struct Expiry {
     pub(crate) is_readable: String,
     /// SQL that is true if that time has expired.
     pub(crate) is_old: String,
+    /// SQL that is true if the value stands for "never", whether or not it is readable.
+    pub(crate) is_never: String,
+    /// No readable value is less than this.
+    pub(crate) first: Value,
     /// The parts of an index on the column that contain all expired values.
     pub(crate) old_ranges: Vec<Range>,
-    /// The other parts that contain unreadable values.
+    /// The other parts that contain unreadable values. Those that usually mean "never" have their
+    /// own part, so that they cannot crowd the others out of a sample.
     pub(crate) odd_ranges: Vec<Range>,
+    /// The part with recent times, if malformed values are sorted among them.
+    pub(crate) recent_range: Option<Range>,
 }
 
 impl Expiry {
@@ -122,19 +140,14 @@ impl Expiry {
             Meaning::Local(zone) => {
                 let local = zone::local_cutoff(zone, cutoff);
                 let text = local.strftime("%F %T").to_string();
-                let first = Value::DateTime(format!("{FIRST_DAY}T00:00:00"));
-                calendar(
-                    dialect,
-                    column,
-                    &text,
-                    first,
-                    Value::DateTime(local.to_string()),
-                )
+                let midnight = |day| Value::DateTime(format!("{day}T00:00:00"));
+                let cutoff = Value::DateTime(local.to_string());
+                calendar(dialect, column, &text, Marks::of_days(midnight, cutoff))
             }
             Meaning::Date(zone) => {
                 let day = zone::local_cutoff(zone, cutoff).date().to_string();
-                let first = Value::Date(FIRST_DAY.to_owned());
-                calendar(dialect, column, &day, first, Value::Date(day.clone()))
+                let date = |day: &str| Value::Date(day.to_owned());
+                calendar(dialect, column, &day, Marks::of_days(date, date(&day)))
             }
             Meaning::Number(unit) => numbers(column, *unit, cutoff),
             Meaning::Sqlite(zone, None) => texts(column, zone, cutoff),
@@ -142,37 +155,70 @@ impl Expiry {
         }
     }
 
-    fn between(is_readable: String, is_old: String, first: Value, cutoff: Value) -> Self {
+    fn between(is_readable: String, is_old: String, is_never: String, marks: Marks) -> Self {
+        let Marks {
+            after_zero,
+            first,
+            cutoff,
+        } = marks;
         Self {
             is_readable,
             is_old,
+            is_never,
             old_ranges: vec![Range::times(Included(first.clone()), Excluded(cutoff))],
-            odd_ranges: vec![Range::times(Unbounded, Excluded(first))],
+            odd_ranges: vec![
+                Range::times(Unbounded, Excluded(after_zero.clone())),
+                Range::times(Included(after_zero), Excluded(first.clone())),
+            ],
+            recent_range: None,
+            first,
+        }
+    }
+}
+
+/// The values that divide an index on the column, in order.
+struct Marks {
+    after_zero: Value,
+    first: Value,
+    cutoff: Value,
+}
+
+impl Marks {
+    fn of_days(start: impl Fn(&'static str) -> Value, cutoff: Value) -> Self {
+        Self {
+            after_zero: start(AFTER_ZERO_DAY),
+            first: start(FIRST_DAY),
+            cutoff,
         }
     }
 }
 
 fn instants(dialect: Dialect, column: &str, cutoff: Timestamp) -> Expiry {
-    let first = format!("{FIRST_DAY}T00:00:00Z");
-    let (is_readable, is_old) = if dialect == Dialect::Mysql {
+    let midnight = |day: &str| format!("{day}T00:00:00Z");
+    let start = |day| Value::Instant(midnight(day));
+    let marks = Marks::of_days(start, Value::Instant(cutoff.to_string()));
+    if dialect == Dialect::Mysql {
         // A comparison with text would depend on the session's zone.
         let seconds = format!("UNIX_TIMESTAMP({column})");
+        let is_last = format!("FLOOR({seconds}) IN {LAST_INTEGERS}");
         let cutoff = cutoff.as_second();
-        (
+        return Expiry::between(
             format!("{seconds} >= {FIRST_SECOND}"),
-            format!("{seconds} < {cutoff}"),
-        )
-    } else {
-        (
-            format!("{column} >= '{first}'"),
-            format!("{column} < '{cutoff}'"),
-        )
-    };
-    let [first, cutoff] = [first, cutoff.to_string()].map(Value::Instant);
-    Expiry::between(is_readable, is_old, first, cutoff)
+            format!("{seconds} < {cutoff} AND NOT ({is_last})"),
+            format!("COALESCE({seconds}, 0) < {DAY_SECONDS} OR {is_last}"),
+            marks,
+        );
+    }
+    let [after_zero, first, last] = [AFTER_ZERO_DAY, FIRST_DAY, LAST_DAY].map(midnight);
+    Expiry::between(
+        format!("{column} >= '{first}'"),
+        format!("{column} < '{cutoff}'"),
+        format!("{column} < '{after_zero}' OR {column} >= '{last}'"),
+        marks,
+    )
 }
 
-fn calendar(dialect: Dialect, column: &str, literal: &str, first: Value, cutoff: Value) -> Expiry {
+fn calendar(dialect: Dialect, column: &str, literal: &str, marks: Marks) -> Expiry {
     let mut is_readable = format!("{column} >= '{FIRST_DAY}'");
     if dialect == Dialect::Mysql {
         // MySQL can store a date such as 2020-00-00.
@@ -181,19 +227,32 @@ fn calendar(dialect: Dialect, column: &str, literal: &str, first: Value, cutoff:
     Expiry::between(
         is_readable,
         format!("{column} < '{literal}'"),
-        first,
-        cutoff,
+        is_never_day(column),
+        marks,
     )
+}
+
+fn is_never_day(day: &str) -> String {
+    format!("{day} < '{AFTER_ZERO_DAY}' OR {day} >= '{LAST_DAY}'")
 }
 
 fn numbers(column: &str, unit: Unit, cutoff: Timestamp) -> Expiry {
     let [first, cutoff, end] =
         [FIRST_SECOND, cutoff.as_second(), END_SECOND].map(|second| unit.count(second));
+    let [last_day, last_day_end] = LAST_DAY_SECONDS.map(|second| unit.count(second));
     let mut expiry = Expiry::between(
         format!("{column} >= {first} AND {column} < {end}"),
-        format!("{column} < {cutoff}"),
-        Value::Integer(first),
-        Value::Integer(cutoff),
+        format!("{column} < {cutoff} AND {column} NOT IN {LAST_INTEGERS}"),
+        format!(
+            "{column} <= 0 OR {column} IN {LAST_INTEGERS} OR {column} >= {} \
+             OR {column} BETWEEN {last_day} AND {last_day_end}",
+            i64::MAX
+        ),
+        Marks {
+            after_zero: Value::Integer(1),
+            first: Value::Integer(first),
+            cutoff: Value::Integer(cutoff),
+        },
     );
     let too_large = Range::times(Included(Value::Integer(end)), Unbounded);
     expiry.odd_ranges.push(too_large);
@@ -223,11 +282,31 @@ fn texts(column: &str, zone: &TimeZone, cutoff: Timestamp) -> Expiry {
     let last_day = TimeZone::UTC
         .to_datetime(cutoff)
         .saturating_add(TEXT_MARGIN);
-    let [first, last] = [FIRST_DAY.to_owned(), last_day.date().to_string()].map(Value::Text);
-    let mut expiry = Expiry::between(is_readable, is_old, first, last);
-    let garbage = Range::times(Included(Value::Text(END_DAY.to_owned())), Unbounded);
+    let is_never = by_type(
+        column,
+        &format!("{column} <= 0"),
+        &format!(
+            "lower({column}) IN ('', '0', '-1', 'infinity', '-infinity') \
+             OR {day} GLOB '{DATE}' AND ({})",
+            is_never_day(&day)
+        ),
+    );
+    let text = |text: &str| Value::Text(text.to_owned());
+    let last_day = text(&last_day.date().to_string());
+    let marks = Marks {
+        after_zero: text(AFTER_FIRST_TEXTS),
+        first: text(FIRST_DAY),
+        cutoff: last_day.clone(),
+    };
+    let mut expiry = Expiry::between(is_readable, is_old, is_never, marks);
+    let garbage = Range::times(Included(text(END_DAY)), Unbounded);
     expiry.odd_ranges.push(garbage);
+    expiry.recent_range = Some(Range::times(Included(last_day), Excluded(text(END_DAY))));
     expiry
+}
+
+fn by_type(column: &str, number: &str, text: &str) -> String {
+    format!("CASE WHEN typeof({column}) IN ('integer', 'real') THEN {number} ELSE {text} END")
 }
 
 fn seconds_as_utc(local: DateTime) -> i64 {
@@ -238,20 +317,21 @@ fn seconds_as_utc(local: DateTime) -> i64 {
 /// SQLite sorts all numbers before all text.
 fn mixed(column: &str, zone: &TimeZone, unit: Unit, cutoff: Timestamp) -> Expiry {
     let (numbers, texts) = (numbers(column, unit, cutoff), texts(column, zone, cutoff));
-    let by_type = |number: &str, text: &str| {
-        format!("CASE WHEN typeof({column}) IN ('integer', 'real') THEN {number} ELSE {text} END")
-    };
-    let [first, end] = [FIRST_SECOND, END_SECOND].map(|second| Value::Integer(unit.count(second)));
-    let [first_day, end_day] = [FIRST_DAY, END_DAY].map(|day| Value::Text(day.to_owned()));
+    let mut odd_ranges = numbers.odd_ranges;
+    let mut odd_texts = texts.odd_ranges.into_iter();
+    // The range of the largest numbers continues with the smallest texts.
+    if let (Some(largest), Some(smallest)) = (odd_ranges.last_mut(), odd_texts.next()) {
+        largest.to = smallest.to;
+    }
+    odd_ranges.extend(odd_texts);
     Expiry {
-        is_readable: by_type(&numbers.is_readable, &texts.is_readable),
-        is_old: by_type(&numbers.is_old, &texts.is_old),
+        is_readable: by_type(column, &numbers.is_readable, &texts.is_readable),
+        is_old: by_type(column, &numbers.is_old, &texts.is_old),
+        is_never: by_type(column, &numbers.is_never, &texts.is_never),
+        first: numbers.first,
         old_ranges: [numbers.old_ranges, texts.old_ranges].concat(),
-        odd_ranges: vec![
-            Range::times(Unbounded, Excluded(first)),
-            Range::times(Included(end), Excluded(first_day)),
-            Range::times(Included(end_day), Unbounded),
-        ],
+        odd_ranges,
+        recent_range: texts.recent_range,
     }
 }
 

@@ -1,73 +1,66 @@
-//! A dry run: what a run would delete, and what else that would change.
+//! A dry run: counts what a run would delete, and finds what else it would change or meet.
 
 use std::time::Duration;
 
 use aedile_plugin::sql::{Error, ErrorKind};
-use aedile_plugin::{Failure, Host, Report};
+use aedile_plugin::{Failure, Host};
 
-use crate::catalog::{self, Name};
-use crate::db::Db;
+use crate::catalog;
+use crate::config::Config;
+use crate::counts::Count;
 use crate::deadline::Deadline;
-use crate::pace::MAX_SPAN;
+use crate::guards::{Guards, Selection};
+use crate::preview::{Preview, Size};
 use crate::references::Reach;
-use crate::report::{Count, Kept};
-use crate::statements::Statements;
-use crate::target::Target;
+use crate::row_security::Security;
+use crate::scan::{Counter, Tally};
 use crate::walk::Walker;
 
-/// How long it counts, while an operator waits.
+/// How long it counts the expired rows, while an operator waits.
 const COUNTING_TIME: Duration = Duration::from_secs(3);
-/// A window starts small, in case `where` is slow.
-const FIRST_SPAN: u64 = 1000;
+/// How long it spends on each further figure.
+const EXTRA_TIME: Duration = Duration::from_secs(1);
 
-pub(crate) fn make(
-    host: &mut impl Host,
-    db: Db<'_>,
-    statements: &Statements<'_>,
-) -> Result<Report, Failure> {
-    let target = statements.target;
-    check_condition(host, db, target)?;
+pub(crate) fn make<'a>(
+    host: &impl Host,
+    walker: &Walker<'a>,
+    config: &'a Config,
+    security: &Security<'_>,
+) -> Result<Preview<'a>, Failure> {
+    let (db, target) = (walker.db, walker.statements.target);
+    check_condition(host, walker)?;
     let reach = Reach::explore(host, db, &target.name)?;
-    let mut guarded = statements.clone();
-    for reference in reach.guards(host, db, statements)? {
-        // A run can delete a row together with those of its own table that refer to it.
-        if reference.child != target.name {
-            guarded.guard(reference)?;
-        }
-    }
-    let walker = Walker {
-        db,
-        statements: guarded,
-    };
-    let (expired, kept) = count(host, &walker)?;
-    let mut warnings = warnings(target, &reach);
-    if catalog::may_hide_references(host, db, &target.name)? {
-        warnings.push("deletes may cascade to tables that this login cannot see".to_owned());
-    }
-    // This comes last, because the host excuses failures that follow an invented answer.
-    db.write(host, &statements.delete_nothing())?;
-
-    let deletion = format!("would delete {expired} from {}", target.name);
-    host.info(&deletion);
-    let mut clauses = vec![deletion];
-    for warning in warnings {
-        host.warn(&warning);
-        clauses.push(warning);
-    }
-    clauses.extend(kept.publish(host, &target.name));
-    Ok(Report {
-        summary: clauses.join("; "),
-        ..Report::idle()
+    let tally = tally(host, walker, &Guards::new(host, walker, &reach)?)?;
+    let (expired, kept) = (tally.expired(), tally.kept(host, walker)?);
+    let is_newest_old = expired.is_partial
+        && target.time_index.is_some()
+        && !db
+            .read(host, &walker.statements.newest_if_old())?
+            .is_empty();
+    Ok(Preview {
+        config,
+        target,
+        cutoff: walker.statements.cutoff,
+        size: size(host, walker, expired)?,
+        is_newest_old,
+        has_no_time: expired.rows == 0 && kept.are_only_unreadable() && has_no_time(host, walker)?,
+        may_hide_keys: catalog::may_hide_references(host, db, &target.name)?,
+        security: security.clauses().collect(),
+        expired,
+        kept,
+        reach,
     })
 }
 
 /// Tries `where` alone, so that its error can name it.
-fn check_condition(host: &impl Host, db: Db<'_>, target: &Target) -> Result<(), Error> {
+fn check_condition(host: &impl Host, walker: &Walker<'_>) -> Result<(), Error> {
+    let target = walker.statements.target;
     let Some(condition) = &target.condition else {
         return Ok(());
     };
     let query = format!("SELECT 1 FROM {} WHERE ({condition}) LIMIT 0", target.table);
-    db.query(host, &query, ()).map(drop).map_err(|mut error| {
+    let result = walker.db.query(host, &query, ());
+    result.map(drop).map_err(|mut error| {
         if error.kind == ErrorKind::Statement {
             error.message.insert_str(0, "`where`: ");
         }
@@ -75,54 +68,68 @@ fn check_condition(host: &impl Host, db: Db<'_>, target: &Target) -> Result<(), 
     })
 }
 
-fn count(host: &impl Host, walker: &Walker<'_>) -> Result<(Count, Kept), Failure> {
-    let deadline = Deadline::after(host, COUNTING_TIME);
-    let (mut expired, mut kept) = (Count::default(), Kept::default());
-    let (mut route, mut span) = (walker.route(host)?, FIRST_SPAN);
-    while let Some(range) = route.next() {
-        let end = walker.position(host, &walker.statements.position_after(range, span))?;
-        if let Some(window) = walker.window(host, &mut route, end)? {
-            let census = walker.census(host, &window.range)?;
-            expired += Count::exactly(census.expired);
-            kept.protected += Count::exactly(census.protected);
-            kept.unreadable += Count::exactly(census.unreadable);
-            route.pass(window);
+/// Tests the keys without an index in a second pass, which counts only if it finishes.
+fn tally(host: &impl Host, walker: &Walker<'_>, guards: &Guards) -> Result<Tally, Failure> {
+    let count = |mut tally: Tally, selection, time| {
+        let (guarded, deadline) = (
+            guards.for_counting(walker, selection),
+            Deadline::after(host, time),
+        );
+        loop {
+            tally.step(host, &guarded)?;
+            if !tally.expired().is_partial || deadline.has_passed(host) {
+                return Ok::<_, Failure>(tally);
+            }
         }
-        span = (span * 2).min(MAX_SPAN);
-        if route.next().is_some() && deadline.has_passed(host) {
-            expired = expired.or_more();
-            kept.protected = kept.protected.or_more();
-            kept.unreadable = kept.unreadable.or_more();
-            break;
-        }
+    };
+    let rough = count(Tally::new(host, walker)?, Selection::Indexed, COUNTING_TIME)?;
+    let expired = rough.expired();
+    if expired.is_partial || expired.rows == 0 || !guards.has_more_than(Selection::Indexed) {
+        return Ok(rough);
     }
-    kept.unreadable += walker.unreadable_elsewhere(host, &route)?;
-    Ok((expired, kept))
+    let exact = Tally::new(host, walker)?.with_small_windows();
+    let exact = count(exact, Selection::All, EXTRA_TIME)?;
+    Ok(if exact.expired().is_partial {
+        rough
+    } else {
+        exact
+    })
 }
 
-fn warnings(target: &Target, reach: &Reach) -> Vec<String> {
-    let mut warnings = Vec::new();
-    for (effect, tables) in [
-        ("deletes cascade to", &reach.cascades),
-        (
-            "deletes set references to null or their default in",
-            &reach.resets,
-        ),
-        (
-            "this login cannot see whether deletes cascade to",
-            &reach.unknown,
-        ),
-    ] {
-        if !tables.is_empty() {
-            let tables = Vec::from_iter(tables.iter().map(Name::to_string)).join(", ");
-            warnings.push(format!("{effect} {tables}"));
+/// Counts for longer while it could still be that no row would remain.
+fn size(host: &impl Host, walker: &Walker<'_>, expired: Count) -> Result<Size, Failure> {
+    let brief = Deadline::after(host, EXTRA_TIME);
+    let patient = Deadline::after(host, COUNTING_TIME);
+    let mut counter = Counter::size(host, walker)?;
+    loop {
+        counter.step(host, walker)?;
+        let counted = counter.rows();
+        let may_be_all = !expired.is_partial && counted.rows <= expired.rows;
+        if !counted.is_partial {
+            return Ok(Size::Counted(counted));
+        }
+        if (if may_be_all { patient } else { brief }).has_passed(host) {
+            let estimate = catalog::estimate(host, walker.db, &walker.statements.target.name)?;
+            let least = counted.rows.max(expired.rows);
+            return Ok(match estimate.filter(|&estimate| estimate > least) {
+                Some(estimate) => Size::Estimated { least, estimate },
+                None => Size::Counted(Count::exactly(least).or_more()),
+            });
         }
     }
-    if target.time_index.is_none() {
-        warnings.push(format!(
-            "no usable index starts with `{}`, so every run reads the whole table",
-            target.column.name
-        ));
+}
+
+/// Whether it finds in time that the table has no readable time.
+fn has_no_time(host: &impl Host, walker: &Walker<'_>) -> Result<bool, Failure> {
+    let (deadline, mut times) = (
+        Deadline::after(host, EXTRA_TIME),
+        Counter::times(host, walker)?,
+    );
+    loop {
+        times.step(host, walker)?;
+        let found = times.rows();
+        if found.rows > 0 || !found.is_partial || deadline.has_passed(host) {
+            return Ok(found == Count::exactly(0));
+        }
     }
-    warnings
 }

@@ -3,39 +3,70 @@
 //! A run walks an index in windows, and deletes each window's expired rows in one transaction.
 //! Every `DELETE` repeats the whole test of expiry. The walk and its stored cursor therefore decide
 //! only when a row is deleted, never whether.
+//!
+//! | Subject | Modules |
+//! |---|---|
+//! | Which rows have expired | `config`, `condition`, `expiry`, `clocks`, `row_security` |
+//! | The table | `catalog`, `target`, `references`, `guards` |
+//! | Reading it | `range`, `statements`, `walk`, `scan` |
+//! | A run | `run`, `cursor`, `outcome` |
+//! | `max-delete` | `limit`, `survey`, `budget` |
+//! | Deleting | `sweep`, `batch`, `pace`, `obstacle`, `faults` |
+//! | A dry run | `forecast`, `preview` |
 
+mod batch;
+mod budget;
 mod catalog;
 mod clocks;
 mod condition;
 mod config;
+mod counts;
 mod cursor;
 mod db;
 mod deadline;
 mod expiry;
+mod faults;
 mod forecast;
+mod guards;
+mod keys;
+mod limit;
+mod obstacle;
+mod outcome;
 mod pace;
+mod preview;
 mod range;
 mod references;
-mod report;
+mod row_security;
+mod run;
+mod scan;
 mod statements;
+mod survey;
 mod sweep;
 mod target;
 mod unit;
 mod wait;
 mod walk;
+mod words;
 mod zone;
 
-use aedile_plugin::{Failure, Host, Plugin, Report};
+use aedile_plugin::{Failure, Host, Plugin, Report, TimestampMs};
+use aedile_turns::Turns;
 
+use self::budget::Budget;
+use self::clocks::Clocks;
 use self::config::Config;
 use self::cursor::Cursor;
 use self::db::Db;
-use self::statements::Statements;
+use self::row_security::Security;
+use self::run::Run;
 use self::sweep::Sweep;
 use self::target::Target;
+use self::walk::Walker;
 
 /// The run id of a preflight, a plan, a canary and `plugin test`.
 const DRY_RUN: &str = "dry-run";
+
+type Keys = serde_json::Map<String, serde_json::Value>;
 
 /// The plugin.
 #[derive(Debug)]
@@ -43,42 +74,86 @@ pub struct RowTtl;
 
 impl Plugin for RowTtl {
     // Serde's errors would not start with the key.
-    type Config = serde_json::Map<String, serde_json::Value>;
+    type Config = Keys;
     const MANIFEST: &'static str = include_str!("../manifest.json");
 
-    fn validate(keys: &Self::Config) -> Result<(), String> {
+    fn validate(keys: &Keys) -> Result<(), String> {
         Config::parse(keys).map(drop)
     }
 
-    fn tick(host: &mut impl Host, keys: &Self::Config) -> Result<Report, Failure> {
-        let config = Config::parse(keys).map_err(Failure::Reject)?;
-        let run = host.current_run()?.id;
-        let db = Db::open(host, &config.database)?;
-        if run == DRY_RUN && db.invents_results(host)? {
-            return Ok(report::unchecked(&config.database));
+    fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
+        let result = tick(host, keys);
+        if matches!(result, Err(Failure::Reject(_))) {
+            // The run has ended, and the cursor itself may be the cause.
+            Cursor::clear(host);
         }
-        let table = catalog::find(host, db, &config)?;
-        let target = Target::new(db.dialect, &table, &config).map_err(Failure::Reject)?;
-
-        let owner = cursor::owner(&run, keys, &target);
-        let stored = Cursor::load(host, owner);
-        let now = match run.as_str() {
-            // `plugin test --at` simulates a time that the database does not share.
-            DRY_RUN => host.now(),
-            _ => clocks::now(host, db)?,
-        };
-        let began = stored.as_ref().map_or(now, |cursor| cursor.began.min(now));
-        let statements = Statements::new(&target, began, config.ttl).map_err(Failure::Reject)?;
-        if run == DRY_RUN && stored.is_none() {
-            let forecast = forecast::make(host, db, &statements)?;
-            // `plugin test` executes writes on its scratch database.
-            if !db.executes_writes(host)? {
-                return Ok(forecast);
-            }
-        }
-        let cursor = stored.unwrap_or_else(|| Cursor::new(owner, began));
-        Sweep::new(db, &config, statements, cursor).tick(host)
+        result
     }
 }
 
 aedile_plugin::export!(RowTtl);
+
+fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
+    let turns = Turns::start(host);
+    let config = Config::parse(keys).map_err(Failure::Reject)?;
+    let run = host.current_run()?.id;
+    let db = Db::open(host, &config.database)?;
+    if run == DRY_RUN && db.invents_results(host)? {
+        return Ok(preview::unchecked(&config.database));
+    }
+    let table = catalog::find(host, db, &config)?;
+    let target = Target::new(db.dialect, &table, &config).map_err(Failure::Reject)?;
+    if target.needs_utc_session {
+        db.set(host, "time_zone = '+00:00'")?;
+    }
+    let security = Security::check(host, db, &target, config.hidden_rows)?;
+    let walker_at = |now: TimestampMs| Walker::new(db, &target, now, config.ttl);
+
+    let owner = cursor::owner(&run, keys, &target);
+    let stored = Cursor::load(host, owner);
+    let clocks = Clocks::read(host, db)?;
+    let now = if run == DRY_RUN {
+        if stored.is_none() {
+            let walker = walker_at(clocks.earlier())?;
+            let preview = forecast::make(host, &walker, &config, &security)?;
+            // These come last, because the host excuses failures that follow an invented answer.
+            db.write(host, &walker.statements.delete_nothing())?;
+            if !db.executes_writes(host)? {
+                clocks.warn_of_lag(host);
+                return Ok(preview.report(host));
+            }
+            forecast::make(host, &walker_at(host.now())?, &config, &security)?.report(host);
+        }
+        // Only `plugin test` executes writes, and its `--at` is a time that no database shares.
+        host.now()
+    } else {
+        clocks.warn_of_lag(host);
+        clocks.earlier()
+    };
+
+    let mut began = stored.as_ref().map_or(now, |cursor| cursor.began);
+    let mut budget = None;
+    if config.max_delete.is_some() {
+        let budget = budget.insert(Budget::load(host, &run, keys::fingerprint(keys), began));
+        // An approval that is given during a run is meant for the next.
+        if stored.is_none() {
+            budget.take_approval(host)?;
+        }
+        began = budget.began();
+    }
+    let walker = walker_at(began.min(now))?;
+    let cursor = match stored {
+        Some(cursor) => cursor,
+        None => Cursor::new(owner, began, walker.route(host)?),
+    };
+    let sweep = Sweep {
+        walker,
+        cursor,
+        budget,
+        rate_limit: config.rate_limit,
+        watch: security.watch.as_ref(),
+        turns,
+        reach: None,
+    };
+    Run::resume(host, &config, &security, now, sweep)?.tick(host)
+}

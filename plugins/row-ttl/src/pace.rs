@@ -12,11 +12,32 @@ pub(crate) const MAX_SPAN: u64 = 50_000;
 const SPAN_GROWTH: u64 = 4;
 /// A span aims below a full batch, because a window with too many rows is wasted.
 const FILL_PERCENT: u64 = 90;
-/// A batch shrinks faster than it grows, so that it closes in on a row that fails.
+/// The rows that a run reads first.
+const FIRST_SPAN: u64 = 4000;
+/// How much a batch shrinks after a failure.
 const SHRINKAGE: u64 = 4;
-const GROWTH: u64 = 2;
-/// A slower step, for example through cascades or a costly `where`, makes the next one smaller.
-const SLOW_STEP: Duration = Duration::from_secs(2);
+/// A slower step, for example through a costly `where`, makes the next one smaller.
+pub(crate) const SLOW_STEP: Duration = Duration::from_secs(2);
+/// A batch may always take this share of the time of a single row, because a distant server or a
+/// slow commit makes smaller ones no faster.
+const OVERHEAD_PERCENT: u64 = 150;
+
+/// What bounds a batch.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Aim {
+    pub(crate) rows: u64,
+    pub(crate) time: Duration,
+}
+
+/// How much a batch can grow at once.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+enum Growth {
+    /// Less than it shrinks, so that it closes in on a row that fails.
+    #[default]
+    Slow = 2,
+    /// No batch has failed yet.
+    Fast = 8,
+}
 
 /// How to find the next window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,26 +49,39 @@ pub(crate) enum Search {
 }
 
 /// The size of the next window.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Pace {
     /// The most rows to delete in the next window.
     limit: u64,
     /// The rows to read for it. A smaller number than the dense span stands for that.
     span: u64,
+    /// The least time that a batch has taken since the latest one of a single row.
+    #[serde(default)]
+    overhead_ms: u64,
+    #[serde(default)]
+    growth: Growth,
 }
 
 impl Pace {
-    pub(crate) const FULL: Self = Self {
-        limit: u64::MAX,
-        span: 0,
+    /// Nothing is known of what cascades and triggers make a row cost.
+    pub(crate) const FIRST: Self = Self {
+        limit: 1,
+        span: FIRST_SPAN,
+        overhead_ms: 0,
+        growth: Growth::Fast,
     };
 
     /// Brings a new or stored pace within its bounds.
     pub(crate) fn within(self, batch_size: u64) -> Self {
         Self {
-            limit: self.limit.clamp(1, batch_size),
+            limit: self.limit.min(batch_size).max(1),
             span: self.span.min(MAX_SPAN),
+            ..self
         }
+    }
+
+    pub(crate) fn is_smaller_than(self, other: Self) -> bool {
+        (self.limit, self.span) < (other.limit, other.span)
     }
 
     pub(crate) fn limit(self) -> u64 {
@@ -77,9 +111,26 @@ impl Pace {
         Self { span, ..self }
     }
 
-    pub(crate) fn after_success(self, batch_size: u64) -> Self {
-        let limit = (self.limit * GROWTH).min(batch_size);
-        Self { limit, ..self }
+    /// Adapts the batch to the time that a delete of this many rows has taken.
+    pub(crate) fn after_deleting(self, rows: u64, time: Duration, aim: Aim) -> Self {
+        let [took, aimed] = [time, aim.time].map(|time| (time.as_millis() as u64).max(1));
+        let overhead_ms = match rows {
+            ..=1 => took,
+            _ => self.overhead_ms.min(took),
+        };
+        let allowed = aimed.max(overhead_ms * OVERHEAD_PERCENT / 100);
+        let limit = if took > allowed {
+            (rows * allowed / took).min(self.limit)
+        } else {
+            let fitting = (rows * allowed).div_ceil(took);
+            fitting.clamp(self.limit, self.limit * self.growth as u64)
+        };
+        let pace = Self {
+            limit,
+            overhead_ms,
+            ..self
+        };
+        pace.within(aim.rows)
     }
 
     /// A smaller pace, if a step at this one took too long.
@@ -87,6 +138,7 @@ impl Pace {
         (time > SLOW_STEP).then(|| Self {
             limit: (self.limit / SHRINKAGE).max(1),
             span: self.span / SHRINKAGE,
+            ..self
         })
     }
 
@@ -95,8 +147,18 @@ impl Pace {
         let rows = rows.min(self.limit);
         (rows > 1).then(|| Self {
             limit: (rows / SHRINKAGE).max(1),
-            span: 0,
+            ..self.row_by_row()
         })
+    }
+
+    /// Tries the next row by itself.
+    pub(crate) fn row_by_row(self) -> Self {
+        Self {
+            limit: 1,
+            span: 0,
+            growth: Growth::Slow,
+            ..self
+        }
     }
 }
 
@@ -111,10 +173,43 @@ mod tests {
     use super::*;
 
     const BATCH: u64 = 1000;
+    const AIM: Aim = Aim {
+        rows: BATCH,
+        time: Duration::from_millis(250),
+    };
+    const FULL: Pace = Pace {
+        limit: BATCH,
+        span: 0,
+        ..Pace::FIRST
+    };
+
+    /// The rows and milliseconds of a run's first batches.
+    fn batches(cost_ms: impl Fn(u64) -> u64) -> Vec<(u64, u64)> {
+        let next = |pace: &Pace| {
+            let time = Duration::from_millis(cost_ms(pace.limit));
+            Some(pace.after_deleting(pace.limit, time, AIM))
+        };
+        let paces = std::iter::successors(Some(Pace::FIRST), next).take(30);
+        Vec::from_iter(paces.map(|pace| (pace.limit, cost_ms(pace.limit))))
+    }
+
+    #[test]
+    fn a_batch_grows_only_while_it_stays_short() {
+        assert_eq!(batches(|rows| 1 + rows / 100)[4].0, BATCH);
+        for row_ms in [1, 7, 53, 200, 3000] {
+            let longest = batches(|rows| rows * row_ms).into_iter().max().unwrap();
+            assert!(longest.1 <= 250.max(row_ms) + row_ms, "{longest:?}");
+        }
+    }
+
+    #[test]
+    fn a_slow_round_trip_does_not_keep_batches_small() {
+        assert_eq!(batches(|rows| 900 + rows / 100)[29].0, BATCH);
+    }
 
     #[test]
     fn the_span_follows_the_density() {
-        let mut pace = Pace::FULL.within(BATCH);
+        let mut pace = FULL;
         assert_eq!(pace.search(), Search::Dense);
         for _ in 0..5 {
             pace = pace.after_counting(0);
@@ -127,12 +222,12 @@ mod tests {
     #[test]
     fn any_failing_row_is_isolated_in_a_few_steps() {
         for failing in 0..BATCH {
-            let (mut pace, mut next, mut steps) = (Pace::FULL.within(BATCH), 0, 0);
+            let (mut pace, mut next, mut steps) = (FULL, 0, 0);
             loop {
                 steps += 1;
                 if next + pace.limit() <= failing {
                     next += pace.limit();
-                    pace = pace.after_success(BATCH);
+                    pace = pace.after_deleting(pace.limit(), Duration::ZERO, AIM);
                 } else if let Some(smaller) = pace.after_failure(pace.limit()) {
                     pace = smaller;
                 } else {
@@ -146,9 +241,12 @@ mod tests {
 
     #[test]
     fn slow_steps_shrink_until_they_cannot() {
-        let full = Pace::FULL.within(BATCH).after_counting(0);
+        let full = FULL.after_counting(0);
         assert_eq!(full.after_taking(SLOW_STEP), None);
-        let slower = |pace: &Pace| pace.after_taking(SLOW_STEP * 2).filter(|next| next < pace);
+        let slower = |&pace: &Pace| {
+            let next = pace.after_taking(SLOW_STEP * 2);
+            next.filter(|next| next.is_smaller_than(pace))
+        };
         let last = std::iter::successors(Some(full), slower).last().unwrap();
         assert_eq!((last.limit(), last.span()), (1, DENSE_RATIO));
     }
@@ -156,7 +254,12 @@ mod tests {
     #[test]
     fn a_damaged_pace_is_brought_within_bounds() {
         for (limit, span) in [(0, 0), (u64::MAX, u64::MAX)] {
-            let pace = Pace { limit, span }.within(BATCH);
+            let pace = Pace {
+                limit,
+                span,
+                ..FULL
+            }
+            .within(BATCH);
             assert!((1..=BATCH).contains(&pace.limit()) && pace.span() <= MAX_SPAN);
         }
     }

@@ -115,17 +115,22 @@ impl Conditions {
         format!("{} {operator} {}", field.name, self.bind(value))
     }
 
-    /// Selects the rows with these values.
+    /// Selects the rows with these values in one field.
     pub(crate) fn among<'a>(
+        &mut self,
+        field: &Field,
+        values: impl Iterator<Item = &'a Value>,
+    ) -> String {
+        let marks = Vec::from_iter(values.map(|value| self.bind(value)));
+        format!("{} IN ({})", field.name, marks.join(", "))
+    }
+
+    /// The same for any fields, with a comparison for each value.
+    pub(crate) fn equal_to_any<'a>(
         &mut self,
         fields: &[Field],
         tuples: impl Iterator<Item = &'a [Value]>,
     ) -> String {
-        if let [field] = fields {
-            let marks = Vec::from_iter(tuples.flatten().map(|value| self.bind(value)));
-            return format!("{} IN ({})", field.name, marks.join(", "));
-        }
-        // In a list of rows, MariaDB does not convert text to the column's character set.
         any(tuples.map(|tuple| {
             let terms = fields.iter().zip(tuple);
             all(terms.map(|(field, value)| self.compare(field, "=", value)))

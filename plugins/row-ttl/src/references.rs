@@ -1,94 +1,104 @@
-//! The foreign keys that a delete reaches.
+//! The foreign keys and triggers that a delete reaches.
 
 use aedile_plugin::Host;
-use aedile_plugin::sql::{Dialect, Error};
+use aedile_plugin::sql::Error;
 
 use crate::catalog::{self, Action, Name, Reference};
 use crate::db::Db;
-use crate::statements::Statements;
 
 /// The most tables whose foreign keys are read.
 const MAX_TABLES: usize = 100;
 
+/// Keys that lead from the job's table to another. All but the last are cascades.
+pub(crate) type Path = Vec<Reference>;
+
 #[derive(Debug, Default)]
 pub(crate) struct Reach {
-    /// The tables that lose rows through a cascade, directly or not.
-    pub(crate) cascades: Vec<Name>,
-    /// The tables whose references are set to null or to their default.
-    pub(crate) resets: Vec<Name>,
-    /// The tables whose rules the login cannot see.
-    pub(crate) unknown: Vec<Name>,
-    /// The keys that forbid deleting a row of the table itself.
-    restrictions: Vec<Reference>,
+    /// One path to each key that a delete reaches.
+    paths: Vec<Path>,
+    /// The source of the triggers on the tables that lose rows, in lower case.
+    pub(crate) triggers: Vec<String>,
 }
 
 impl Reach {
     pub(crate) fn explore(host: &impl Host, db: Db<'_>, table: &Name) -> Result<Self, Error> {
-        Self::follow(table, |parent| catalog::references(host, db, parent))
+        let mut triggers = Vec::new();
+        let paths = follow(table, |parent| {
+            triggers.extend(catalog::triggers(host, db, parent)?);
+            catalog::references(host, db, parent)
+        })?;
+        let triggers = Vec::from_iter(triggers.iter().map(|source| source.to_lowercase()));
+        Ok(Self { paths, triggers })
     }
 
-    fn follow(
-        table: &Name,
-        mut references: impl FnMut(&Name) -> Result<Vec<Reference>, Error>,
-    ) -> Result<Self, Error> {
-        let mut reach = Self::default();
-        let mut parents = vec![table.clone()];
-        for position in 0..MAX_TABLES {
-            let Some(parent) = parents.get(position) else {
-                break;
-            };
-            for reference in references(parent)? {
-                match reference.action {
-                    Action::Cascade => {
-                        add(&mut parents, &reference.child);
-                        add(&mut reach.cascades, &reference.child);
-                    }
-                    Action::Reset => add(&mut reach.resets, &reference.child),
-                    Action::Restrict if position == 0 => reach.restrictions.push(reference),
-                    Action::Restrict => {}
-                    Action::Unknown => add(&mut reach.unknown, &reference.child),
-                }
-            }
-        }
-        // A cascade may remove the referring row in time, so only the database can judge these.
-        (reach.restrictions).retain(|reference| !reach.cascades.contains(&reference.child));
-        Ok(reach)
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &Reference> {
+        self.paths.iter().filter_map(|path| path.last())
     }
 
-    /// The restrictions that a statement can test cheaply, and with this login's privileges.
-    pub(crate) fn guards(
-        &self,
-        host: &impl Host,
-        db: Db<'_>,
-        statements: &Statements<'_>,
-    ) -> Result<Vec<&Reference>, Error> {
-        let mut usable = Vec::new();
-        for reference in &self.restrictions {
-            let tried = db.query(host, &statements.try_guard(reference)?, ());
-            match tried.and_then(|_| is_indexed(host, db, reference)) {
-                Ok(true) => usable.push(reference),
-                Err(error) if error.is_temporary() => return Err(error),
-                Ok(false) | Err(_) => {}
+    /// The tables with a key that has this action, directly or behind cascades.
+    pub(crate) fn tables(&self, action: Action) -> Vec<&Name> {
+        let mut tables = Vec::new();
+        for key in self.keys().filter(|key| key.action == action) {
+            if !tables.contains(&&key.child) {
+                tables.push(&key.child);
             }
         }
-        Ok(usable)
+        tables
+    }
+
+    /// The paths to the keys that are sure to forbid a delete. Where a cascade or a trigger may
+    /// remove the referring row in time, only the database can judge.
+    pub(crate) fn restrictions(&self) -> impl Iterator<Item = &Path> {
+        let cascades = self.tables(Action::Cascade);
+        let may_lose_rows = move |table: &Name| {
+            let is_changed = |source: &String| changes(source, &table.table.to_lowercase());
+            cascades.contains(&table) || self.triggers.iter().any(is_changed)
+        };
+        self.paths.iter().filter(move |path| {
+            (path.last())
+                .is_some_and(|key| key.action == Action::Restrict && !may_lose_rows(&key.child))
+        })
     }
 }
 
-fn add(names: &mut Vec<Name>, name: &Name) {
-    if !names.contains(name) {
-        names.push(name.clone());
+fn follow(
+    table: &Name,
+    mut references: impl FnMut(&Name) -> Result<Vec<Reference>, Error>,
+) -> Result<Vec<Path>, Error> {
+    let (mut paths, mut parents) = (Vec::new(), vec![(table.clone(), Path::new())]);
+    for position in 0..MAX_TABLES {
+        let Some((parent, way)) = parents.get(position).cloned() else {
+            break;
+        };
+        for key in references(&parent)? {
+            let path = [&way[..], std::slice::from_ref(&key)].concat();
+            let is_new = parents.iter().all(|(known, _)| *known != key.child);
+            if key.action == Action::Cascade && is_new {
+                parents.push((key.child, path.clone()));
+            }
+            paths.push(path);
+        }
     }
+    Ok(paths)
 }
 
-fn is_indexed(host: &impl Host, db: Db<'_>, reference: &Reference) -> Result<bool, Error> {
-    // MySQL requires the index.
-    if db.dialect == Dialect::Mysql {
-        return Ok(true);
-    }
-    let indexes = catalog::describe(host, db, &reference.child)?.indexes;
-    let mut leading = indexes.iter().filter_map(|index| index.columns.first());
-    Ok(leading.any(|first| reference.columns.iter().any(|(child, _)| child == first)))
+/// Whether a trigger seems to delete or update rows of a table.
+fn changes(source: &str, table: &str) -> bool {
+    /// The most words from the verb to the table, as in `delete from only schema.table`.
+    const DISTANCE: usize = 4;
+    let words = |text| {
+        let words = str::split(text, |c: char| !c.is_alphanumeric() && c != '_');
+        Vec::from_iter(words.filter(|word| !word.is_empty()))
+    };
+    let (source, table) = (words(source), words(table));
+    let changes_table = |statement: &[&str]| match statement {
+        ["delete", "on", ..] => false,
+        ["delete" | "update", rest @ ..] => {
+            (0..DISTANCE.min(rest.len())).any(|skipped| rest[skipped..].starts_with(&table))
+        }
+        _ => false,
+    };
+    (0..source.len()).any(|start| changes_table(&source[start..]))
 }
 
 #[cfg(test)]
@@ -108,6 +118,7 @@ mod tests {
             ("a", "b", Action::Cascade),
             ("a", "c", Action::Restrict),
             ("a", "d", Action::Restrict),
+            ("a", "h", Action::Restrict),
             ("b", "c", Action::Cascade),
             ("c", "b", Action::Cascade),
             ("c", "e", Action::Reset),
@@ -120,17 +131,28 @@ mod tests {
                 child: name(child),
                 action,
                 columns: Vec::new(),
+                is_indexed: true,
             })))
         };
-        let reach = Reach::follow(&name("a"), references).unwrap();
-        assert_eq!(reach.cascades, [name("b"), name("c")]);
-        assert_eq!(reach.resets, [name("e")]);
-        assert!(
-            reach
-                .restrictions
-                .iter()
-                .map(|key| &key.child)
-                .eq([&name("d")])
-        );
+        let reach = Reach {
+            paths: follow(&name("a"), references).unwrap(),
+            triggers: vec!["begin delete from h where a = old.id; end".to_owned()],
+        };
+        assert_eq!(reach.tables(Action::Cascade), [&name("b"), &name("c")]);
+        assert_eq!(reach.tables(Action::Reset), [&name("e")]);
+        let tables = |path: &Path| String::from_iter(path.iter().map(|key| &*key.child.table));
+        assert!(reach.restrictions().map(tables).eq(["d", "bcf"]));
+    }
+
+    #[test]
+    fn only_a_write_to_the_table_counts_as_a_change() {
+        for (source, is_changed) in [
+            (r#"delete from only app."order items" where"#, true),
+            ("update `order items` set mail = null", true),
+            ("after delete on `order items` begin select 1; end", false),
+            ("if exists (select from \"order items\") then raise", false),
+        ] {
+            assert_eq!(changes(source, "order items"), is_changed, "{source}");
+        }
     }
 }

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use aedile_plugin::TimestampMs;
-use aedile_plugin::sql::{Dialect, Error, Rows};
+use aedile_plugin::sql::{Dialect, Rows};
+use jiff::Timestamp;
 
-use crate::catalog::Reference;
 use crate::db::Statement;
 use crate::expiry::{self, Expiry};
-use crate::range::{Conditions, Range, Scope, all, any};
+use crate::range::{Conditions, Range, Scope, any};
 use crate::target::{Order, Target, Ties};
 
 /// What the job makes of a row.
@@ -20,6 +20,8 @@ pub(crate) enum Verdict {
     Unreadable = 2,
     /// It has expired, but a row refers to it.
     Protected = 3,
+    /// Its time is no time, but stands for "never".
+    Placeholder = 4,
 }
 
 /// Also stands in for an order that the table lacks. Only a damaged cursor asks for one, and the
@@ -32,9 +34,10 @@ static NO_ORDER: Order = Order {
 #[derive(Clone, Debug)]
 pub(crate) struct Statements<'a> {
     pub(crate) target: &'a Target,
+    pub(crate) cutoff: Timestamp,
     pub(crate) expiry: Expiry,
     /// Conditions that are true of a row that a foreign key protects.
-    guards: Vec<String>,
+    pub(crate) guards: Vec<String>,
 }
 
 impl<'a> Statements<'a> {
@@ -42,64 +45,37 @@ impl<'a> Statements<'a> {
         let cutoff = expiry::cutoff(now, ttl)?;
         Ok(Self {
             target,
+            cutoff,
             expiry: Expiry::new(target.dialect, &target.time.name, &target.meaning, cutoff),
             guards: Vec::new(),
         })
     }
 
-    /// Makes the statements recognise the rows that a foreign key protects.
-    pub(crate) fn guard(&mut self, reference: &Reference) -> Result<(), Error> {
-        self.guards.push(self.is_referred_to(reference)?);
-        Ok(())
-    }
-
-    /// Reads no row, but fails if the login cannot use this guard.
-    pub(crate) fn try_guard(&self, reference: &Reference) -> Result<String, Error> {
-        let (table, guard) = (&self.target.table, self.is_referred_to(reference)?);
-        Ok(format!("SELECT {guard} FROM {table} LIMIT 0"))
-    }
-
-    fn is_referred_to(&self, reference: &Reference) -> Result<String, Error> {
-        let Target { dialect, table, .. } = self.target;
-        let equal = |parent: &str, child: &str| {
-            let (parent, child) = (dialect.quote(parent)?, dialect.quote(child)?);
-            Ok::<_, Error>(format!("{table}.{parent} = aedile_child.{child}"))
-        };
-        let (mut terms, mut is_same_row) = (Vec::new(), Vec::new());
-        for (child, parent) in &reference.columns {
-            terms.push(equal(parent, child)?);
-            is_same_row.push(equal(parent, parent)?);
-        }
-        if reference.child == self.target.name {
-            terms.push(format!("({}) IS NOT TRUE", all(is_same_row.into_iter())));
-        }
-        let (child, terms) = (reference.child.quote(*dialect)?, all(terms.into_iter()));
-        Ok(format!(
-            "EXISTS (SELECT 1 FROM {child} AS aedile_child WHERE {terms})"
-        ))
-    }
-
     /// An expression for a row's [`Verdict`]. No index can serve it, so the planner must use the
     /// one of the range, whatever its statistics say.
     fn verdict(&self, guards: &[String]) -> String {
-        let [live, expired, unreadable, protected] = [
+        let [live, expired, unreadable, protected, placeholder] = [
             Verdict::Live,
             Verdict::Expired,
             Verdict::Unreadable,
             Verdict::Protected,
+            Verdict::Placeholder,
         ]
         .map(|verdict| verdict as u8);
-        let (time, is_readable, is_old) = (
-            &self.target.time.name,
-            &self.expiry.is_readable,
-            &self.expiry.is_old,
-        );
+        let Expiry {
+            is_readable,
+            is_old,
+            is_never,
+            ..
+        } = &self.expiry;
+        let time = &self.target.time.name;
         let condition = self.target.condition.as_deref().unwrap_or("1 = 1");
         let is_guarded = any(guards.iter().cloned());
         format!(
             "CASE WHEN {is_readable} THEN CASE WHEN {is_old} AND ({condition}) \
              THEN CASE WHEN {is_guarded} THEN {protected} ELSE {expired} END ELSE {live} END \
-             WHEN {time} IS NOT NULL AND ({condition}) THEN {unreadable} ELSE {live} END"
+             WHEN {time} IS NOT NULL AND ({condition}) \
+             THEN CASE WHEN {is_never} THEN {placeholder} ELSE {unreadable} END ELSE {live} END"
         )
     }
 
@@ -205,15 +181,59 @@ impl<'a> Statements<'a> {
         })
     }
 
-    /// The number of rows, up to `span`, and how many of those are unreadable.
+    /// Each verdict of a range's first `span` rows, with its count.
     pub(crate) fn sample(&self, range: &Range, span: u64) -> Statement {
-        let (verdict, unreadable) = (self.verdict(&[]), Verdict::Unreadable as u8);
+        let verdict = self.verdict(&[]);
         self.in_order(range).map(|rows| {
             format!(
-                "SELECT count(*), count(CASE WHEN verdict = {unreadable} THEN 1 END) \
-                 FROM (SELECT {verdict} AS verdict {rows} LIMIT {span}) AS scanned"
+                "SELECT verdict, count(*) \
+                 FROM (SELECT {verdict} AS verdict {rows} LIMIT {span}) AS scanned GROUP BY 1"
             )
         })
+    }
+
+    /// The number of a window's rows.
+    pub(crate) fn size(&self, window: &Range) -> Statement {
+        self.count(window, "1 = 1")
+    }
+
+    /// The number of a window's rows with a time that can expire, whether or not they meet `where`.
+    pub(crate) fn times(&self, window: &Range) -> Statement {
+        let (is_readable, is_never) = (&self.expiry.is_readable, &self.expiry.is_never);
+        let has_time = format!("CASE WHEN {is_readable} AND NOT ({is_never}) THEN 1 END = 1");
+        self.count(window, &has_time)
+    }
+
+    fn count(&self, window: &Range, condition: &str) -> Statement {
+        let (table, hint) = (&self.target.table, &self.order(&window.scope).hint);
+        self.within(window).map(|within| {
+            format!("SELECT count(*) FROM {table}{hint} WHERE {within} AND {condition}")
+        })
+    }
+
+    /// The number of rows whose time is null or precedes all readable ones, up to `span`.
+    pub(crate) fn size_before_times(&self, span: u64) -> Statement {
+        let Target { table, time, .. } = self.target;
+        let mut conditions = Conditions::new(self.target.dialect);
+        let is_early = conditions.compare(time, "<", &self.expiry.first);
+        Statement {
+            text: format!(
+                "SELECT count(*) FROM (SELECT 1 AS one FROM {table} \
+                 WHERE {} IS NULL OR {is_early} LIMIT {span}) AS scanned",
+                time.name
+            ),
+            parameters: conditions.parameters,
+        }
+    }
+
+    /// Returns a row if the highest time has expired.
+    pub(crate) fn newest_if_old(&self) -> Statement {
+        let (table, time) = (&self.target.table, &self.target.time.name);
+        let (is_readable, is_old) = (&self.expiry.is_readable, &self.expiry.is_old);
+        Statement::plain(format!(
+            "SELECT 1 FROM (SELECT {time} FROM {table} WHERE {time} IS NOT NULL \
+             ORDER BY {time} DESC LIMIT 1) AS newest WHERE {is_readable} AND {is_old}"
+        ))
     }
 
     /// The key by which a window's rows are deleted, if not by its range. A `DELETE` on MySQL locks
@@ -234,7 +254,17 @@ impl<'a> Statements<'a> {
 
     pub(crate) fn delete_keys(&self, key: &Order, rows: &Rows) -> Statement {
         let mut conditions = Conditions::new(self.target.dialect);
-        let listed = conditions.among(&key.fields, rows.iter().map(|row| row.values()));
+        let tuples = rows.iter().map(|row| row.values());
+        let is_time = rows
+            .columns()
+            .iter()
+            .any(|column| column.type_name == "time");
+        // With `IN`, MySQL finds no `TIME` among several parameters, and MariaDB does not convert the
+        // text in a list of rows to its column's character set.
+        let listed = match &key.fields[..] {
+            [field] if !is_time => conditions.among(field, tuples.flatten()),
+            fields => conditions.equal_to_any(fields, tuples),
+        };
         Statement {
             text: self.delete(key, &listed),
             parameters: conditions.parameters,

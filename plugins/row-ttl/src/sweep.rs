@@ -1,254 +1,303 @@
-//! A live tick: deletes the expired rows of one window after another.
+//! Deletes the expired rows of one window after another.
 
 use std::time::Duration;
 
 use aedile_plugin::sql::{Dialect, Error, ErrorKind};
-use aedile_plugin::{Failure, Host, Report, Retry};
+use aedile_plugin::{Failure, Host};
+use aedile_turns::{SLEEP, Turns};
 
-use crate::config::Config;
+use crate::batch::{Batch, Setback};
+use crate::budget::Budget;
+use crate::counts::{Count, Kept};
 use crate::cursor::{Cursor, Precaution};
-use crate::db::Db;
-use crate::deadline::Deadline;
-use crate::pace::{self, Search};
-use crate::range::Range;
+use crate::guards::{Guards, Selection};
+use crate::obstacle::Obstacle;
+use crate::pace::{self, Aim, MAX_SPAN, Search};
+use crate::range::{Range, Tuple};
 use crate::references::Reach;
-use crate::report::{self, Count};
-use crate::statements::Statements;
+use crate::row_security::Watch;
 use crate::wait::wait;
-use crate::walk::{Census, Route, Walker, Window};
+use crate::walk::{Census, Walker, Window};
 
-/// How long a tick works. It is short because a corrected configuration waits for the tick's end.
-const TICK_TIME: Duration = Duration::from_secs(2);
-
-/// Why the database would not delete a window.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Obstacle {
-    Constraint,
-    Lock,
-}
-
-impl Obstacle {
-    /// `None` if the error is not about particular rows.
-    fn of(error: &Error, dialect: Dialect) -> Option<Self> {
-        /// What a trigger raises by default on PostgreSQL, and by convention on MySQL.
-        const RAISED: [Option<&str>; 2] = [Some("P0001"), Some("45000")];
-        match error.kind {
-            ErrorKind::Constraint => Some(Self::Constraint),
-            _ if RAISED.contains(&error.sqlstate.as_deref()) => Some(Self::Constraint),
-            // SQLite locks the whole file.
-            ErrorKind::Conflict if dialect != Dialect::Sqlite => Some(Self::Lock),
-            _ => None,
-        }
-    }
-
-    fn precaution(self) -> Precaution {
-        match self {
-            Self::Constraint => Precaution::Guards,
-            Self::Lock => Precaution::ShortWaits,
-        }
-    }
-}
+/// How long a transaction should take on a server.
+const BATCH_TIME: Duration = Duration::from_millis(250);
+/// The same on SQLite, where it locks the whole file.
+const SQLITE_BATCH_TIME: Duration = Duration::from_millis(50);
 
 #[derive(Debug)]
 pub(crate) struct Sweep<'a> {
-    walker: Walker<'a>,
-    rate_limit: Option<u64>,
-    cursor: Cursor,
-    /// The rows that this tick's committed transactions have deleted.
-    deleted: u64,
+    pub(crate) walker: Walker<'a>,
+    pub(crate) cursor: Cursor,
+    /// Present if the job has `max-delete`.
+    pub(crate) budget: Option<Budget>,
+    pub(crate) rate_limit: Option<u64>,
+    pub(crate) watch: Option<&'a Watch<'a>>,
+    pub(crate) turns: Turns,
+    /// Read when it is first needed.
+    pub(crate) reach: Option<Reach>,
 }
 
-impl<'a> Sweep<'a> {
-    pub(crate) fn new(
-        db: Db<'a>,
-        config: &Config,
-        statements: Statements<'a>,
-        mut cursor: Cursor,
-    ) -> Self {
-        cursor.pace = cursor.pace.within(statements.target.batch_size);
-        Self {
-            walker: Walker { db, statements },
-            rate_limit: config.rate_limit,
-            cursor,
-            deleted: 0,
-        }
+impl Sweep<'_> {
+    /// Restores the precautions of earlier ticks.
+    pub(crate) fn prepare(&mut self, host: &mut impl Host) -> Result<(), Error> {
+        let precautions = self.cursor.precautions.clone();
+        (precautions.into_iter()).try_for_each(|precaution| self.apply(host, precaution))
     }
 
-    pub(crate) fn tick(mut self, host: &mut impl Host) -> Result<Report, Failure> {
-        let table = &self.walker.statements.target.name;
-        let mut route = self.prepare(host)?;
-        let (first_route, first_pace) = (route.clone(), self.cursor.pace);
-        let result = self.work(host, &mut route);
-        // A smaller window may succeed where one has timed out.
-        let has_advanced =
-            route != first_route || self.deleted > 0 || self.cursor.pace < first_pace;
-        if self.deleted > 0 {
-            host.count("deleted_rows", self.deleted);
-        }
-        match result {
-            Ok(()) if route.next().is_none() => {
-                Cursor::clear(host);
-                let kept = self.cursor.kept.publish(host, table);
-                return Ok(report::finished(table, self.deleted, kept));
-            }
-            Ok(()) => {}
-            Err(failure) if !has_advanced => {
-                if matches!(failure, Failure::Reject(_)) {
-                    // The cursor itself may be the cause.
-                    Cursor::clear(host);
-                }
-                return Err(failure);
-            }
-            // A failure would lose this tick's count and position. If it persists, a later tick
-            // meets it without advancing.
-            Err(Failure::Reject(reason) | Failure::Retry(Retry { reason, .. })) => {
-                host.warn(&format!("stopped early: {reason}"));
-            }
-        }
-        self.cursor.route = Some(route);
-        self.cursor.save(host)?;
-        Ok(report::unfinished(table, self.deleted))
+    pub(crate) fn guards(&mut self, host: &impl Host) -> Result<Guards, Error> {
+        let reach = reach(&mut self.reach, host, &self.walker)?;
+        Guards::new(host, &self.walker, reach)
     }
 
-    /// Sets up the session, and returns the rest of the run's route.
-    fn prepare(&mut self, host: &mut impl Host) -> Result<Route, Failure> {
-        if self.walker.statements.target.needs_utc_session {
-            self.walker.db.set(host, "time_zone = '+00:00'")?;
-        }
-        for precaution in self.cursor.precautions.clone() {
-            self.apply(host, precaution)?;
-        }
-        match self.cursor.route.take() {
-            Some(route) => Ok(route),
-            None => self.walker.route(host),
-        }
+    /// Leaves out the rows that a survey has not counted, even if the database would delete them.
+    pub(crate) fn spare_uncounted(&mut self, guards: &Guards) {
+        self.walker = guards.for_counting(&self.walker, Selection::Indexed);
     }
 
-    fn work(&mut self, host: &mut impl Host, route: &mut Route) -> Result<(), Failure> {
-        let deadline = Deadline::after(host, TICK_TIME);
-        while let Some(range) = route.next().cloned() {
-            let (left, deleted, pace) = (host.wall_left(), self.deleted, self.cursor.pace);
-            let result = self.step(host, route, &range);
-            let spent = left.saturating_sub(host.wall_left());
-            if let Some(smaller) = pace.after_taking(spent) {
-                self.cursor.pace = smaller;
-            }
-            result?;
-            if let Some(rate_limit) = self.rate_limit {
-                let pause = pace::pause(self.deleted - deleted, spent, rate_limit);
-                wait(host, self.walker.db, pause)?;
-            }
-            if route.next().is_some() && deadline.has_passed(host) {
-                return Ok(());
-            }
-        }
-        self.cursor.kept.unreadable += self.walker.unreadable_elsewhere(host, route)?;
-        Ok(())
-    }
-
-    /// Passes a window at the start of `range`, or changes how the next step looks for one.
-    fn step(
-        &mut self,
-        host: &mut impl Host,
-        route: &mut Route,
-        range: &Range,
-    ) -> Result<(), Failure> {
-        let (walker, pace) = (&self.walker, self.cursor.pace);
-        if pace.search() == Search::Dense {
-            let query = (walker.statements).candidate_after(range, pace.limit(), pace.span());
-            if let end @ Some(_) = walker.position(host, &query)? {
-                return match walker.window(host, route, end)? {
-                    Some(window) => self.clear(host, route, window, pace.limit()),
-                    None => Ok(()),
-                };
-            }
-        }
-        let end = walker.position(host, &walker.statements.position_after(range, pace.span()))?;
-        let Some(window) = walker.window(host, route, end)? else {
+    /// Passes a window, or changes how the next step looks for one.
+    pub(crate) fn step(&mut self, host: &mut impl Host) -> Result<(), Failure> {
+        let Some(range) = self.cursor.route.next().cloned() else {
             return Ok(());
         };
-        let census = walker.census(host, &window.range)?;
-        self.cursor.pace = pace.after_counting(census.expired);
-        if census.expired == 0 {
-            self.keep(census, Obstacle::Constraint);
-            route.pass(window);
-        } else if census.expired <= pace.limit() || window.range.point().is_some() {
-            let rows = census.expired + census.protected + census.unreadable;
-            self.clear(host, route, window, rows)?;
+        self.cursor.pace = self.cursor.pace.within(self.aim().rows);
+        let (left, deleted, pace) = (host.wall_left(), self.cursor.deleted, self.cursor.pace);
+        let result = match self.cursor.faults.due_skip(self.cursor.owner) {
+            Some(rows) => self.skip(host, &range, rows).map(|()| None),
+            None => self.search(host, &range),
+        };
+        let spent = left.saturating_sub(host.wall_left());
+        let smaller = pace.after_taking(spent);
+        if let Some(smaller) = smaller.filter(|it| it.is_smaller_than(self.cursor.pace)) {
+            self.cursor.pace = smaller;
+        }
+        let write_time = result?;
+        if let Some(rate_limit) = self.rate_limit {
+            let pause = pace::pause(self.cursor.deleted - deleted, spent, rate_limit);
+            wait(host, self.walker.db, pause)?;
+        }
+        write_time.map_or(Ok(()), |time| self.rest(host, time))
+    }
+
+    fn aim(&self) -> Aim {
+        let left = self.budget.as_ref().and_then(Budget::left);
+        let batch_size = self.walker.statements.target.batch_size;
+        Aim {
+            rows: left.map_or(batch_size, |left| left.min(batch_size)),
+            time: match self.walker.db.dialect {
+                Dialect::Sqlite => SQLITE_BATCH_TIME,
+                _ => BATCH_TIME,
+            },
+        }
+    }
+
+    /// Leaves SQLite's write lock to the application after a write that took this long.
+    fn rest(&self, host: &impl Host, write_time: Duration) -> Result<(), Failure> {
+        if self.walker.db.dialect == Dialect::Sqlite && self.cursor.route.next().is_some() {
+            let rest = self.turns.rest_after(host, write_time);
+            self.walker.db.query(host, SLEEP, [rest.as_secs_f64()])?;
         }
         Ok(())
     }
 
-    /// Deletes from a window that has this many rows that are not live, and passes it unless a
-    /// smaller or more careful attempt could do better.
+    /// Looks for a batch at the start of `range`. If it tries one, it returns the time of that.
+    fn search(&mut self, host: &mut impl Host, range: &Range) -> Result<Option<Duration>, Failure> {
+        let (statements, pace) = (&self.walker.statements, self.cursor.pace);
+        if pace.search() == Search::Dense {
+            let query = statements.candidate_after(range, pace.limit(), pace.span());
+            if let end @ Some(_) = self.walker.position(host, &query)? {
+                let window = self.window(host, end)?;
+                let clear = |window| self.clear(host, window, pace.limit(), pace.limit());
+                return window.map(clear).transpose();
+            }
+        }
+        let end = (self.walker).position(host, &statements.position_after(range, pace.span()))?;
+        let Some(window) = self.window(host, end)? else {
+            return Ok(None);
+        };
+        let census = self.walker.census(host, &window.range)?;
+        self.cursor.pace = pace.after_counting(census.expired);
+        if census.expired == 0 {
+            self.pass(window, census, Obstacle::Protection);
+        } else if census.expired <= pace.limit() || window.range.point().is_some() {
+            return (self.clear(host, window, census.candidates(), census.expired)).map(Some);
+        }
+        Ok(None)
+    }
+
+    fn window(&mut self, host: &impl Host, end: Option<Tuple>) -> Result<Option<Window>, Failure> {
+        let coverage = self.cursor.route.coverage;
+        let window = self.walker.window(host, &mut self.cursor.route, end)?;
+        if self.cursor.route.coverage != coverage {
+            self.cursor.kept = Kept::default();
+        }
+        Ok(window)
+    }
+
+    /// Passes up to this many rows that are not live, but not the last that it can see.
+    fn skip(&mut self, host: &impl Host, range: &Range, rows: u64) -> Result<(), Failure> {
+        let statements = &self.walker.statements;
+        let mut end = None;
+        let halves = std::iter::successors(Some(rows), |rows| Some(rows / 2));
+        for rows in halves.take_while(|&rows| rows > 0) {
+            end =
+                (self.walker).position(host, &statements.candidate_after(range, rows, MAX_SPAN))?;
+            if end.is_some() {
+                break;
+            }
+        }
+        if end.is_none() {
+            self.cursor.faults.skipped(None);
+            return Ok(());
+        }
+        if let Some(window) = self.window(host, end)? {
+            let census = self.walker.census(host, &window.range)?;
+            let from = (self.cursor.route.clone(), self.cursor.kept);
+            self.cursor.faults.skipped(Some(from));
+            self.pass(window, census, Obstacle::Fault);
+        }
+        Ok(())
+    }
+
+    /// Deletes from a window with this many rows that are not live, of which up to `expired` can go.
+    /// It passes the window unless a smaller or more careful attempt could do better, and returns
+    /// the time of the write.
     fn clear(
         &mut self,
         host: &mut impl Host,
-        route: &mut Route,
         window: Window,
-        rows: u64,
-    ) -> Result<(), Failure> {
-        let (pace, target) = (self.cursor.pace, self.walker.statements.target);
-        // An expired row that outlasts a successful delete is protected by a trigger or a policy.
-        let (deleted, obstacle) = match self.delete(host, &window.range) {
-            // The window was full of rows that stay, and counting passes those faster.
-            Ok(0) if pace.search() == Search::Dense => {
-                self.cursor.pace = pace.after_counting(0);
-                (0, Obstacle::Constraint)
-            }
-            Ok(deleted) => {
-                self.cursor.pace = pace.after_success(target.batch_size);
-                (deleted, Obstacle::Constraint)
-            }
-            Err(error) => match self.adapt(host, error, rows)? {
-                Next::Retry => return Ok(()),
-                Next::Skip(obstacle) => (0, obstacle),
-            },
+        candidates: u64,
+        expired: u64,
+    ) -> Result<Duration, Failure> {
+        let (pace, aim) = (self.cursor.pace, self.aim());
+        let budget = self.budget.as_mut();
+        let batch = Batch {
+            window: &window.range,
+            max_rows: budget
+                .map(|budget| budget.reserve(host, expired))
+                .transpose()?,
+            is_divisible: pace.after_failure(expired).is_some(),
+            is_impatient: self.cursor.precautions.contains(&Precaution::ShortWaits),
+            watch: self.watch,
         };
-        self.deleted += deleted;
-        if deleted < rows {
-            let census = self.walker.census(host, &window.range)?;
-            self.keep(census, obstacle);
+        let left = host.wall_left();
+        let result = batch.delete(host, &self.walker);
+        let time = left.saturating_sub(host.wall_left());
+        self.account(&result, batch.max_rows);
+
+        let deleted = match result {
+            Ok(deleted) => deleted,
+            Err(setback) => {
+                if let Some(obstacle) = self.recover(host, setback, expired)? {
+                    let census = self.walker.census(host, &window.range)?;
+                    self.pass(window, census, obstacle);
+                }
+                return Ok(time);
+            }
+        };
+        self.cursor.pace = pace.after_deleting(expired, time, aim);
+        if deleted == 0 && pace.search() == Search::Dense {
+            // The window was full of rows that stay, and counting passes those faster.
+            self.cursor.pace = self.cursor.pace.after_counting(0);
         }
-        route.pass(window);
-        Ok(())
+        if deleted > 0
+            && let Some(skipped) = self.cursor.faults.end_streak()
+        {
+            (self.cursor.route, self.cursor.kept) = skipped;
+        } else if deleted < candidates {
+            // An expired row that outlasts a successful delete is protected by a trigger or a policy.
+            let census = self.walker.census(host, &window.range)?;
+            self.pass(window, census, Obstacle::Protection);
+        } else {
+            self.cursor.route.pass(window);
+        }
+        Ok(time)
     }
 
-    /// Responds to the failed delete of a window with this many rows.
-    fn adapt(&mut self, host: &mut impl Host, error: Error, rows: u64) -> Result<Next, Error> {
-        let Some(obstacle) = Obstacle::of(&error, self.walker.db.dialect) else {
+    /// Counts what a batch has deleted. If that is unknown, the budget loses all that it could have.
+    fn account(&mut self, result: &Result<u64, Setback>, max_rows: Option<u64>) {
+        let (deleted, spent) = match result {
+            Ok(deleted) => (*deleted, *deleted),
+            Err(Setback::Refused(error)) if error.kind == ErrorKind::OutcomeUnknown => {
+                (0, max_rows.unwrap_or_default())
+            }
+            Err(_) => (0, 0),
+        };
+        self.cursor.deleted += deleted;
+        if let Some(budget) = &mut self.budget {
+            budget.spend(spent);
+        }
+    }
+
+    /// Responds to a failed batch of this many rows. Returns its obstacle if its window is to be
+    /// passed, and `None` if the next step can do better.
+    fn recover(
+        &mut self,
+        host: &mut impl Host,
+        setback: Setback,
+        rows: u64,
+    ) -> Result<Option<Obstacle>, Failure> {
+        match (setback, &mut self.budget) {
+            (Setback::Refused(error), _) => return Ok(self.adapt(host, error, rows)?),
+            (Setback::Fatal(failure), _) => return Err(failure),
+            (Setback::TooSlow, _) => self.cursor.pace = self.cursor.pace.row_by_row(),
+            (Setback::TooLarge(rows), Some(budget)) if Some(rows) <= budget.left() => {
+                budget.reserve(host, rows)?;
+            }
+            (Setback::TooLarge(_), _) => {
+                self.cursor.route.abandon();
+                self.cursor.is_exhausted = true;
+            }
+        }
+        Ok(None)
+    }
+
+    fn adapt(
+        &mut self,
+        host: &mut impl Host,
+        error: Error,
+        rows: u64,
+    ) -> Result<Option<Obstacle>, Error> {
+        let dialect = self.walker.db.dialect;
+        let (known, walker) = (&mut self.reach, &self.walker);
+        let Some(obstacle) = Obstacle::of(&error, dialect, || reach(known, host, walker))? else {
             return Err(error);
         };
-        let precaution = obstacle.precaution();
-        if !self.cursor.precautions.contains(&precaution) {
+        let precaution = match obstacle {
+            Obstacle::Protection => Some(Precaution::Guards),
+            Obstacle::Lock => Some(Precaution::ShortWaits),
+            Obstacle::Fault => None,
+        };
+        if let Some(precaution) = precaution.filter(|new| !self.cursor.precautions.contains(new)) {
             host.info(&format!("some rows cannot be deleted: {error}"));
             self.apply(host, precaution)?;
             self.cursor.precautions.push(precaution);
-            return Ok(Next::Retry);
+            return Ok(None);
         }
         if let Some(smaller) = self.cursor.pace.after_failure(rows) {
             self.cursor.pace = smaller;
-            return Ok(Next::Retry);
+            return Ok(None);
         }
-        if obstacle == Obstacle::Lock {
-            // If the whole table is locked, this fails the tick rather than skip every row.
+        if obstacle != Obstacle::Protection {
+            // If the cause is the whole table, this fails the tick rather than skip every row.
             let Walker { db, statements } = &self.walker;
             db.write(host, &statements.delete_nothing())?;
         }
-        Ok(Next::Skip(obstacle))
+        if obstacle == Obstacle::Fault {
+            self.cursor.faults.record(&error);
+            self.cursor.pace = self.cursor.pace.row_by_row();
+        }
+        Ok(Some(obstacle))
     }
 
     fn apply(&mut self, host: &mut impl Host, precaution: Precaution) -> Result<(), Error> {
-        let Walker { db, statements } = &mut self.walker;
-        match (precaution, db.dialect) {
+        match (precaution, self.walker.db.dialect) {
             (Precaution::Guards, _) => {
-                let reach = Reach::explore(host, *db, &statements.target.name)?;
-                let guards = reach.guards(host, *db, statements)?;
-                guards.into_iter().try_for_each(|key| statements.guard(key))
+                self.walker.statements.guards = self.guards(host)?.for_deleting();
+                Ok(())
             }
             // MySQL raises this to a second, or refuses it.
             (Precaution::ShortWaits, Dialect::Mysql) => {
-                match db.set(host, "innodb_lock_wait_timeout = 0") {
+                match self.walker.db.set(host, "innodb_lock_wait_timeout = 0") {
                     Err(error) if error.is_temporary() => Err(error),
                     _ => Ok(()),
                 }
@@ -257,44 +306,30 @@ impl<'a> Sweep<'a> {
         }
     }
 
-    fn delete(&self, host: &mut impl Host, window: &Range) -> Result<u64, Error> {
-        let Walker { db, statements } = &self.walker;
-        let statement = match statements.listed_key() {
-            Some(key) => {
-                let keys = db.read(host, &statements.expired_keys(key, window))?;
-                if keys.is_empty() {
-                    return Ok(0);
-                }
-                statements.delete_keys(key, &keys)
-            }
-            None => statements.delete_window(window),
-        };
-        let is_impatient = self.cursor.precautions.contains(&Precaution::ShortWaits);
-        if is_impatient && db.dialect == Dialect::Postgres {
-            // A pooler allows no setting for the session.
-            return db.handle.transaction(host, |transaction| {
-                transaction.execute("SET LOCAL lock_timeout = '50ms'", ())?;
-                transaction.execute(&statement.text, &statement.parameters)
-            });
-        }
-        db.write(host, &statement)
-    }
-
-    /// Counts the rows that remain in a window. Any expired ones have met the obstacle.
-    fn keep(&mut self, census: Census, obstacle: Obstacle) {
+    /// Moves past a window, and counts the rows that remain. Any expired ones have met the obstacle.
+    fn pass(&mut self, window: Window, census: Census, obstacle: Obstacle) {
         let kept = &mut self.cursor.kept;
-        kept.unreadable += Count::exactly(census.unreadable);
-        kept.protected += Count::exactly(census.protected);
-        match obstacle {
-            Obstacle::Constraint => kept.protected += Count::exactly(census.expired),
-            Obstacle::Lock => kept.locked += Count::exactly(census.expired),
-        }
+        *kept += census.kept();
+        let count = match obstacle {
+            Obstacle::Protection => &mut kept.protected,
+            Obstacle::Lock => &mut kept.locked,
+            Obstacle::Fault => &mut kept.faulty,
+        };
+        *count += Count::exactly(census.expired);
+        self.cursor.route.pass(window);
     }
 }
 
-/// What happens to a window whose delete has failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Next {
-    Retry,
-    Skip(Obstacle),
+fn reach<'a>(
+    known: &'a mut Option<Reach>,
+    host: &impl Host,
+    walker: &Walker<'_>,
+) -> Result<&'a Reach, Error> {
+    match known {
+        Some(reach) => Ok(reach),
+        None => {
+            let table = &walker.statements.target.name;
+            Ok(known.insert(Reach::explore(host, walker.db, table)?))
+        }
+    }
 }

@@ -13,7 +13,7 @@ pub(crate) fn wait(host: &impl Host, db: Db<'_>, time: Duration) -> Result<(), E
     let sleep = match db.dialect {
         Dialect::Postgres => "SELECT pg_sleep($1)",
         Dialect::Mysql => "SELECT SLEEP(?)",
-        _ => "SELECT aedile_sleep(?)",
+        _ => aedile_turns::SLEEP,
     };
     let deadline = Deadline::after(host, time);
     while !deadline.has_passed(host) {

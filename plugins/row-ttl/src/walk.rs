@@ -1,22 +1,26 @@
 //! Divides a table into windows. It only reads.
 
-use std::ops::Bound::Included;
+use std::ops::AddAssign;
+use std::ops::Bound::{Included, Unbounded};
+use std::time::Duration;
 
 use aedile_plugin::sql::{Dialect, Error, Value};
-use aedile_plugin::{Failure, Host};
+use aedile_plugin::{Failure, Host, TimestampMs};
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::Kind;
+use crate::counts::{Count, Kept};
 use crate::db::{Db, Statement};
 use crate::expiry::{self, Meaning};
 use crate::pace::MAX_SPAN;
 use crate::range::{Range, Scope, Tuple};
-use crate::report::Count;
 use crate::statements::{Statements, Verdict};
-use crate::target::Ties;
+use crate::target::{Target, Ties};
 
 /// The most rows that a run reads from each part of an index that holds only unreadable times.
 const ODD_ROWS: u64 = 10_000;
+/// The same for the part with recent times.
+const RECENT_ROWS: u64 = 100;
 /// The rows that show whether a SQLite column holds numbers.
 const SAMPLE_ROWS: u64 = 1000;
 
@@ -24,19 +28,26 @@ const SAMPLE_ROWS: u64 = 1000;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Route {
     ranges: Vec<Range>,
-    coverage: Coverage,
+    /// If this changes, the route has started again.
+    pub(crate) coverage: Coverage,
 }
 
 /// Which rows a route passes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum Coverage {
+pub(crate) enum Coverage {
     Table,
+    /// Only a part of the index on the time.
     OldTimes,
 }
 
 impl Route {
     pub(crate) fn next(&self) -> Option<&Range> {
         self.ranges.last()
+    }
+
+    /// Leaves out the rest.
+    pub(crate) fn abandon(&mut self) {
+        self.ranges.clear();
     }
 
     /// Moves past a window.
@@ -54,20 +65,60 @@ pub(crate) struct Window {
 }
 
 /// The number of rows with each verdict.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Census {
+    live: u64,
     pub(crate) expired: u64,
-    pub(crate) unreadable: u64,
-    pub(crate) protected: u64,
+    unreadable: u64,
+    protected: u64,
+    placeholders: u64,
 }
 
-#[derive(Debug)]
+impl Census {
+    /// The rows that are not live.
+    pub(crate) fn candidates(self) -> u64 {
+        self.expired + self.unreadable + self.protected + self.placeholders
+    }
+
+    /// Those of them that have not expired, or that a guard protects.
+    pub(crate) fn kept(self) -> Kept {
+        Kept {
+            protected: Count::exactly(self.protected),
+            unreadable: Count::exactly(self.unreadable),
+            placeholders: Count::exactly(self.placeholders),
+            ..Kept::default()
+        }
+    }
+}
+
+impl AddAssign for Census {
+    fn add_assign(&mut self, other: Self) {
+        self.live += other.live;
+        self.expired += other.expired;
+        self.unreadable += other.unreadable;
+        self.protected += other.protected;
+        self.placeholders += other.placeholders;
+    }
+}
+
+#[derive(Clone, Debug)]
 pub(crate) struct Walker<'a> {
     pub(crate) db: Db<'a>,
     pub(crate) statements: Statements<'a>,
 }
 
-impl Walker<'_> {
+impl<'a> Walker<'a> {
+    /// For the rows that have reached an age at this time.
+    pub(crate) fn new(
+        db: Db<'a>,
+        target: &'a Target,
+        now: TimestampMs,
+        age: Duration,
+    ) -> Result<Self, Failure> {
+        let statements = Statements::new(target, now, age).map_err(Failure::Reject)?;
+        Ok(Self { db, statements })
+    }
+
     /// Plans a run.
     pub(crate) fn route(&self, host: &impl Host) -> Result<Route, Failure> {
         self.require_unit_for_numbers(host)?;
@@ -80,8 +131,20 @@ impl Walker<'_> {
         })
     }
 
+    /// Passes all readable times, by their index if there is one.
+    pub(crate) fn route_over_times(&self, host: &impl Host) -> Result<Route, Error> {
+        if self.statements.target.time_index.is_none() {
+            return self.route_by_key(host);
+        }
+        let first = self.statements.expiry.first.clone();
+        Ok(Route {
+            ranges: vec![Range::times(Included(first), Unbounded)],
+            coverage: Coverage::OldTimes,
+        })
+    }
+
     /// It ends at the present last key, so that new rows cannot prolong the run.
-    fn route_by_key(&self, host: &impl Host) -> Result<Route, Error> {
+    pub(crate) fn route_by_key(&self, host: &impl Host) -> Result<Route, Error> {
         let last = self.position(host, &self.statements.last_key())?;
         let up_to = |last| Range {
             to: Included(last),
@@ -197,15 +260,21 @@ impl Walker<'_> {
         Ok(self.position(host, &query)?.is_some())
     }
 
+    /// Counts a window's rows that are not live.
     pub(crate) fn census(&self, host: &impl Host, window: &Range) -> Result<Census, Error> {
+        self.verdicts(host, &self.statements.census(window))
+    }
+
+    fn verdicts(&self, host: &impl Host, query: &Statement) -> Result<Census, Error> {
         let mut census = Census::default();
-        for row in self.db.read(host, &self.statements.census(window))? {
+        for row in self.db.read(host, query)? {
             let (verdict, count): (i64, u64) = (row.get_at(0)?, row.get_at(1)?);
             match verdict {
                 _ if verdict == Verdict::Expired as i64 => census.expired = count,
                 _ if verdict == Verdict::Unreadable as i64 => census.unreadable = count,
                 _ if verdict == Verdict::Protected as i64 => census.protected = count,
-                _ => {}
+                _ if verdict == Verdict::Placeholder as i64 => census.placeholders = count,
+                _ => census.live = count,
             }
         }
         Ok(census)
@@ -213,25 +282,22 @@ impl Walker<'_> {
 
     /// Counts the unreadable times that a walk by time does not pass. Reading them all would defeat
     /// the index where zero stands for "never".
-    pub(crate) fn unreadable_elsewhere(
-        &self,
-        host: &impl Host,
-        route: &Route,
-    ) -> Result<Count, Error> {
-        let mut total = Count::default();
+    pub(crate) fn kept_elsewhere(&self, host: &impl Host, route: &Route) -> Result<Kept, Error> {
+        let mut kept = Kept::default();
         if route.coverage == Coverage::Table {
-            return Ok(total);
+            return Ok(kept);
         }
-        for range in &self.statements.expiry.odd_ranges {
-            let query = self.statements.sample(range, ODD_ROWS);
-            for row in self.db.read(host, &query)? {
-                let (scanned, unreadable): (u64, u64) = (row.get_at(0)?, row.get_at(1)?);
-                total += Count::exactly(unreadable);
-                if scanned == ODD_ROWS {
-                    total = total.or_more();
-                }
+        let expiry = &self.statements.expiry;
+        let odd = expiry.odd_ranges.iter().map(|range| (range, ODD_ROWS));
+        let recent = expiry.recent_range.iter().map(|range| (range, RECENT_ROWS));
+        for (range, span) in odd.chain(recent) {
+            let census = self.verdicts(host, &self.statements.sample(range, span))?;
+            let is_cut_short = census.live + census.candidates() == span;
+            kept += census.kept();
+            if is_cut_short && census.unreadable > 0 {
+                kept.unreadable = kept.unreadable.or_more();
             }
         }
-        Ok(total)
+        Ok(kept)
     }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use aedile_plugin::{Failure, Host, Report, sql};
+use aedile_turns::{SLEEP, Turns};
 use serde::{Deserialize, Serialize};
 
 use crate::{Config, count, execute_all};
@@ -27,6 +28,43 @@ enum End {
     Failed(sql::Error),
 }
 
+/// The pauses in which the application can write to a SQLite file.
+struct Rests<'a> {
+    database: sql::Database<'a>,
+    turns: Turns,
+    /// Unknown until the first pause is due.
+    is_sqlite: Option<bool>,
+}
+
+impl<'a> Rests<'a> {
+    fn new(host: &impl Host, database: sql::Database<'a>) -> Self {
+        Self {
+            database,
+            turns: Turns::start(host),
+            is_sqlite: None,
+        }
+    }
+
+    fn after_batch(&mut self, host: &mut impl Host, took: Duration) -> Result<(), sql::Error> {
+        let rest = self.turns.rest_after(host, took);
+        if !rest.is_zero() && self.is_sqlite(host)? {
+            (self.database).autocommit(host, SLEEP, [rest.as_secs_f64()])?;
+        }
+        Ok(())
+    }
+
+    /// Asking for the dialect would need the grant `sql.query`, which deployed jobs lack. Only
+    /// SQLite gives an expression no type.
+    fn is_sqlite(&mut self, host: &mut impl Host) -> Result<bool, sql::Error> {
+        if let Some(known) = self.is_sqlite {
+            return Ok(known);
+        }
+        let rows = self.database.autocommit(host, "SELECT 1", ())?;
+        let is_untyped = matches!(rows.columns(), [column] if column.type_name.is_empty());
+        Ok(*self.is_sqlite.insert(is_untyped))
+    }
+}
+
 pub(crate) fn until_unchanged(
     host: &mut impl Host,
     config: &Config,
@@ -42,8 +80,10 @@ pub(crate) fn until_unchanged(
     let reserve = wall - TICK_LENGTH.min(wall / 4);
 
     let database = sql::database(&config.database);
+    let mut rests = Rests::new(host, database);
     let (mut batches, mut rows) = (0_u64, 0);
     let end = loop {
+        let left = host.wall_left();
         let batch = database.transaction(host, |transaction| {
             execute_all(config, |statement| transaction.execute(statement, ()))
         });
@@ -54,6 +94,10 @@ pub(crate) fn until_unchanged(
         }
         if earlier.saturating_add(batches) > config.max_batches() {
             break End::Limit;
+        }
+        let took = left.saturating_sub(host.wall_left());
+        if let Err(error) = rests.after_batch(host, took) {
+            break End::Failed(error);
         }
         if host.should_stop() || host.wall_left() < reserve {
             break End::OutOfTime;

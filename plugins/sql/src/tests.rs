@@ -1,4 +1,6 @@
-use aedile_plugin::sql::{Error, ErrorKind};
+use std::time::Duration;
+
+use aedile_plugin::sql::{Column, Error, ErrorKind, ResultSet};
 use aedile_plugin::testing::Host;
 use aedile_plugin::{Failure, Report};
 use serde_json::{Value, json};
@@ -80,6 +82,35 @@ fn batches_continue_after_a_conflict_until_one_changes_nothing() {
     assert!(matches!(stalled, Err(Failure::Retry(_))), "{stalled:?}");
     assert!(!tick(&mut host, config).expect("the end").more);
     assert_eq!(committed(&mut host).len(), 4);
+}
+
+#[test]
+fn batches_rest_only_on_sqlite() {
+    for (type_name, rests) in [("", 2), ("int4", 0)] {
+        let mut host = Host::new("sql.purge");
+        // At this time of each second, the write lock is the application's.
+        host.advance(Duration::from_millis(400));
+        answer_batches(&mut host, 2);
+        let column = Column {
+            name: "1".to_owned(),
+            type_name: type_name.to_owned(),
+        };
+        let probe = ResultSet {
+            columns: vec![column],
+            ..ResultSet::default()
+        };
+        host.database("app").answer("SELECT 1", probe);
+        tick(
+            &mut host,
+            json!({"statements": "DELETE a", "mode": "repeat"}),
+        )
+        .expect("a run");
+        let statements = committed(&mut host);
+        let sleeps = statements
+            .iter()
+            .filter(|text| *text == aedile_turns::SLEEP);
+        assert_eq!(sleeps.count(), rests, "{statements:?}");
+    }
 }
 
 #[test]

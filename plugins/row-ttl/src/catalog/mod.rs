@@ -25,7 +25,7 @@ impl Name {
     }
 
     /// Reads the columns `schema_name` and `table_name`.
-    fn of(row: &Row) -> Result<Self, Error> {
+    pub(crate) fn of(row: &Row) -> Result<Self, Error> {
         Ok(Self {
             schema: text(row, "schema_name")?,
             table: text(row, "table_name")?,
@@ -96,6 +96,8 @@ pub(crate) struct Reference {
     pub(crate) action: Action,
     /// Each of the child's columns, with the parent's.
     pub(crate) columns: Vec<(String, String)>,
+    /// Whether an index of the child starts with one of those columns.
+    pub(crate) is_indexed: bool,
 }
 
 /// What deleting a row does to those that refer to it.
@@ -105,8 +107,19 @@ pub(crate) enum Action {
     Cascade,
     /// `SET NULL` or `SET DEFAULT`.
     Reset,
-    /// MariaDB hides the rule from a login that can only read the child.
+    /// MariaDB hides the rule from a login that can only read some of the child's columns.
     Unknown,
+}
+
+impl Action {
+    fn of(rule: &str) -> Self {
+        match rule {
+            "CASCADE" => Self::Cascade,
+            "SET NULL" | "SET DEFAULT" => Self::Reset,
+            "RESTRICT" | "NO ACTION" => Self::Restrict,
+            _ => Self::Unknown,
+        }
+    }
 }
 
 /// The queries of one dialect.
@@ -114,8 +127,13 @@ struct Queries {
     /// Takes a schema or null, and a table. Gives `schema_name`, `table_name` and `is_table`.
     locate: &'static str,
     /// Takes a schema and a table. Gives a row for each column of each foreign key to it, with
-    /// `schema_name`, `table_name`, `id`, `on_delete`, `child_column` and `parent_column`.
+    /// `schema_name`, `table_name`, `id`, `on_delete`, `child_column`, `parent_column` and
+    /// `is_indexed`.
     references: &'static str,
+    /// Takes a schema and a table. Gives the `source` of each trigger that a delete may fire.
+    triggers: &'static str,
+    /// Takes a schema and a table. Gives its number of rows by the statistics, if there are any.
+    estimate: Option<&'static str>,
 }
 
 fn queries(dialect: Dialect) -> Queries {
@@ -162,7 +180,7 @@ fn readings<'a>(schema: Option<&'a str>, table: &'a str) -> Vec<(Option<&'a str>
     std::iter::once((schema, table)).chain(splits).collect()
 }
 
-pub(crate) fn describe(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Table, Error> {
+fn describe(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Table, Error> {
     match db.dialect {
         Dialect::Postgres => postgres::describe(host, db, name),
         Dialect::Mysql => mysql::describe(host, db, name),
@@ -181,27 +199,44 @@ pub(crate) fn references(
     for row in db.query(host, query, (&parent.schema, &parent.table))? {
         let (id, child) = (text(&row, "id")?, Name::of(&row)?);
         let pair = (text(&row, "child_column")?, text(&row, "parent_column")?);
-        let action = match text(&row, "on_delete")?.as_str() {
-            "CASCADE" => Action::Cascade,
-            "SET NULL" | "SET DEFAULT" => Action::Reset,
-            "RESTRICT" | "NO ACTION" => Action::Restrict,
-            _ => Action::Unknown,
-        };
+        let is_indexed = row.get("is_indexed")?;
         match found.last_mut() {
             Some((last_id, last)) if *last_id == id && last.child == child => {
                 last.columns.push(pair);
+                last.is_indexed |= is_indexed;
             }
             _ => {
+                let action = match Action::of(&text(&row, "on_delete")?) {
+                    Action::Unknown => mysql::declared_action(host, db, &child, &id)?,
+                    action => action,
+                };
                 let reference = Reference {
                     child,
                     action,
                     columns: vec![pair],
+                    is_indexed,
                 };
                 found.push((id, reference));
             }
         }
     }
     Ok(found.into_iter().map(|(_, reference)| reference).collect())
+}
+
+/// The source of the triggers that a delete from the table may fire, as far as the login sees them.
+pub(crate) fn triggers(host: &impl Host, db: Db<'_>, table: &Name) -> Result<Vec<String>, Error> {
+    let query = queries(db.dialect).triggers;
+    let rows = db.query(host, query, (&table.schema, &table.table))?;
+    rows.iter().map(|row| text(row, "source")).collect()
+}
+
+/// The table's number of rows by the database's statistics, which can be far out of date.
+pub(crate) fn estimate(host: &impl Host, db: Db<'_>, table: &Name) -> Result<Option<u64>, Error> {
+    let Some(query) = queries(db.dialect).estimate else {
+        return Ok(None);
+    };
+    let rows = db.query(host, query, (&table.schema, &table.table))?;
+    rows.first().map_or(Ok(None), |row| row.get_at(0))
 }
 
 /// Whether the table can have foreign keys to it that the login does not see.

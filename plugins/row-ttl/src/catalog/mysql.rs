@@ -3,7 +3,7 @@
 use aedile_plugin::Host;
 use aedile_plugin::sql::{Error, Row};
 
-use super::{Column, IndexPart, Kind, Name, Queries, Role, Table, indexes, text};
+use super::{Action, Column, IndexPart, Kind, Name, Queries, Role, Table, indexes, text};
 use crate::db::Db;
 
 pub(super) const QUERIES: Queries = Queries {
@@ -12,10 +12,11 @@ pub(super) const QUERIES: Queries = Queries {
             table_type IN ('BASE TABLE', 'SYSTEM VERSIONED') AS is_table
         FROM information_schema.tables
         WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ?",
+    // MySQL requires an index for each key.
     references: "
         SELECT k.table_schema AS schema_name, k.table_name AS table_name, k.constraint_name AS id,
             r.delete_rule AS on_delete, k.column_name AS child_column,
-            k.referenced_column_name AS parent_column
+            k.referenced_column_name AS parent_column, TRUE AS is_indexed
         FROM information_schema.key_column_usage k
         LEFT JOIN information_schema.referential_constraints r
             ON r.constraint_schema = k.constraint_schema AND r.table_name = k.table_name
@@ -23,6 +24,12 @@ pub(super) const QUERIES: Queries = Queries {
         WHERE CAST(k.referenced_table_schema AS BINARY) = ?
             AND CAST(k.referenced_table_name AS BINARY) = ?
         ORDER BY k.table_schema, k.table_name, k.constraint_name, k.ordinal_position",
+    triggers: "
+        SELECT action_statement AS source FROM information_schema.triggers
+        WHERE event_object_schema = ? AND event_object_table = ? AND event_manipulation = 'DELETE'",
+    estimate: Some(
+        "SELECT table_rows FROM information_schema.tables WHERE table_schema = ? AND table_name = ?",
+    ),
 };
 
 const COLUMNS: &str = "
@@ -39,6 +46,36 @@ const WIDE_PRIVILEGE: &str = "
 /// The catalog leaves out the tables on which the login has no privilege.
 pub(super) fn may_hide_tables(host: &impl Host, db: Db<'_>, schema: &str) -> Result<bool, Error> {
     Ok(db.query(host, WIDE_PRIVILEGE, [schema])?.is_empty())
+}
+
+/// Reads a key's rule from its table's definition, which MariaDB shows to more logins than the rule.
+pub(super) fn declared_action(
+    host: &impl Host,
+    db: Db<'_>,
+    child: &Name,
+    key: &str,
+) -> Result<Action, Error> {
+    let show = format!("SHOW CREATE TABLE {}", child.quote(db.dialect)?);
+    let definition = match db.query(host, &show, ()) {
+        Ok(rows) => rows.first().map(|row| text(row, "Create Table")),
+        Err(error) if error.is_temporary() => return Err(error),
+        Err(_) => None,
+    };
+    let definition = definition.transpose()?.unwrap_or_default();
+    Ok(action_in(&definition, &db.dialect.quote(key)?))
+}
+
+fn action_in(definition: &str, quoted_key: &str) -> Action {
+    let start = format!("  CONSTRAINT {quoted_key} FOREIGN KEY ");
+    let line = definition.lines().find(|line| line.starts_with(&start));
+    let Some((_, rules)) = line.and_then(|line| line.rsplit_once(')')) else {
+        return Action::Unknown;
+    };
+    let rules = rules.trim_end_matches(',');
+    let on_delete = rules
+        .split_once(" ON UPDATE ")
+        .map_or(rules, |(own, _)| own);
+    Action::of(on_delete.strip_prefix(" ON DELETE ").unwrap_or("RESTRICT"))
 }
 
 pub(super) fn describe(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Table, Error> {
@@ -90,4 +127,21 @@ fn part(row: &Row) -> Result<IndexPart, Error> {
         index,
         column: (is_usable && !column.is_empty()).then_some(column),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_key_has_its_own_rule() {
+        let definition = "CREATE TABLE `c` (
+  CONSTRAINT `a` FOREIGN KEY (`n`) REFERENCES `t` (`n`) ON UPDATE CASCADE,
+  CONSTRAINT `b` FOREIGN KEY (`n`) REFERENCES `t` (`n`) ON DELETE SET NULL ON UPDATE CASCADE,
+  CONSTRAINT `c` FOREIGN KEY (`n`) REFERENCES `t` (`n`) ON DELETE CASCADE
+)";
+        let actions = ["`a`", "`b`", "`c`", "`d`"].map(|key| action_in(definition, key));
+        use Action::{Cascade, Reset, Restrict, Unknown};
+        assert_eq!(actions, [Restrict, Reset, Cascade, Unknown]);
+    }
 }

@@ -16,7 +16,7 @@ pub(super) const QUERIES: Queries = Queries {
             ELSE (SELECT t.oid FROM pg_class t JOIN pg_namespace s ON s.oid = t.relnamespace
                   WHERE s.nspname::text = $1::text AND t.relname = $2::text::name) END",
     // A key can also refer to a partition or an inheriting table. The copies that PostgreSQL makes
-    // of a key for each partition are left out.
+    // of a key for each partition are left out. A child is indexed if all its partitions are.
     references: "
         WITH RECURSIVE family AS (
             SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
@@ -28,7 +28,18 @@ pub(super) const QUERIES: Queries = Queries {
         SELECT nspname AS schema_name, relname AS table_name, k.oid::text AS id,
             CASE confdeltype WHEN 'c' THEN 'CASCADE' WHEN 'n' THEN 'SET NULL'
                 WHEN 'd' THEN 'SET DEFAULT' ELSE 'RESTRICT' END AS on_delete,
-            child.attname AS child_column, parent.attname AS parent_column
+            child.attname AS child_column, parent.attname AS parent_column,
+            NOT EXISTS (
+                WITH RECURSIVE parts AS (
+                    SELECT conrelid AS oid UNION SELECT inhrelid FROM pg_inherits
+                    JOIN parts ON inhparent = parts.oid WHERE c.relkind = 'p')
+                SELECT FROM pg_class leaf JOIN parts USING (oid)
+                JOIN pg_attribute a ON a.attrelid = leaf.oid AND a.attname = child.attname
+                WHERE leaf.relkind = 'r' AND NOT EXISTS (
+                    SELECT FROM pg_index
+                    WHERE indrelid = leaf.oid AND indkey[0] = a.attnum AND indisvalid
+                    AND (indpred IS NULL OR pg_get_expr(indpred, indrelid)
+                        = '(' || quote_ident(a.attname) || ' IS NOT NULL)'))) AS is_indexed
         FROM keys k
         JOIN pg_class c ON c.oid = conrelid
         JOIN pg_namespace n ON n.oid = relnamespace
@@ -37,6 +48,22 @@ pub(super) const QUERIES: Queries = Queries {
         JOIN pg_attribute parent ON parent.attrelid = confrelid AND parent.attnum = other
         WHERE conparentid NOT IN (SELECT oid FROM keys)
         ORDER BY nspname, relname, k.oid",
+    // The bit 8 stands for `DELETE`.
+    triggers: "
+        SELECT prosrc AS source FROM pg_trigger
+        JOIN pg_class c ON c.oid = tgrelid
+        JOIN pg_namespace n ON n.oid = relnamespace
+        JOIN pg_proc p ON p.oid = tgfoid
+        WHERE nspname = $1 AND relname = $2 AND tgtype & 8 > 0 AND NOT tgisinternal",
+    estimate: Some(
+        "
+        WITH RECURSIVE family AS (
+            SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+            WHERE nspname = $1 AND relname = $2
+            UNION SELECT inhrelid FROM pg_inherits JOIN family ON inhparent = family.oid)
+        SELECT sum(reltuples::float8)::bigint FROM pg_class JOIN family USING (oid)
+        WHERE relkind = 'r' AND reltuples > 0",
+    ),
 };
 
 /// Follows domains to their base types.

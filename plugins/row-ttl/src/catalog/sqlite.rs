@@ -16,10 +16,19 @@ pub(super) const QUERIES: Queries = Queries {
         SELECT $1 AS schema_name, t.name AS table_name, CAST(k.id AS TEXT) AS id, k.on_delete,
             k.`from` AS child_column,
             coalesce(k.`to`, (SELECT name FROM pragma_table_info($2) WHERE pk = k.seq + 1))
-                AS parent_column
+                AS parent_column,
+            k.`from` COLLATE NOCASE IN (
+                SELECT name FROM pragma_table_info(t.name) WHERE pk = 1
+                UNION SELECT c.name FROM pragma_index_list(t.name) i, pragma_index_info(i.name) c
+                WHERE c.seqno = 0 AND c.name IS NOT NULL) AS is_indexed
         FROM sqlite_schema t, pragma_foreign_key_list(t.name) k
         WHERE t.type = 'table' AND k.`table` = $2 COLLATE NOCASE
         ORDER BY t.name, k.id, k.seq",
+    triggers: "
+        SELECT sql AS source FROM sqlite_schema
+        WHERE $1 = 'main' AND type = 'trigger' AND tbl_name = $2 COLLATE NOCASE
+            AND sql LIKE '%delete%'",
+    estimate: None,
 };
 
 const COLUMNS: &str = "SELECT name, type, NOT `notnull` AS is_nullable FROM pragma_table_xinfo($1)";

@@ -130,7 +130,7 @@ async fn rows_with_the_same_time_are_still_deleted_in_batches() {
 #[tokio::test]
 async fn an_index_spares_the_live_rows() {
     let mut fixture = Fixture::new(Kind::Sqlite).await;
-    fixture.fill(5000, "n = 2500").await;
+    fixture.fill(50_000, "n = 2500").await;
     let mut statements = Vec::new();
     for change in [
         "CREATE INDEX by_time ON t (seen)",
@@ -139,9 +139,37 @@ async fn an_index_spares_the_live_rows() {
         fixture
             .sql(&format!("{change}; REPLACE INTO t VALUES (2500, {OLD})"))
             .await;
-        let report = fixture.test_at("2030-01-01T00:00:00Z", &json!({"batch-size": 1}));
-        assert_eq!(report["sql"]["changed_rows"], 1);
-        statements.push(report["boundary"]["calls"].as_u64().unwrap());
+        fixture.deploy(0, &json!({}), &["--on-demand"]).await;
+        let report = fixture.run();
+        assert_eq!(report["request"]["done_items"], 1);
+        let run = fixture.json(0, &["runs", "show", &report["run"]["id"].to_string()]);
+        statements.push(
+            run["detail"]["commands"]["SqlStatement"]["applied"]
+                .as_u64()
+                .unwrap(),
+        );
     }
     assert_eq!(statements[0], statements[1]);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_batch_starts_small_and_is_cancelled_if_its_rows_turn_slow() {
+    let mut fixture = Fixture::new(Kind::Postgres).await;
+    fixture.fill(300, "true").await;
+    // The hundredth row takes an hour, unless it is the first of its transaction.
+    fixture
+        .sql(
+            "CREATE TABLE deletion (n bigint, transaction bigint DEFAULT txid_current());
+             CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+                 PERFORM pg_sleep(3600) FROM deletion WHERE OLD.n = 100 AND transaction = txid_current();
+                 INSERT INTO deletion VALUES (OLD.n); RETURN OLD; END $$;
+             CREATE TRIGGER note BEFORE DELETE ON t FOR EACH ROW EXECUTE FUNCTION note()",
+        )
+        .await;
+    fixture.deploy(0, &json!({}), &["--on-demand"]).await;
+    let summary = fixture.run()["run"]["summary"].to_string();
+    assert!(summary.contains("deleted 300 rows"), "{summary}");
+    let sizes = "SELECT count(*) FROM deletion GROUP BY transaction ORDER BY transaction";
+    assert_eq!(fixture.number(sizes).await, 1);
 }

@@ -37,7 +37,7 @@ pub(super) struct Fixture {
     jobs: usize,
     /// The environment of the node and of every command.
     variables: Vec<(String, String)>,
-    dir: TempDir,
+    pub(super) dir: TempDir,
 }
 
 impl Fixture {
@@ -134,6 +134,28 @@ impl Fixture {
         .await;
     }
 
+    /// Makes deletes from `t` fail by mistake for some rows, and on purpose for others. The
+    /// conditions name the row `OLD`.
+    pub(super) async fn add_trigger(&mut self, is_broken: &str, is_held: &str) {
+        let audit = format!("INSERT INTO audit VALUES (CASE WHEN NOT ({is_broken}) THEN 1 END)");
+        let trigger = "CREATE TRIGGER audit BEFORE DELETE ON t FOR EACH ROW";
+        let create = match self.kind() {
+            Kind::Postgres => format!(
+                "CREATE OR REPLACE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+                     IF {is_held} THEN RAISE 'held'; END IF; {audit}; RETURN OLD; END $$;
+                 {trigger} EXECUTE FUNCTION audit()"
+            ),
+            Kind::Mariadb => format!(
+                "{trigger} BEGIN IF {is_held} THEN SIGNAL SQLSTATE '45000'; END IF; {audit}; END"
+            ),
+            Kind::Sqlite => {
+                format!("{trigger} BEGIN SELECT RAISE(ABORT, 'held') WHERE {is_held}; {audit}; END")
+            }
+        };
+        let table = "CREATE TABLE IF NOT EXISTS audit (actor int NOT NULL)";
+        self.sql(&format!("{table}; {create}")).await;
+    }
+
     /// The numbers of a table's rows.
     pub(super) async fn rows(&mut self, table: &str) -> Vec<i64> {
         let mut query = format!("SELECT n FROM {table} ORDER BY n");
@@ -174,6 +196,21 @@ impl Fixture {
         errors
     }
 
+    /// The summary of a new job's preflight.
+    pub(super) async fn preview(&mut self, changes: &Value) -> String {
+        self.lead().await;
+        let deploy = [
+            "plugin",
+            "deploy",
+            "row-ttl",
+            "--instance=preview",
+            "--dry-run",
+        ];
+        let flags = ["--grant", GRANTS, "--plugin-config", &config(changes)];
+        let report = self.json(0, &[&deploy[..], &flags].concat());
+        report["preflight"]["summary"].as_str().unwrap().to_owned()
+    }
+
     /// Requires that a deploy is refused, and names this key.
     pub(super) async fn assert_refused(&mut self, changes: &Value, key: &str) {
         let errors = self.deploy(REFUSED, changes, &[]).await;
@@ -186,6 +223,23 @@ impl Fixture {
     /// Runs the latest job to its end, and returns the command's report.
     pub(super) fn run(&self) -> Value {
         self.json(0, &["plugin", "run", &self.job(), "--wait=3m"])
+    }
+
+    /// Runs the latest job, which must fail, and returns the reason that its health gives.
+    pub(super) async fn fail(&self) -> String {
+        let report = self.json(REFUSED, &["plugin", "run", &self.job(), "--wait=3m"]);
+        assert_eq!(report["request"]["state"], "failed", "{report}");
+        let is_failing = async || {
+            let shown = self.json(0, &["plugin", "show", &self.job()]);
+            (shown["health"]["state"] == "failing").then_some(())
+        };
+        until("the job is failing", BOUND, is_failing).await;
+        report["run"]["summary"].as_str().unwrap().to_owned()
+    }
+
+    /// Lets the latest job's next run delete this many rows.
+    pub(super) fn approve(&self, rows: &str) {
+        self.json(0, &["plugin", "keys", "set", &self.job(), "allow", rows]);
     }
 
     /// Deploys and runs a new job, and returns the number of rows that it reports.

@@ -5,8 +5,12 @@
 mod backlog;
 mod clocks;
 mod dry_runs;
+mod failures;
 mod fixture;
+mod limits;
 mod model;
 mod obstacles;
+mod random_runs;
+mod row_security;
 mod tables;
 mod times;

@@ -76,6 +76,7 @@ const MARIADB_KEYS: &[Key] = &[
         "substr('aéüÿ', n % 4 + 1, 1), concat('ж', n)",
     ),
     key("a binary(16)", "a", "unhex(md5(n))"),
+    key("a time", "a", "sec_to_time(n * 1234 - 9000)"),
     key(
         "a enum('z', 'a', 'm'), b bit(2), c bigint unsigned",
         "a, b, c",

@@ -16,7 +16,7 @@ aedile_tests_support::for_each_server!(
 );
 
 /// Recreates the table `t` with one row for each value.
-async fn store(fixture: &mut Fixture, column_type: &str, values: &[&str]) {
+pub(super) async fn store(fixture: &mut Fixture, column_type: &str, values: &[&str]) {
     let rows = (1..)
         .zip(values)
         .map(|(n, value)| format!("({n}, {value})"));

@@ -1,0 +1,290 @@
+//! The stored account of `max-delete`: what a run may delete, and how much of that it has used.
+//!
+//! A batch's rows are stored as spent before its transaction starts. A crash can therefore waste a
+//! part of the allowance, but never add to it. The account is apart from the cursor, which a new
+//! index or an error discards.
+
+use std::time::Duration;
+
+use aedile_plugin::{Answer, Failure, Host, TimestampMs};
+use serde::{Deserialize, Serialize};
+
+use crate::{DRY_RUN, keys, limit};
+
+const KEY: &str = "budget";
+/// The key in which an operator approves a number of rows.
+const APPROVAL_KEY: &str = "allow";
+/// How many refusals an approval can refer to.
+const REFUSALS: usize = 12;
+/// After this many writes in a tick, each covers twice as many batches, which bounds the log's growth.
+const WRITES_PER_DOUBLING: u32 = 32;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Account {
+    /// Identifies the configuration.
+    config: u64,
+    /// The latest runs that found too many rows, oldest first.
+    refusals: Vec<Refusal>,
+    claim: Option<Claim>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Refusal {
+    began: TimestampMs,
+    found: u64,
+}
+
+/// One run's share of the account.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Claim {
+    run: String,
+    began: TimestampMs,
+    approval: Option<u64>,
+    /// The rows that it may still delete. `None` until it has passed the limit.
+    left: Option<u64>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Budget {
+    config: u64,
+    refusals: Vec<Refusal>,
+    claim: Claim,
+    /// The part of `claim.left` that is stored as spent.
+    reserved: u64,
+    writes: u32,
+}
+
+impl Budget {
+    /// The stored budget of a run, or else a new one for a run that began at this time.
+    pub(crate) fn load(host: &impl Host, run: &str, config: u64, began: TimestampMs) -> Self {
+        let stored = host.get_json::<Account>(KEY).ok().flatten();
+        let account = stored.filter(|account| account.config == config);
+        let Account {
+            refusals, claim, ..
+        } = account.unwrap_or_default();
+        let new = || Claim {
+            run: run.to_owned(),
+            began,
+            approval: None,
+            left: None,
+        };
+        Self {
+            config,
+            refusals,
+            claim: claim.filter(|claim| claim.run == run).unwrap_or_else(new),
+            reserved: 0,
+            writes: 0,
+        }
+    }
+
+    /// Takes the operator's approval, if there is one and the run has no claim yet.
+    ///
+    /// An approval of exactly what an earlier run found also takes that run's time. Otherwise it
+    /// would never suffice where rows expire every second.
+    pub(crate) fn take_approval(&mut self, host: &mut impl Host) -> Result<(), Failure> {
+        if self.claim.approval.is_some() || self.claim.left.is_some() {
+            return Ok(());
+        }
+        let Some(rows) = pending_approval(host).map_err(Failure::Reject)? else {
+            return Ok(());
+        };
+        // In this order, a crash loses the approval rather than let it serve two runs.
+        let key = keys::own(host, APPROVAL_KEY);
+        if !matches!(
+            host.delete_kv(&[key])?[..],
+            [Answer::Applied | Answer::Redundant]
+        ) {
+            let reason = format!("the key `{APPROVAL_KEY}` could not be deleted");
+            return Err(Failure::retry(Duration::ZERO, reason));
+        }
+        self.claim.approval = Some(rows);
+        if let Some(refusal) = self.refusals.iter().rfind(|refusal| refusal.found == rows) {
+            self.claim.began = refusal.began;
+        }
+        self.save(host)
+    }
+
+    pub(crate) fn began(&self) -> TimestampMs {
+        self.claim.began
+    }
+
+    pub(crate) fn approval(&self) -> Option<u64> {
+        self.claim.approval
+    }
+
+    /// The rows that the run may still delete, once it has passed the limit.
+    pub(crate) fn left(&self) -> Option<u64> {
+        self.claim.left
+    }
+
+    /// Lets the run delete this many rows. The first reservation stores it.
+    pub(crate) fn grant(&mut self, rows: u64) {
+        self.claim.left = Some(rows);
+        self.refusals.clear();
+    }
+
+    /// Records that the run has found too many rows, and ends its claim.
+    pub(crate) fn refuse(&mut self, host: &mut impl Host, found: u64) -> Result<(), Failure> {
+        let began = self.claim.began;
+        // Of two runs that found the same number, the later one's time serves for both.
+        self.refusals.retain(|refusal| refusal.found != found);
+        self.refusals.push(Refusal { began, found });
+        let outdated = self.refusals.len().saturating_sub(REFUSALS);
+        self.refusals.drain(..outdated);
+        self.store(host, None)
+    }
+
+    /// Stores at least this many rows as spent, as far as any are left. Returns the most that the
+    /// next transaction may delete.
+    pub(crate) fn reserve(&mut self, host: &mut impl Host, rows: u64) -> Result<u64, Failure> {
+        let left = self.claim.left.unwrap_or_default();
+        if self.reserved < rows.min(left) {
+            let batches = 2_u64.saturating_pow(self.writes / WRITES_PER_DOUBLING);
+            self.reserved = rows.saturating_mul(batches).min(left);
+            self.writes += 1;
+            self.save(host)?;
+        }
+        Ok(self.reserved)
+    }
+
+    /// Notes that reserved rows were deleted, or may have been.
+    pub(crate) fn spend(&mut self, rows: u64) {
+        self.reserved = self.reserved.saturating_sub(rows);
+        self.claim.left = self.claim.left.map(|left| left.saturating_sub(rows));
+    }
+
+    /// Ends a tick, and gives back what it has reserved but not spent.
+    pub(crate) fn settle(&mut self, host: &mut impl Host) -> Result<(), Failure> {
+        if self.claim.left.is_none() {
+            return Ok(());
+        }
+        self.reserved = 0;
+        self.save(host)
+    }
+
+    /// Ends a run that the limit has not refused. Its claim stays, in case another leader repeats
+    /// its last tick, but `plugin test` uses one id for all its runs.
+    pub(crate) fn close(&mut self, host: &mut impl Host) -> Result<(), Failure> {
+        if self.claim.left.is_some() && self.claim.run != DRY_RUN {
+            return self.settle(host);
+        }
+        if self.claim.left.or(self.claim.approval).is_some() || keys::exists(host, KEY) {
+            keys::discard(host, KEY);
+        }
+        Ok(())
+    }
+
+    fn save(&self, host: &mut impl Host) -> Result<(), Failure> {
+        let claim = Claim {
+            left: self.claim.left.map(|left| left - self.reserved),
+            ..self.claim.clone()
+        };
+        self.store(host, Some(claim))
+    }
+
+    fn store(&self, host: &mut impl Host, claim: Option<Claim>) -> Result<(), Failure> {
+        let account = Account {
+            config: self.config,
+            refusals: self.refusals.clone(),
+            claim,
+        };
+        host.set_json(KEY, &account)
+    }
+}
+
+/// The number of rows that the operator has approved for the next run.
+pub(crate) fn pending_approval(host: &impl Host) -> Result<Option<u64>, String> {
+    let parse = |value: Vec<u8>| {
+        let rows = str::from_utf8(&value).ok().and_then(limit::rows);
+        rows.ok_or_else(|| {
+            format!(
+                "the key `{APPROVAL_KEY}` must be a whole number of rows, so nothing was deleted; \
+                 set it again, or run `aedile plugin keys delete {} {APPROVAL_KEY}`",
+                host.plugin()
+            )
+        })
+    };
+    let value = host.kv_get(&keys::own(host, APPROVAL_KEY));
+    value.map(parse).transpose()
+}
+
+/// The commands that let one run delete this many rows.
+pub(crate) fn approval_commands(job: &str, rows: u64) -> String {
+    format!("`aedile plugin keys set {job} {APPROVAL_KEY} {rows}`, then `aedile plugin run {job}`")
+}
+
+#[cfg(test)]
+mod tests {
+    use aedile_plugin::testing::Host;
+    use aedile_plugin::{Commands as _, Put};
+
+    use super::*;
+
+    const CONFIG: u64 = 7;
+
+    /// Starts a tick, which sees only what earlier ones have stored.
+    fn tick(host: &mut Host, run: &str, now: TimestampMs) -> Budget {
+        host.pin();
+        let mut budget = Budget::load(host, run, CONFIG, now);
+        budget.take_approval(host).unwrap();
+        budget
+    }
+
+    fn approve(host: &mut Host, text: &str) {
+        let key = keys::own(host, APPROVAL_KEY);
+        let value = text.into();
+        host.put_kv(&[Put { key, value }]).unwrap();
+    }
+
+    #[test]
+    fn crashes_at_any_point_never_add_to_the_allowance() {
+        const ALLOWED: u64 = 500;
+        for batches_per_tick in 1..100 {
+            let (mut host, mut deleted) = (Host::new("row-ttl.t"), 0);
+            for _ in 0..ALLOWED {
+                let mut budget = tick(&mut host, "run", 0);
+                if budget.left().is_none() {
+                    budget.grant(ALLOWED);
+                }
+                for _ in 0..batches_per_tick {
+                    let rows = budget.reserve(&mut host, 3).unwrap().min(3);
+                    budget.spend(rows);
+                    deleted += rows;
+                }
+            }
+            assert!((ALLOWED * 9 / 10..=ALLOWED).contains(&deleted), "{deleted}");
+        }
+    }
+
+    #[test]
+    fn a_tick_gives_back_what_it_has_not_spent() {
+        let mut host = Host::new("row-ttl.t");
+        let mut budget = tick(&mut host, "run", 0);
+        budget.grant(100);
+        budget.reserve(&mut host, 40).unwrap();
+        budget.spend(10);
+        assert_eq!(tick(&mut host, "run", 0).left(), Some(60));
+        budget.settle(&mut host).unwrap();
+        assert_eq!(tick(&mut host, "run", 0).left(), Some(90));
+        assert_eq!(tick(&mut host, "next", 0).left(), None);
+        assert_eq!(Budget::load(&host, "run", CONFIG + 1, 0).left(), None);
+    }
+
+    #[test]
+    fn an_approval_serves_one_run_at_the_time_of_its_refusal() {
+        let mut host = Host::new("row-ttl.t");
+        for (now, found) in [(1000, 264), (2000, 270)] {
+            tick(&mut host, "over", now)
+                .refuse(&mut host, found)
+                .unwrap();
+        }
+        for (run, text, rows, began) in [("a", "264\n", 264, 1000), ("b", "1,000", 1000, 3000)] {
+            approve(&mut host, text);
+            for _ in 0..2 {
+                let budget = tick(&mut host, run, 3000);
+                assert_eq!((budget.approval(), budget.began()), (Some(rows), began));
+            }
+            assert_eq!(tick(&mut host, "next", 3000).approval(), None);
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! Numbers of rows, and how they are reported.
+
+use std::fmt;
+use std::ops::AddAssign;
+
+use aedile_plugin::Host;
+use serde::{Deserialize, Serialize};
+
+use crate::catalog::Name;
+
+/// A number of rows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Count {
+    pub(crate) rows: u64,
+    /// Whether the counting stopped early.
+    pub(crate) is_partial: bool,
+}
+
+impl Count {
+    pub(crate) fn exactly(rows: u64) -> Self {
+        Self {
+            rows,
+            is_partial: false,
+        }
+    }
+
+    pub(crate) fn or_more(self) -> Self {
+        Self {
+            is_partial: true,
+            ..self
+        }
+    }
+}
+
+impl AddAssign for Count {
+    fn add_assign(&mut self, other: Self) {
+        self.rows = self.rows.saturating_add(other.rows);
+        self.is_partial = self.is_partial || other.is_partial;
+    }
+}
+
+impl fmt::Display for Count {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let bound = if self.is_partial { "at least " } else { "" };
+        let noun = if self.rows == 1 { "row" } else { "rows" };
+        write!(f, "{bound}{} {noun}", self.rows)
+    }
+}
+
+/// The rows that a run has kept although they are not known to be recent.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Kept {
+    pub(crate) protected: Count,
+    pub(crate) locked: Count,
+    /// Those whose delete failed, and those that were skipped after them.
+    pub(crate) faulty: Count,
+    pub(crate) unreadable: Count,
+    /// Those with a value such as zero, which means "never".
+    pub(crate) placeholders: Count,
+}
+
+impl AddAssign for Kept {
+    fn add_assign(&mut self, other: Self) {
+        self.protected += other.protected;
+        self.locked += other.locked;
+        self.faulty += other.faulty;
+        self.unreadable += other.unreadable;
+        self.placeholders += other.placeholders;
+    }
+}
+
+impl Kept {
+    /// Whether there are unreadable times, and none of these rows shows that there are others.
+    pub(crate) fn are_only_unreadable(&self) -> bool {
+        let expired = [self.protected, self.locked, self.faulty];
+        self.unreadable.rows > 0 && expired.iter().all(|count| count.rows == 0)
+    }
+
+    /// Each kind that occurred, as a clause of a summary with its explanation.
+    fn kinds(&self) -> impl Iterator<Item = (Count, &'static str, &'static str)> {
+        let kinds = [
+            (
+                self.protected,
+                "that the database protects",
+                "a foreign key, trigger or policy prevents the delete",
+            ),
+            (
+                self.locked,
+                "that another transaction has locked",
+                "the next run tries again",
+            ),
+            (
+                self.faulty,
+                "because of errors",
+                "their delete failed, or they were skipped after several that did",
+            ),
+            (
+                self.unreadable,
+                "with an unreadable time",
+                "the value is before 1971, malformed or in another `unit`",
+            ),
+        ];
+        kinds.into_iter().filter(|(count, ..)| count.rows > 0)
+    }
+
+    pub(crate) fn clauses(&self) -> impl Iterator<Item = String> {
+        (self.kinds()).map(|(count, reason, _)| format!("keeping {count} {reason}"))
+    }
+
+    /// Sets the gauges, and warns of the rows.
+    pub(crate) fn publish(&self, host: &mut impl Host, table: &Name) {
+        for (gauge, rows) in [
+            ("protected_rows", self.protected.rows),
+            ("locked_rows", self.locked.rows),
+            ("faulty_rows", self.faulty.rows),
+            // This gauge was released with the placeholders in it.
+            (
+                "unreadable_rows",
+                self.unreadable.rows + self.placeholders.rows,
+            ),
+        ] {
+            host.gauge(gauge, rows as f64);
+        }
+        for (count, reason, advice) in self.kinds() {
+            host.warn(&format!("keeping {count} of {table} {reason}: {advice}"));
+        }
+    }
+}

@@ -1,0 +1,30 @@
+//! The job's own keys.
+
+use std::hash::{DefaultHasher, Hash, Hasher as _};
+
+use aedile_plugin::Host;
+
+/// The full name of a key.
+pub(crate) fn own(host: &impl Host, name: &str) -> String {
+    format!("aedile/kv/{}/{name}", host.plugin())
+}
+
+/// Deletes a key that would do no harm if it remained.
+pub(crate) fn discard(host: &mut impl Host, name: &str) {
+    let key = own(host, name);
+    if host.delete_kv(&[key]).is_err() {
+        host.debug(&format!("the key `{name}` could not be deleted"));
+    }
+}
+
+/// Whether a key existed when the tick began.
+pub(crate) fn exists(host: &impl Host, name: &str) -> bool {
+    host.kv_get(&own(host, name)).is_some()
+}
+
+/// Identifies what a stored value belongs to.
+pub(crate) fn fingerprint(owner: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    owner.hash(&mut hasher);
+    hasher.finish()
+}

@@ -1,0 +1,171 @@
+//! Decides whether a run has succeeded, and what it says.
+
+use std::time::Duration;
+
+use aedile_plugin::{Failure, Report};
+use jiff::Timestamp;
+
+use crate::budget;
+use crate::catalog::Name;
+use crate::counts::{Count, Kept};
+use crate::limit::Limit;
+use crate::words;
+
+/// What a run's last stage has found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum End {
+    Complete,
+    /// It has not started to delete.
+    OverLimit {
+        limit: Limit,
+        approval: Option<u64>,
+        found: u64,
+        size: u64,
+    },
+    NoReadableTime,
+    /// This many rows remain that have been expired for longer than `max-overdue`.
+    Overdue(u64, Duration),
+}
+
+/// What all the ticks of a run have done.
+#[derive(Clone, Debug)]
+pub(crate) struct Progress<'a> {
+    pub(crate) job: String,
+    pub(crate) table: &'a Name,
+    pub(crate) column: &'a str,
+    pub(crate) ttl: Duration,
+    pub(crate) cutoff: Timestamp,
+    pub(crate) deleted: u64,
+    pub(crate) kept: Kept,
+    pub(crate) first_fault: Option<&'a str>,
+    /// Further clauses for its summary.
+    pub(crate) warnings: Vec<&'static str>,
+}
+
+impl Progress<'_> {
+    /// The report of a tick that has deleted `done` rows, and leaves work to the next.
+    pub(crate) fn unfinished(&self, done: u64) -> Report {
+        Report {
+            summary: format!("{}; continuing", self.deletion()),
+            done,
+            failed: 0,
+            more: true,
+        }
+    }
+
+    /// The result of a run's last tick, which has deleted `done` rows. Protected rows alone are no
+    /// failure, because they may be intended, and would fail every run.
+    pub(crate) fn finished(&self, end: End, done: u64) -> Result<Report, Failure> {
+        let table = self.table;
+        let reason = match (end, self.first_fault) {
+            (
+                End::OverLimit {
+                    limit,
+                    approval,
+                    found,
+                    size,
+                },
+                _,
+            ) => {
+                let approved = approval.map(|rows| format!(" and the approval of {rows}"));
+                format!(
+                    "{} of {table} would be deleted, which exceeds `max-delete` of {}{}, so \
+                     nothing was deleted; {}; if that is intended, run {}",
+                    Count::exactly(found),
+                    limit.explain(size),
+                    approved.unwrap_or_default(),
+                    words::cutoff(self.ttl, self.cutoff),
+                    budget::approval_commands(&self.job, found),
+                )
+            }
+            (End::NoReadableTime, _) => no_readable_time(table, self.column, self.kept.unreadable),
+            (_, Some(error)) if self.deleted == 0 => {
+                format!("no expired row of {table} could be deleted: {error}")
+            }
+            (End::Overdue(rows, age), _) => format!(
+                "{} of {table} expired more than {} ago, which exceeds `max-overdue`; {}",
+                Count::exactly(rows),
+                words::duration(age),
+                self.summary(),
+            ),
+            (End::Complete, _) if self.deleted == 0 && self.remarks().is_empty() => {
+                return Ok(Report::idle());
+            }
+            (End::Complete, _) => {
+                return Ok(Report {
+                    summary: self.summary(),
+                    done,
+                    ..Report::idle()
+                });
+            }
+        };
+        Err(Failure::Reject(reason))
+    }
+
+    fn deletion(&self) -> String {
+        let (rows, cutoff) = (
+            Count::exactly(self.deleted),
+            words::cutoff(self.ttl, self.cutoff),
+        );
+        format!("deleted {rows} from {}; {cutoff}", self.table)
+    }
+
+    fn remarks(&self) -> Vec<String> {
+        let warnings = self.warnings.iter().map(ToString::to_string);
+        let fault = (self.first_fault).map(|error| format!("the first error was: {error}"));
+        warnings.chain(self.kept.clauses()).chain(fault).collect()
+    }
+
+    fn summary(&self) -> String {
+        [vec![self.deletion()], self.remarks()].concat().join("; ")
+    }
+}
+
+pub(crate) fn no_readable_time(table: &Name, column: &str, unreadable: Count) -> String {
+    format!(
+        "no time in `{column}` of {table} can be read, so no row can expire; it has {unreadable} \
+         with an unreadable time: check `column` and `unit` against what the application writes"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_run_fails_only_if_it_cannot_expire_rows_or_is_behind() {
+        let table = Name {
+            schema: "main".to_owned(),
+            table: "t".to_owned(),
+        };
+        let overdue = End::Overdue(1, Duration::ZERO);
+        for (end, deleted, first_fault, succeeds) in [
+            (End::Complete, 0, None, true),
+            (End::Complete, 1, Some("broken"), true),
+            (End::Complete, 0, Some("broken"), false),
+            (End::NoReadableTime, 0, None, false),
+            (overdue, 1, None, false),
+        ] {
+            let progress = Progress {
+                job: "row-ttl.t".to_owned(),
+                table: &table,
+                column: "seen",
+                ttl: Duration::ZERO,
+                cutoff: Timestamp::UNIX_EPOCH,
+                deleted,
+                kept: Kept {
+                    protected: Count::exactly(5),
+                    ..Kept::default()
+                },
+                first_fault,
+                warnings: Vec::new(),
+            };
+            let result = progress.finished(end, 0);
+            assert_eq!(result.is_ok(), succeeds, "{result:?}");
+            assert_eq!(
+                format!("{result:?}").contains("broken"),
+                first_fault.is_some()
+            );
+        }
+    }
+}

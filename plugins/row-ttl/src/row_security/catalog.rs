@@ -1,0 +1,174 @@
+//! What PostgreSQL's catalog says about policies, views and functions.
+
+use std::collections::BTreeSet;
+
+use aedile_plugin::Host;
+use aedile_plugin::sql::{Error, Row};
+
+use super::names::Mention;
+use crate::catalog::Name;
+use crate::db::Db;
+
+/// A role, or `None` for the login.
+pub(super) type Role = Option<String>;
+
+/// The rows of a table that policies leave to a role.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Access {
+    All,
+    Some,
+    /// No policy admits the role.
+    None,
+}
+
+/// Where a name without a schema can be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Lookup {
+    SearchPath,
+    /// A function has set its own search path.
+    AnySchema,
+}
+
+/// A table or a view.
+#[derive(Debug)]
+pub(super) struct Relation {
+    pub(super) name: Name,
+    pub(super) reads: Access,
+    pub(super) deletes: Access,
+    /// A view's query.
+    pub(super) query: Option<String>,
+    /// A view's owner, unless it reads as its user.
+    pub(super) definer: Role,
+}
+
+#[derive(Debug)]
+pub(super) struct Function {
+    /// `None` in a language other than SQL and PL/pgSQL.
+    pub(super) source: Option<String>,
+    /// Its owner, unless it runs as its caller.
+    pub(super) definer: Role,
+    pub(super) sets_search_path: bool,
+}
+
+/// Takes a role or null. Gives the columns of a [`Relation`]. It needs a `WHERE` clause.
+const RELATIONS: &str = "
+    SELECT nspname AS schema_name, relname AS table_name,
+        coalesce(CASE WHEN is_bound THEN access.reads END, 'all') AS reads,
+        coalesce(CASE WHEN is_bound THEN access.deletes END, 'all') AS deletes,
+        CASE WHEN relkind = 'v' THEN pg_get_viewdef(c.oid) END AS query,
+        CASE WHEN relkind = 'v' AND NOT EXISTS (
+            SELECT FROM pg_options_to_table(reloptions)
+            WHERE CASE WHEN option_name = 'security_invoker' THEN option_value::boolean END)
+        THEN pg_get_userbyid(relowner) END AS definer
+    FROM pg_class c
+    JOIN pg_namespace n ON n.oid = relnamespace
+    JOIN pg_roles r ON rolname = coalesce($1::name, current_user)
+    CROSS JOIN LATERAL (
+        SELECT relrowsecurity AND NOT rolsuper AND NOT rolbypassrls
+            AND (relforcerowsecurity OR NOT pg_has_role(r.oid, relowner, 'USAGE')) AS is_bound) bound
+    CROSS JOIN LATERAL (
+        SELECT min(rows) FILTER (WHERE command = 'r') AS reads,
+            min(rows) FILTER (WHERE command = 'd') AS deletes
+        FROM unnest(ARRAY['r', 'd']) AS command, LATERAL (
+            SELECT CASE WHEN count(*) FILTER (WHERE polpermissive) = 0 THEN 'none'
+                WHEN bool_or(polpermissive AND is_open) AND bool_and(polpermissive OR is_open)
+                THEN 'all' ELSE 'some' END AS rows
+            FROM pg_policy, LATERAL (SELECT pg_get_expr(polqual, polrelid) = 'true' AS is_open) qual
+            WHERE polrelid = c.oid AND polcmd::text IN (command, '*') AND polqual IS NOT NULL
+            AND EXISTS (
+                SELECT FROM unnest(polroles) AS role
+                WHERE CASE WHEN role = 0 THEN true ELSE pg_has_role(r.oid, role, 'USAGE') END)
+        ) policies) access";
+
+/// Takes mentions as JSON, and whether a name can be in any schema. Compiled functions are left out.
+const FUNCTIONS: &str = "
+    SELECT CASE WHEN lanname NOT IN ('sql', 'plpgsql') THEN NULL
+            WHEN prosrc = '' THEN pg_get_functiondef(p.oid) ELSE prosrc END AS source,
+        CASE WHEN prosecdef THEN pg_get_userbyid(proowner) END AS definer,
+        EXISTS (SELECT FROM unnest(proconfig) s WHERE s LIKE 'search_path=%') AS sets_search_path
+    FROM json_to_recordset($1::json) AS wanted (schema name, name name)
+    JOIN pg_proc p ON proname = wanted.name
+    JOIN pg_namespace n ON n.oid = pronamespace
+    JOIN pg_language l ON l.oid = prolang
+    WHERE lanname NOT IN ('c', 'internal') AND nspname <> 'pg_catalog'
+        AND coalesce(nspname = wanted.schema, $2::boolean OR pg_function_is_visible(p.oid))";
+
+/// The tables and views that these names can mean, as a role sees them.
+pub(super) fn relations(
+    host: &impl Host,
+    db: Db<'_>,
+    (names, lookup): (&BTreeSet<Mention>, Lookup),
+    role: &Role,
+) -> Result<Vec<Relation>, Error> {
+    let query = format!(
+        "SELECT found.* FROM json_to_recordset($2::json) AS wanted (schema name, name name), \
+         LATERAL ({RELATIONS} WHERE relname = wanted.name AND coalesce( \
+         nspname = wanted.schema, $3::boolean OR pg_table_is_visible(c.oid)) OFFSET 0) found"
+    );
+    if names.is_empty() {
+        return Ok(Vec::new());
+    }
+    let rows = db.query(
+        host,
+        &query,
+        (role, json(names), lookup == Lookup::AnySchema),
+    )?;
+    rows.iter().map(relation).collect()
+}
+
+/// Any table that a role can read, but perhaps not completely.
+pub(super) fn any_filtered(
+    host: &impl Host,
+    db: Db<'_>,
+    role: &Role,
+) -> Result<Option<Name>, Error> {
+    let query = format!(
+        "SELECT * FROM ({RELATIONS} WHERE relrowsecurity \
+         AND has_any_column_privilege(r.oid, c.oid, 'SELECT')) found WHERE reads <> 'all' LIMIT 1"
+    );
+    db.query(host, &query, [role])?
+        .first()
+        .map(Name::of)
+        .transpose()
+}
+
+/// The functions that these names can mean.
+pub(super) fn functions(
+    host: &impl Host,
+    db: Db<'_>,
+    (names, lookup): (&BTreeSet<Mention>, Lookup),
+) -> Result<Vec<Function>, Error> {
+    if names.is_empty() {
+        return Ok(Vec::new());
+    }
+    let rows = db.query(host, FUNCTIONS, (json(names), lookup == Lookup::AnySchema))?;
+    let function = |row: &Row| {
+        Ok(Function {
+            source: row.get("source")?,
+            definer: row.get("definer")?,
+            sets_search_path: row.get("sets_search_path")?,
+        })
+    };
+    rows.iter().map(function).collect()
+}
+
+fn json(names: &BTreeSet<Mention>) -> String {
+    serde_json::json!(names).to_string()
+}
+
+fn relation(row: &Row) -> Result<Relation, Error> {
+    let access = |column| {
+        Ok::<_, Error>(match row.get::<String>(column)?.as_str() {
+            "all" => Access::All,
+            "some" => Access::Some,
+            _ => Access::None,
+        })
+    };
+    Ok(Relation {
+        name: Name::of(row)?,
+        reads: access("reads")?,
+        deletes: access("deletes")?,
+        query: row.get("query")?,
+        definer: row.get("definer")?,
+    })
+}

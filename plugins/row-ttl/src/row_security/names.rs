@@ -1,0 +1,220 @@
+//! Finds the tables and functions that a piece of PostgreSQL's SQL or PL/pgSQL names.
+
+use std::collections::BTreeSet;
+use std::iter::Peekable;
+
+use serde::Serialize;
+
+/// A name as the catalog spells it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(super) struct Mention {
+    pub(super) schema: Option<String>,
+    pub(super) name: String,
+}
+
+/// It can have names that are no table or function, such as an alias or a keyword.
+#[derive(Debug, Default)]
+pub(super) struct Mentions {
+    pub(super) relations: BTreeSet<Mention>,
+    pub(super) functions: BTreeSet<Mention>,
+    /// Whether it builds a statement from text, which could name anything.
+    pub(super) is_dynamic: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Token {
+    /// A keyword or an unquoted name, in lower case.
+    Word(String),
+    Quoted(String),
+    /// A string is a `'`.
+    Symbol(char),
+}
+
+/// The place of a token within its parentheses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Place {
+    BeforeTable,
+    /// In a `FROM` clause, where a comma starts another table.
+    AfterTable,
+    Elsewhere,
+}
+
+pub(super) fn mentions(text: &str) -> Mentions {
+    let mut found = Mentions::default();
+    let (mut place, mut outer) = (Place::Elsewhere, Vec::new());
+    let (mut tokens, mut follows_distinct) = (tokens(text).peekable(), false);
+    while let Some(token) = tokens.next() {
+        let keyword = match &token {
+            Token::Word(word) => word.as_str(),
+            _ => "",
+        };
+        let is_comparison = std::mem::replace(&mut follows_distinct, keyword == "distinct");
+        found.is_dynamic |= keyword == "execute";
+        place = match (&token, keyword, place) {
+            (_, "from", _) if is_comparison => place,
+            (_, "from" | "join" | "table", _) => Place::BeforeTable,
+            (_, "only" | "lateral", Place::BeforeTable) => place,
+            (_, "select" | "where" | "group" | "order", _) => Place::Elsewhere,
+            (Token::Symbol(';'), ..) => Place::Elsewhere,
+            (Token::Symbol(','), _, Place::AfterTable) => Place::BeforeTable,
+            (Token::Symbol('(' | '['), _, Place::BeforeTable) => {
+                outer.push(Place::AfterTable);
+                place
+            }
+            (Token::Symbol('(' | '['), ..) => {
+                outer.push(place);
+                Place::Elsewhere
+            }
+            (Token::Symbol(')' | ']'), ..) => outer.pop().unwrap_or(place),
+            (Token::Symbol(_), ..) => place,
+            (Token::Word(first) | Token::Quoted(first), ..) => {
+                let mention = qualified(first.clone(), &mut tokens);
+                if tokens.peek() == Some(&Token::Symbol('(')) {
+                    found.functions.insert(mention);
+                } else if place == Place::BeforeTable {
+                    found.relations.insert(mention);
+                }
+                match place {
+                    Place::BeforeTable => Place::AfterTable,
+                    _ => place,
+                }
+            }
+        };
+    }
+    found
+}
+
+/// Reads the rest of a name with dots.
+fn qualified(first: String, tokens: &mut Peekable<impl Iterator<Item = Token>>) -> Mention {
+    let (mut schema, mut name) = (None, first);
+    while tokens.next_if_eq(&Token::Symbol('.')).is_some()
+        && let Some(Token::Word(next) | Token::Quoted(next)) =
+            tokens.next_if(|token| !matches!(token, Token::Symbol(_)))
+    {
+        schema = Some(std::mem::replace(&mut name, next));
+    }
+    Mention { schema, name }
+}
+
+fn tokens(mut text: &str) -> impl Iterator<Item = Token> {
+    std::iter::from_fn(move || {
+        let token;
+        (token, text) = next_token(skip_blanks(text))?;
+        Some(token)
+    })
+}
+
+fn next_token(text: &str) -> Option<(Token, &str)> {
+    const STRING: Token = Token::Symbol('\'');
+    let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_' || !c.is_ascii();
+    let first = text.chars().next()?;
+    let rest = &text[first.len_utf8()..];
+    Some(match first {
+        '\'' => (STRING, quoted(rest, first, None).1),
+        'e' | 'E' if rest.starts_with('\'') => (STRING, quoted(&rest[1..], '\'', Some('\\')).1),
+        '"' => {
+            let (name, rest) = quoted(rest, first, None);
+            (Token::Quoted(name), rest)
+        }
+        '$' => match rest.trim_start_matches(is_word).strip_prefix('$') {
+            Some(body) => {
+                let tag = &text[..text.len() - body.len()];
+                (STRING, body.split_once(tag).map_or("", |(_, rest)| rest))
+            }
+            None => (Token::Symbol(first), rest),
+        },
+        _ if is_word(first) => {
+            let rest = text.trim_start_matches(|c| is_word(c) || c == '$');
+            let word = &text[..text.len() - rest.len()];
+            (Token::Word(word.to_ascii_lowercase()), rest)
+        }
+        _ => (Token::Symbol(first), rest),
+    })
+}
+
+/// The text up to the closing quote, and the text after it.
+fn quoted(text: &str, quote: char, escape: Option<char>) -> (String, &str) {
+    let (mut inside, mut rest) = (String::new(), text.chars());
+    while let Some(character) = rest.next() {
+        let is_doubled = character == quote && rest.as_str().starts_with(quote);
+        if is_doubled || Some(character) == escape {
+            inside.extend(rest.next());
+        } else if character == quote {
+            break;
+        } else {
+            inside.push(character);
+        }
+    }
+    (inside, rest.as_str())
+}
+
+/// Skips white space and comments, which can be nested.
+fn skip_blanks(mut text: &str) -> &str {
+    let mut depth = 0_usize;
+    loop {
+        let mut rest = text.chars();
+        text = match (text.get(..2), rest.next()) {
+            (Some("/*"), _) => {
+                depth += 1;
+                &text[2..]
+            }
+            (Some("*/"), _) if depth > 0 => {
+                depth -= 1;
+                &text[2..]
+            }
+            (Some("--"), _) if depth == 0 => text.trim_start_matches(|c| c != '\n' && c != '\r'),
+            (_, Some(character)) if depth > 0 || character.is_ascii_whitespace() => rest.as_str(),
+            _ => return text,
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn spelled(mentions: &BTreeSet<Mention>) -> String {
+        let spell = |Mention { schema, name }: &Mention| match schema {
+            Some(schema) => format!("{schema}.{name}"),
+            None => name.clone(),
+        };
+        Vec::from_iter(mentions.iter().map(spell)).join(" ")
+    }
+
+    #[test]
+    fn tables_are_found_wherever_a_query_can_have_them() {
+        for (text, relations) in [
+            ("id NOT IN (SELECT mail FROM Holds)", "holds"),
+            (r#"x IN (TABLE db.legal . "Ho""lds")"#, "legal.Ho\"lds"),
+            ("EXISTS (SELECT FROM a x, ONLY (b), f(1, z) y, c)", "a b c"),
+            (
+                "EXISTS (SELECT FROM a JOIN b ON x = ARRAY[y, z], c)",
+                "a b c",
+            ),
+            ("EXISTS (SELECT FROM ((a JOIN b USING (x, y))), c)", "a b c"),
+            ("EXISTS (SELECT FROM (SELECT x, y FROM a) s, b)", "a b"),
+            (
+                "PERFORM 1 FROM -- it's (\n /* /* where */ */ a; f(x, y)",
+                "a",
+            ),
+            (r"x := $t$ it's $t$ || E'\'' || $1; SELECT 'é' FROM a", "a"),
+        ] {
+            assert_eq!(spelled(&mentions(text).relations), relations, "{text}");
+        }
+    }
+
+    #[test]
+    fn columns_and_strings_are_no_tables() {
+        let text = "mails.holds IS DISTINCT FROM holds AND note <> 'from holds' \
+            AND x IN (SELECT a, holds FROM t ORDER BY a, holds)";
+        assert_eq!(spelled(&mentions(text).relations), "t");
+    }
+
+    #[test]
+    fn calls_and_dynamic_statements_are_found() {
+        let found = mentions("NOT legal.is_held(id)");
+        assert_eq!(spelled(&found.functions), "legal.is_held");
+        assert!(!found.is_dynamic);
+        assert!(mentions("BEGIN EXECUTE format('TABLE %I', t); END").is_dynamic);
+    }
+}

@@ -1,0 +1,256 @@
+//! A live tick: takes a run through its stages, and stores how far it has come.
+
+use std::time::Duration;
+
+use aedile_plugin::{Failure, Host, Report, Retry, TimestampMs};
+
+use crate::budget::Budget;
+use crate::config::Config;
+use crate::counts::Kept;
+use crate::cursor::{Cursor, Stage};
+use crate::deadline::Deadline;
+use crate::guards::Guards;
+use crate::outcome::{End, Progress};
+use crate::row_security::{SEES_NO_ROW, Security};
+use crate::scan::{Counter, Tally};
+use crate::survey::{Finding, Survey};
+use crate::sweep::Sweep;
+use crate::walk::Walker;
+
+/// How long a tick deletes. It is short because a corrected configuration waits for the tick's end.
+const DELETING_TIME: Duration = Duration::from_secs(2);
+/// How long it works otherwise. A tick that continues a run counts as a success, so a job whose runs
+/// all fail would seem to recover in each that needs several ticks.
+const CHECKING_TIME: Duration = Duration::from_secs(20);
+
+const EXHAUSTED: &str = "stopped at `max-delete`, and left the other expired rows to the next run";
+
+#[derive(Debug)]
+pub(crate) struct Run<'a> {
+    config: &'a Config,
+    security: &'a Security<'a>,
+    now: TimestampMs,
+    sweep: Sweep<'a>,
+    /// Present if the job has `max-delete`.
+    guards: Option<Guards>,
+}
+
+impl<'a> Run<'a> {
+    pub(crate) fn resume(
+        host: &mut impl Host,
+        config: &'a Config,
+        security: &'a Security<'a>,
+        now: TimestampMs,
+        mut sweep: Sweep<'a>,
+    ) -> Result<Self, Failure> {
+        let mut guards = None;
+        // The budget decides whether the run may delete, because a cursor can be lost or outdated.
+        if let Some(left) = sweep.budget.as_ref().map(Budget::left) {
+            let found = sweep.guards(host)?;
+            sweep.spare_uncounted(guards.insert(found));
+            match (&sweep.cursor.stage, left) {
+                (Stage::Survey(_), Some(_)) => sweep.cursor.stage = Stage::Sweep,
+                (Stage::Sweep, None) => {
+                    let survey = Survey::new(host, &sweep.walker)?;
+                    sweep.cursor.stage = Stage::Survey(Box::new(survey));
+                }
+                _ => {}
+            }
+        }
+        sweep.prepare(host)?;
+        Ok(Self {
+            config,
+            security,
+            now,
+            sweep,
+            guards,
+        })
+    }
+
+    pub(crate) fn tick(mut self, host: &mut impl Host) -> Result<Report, Failure> {
+        let first = self.sweep.cursor.clone();
+        let result = self.work(host);
+        let done = self.sweep.cursor.deleted - first.deleted;
+        if done > 0 {
+            host.count("deleted_rows", done);
+        }
+        let failure = match result {
+            Ok(Some(end)) => return self.finish(host, end, done),
+            Ok(None) => None,
+            Err(failure) => Some(failure),
+        };
+        if let Some(budget) = &mut self.sweep.budget {
+            budget.settle(host)?;
+        }
+        match failure {
+            None => {}
+            Some(failure @ Failure::Reject(_)) if done == 0 => return Err(failure),
+            Some(failure) if !self.sweep.cursor.is_ahead_of(&first) => return Err(failure),
+            // A failure would lose this tick's count and position. If it persists, a later tick
+            // meets it without advancing.
+            Some(Failure::Reject(reason) | Failure::Retry(Retry { reason, .. })) => {
+                host.warn(&format!("stopped early: {reason}"));
+            }
+        }
+        self.sweep.cursor.save(host)?;
+        Ok(self.progress(host).unfinished(done))
+    }
+
+    /// Works until the run ends or the tick's time is up.
+    fn work(&mut self, host: &mut impl Host) -> Result<Option<End>, Failure> {
+        let deleting = Deadline::after(host, DELETING_TIME);
+        let checking = Deadline::after(host, CHECKING_TIME);
+        loop {
+            if let Some(end) = self.step(host)? {
+                return Ok(Some(end));
+            }
+            let cursor = &self.sweep.cursor;
+            let deadline = match cursor.stage {
+                Stage::Sweep if !cursor.is_failing_so_far() => deleting,
+                _ => checking,
+            };
+            if deadline.has_passed(host) {
+                return Ok(None);
+            }
+        }
+    }
+
+    fn step(&mut self, host: &mut impl Host) -> Result<Option<End>, Failure> {
+        let Sweep { walker, cursor, .. } = &mut self.sweep;
+        match &mut cursor.stage {
+            Stage::Survey(_) => self.survey(host),
+            Stage::Sweep => {
+                self.sweep.step(host)?;
+                let Sweep { walker, cursor, .. } = &mut self.sweep;
+                if cursor.route.next().is_some() {
+                    return Ok(None);
+                }
+                let mut kept = cursor.kept;
+                kept += walker.kept_elsewhere(host, &cursor.route)?;
+                self.check_times(host, kept)
+            }
+            Stage::FindTime(times) => {
+                times.step(host, walker)?;
+                match times.rows() {
+                    found if found.rows > 0 => self.check_overdue(host),
+                    found => Ok((!found.is_partial).then_some(End::NoReadableTime)),
+                }
+            }
+            Stage::FindOverdue(at, tally) => {
+                let age = self.config.max_overdue.unwrap_or_default();
+                tally.step(host, &overdue_walker(walker, self.config, *at)?)?;
+                Ok(match tally.expired() {
+                    overdue if overdue.is_partial => None,
+                    overdue if overdue.rows == 0 => Some(End::Complete),
+                    overdue => Some(End::Overdue(overdue.rows, age)),
+                })
+            }
+        }
+    }
+
+    fn survey(&mut self, host: &mut impl Host) -> Result<Option<End>, Failure> {
+        let Sweep {
+            walker,
+            cursor,
+            budget,
+            ..
+        } = &mut self.sweep;
+        let (Stage::Survey(survey), Some(budget), Some(guards), Some(limit)) = (
+            &mut cursor.stage,
+            budget,
+            &self.guards,
+            self.config.max_delete,
+        ) else {
+            return Err(Failure::Reject("the cursor is damaged".to_owned()));
+        };
+        let approval = budget.approval();
+        match survey.step(host, (walker, guards), limit, approval)? {
+            None => Ok(None),
+            Some(Finding::Nothing(kept)) => self.check_times(host, kept),
+            Some(Finding::Allowed(rows)) => {
+                budget.grant(rows);
+                cursor.stage = Stage::Sweep;
+                Ok(None)
+            }
+            Some(Finding::TooMany { found, size }) => {
+                budget.refuse(host, found)?;
+                Ok(Some(End::OverLimit {
+                    limit,
+                    approval,
+                    found,
+                    size,
+                }))
+            }
+        }
+    }
+
+    /// Starts the stage after the sweep, which has kept these rows.
+    fn check_times(&mut self, host: &impl Host, kept: Kept) -> Result<Option<End>, Failure> {
+        let Sweep { walker, cursor, .. } = &mut self.sweep;
+        let end = if cursor.deleted == 0 && kept.are_only_unreadable() {
+            cursor.stage = Stage::FindTime(Counter::times(host, walker)?);
+            None
+        } else {
+            self.check_overdue(host)?
+        };
+        self.sweep.cursor.kept = kept;
+        Ok(end)
+    }
+
+    /// Starts the last stage. It measures from now, so that a run which takes too long is behind.
+    fn check_overdue(&mut self, host: &impl Host) -> Result<Option<End>, Failure> {
+        if self.config.max_overdue.is_none() {
+            return Ok(Some(End::Complete));
+        }
+        let walker = overdue_walker(&self.sweep.walker, self.config, self.now)?;
+        self.sweep.cursor.stage = Stage::FindOverdue(self.now, Tally::new(host, &walker)?);
+        Ok(None)
+    }
+
+    fn finish(mut self, host: &mut impl Host, end: End, done: u64) -> Result<Report, Failure> {
+        let Sweep { walker, cursor, .. } = &self.sweep;
+        let mut warnings = Vec::from_iter(cursor.is_exhausted.then_some(EXHAUSTED));
+        if cursor.deleted == 0 && self.security.hides_all_rows(host)? {
+            warnings.push(SEES_NO_ROW);
+        }
+        warnings.iter().for_each(|warning| host.warn(warning));
+        if !matches!(end, End::OverLimit { .. }) {
+            cursor.kept.publish(host, &walker.statements.target.name);
+            if let Some(budget) = &mut self.sweep.budget {
+                budget.close(host)?;
+            }
+        }
+        Cursor::clear(host);
+        let progress = self.progress(host);
+        Progress {
+            warnings,
+            ..progress
+        }
+        .finished(end, done)
+    }
+
+    fn progress(&self, host: &impl Host) -> Progress<'_> {
+        let (statements, cursor) = (&self.sweep.walker.statements, &self.sweep.cursor);
+        Progress {
+            job: host.plugin(),
+            table: &statements.target.name,
+            column: &statements.target.column.name,
+            ttl: self.config.ttl,
+            cutoff: statements.cutoff,
+            deleted: cursor.deleted,
+            kept: cursor.kept,
+            first_fault: cursor.faults.first.as_deref(),
+            warnings: Vec::new(),
+        }
+    }
+}
+
+/// A walker for which a row has expired if it is overdue, even if it is protected.
+fn overdue_walker<'a>(
+    walker: &Walker<'a>,
+    config: &Config,
+    now: TimestampMs,
+) -> Result<Walker<'a>, Failure> {
+    let age = config.ttl + config.max_overdue.unwrap_or_default();
+    Walker::new(walker.db, walker.statements.target, now, age)
+}

@@ -1,0 +1,170 @@
+//! Counts rows one window at a time, so that no statement is long and a later tick can continue.
+
+use std::time::Duration;
+
+use aedile_plugin::sql::Error;
+use aedile_plugin::{Failure, Host};
+use serde::{Deserialize, Serialize};
+
+use crate::counts::{Count, Kept};
+use crate::pace::{MAX_SPAN, SLOW_STEP};
+use crate::range::Range;
+use crate::walk::{Census, Route, Walker};
+
+/// A window starts small, in case `where` is slow.
+const FIRST_SPAN: u64 = 1000;
+/// It starts with this if each row may cost a scan of another table, and never has less.
+const MIN_SPAN: u64 = 16;
+/// A faster window makes the next one larger.
+const FAST_STEP: Duration = Duration::from_millis(400);
+/// The most rows without a time that count towards the size of a table without a key.
+const MAX_TIMELESS_ROWS: u64 = 1_000_000;
+
+/// Adds up a figure for each window of a route.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Scan<T> {
+    route: Route,
+    span: u64,
+    total: T,
+}
+
+impl<T: Default + std::ops::AddAssign> Scan<T> {
+    fn new(route: Route) -> Self {
+        Self {
+            route,
+            span: FIRST_SPAN,
+            total: T::default(),
+        }
+    }
+
+    fn is_done(&self) -> bool {
+        self.route.next().is_none()
+    }
+
+    fn step(
+        &mut self,
+        host: &impl Host,
+        walker: &Walker<'_>,
+        read: impl FnOnce(&Range) -> Result<T, Error>,
+    ) -> Result<(), Failure> {
+        let left = host.wall_left();
+        let result = self.read_window(host, walker, read);
+        let span = match left.saturating_sub(host.wall_left()) {
+            time if time > SLOW_STEP => self.span / 4,
+            time if time < FAST_STEP && result.is_ok() => self.span.saturating_mul(2),
+            _ => self.span,
+        };
+        self.span = span.clamp(MIN_SPAN, MAX_SPAN);
+        result
+    }
+
+    fn read_window(
+        &mut self,
+        host: &impl Host,
+        walker: &Walker<'_>,
+        read: impl FnOnce(&Range) -> Result<T, Error>,
+    ) -> Result<(), Failure> {
+        let Some(range) = self.route.next() else {
+            return Ok(());
+        };
+        let coverage = self.route.coverage;
+        let end = walker.position(host, &walker.statements.position_after(range, self.span))?;
+        if let Some(window) = walker.window(host, &mut self.route, end)? {
+            self.total += read(&window.range)?;
+            self.route.pass(window);
+        } else if self.route.coverage != coverage {
+            self.total = T::default();
+        }
+        Ok(())
+    }
+
+    fn count(&self, rows: u64) -> Count {
+        Count {
+            rows,
+            is_partial: !self.is_done(),
+        }
+    }
+}
+
+/// Counts the rows that a sweep would delete, and those that it would keep.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Tally(Scan<Census>);
+
+impl Tally {
+    pub(crate) fn new(host: &impl Host, walker: &Walker<'_>) -> Result<Self, Failure> {
+        Ok(Self(Scan::new(walker.route(host)?)))
+    }
+
+    /// For guards that no index serves.
+    pub(crate) fn with_small_windows(self) -> Self {
+        Self(Scan {
+            span: MIN_SPAN,
+            ..self.0
+        })
+    }
+
+    pub(crate) fn step(&mut self, host: &impl Host, walker: &Walker<'_>) -> Result<(), Failure> {
+        (self.0).step(host, walker, |window| walker.census(host, window))
+    }
+
+    pub(crate) fn expired(&self) -> Count {
+        self.0.count(self.0.total.expired)
+    }
+
+    pub(crate) fn kept(&self, host: &impl Host, walker: &Walker<'_>) -> Result<Kept, Error> {
+        let mut kept = self.0.total.kept();
+        kept.protected = self.0.count(kept.protected.rows);
+        kept.unreadable = self.0.count(kept.unreadable.rows);
+        kept += walker.kept_elsewhere(host, &self.0.route)?;
+        Ok(kept)
+    }
+}
+
+/// Counts rows whether or not they meet `where`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Counter {
+    counted: Counted,
+    scan: Scan<u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Counted {
+    AllRows,
+    ReadableTimes,
+}
+
+impl Counter {
+    /// Counts the table's rows.
+    pub(crate) fn size(host: &impl Host, walker: &Walker<'_>) -> Result<Self, Error> {
+        let Walker { db, statements } = walker;
+        let scan = match statements.target.key {
+            Some(_) => Scan::new(walker.route_by_key(host)?),
+            None => Scan {
+                total: db.count(host, &statements.size_before_times(MAX_TIMELESS_ROWS))?,
+                ..Scan::new(walker.route_over_times(host)?)
+            },
+        };
+        let counted = Counted::AllRows;
+        Ok(Self { counted, scan })
+    }
+
+    /// Counts the times that can be read, and do not mean "never".
+    pub(crate) fn times(host: &impl Host, walker: &Walker<'_>) -> Result<Self, Error> {
+        Ok(Self {
+            counted: Counted::ReadableTimes,
+            scan: Scan::new(walker.route_over_times(host)?),
+        })
+    }
+
+    pub(crate) fn step(&mut self, host: &impl Host, walker: &Walker<'_>) -> Result<(), Failure> {
+        let (Walker { db, statements }, counted) = (walker, self.counted);
+        self.scan.step(host, walker, |window| match counted {
+            Counted::AllRows => db.count(host, &statements.size(window)),
+            Counted::ReadableTimes => db.count(host, &statements.times(window)),
+        })
+    }
+
+    pub(crate) fn rows(&self) -> Count {
+        self.scan.count(self.scan.total)
+    }
+}

@@ -1,0 +1,75 @@
+//! Counts what a run would delete, and as much of the table as `max-delete` needs to judge that.
+
+use aedile_plugin::{Failure, Host};
+use serde::{Deserialize, Serialize};
+
+use crate::counts::{Count, Kept};
+use crate::guards::{Guards, Selection};
+use crate::limit::{Judgement, Limit};
+use crate::scan::{Counter, Tally};
+use crate::walk::Walker;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Survey {
+    selection: Selection,
+    tally: Tally,
+    size: Option<Counter>,
+}
+
+/// How a survey ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Finding {
+    /// No row can be deleted, and these are kept.
+    Nothing(Kept),
+    /// The run may delete up to this many rows.
+    Allowed(u64),
+    TooMany {
+        found: u64,
+        size: u64,
+    },
+}
+
+impl Survey {
+    pub(crate) fn new(host: &impl Host, walker: &Walker<'_>) -> Result<Self, Failure> {
+        Ok(Self {
+            selection: Selection::Indexed,
+            tally: Tally::new(host, walker)?,
+            size: None,
+        })
+    }
+
+    /// Reads one window, or decides.
+    pub(crate) fn step(
+        &mut self,
+        host: &impl Host,
+        (walker, guards): (&Walker<'_>, &Guards),
+        limit: Limit,
+        approval: Option<u64>,
+    ) -> Result<Option<Finding>, Failure> {
+        let guarded = guards.for_counting(walker, self.selection);
+        let found = self.tally.expired();
+        if found.is_partial {
+            self.tally.step(host, &guarded)?;
+            return Ok(None);
+        }
+        if found.rows == 0 {
+            return Ok(Some(Finding::Nothing(self.tally.kept(host, walker)?)));
+        }
+        let size = (self.size.as_ref()).map_or(Count::exactly(0).or_more(), Counter::rows);
+        match (limit.judge(found.rows, approval, size), &mut self.size) {
+            (Judgement::Within(rows), _) => return Ok(Some(Finding::Allowed(rows))),
+            (Judgement::NeedsSize, Some(size)) => size.step(host, walker)?,
+            (Judgement::NeedsSize, None) => self.size = Some(Counter::size(host, walker)?),
+            // Keys without an index are slow to test, so they are tested only if they can matter.
+            (Judgement::Exceeded, _) if guards.has_more_than(self.selection) => {
+                self.tally = Tally::new(host, walker)?.with_small_windows();
+                self.selection = Selection::All;
+            }
+            (Judgement::Exceeded, _) => {
+                let (found, size) = (found.rows, size.rows);
+                return Ok(Some(Finding::TooMany { found, size }));
+            }
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,163 @@
+//! `max-delete`.
+
+use std::fs;
+
+use aedile_tests_support::databases::Kind;
+use aedile_tests_support::environment::BOUND;
+use aedile_tests_support::wait::{clock, until};
+use serde_json::json;
+
+use super::fixture::{Fixture, OLD, REFUSED};
+
+aedile_tests_support::for_each_database!(
+    an_approval_serves_one_run,
+    a_share_is_of_the_rows_that_the_table_has_now,
+    a_row_with_a_recent_reply_does_not_count,
+);
+aedile_tests_support::for_each_server!(
+    a_table_without_a_key_is_measured_with_its_nulls,
+    a_login_that_only_reads_the_child_sees_its_protection,
+);
+
+async fn an_approval_serves_one_run(kind: Kind) {
+    let mut fixture = Fixture::new(kind).await;
+    fixture.fill(300, "n <= 264").await;
+    let job = json!({"max-delete": 15});
+    fixture.deploy(0, &job, &["--on-demand"]).await;
+    let reason = fixture.fail().await;
+    let command = format!("aedile plugin keys set {} allow 264", fixture.job());
+    assert!(
+        reason.contains(&command) && reason.contains(" 15 "),
+        "{reason}"
+    );
+    for too_little in ["263", "all"] {
+        fixture.approve(too_little);
+        fixture.fail().await;
+    }
+    assert_eq!(fixture.rows("t").await.len(), 300);
+
+    fixture.approve("300");
+    assert_eq!(fixture.run()["request"]["done_items"], 264);
+    fixture.sql(&format!("UPDATE t SET seen = {OLD}")).await;
+    fixture.fail().await;
+    assert_eq!(fixture.rows("t").await.len(), 36);
+}
+
+#[tokio::test]
+async fn the_printed_approval_suffices_although_more_rows_have_expired() {
+    let mut fixture = Fixture::new(Kind::Sqlite).await;
+    fixture.fill(3, "true").await;
+    let job = json!({"max-delete": 1, "ttl": "0s"});
+    fixture.deploy(0, &job, &["--on-demand"]).await;
+    fixture.fail().await;
+    fixture.sql("INSERT INTO t VALUES (4, datetime())").await;
+    let expiry = clock().unix().0 + 2000;
+    let has_expired = async || (clock().unix().0 > expiry).then_some(());
+    until("the row has expired", BOUND, has_expired).await;
+    fixture.approve("3");
+    assert_eq!(fixture.run()["request"]["done_items"], 3);
+    assert_eq!(fixture.run()["request"]["done_items"], 1);
+}
+
+async fn a_share_is_of_the_rows_that_the_table_has_now(kind: Kind) {
+    let mut fixture = Fixture::new(kind).await;
+    fixture.fill(5000, "n <= 150").await;
+    let analyze = match kind {
+        Kind::Mariadb => "ANALYZE TABLE t",
+        _ => "ANALYZE t",
+    };
+    (fixture.sql(&format!("{analyze}; DELETE FROM t WHERE n >= 3000"))).await;
+    let job = json!({"max-delete": "5%"});
+    fixture.deploy(0, &job, &["--on-demand"]).await;
+    let reason = fixture.fail().await;
+    assert!(reason.contains("149 rows (5% of 2999 rows)"), "{reason}");
+    fixture.sql("INSERT INTO t VALUES (3000, NULL)").await;
+    assert_eq!(fixture.run()["request"]["done_items"], 150);
+}
+
+async fn a_table_without_a_key_is_measured_with_its_nulls(kind: Kind) {
+    let mut fixture = Fixture::new(kind).await;
+    fixture.fill(10, "n <= 4").await;
+    fixture
+        .sql(
+            "CREATE TABLE log AS SELECT * FROM t; CREATE INDEX by_time ON log (seen);
+             UPDATE log SET seen = NULL WHERE n > 7",
+        )
+        .await;
+    let job = |limit| json!({"table": "log", "max-delete": limit, "batch-size": 1});
+    fixture.deploy(0, &job("39%"), &["--on-demand"]).await;
+    fixture.fail().await;
+    assert_eq!(fixture.expire(&job("40%")).await, 4);
+}
+
+async fn a_row_with_a_recent_reply_does_not_count(kind: Kind) {
+    let mut fixture = Fixture::new(kind).await;
+    fixture.fill(21, "n <= 11").await;
+    fixture
+        .sql(
+            "CREATE TABLE post (n bigint PRIMARY KEY, parent bigint, seen LOCAL_TIME,
+                 FOREIGN KEY (parent) REFERENCES post (n));
+             INSERT INTO post SELECT n, CASE WHEN n > 11 THEN n - 11 END, seen FROM t ORDER BY n",
+        )
+        .await;
+    let job = json!({"table": "post", "max-delete": 1});
+    assert_eq!(fixture.expire(&job).await, 1);
+}
+
+async fn a_login_that_only_reads_the_child_sees_its_protection(kind: Kind) {
+    let mut fixture = Fixture::new(kind).await;
+    fixture.fill(20, "true").await;
+    fixture
+        .sql(
+            "CREATE TABLE child (n bigint, FOREIGN KEY (n) REFERENCES t (n));
+             INSERT INTO child SELECT n FROM t WHERE n > 2",
+        )
+        .await;
+    let grants = ["SELECT, DELETE ON t", "SELECT ON child"];
+    fixture.configure("", &fixture.app.role(&grants).await.unwrap(), "");
+    assert_eq!(fixture.expire(&json!({"max-delete": 2})).await, 2);
+}
+
+#[tokio::test]
+async fn rows_that_match_only_after_the_count_stay_within_the_limit() {
+    let mut fixture = Fixture::new(Kind::Sqlite).await;
+    fixture.fill(100, "true").await;
+    fixture
+        .sql(
+            "CREATE TABLE holds AS SELECT n FROM t WHERE n > 5;
+             CREATE TRIGGER slip AFTER DELETE ON t BEGIN DELETE FROM holds; END",
+        )
+        .await;
+    let job = json!({"where": "n NOT IN (SELECT n FROM holds)", "max-delete": 12});
+    assert_eq!(fixture.expire(&job).await, 12);
+    fixture.fail().await;
+    assert_eq!(fixture.rows("t").await.len(), 88);
+}
+
+#[tokio::test]
+async fn a_bad_limit_is_refused_with_its_line() {
+    let mut fixture = Fixture::new(Kind::Sqlite).await;
+    fixture.lead().await;
+    let path = fixture.dir.path().join("jobs.toml");
+    let start = "[[job]]\nname = 'row-ttl.t'\n[job.config]\n\
+        database = 'app'\ntable = 't'\ncolumn = 'seen'\nttl = '1d'";
+    for limit in [
+        "max-delete = 0",
+        "max-delete = 0.05",
+        "max-delete = '150%'",
+        "max-delete = true",
+        "max-overdue = 2",
+        "max-overdue = '2'",
+        "row-security = 'yes'",
+    ] {
+        fs::write(&path, format!("{start}\n{limit}\n")).unwrap();
+        let apply = [
+            "apply",
+            path.to_str().unwrap(),
+            "--grant=sql.execute",
+            "--yes",
+        ];
+        let report = fixture.json(REFUSED, &apply);
+        assert_eq!(report["mistakes"][0]["line"], 8, "{report}");
+    }
+}
