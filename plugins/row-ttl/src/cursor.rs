@@ -93,7 +93,6 @@ impl Cursor {
     pub(crate) fn is_ahead_of(&self, earlier: &Self) -> bool {
         self.stage != earlier.stage
             || self.route != earlier.route
-            || self.deleted > earlier.deleted
             || self.pace.is_smaller_than(earlier.pace)
     }
 

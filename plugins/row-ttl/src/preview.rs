@@ -101,10 +101,7 @@ impl Preview<'_> {
                 "deletes set references to null or their default in",
                 Action::Reset,
             ),
-            (
-                "a row is kept while it is referred to from",
-                Action::Restrict,
-            ),
+            ("deletes are prevented by references from", Action::Restrict),
             (
                 "this login cannot see whether deletes cascade to",
                 Action::Unknown,

@@ -69,7 +69,8 @@ impl<'a> Run<'a> {
 
     pub(crate) fn tick(mut self, host: &mut impl Host) -> Result<Report, Failure> {
         let first = self.sweep.cursor.clone();
-        let result = self.work(host);
+        let checking = Deadline::after(host, CHECKING_TIME);
+        let result = self.work(host, checking);
         let done = self.sweep.cursor.deleted - first.deleted;
         if done > 0 {
             host.count("deleted_rows", done);
@@ -82,24 +83,26 @@ impl<'a> Run<'a> {
         if let Some(budget) = &mut self.sweep.budget {
             budget.settle(host)?;
         }
-        match failure {
-            None => {}
-            Some(failure @ Failure::Reject(_)) if done == 0 => return Err(failure),
-            Some(failure) if !self.sweep.cursor.is_ahead_of(&first) => return Err(failure),
-            // A failure would lose this tick's count and position. If it persists, a later tick
-            // meets it without advancing.
-            Some(Failure::Reject(reason) | Failure::Retry(Retry { reason, .. })) => {
-                host.warn(&format!("stopped early: {reason}"));
+        if let Some(failure) = failure {
+            // A failure would lose this tick's count and position, and a smaller window may succeed
+            // where one has timed out. If the cause persists, a later tick meets it without advancing.
+            let may_have_timed_out = checking.has_passed(host);
+            let has_advanced = self.sweep.cursor.is_ahead_of(&first);
+            match &failure {
+                Failure::Retry(_) if has_advanced && may_have_timed_out => {}
+                _ if done > 0 => {}
+                _ => return Err(failure),
             }
+            let (Failure::Reject(reason) | Failure::Retry(Retry { reason, .. })) = failure;
+            host.warn(&format!("stopped early: {reason}"));
         }
         self.sweep.cursor.save(host)?;
         Ok(self.progress(host).unfinished(done))
     }
 
     /// Works until the run ends or the tick's time is up.
-    fn work(&mut self, host: &mut impl Host) -> Result<Option<End>, Failure> {
+    fn work(&mut self, host: &mut impl Host, checking: Deadline) -> Result<Option<End>, Failure> {
         let deleting = Deadline::after(host, DELETING_TIME);
-        let checking = Deadline::after(host, CHECKING_TIME);
         loop {
             if let Some(end) = self.step(host)? {
                 return Ok(Some(end));
@@ -220,13 +223,13 @@ impl<'a> Run<'a> {
                 budget.close(host)?;
             }
         }
-        Cursor::clear(host);
-        let progress = self.progress(host);
-        Progress {
+        let progress = Progress {
             warnings,
-            ..progress
-        }
-        .finished(end, done)
+            ..self.progress(host)
+        };
+        let report = progress.finished(end, done)?;
+        Cursor::clear(host);
+        Ok(report)
     }
 
     fn progress(&self, host: &impl Host) -> Progress<'_> {
