@@ -154,7 +154,7 @@ fn is_task(request: &Request) -> bool {
         Some("deploy" | "import" | "plan" | "check" | "backups" | "undelete") => true,
         Some("objects") => last == "explain",
         Some("plugins") => [
-            "set", "rollback", "grant", "revoke", "reset", "remove", "export",
+            "set", "rollback", "promote", "grant", "revoke", "reset", "remove", "export",
         ]
         .contains(&last),
         _ => false,

@@ -14,18 +14,14 @@ use aedile_runtime::{Builtin, DatabaseAccess, HttpAccess, OrphanOptions, RunLimi
 use aedile_storage::{StorageUri, Store, StoreOptions};
 use aedile_supply::{Bundle, Trust};
 
+use crate::change::Draft;
 use crate::edit::existing;
 use crate::in_force::Nodes;
-use crate::listing::Listing;
 use crate::module::job_module;
 use crate::report::VersionRole;
 use crate::settings::add_missing;
-use crate::standing::notices::{Effect, notice};
 use crate::version_settings::VersionSettings;
-use crate::{
-    Author, Change, Editor, Error, Report, Settings, check_name, deploy, older_nodes, review,
-    standby,
-};
+use crate::{Author, Change, Editor, Error, Report, check_name, deploy, review};
 
 /// A cluster to operate on. Each operation opens and closes its own connections.
 #[derive(Clone, Debug)]
@@ -35,7 +31,7 @@ pub struct Cluster {
     pub url: MetaUrl,
     /// How the log's dialect is chosen.
     pub dialect: DialectOptions,
-    /// The object store. Only [`Cluster::usage`] and operations on a deployed module need it.
+    /// The object store. Only [`Cluster::usage`], preflights and operations on a deployed module need it.
     pub storage: Option<StorageUri>,
     /// The store of PicoMQ's write-ahead log if it is another one, for [`Cluster::restore`].
     pub wal: Option<StorageUri>,
@@ -112,13 +108,16 @@ impl Cluster {
     /// Validates a change and writes it as a new revision. Use [`rollout::wait`](crate::rollout::wait)
     /// to wait for the nodes to apply it.
     ///
+    /// If it gives a plugin that can delete or send another configuration, the report has the
+    /// [preflight](Report::preflight) of that configuration, or a note that says why not.
+    ///
     /// Modules are compiled, and their [schemas](crate::schema::check) evaluated, in this
     /// process. Use a separate process for modules that you do not trust.
     ///
     /// # Errors
     /// The change is invalid or conflicts with another, or the database or store fails.
     pub async fn apply(&self, change: Change, author: &Author) -> Result<Report, Error> {
-        self.change(change, author, Mode::Write).await
+        Draft::new(self, change, author).await?.write().await
     }
 
     /// Validates a change and reports its effect without writing it.
@@ -126,75 +125,7 @@ impl Cluster {
     /// # Errors
     /// As for [`Cluster::apply`].
     pub async fn dry_run(&self, change: Change, author: &Author) -> Result<Report, Error> {
-        self.change(change, author, Mode::DryRun).await
-    }
-
-    async fn change(&self, change: Change, author: &Author, mode: Mode) -> Result<Report, Error> {
-        let (name, step) = match change {
-            Change::Deploy(request) => Step::install(deploy::Upload::deploy(self, request)?),
-            Change::Import(request) => Step::install(deploy::Upload::import(self, request)?),
-            Change::Set(name, settings) => (name, Step::Set(settings)),
-            Change::Reset(name) => (name, Step::Reset),
-            Change::Edit(name, edit) => (name, Step::Edit(edit)),
-        };
-        let defaults = match (self.builtin_defaults(check_name(&name)?)?, &step) {
-            (None, Step::Set(settings)) if settings.config.is_some() => {
-                standby::defaults(self, &name)?
-            }
-            (defaults, _) => defaults,
-        };
-        let log = self.open_log().await?;
-        let mut result = async {
-            let editor = self.editor(&log, &name, author, defaults).await?;
-            let mut report = match &step {
-                Step::Install(upload) => upload.draft(self, &editor).await?,
-                Step::Set(settings) => Box::pin(self.draft_settings(&editor, settings)).await?,
-                Step::Reset => self.draft_reset(&editor)?,
-                Step::Edit(crate::Edit::Rollback(to)) if self.storage.is_some() => {
-                    Box::pin(crate::rollback::with_preflight(self, &editor, *to)).await?
-                }
-                Step::Edit(edit) => editor.draft_edit(edit)?,
-            };
-            // A built-in plugin's first revision would displace a file that uses its name.
-            let disabled = self
-                .builtins
-                .iter()
-                .any(|builtin| builtin.name == name && !builtin.settings.enabled);
-            if disabled && report.follows == Some(0) {
-                crate::rollout::check_name_is_free(self, &name).await?;
-            }
-            editor.describe(&mut report);
-            report.listing = Listing::of(&log.view().state);
-            match (step, mode) {
-                (Step::Install(_), Mode::DryRun) => {
-                    let notes = older_nodes::notes(&log, &report).await;
-                    report.notes.extend(notes);
-                    Ok(report)
-                }
-                (_, Mode::DryRun) => Ok(Report {
-                    follows: None,
-                    ..report
-                }),
-                (Step::Install(upload), Mode::Write) => {
-                    Box::pin(upload.install(self, &editor, report)).await
-                }
-                (_, Mode::Write) => Box::pin(editor.write(report)).await,
-            }
-        }
-        .await;
-        let report = match &mut result {
-            Ok(report) => Some(report),
-            Err(Error::StillGranted(report)) => Some(&mut **report),
-            Err(_) => None,
-        };
-        if let Some(report) = report {
-            let notice = Box::pin(notice(self, &log, Effect::of(report.outcome))).await;
-            report
-                .notes
-                .extend(notice.map(|text| format!("warning: {text}")));
-        }
-        log.close().await;
-        result
+        Draft::new(self, change, author).await?.dry_run().await
     }
 
     /// An editor that starts from the leader's settings for a built-in plugin, or else from `defaults`.
@@ -212,7 +143,7 @@ impl Cluster {
         Ok(Editor::new(log, name, author, defaults)?.with_default_run_limits(run_limits))
     }
 
-    fn draft_reset(&self, editor: &Editor<'_>) -> Result<Report, Error> {
+    pub(crate) fn draft_reset(&self, editor: &Editor<'_>) -> Result<Report, Error> {
         let name = editor.name;
         editor.draft_latest(|number, latest| {
             let base = editor.base(None, VersionRole::Live);
@@ -414,20 +345,6 @@ impl Cluster {
                 .map(|plugin| plugin.bytes)
                 .or_else(|| job_module(name)),
         }
-    }
-}
-
-/// A change after the checks that need no database.
-enum Step {
-    Install(Box<deploy::Upload>),
-    Set(Settings),
-    Reset,
-    Edit(crate::Edit),
-}
-
-impl Step {
-    fn install(upload: deploy::Upload) -> (String, Self) {
-        (upload.name().to_owned(), Self::Install(Box::new(upload)))
     }
 }
 

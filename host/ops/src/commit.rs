@@ -143,7 +143,7 @@ impl Editor<'_> {
         report.previous = None;
         report.previous_run_limits = RunLimits::default();
         report.first_tick = None;
-        report.preflight = None;
+        report.preflight.take_if(|_| !report.needs_preview);
         if let Some(live) = report.live_draft.take() {
             let mut options = WriteOptions::default();
             options.run_limits = Some(live.run_limits);

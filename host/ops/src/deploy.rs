@@ -320,7 +320,14 @@ impl Upload {
     /// Has the module validate a record, without a tick.
     pub(crate) async fn validate(&self, cluster: &Cluster, record: &Record) -> Result<(), Error> {
         let Module { engine, bytes, .. } = &*self.module;
-        Box::pin(revalidate(cluster, engine, bytes.clone(), record)).await
+        Box::pin(revalidate(
+            cluster,
+            engine,
+            &self.name,
+            bytes.clone(),
+            record,
+        ))
+        .await
     }
 
     pub(crate) async fn first_tick(
@@ -328,10 +335,10 @@ impl Upload {
         cluster: &Cluster,
         record: &Record,
     ) -> Result<Preflight, Error> {
+        let (inspection, workers) = (&self.module.inspection, cluster.clock.workers());
         let candidate = Candidate {
             bytes: self.module.bytes.clone(),
-            settings: check_manifest(&self.module.inspection, record, cluster.clock.workers())
-                .await?,
+            settings: check_manifest(&self.name, inspection, record, workers).await?,
         };
         let options = RuntimeOptions {
             orphans: cluster.orphans,

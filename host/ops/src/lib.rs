@@ -19,6 +19,7 @@
 //! ```
 
 mod account;
+mod change;
 pub mod check;
 mod cluster;
 mod commit;
@@ -46,6 +47,7 @@ mod new_cluster;
 mod node;
 mod older_nodes;
 mod own_schema;
+mod preview;
 mod prune;
 pub mod recovery;
 pub mod removal;
@@ -85,6 +87,7 @@ pub use settings::{Grants, Settings};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::account::{Account, CanaryProgress, Candidate, PluginVersions, Version};
+    pub use crate::change::Draft;
     pub use crate::health::{HealthCounts, describe_counts, listed_jobs};
     pub use crate::jobs::{
         ApplyOptions, Entry, Job, JobOutcome, JobsFile, JobsPlan, Kept, Mistake, Modules, WaitFor,
@@ -94,6 +97,7 @@ pub mod internal {
     pub use crate::new_cluster::{NewCluster, new_cluster};
     pub use crate::node::plan_with_reports;
     pub use crate::own_schema::check_own_schema;
+    pub use crate::preview::{no_preview, previewed_revision};
     pub use crate::removal::modules::{PrunedModules, prune_with_modules};
     pub use crate::runs::requested::{RequestPage, RunTarget, follow_request, request_page};
     pub use crate::runs::search::{RunSearch, known_plugins};

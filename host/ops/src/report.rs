@@ -108,15 +108,15 @@ pub struct Report {
     /// Dry run: the run limits before the change.
     #[serde(skip_serializing_if = "RunLimits::is_empty")]
     pub previous_run_limits: RunLimits,
-    /// Dry run of a deploy: what the module's first tick would do.
+    /// Dry run of a change that has a preflight: what the first tick would do.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub first_tick: Option<Plan>,
-    /// Dry run of a deploy: what that tick says.
+    /// What that tick says. A written change has it if it reconfigures a plugin that can delete or send.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(inline, nullable = false)]
     pub preflight: Option<TickReport>,
-    /// Deploy, import and rollback: what the dry run of the first tick could not exercise.
+    /// What the preflight could not exercise.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(inline)]
     pub not_exercised: Vec<NotExercised>,
@@ -149,9 +149,12 @@ pub struct Report {
     /// Whether it moves the plugin to another lease, at the latest when its canary is promoted.
     #[serde(skip)]
     pub(crate) changes_lease: bool,
-    /// Whether it gives a plugin that can delete or send another configuration.
+    /// Whether the plugin can delete or send, and `record` has another configuration than the live version.
     #[serde(skip)]
     pub(crate) reconfigures_effects: bool,
+    /// Whether it must show what a new configuration would delete or send.
+    #[serde(skip)]
+    pub(crate) needs_preview: bool,
     /// Whether the plugin's last run has failed, so that the change does not make its interval due.
     #[serde(skip)]
     pub(crate) rests: bool,
@@ -254,6 +257,7 @@ impl Report {
             stops_plugin: false,
             changes_lease: false,
             reconfigures_effects: false,
+            needs_preview: false,
             rests: false,
             had_candidate: false,
             live_beside_candidate: None,

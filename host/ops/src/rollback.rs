@@ -1,6 +1,6 @@
 //! Drafts and checks an operator's rollback.
 
-use aedile_runtime::control::{self, Action, grant_command, missing_grants};
+use aedile_runtime::control::{self, Action, Record, grant_command, missing_grants};
 use aedile_runtime::internal::{knows_state, state_version};
 
 use crate::deploy::Upload;
@@ -40,6 +40,20 @@ pub(crate) async fn with_preflight(
     Ok(report)
 }
 
+/// Whether a drafted rollback returns to the settings in the nodes' files.
+fn is_local(editor: &Editor<'_>, report: &Report) -> bool {
+    let target = report.record.of.unwrap_or(0);
+    control::uses_local_settings(&editor.log.view().state, editor.name, target)
+}
+
+/// The settings that run after a drafted rollback.
+pub(crate) fn restored<'a>(editor: &'a Editor<'_>, report: &'a Report) -> &'a Record {
+    match &editor.defaults {
+        Some(defaults) if is_local(editor, report) => defaults,
+        _ => &report.record,
+    }
+}
+
 async fn preflight(
     cluster: &Cluster,
     editor: &Editor<'_>,
@@ -51,13 +65,10 @@ async fn preflight(
         rollout::check_name_is_free(cluster, name).await?;
     }
     let target = report.record.of.unwrap_or(0);
-    let is_local = control::uses_local_settings(&editor.log.view().state, name, target);
-    let record = match &editor.defaults {
-        Some(defaults) if is_local => defaults,
-        _ => &report.record,
-    };
+    let is_local = is_local(editor, report);
+    let record = restored(editor, report);
     let module = Upload::restore(cluster, name, &record.module).await?;
-    let lacks_approval = |it: &control::Record| {
+    let lacks_approval = |it: &Record| {
         it.module == record.module && !missing_grants(module.requested(), it).is_empty()
     };
     let revision = control::revision(&editor.log.view().state, name, target).and_then(Result::ok);

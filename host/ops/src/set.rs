@@ -4,12 +4,35 @@ use aedile_runtime::control::{Action, ModuleRef, Record};
 use aedile_runtime::cron_warning;
 use aedile_runtime::internal::{LoadFault, Persistence};
 
+use crate::error::Cause;
 use crate::report::{Refusal, VersionRole};
 use crate::validate::{NotAccepted, revalidate};
 use crate::{Cluster, Editor, Error, ErrorKind, Outcome, Report, Settings, standby};
 
+/// A refusal of a configuration that may have been meant to change only the keys that it has.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "`set` replaces the whole configuration, and the new one lacks `{}`; repeat the keys that you \
+     want to keep, which `aedile plugin show {plugin}` lists",
+    dropped.join("`, `")
+)]
+struct Incomplete {
+    plugin: String,
+    dropped: Vec<String>,
+    source: Cause,
+}
+
 impl Cluster {
     pub(crate) async fn draft_settings(
+        &self,
+        editor: &Editor<'_>,
+        settings: &Settings,
+    ) -> Result<Report, Error> {
+        let drafted = self.draft_validated(editor, settings).await;
+        drafted.map_err(|error| with_dropped_keys(error, editor, settings))
+    }
+
+    async fn draft_validated(
         &self,
         editor: &Editor<'_>,
         settings: &Settings,
@@ -59,7 +82,8 @@ impl Cluster {
             }
             (Err(live), Err(candidate)) => {
                 let (live, candidate) = (crate::describe(&live), crate::describe(&candidate));
-                Err(Error::refused("the change")(format!(
+                let subject = format!("the change to `{}`", editor.name);
+                Err(Error::refused(&subject)(format!(
                     "neither version accepts it. Live version: {live}. Candidate: {candidate}"
                 )))
             }
@@ -83,12 +107,34 @@ impl Cluster {
             ModuleRef::Stored(stored) => Some(self.fetch(stored).await?),
         };
         if let Some(module) = module {
-            revalidate(self, &self.engine()?, module.into(), record).await?;
+            revalidate(self, &self.engine()?, editor.name, module.into(), record).await?;
         }
         if settings.config.is_none() {
             return Ok(standby::Review::default());
         }
         standby::configure(self, editor, record).await
+    }
+}
+
+/// Adds to a refusal which keys of the live configuration the new one lacks.
+fn with_dropped_keys(error: Error, editor: &Editor<'_>, settings: &Settings) -> Error {
+    let (Some(live), Some(config)) = (editor.versions().live, &settings.config) else {
+        return error;
+    };
+    let dropped = live.record.config.keys();
+    let dropped = dropped.filter(|key| !config.contains_key(*key));
+    let dropped = Vec::from_iter(dropped.map(|key| key.escape_debug().to_string()));
+    let is_explained = !dropped.is_empty() && is_refusal(&error);
+    match error {
+        Error::Refused { subject, source } if is_explained => {
+            let plugin = editor.name.to_owned();
+            Error::refused(&subject)(Incomplete {
+                plugin,
+                dropped,
+                source,
+            })
+        }
+        error => error,
     }
 }
 

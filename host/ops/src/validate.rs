@@ -12,11 +12,12 @@ use crate::{Cluster, Error, format, schema};
 
 /// Checks a record against the module's initial memory and configuration schema.
 pub(crate) async fn check_manifest(
+    plugin: &str,
     module: &Inspection,
     record: &Record,
     workers: Workers,
 ) -> Result<PluginSettings, Error> {
-    let name = format!("`{}`", module.manifest.name);
+    let name = format!("`{plugin}`");
     let settings = record.settings().map_err(Error::refused(&name))?;
     let needed = module.minimum_memory;
     let limit = settings.limits.memory as u64;
@@ -44,14 +45,15 @@ pub(crate) async fn check_manifest(
 pub(crate) async fn revalidate(
     cluster: &Cluster,
     engine: &Engine,
+    plugin: &str,
     module: Arc<[u8]>,
     record: &Record,
 ) -> Result<(), Error> {
     let inspection = engine.inspect(&module)?;
-    let settings = check_manifest(&inspection, record, cluster.clock.workers()).await?;
+    let settings = check_manifest(plugin, &inspection, record, cluster.clock.workers()).await?;
     let grants = inspection.manifest.grants.into_iter().collect();
     let valid = ask_plugin(&engine.load(module, &grants).await?, &settings).await;
-    valid.map_err(Error::refused(&format!("`{}`", inspection.manifest.name)))
+    valid.map_err(Error::refused(&format!("`{plugin}`")))
 }
 
 /// Why a plugin has not accepted its settings.

@@ -150,6 +150,7 @@ pub(crate) async fn a_plugin(client: &Client) {
             interval
         );
     }
+    previews(client, order).await;
     let revoked = done(client, &format!("{notes}/revoke"), &grant).await;
     assert_eq!(revoked["record"]["kv_prefixes"], json!([]));
 
@@ -166,6 +167,38 @@ pub(crate) async fn a_plugin(client: &Client) {
     done(client, &format!("{notes}/remove"), &json!({})).await;
     let reset = done(client, "/api/v1/plugins/cleaner/reset", &json!({})).await;
     assert_eq!(reset["record"]["module"], json!({"embedded": true}));
+}
+
+/// Each route that gives a plugin with effects another configuration returns its preflight.
+async fn previews(client: &Client, mut canary: Value) {
+    let post = async |action: &str, body: Value| {
+        done(client, &format!("/api/v1/plugins/notes/{action}"), &body).await
+    };
+    let effect = json!({"grants": ["http.send"]});
+    post("grant", effect.clone()).await;
+    canary["settings"]["config"] = json!({"a": 2});
+    for answer in [
+        done(client, "/api/v1/deploy", &canary).await,
+        post("promote", json!({})).await,
+        post("rollback", json!({})).await,
+        post("set", json!({"settings": {"config": {"a": 3}}})).await,
+    ] {
+        assert_eq!(answer["outcome"], "written");
+        assert_eq!(answer["preflight"]["plugin"], "notes", "{answer}");
+    }
+    let dry = post("rollback", json!({"dry_run": true})).await;
+    assert_eq!(dry["preflight"]["plugin"], "notes", "{dry}");
+    let path = "/api/v1/plugins/notes";
+    assert_eq!(client.get(path).await["live"]["record"]["config"]["a"], 3);
+    for action in ["rollback", "promote", "disable"] {
+        let (path, body) = (
+            format!("{path}/{action}"),
+            json!({"dry_run": true, "force": true}),
+        );
+        refused(client, &path, &body, 400, "`dry_run`").await;
+    }
+    post("rollback", json!({})).await;
+    post("revoke", effect).await;
 }
 
 /// Invalid requests are refused with the reason.

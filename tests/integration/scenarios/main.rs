@@ -27,6 +27,7 @@ mod notices;
 mod parked;
 mod plugin_files;
 mod plugin_state;
+mod previews;
 mod requested;
 mod rollbacks;
 mod run_ids;

@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
-use aedile_ops::internal::{Effect, change_notice};
+use aedile_ops::internal::{Effect, change_notice, no_preview, previewed_revision};
 use aedile_ops::task::{Failure, Task};
 use aedile_ops::{Author, Change, Difference, Edit, Editor, Error, Outcome};
 use aedile_runtime::control;
 use aedile_runtime::internal::{own_heartbeat, own_run_limits};
+use aedile_runtime::plan::{NotExercised, TickReport};
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::name::Name;
@@ -18,7 +20,7 @@ use crate::state::AppState;
 
 const DEFAULT_AUTHOR: &str = "admin API";
 
-// The other edits accept this body too, and ignore `to` and `force`.
+// The other edits accept this body too. They ignore `to` and `force`, and refuse `dry_run`.
 /// A rollback to an earlier revision.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -39,6 +41,23 @@ pub(super) struct EditRequest {
     /// Skip the preflight, which checks the revision like a deploy.
     #[serde(default)]
     force: bool,
+    /// Run the preflight and report its result without writing the rollback.
+    #[serde(default)]
+    dry_run: bool,
+}
+
+impl EditRequest {
+    fn author(&self) -> Result<Author, Problem> {
+        author(self.who.clone(), self.why.clone(), self.revision)
+    }
+
+    fn author_of_write(&self) -> Result<Author, Problem> {
+        if self.dry_run {
+            let text = "`dry_run` applies only to a rollback without `force`";
+            return Err(Problem::bad(text.to_owned()));
+        }
+        self.author()
+    }
 }
 
 /// The result of an action.
@@ -55,6 +74,38 @@ pub(super) struct Done {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(inline, nullable = false)]
     pub(super) live_changes: Option<Vec<Difference>>,
+    /// Rollback and promotion: what the first tick has said in the preflight, if one has run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<TickReport>, inline, nullable = false)]
+    preflight: Option<Value>,
+    /// What that preflight could not exercise.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(inline)]
+    not_exercised: Vec<NotExercised>,
+}
+
+/// The part of a dry run's report that a [`Done`] repeats.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Preview {
+    preflight: Option<Value>,
+    not_exercised: Vec<NotExercised>,
+    notes: Vec<String>,
+}
+
+impl Preview {
+    /// Makes a dry run of an edit in a child process.
+    async fn of(app: &AppState, name: &str, edit: Edit, author: Author) -> Result<Self, Problem> {
+        let task = Task::DryRun(Change::Edit(name.to_owned(), edit), author);
+        let report = super::tasks::report(app, task).await?;
+        serde_json::from_slice(&report).map_err(|error| {
+            Problem::new(
+                500,
+                "failed",
+                format!("the dry run's report is invalid: {error}"),
+            )
+        })
+    }
 }
 
 fn outcomes() -> utoipa::openapi::ObjectBuilder {
@@ -67,18 +118,33 @@ fn outcomes() -> utoipa::openapi::ObjectBuilder {
         "frozen",
         "unfrozen",
         "cleared",
+        "fits",
     ])
 }
 
 impl Done {
     /// The result of an action that writes no revision.
-    pub(super) fn with_note(outcome: &'static str, note: String) -> Json<Self> {
-        Json(Self {
+    pub(super) fn with_notes(outcome: &'static str, notes: Vec<String>) -> Self {
+        Self {
             outcome,
             revision: None,
-            notes: vec![note],
+            notes,
             live_changes: None,
-        })
+            preflight: None,
+            not_exercised: Vec::new(),
+        }
+    }
+
+    /// The same with one note.
+    pub(super) fn with_note(outcome: &'static str, note: String) -> Json<Self> {
+        Json(Self::with_notes(outcome, vec![note]))
+    }
+
+    fn with_preview(mut self, mut preview: Preview) -> Self {
+        preview.notes.retain(|note| !self.notes.contains(note));
+        self.notes.extend(preview.notes);
+        (self.preflight, self.not_exercised) = (preview.preflight, preview.not_exercised);
+        self
     }
 
     /// Adds a warning if this node runs no job, or if no node will back up the change.
@@ -143,14 +209,16 @@ pub(super) fn editor<'a>(
 }
 
 async fn apply(app: &AppState, name: &str, edit: Edit, body: EditRequest) -> ApiResult {
-    let author = author(body.who, body.why, body.revision)?;
+    let author = body.author_of_write()?;
     let report = editor(app, name, &author)?.apply(&edit).await?;
-    let written = report.outcome == Outcome::Written;
+    let outcome = match report.outcome {
+        Outcome::Written => "written",
+        _ => "unchanged",
+    };
     let done = Done {
-        outcome: if written { "written" } else { "unchanged" },
         revision: report.revision.filter(|number| *number > 0),
-        notes: report.notes,
         live_changes: Some(report.live_changes),
+        ..Done::with_notes(outcome, report.notes)
     };
     Ok(Json(done.with_notice(app, Effect::of(report.outcome))))
 }
@@ -177,9 +245,20 @@ pub(super) async fn disable(
 pub(super) async fn promote(
     State(app): App,
     Name(name): Name,
-    Json(body): Json<EditRequest>,
+    Json(mut body): Json<EditRequest>,
 ) -> ApiResult {
-    apply(&app, &name, Edit::Promote, body).await
+    let author = body.author_of_write()?;
+    let mut preview = Preview::default();
+    if let Some(latest) = previewed_revision(&editor(&app, &name, &author)?, &Edit::Promote)? {
+        // Only the canary that was previewed may be promoted.
+        body.revision = Some(latest);
+        match Preview::of(&app, &name, Edit::Promote, body.author()?).await {
+            Ok(found) => preview = found,
+            Err(problem) => preview.notes.push(no_preview(&problem.message)),
+        }
+    }
+    let Json(done) = apply(&app, &name, Edit::Promote, body).await?;
+    Ok(Json(done.with_preview(preview)))
 }
 
 /// `POST /api/v1/plugins/{plugin}/withdraw`.
@@ -197,17 +276,20 @@ pub(super) async fn rollback(
     Name(name): Name,
     Json(mut body): Json<EditRequest>,
 ) -> ApiResult {
-    if !body.force {
-        if app.options.program.is_none() {
-            return apply(&app, &name, Edit::Rollback(body.to), body).await;
-        }
-        require_plugin(&app, &name)?;
-        let back = control::prepare_rollback(&app.observer.log().view().state, &name, body.to)?;
-        // Only the rollback that passed the preflight may be written.
-        body.revision.get_or_insert(back.previous);
-        let author = author(body.who.clone(), body.why.clone(), body.revision)?;
-        let change = Change::Edit(name.clone(), Edit::Rollback(body.to));
-        super::tasks::run(&app, Task::DryRun(change, author)).await?;
+    if body.force {
+        return apply(&app, &name, Edit::ForceRollback(body.to), body).await;
     }
-    apply(&app, &name, Edit::ForceRollback(body.to), body).await
+    if app.options.program.is_none() && !body.dry_run {
+        return apply(&app, &name, Edit::Rollback(body.to), body).await;
+    }
+    require_plugin(&app, &name)?;
+    let back = control::prepare_rollback(&app.observer.log().view().state, &name, body.to)?;
+    // Only the rollback that passed the preflight may be written.
+    body.revision.get_or_insert(back.previous);
+    let preview = Preview::of(&app, &name, Edit::Rollback(body.to), body.author()?).await?;
+    let Json(done) = match body.dry_run {
+        true => Json(Done::with_notes("fits", Vec::new())),
+        false => apply(&app, &name, Edit::ForceRollback(body.to), body).await?,
+    };
+    Ok(Json(done.with_preview(preview)))
 }

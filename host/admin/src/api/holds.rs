@@ -58,12 +58,7 @@ pub(super) async fn add(
     let labels = held.targets.iter().map(|target| target.label(&registry));
     let notes = labels.map(|label| format!("{label} will not be deleted by any Aedile node"));
     let notes = notes.chain(held.warning).collect();
-    Ok(Json(Done {
-        live_changes: None,
-        outcome: "held",
-        revision: None,
-        notes,
-    }))
+    Ok(Json(Done::with_notes("held", notes)))
 }
 
 /// `POST /api/v1/holds/{target}/remove`.
@@ -76,10 +71,6 @@ pub(super) async fn remove(
     let released = Controls::through(&app.observer, &author)
         .release(&name)
         .await?;
-    Ok(Json(Done {
-        live_changes: None,
-        outcome: "released",
-        revision: None,
-        notes: released.holds.iter().map(Hold::released).collect(),
-    }))
+    let notes = released.holds.iter().map(Hold::released).collect();
+    Ok(Json(Done::with_notes("released", notes)))
 }

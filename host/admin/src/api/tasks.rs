@@ -197,6 +197,12 @@ pub(super) fn program(app: &AppState) -> Result<&Program, Problem> {
 
 /// Runs a task and forwards its JSON report.
 pub(super) async fn run(app: &AppState, task: Task) -> ApiResult {
+    let report = report(app, task).await?;
+    Ok(([(header::CONTENT_TYPE, "application/json")], report).into_response())
+}
+
+/// Runs a task and returns its JSON report.
+pub(super) async fn report(app: &AppState, task: Task) -> Result<Vec<u8>, Problem> {
     let result = program(app)?.run(task).await;
     // The next request must see what the child wrote.
     let _ = app.observer.log().catch_up(CATCH_UP_TIMEOUT).await;
@@ -206,8 +212,8 @@ pub(super) async fn run(app: &AppState, task: Task) -> ApiResult {
             Problem::conflict(text.to_owned())
         }
         _ => Problem::new(503, "process", format!("cannot start a process: {error}")),
-    })??;
-    Ok(([(header::CONTENT_TYPE, "application/json")], report).into_response())
+    })?;
+    Ok(report?)
 }
 
 impl From<Failure> for Problem {

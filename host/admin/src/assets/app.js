@@ -199,6 +199,19 @@ const QUESTIONS = {
 
 const FORCE = h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'force' }), 'Force: skip the preflight');
 
+const preflightOf = ({ preflight }) => (preflight?.summary ? [`Preflight: ${preflight.summary}`] : []);
+
+// What a rollback would do, or why its preflight refuses it.
+async function previewRollback(name, revision, to) {
+  toast('Running the preflight…');
+  try {
+    const found = await change(`plugins/${name}/rollback`, { revision, to, dry_run: true });
+    return [...preflightOf(found), ...found.notes];
+  } catch (error) {
+    return [error.message];
+  }
+}
+
 const authorize = async () => Boolean(state.token) || unlock();
 
 const api = { get: ask, post: change, authorize, show, now: () => databaseNow(state) };
@@ -218,11 +231,14 @@ const act = {
   async change(name, what, revision, to) {
     if (!(await authorize())) return;
     const [title, text, button] = QUESTIONS[what](name, to);
-    const fields = what === 'rollback' ? [FORCE] : [];
+    const isRollback = what === 'rollback';
+    const preview = isRollback ? await previewRollback(name, revision, to) : [];
+    const fields = [...preview.map((line) => h('p', { class: 'notice warn' }, line)), isRollback && FORCE];
     const done = await confirm({ title, text, button, fields }, ({ force, ...by }) =>
       change(`plugins/${name}/${what}`, { ...by, revision, ...(to && { to, force: Boolean(force) }) }));
     if (!done) return;
-    toast([done.outcome === 'unchanged' ? 'No change was needed.' : `${button}: done.`, ...done.notes].join(' '));
+    const news = [...preflightOf(done), ...done.notes].filter((line) => !preview.includes(line));
+    toast([done.outcome === 'unchanged' ? 'No change was needed.' : `${button}: done.`, ...news].join(' '));
     loadHealth();
   },
   async measure() {

@@ -171,6 +171,7 @@ const deploy = ({ tasks, standalone }) =>
       h('p', null, h('strong', null, `${review.plugin} ${review.record.version}`), ` with grants: ${review.record.grants.join(', ') || 'none'}`),
       review.waiting_runs ? warning(`This module will serve ${count(review.waiting_runs, 'waiting requested run')}.`) : null,
       review.notes?.map(warning),
+      review.preflight?.summary ? h('p', null, `Preflight: ${review.preflight.summary}`) : null,
       review.first_tick && [h('h3', null, 'First tick'), planned(review.first_tick, standalone)],
       review.needs_approval?.length
         ? warning(`The module also needs ${review.needs_approval.join(', ')}. If you trust it, add these grants and review it again.`)

@@ -44,6 +44,7 @@ import { count, number } from './text.js';
  * @property {string[]} [needs_approval]
  * @property {{version: string, grants: string[]}} record
  * @property {Plan} [first_tick]
+ * @property {{summary: string}} [preflight]
  * @property {string[]} [notes]
  * @property {object} request
  */

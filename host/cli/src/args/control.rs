@@ -73,8 +73,24 @@ pub(super) fn several(setting: &Setting) -> Arg {
     s::arg(setting).action(ArgAction::Append)
 }
 
-/// The settings of every command that has a preflight.
+/// The settings for the preflight of a new module.
 pub(super) const PREFLIGHT: [Setting; 4] = [s::FORCE, s::PICOMQ_URL, s::PICOMQ_TOKEN, s::PICOMQ_CA];
+
+/// The settings for the preflight of a module that is already deployed.
+const PREVIEW: [Setting; 8] = [
+    s::STORAGE,
+    s::COMPILE_TIMEOUT,
+    s::CACHE_DIR,
+    s::TRUSTED_KEYS,
+    s::REQUIRE_SIGNATURE,
+    s::PICOMQ_URL,
+    s::PICOMQ_TOKEN,
+    s::PICOMQ_CA,
+];
+
+fn yes() -> Arg {
+    s::arg(&s::YES).help("Change the configuration without asking")
+}
 
 const SCHEDULE: [Setting; 6] = [
     s::INTERVAL,
@@ -187,34 +203,30 @@ fn diff() -> Command {
 }
 
 fn set() -> Command {
-    change(
-        "set",
-        &[
-            s::STORAGE,
-            s::PLUGIN_CONFIG,
-            s::FENCED,
-            s::LEASE,
-            s::COMPILE_TIMEOUT,
-            s::CACHE_DIR,
-            s::DRY_RUN,
-        ],
-    )
-    .args(s::args(&SCHEDULE))
-    .arg(several(&s::LIMIT))
-    .arg(wait())
-    .arg(plugin())
-    .about("Change a running plugin's configuration, schedule or limits")
-    .long_about(
-        "Change a plugin's configuration, schedule or limits from its next tick, for the live \
-         version and any candidate. Other settings are kept. Changing a deployed module's configuration requires --storage, to validate \
-         it with the module. To change grants, use `aedile plugin grant` and `revoke`.",
-    )
-    .after_long_help(
-        "Examples:\n  \
+    change("set", &[s::PLUGIN_CONFIG, s::FENCED, s::LEASE, s::DRY_RUN])
+        .arg(yes())
+        .args(s::args(&PREVIEW))
+        .args(s::args(&SCHEDULE))
+        .arg(several(&s::LIMIT))
+        .arg(wait())
+        .arg(plugin())
+        .about("Change a running plugin's configuration, schedule or limits")
+        .long_about(
+            "Change a plugin's configuration, schedule or limits from its next tick, for the live \
+         version and any candidate. Other settings are kept. To change grants, use `aedile \
+         plugin grant` and `revoke`.\n\n\
+         --plugin-config replaces the whole configuration. For a deployed module it requires \
+         --storage, because the module validates it.\n\n\
+         If the plugin can delete or send, the command first shows the preflight of the new \
+         configuration; a failed one is only a warning. On a terminal it then asks, unless it has \
+         --yes or --json. Exits 2 if you decline.",
+        )
+        .after_long_help(
+            "Examples:\n  \
          aedile plugin set cleaner --every 5s\n  \
          aedile plugin set kv-ttl --plugin-config '{\"rules\": []}' --limit memory=32MiB\n  \
          aedile plugin set kv-ttl --limit memory=default",
-    )
+        )
 }
 
 fn enable() -> Command {
@@ -234,7 +246,7 @@ fn disable() -> Command {
 }
 
 fn grant() -> Command {
-    change("grant", &[])
+    change("grant", &PREVIEW)
         .args([plugin(), grants()])
         .arg(wait())
         .about("Grant permissions to a plugin")
@@ -262,19 +274,9 @@ fn revoke() -> Command {
 }
 
 fn rollback() -> Command {
-    change(
-        "rollback",
-        &[
-            s::REVISION,
-            s::DRY_RUN,
-            s::STORAGE,
-            s::COMPILE_TIMEOUT,
-            s::CACHE_DIR,
-            s::TRUSTED_KEYS,
-            s::REQUIRE_SIGNATURE,
-        ],
-    )
-    .args(s::args(&PREFLIGHT))
+    change("rollback", &[s::REVISION, s::DRY_RUN, s::FORCE])
+    .arg(yes())
+    .args(s::args(&PREVIEW))
     .arg(plugin())
     .arg(wait())
     .about("Restore an earlier revision of a plugin")
@@ -283,7 +285,10 @@ fn rollback() -> Command {
              revision. Revoked grants are not restored, and a disabled plugin stays disabled.\n\n\
              With --storage, the revision first gets the preflight of a deploy, including a dry \
              run of one tick; exits 6 if that fails. Aedile never undoes the rollback, even if the \
-             restored revision fails.",
+             restored revision fails.\n\n\
+             If the plugin can delete or send and its configuration changes, the command first \
+             shows that preflight. On a terminal it then asks, unless it has --yes or --json. Exits \
+             2 if you decline.",
     )
     .after_long_help(
         "Examples:\n  \
@@ -293,14 +298,15 @@ fn rollback() -> Command {
 }
 
 fn promote() -> Command {
-    change("promote", &[])
+    change("promote", &PREVIEW)
         .arg(plugin())
         .arg(wait())
         .about("Make a plugin's canary the live version now")
         .long_about(
             "Make a plugin's canary the live version without waiting for its remaining ticks. \
-             Review it first with `aedile plugin show`. Exits 2 if there is no canary, and 11 if \
-             the plugin was changed concurrently.",
+             Review it first with `aedile plugin show`. If the plugin can delete or send and its \
+             configuration changes, the command shows the canary's preflight, but does not ask. \
+             Exits 2 if there is no canary, and 11 if the plugin was changed concurrently.",
         )
         .after_long_help("Example:\n  aedile plugin promote kv-ttl --if-revision 4")
 }

@@ -18,6 +18,7 @@ pub(crate) mod parked;
 pub(crate) mod plan;
 pub(crate) mod plugin;
 pub(crate) mod probe;
+mod proposed;
 pub(crate) mod recovery;
 pub(crate) mod run;
 pub(crate) mod runs;

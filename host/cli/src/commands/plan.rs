@@ -3,10 +3,11 @@
 use aedile_ops::Node;
 use aedile_ops::internal::{Listing, Subject, plan_with_reports};
 use aedile_runtime::internal::PlannedPass;
-use aedile_runtime::plan::{LeftObject, PlanTotals};
+use aedile_runtime::plan::{LeftObject, PlanTotals, PlannedCommand};
 use aedile_runtime::{Plan, Reclaimed};
 
 use crate::commands::in_force::InForce;
+use crate::commands::proposed::{CALL, Proposed};
 use crate::commands::{self, LISTED, METADATA_COMMAND, run::runtime_options};
 use crate::config::Config;
 use crate::exit::Exit;
@@ -102,13 +103,15 @@ fn print(pass: &PlannedPass, limit: Option<usize>, listing: &Listing) {
     } else {
         METADATA_COMMAND
     };
-    others(plan, noun, limit, style);
+    let proposed = Proposed::of(plan);
+    others(&proposed.commands, ("propose", noun), limit, style);
     if pass.reports.iter().any(|tick| !tick.summary.is_empty()) {
         output::heading(&style.bold("jobs"));
     }
     for tick in &pass.reports {
         super::print_tick(&format!("  {}: ", tick.plugin), tick);
     }
+    others(&proposed.calls, ("make", CALL), limit, style);
     left(
         style.warn("conflicts: marks that contradict the catalog and are skipped"),
         &plan.conflicts,
@@ -142,7 +145,7 @@ fn print(pass: &PlannedPass, limit: Option<usize>, listing: &Listing) {
     if shows_objects {
         totals(plan, reclaimed, style);
     } else {
-        let commands = format::count(plan.totals.commands, noun);
+        let commands = proposed.total(noun);
         output::heading(&style.bold(&format!("total: {commands}")));
     }
     output::line("nothing was written");
@@ -271,20 +274,25 @@ fn expires(plan: &Plan, limit: Option<usize>, style: Style) {
     show(&table, more);
 }
 
-fn others(plan: &Plan, noun: &str, limit: Option<usize>, style: Style) {
-    if plan.commands.is_empty() {
+fn others(
+    commands: &[&PlannedCommand],
+    (verb, noun): (&str, &str),
+    limit: Option<usize>,
+    style: Style,
+) {
+    if commands.is_empty() {
         return;
     }
     output::heading(&style.bold(&format!(
-        "would propose {}",
-        format::count(plan.totals.commands, noun)
+        "would {verb} {}",
+        format::count(commands.len() as u64, noun)
     )));
     let mut table = Table::new(&[
         ("plugin", Align::Left),
         ("command", Align::Left),
         ("details", Align::Left),
     ]);
-    let (shown, more) = output::cut(&plan.commands, limit);
+    let (shown, more) = output::cut(commands, limit);
     for command in shown {
         table.row([
             command.plugin.clone(),
@@ -324,7 +332,7 @@ fn totals(plan: &Plan, reclaimed: &Reclaimed, style: Style) {
         format::bytes(totals.bytes),
         format::count(totals.cleans, "mark"),
         format::count(totals.expires, "reservation"),
-        format::count(totals.commands, "other command"),
+        Proposed::of(plan).total("other command"),
     )));
     output::line(&format!("would reclaim {}", format::reclaimed(reclaimed)));
     output::line(&format!(

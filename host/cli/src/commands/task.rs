@@ -7,7 +7,8 @@ use aedile_ops::task::{Exported, Failure, Task};
 use aedile_ops::{ErrorKind, describe};
 use clap::ArgMatches;
 
-use crate::commands::{check, control::cluster, explain, plan, recovery, usage};
+use crate::commands::control::{cluster, masked};
+use crate::commands::{check, explain, plan, recovery, usage};
 use crate::config::Config;
 use crate::exit::{self, Exit};
 use crate::{output, secrets, settings};
@@ -34,11 +35,11 @@ async fn execute(leaf: &ArgMatches) -> anyhow::Result<()> {
     match task {
         Task::Apply(change, author) => {
             let cluster = cluster(&config, Some(&change))?;
-            output::json(&cluster.apply(change, &author).await?)
+            output::json(&masked(cluster.apply(change, &author).await?))
         }
         Task::DryRun(change, author) => {
             let cluster = cluster(&config, Some(&change))?;
-            output::json(&cluster.dry_run(change, &author).await?)
+            output::json(&masked(cluster.dry_run(change, &author).await?))
         }
         Task::Export(plugin) => {
             let (_, exported) = cluster(&config, None)?.export(&plugin).await?;

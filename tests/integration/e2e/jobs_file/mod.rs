@@ -5,6 +5,7 @@
 mod apply;
 mod http;
 mod notify;
+mod previews;
 mod sql;
 
 use std::fs;

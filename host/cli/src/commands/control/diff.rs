@@ -8,13 +8,11 @@ use clap::ArgMatches;
 use serde_json::{Value, json};
 
 use super::{name, refused};
-use crate::commands;
 use crate::config::Config;
 use crate::exit::Exit;
-use crate::output;
 use crate::output::style::Style;
 use crate::output::table::{Align, Table};
-use crate::settings;
+use crate::{commands, output, secrets, settings};
 
 /// Prints the differences between two revisions.
 pub(crate) async fn diff(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
@@ -113,6 +111,23 @@ fn cell(value: &Value) -> String {
 
 fn is_digest(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// Masks the values that look like credentials.
+pub(super) fn mask_secrets(changes: &mut [Difference]) {
+    for change in changes {
+        let is_secret = secrets::secret(&change.key.replace('_', "-"));
+        for value in [&mut change.before, &mut change.after] {
+            match value {
+                Value::String(text) if is_secret => secrets::MASK.clone_into(text),
+                Value::String(text) if text.contains("://") => {
+                    secrets::register_url(text);
+                    *text = secrets::mask(text).into_owned();
+                }
+                _ => {}
+            }
+        }
+    }
 }
 
 /// Prints one line for each changed setting, after a label. A module is named by its digest alone.

@@ -20,17 +20,35 @@ pub(crate) use prune::prune;
 pub(crate) use show::{deployed, history, show};
 pub(crate) use write::{change, export};
 
-use aedile_ops::{Author, Change, Cluster, Edit};
+use aedile_ops::{Author, Change, Cluster, Edit, Report};
 use aedile_runtime::control;
 use clap::ArgMatches;
 
 use crate::config::Config;
 use crate::settings::Setting;
-use crate::{builtins, commands, settings};
+use crate::{builtins, commands, output, settings};
 
 /// An error that exits with the usage code.
 pub(crate) fn refused(text: impl Into<String>) -> anyhow::Error {
     aedile_ops::Error::Invalid(text.into()).into()
+}
+
+/// Asks a question on the terminal, and fails unless the operator agrees.
+fn confirm(question: &str) -> anyhow::Result<()> {
+    match commands::ask(question)? {
+        true => Ok(()),
+        false => Err(refused(
+            "the changes were not confirmed; nothing was written",
+        )),
+    }
+}
+
+/// Masks the secrets in a report's notes, which can quote the error of a preflight.
+pub(crate) fn masked(mut report: Report) -> Report {
+    for note in &mut report.notes {
+        *note = output::diagnostic(note);
+    }
+    report
 }
 
 /// The command's plugin name argument.
@@ -44,22 +62,32 @@ pub(crate) fn cluster(config: &Config, change: Option<&Change>) -> anyhow::Resul
     let mut cluster = commands::database(config)?;
     cluster.builtins = builtins::configured_leniently(config);
     cluster.builtin_run_limits.clone_from(&config.run_limits);
-    if let Some(Change::Set(..)) = change {
-        cluster.engine = config.engine()?;
-        cluster.compile = config.compile();
-    }
-    if let Some(Change::Deploy(_) | Change::Import(_)) = change {
-        prepare_deploys(config, &mut cluster)?;
-    }
-    if let Some(Change::Edit(_, Edit::Rollback(_))) = change {
-        cluster.compile = config.compile();
-        cluster.engine = or_default(config.engine());
-        cluster.trust = or_default(config.trust());
-        cluster.orphans = or_default(config.orphans());
-        cluster.picomq = or_default(config.picomq());
-        cluster.databases = or_default(config.databases());
+    match change {
+        Some(Change::Deploy(_) | Change::Import(_)) => prepare_deploys(config, &mut cluster)?,
+        Some(Change::Set(_, settings)) => {
+            cluster.engine = config.engine()?;
+            cluster.compile = config.compile();
+            if settings.config.is_some() {
+                prepare_previews(config, &mut cluster);
+            }
+        }
+        Some(Change::Edit(
+            _,
+            Edit::Rollback(_) | Edit::Promote | Edit::Grant(_) | Edit::Remove,
+        )) => prepare_previews(config, &mut cluster),
+        _ => {}
     }
     Ok(cluster)
+}
+
+/// Adds the settings for the preflight of a module that is already deployed.
+fn prepare_previews(config: &Config, cluster: &mut Cluster) {
+    cluster.compile = config.compile();
+    cluster.engine = or_default(config.engine());
+    cluster.trust = or_default(config.trust());
+    cluster.orphans = or_default(config.orphans());
+    cluster.picomq = or_default(config.picomq());
+    cluster.databases = or_default(config.databases());
 }
 
 /// Adds the settings for checking and storing new modules.

@@ -7,14 +7,14 @@ use aedile_engine::Grant;
 use aedile_ops::internal::{Listing, Subject};
 use aedile_ops::rollout::{NodeProgress, Progress, Rollout, Verdict};
 use aedile_ops::{Conflict, Outcome, Report, format};
+use aedile_runtime::Plan;
 use aedile_runtime::control::{Action, DEFAULT_GRANTS, Record, grant_command, missing_grants};
 use aedile_runtime::internal::{cron_local_time, cron_zone};
-use aedile_runtime::plan::PlanTotals;
 use chrono::Datelike as _;
 use serde_json::{Value, json};
 
 use super::diff;
-use crate::commands;
+use crate::commands::{self, proposed::Proposed};
 use crate::output::line;
 use crate::output::style::Style;
 
@@ -82,28 +82,68 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
         let times = list(runs.iter().map(|run| run_time(cron, *run)));
         line(&format!("  next runs {times}"));
     }
-    if let Some(tick) = &report.preflight {
-        commands::print_tick("  preflight ", tick);
-    }
-    if let Some(plan) = &report.first_tick {
-        line(&first_tick(&plan.totals, &report.listing));
-        if let Some(reason) = &plan.store_suspect {
-            let what = match plan.totals.deletes {
-                0 => "nothing would be deleted",
-                _ => "some deletes would be blocked",
-            };
-            line(&style.warn(&format!("{what}: {reason}")));
-        }
-    }
     if report.revision.is_none() {
+        preflight(report);
         line("nothing was written");
     }
 }
 
-fn first_tick(totals: &PlanTotals, listing: &Listing) -> String {
+/// Prints a change that is about to be written.
+pub(super) fn preview(draft: &Report) {
+    let name = Style::stdout().bold(&draft.plugin);
+    match draft.follows {
+        Some(number @ 1..) => line(&format!("{name}: changes revision {number}")),
+        _ if draft.had_live_version => line(&format!("{name}: changes its configured settings")),
+        _ => line(&format!("{name}: new")),
+    }
+    if draft.had_live_version {
+        let (label, mut changes) = match &draft.live_changes[..] {
+            [] => ("  candidate ", draft.differences().unwrap_or_default()),
+            changes => ("  ", changes.to_vec()),
+        };
+        diff::mask_secrets(&mut changes);
+        diff::print_lines(label, &changes);
+    }
+    preflight(draft);
+    for note in &draft.notes {
+        line(&format!("  {note}"));
+    }
+}
+
+/// Prints what the first tick says, and what it would do to the metadata and the store.
+fn preflight(draft: &Report) {
+    if let Some(tick) = &draft.preflight {
+        commands::print_tick("  preflight ", tick);
+    }
+    let Some(plan) = &draft.first_tick else {
+        return;
+    };
+    // Only its summary can say what a tick does with SQL or HTTP.
+    let has_summary = matches!(&draft.preflight, Some(tick) if !tick.summary.is_empty());
+    if !(has_summary && only_calls(plan)) {
+        line(&first_tick(plan, &draft.listing));
+    }
+    if let Some(reason) = &plan.store_suspect {
+        let what = match plan.totals.deletes {
+            0 => "nothing would be deleted",
+            _ => "some deletes would be blocked",
+        };
+        line(&Style::stdout().warn(&format!("{what}: {reason}")));
+    }
+}
+
+/// Whether all that a plan does is to call outside services.
+fn only_calls(plan: &Plan) -> bool {
+    let Proposed { commands, calls } = Proposed::of(plan);
+    let objects = plan.totals.deletes + plan.totals.cleans + plan.totals.expires;
+    !calls.is_empty() && commands.is_empty() && objects == 0
+}
+
+fn first_tick(plan: &Plan, listing: &Listing) -> String {
+    let (totals, proposed) = (&plan.totals, Proposed::of(plan));
     let figures = [totals.deletes, totals.cleans, totals.expires];
     if !listing.shows(Subject::PicomqFigures(&figures)) {
-        let commands = format::count(totals.commands, commands::METADATA_COMMAND);
+        let commands = proposed.total(commands::METADATA_COMMAND);
         return format!("its first tick would propose {commands}");
     }
     format!(
@@ -112,7 +152,7 @@ fn first_tick(totals: &PlanTotals, listing: &Listing) -> String {
         format::bytes(totals.bytes),
         format::count(totals.cleans, "mark"),
         format::count(totals.expires, "reservation"),
-        format::count(totals.commands, "other command"),
+        proposed.total("other command"),
     )
 }
 

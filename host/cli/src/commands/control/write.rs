@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use aedile_ops::internal::split_grants;
+use aedile_ops::internal::{Draft, split_grants};
 use aedile_ops::rollout;
 use aedile_ops::{Change, Edit, Error, Grants};
 use anyhow::Context as _;
@@ -10,7 +10,7 @@ use clap::ArgMatches;
 use serde_json::json;
 
 use super::flags::{self, locate};
-use super::{cluster, input, name, refused, render};
+use super::{cluster, confirm, input, masked, name, refused, render};
 use crate::commands::settings_file;
 use crate::config::Config;
 use crate::exit::Exit;
@@ -28,10 +28,29 @@ pub(crate) async fn change(
     let json = config.switch(settings::JSON)?;
     let change = parse(config, leaf, action).await?;
     let cluster = cluster(config, Some(&change))?;
-    let result = if config.switch(settings::DRY_RUN)? {
-        cluster.dry_run(change, &author).await
+    let clock = &cluster.clock;
+    let dry_run = config.switch(settings::DRY_RUN)?;
+    let may_ask = !config.switch(settings::YES)? && !json && output::is_interactive();
+    let drafting = Box::pin(Draft::new(&cluster, change, &author));
+    let drafted = progress::during(clock, "checking the change", drafting, || None).await;
+    let mut draft = drafted.map_err(locate(config))?;
+    // The warnings about flags have been printed already.
+    let cron = config.text(settings::CRON);
+    let mut printed = Vec::from_iter(cron.and_then(aedile_runtime::cron_warning));
+    let result = if dry_run {
+        draft.dry_run().await
     } else {
-        cluster.apply(change, &author).await
+        if let Some(preview) = draft.preview().filter(|_| !json) {
+            let mut preview = masked(preview.clone());
+            preview.notes.retain(|note| !printed.contains(note));
+            render::preview(&preview);
+            printed.append(&mut preview.notes);
+            if may_ask && draft.needs_consent() {
+                draft.disconnect().await;
+                confirm(&format!("Change the configuration of {}?", preview.plugin))?;
+            }
+        }
+        Box::pin(draft.write()).await
     };
     let mut unmet = None;
     let mut report = match result {
@@ -43,9 +62,8 @@ pub(crate) async fn change(
             output::json(&render::conflict(&conflict))?;
             return Ok(Exit::Conflict);
         }
-        result => result.map_err(locate(config))?,
+        result => masked(result.map_err(locate(config))?),
     };
-    let clock = &cluster.clock;
     let mut document = json!(report);
     let mut exit = Exit::Ok;
     if action == "deploy" {
@@ -55,12 +73,8 @@ pub(crate) async fn change(
         document["settings_file"] = json!(file);
     }
     if !json {
-        // The warnings about flags have been printed already.
-        let printed = config
-            .text(settings::CRON)
-            .and_then(aedile_runtime::cron_warning);
-        report.notes.retain(|note| Some(note) != printed.as_ref());
-        render::report(&report, config.text(settings::CRON), clock.unix());
+        report.notes.retain(|note| !printed.contains(note));
+        render::report(&report, cron, clock.unix());
     }
     if report.revision > Some(0) && !timeout.is_zero() {
         let started = clock.boot();

@@ -12,8 +12,8 @@ use aedile_ops::{Author, Cluster, ErrorKind, describe, format};
 use clap::ArgMatches;
 
 use super::flags::{self, locate};
-use super::{cluster, input, or_default, prepare_deploys, refused};
-use crate::commands::{self, author::build_deferred};
+use super::{cluster, confirm, input, or_default, prepare_deploys, refused};
+use crate::commands::author::build_deferred;
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::{self, progress};
@@ -176,10 +176,5 @@ fn ask(pending: usize, json: bool) -> anyhow::Result<()> {
             format!("{jobs} would change, and nothing was written; to apply that, add --yes");
         return Err(refused(text));
     }
-    if !commands::ask(&format!("Deploy {jobs}?"))? {
-        return Err(refused(
-            "the changes were not confirmed; nothing was written",
-        ));
-    }
-    Ok(())
+    confirm(&format!("Deploy {jobs}?"))
 }

@@ -6,14 +6,12 @@ use std::time::Duration;
 use aedile_clock::UnixMillis;
 use aedile_ops::internal::{Job, JobOutcome, JobsPlan};
 use aedile_ops::{Difference, format};
-use serde_json::Value;
 
 use crate::commands;
 use crate::commands::control::{diff, input, render};
 use crate::exit::Exit;
 use crate::output::style::Style;
 use crate::output::{self, line, stderr};
-use crate::secrets;
 
 /// More would scroll the first ones off the screen.
 const SHOWN_MISTAKES: usize = 20;
@@ -44,18 +42,8 @@ pub(super) fn mistakes(path: &Path, mut plan: JobsPlan, json: bool) -> anyhow::R
 
 /// Masks the values that look like credentials, because this output often ends up in a CI log.
 pub(super) fn mask_secrets(plan: &mut JobsPlan) {
-    for change in plan.jobs.iter_mut().flat_map(|job| &mut job.changes) {
-        let is_secret = secrets::secret(&change.key.replace('_', "-"));
-        for value in [&mut change.before, &mut change.after] {
-            match value {
-                Value::String(text) if is_secret => secrets::MASK.clone_into(text),
-                Value::String(text) if text.contains("://") => {
-                    secrets::register_url(text);
-                    *text = secrets::mask(text).into_owned();
-                }
-                _ => {}
-            }
-        }
+    for job in &mut plan.jobs {
+        diff::mask_secrets(&mut job.changes);
     }
     for mistake in &mut plan.mistakes {
         mistake.message = output::diagnostic(&mistake.message);
