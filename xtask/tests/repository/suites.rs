@@ -128,7 +128,10 @@ fn test_all_leaves_out_only_the_long_runs() {
 fn every_filter_names_an_existing_module_or_test() {
     for (binary, selections) in selections_by_binary() {
         for pattern in selections.iter().flat_map(Selection::patterns) {
-            let (module, test) = pattern.split_once("::").expect("a filter names its module");
+            let (module, test) = pattern
+                .rsplit_once("::")
+                .expect("a filter names its module");
+            let module = module.replace("::", "/");
             let paths = [format!("{module}.rs"), format!("{module}/mod.rs")];
             let exists = paths.iter().any(|path| {
                 let source = std::fs::read_to_string(binary.src_path.with_file_name(path));
