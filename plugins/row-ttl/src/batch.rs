@@ -11,6 +11,9 @@ use crate::walk::Walker;
 /// Ends a batch whose rows cost far more than the earlier ones. It is longer than the default lock
 /// timeout, so that a lock is still reported as one.
 const TIME_LIMIT: &str = "set_config('statement_timeout', '3s', true)";
+/// That limit does not cover the commit, where deferred triggers and foreign keys would run.
+const HAS_DEFERRED_WORK: &str =
+    "EXISTS (SELECT FROM pg_trigger WHERE tgrelid = $1::text::regclass AND tginitdeferred)";
 const SHORT_LOCK_WAIT: &str = "set_config('lock_timeout', '50ms', true)";
 
 /// Why a batch has not committed, or is not known to have.
@@ -60,7 +63,7 @@ impl Batch<'_> {
             return Ok(db.write(host, &statement)?);
         }
         (db.handle).transaction(host, |transaction| {
-            self.delete_in(transaction, &settings, &statement)
+            self.delete_in(transaction, &statements.target.table, &settings, &statement)
         })
     }
 
@@ -77,13 +80,23 @@ impl Batch<'_> {
     fn delete_in(
         &self,
         transaction: &mut Transaction<'_, impl Host>,
+        table: &str,
         settings: &[&str],
         statement: &Statement,
     ) -> Result<u64, Setback> {
+        let mut has_deferred_work = false;
         if !settings.is_empty() {
-            transaction.query(&format!("SELECT {}", settings.join(", ")), ())?;
+            let query = format!("SELECT {HAS_DEFERRED_WORK}, {}", settings.join(", "));
+            for row in transaction.query(&query, [table])? {
+                has_deferred_work = row.get_at(0)?;
+            }
         }
-        let deleted = match transaction.execute(&statement.text, &statement.parameters) {
+        let mut result = transaction.execute(&statement.text, &statement.parameters);
+        if let (Ok(deleted), true) = (&result, has_deferred_work) {
+            let checked = transaction.execute("SET CONSTRAINTS ALL IMMEDIATE", ());
+            result = checked.map(|_| *deleted);
+        }
+        let deleted = match result {
             Err(error) if error.kind == ErrorKind::Timeout && settings.contains(&TIME_LIMIT) => {
                 return Err(Setback::TooSlow);
             }

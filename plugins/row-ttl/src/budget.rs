@@ -9,7 +9,8 @@ use std::time::Duration;
 use aedile_plugin::{Answer, Failure, Host, TimestampMs};
 use serde::{Deserialize, Serialize};
 
-use crate::{DRY_RUN, keys, limit};
+use crate::limit::{self, Approval};
+use crate::{DRY_RUN, keys};
 
 const KEY: &str = "budget";
 /// The key in which an operator approves a number of rows.
@@ -21,7 +22,7 @@ const WRITES_PER_DOUBLING: u32 = 32;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Account {
-    /// Identifies the configuration.
+    /// Identifies the keys of the configuration that select and limit rows.
     config: u64,
     /// The latest runs that found too many rows, oldest first.
     refusals: Vec<Refusal>,
@@ -39,7 +40,7 @@ struct Refusal {
 struct Claim {
     run: String,
     began: TimestampMs,
-    approval: Option<u64>,
+    approval: Option<Approval>,
     /// The rows that it may still delete. `None` until it has passed the limit.
     left: Option<u64>,
 }
@@ -48,6 +49,8 @@ struct Claim {
 pub(crate) struct Budget {
     config: u64,
     refusals: Vec<Refusal>,
+    /// Whether the latest run was refused, and had another configuration.
+    follows_other_refusal: bool,
     claim: Claim,
     /// The part of `claim.left` that is stored as spent.
     reserved: u64,
@@ -58,6 +61,8 @@ impl Budget {
     /// The stored budget of a run, or else a new one for a run that began at this time.
     pub(crate) fn load(host: &impl Host, run: &str, config: u64, began: TimestampMs) -> Self {
         let stored = host.get_json::<Account>(KEY).ok().flatten();
+        let follows_other_refusal = (stored.as_ref())
+            .is_some_and(|account| account.config != config && !account.refusals.is_empty());
         let account = stored.filter(|account| account.config == config);
         let Account {
             refusals, claim, ..
@@ -71,9 +76,26 @@ impl Budget {
         Self {
             config,
             refusals,
+            follows_other_refusal,
             claim: claim.filter(|claim| claim.run == run).unwrap_or_else(new),
             reserved: 0,
             writes: 0,
+        }
+    }
+
+    /// The approval that the next run would take.
+    pub(crate) fn pending_approval(&self, host: &impl Host) -> Result<Option<Approval>, String> {
+        let Some(value) = host.kv_get(&keys::own(host, APPROVAL_KEY)) else {
+            return Ok(None);
+        };
+        match str::from_utf8(&value).ok().and_then(limit::rows) {
+            Some(rows) if self.follows_other_refusal => Ok(Some(Approval::Exactly(rows))),
+            Some(rows) => Ok(Some(Approval::UpTo(rows))),
+            None => Err(format!(
+                "the key `{APPROVAL_KEY}` must be a whole number of rows, so nothing was deleted; \
+                 set it again, or run `aedile plugin keys delete {} {APPROVAL_KEY}`",
+                host.plugin()
+            )),
         }
     }
 
@@ -85,7 +107,7 @@ impl Budget {
         if self.claim.approval.is_some() || self.claim.left.is_some() {
             return Ok(());
         }
-        let Some(rows) = pending_approval(host).map_err(Failure::Reject)? else {
+        let Some(approval) = self.pending_approval(host).map_err(Failure::Reject)? else {
             return Ok(());
         };
         // In this order, a crash loses the approval rather than let it serve two runs.
@@ -97,8 +119,9 @@ impl Budget {
             let reason = format!("the key `{APPROVAL_KEY}` could not be deleted");
             return Err(Failure::retry(Duration::ZERO, reason));
         }
-        self.claim.approval = Some(rows);
-        if let Some(refusal) = self.refusals.iter().rfind(|refusal| refusal.found == rows) {
+        self.claim.approval = Some(approval);
+        let is_answered = |refusal: &&Refusal| approval == Approval::UpTo(refusal.found);
+        if let Some(refusal) = self.refusals.iter().find(is_answered) {
             self.claim.began = refusal.began;
         }
         self.save(host)
@@ -108,7 +131,7 @@ impl Budget {
         self.claim.began
     }
 
-    pub(crate) fn approval(&self) -> Option<u64> {
+    pub(crate) fn approval(&self) -> Option<Approval> {
         self.claim.approval
     }
 
@@ -168,8 +191,10 @@ impl Budget {
         if self.claim.left.is_some() && self.claim.run != DRY_RUN {
             return self.settle(host);
         }
-        if self.claim.left.or(self.claim.approval).is_some() || keys::exists(host, KEY) {
+        if self.claim.left.is_some() || self.claim.approval.is_some() {
             keys::discard(host, KEY);
+        } else {
+            keys::discard_if_present(host, KEY);
         }
         Ok(())
     }
@@ -192,20 +217,11 @@ impl Budget {
     }
 }
 
-/// The number of rows that the operator has approved for the next run.
-pub(crate) fn pending_approval(host: &impl Host) -> Result<Option<u64>, String> {
-    let parse = |value: Vec<u8>| {
-        let rows = str::from_utf8(&value).ok().and_then(limit::rows);
-        rows.ok_or_else(|| {
-            format!(
-                "the key `{APPROVAL_KEY}` must be a whole number of rows, so nothing was deleted; \
-                 set it again, or run `aedile plugin keys delete {} {APPROVAL_KEY}`",
-                host.plugin()
-            )
-        })
-    };
-    let value = host.kv_get(&keys::own(host, APPROVAL_KEY));
-    value.map(parse).transpose()
+/// Ends the approvals and refusals of a job that has no limit, so that none awaits a later one.
+pub(crate) fn discard(host: &mut impl Host) {
+    for key in [APPROVAL_KEY, KEY] {
+        keys::discard_if_present(host, key);
+    }
 }
 
 /// The commands that let one run delete this many rows.
@@ -282,7 +298,10 @@ mod tests {
             approve(&mut host, text);
             for _ in 0..2 {
                 let budget = tick(&mut host, run, 3000);
-                assert_eq!((budget.approval(), budget.began()), (Some(rows), began));
+                assert_eq!(
+                    (budget.approval(), budget.began()),
+                    (Some(Approval::UpTo(rows)), began)
+                );
             }
             assert_eq!(tick(&mut host, "next", 3000).approval(), None);
         }

@@ -6,6 +6,7 @@ use aedile_plugin::duration;
 use jiff::tz::TimeZone;
 use serde_json::{Map, Value};
 
+use crate::keys::fingerprint;
 use crate::limit::Limit;
 use crate::unit::Unit;
 use crate::{condition, zone};
@@ -25,6 +26,8 @@ const KEYS: [&str; 13] = [
     "max-overdue",
     "row-security",
 ];
+/// The keys that have no say in which rows a run deletes.
+const TUNING_KEYS: [&str; 3] = ["batch-size", "rate-limit", "max-overdue"];
 const DEFAULT_BATCH_SIZE: u64 = 1000;
 const MAX_BATCH_SIZE: u64 = 100_000;
 const MAX_RATE_LIMIT: u64 = 1_000_000_000;
@@ -47,6 +50,10 @@ pub(crate) struct Config {
     pub(crate) max_delete: Option<Limit>,
     pub(crate) max_overdue: Option<Duration>,
     pub(crate) hidden_rows: HiddenRows,
+    /// Identifies all the keys.
+    pub(crate) fingerprint: u64,
+    /// Identifies those that select and limit rows.
+    pub(crate) scope: u64,
 }
 
 /// What a run does if row security may hide rows that `where` reads.
@@ -64,8 +71,14 @@ impl Config {
             let known = KEYS.join(", ");
             return Err(format!("`{key}` is not a key of row-ttl; use {known}"));
         }
+        let scope = keys
+            .iter()
+            .filter(|(key, _)| !TUNING_KEYS.contains(&key.as_str()));
+        let (fingerprint, scope) = (fingerprint(keys), fingerprint(Vec::from_iter(scope)));
         let keys = Keys(keys);
         Ok(Self {
+            fingerprint,
+            scope,
             database: keys.required("database", name)?,
             schema: keys.optional("schema", name)?,
             table: keys.required("table", name)?,

@@ -58,6 +58,9 @@ pub(crate) struct Cursor {
     /// Whether the sweep has stopped early, because it has used up what `max-delete` allowed.
     #[serde(default)]
     pub(crate) is_exhausted: bool,
+    /// Whether the run takes several ticks, and the previous one has left overdue rows.
+    #[serde(default)]
+    pub(crate) is_catching_up: bool,
 }
 
 /// Identifies a run, its configuration and its table's indexes. Another build may compute another
@@ -68,18 +71,19 @@ pub(crate) fn owner(run: &str, config: &Map<String, Value>, target: &Target) -> 
 }
 
 impl Cursor {
-    pub(crate) fn new(owner: u64, began: TimestampMs, route: Route) -> Self {
+    pub(crate) fn new(owner: u64, began: TimestampMs, route: Route, target: &Target) -> Self {
         Self {
             owner,
             began,
             stage: Stage::Sweep,
             route,
-            pace: Pace::FIRST,
+            pace: Pace::first(target.first_span()),
             precautions: Vec::new(),
             kept: Kept::default(),
             deleted: 0,
             faults: Faults::default(),
             is_exhausted: false,
+            is_catching_up: false,
         }
     }
 
@@ -107,8 +111,6 @@ impl Cursor {
 
     /// Deletes any stored cursor, because it contains a row's key.
     pub(crate) fn clear(host: &mut impl Host) {
-        if keys::exists(host, KEY) {
-            keys::discard(host, KEY);
-        }
+        keys::discard_if_present(host, KEY);
     }
 }

@@ -17,9 +17,11 @@ pub(crate) fn discard(host: &mut impl Host, name: &str) {
     }
 }
 
-/// Whether a key existed when the tick began.
-pub(crate) fn exists(host: &impl Host, name: &str) -> bool {
-    host.kv_get(&own(host, name)).is_some()
+/// The same, unless the key was absent when the tick began.
+pub(crate) fn discard_if_present(host: &mut impl Host, name: &str) {
+    if host.kv_get(&own(host, name)).is_some() {
+        discard(host, name);
+    }
 }
 
 /// Identifies what a stored value belongs to.

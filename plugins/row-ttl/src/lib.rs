@@ -8,8 +8,8 @@
 //! |---|---|
 //! | Which rows have expired | `config`, `condition`, `expiry`, `clocks`, `row_security` |
 //! | The table | `catalog`, `target`, `references`, `guards` |
-//! | Reading it | `range`, `statements`, `walk`, `scan` |
-//! | A run | `run`, `cursor`, `outcome` |
+//! | Reading it | `range`, `statements`, `walk`, `scan`, `timing` |
+//! | A run | `run`, `cursor`, `outcome`, `overdue` |
 //! | `max-delete` | `limit`, `survey`, `budget` |
 //! | Deleting | `sweep`, `batch`, `pace`, `obstacle`, `faults` |
 //! | A dry run | `forecast`, `preview` |
@@ -32,6 +32,7 @@ mod keys;
 mod limit;
 mod obstacle;
 mod outcome;
+mod overdue;
 mod pace;
 mod preview;
 mod range;
@@ -43,6 +44,7 @@ mod statements;
 mod survey;
 mod sweep;
 mod target;
+mod timing;
 mod unit;
 mod wait;
 mod walk;
@@ -134,17 +136,19 @@ fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
     let mut began = stored.as_ref().map_or(now, |cursor| cursor.began);
     let mut budget = None;
     if config.max_delete.is_some() {
-        let budget = budget.insert(Budget::load(host, &run, keys::fingerprint(keys), began));
+        let budget = budget.insert(Budget::load(host, &run, config.scope, began));
         // An approval that is given during a run is meant for the next.
         if stored.is_none() {
             budget.take_approval(host)?;
         }
         began = budget.began();
+    } else {
+        budget::discard(host);
     }
     let walker = walker_at(began.min(now))?;
     let cursor = match stored {
         Some(cursor) => cursor,
-        None => Cursor::new(owner, began, walker.route(host)?),
+        None => Cursor::new(owner, began, walker.route(host)?, &target),
     };
     let sweep = Sweep {
         walker,

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use serde::{Deserialize, Serialize};
+
 use crate::counts::Count;
 
 /// A share has up to this many digits after the point.
@@ -18,6 +20,24 @@ pub(crate) enum Limit {
     Share(u64),
 }
 
+/// An operator's permission for one run to exceed the limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Approval {
+    UpTo(u64),
+    /// It may have been meant for an earlier configuration, unless its number shows otherwise.
+    Exactly(u64),
+}
+
+impl Approval {
+    /// The rows that it allows to a run that has found this many.
+    pub(crate) fn rows(self, found: u64) -> Option<u64> {
+        match self {
+            Self::UpTo(rows) => Some(rows),
+            Self::Exactly(rows) => (rows == found).then_some(rows),
+        }
+    }
+}
+
 /// What a limit says about the rows that a run has found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Judgement {
@@ -30,8 +50,9 @@ pub(crate) enum Judgement {
 
 impl Limit {
     /// `size` is a real count of the table's rows, never an estimate.
-    pub(crate) fn judge(self, found: u64, approval: Option<u64>, size: Count) -> Judgement {
-        let allowed = self.rows(size.rows).max(approval.unwrap_or_default());
+    pub(crate) fn judge(self, found: u64, approval: Option<Approval>, size: Count) -> Judgement {
+        let approved = approval.and_then(|approval| approval.rows(found));
+        let allowed = self.rows(size.rows).max(approved.unwrap_or_default());
         match self {
             _ if found <= allowed => Judgement::Within(allowed),
             Self::Share(_) if size.is_partial => Judgement::NeedsSize,
@@ -117,6 +138,7 @@ fn digits(text: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use Approval::{Exactly, UpTo};
     use Judgement::{Exceeded, NeedsSize, Within};
 
     #[test]
@@ -162,12 +184,14 @@ mod tests {
         for (limit, found, approval, size, judgement) in [
             (rows, 15, None, part, Within(15)),
             (rows, 16, None, part, Exceeded),
-            (rows, 15, Some(1), part, Within(15)),
-            (rows, 264, Some(263), whole, Exceeded),
+            (rows, 15, Some(UpTo(1)), part, Within(15)),
+            (rows, 264, Some(UpTo(263)), whole, Exceeded),
+            (rows, 149, Some(Exactly(200)), whole, Exceeded),
+            (rows, 149, Some(Exactly(149)), whole, Within(149)),
             (share, 15, None, part, Within(15)),
             (share, 16, None, part, NeedsSize),
             (share, 16, None, whole, Exceeded),
-            (share, 264, Some(264), part, Within(264)),
+            (share, 264, Some(UpTo(264)), part, Within(264)),
         ] {
             assert_eq!(limit.judge(found, approval, size), judgement, "{found}");
         }

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use crate::budget;
 use crate::catalog::Name;
 use crate::counts::{Count, Kept};
-use crate::limit::Limit;
+use crate::limit::{Approval, Limit};
 use crate::words;
 
 /// What a run's last stage has found.
@@ -18,7 +18,7 @@ pub(crate) enum End {
     /// It has not started to delete.
     OverLimit {
         limit: Limit,
-        approval: Option<u64>,
+        approval: Option<Approval>,
         found: u64,
         size: u64,
     },
@@ -38,17 +38,26 @@ pub(crate) struct Progress<'a> {
     pub(crate) deleted: u64,
     pub(crate) kept: Kept,
     pub(crate) first_fault: Option<&'a str>,
+    pub(crate) is_catching_up: bool,
     /// Further clauses for its summary.
     pub(crate) warnings: Vec<&'static str>,
 }
 
 impl Progress<'_> {
     /// The report of a tick that has deleted `done` rows, and leaves work to the next.
+    ///
+    /// The host takes a tick with any item done for a recovery. So a job that was behind reports a
+    /// failed item instead, and its rows only once the run has succeeded.
     pub(crate) fn unfinished(&self, done: u64) -> Report {
+        let (done, failed, state) = if self.is_catching_up {
+            (0, 1, "; still catching up with overdue rows")
+        } else {
+            (done, 0, "; continuing")
+        };
         Report {
-            summary: format!("{}; continuing", self.deletion()),
+            summary: self.deletion() + state,
             done,
-            failed: 0,
+            failed,
             more: true,
         }
     }
@@ -67,20 +76,27 @@ impl Progress<'_> {
                 },
                 _,
             ) => {
-                let approved = approval.map(|rows| format!(" and the approval of {rows}"));
+                let approved = match approval {
+                    None => String::new(),
+                    Some(Approval::UpTo(rows)) => format!("; the approval was for {rows}"),
+                    Some(Approval::Exactly(_)) => {
+                        "; the configuration has changed since the run that was approved".to_owned()
+                    }
+                };
                 format!(
-                    "{} of {table} would be deleted, which exceeds `max-delete` of {}{}, so \
-                     nothing was deleted; {}; if that is intended, run {}",
+                    "{} of {table} would exceed `max-delete` of {}, so nothing was deleted; to \
+                     approve that, run {}; {}{approved}",
                     Count::exactly(found),
                     limit.explain(size),
-                    approved.unwrap_or_default(),
-                    words::cutoff(self.ttl, self.cutoff),
                     budget::approval_commands(&self.job, found),
+                    words::cutoff(self.ttl, self.cutoff),
                 )
             }
             (End::NoReadableTime, _) => no_readable_time(table, self.column, self.kept.unreadable),
             (_, Some(error)) if self.deleted == 0 => {
-                format!("no expired row of {table} could be deleted: {error}")
+                format!(
+                    "no row of {table} was deleted, because each delete that was tried failed: {error}"
+                )
             }
             (End::Overdue(rows, age), _) => format!(
                 "{} of {table} expired more than {} ago, which exceeds `max-overdue`; {}",
@@ -88,6 +104,14 @@ impl Progress<'_> {
                 words::duration(age),
                 self.summary(),
             ),
+            (End::Complete, _) if self.is_catching_up => {
+                return Ok(Report {
+                    summary: self.summary() + "; no row is overdue any more",
+                    // Without any, the failed items of its earlier ticks would fail the run.
+                    done: self.deleted.max(1),
+                    ..Report::idle()
+                });
+            }
             (End::Complete, _) if self.deleted == 0 && self.remarks().is_empty() => {
                 return Ok(Report::idle());
             }
@@ -158,6 +182,7 @@ mod tests {
                     ..Kept::default()
                 },
                 first_fault,
+                is_catching_up: false,
                 warnings: Vec::new(),
             };
             let result = progress.finished(end, 0);

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::timing::Timing;
+
 /// Where at least one row in this many has expired, a single query finds a batch.
 const DENSE_RATIO: u64 = 4;
 /// The most rows that a statement reads, unless the batch is larger.
@@ -12,15 +14,10 @@ pub(crate) const MAX_SPAN: u64 = 50_000;
 const SPAN_GROWTH: u64 = 4;
 /// A span aims below a full batch, because a window with too many rows is wasted.
 const FILL_PERCENT: u64 = 90;
-/// The rows that a run reads first.
-const FIRST_SPAN: u64 = 4000;
 /// How much a batch shrinks after a failure.
 const SHRINKAGE: u64 = 4;
 /// A slower step, for example through a costly `where`, makes the next one smaller.
-pub(crate) const SLOW_STEP: Duration = Duration::from_secs(2);
-/// A batch may always take this share of the time of a single row, because a distant server or a
-/// slow commit makes smaller ones no faster.
-const OVERHEAD_PERCENT: u64 = 150;
+const SLOW_STEP: Duration = Duration::from_secs(2);
 
 /// What bounds a batch.
 #[derive(Clone, Copy, Debug)]
@@ -58,18 +55,24 @@ pub(crate) struct Pace {
     /// The least time that a batch has taken since the latest one of a single row.
     #[serde(default)]
     overhead_ms: u64,
+    /// The least time that counting a window has taken.
+    #[serde(default)]
+    read_overhead_ms: u64,
     #[serde(default)]
     growth: Growth,
 }
 
 impl Pace {
     /// Nothing is known of what cascades and triggers make a row cost.
-    pub(crate) const FIRST: Self = Self {
-        limit: 1,
-        span: FIRST_SPAN,
-        overhead_ms: 0,
-        growth: Growth::Fast,
-    };
+    pub(crate) const fn first(span: u64) -> Self {
+        Self {
+            limit: 1,
+            span,
+            overhead_ms: 0,
+            read_overhead_ms: 0,
+            growth: Growth::Fast,
+        }
+    }
 
     /// Brings a new or stored pace within its bounds.
     pub(crate) fn within(self, batch_size: u64) -> Self {
@@ -100,34 +103,34 @@ impl Pace {
         }
     }
 
-    /// Adapts the span to the number of expired rows in the last one.
-    pub(crate) fn after_counting(self, expired: u64) -> Self {
-        let span = self.span();
-        let fitting = (span * self.limit * FILL_PERCENT / 100).checked_div(expired);
-        let span = fitting
-            .unwrap_or(u64::MAX)
-            .min(span * SPAN_GROWTH)
-            .min(MAX_SPAN);
+    /// Adapts the span to the number of expired rows in the last one, and to the time of that count.
+    pub(crate) fn after_counting(self, expired: u64, time: Duration) -> Self {
+        let timing = Timing::new(time, self.read_overhead_ms);
+        let filled = (self.span() * self.limit * FILL_PERCENT / 100).checked_div(expired);
+        Self {
+            span: next_span(self.span(), timing).min(filled.unwrap_or(u64::MAX)),
+            read_overhead_ms: timing.overhead_ms,
+            ..self
+        }
+    }
+
+    /// Counts the next window before it deletes from it.
+    pub(crate) fn sparse(self) -> Self {
+        let span = (self.span() * SPAN_GROWTH).min(MAX_SPAN);
         Self { span, ..self }
     }
 
     /// Adapts the batch to the time that a delete of this many rows has taken.
     pub(crate) fn after_deleting(self, rows: u64, time: Duration, aim: Aim) -> Self {
-        let [took, aimed] = [time, aim.time].map(|time| (time.as_millis() as u64).max(1));
-        let overhead_ms = match rows {
-            ..=1 => took,
-            _ => self.overhead_ms.min(took),
-        };
-        let allowed = aimed.max(overhead_ms * OVERHEAD_PERCENT / 100);
-        let limit = if took > allowed {
-            (rows * allowed / took).min(self.limit)
-        } else {
-            let fitting = (rows * allowed).div_ceil(took);
-            fitting.clamp(self.limit, self.limit * self.growth as u64)
+        // A single row measures the overhead anew, in case that has grown.
+        let timing = Timing::new(time, if rows > 1 { self.overhead_ms } else { 0 });
+        let limit = match timing.next_batch(rows, aim.time) {
+            fewer if fewer < rows => fewer.min(self.limit),
+            more => more.clamp(self.limit, self.limit * self.growth as u64),
         };
         let pace = Self {
             limit,
-            overhead_ms,
+            overhead_ms: timing.overhead_ms,
             ..self
         };
         pace.within(aim.rows)
@@ -162,6 +165,12 @@ impl Pace {
     }
 }
 
+/// The rows to read after a statement that has read this many.
+pub(crate) fn next_span(span: u64, timing: Timing) -> u64 {
+    let largest = span.saturating_mul(SPAN_GROWTH).min(MAX_SPAN);
+    timing.next_span(span).min(largest)
+}
+
 /// How long to wait after deleting rows, so as to keep to a rate in rows per second.
 pub(crate) fn pause(deleted: u64, spent: Duration, rate_limit: u64) -> Duration {
     Duration::from_micros(deleted.saturating_mul(1_000_000).div_ceil(rate_limit))
@@ -180,17 +189,18 @@ mod tests {
     const FULL: Pace = Pace {
         limit: BATCH,
         span: 0,
-        ..Pace::FIRST
+        ..Pace::first(0)
     };
 
     /// The rows and milliseconds of a run's first batches.
-    fn batches(cost_ms: impl Fn(u64) -> u64) -> Vec<(u64, u64)> {
-        let next = |pace: &Pace| {
-            let time = Duration::from_millis(cost_ms(pace.limit));
-            Some(pace.after_deleting(pace.limit, time, AIM))
+    fn batches(mut cost_ms: impl FnMut(u64) -> u64) -> Vec<(u64, u64)> {
+        let mut pace = Pace::first(0);
+        let batch = |_| {
+            let (rows, ms) = (pace.limit, cost_ms(pace.limit));
+            pace = pace.after_deleting(rows, Duration::from_millis(ms), AIM);
+            (rows, ms)
         };
-        let paces = std::iter::successors(Some(Pace::FIRST), next).take(30);
-        Vec::from_iter(paces.map(|pace| (pace.limit, cost_ms(pace.limit))))
+        (0..30).map(batch).collect()
     }
 
     #[test]
@@ -198,13 +208,36 @@ mod tests {
         assert_eq!(batches(|rows| 1 + rows / 100)[4].0, BATCH);
         for row_ms in [1, 7, 53, 200, 3000] {
             let longest = batches(|rows| rows * row_ms).into_iter().max().unwrap();
-            assert!(longest.1 <= 250.max(row_ms) + row_ms, "{longest:?}");
+            assert!(longest.1 <= 600.max(2 * row_ms), "{longest:?}");
         }
     }
 
     #[test]
-    fn a_slow_round_trip_does_not_keep_batches_small() {
-        assert_eq!(batches(|rows| 900 + rows / 100)[29].0, BATCH);
+    fn a_fixed_cost_does_not_keep_batches_small() {
+        for fixed_ms in [&[900, 1100][..], &[150, 400, 220, 310], &[30, 140]] {
+            let mut fixed_ms = fixed_ms.iter().cycle();
+            let batches = batches(|rows| fixed_ms.next().unwrap() + rows / 100);
+            assert_eq!(batches[29].0, BATCH, "{batches:?}");
+        }
+    }
+
+    #[test]
+    fn a_span_grows_only_while_it_is_quick_to_count() {
+        const ROW_MS: u64 = 8;
+        let mut pace = Pace::first(16);
+        for _ in 0..10 {
+            pace = pace.after_counting(0, Duration::from_millis(pace.span() * ROW_MS));
+            assert!((500..=1500).contains(&(pace.span() * ROW_MS)), "{pace:?}");
+        }
+    }
+
+    #[test]
+    fn a_subquery_that_the_first_window_has_skipped_does_not_keep_spans_small() {
+        let mut pace = Pace::first(16).after_counting(0, Duration::ZERO);
+        for _ in 0..20 {
+            pace = pace.after_counting(0, Duration::from_millis(900));
+        }
+        assert_eq!(pace.span(), MAX_SPAN);
     }
 
     #[test]
@@ -212,11 +245,14 @@ mod tests {
         let mut pace = FULL;
         assert_eq!(pace.search(), Search::Dense);
         for _ in 0..5 {
-            pace = pace.after_counting(0);
+            pace = pace.after_counting(0, Duration::ZERO);
         }
         assert_eq!((pace.search(), pace.span()), (Search::Sparse, MAX_SPAN));
-        assert!(pace.after_counting(BATCH + 1).span() < MAX_SPAN);
-        assert_eq!(pace.after_counting(MAX_SPAN / 2).search(), Search::Dense);
+        assert!(pace.after_counting(BATCH + 1, Duration::ZERO).span() < MAX_SPAN);
+        assert_eq!(
+            pace.after_counting(MAX_SPAN / 2, Duration::ZERO).search(),
+            Search::Dense
+        );
     }
 
     #[test]
@@ -241,7 +277,7 @@ mod tests {
 
     #[test]
     fn slow_steps_shrink_until_they_cannot() {
-        let full = FULL.after_counting(0);
+        let full = FULL.after_counting(0, Duration::ZERO);
         assert_eq!(full.after_taking(SLOW_STEP), None);
         let slower = |&pace: &Pace| {
             let next = pace.after_taking(SLOW_STEP * 2);

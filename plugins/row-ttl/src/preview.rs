@@ -3,13 +3,14 @@
 use aedile_plugin::{Host, Report};
 use jiff::Timestamp;
 
+use crate::budget::Budget;
 use crate::catalog::{Action, Reference};
 use crate::config::Config;
 use crate::counts::{Count, Kept};
 use crate::limit::Judgement;
 use crate::references::Reach;
 use crate::target::Target;
-use crate::{budget, outcome, words};
+use crate::{DRY_RUN, outcome, words};
 
 /// The number of rows in the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +68,8 @@ impl Preview<'_> {
         let Some(limit) = self.config.max_delete else {
             return "set `max-delete` to limit what one run may delete".to_owned();
         };
-        let approval = match budget::pending_approval(host) {
+        let budget = Budget::load(host, DRY_RUN, self.config.scope, host.now());
+        let approval = match budget.pending_approval(host) {
             Ok(approval) => approval,
             Err(reason) => return format!("a run would fail: {reason}"),
         };
@@ -75,7 +77,8 @@ impl Preview<'_> {
             Size::Counted(size) => size,
             Size::Estimated { least, .. } => Count::exactly(least).or_more(),
         };
-        match (limit.judge(self.expired.rows, approval, size), approval) {
+        let approved = approval.and_then(|approval| approval.rows(self.expired.rows));
+        match (limit.judge(self.expired.rows, approval, size), approved) {
             (Judgement::Exceeded, _) => format!(
                 "this exceeds `max-delete` of {}, so a run would delete nothing, and fail until \
                  you approve it",
@@ -111,6 +114,11 @@ impl Preview<'_> {
             if !tables.is_empty() {
                 clauses.push(format!("{effect} {}", words::list(&tables)));
             }
+        }
+        if (self.reach.tables(Action::Cascade)).contains(&&self.target.name) {
+            let warning = "a cascade within the table can delete recent rows, which neither this \
+                count nor `max-delete` includes";
+            clauses.push(warning.to_owned());
         }
         if self.may_hide_keys {
             clauses.push("deletes may cascade to tables that this login cannot see".to_owned());

@@ -11,6 +11,7 @@ use crate::cursor::{Cursor, Stage};
 use crate::deadline::Deadline;
 use crate::guards::Guards;
 use crate::outcome::{End, Progress};
+use crate::overdue;
 use crate::row_security::{SEES_NO_ROW, Security};
 use crate::scan::{Counter, Tally};
 use crate::survey::{Finding, Survey};
@@ -96,6 +97,7 @@ impl<'a> Run<'a> {
             let (Failure::Reject(reason) | Failure::Retry(Retry { reason, .. })) = failure;
             host.warn(&format!("stopped early: {reason}"));
         }
+        self.sweep.cursor.is_catching_up = overdue::was_behind(host, self.config.fingerprint);
         self.sweep.cursor.save(host)?;
         Ok(self.progress(host).unfinished(done))
     }
@@ -223,6 +225,11 @@ impl<'a> Run<'a> {
                 budget.close(host)?;
             }
         }
+        match end {
+            End::Overdue(..) => overdue::remember(host, self.config.fingerprint)?,
+            End::Complete => overdue::forget(host),
+            End::OverLimit { .. } | End::NoReadableTime => {}
+        }
         let progress = Progress {
             warnings,
             ..self.progress(host)
@@ -243,6 +250,7 @@ impl<'a> Run<'a> {
             deleted: cursor.deleted,
             kept: cursor.kept,
             first_fault: cursor.faults.first.as_deref(),
+            is_catching_up: cursor.is_catching_up,
             warnings: Vec::new(),
         }
     }

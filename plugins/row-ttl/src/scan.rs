@@ -1,22 +1,16 @@
 //! Counts rows one window at a time, so that no statement is long and a later tick can continue.
 
-use std::time::Duration;
-
 use aedile_plugin::sql::Error;
 use aedile_plugin::{Failure, Host};
 use serde::{Deserialize, Serialize};
 
 use crate::counts::{Count, Kept};
-use crate::pace::{MAX_SPAN, SLOW_STEP};
+use crate::pace;
 use crate::range::Range;
+use crate::target::CAUTIOUS_SPAN;
+use crate::timing::Timing;
 use crate::walk::{Census, Route, Walker};
 
-/// A window starts small, in case `where` is slow.
-const FIRST_SPAN: u64 = 1000;
-/// It starts with this if each row may cost a scan of another table, and never has less.
-const MIN_SPAN: u64 = 16;
-/// A faster window makes the next one larger.
-const FAST_STEP: Duration = Duration::from_millis(400);
 /// The most rows without a time that count towards the size of a table without a key.
 const MAX_TIMELESS_ROWS: u64 = 1_000_000;
 
@@ -25,14 +19,16 @@ const MAX_TIMELESS_ROWS: u64 = 1_000_000;
 struct Scan<T> {
     route: Route,
     span: u64,
+    overhead_ms: u64,
     total: T,
 }
 
 impl<T: Default + std::ops::AddAssign> Scan<T> {
-    fn new(route: Route) -> Self {
+    fn new(route: Route, walker: &Walker<'_>) -> Self {
         Self {
             route,
-            span: FIRST_SPAN,
+            span: walker.statements.target.first_span(),
+            overhead_ms: 0,
             total: T::default(),
         }
     }
@@ -49,12 +45,14 @@ impl<T: Default + std::ops::AddAssign> Scan<T> {
     ) -> Result<(), Failure> {
         let left = host.wall_left();
         let result = self.read_window(host, walker, read);
-        let span = match left.saturating_sub(host.wall_left()) {
-            time if time > SLOW_STEP => self.span / 4,
-            time if time < FAST_STEP && result.is_ok() => self.span.saturating_mul(2),
-            _ => self.span,
-        };
-        self.span = span.clamp(MIN_SPAN, MAX_SPAN);
+        let timing = Timing::new(left.saturating_sub(host.wall_left()), self.overhead_ms);
+        if result.is_ok() {
+            self.span = pace::next_span(self.span, timing);
+            self.overhead_ms = timing.overhead_ms;
+        } else {
+            // It may have timed out.
+            self.span = self.span.div_ceil(4);
+        }
         result
     }
 
@@ -92,13 +90,13 @@ pub(crate) struct Tally(Scan<Census>);
 
 impl Tally {
     pub(crate) fn new(host: &impl Host, walker: &Walker<'_>) -> Result<Self, Failure> {
-        Ok(Self(Scan::new(walker.route(host)?)))
+        Ok(Self(Scan::new(walker.route(host)?, walker)))
     }
 
     /// For guards that no index serves.
     pub(crate) fn with_small_windows(self) -> Self {
         Self(Scan {
-            span: MIN_SPAN,
+            span: CAUTIOUS_SPAN,
             ..self.0
         })
     }
@@ -138,10 +136,10 @@ impl Counter {
     pub(crate) fn size(host: &impl Host, walker: &Walker<'_>) -> Result<Self, Error> {
         let Walker { db, statements } = walker;
         let scan = match statements.target.key {
-            Some(_) => Scan::new(walker.route_by_key(host)?),
+            Some(_) => Scan::new(walker.route_by_key(host)?, walker),
             None => Scan {
                 total: db.count(host, &statements.size_before_times(MAX_TIMELESS_ROWS))?,
-                ..Scan::new(walker.route_over_times(host)?)
+                ..Scan::new(walker.route_over_times(host)?, walker)
             },
         };
         let counted = Counted::AllRows;
@@ -152,7 +150,7 @@ impl Counter {
     pub(crate) fn times(host: &impl Host, walker: &Walker<'_>) -> Result<Self, Error> {
         Ok(Self {
             counted: Counted::ReadableTimes,
-            scan: Scan::new(walker.route_over_times(host)?),
+            scan: Scan::new(walker.route_over_times(host)?, walker),
         })
     }
 

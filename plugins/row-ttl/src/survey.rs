@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::counts::{Count, Kept};
 use crate::guards::{Guards, Selection};
-use crate::limit::{Judgement, Limit};
+use crate::limit::{Approval, Judgement, Limit};
 use crate::scan::{Counter, Tally};
 use crate::walk::Walker;
 
@@ -44,7 +44,7 @@ impl Survey {
         host: &impl Host,
         (walker, guards): (&Walker<'_>, &Guards),
         limit: Limit,
-        approval: Option<u64>,
+        approval: Option<Approval>,
     ) -> Result<Option<Finding>, Failure> {
         let guarded = guards.for_counting(walker, self.selection);
         let found = self.tally.expired();

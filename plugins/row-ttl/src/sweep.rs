@@ -71,6 +71,12 @@ impl Sweep<'_> {
             self.cursor.pace = smaller;
         }
         let write_time = result?;
+        if self.cursor.route.next().is_none()
+            && !self.cursor.is_exhausted
+            && let Some(place) = self.cursor.faults.end_pass()
+        {
+            (self.cursor.route, self.cursor.kept) = place;
+        }
         if let Some(rate_limit) = self.rate_limit {
             let pause = pace::pause(self.cursor.deleted - deleted, spent, rate_limit);
             wait(host, self.walker.db, pause)?;
@@ -114,8 +120,10 @@ impl Sweep<'_> {
         let Some(window) = self.window(host, end)? else {
             return Ok(None);
         };
+        let left = host.wall_left();
         let census = self.walker.census(host, &window.range)?;
-        self.cursor.pace = pace.after_counting(census.expired);
+        let time = left.saturating_sub(host.wall_left());
+        self.cursor.pace = pace.after_counting(census.expired, time);
         if census.expired == 0 {
             self.pass(window, census, Obstacle::Protection);
         } else if census.expired <= pace.limit() || window.range.point().is_some() {
@@ -197,7 +205,7 @@ impl Sweep<'_> {
         self.cursor.pace = pace.after_deleting(expired, time, aim);
         if deleted == 0 && pace.search() == Search::Dense {
             // The window was full of rows that stay, and counting passes those faster.
-            self.cursor.pace = self.cursor.pace.after_counting(0);
+            self.cursor.pace = self.cursor.pace.sparse();
         }
         if deleted > 0
             && let Some(skipped) = self.cursor.faults.end_streak()

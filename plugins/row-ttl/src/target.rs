@@ -11,6 +11,9 @@ use crate::expiry::Meaning;
 const KEY_LIST_BYTES: u64 = 512 << 10;
 /// What a field takes besides its name and its string.
 const FIELD_BYTES: u64 = 56;
+const FIRST_SPAN: u64 = 4000;
+/// The first window if each row may cost a scan of another table.
+pub(crate) const CAUTIOUS_SPAN: u64 = 16;
 /// The most names that an error lists.
 const LISTED_COLUMNS: usize = 30;
 
@@ -115,6 +118,14 @@ impl Target {
             needs_utc_session,
             time_index,
         })
+    }
+
+    /// The rows of a walk's first window.
+    pub(crate) fn first_span(&self) -> u64 {
+        match self.condition {
+            Some(_) => CAUTIOUS_SPAN,
+            None => FIRST_SPAN,
+        }
     }
 }
 

@@ -43,11 +43,13 @@ pub(super) struct Relation {
 
 #[derive(Debug)]
 pub(super) struct Function {
+    pub(super) name: Name,
     /// `None` in a language other than SQL and PL/pgSQL.
     pub(super) source: Option<String>,
     /// Its owner, unless it runs as its caller.
     pub(super) definer: Role,
-    pub(super) sets_search_path: bool,
+    /// `None` if it keeps its caller's search path.
+    pub(super) lookup: Option<Lookup>,
 }
 
 /// Takes a role or null. Gives the columns of a [`Relation`]. It needs a `WHERE` clause.
@@ -55,8 +57,8 @@ const RELATIONS: &str = "
     SELECT nspname AS schema_name, relname AS table_name,
         coalesce(CASE WHEN is_bound THEN access.reads END, 'all') AS reads,
         coalesce(CASE WHEN is_bound THEN access.deletes END, 'all') AS deletes,
-        CASE WHEN relkind = 'v' THEN pg_get_viewdef(c.oid) END AS query,
-        CASE WHEN relkind = 'v' AND NOT EXISTS (
+        CASE WHEN relkind IN ('v', 'm') THEN pg_get_viewdef(c.oid) END AS query,
+        CASE WHEN relkind IN ('v', 'm') AND NOT EXISTS (
             SELECT FROM pg_options_to_table(reloptions)
             WHERE CASE WHEN option_name = 'security_invoker' THEN option_value::boolean END)
         THEN pg_get_userbyid(relowner) END AS definer
@@ -80,18 +82,31 @@ const RELATIONS: &str = "
                 WHERE CASE WHEN role = 0 THEN true ELSE pg_has_role(r.oid, role, 'USAGE') END)
         ) policies) access";
 
-/// Takes mentions as JSON, and whether a name can be in any schema. Compiled functions are left out.
+/// Gives the columns of a [`Function`], except for compiled ones. It needs a further condition.
 const FUNCTIONS: &str = "
-    SELECT CASE WHEN lanname NOT IN ('sql', 'plpgsql') THEN NULL
+    SELECT nspname AS schema_name, proname AS table_name,
+        CASE WHEN lanname NOT IN ('sql', 'plpgsql') THEN NULL
             WHEN prosrc = '' THEN pg_get_functiondef(p.oid) ELSE prosrc END AS source,
         CASE WHEN prosecdef THEN pg_get_userbyid(proowner) END AS definer,
         EXISTS (SELECT FROM unnest(proconfig) s WHERE s LIKE 'search_path=%') AS sets_search_path
-    FROM json_to_recordset($1::json) AS wanted (schema name, name name)
-    JOIN pg_proc p ON proname = wanted.name
+    FROM pg_proc p
     JOIN pg_namespace n ON n.oid = pronamespace
     JOIN pg_language l ON l.oid = prolang
-    WHERE lanname NOT IN ('c', 'internal') AND nspname <> 'pg_catalog'
-        AND coalesce(nspname = wanted.schema, $2::boolean OR pg_function_is_visible(p.oid))";
+    WHERE lanname NOT IN ('c', 'internal') AND nspname <> 'pg_catalog'";
+
+/// Takes a quoted table. Gives the conditions of the policies that bind the login's deletes.
+const POLICIES: &str = "
+    SELECT pg_get_expr(polqual, polrelid) FROM pg_policy
+    WHERE polrelid = $1::text::regclass AND row_security_active(polrelid)
+        AND polcmd IN ('r', 'd', '*') AND polqual IS NOT NULL
+        AND EXISTS (
+            SELECT FROM unnest(polroles) AS role
+            WHERE CASE WHEN role = 0 THEN true ELSE pg_has_role(role, 'USAGE') END)";
+
+/// Whether a trigger can refuse a row. In its type, the bit 2 stands for `BEFORE`, and 8 for `DELETE`.
+const REFUSES: &str = r"
+    prosrc ~* '\mraise\M(?!\s+(debug|log|info|notice|warning)\M)'
+    OR tgtype & 2 > 0 AND prosrc ~* '\mreturn\M[^;]*\m(null|case)\M'";
 
 /// The tables and views that these names can mean, as a role sees them.
 pub(super) fn relations(
@@ -141,15 +156,43 @@ pub(super) fn functions(
     if names.is_empty() {
         return Ok(Vec::new());
     }
-    let rows = db.query(host, FUNCTIONS, (json(names), lookup == Lookup::AnySchema))?;
-    let function = |row: &Row| {
-        Ok(Function {
-            source: row.get("source")?,
-            definer: row.get("definer")?,
-            sets_search_path: row.get("sets_search_path")?,
-        })
-    };
+    let query = format!(
+        "SELECT found.* FROM json_to_recordset($1::json) AS wanted (schema name, name name), \
+         LATERAL ({FUNCTIONS} AND proname = wanted.name AND coalesce( \
+         nspname = wanted.schema, $2::boolean OR pg_function_is_visible(p.oid)) OFFSET 0) found"
+    );
+    let rows = db.query(host, &query, (json(names), lookup == Lookup::AnySchema))?;
     rows.iter().map(function).collect()
+}
+
+/// The conditions of a table's policies that apply to this login's deletes.
+pub(super) fn policies(host: &impl Host, db: Db<'_>, table: &str) -> Result<Vec<String>, Error> {
+    let rows = db.query(host, POLICIES, [table])?;
+    rows.iter().map(|row| row.get_at(0)).collect()
+}
+
+/// The functions of a table's triggers that can raise an error, or skip the row.
+pub(super) fn refusing_triggers(
+    host: &impl Host,
+    db: Db<'_>,
+    table: &str,
+) -> Result<Vec<Function>, Error> {
+    let query = format!(
+        "SELECT found.* FROM pg_trigger, LATERAL ({FUNCTIONS} AND p.oid = tgfoid \
+         AND ({REFUSES}) OFFSET 0) found \
+         WHERE tgrelid = $1::text::regclass AND tgtype & 8 > 0 AND tgenabled <> 'D'"
+    );
+    let rows = db.query(host, &query, [table])?;
+    rows.iter().map(function).collect()
+}
+
+fn function(row: &Row) -> Result<Function, Error> {
+    Ok(Function {
+        name: Name::of(row)?,
+        source: row.get("source")?,
+        definer: row.get("definer")?,
+        lookup: (row.get::<bool>("sets_search_path")?).then_some(Lookup::AnySchema),
+    })
 }
 
 fn json(names: &BTreeSet<Mention>) -> String {

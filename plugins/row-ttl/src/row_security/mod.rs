@@ -1,23 +1,22 @@
 //! Checks that PostgreSQL's row security hides neither the job's rows nor a reason to keep one.
 //!
-//! A policy filters a query without any sign of it. So this follows `where` through the views and
-//! functions that it names, and asks the catalog about each table, for the role that reads it.
+//! A policy filters a query without any sign of it. So this finds the tables that `where` reads,
+//! or the table's own policies and triggers, and asks the catalog what their reader can see.
 
 mod catalog;
 mod names;
+mod reads;
 
 use aedile_plugin::sql::{Dialect, Error};
 use aedile_plugin::{Failure, Host};
 
-use self::catalog::{Access, Lookup, Role};
+use self::catalog::{Access, Lookup};
 use self::names::Mention;
+use self::reads::{Gap, Judge, Reading, Subject, follow};
 use crate::catalog::Name;
 use crate::config::HiddenRows;
 use crate::db::Db;
 use crate::target::Target;
-
-/// The most views and functions that are followed. Beyond them, any table may be read.
-const MAX_SOURCES: usize = 100;
 
 pub(crate) const SEES_NO_ROW: &str =
     "this login sees no row of the table, so row security may be hiding expired ones";
@@ -25,13 +24,10 @@ pub(crate) const SEES_NO_ROW: &str =
 /// What row security means for a job that may run.
 #[derive(Debug)]
 pub(crate) struct Security<'a> {
-    db: Db<'a>,
-    target: &'a Target,
-    /// Whether policies limit the rows of the job's own table that it can read or delete.
-    is_filtered: bool,
-    /// A table that `where` may see only in part, which the configuration accepts.
-    accepted: Option<Name>,
-    /// Present if a policy that arrives during the run could change what `where` means.
+    subject: Subject<'a>,
+    /// What may be hidden, although the configuration accepts that.
+    accepted: Option<Gap>,
+    /// Present if a policy that arrives during the run could hide a reason to keep a row.
     pub(crate) watch: Option<Watch<'a>>,
 }
 
@@ -43,26 +39,24 @@ impl<'a> Security<'a> {
         target: &'a Target,
         hidden_rows: HiddenRows,
     ) -> Result<Self, Failure> {
-        let mut security = Self {
+        let has_policies = db.dialect == Dialect::Postgres;
+        let subject = Subject {
             db,
             target,
-            is_filtered: false,
+            is_filtered: has_policies && check_own_table(host, db, &target.name)?,
+        };
+        let mut security = Self {
+            subject,
             accepted: None,
             watch: None,
         };
-        if db.dialect != Dialect::Postgres {
+        if !has_policies {
             return Ok(security);
         }
-        security.is_filtered = check_own_table(host, db, &target.name)?;
-        let Some(condition) = &target.condition else {
-            return Ok(security);
-        };
-        match (follow(host, db, condition)?, hidden_rows) {
-            (Reading::Filtered(table), HiddenRows::Refuse) => return Err(refusal(&table)),
-            (Reading::Filtered(table), HiddenRows::Accept) => security.accepted = Some(table),
-            (Reading::Complete, HiddenRows::Refuse) => {
-                security.watch = Some(Watch { db, condition })
-            }
+        match (follow(host, subject)?, hidden_rows) {
+            (Reading::Filtered(gap), HiddenRows::Refuse) => return Err(refusal(&gap)),
+            (Reading::Filtered(gap), HiddenRows::Accept) => security.accepted = Some(gap),
+            (Reading::Complete, HiddenRows::Refuse) => security.watch = Some(Watch(subject)),
             (Reading::Complete | Reading::Nothing, _) => {}
         }
         Ok(security)
@@ -70,46 +64,69 @@ impl<'a> Security<'a> {
 
     /// Whether the table looks empty, and policies could be the cause.
     pub(crate) fn hides_all_rows(&self, host: &impl Host) -> Result<bool, Error> {
-        let any_row = format!("SELECT 1 FROM {} LIMIT 1", self.target.table);
-        Ok(self.is_filtered && self.db.query(host, &any_row, ())?.is_empty())
+        let any_row = format!("SELECT 1 FROM {} LIMIT 1", self.subject.target.table);
+        Ok(self.subject.is_filtered && self.subject.db.query(host, &any_row, ())?.is_empty())
     }
 
     /// What a preview says.
     pub(crate) fn clauses(&self) -> impl Iterator<Item = String> {
-        let own = self.is_filtered.then(|| {
-            let table = &self.target.name;
+        let own = self.subject.is_filtered.then(|| {
+            let table = &self.subject.target.name;
             format!(
-                "row security applies to {table}, so only the rows that its policies admit expire"
+                "row security applies to {table}, so these figures leave out the rows that it hides"
             )
         });
-        let accepted = self.accepted.as_ref().map(|table| {
-            format!("row security may hide rows of {table} from `where`, which this job accepts")
-        });
+        let accepted =
+            (self.accepted.as_ref()).map(|gap| format!("{}, which this job accepts", risk(gap)));
         own.into_iter().chain(accepted)
     }
 }
 
-/// Repeats the check of `where`.
+/// Repeats the check for hidden reasons to keep a row.
 #[derive(Debug)]
-pub(crate) struct Watch<'a> {
-    db: Db<'a>,
-    condition: &'a str,
-}
+pub(crate) struct Watch<'a>(Subject<'a>);
 
 impl Watch<'_> {
     pub(crate) fn check(&self, host: &impl Host) -> Result<(), Failure> {
-        match follow(host, self.db, self.condition)? {
-            Reading::Filtered(table) => Err(refusal(&table)),
+        match follow(host, self.0)? {
+            Reading::Filtered(gap) => Err(refusal(&gap)),
             Reading::Complete | Reading::Nothing => Ok(()),
         }
     }
 }
 
-fn refusal(table: &Name) -> Failure {
+fn risk(gap: &Gap) -> String {
+    let judge = match gap.judge {
+        Judge::Condition => "`where`",
+        Judge::Policy { .. } => "a policy of the job's table",
+        Judge::Trigger => "a trigger of the job's table",
+    };
+    let way = match (&gap.via, gap.is_guess) {
+        (None, false) => String::new(),
+        (Some(via), false) => format!(" (through {via})"),
+        (None, true) => " (it runs statements from text, so it could read any table)".to_owned(),
+        (Some(via), true) => {
+            format!(" ({via} runs statements from text, so it could read any table)")
+        }
+    };
+    format!(
+        "row security may hide rows of {} from {judge}{way}",
+        gap.table
+    )
+}
+
+fn refusal(gap: &Gap) -> Failure {
+    let key = match gap.judge {
+        Judge::Condition => "where",
+        Judge::Policy { .. } | Judge::Trigger => "table",
+    };
+    let reader =
+        (gap.reader.as_ref()).map_or("this login".to_owned(), |role| format!("the role {role}"));
     Failure::Reject(format!(
-        "`where`: row security may hide rows of {table} from it, so rows that it should keep could \
-         be deleted; give its reader a policy FOR SELECT USING (true) on that table, or set \
-         row-security = \"accept\" if the visible rows are all that matter"
+        "`{key}`: {}, so rows that should be kept could be deleted; give {reader} a policy FOR \
+         SELECT USING (true) on that table, and exempt it from restrictive ones, or set \
+         row-security = \"accept\" if the visible rows are all that matter",
+        risk(gap)
     ))
 }
 
@@ -130,80 +147,4 @@ fn check_own_table(host: &impl Host, db: Db<'_>, table: &Name) -> Result<bool, F
         "`table`: {table} has row security, and no policy lets this login {command} its rows, so \
          none can expire; give the login policies for SELECT and DELETE"
     )))
-}
-
-/// What a condition sees of the tables that it reads.
-#[derive(Debug)]
-enum Reading {
-    /// It uses only the columns of the row that it tests.
-    Nothing,
-    Complete,
-    /// It may see this one only in part.
-    Filtered(Name),
-}
-
-/// The text of the condition, a view or a function, and how it runs.
-#[derive(Clone, Debug, PartialEq)]
-struct Source {
-    /// `None` if it is not SQL.
-    text: Option<String>,
-    /// The role that calls its functions.
-    user: Role,
-    /// The role that reads its tables.
-    reader: Role,
-    lookup: Lookup,
-}
-
-fn follow(host: &impl Host, db: Db<'_>, condition: &str) -> Result<Reading, Error> {
-    let mut sources = vec![Source {
-        text: Some(condition.to_owned()),
-        user: None,
-        reader: None,
-        lookup: Lookup::SearchPath,
-    }];
-    let (mut position, mut reading) = (0, Reading::Nothing);
-    while let Some(source) = sources.get(position).cloned() {
-        let mentions = source.text.as_deref().map(names::mentions);
-        // A column of the job's table may be called `execute`.
-        let is_opaque = position > 0 && mentions.as_ref().is_none_or(|found| found.is_dynamic);
-        if (is_opaque || position >= MAX_SOURCES)
-            && let Some(table) = catalog::any_filtered(host, db, &source.reader)?
-        {
-            return Ok(Reading::Filtered(table));
-        }
-        let mentions = mentions
-            .filter(|_| position < MAX_SOURCES)
-            .unwrap_or_default();
-        let mut named = Vec::new();
-        let relations = (&mentions.relations, source.lookup);
-        for relation in catalog::relations(host, db, relations, &source.reader)? {
-            if relation.reads != Access::All {
-                return Ok(Reading::Filtered(relation.name));
-            }
-            reading = Reading::Complete;
-            named.extend(relation.query.map(|query| Source {
-                text: Some(query),
-                reader: relation.definer.or_else(|| source.user.clone()),
-                ..source.clone()
-            }));
-        }
-        for function in catalog::functions(host, db, (&mentions.functions, source.lookup))? {
-            reading = Reading::Complete;
-            let user = function.definer.or_else(|| source.user.clone());
-            named.push(Source {
-                text: function.source,
-                reader: user.clone(),
-                user,
-                lookup: if function.sets_search_path {
-                    Lookup::AnySchema
-                } else {
-                    source.lookup
-                },
-            });
-        }
-        named.retain(|new| !sources.contains(new));
-        sources.extend(named);
-        position += 1;
-    }
-    Ok(reading)
 }

@@ -19,7 +19,20 @@ pub(super) struct Mentions {
     pub(super) functions: BTreeSet<Mention>,
     /// Whether it builds a statement from text, which could name anything.
     pub(super) is_dynamic: bool,
+    /// Whether it has a word with which a missing row can make it true.
+    pub(super) negates: bool,
 }
+
+/// The words of [`Mentions::negates`].
+const NEGATIONS: [&str; 5] = ["not", "all", "except", "false", "count"];
+/// How the names of compiled functions start that run a statement, or read a table, named in a string.
+const TEXT_RUNNERS: [&str; 5] = [
+    "query_to_xml",
+    "table_to_xml",
+    "schema_to_xml",
+    "crosstab",
+    "dblink",
+];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Token {
@@ -42,16 +55,22 @@ enum Place {
 pub(super) fn mentions(text: &str) -> Mentions {
     let mut found = Mentions::default();
     let (mut place, mut outer) = (Place::Elsewhere, Vec::new());
-    let (mut tokens, mut follows_distinct) = (tokens(text).peekable(), false);
+    let (mut tokens, mut previous) = (tokens(text).peekable(), Token::Symbol(';'));
     while let Some(token) = tokens.next() {
         let keyword = match &token {
             Token::Word(word) => word.as_str(),
             _ => "",
         };
-        let is_comparison = std::mem::replace(&mut follows_distinct, keyword == "distinct");
-        found.is_dynamic |= keyword == "execute";
+        let follows = |word: &str| matches!(&previous, Token::Word(found) if found == word);
+        // Where nothing follows it, it is the name of a column.
+        let has_operand = !matches!(
+            tokens.peek(),
+            None | Some(Token::Symbol('=' | '<' | '>' | ')' | ','))
+        );
+        found.is_dynamic |= keyword == "execute" && has_operand;
+        found.negates |= NEGATIONS.contains(&keyword) && !follows("is");
         place = match (&token, keyword, place) {
-            (_, "from", _) if is_comparison => place,
+            (_, "from", _) if follows("distinct") => place,
             (_, "from" | "join" | "table", _) => Place::BeforeTable,
             (_, "only" | "lateral", Place::BeforeTable) => place,
             (_, "select" | "where" | "group" | "order", _) => Place::Elsewhere,
@@ -70,9 +89,14 @@ pub(super) fn mentions(text: &str) -> Mentions {
             (Token::Word(first) | Token::Quoted(first), ..) => {
                 let mention = qualified(first.clone(), &mut tokens);
                 if tokens.peek() == Some(&Token::Symbol('(')) {
+                    found.is_dynamic |= TEXT_RUNNERS.iter().any(|it| mention.name.starts_with(it));
                     found.functions.insert(mention);
                 } else if place == Place::BeforeTable {
                     found.relations.insert(mention);
+                } else if mention.schema.is_some() || previous == Token::Symbol('.') {
+                    // `mail.is_held` can mean `is_held(mail)`.
+                    let schema = None;
+                    found.functions.insert(Mention { schema, ..mention });
                 }
                 match place {
                     Place::BeforeTable => Place::AfterTable,
@@ -80,6 +104,7 @@ pub(super) fn mentions(text: &str) -> Mentions {
                 }
             }
         };
+        previous = token;
     }
     found
 }
@@ -212,9 +237,16 @@ mod tests {
 
     #[test]
     fn calls_and_dynamic_statements_are_found() {
-        let found = mentions("NOT legal.is_held(id)");
-        assert_eq!(spelled(&found.functions), "legal.is_held");
+        let found = mentions("legal.is_held(id) OR t.a OR (t).b OR execute = 1");
+        assert_eq!(spelled(&found.functions), "a b or legal.is_held");
         assert!(!found.is_dynamic);
+        assert!(mentions("query_to_xml('TABLE a', true, true, '') IS NULL").is_dynamic);
         assert!(mentions("BEGIN EXECUTE format('TABLE %I', t); END").is_dynamic);
+    }
+
+    #[test]
+    fn a_test_for_null_is_no_negation() {
+        assert!(!mentions("a IS NOT NULL AND a IN (TABLE members)").negates);
+        assert!(mentions("NOT (a IN (TABLE holds))").negates);
     }
 }

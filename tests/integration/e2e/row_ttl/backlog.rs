@@ -156,20 +156,30 @@ async fn an_index_spares_the_live_rows() {
 #[ignore = "needs PostgreSQL"]
 async fn a_batch_starts_small_and_is_cancelled_if_its_rows_turn_slow() {
     let mut fixture = Fixture::new(Kind::Postgres).await;
-    fixture.fill(300, "true").await;
     // The hundredth row takes an hour, unless it is the first of its transaction.
     fixture
         .sql(
-            "CREATE TABLE deletion (n bigint, transaction bigint DEFAULT txid_current());
+            "CREATE TABLE deletion (transaction bigint DEFAULT txid_current());
              CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
                  PERFORM pg_sleep(3600) FROM deletion WHERE OLD.n = 100 AND transaction = txid_current();
-                 INSERT INTO deletion VALUES (OLD.n); RETURN OLD; END $$;
-             CREATE TRIGGER note BEFORE DELETE ON t FOR EACH ROW EXECUTE FUNCTION note()",
+                 INSERT INTO deletion DEFAULT VALUES; RETURN OLD; END $$",
         )
         .await;
-    fixture.deploy(0, &json!({}), &["--on-demand"]).await;
-    let summary = fixture.run()["run"]["summary"].to_string();
-    assert!(summary.contains("deleted 300 rows"), "{summary}");
-    let sizes = "SELECT count(*) FROM deletion GROUP BY transaction ORDER BY transaction";
-    assert_eq!(fixture.number(sizes).await, 1);
+    for timing in ["", "INITIALLY DEFERRED"] {
+        fixture
+            .sql("DROP TABLE IF EXISTS t; TRUNCATE deletion")
+            .await;
+        fixture.fill(300, "true").await;
+        let trigger = format!("TRIGGER note AFTER DELETE ON t {timing} FOR EACH ROW");
+        fixture
+            .sql(&format!(
+                "CREATE CONSTRAINT {trigger} EXECUTE FUNCTION note()"
+            ))
+            .await;
+        fixture.deploy(0, &json!({}), &["--on-demand"]).await;
+        let summary = fixture.run()["run"]["summary"].to_string();
+        assert!(summary.contains("deleted 300 rows"), "{summary}");
+        let sizes = "SELECT count(*) FROM deletion GROUP BY transaction ORDER BY transaction";
+        assert_eq!(fixture.number(sizes).await, 1);
+    }
 }

@@ -1,6 +1,8 @@
 //! Runs that cannot expire rows, or are behind.
 
 use aedile_tests_support::databases::Kind;
+use aedile_tests_support::environment::BOUND;
+use aedile_tests_support::wait::until;
 use serde_json::json;
 
 use super::fixture::{FRESH, Fixture, OLD};
@@ -8,6 +10,7 @@ use super::times::store;
 
 aedile_tests_support::for_each_database!(
     a_broken_trigger_fails_the_run_but_blocks_no_other_row,
+    good_rows_between_faulty_ones_go_in_one_run,
     a_trigger_that_violates_a_foreign_key_is_broken,
     a_run_fails_only_if_it_can_read_no_time,
     a_row_is_overdue_even_if_it_is_protected,
@@ -27,12 +30,21 @@ async fn a_broken_trigger_fails_the_run_but_blocks_no_other_row(kind: Kind) {
     };
     let runs = runs["runs"].as_array().unwrap();
     let failed: u64 = runs.iter().filter_map(failed_statements).sum();
-    assert!((4..40).contains(&failed), "{failed}");
+    assert!((4..60).contains(&failed), "{failed}");
 
     fixture.sql(&format!("UPDATE t SET seen = {OLD}")).await;
     let report = fixture.run();
     assert!(report["run"]["summary"].to_string().contains("actor"));
     assert_eq!(fixture.rows("t").await, Vec::from_iter(1..=1000));
+}
+
+async fn good_rows_between_faulty_ones_go_in_one_run(kind: Kind) {
+    let mut fixture = Fixture::new(kind).await;
+    fixture.fill(200, "true").await;
+    fixture.add_trigger("OLD.n % 12 <> 2", "false").await;
+    fixture.expire(&json!({})).await;
+    let faulty = Vec::from_iter((1..=200).filter(|n| n % 12 != 2));
+    assert_eq!(fixture.rows("t").await, faulty);
 }
 
 async fn a_trigger_that_violates_a_foreign_key_is_broken(kind: Kind) {
@@ -147,4 +159,32 @@ async fn a_row_is_overdue_even_if_it_is_protected(kind: Kind) {
     ] {
         assert_eq!(fixture.expire(&patient).await, 0);
     }
+}
+
+#[tokio::test]
+async fn a_job_that_is_behind_recovers_only_at_the_end_of_a_run() {
+    let mut fixture = Fixture::new(Kind::Sqlite).await;
+    fixture.fill(1, "true").await;
+    fixture.add_trigger("false", "OLD.n = 1").await;
+    // At this rate, a tick deletes at most three rows.
+    let job = json!({"max-overdue": "2d", "rate-limit": 1});
+    fixture.deploy(0, &job, &["--on-demand"]).await;
+    fixture.fail().await;
+    let health =
+        |fixture: &Fixture| fixture.json(0, &["plugin", "show", &fixture.job()])["health"].take();
+    let failing_since = health(&fixture)["since"].take();
+
+    let backlog = format!(
+        "INSERT INTO t SELECT n + 1, {OLD} FROM {}",
+        fixture.numbers(4)
+    );
+    fixture.sql(&backlog).await;
+    fixture.fail().await;
+    assert_eq!(fixture.rows("t").await, [1]);
+    assert_eq!(health(&fixture)["since"], failing_since);
+
+    fixture.sql(&format!("DROP TRIGGER audit; {backlog}")).await;
+    assert_eq!(fixture.run()["request"]["done_items"], 5);
+    let is_ok = async || (health(&fixture)["state"] == "ok").then_some(());
+    until("the job has recovered", BOUND, is_ok).await;
 }

@@ -7,7 +7,7 @@ use aedile_tests_support::environment::BOUND;
 use aedile_tests_support::wait::{clock, until};
 use serde_json::json;
 
-use super::fixture::{Fixture, OLD, REFUSED};
+use super::fixture::{Fixture, OLD, REFUSED, config};
 
 aedile_tests_support::for_each_database!(
     an_approval_serves_one_run,
@@ -57,6 +57,36 @@ async fn the_printed_approval_suffices_although_more_rows_have_expired() {
     fixture.approve("3");
     assert_eq!(fixture.run()["request"]["done_items"], 3);
     assert_eq!(fixture.run()["request"]["done_items"], 1);
+}
+
+#[tokio::test]
+async fn an_approval_does_not_pass_to_another_selection_of_rows() {
+    let mut fixture = Fixture::new(Kind::Sqlite).await;
+    fixture.fill(40, "true").await;
+    let set = |fixture: &Fixture, changes| {
+        let (job, config) = (fixture.job(), config(&changes));
+        fixture.json(0, &["plugin", "set", &job, "--plugin-config", &config]);
+    };
+    let first = json!({"max-delete": 1, "where": "n <= 20"});
+    fixture.deploy(0, &first, &["--on-demand"]).await;
+    fixture.fail().await;
+    fixture.approve("20");
+    set(&fixture, json!({"max-delete": 1, "where": "n > 30"}));
+    fixture.fail().await;
+    assert_eq!(fixture.rows("t").await.len(), 40);
+
+    fixture.approve("20");
+    set(
+        &fixture,
+        json!({"max-delete": 1, "where": "n > 30", "batch-size": 2}),
+    );
+    assert_eq!(fixture.run()["request"]["done_items"], 10);
+
+    fixture.approve("1000");
+    set(&fixture, json!({"where": "n > 30"}));
+    fixture.run();
+    set(&fixture, json!({"max-delete": 1}));
+    fixture.fail().await;
 }
 
 async fn a_share_is_of_the_rows_that_the_table_has_now(kind: Kind) {

@@ -74,6 +74,7 @@ async fn views_and_functions_are_followed_with_the_role_that_they_use() {
              CREATE FUNCTION dynamic() RETURNS SETOF bigint LANGUAGE plpgsql AS $$ BEGIN
                  RETURN QUERY EXECUTE 'TABLE ho' || 'lds'; END $$;
              CREATE FUNCTION definer(m bigint) RETURNS boolean SECURITY DEFINER RETURN is_held(m);
+             CREATE FUNCTION held(r t) RETURNS boolean RETURN is_held(r.n);
              GRANT SELECT ON as_owner, as_user, nested, as_other, calling TO PUBLIC",
         )
         .await;
@@ -84,6 +85,8 @@ async fn views_and_functions_are_followed_with_the_role_that_they_use() {
         "n NOT IN (TABLE calling)",
         "n > 9 OR NOT calls(n)",
         "n NOT IN (SELECT dynamic())",
+        "NOT t.held",
+        "query_to_xml('TABLE holds', true, true, '')::text = ''",
     ] {
         (fixture.assert_refused(&json!({"where": hidden}), "where")).await;
     }
@@ -142,4 +145,36 @@ async fn the_jobs_own_table_needs_policies_for_its_login() {
     let unless_latest = "EXISTS (SELECT FROM t later WHERE later.n > t.n)";
     (fixture.assert_refused(&json!({"where": unless_latest}), "where")).await;
     assert_eq!(fixture.expire(&json!({"where": "t.n > 0"})).await, 0);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_hold_is_not_hidden_from_the_tables_own_policy_or_trigger() {
+    let mut fixture = fixture().await;
+    fixture
+        .sql(
+            "ALTER TABLE holds ENABLE ROW LEVEL SECURITY; ALTER TABLE t ENABLE ROW LEVEL SECURITY;
+             CREATE POLICY members ON t USING (n > 9 OR n IN (TABLE holds));
+             CREATE FUNCTION hold() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+                 IF OLD.n IN (TABLE holds) THEN RAISE 'held'; END IF; RETURN OLD; END $$",
+        )
+        .await;
+    // A row that is hidden from this policy can only keep more.
+    assert_eq!(fixture.expire(&json!({})).await, 1);
+    fixture
+        .sql("CREATE POLICY holds ON t USING (n NOT IN (TABLE holds))")
+        .await;
+    fixture.fail().await;
+    fixture
+        .sql("CREATE POLICY every_row ON t USING (true)")
+        .await;
+    fixture.preview(&json!({})).await;
+    fixture
+        .sql("CREATE TRIGGER hold BEFORE DELETE ON t FOR EACH ROW EXECUTE FUNCTION hold()")
+        .await;
+    fixture.fail().await;
+    assert_eq!(fixture.rows("t").await.len(), 9);
+    fixture.sql("ALTER FUNCTION hold SECURITY DEFINER").await;
+    fixture.run();
+    assert_eq!(fixture.rows("t").await, [1, 2, 3]);
 }
