@@ -92,9 +92,9 @@ impl Batch<'_> {
             }
         }
         let mut result = transaction.execute(&statement.text, &statement.parameters);
-        if let (Ok(deleted), true) = (&result, has_deferred_work) {
+        if has_deferred_work && let Ok(deleted) = result {
             let checked = transaction.execute("SET CONSTRAINTS ALL IMMEDIATE", ());
-            result = checked.map(|_| *deleted);
+            result = checked.map(|_| deleted);
         }
         let deleted = match result {
             Err(error) if error.kind == ErrorKind::Timeout && settings.contains(&TIME_LIMIT) => {

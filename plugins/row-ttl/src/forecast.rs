@@ -20,6 +20,8 @@ use crate::walk::Walker;
 const COUNTING_TIME: Duration = Duration::from_secs(3);
 /// How long it spends on each further figure.
 const EXTRA_TIME: Duration = Duration::from_secs(1);
+/// It reads this many windows however long they take, so a small table's figures are exact.
+const MIN_WINDOWS: u32 = 4;
 
 pub(crate) fn make<'a>(
     host: &impl Host,
@@ -68,68 +70,71 @@ fn check_condition(host: &impl Host, walker: &Walker<'_>) -> Result<(), Error> {
     })
 }
 
+/// Reads windows until `step` says that it has seen enough, or the time is up.
+fn read_for(
+    host: &impl Host,
+    time: Duration,
+    mut step: impl FnMut() -> Result<bool, Failure>,
+) -> Result<(), Failure> {
+    let deadline = Deadline::after(host, time);
+    for windows in 1.. {
+        if step()? || (windows >= MIN_WINDOWS && deadline.has_passed(host)) {
+            break;
+        }
+    }
+    Ok(())
+}
+
 /// Tests the keys without an index in a second pass, which counts only if it finishes.
 fn tally(host: &impl Host, walker: &Walker<'_>, guards: &Guards) -> Result<Tally, Failure> {
-    let count = |mut tally: Tally, selection, time| {
-        let (guarded, deadline) = (
-            guards.for_counting(walker, selection),
-            Deadline::after(host, time),
-        );
-        loop {
+    let count = |tally: &mut Tally, selection, time| {
+        let guarded = guards.for_counting(walker, selection);
+        read_for(host, time, || {
             tally.step(host, &guarded)?;
-            if !tally.expired().is_partial || deadline.has_passed(host) {
-                return Ok::<_, Failure>(tally);
-            }
-        }
+            Ok(!tally.expired().is_partial)
+        })
     };
-    let rough = count(Tally::new(host, walker)?, Selection::Indexed, COUNTING_TIME)?;
+    let mut rough = Tally::new(host, walker)?;
+    count(&mut rough, Selection::Indexed, COUNTING_TIME)?;
     let expired = rough.expired();
-    if expired.is_partial || expired.rows == 0 || !guards.has_more_than(Selection::Indexed) {
-        return Ok(rough);
+    if !expired.is_partial && expired.rows > 0 && guards.has_more_than(Selection::Indexed) {
+        let mut exact = Tally::new(host, walker)?.with_small_windows();
+        count(&mut exact, Selection::All, EXTRA_TIME)?;
+        if !exact.expired().is_partial {
+            return Ok(exact);
+        }
     }
-    let exact = Tally::new(host, walker)?.with_small_windows();
-    let exact = count(exact, Selection::All, EXTRA_TIME)?;
-    Ok(if exact.expired().is_partial {
-        rough
-    } else {
-        exact
-    })
+    Ok(rough)
 }
 
 /// Counts for longer while it could still be that no row would remain.
 fn size(host: &impl Host, walker: &Walker<'_>, expired: Count) -> Result<Size, Failure> {
     let brief = Deadline::after(host, EXTRA_TIME);
-    let patient = Deadline::after(host, COUNTING_TIME);
     let mut counter = Counter::size(host, walker)?;
-    loop {
+    read_for(host, COUNTING_TIME, || {
         counter.step(host, walker)?;
         let counted = counter.rows();
         let may_be_all = !expired.is_partial && counted.rows <= expired.rows;
-        if !counted.is_partial {
-            return Ok(Size::Counted(counted));
-        }
-        if (if may_be_all { patient } else { brief }).has_passed(host) {
-            let estimate = catalog::estimate(host, walker.db, &walker.statements.target.name)?;
-            let least = counted.rows.max(expired.rows);
-            return Ok(match estimate.filter(|&estimate| estimate > least) {
-                Some(estimate) => Size::Estimated { least, estimate },
-                None => Size::Counted(Count::exactly(least).or_more()),
-            });
-        }
+        Ok(!counted.is_partial || (!may_be_all && brief.has_passed(host)))
+    })?;
+    let counted = counter.rows();
+    if !counted.is_partial {
+        return Ok(Size::Counted(counted));
     }
+    let estimate = catalog::estimate(host, walker.db, &walker.statements.target.name)?;
+    let least = counted.rows.max(expired.rows);
+    Ok(match estimate.filter(|&estimate| estimate > least) {
+        Some(estimate) => Size::Estimated { least, estimate },
+        None => Size::Counted(Count::exactly(least).or_more()),
+    })
 }
 
 /// Whether it finds in time that the table has no readable time.
 fn has_no_time(host: &impl Host, walker: &Walker<'_>) -> Result<bool, Failure> {
-    let (deadline, mut times) = (
-        Deadline::after(host, EXTRA_TIME),
-        Counter::times(host, walker)?,
-    );
-    loop {
+    let mut times = Counter::times(host, walker)?;
+    read_for(host, EXTRA_TIME, || {
         times.step(host, walker)?;
-        let found = times.rows();
-        if found.rows > 0 || !found.is_partial || deadline.has_passed(host) {
-            return Ok(found == Count::exactly(0));
-        }
-    }
+        Ok(times.rows() != Count::exactly(0).or_more())
+    })?;
+    Ok(times.rows() == Count::exactly(0))
 }

@@ -11,17 +11,22 @@ use crate::counts::{Count, Kept};
 use crate::limit::{Approval, Limit};
 use crate::words;
 
+/// What a run has found, and the limit that this exceeds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Excess {
+    pub(crate) found: u64,
+    pub(crate) limit: Limit,
+    pub(crate) approval: Option<Approval>,
+    /// The table's rows, if the limit is a share.
+    pub(crate) size: u64,
+}
+
 /// What a run's last stage has found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
     Complete,
     /// It has not started to delete.
-    OverLimit {
-        limit: Limit,
-        approval: Option<Approval>,
-        found: u64,
-        size: u64,
-    },
+    OverLimit(Excess),
     NoReadableTime,
     /// This many rows remain that have been expired for longer than `max-overdue`.
     Overdue(u64, Duration),
@@ -67,31 +72,7 @@ impl Progress<'_> {
     pub(crate) fn finished(&self, end: End, done: u64) -> Result<Report, Failure> {
         let table = self.table;
         let reason = match (end, self.first_fault) {
-            (
-                End::OverLimit {
-                    limit,
-                    approval,
-                    found,
-                    size,
-                },
-                _,
-            ) => {
-                let approved = match approval {
-                    None => String::new(),
-                    Some(Approval::UpTo(rows)) => format!("; the approval was for {rows}"),
-                    Some(Approval::Exactly(_)) => {
-                        "; the configuration has changed since the run that was approved".to_owned()
-                    }
-                };
-                format!(
-                    "{} of {table} would exceed `max-delete` of {}, so nothing was deleted; to \
-                     approve that, run {}; {}{approved}",
-                    Count::exactly(found),
-                    limit.explain(size),
-                    budget::approval_commands(&self.job, found),
-                    words::cutoff(self.ttl, self.cutoff),
-                )
-            }
+            (End::OverLimit(excess), _) => self.refusal(excess),
             (End::NoReadableTime, _) => no_readable_time(table, self.column, self.kept.unreadable),
             (_, Some(error)) if self.deleted == 0 => {
                 format!(
@@ -124,6 +105,26 @@ impl Progress<'_> {
             }
         };
         Err(Failure::Reject(reason))
+    }
+
+    /// The commands come early, because notifications shorten a reason.
+    fn refusal(&self, excess: Excess) -> String {
+        let approved = match excess.approval {
+            None => String::new(),
+            Some(Approval::UpTo(rows)) => format!("; the approval was for {rows}"),
+            Some(Approval::Exactly(_)) => {
+                "; the configuration has changed since the run that was approved".to_owned()
+            }
+        };
+        format!(
+            "{} of {} would exceed `max-delete` of {}, so nothing was deleted; to approve that, \
+             run {}; {}{approved}",
+            Count::exactly(excess.found),
+            self.table,
+            excess.limit.explain(excess.size),
+            budget::approval_commands(&self.job, excess.found),
+            words::cutoff(self.ttl, self.cutoff),
+        )
     }
 
     fn deletion(&self) -> String {

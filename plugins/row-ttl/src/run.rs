@@ -177,14 +177,9 @@ impl<'a> Run<'a> {
                 cursor.stage = Stage::Sweep;
                 Ok(None)
             }
-            Some(Finding::TooMany { found, size }) => {
-                budget.refuse(host, found)?;
-                Ok(Some(End::OverLimit {
-                    limit,
-                    approval,
-                    found,
-                    size,
-                }))
+            Some(Finding::TooMany(excess)) => {
+                budget.refuse(host, excess.found)?;
+                Ok(Some(End::OverLimit(excess)))
             }
         }
     }
@@ -219,7 +214,7 @@ impl<'a> Run<'a> {
             warnings.push(SEES_NO_ROW);
         }
         warnings.iter().for_each(|warning| host.warn(warning));
-        if !matches!(end, End::OverLimit { .. }) {
+        if !matches!(end, End::OverLimit(_)) {
             cursor.kept.publish(host, &walker.statements.target.name);
             if let Some(budget) = &mut self.sweep.budget {
                 budget.close(host)?;
@@ -228,7 +223,7 @@ impl<'a> Run<'a> {
         match end {
             End::Overdue(..) => overdue::remember(host, self.config.fingerprint)?,
             End::Complete => overdue::forget(host),
-            End::OverLimit { .. } | End::NoReadableTime => {}
+            End::OverLimit(_) | End::NoReadableTime => {}
         }
         let progress = Progress {
             warnings,

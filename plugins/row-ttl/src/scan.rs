@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::counts::{Count, Kept};
 use crate::pace;
 use crate::range::Range;
-use crate::target::CAUTIOUS_SPAN;
+use crate::target::{CAUTIOUS_SPAN, FIRST_SPAN};
 use crate::timing::Timing;
 use crate::walk::{Census, Route, Walker};
 
@@ -24,10 +24,10 @@ struct Scan<T> {
 }
 
 impl<T: Default + std::ops::AddAssign> Scan<T> {
-    fn new(route: Route, walker: &Walker<'_>) -> Self {
+    fn new(route: Route, span: u64) -> Self {
         Self {
             route,
-            span: walker.statements.target.first_span(),
+            span,
             overhead_ms: 0,
             total: T::default(),
         }
@@ -90,7 +90,8 @@ pub(crate) struct Tally(Scan<Census>);
 
 impl Tally {
     pub(crate) fn new(host: &impl Host, walker: &Walker<'_>) -> Result<Self, Failure> {
-        Ok(Self(Scan::new(walker.route(host)?, walker)))
+        let span = walker.statements.target.first_span();
+        Ok(Self(Scan::new(walker.route(host)?, span)))
     }
 
     /// For guards that no index serves.
@@ -136,10 +137,10 @@ impl Counter {
     pub(crate) fn size(host: &impl Host, walker: &Walker<'_>) -> Result<Self, Error> {
         let Walker { db, statements } = walker;
         let scan = match statements.target.key {
-            Some(_) => Scan::new(walker.route_by_key(host)?, walker),
+            Some(_) => Scan::new(walker.route_by_key(host)?, FIRST_SPAN),
             None => Scan {
                 total: db.count(host, &statements.size_before_times(MAX_TIMELESS_ROWS))?,
-                ..Scan::new(walker.route_over_times(host)?, walker)
+                ..Scan::new(walker.route_over_times(host)?, FIRST_SPAN)
             },
         };
         let counted = Counted::AllRows;
@@ -150,7 +151,7 @@ impl Counter {
     pub(crate) fn times(host: &impl Host, walker: &Walker<'_>) -> Result<Self, Error> {
         Ok(Self {
             counted: Counted::ReadableTimes,
-            scan: Scan::new(walker.route_over_times(host)?, walker),
+            scan: Scan::new(walker.route_over_times(host)?, FIRST_SPAN),
         })
     }
 

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::counts::{Count, Kept};
 use crate::guards::{Guards, Selection};
 use crate::limit::{Approval, Judgement, Limit};
+use crate::outcome::Excess;
 use crate::scan::{Counter, Tally};
 use crate::walk::Walker;
 
@@ -23,10 +24,7 @@ pub(crate) enum Finding {
     Nothing(Kept),
     /// The run may delete up to this many rows.
     Allowed(u64),
-    TooMany {
-        found: u64,
-        size: u64,
-    },
+    TooMany(Excess),
 }
 
 impl Survey {
@@ -66,8 +64,13 @@ impl Survey {
                 self.selection = Selection::All;
             }
             (Judgement::Exceeded, _) => {
-                let (found, size) = (found.rows, size.rows);
-                return Ok(Some(Finding::TooMany { found, size }));
+                let excess = Excess {
+                    found: found.rows,
+                    limit,
+                    approval,
+                    size: size.rows,
+                };
+                return Ok(Some(Finding::TooMany(excess)));
             }
         }
         Ok(None)

@@ -11,8 +11,9 @@ use crate::expiry::Meaning;
 const KEY_LIST_BYTES: u64 = 512 << 10;
 /// What a field takes besides its name and its string.
 const FIELD_BYTES: u64 = 56;
-const FIRST_SPAN: u64 = 4000;
-/// The first window if each row may cost a scan of another table.
+/// The rows of a walk's first window.
+pub(crate) const FIRST_SPAN: u64 = 4000;
+/// The same if each row may cost a scan of another table.
 pub(crate) const CAUTIOUS_SPAN: u64 = 16;
 /// The most names that an error lists.
 const LISTED_COLUMNS: usize = 30;
@@ -120,7 +121,7 @@ impl Target {
         })
     }
 
-    /// The rows of a walk's first window.
+    /// The rows of the first window in which a walk tests `where`.
     pub(crate) fn first_span(&self) -> u64 {
         match self.condition {
             Some(_) => CAUTIOUS_SPAN,
