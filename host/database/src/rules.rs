@@ -56,7 +56,7 @@ pub(crate) fn sets_time_zone(text: &str, dialect: Dialect) -> bool {
         zone.chars()
             .all(|c| c.is_ascii_digit() || "+-:".contains(c))
     };
-    let leading = Vec::from_iter(tokens(text, dialect).take(5));
+    let leading: Vec<_> = tokens(text, dialect).take(5).collect();
     dialect == Dialect::Mysql
         && matches!(leading[..], [set, name, Token::Symbol('='), Token::Text(zone)]
             if set.is("SET") && name.is("time_zone") && is_offset(zone))

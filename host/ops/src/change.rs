@@ -45,7 +45,8 @@ impl Step {
         };
         // A built-in plugin's first revision would displace a file that uses its name.
         let mut builtins = cluster.builtins.iter();
-        let disabled = builtins.any(|it| it.name == editor.name && !it.settings.enabled);
+        let disabled =
+            builtins.any(|builtin| builtin.name == editor.name && !builtin.settings.enabled);
         if disabled && report.follows == Some(0) {
             rollout::check_name_is_free(cluster, editor.name).await?;
         }

@@ -21,8 +21,10 @@ struct Records {
 /// The version whose new configuration needs a preview: the live one, or else the candidate, which
 /// can go live without another command. `differs` compares a configuration with the live one.
 fn subject(before: &Records, after: Records, differs: impl Fn(&Record) -> bool) -> Option<Record> {
-    let earlier = before.candidate.as_ref().map(|it| &it.config);
-    let candidate = after.candidate.filter(|it| Some(&it.config) != earlier);
+    let earlier = before.candidate.as_ref().map(|record| &record.config);
+    let candidate = after
+        .candidate
+        .filter(|record| Some(&record.config) != earlier);
     after.live.into_iter().chain(candidate).find(differs)
 }
 
@@ -34,9 +36,9 @@ impl Editor<'_> {
             return None;
         }
         let [before, mut after] =
-            [self.versions(), self.versions_after(report)].map(|it| Records {
-                live: it.live.map(|live| live.record),
-                candidate: it.candidate.map(|candidate| candidate.record),
+            [self.versions(), self.versions_after(report)].map(|versions| Records {
+                live: versions.live.map(|live| live.record),
+                candidate: versions.candidate.map(|candidate| candidate.record),
             });
         match report.record.action {
             Action::Rollback if !report.record.removed => {

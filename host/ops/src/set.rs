@@ -123,7 +123,7 @@ fn with_dropped_keys(error: Error, editor: &Editor<'_>, settings: &Settings) -> 
     };
     let dropped = live.record.config.keys();
     let dropped = dropped.filter(|key| !config.contains_key(*key));
-    let dropped = Vec::from_iter(dropped.map(|key| key.escape_debug().to_string()));
+    let dropped: Vec<_> = dropped.map(|key| key.escape_debug().to_string()).collect();
     let is_explained = !dropped.is_empty() && is_refusal(&error);
     match error {
         Error::Refused { subject, source } if is_explained => {

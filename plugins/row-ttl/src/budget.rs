@@ -2,13 +2,15 @@
 //!
 //! A batch's rows are stored as spent before its transaction starts. A crash can therefore waste a
 //! part of the allowance, but never add to it. The account is apart from the cursor, which a new
-//! index or an error discards.
+//! index or an error discards. It is void after a restore or a loss of commits, which can bring back
+//! an allowance or an approval that has been used.
 
 use std::time::Duration;
 
 use aedile_plugin::{Answer, Failure, Host, TimestampMs};
 use serde::{Deserialize, Serialize};
 
+use crate::epoch::Epoch;
 use crate::limit::{self, Approval};
 use crate::{DRY_RUN, keys};
 
@@ -20,8 +22,9 @@ const REFUSALS: usize = 12;
 /// After this many writes in a tick, each covers twice as many batches, which bounds the log's growth.
 const WRITES_PER_DOUBLING: u32 = 32;
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Account {
+    epoch: Epoch,
     /// Identifies the keys of the configuration that select and limit rows.
     config: u64,
     /// The latest runs that found too many rows, oldest first.
@@ -29,14 +32,14 @@ struct Account {
     claim: Option<Claim>,
 }
 
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Refusal {
     began: TimestampMs,
     found: u64,
 }
 
 /// One run's share of the account.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Claim {
     run: String,
     began: TimestampMs,
@@ -47,10 +50,11 @@ struct Claim {
 
 #[derive(Debug)]
 pub(crate) struct Budget {
+    /// The value of the key.
+    stored: Option<Account>,
+    epoch: Epoch,
     config: u64,
     refusals: Vec<Refusal>,
-    /// Whether the latest run was refused, and had another configuration.
-    follows_other_refusal: bool,
     claim: Claim,
     /// The part of `claim.left` that is stored as spent.
     reserved: u64,
@@ -61,12 +65,11 @@ impl Budget {
     /// The stored budget of a run, or else a new one for a run that began at this time.
     pub(crate) fn load(host: &impl Host, run: &str, config: u64, began: TimestampMs) -> Self {
         let stored = host.get_json::<Account>(KEY).ok().flatten();
-        let follows_other_refusal = (stored.as_ref())
-            .is_some_and(|account| account.config != config && !account.refusals.is_empty());
-        let account = stored.filter(|account| account.config == config);
+        let epoch = Epoch::current(host);
+        let is_valid = |account: &Account| account.config == config && account.epoch == epoch;
         let Account {
             refusals, claim, ..
-        } = account.unwrap_or_default();
+        } = stored.clone().filter(is_valid).unwrap_or_default();
         let new = || Claim {
             run: run.to_owned(),
             began,
@@ -74,9 +77,10 @@ impl Budget {
             left: None,
         };
         Self {
+            stored,
+            epoch,
             config,
             refusals,
-            follows_other_refusal,
             claim: claim.filter(|claim| claim.run == run).unwrap_or_else(new),
             reserved: 0,
             writes: 0,
@@ -89,14 +93,30 @@ impl Budget {
             return Ok(None);
         };
         match str::from_utf8(&value).ok().and_then(limit::rows) {
-            Some(rows) if self.follows_other_refusal => Ok(Some(Approval::Exactly(rows))),
-            Some(rows) => Ok(Some(Approval::UpTo(rows))),
+            Some(rows) => Ok(Some(self.approval_of(rows))),
             None => Err(format!(
                 "the key `{APPROVAL_KEY}` must be a whole number of rows, so nothing was deleted; \
                  set it again, or run `aedile plugin keys delete {} {APPROVAL_KEY}`",
                 host.plugin()
             )),
         }
+    }
+
+    /// What an approval of this many rows is worth after all that may have happened since it was given.
+    fn approval_of(&self, rows: u64) -> Approval {
+        match &self.stored {
+            Some(_) if self.is_from_earlier_epoch() => Approval::Void,
+            Some(account) if account.config != self.config && !account.refusals.is_empty() => {
+                Approval::Exactly(rows)
+            }
+            None if self.epoch != Epoch::default() => Approval::Exactly(rows),
+            _ => Approval::UpTo(rows),
+        }
+    }
+
+    /// Whether a restore or a loss of commits has voided the stored account.
+    pub(crate) fn is_from_earlier_epoch(&self) -> bool {
+        (self.stored.as_ref()).is_some_and(|account| account.epoch != self.epoch)
     }
 
     /// Takes the operator's approval, if there is one and the run has no claim yet.
@@ -191,15 +211,18 @@ impl Budget {
         if self.claim.left.is_some() && self.claim.run != DRY_RUN {
             return self.settle(host);
         }
-        if self.claim.left.is_some() || self.claim.approval.is_some() {
+        if self.epoch != Epoch::default() {
+            // This shows that a later approval was given in this epoch.
+            self.refusals.clear();
+            return self.store(host, None);
+        }
+        if self.stored.is_some() {
             keys::discard(host, KEY);
-        } else {
-            keys::discard_if_present(host, KEY);
         }
         Ok(())
     }
 
-    fn save(&self, host: &mut impl Host) -> Result<(), Failure> {
+    fn save(&mut self, host: &mut impl Host) -> Result<(), Failure> {
         let claim = Claim {
             left: self.claim.left.map(|left| left - self.reserved),
             ..self.claim.clone()
@@ -207,13 +230,19 @@ impl Budget {
         self.store(host, Some(claim))
     }
 
-    fn store(&self, host: &mut impl Host, claim: Option<Claim>) -> Result<(), Failure> {
+    fn store(&mut self, host: &mut impl Host, claim: Option<Claim>) -> Result<(), Failure> {
         let account = Account {
+            epoch: self.epoch.clone(),
             config: self.config,
             refusals: self.refusals.clone(),
             claim,
         };
-        host.set_json(KEY, &account)
+        // An unacknowledged write may have been applied, so only an acknowledged one is remembered.
+        if self.stored.take().as_ref() != Some(&account) {
+            host.set_json(KEY, &account)?;
+        }
+        self.stored = Some(account);
+        Ok(())
     }
 }
 
@@ -304,6 +333,42 @@ mod tests {
                 );
             }
             assert_eq!(tick(&mut host, "next", 3000).approval(), None);
+        }
+    }
+
+    const REWINDS: [&str; 2] = ["aedile/backup/generation", "aedile/lost-commits/1-node"];
+
+    #[test]
+    fn a_restore_or_a_loss_of_commits_voids_the_allowance_and_the_approval() {
+        for marker in REWINDS {
+            let mut host = Host::new("row-ttl.t");
+            let mut budget = tick(&mut host, "run", 0);
+            budget.grant(100);
+            budget.settle(&mut host).unwrap();
+            approve(&mut host, "70");
+            host.state.put(marker, b"1");
+            let budget = tick(&mut host, "run", 0);
+            assert_eq!(
+                (budget.left(), budget.approval()),
+                (None, Some(Approval::Void))
+            );
+            approve(&mut host, "70");
+            let approval = tick(&mut host, "next", 0).approval();
+            assert_eq!(approval, Some(Approval::UpTo(70)));
+        }
+    }
+
+    #[test]
+    fn an_approval_of_unknown_age_must_be_exact_until_a_run_has_ended() {
+        for marker in REWINDS {
+            let mut host = Host::new("row-ttl.t");
+            host.state.put(marker, b"1");
+            for (run, expected) in [("a", Approval::Exactly(70)), ("b", Approval::UpTo(70))] {
+                approve(&mut host, "70");
+                let mut budget = tick(&mut host, run, 0);
+                assert_eq!(budget.approval(), Some(expected));
+                budget.close(&mut host).unwrap();
+            }
         }
     }
 }

@@ -74,7 +74,7 @@ impl Config {
         let scope = keys
             .iter()
             .filter(|(key, _)| !TUNING_KEYS.contains(&key.as_str()));
-        let (fingerprint, scope) = (fingerprint(keys), fingerprint(Vec::from_iter(scope)));
+        let (fingerprint, scope) = (fingerprint(keys), fingerprint(scope.collect::<Vec<_>>()));
         let keys = Keys(keys);
         Ok(Self {
             fingerprint,

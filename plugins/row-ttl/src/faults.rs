@@ -118,7 +118,7 @@ mod tests {
     fn the_distance_doubles_while_every_row_fails() {
         let mut faults = Faults::default();
         let skips = (0..100).map(|number| skip_after_fault(&mut faults, &number.to_string()));
-        let skips = Vec::from_iter(skips);
+        let skips: Vec<_> = skips.collect();
         assert_eq!(skips[..10], [0, 0, 0, 1, 1, 1, 2, 2, 2, 4]);
         assert_eq!(skips[99], MAX_SPAN / 2);
         assert_eq!(faults.first.as_deref(), Some("0"));

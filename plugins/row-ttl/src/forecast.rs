@@ -88,7 +88,7 @@ fn read_for(
 /// Tests the keys without an index in a second pass, which counts only if it finishes.
 fn tally(host: &impl Host, walker: &Walker<'_>, guards: &Guards) -> Result<Tally, Failure> {
     let count = |tally: &mut Tally, selection, time| {
-        let guarded = guards.for_counting(walker, selection);
+        let guarded = guards.for_counting(walker.clone(), selection);
         read_for(host, time, || {
             tally.step(host, &guarded)?;
             Ok(!tally.expired().is_partial)

@@ -63,15 +63,18 @@ impl Guards {
     /// The conditions that spare a delete all the errors that are cheap to foresee.
     pub(crate) fn for_deleting(&self) -> Vec<String> {
         let guards = self.select(Selection::Indexed);
-        Vec::from_iter(guards.map(|guard| guard.now.clone()))
+        guards.map(|guard| guard.now.clone()).collect()
     }
 
     /// A walker that takes no row for protected which a run could delete.
-    pub(crate) fn for_counting<'a>(&self, walker: &Walker<'a>, selection: Selection) -> Walker<'a> {
-        let mut guarded = walker.clone();
+    pub(crate) fn for_counting<'a>(
+        &self,
+        mut walker: Walker<'a>,
+        selection: Selection,
+    ) -> Walker<'a> {
         let guards = self.select(selection).map(|guard| guard.lasting.clone());
-        guarded.statements.guards = guards.collect();
-        guarded
+        walker.statements.guards = guards.collect();
+        walker
     }
 
     pub(crate) fn has_more_than(&self, selection: Selection) -> bool {

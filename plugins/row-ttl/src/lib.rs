@@ -10,7 +10,7 @@
 //! | The table | `catalog`, `target`, `references`, `guards` |
 //! | Reading it | `range`, `statements`, `walk`, `scan`, `timing` |
 //! | A run | `run`, `cursor`, `outcome`, `overdue` |
-//! | `max-delete` | `limit`, `survey`, `budget` |
+//! | `max-delete` | `limit`, `survey`, `budget`, `epoch` |
 //! | Deleting | `sweep`, `batch`, `pace`, `obstacle`, `faults` |
 //! | A dry run | `forecast`, `preview` |
 
@@ -24,6 +24,7 @@ mod counts;
 mod cursor;
 mod db;
 mod deadline;
+mod epoch;
 mod expiry;
 mod faults;
 mod forecast;
@@ -137,8 +138,8 @@ fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
     let mut budget = None;
     if config.max_delete.is_some() {
         let budget = budget.insert(Budget::load(host, &run, config.scope, began));
-        // An approval that is given during a run is meant for the next.
-        if stored.is_none() {
+        // An approval that is given during a run is meant for the next, but a void one must go now.
+        if stored.is_none() || budget.is_from_earlier_epoch() {
             budget.take_approval(host)?;
         }
         began = budget.began();
@@ -158,6 +159,7 @@ fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
         watch: security.watch.as_ref(),
         turns,
         reach: None,
+        guards: None,
     };
     Run::resume(host, &config, &security, now, sweep)?.tick(host)
 }

@@ -24,8 +24,10 @@ pub(crate) enum Limit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Approval {
     UpTo(u64),
-    /// It may have been meant for an earlier configuration, unless its number shows otherwise.
+    /// It may have been meant for other rows, unless its number shows otherwise.
     Exactly(u64),
+    /// It may have been used already.
+    Void,
 }
 
 impl Approval {
@@ -34,6 +36,7 @@ impl Approval {
         match self {
             Self::UpTo(rows) => Some(rows),
             Self::Exactly(rows) => (rows == found).then_some(rows),
+            Self::Void => None,
         }
     }
 }
@@ -118,7 +121,7 @@ impl FromStr for Limit {
 /// Parses a whole number, whose digits may be in groups of three.
 pub(crate) fn rows(text: &str) -> Option<u64> {
     let mut groups = text.trim().split([',', '_', ' ', '\u{a0}', '\u{202f}']);
-    let (first, others) = (groups.next()?, Vec::from_iter(groups));
+    let (first, others) = (groups.next()?, groups.collect::<Vec<_>>());
     let starts_groups = (1..=3).contains(&first.len()) && !first.starts_with('0');
     let is_grouped = starts_groups && others.iter().all(|group| group.len() == 3);
     digits(&format!("{first}{}", others.concat())).filter(|_| others.is_empty() || is_grouped)
@@ -138,7 +141,7 @@ fn digits(text: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use Approval::{Exactly, UpTo};
+    use Approval::{Exactly, UpTo, Void};
     use Judgement::{Exceeded, NeedsSize, Within};
 
     #[test]
@@ -188,6 +191,7 @@ mod tests {
             (rows, 264, Some(UpTo(263)), whole, Exceeded),
             (rows, 149, Some(Exactly(200)), whole, Exceeded),
             (rows, 149, Some(Exactly(149)), whole, Within(149)),
+            (rows, 149, Some(Void), whole, Exceeded),
             (share, 15, None, part, Within(15)),
             (share, 16, None, part, NeedsSize),
             (share, 16, None, whole, Exceeded),

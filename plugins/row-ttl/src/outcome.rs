@@ -112,8 +112,14 @@ impl Progress<'_> {
         let approved = match excess.approval {
             None => String::new(),
             Some(Approval::UpTo(rows)) => format!("; the approval was for {rows}"),
-            Some(Approval::Exactly(_)) => {
-                "; the configuration has changed since the run that was approved".to_owned()
+            Some(Approval::Exactly(rows)) => format!(
+                "; the approval was for {rows}, and had to be exact, because it may be older than \
+                 this configuration or a restore"
+            ),
+            Some(Approval::Void) => {
+                "; an approval was discarded, because a restore or a failover may have brought it \
+                 back after its use"
+                    .to_owned()
             }
         };
         format!(

@@ -122,7 +122,7 @@ impl Pace {
 
     /// Adapts the batch to the time that a delete of this many rows has taken.
     pub(crate) fn after_deleting(self, rows: u64, time: Duration, aim: Aim) -> Self {
-        // A single row measures the overhead anew, in case that has grown.
+        // A single row measures the overhead again, in case that has grown.
         let timing = Timing::new(time, if rows > 1 { self.overhead_ms } else { 0 });
         let limit = match timing.next_batch(rows, aim.time) {
             fewer if fewer < rows => fewer.min(self.limit),

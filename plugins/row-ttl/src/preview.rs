@@ -123,8 +123,12 @@ impl Preview<'_> {
         if self.may_hide_keys {
             clauses.push("deletes may cascade to tables that this login cannot see".to_owned());
         }
-        let unindexed =
-            Vec::from_iter(self.reach.keys().filter(|key| !key.is_indexed).map(columns));
+        let unindexed = self
+            .reach
+            .keys()
+            .filter(|key| !key.is_indexed)
+            .map(columns)
+            .collect::<Vec<_>>();
         if !unindexed.is_empty() {
             clauses.push(format!(
                 "there is no index on the foreign key of {}, so each deleted row scans that table",
@@ -165,7 +169,11 @@ fn portion(expired: Count, size: Size) -> String {
 
 /// A foreign key as `CREATE INDEX` would name its table and columns.
 fn columns(key: &Reference) -> String {
-    let columns = Vec::from_iter(key.columns.iter().map(|(child, _)| child.as_str()));
+    let columns: Vec<_> = key
+        .columns
+        .iter()
+        .map(|(child, _)| child.as_str())
+        .collect();
     format!("{} ({})", key.child, columns.join(", "))
 }
 

@@ -121,7 +121,7 @@ impl Conditions {
         field: &Field,
         values: impl Iterator<Item = &'a Value>,
     ) -> String {
-        let marks = Vec::from_iter(values.map(|value| self.bind(value)));
+        let marks: Vec<_> = values.map(|value| self.bind(value)).collect();
         format!("{} IN ({})", field.name, marks.join(", "))
     }
 

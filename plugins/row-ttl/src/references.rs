@@ -27,7 +27,10 @@ impl Reach {
             triggers.extend(catalog::triggers(host, db, parent)?);
             catalog::references(host, db, parent)
         })?;
-        let triggers = Vec::from_iter(triggers.iter().map(|source| source.to_lowercase()));
+        let triggers: Vec<_> = triggers
+            .iter()
+            .map(|source| source.to_lowercase())
+            .collect();
         Ok(Self { paths, triggers })
     }
 
@@ -88,7 +91,7 @@ fn changes(source: &str, table: &str) -> bool {
     const DISTANCE: usize = 4;
     let words = |text| {
         let words = str::split(text, |c: char| !c.is_alphanumeric() && c != '_');
-        Vec::from_iter(words.filter(|word| !word.is_empty()))
+        words.filter(|word| !word.is_empty()).collect::<Vec<_>>()
     };
     let (source, table) = (words(source), words(table));
     let changes_table = |statement: &[&str]| match statement {

@@ -9,7 +9,6 @@ use crate::config::Config;
 use crate::counts::Kept;
 use crate::cursor::{Cursor, Stage};
 use crate::deadline::Deadline;
-use crate::guards::Guards;
 use crate::outcome::{End, Progress};
 use crate::overdue;
 use crate::row_security::{SEES_NO_ROW, Security};
@@ -32,8 +31,6 @@ pub(crate) struct Run<'a> {
     security: &'a Security<'a>,
     now: TimestampMs,
     sweep: Sweep<'a>,
-    /// Present if the job has `max-delete`.
-    guards: Option<Guards>,
 }
 
 impl<'a> Run<'a> {
@@ -44,11 +41,9 @@ impl<'a> Run<'a> {
         now: TimestampMs,
         mut sweep: Sweep<'a>,
     ) -> Result<Self, Failure> {
-        let mut guards = None;
         // The budget decides whether the run may delete, because a cursor can be lost or outdated.
         if let Some(left) = sweep.budget.as_ref().map(Budget::left) {
-            let found = sweep.guards(host)?;
-            sweep.spare_uncounted(guards.insert(found));
+            sweep.spare_uncounted(host)?;
             match (&sweep.cursor.stage, left) {
                 (Stage::Survey(_), Some(_)) => sweep.cursor.stage = Stage::Sweep,
                 (Stage::Sweep, None) => {
@@ -64,7 +59,6 @@ impl<'a> Run<'a> {
             security,
             now,
             sweep,
-            guards,
         })
     }
 
@@ -158,14 +152,12 @@ impl<'a> Run<'a> {
             walker,
             cursor,
             budget,
+            guards,
             ..
         } = &mut self.sweep;
-        let (Stage::Survey(survey), Some(budget), Some(guards), Some(limit)) = (
-            &mut cursor.stage,
-            budget,
-            &self.guards,
-            self.config.max_delete,
-        ) else {
+        let (Stage::Survey(survey), Some(budget), Some(guards), Some(limit)) =
+            (&mut cursor.stage, budget, &*guards, self.config.max_delete)
+        else {
             return Err(Failure::Reject("the cursor is damaged".to_owned()));
         };
         let approval = budget.approval();
@@ -209,7 +201,10 @@ impl<'a> Run<'a> {
 
     fn finish(mut self, host: &mut impl Host, end: End, done: u64) -> Result<Report, Failure> {
         let Sweep { walker, cursor, .. } = &self.sweep;
-        let mut warnings = Vec::from_iter(cursor.is_exhausted.then_some(EXHAUSTED));
+        let mut warnings = Vec::new();
+        if cursor.is_exhausted {
+            warnings.push(EXHAUSTED);
+        }
         if cursor.deleted == 0 && self.security.hides_all_rows(host)? {
             warnings.push(SEES_NO_ROW);
         }

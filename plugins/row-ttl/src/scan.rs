@@ -2,6 +2,7 @@
 
 use aedile_plugin::sql::Error;
 use aedile_plugin::{Failure, Host};
+use aedile_turns::Stopwatch;
 use serde::{Deserialize, Serialize};
 
 use crate::counts::{Count, Kept};
@@ -9,7 +10,7 @@ use crate::pace;
 use crate::range::Range;
 use crate::target::{CAUTIOUS_SPAN, FIRST_SPAN};
 use crate::timing::Timing;
-use crate::walk::{Census, Route, Walker};
+use crate::walk::{Census, Next, Route, Walker};
 
 /// The most rows without a time that count towards the size of a table without a key.
 const MAX_TIMELESS_ROWS: u64 = 1_000_000;
@@ -43,9 +44,9 @@ impl<T: Default + std::ops::AddAssign> Scan<T> {
         walker: &Walker<'_>,
         read: impl FnOnce(&Range) -> Result<T, Error>,
     ) -> Result<(), Failure> {
-        let left = host.wall_left();
+        let stopwatch = Stopwatch::start(host);
         let result = self.read_window(host, walker, read);
-        let timing = Timing::new(left.saturating_sub(host.wall_left()), self.overhead_ms);
+        let timing = Timing::new(stopwatch.elapsed(host), self.overhead_ms);
         if result.is_ok() {
             self.span = pace::next_span(self.span, timing);
             self.overhead_ms = timing.overhead_ms;
@@ -65,13 +66,14 @@ impl<T: Default + std::ops::AddAssign> Scan<T> {
         let Some(range) = self.route.next() else {
             return Ok(());
         };
-        let coverage = self.route.coverage;
         let end = walker.position(host, &walker.statements.position_after(range, self.span))?;
-        if let Some(window) = walker.window(host, &mut self.route, end)? {
-            self.total += read(&window.range)?;
-            self.route.pass(window);
-        } else if self.route.coverage != coverage {
-            self.total = T::default();
+        match walker.window(host, &mut self.route, end)? {
+            Next::Window(window) => {
+                self.total += read(&window.range)?;
+                self.route.pass(window);
+            }
+            Next::Restarted => self.total = T::default(),
+            Next::NoWindow => {}
         }
         Ok(())
     }

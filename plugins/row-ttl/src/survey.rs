@@ -44,9 +44,9 @@ impl Survey {
         limit: Limit,
         approval: Option<Approval>,
     ) -> Result<Option<Finding>, Failure> {
-        let guarded = guards.for_counting(walker, self.selection);
         let found = self.tally.expired();
         if found.is_partial {
+            let guarded = guards.for_counting(walker.clone(), self.selection);
             self.tally.step(host, &guarded)?;
             return Ok(None);
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aedile_plugin::sql::{Dialect, Error, ErrorKind};
 use aedile_plugin::{Failure, Host};
-use aedile_turns::{SLEEP, Turns};
+use aedile_turns::{SLEEP, Stopwatch, Turns};
 
 use crate::batch::{Batch, Setback};
 use crate::budget::Budget;
@@ -17,7 +17,7 @@ use crate::range::{Range, Tuple};
 use crate::references::Reach;
 use crate::row_security::Watch;
 use crate::wait::wait;
-use crate::walk::{Census, Walker, Window};
+use crate::walk::{Census, Next, Walker, Window};
 
 /// How long a transaction should take on a server.
 const BATCH_TIME: Duration = Duration::from_millis(250);
@@ -33,8 +33,9 @@ pub(crate) struct Sweep<'a> {
     pub(crate) rate_limit: Option<u64>,
     pub(crate) watch: Option<&'a Watch<'a>>,
     pub(crate) turns: Turns,
-    /// Read when it is first needed.
+    /// These two are read when they are first needed.
     pub(crate) reach: Option<Reach>,
+    pub(crate) guards: Option<Guards>,
 }
 
 impl Sweep<'_> {
@@ -44,14 +45,22 @@ impl Sweep<'_> {
         (precautions.into_iter()).try_for_each(|precaution| self.apply(host, precaution))
     }
 
-    pub(crate) fn guards(&mut self, host: &impl Host) -> Result<Guards, Error> {
-        let reach = reach(&mut self.reach, host, &self.walker)?;
-        Guards::new(host, &self.walker, reach)
+    fn guards(&mut self, host: &impl Host) -> Result<&Guards, Error> {
+        let guards = match self.guards.take() {
+            Some(guards) => guards,
+            None => {
+                let reach = reach(&mut self.reach, host, &self.walker)?;
+                Guards::new(host, &self.walker, reach)?
+            }
+        };
+        Ok(self.guards.insert(guards))
     }
 
     /// Leaves out the rows that a survey has not counted, even if the database would delete them.
-    pub(crate) fn spare_uncounted(&mut self, guards: &Guards) {
-        self.walker = guards.for_counting(&self.walker, Selection::Indexed);
+    pub(crate) fn spare_uncounted(&mut self, host: &impl Host) -> Result<(), Error> {
+        let walker = self.walker.clone();
+        self.walker = self.guards(host)?.for_counting(walker, Selection::Indexed);
+        Ok(())
     }
 
     /// Passes a window, or changes how the next step looks for one.
@@ -60,14 +69,16 @@ impl Sweep<'_> {
             return Ok(());
         };
         self.cursor.pace = self.cursor.pace.within(self.aim().rows);
-        let (left, deleted, pace) = (host.wall_left(), self.cursor.deleted, self.cursor.pace);
+        let (deleted, pace) = (self.cursor.deleted, self.cursor.pace);
+        let stopwatch = Stopwatch::start(host);
         let result = match self.cursor.faults.due_skip(self.cursor.owner) {
             Some(rows) => self.skip(host, &range, rows).map(|()| None),
             None => self.search(host, &range),
         };
-        let spent = left.saturating_sub(host.wall_left());
-        let smaller = pace.after_taking(spent);
-        if let Some(smaller) = smaller.filter(|it| it.is_smaller_than(self.cursor.pace)) {
+        let spent = stopwatch.elapsed(host);
+        if let Some(smaller) = pace.after_taking(spent)
+            && smaller.is_smaller_than(self.cursor.pace)
+        {
             self.cursor.pace = smaller;
         }
         let write_time = result?;
@@ -120,10 +131,9 @@ impl Sweep<'_> {
         let Some(window) = self.window(host, end)? else {
             return Ok(None);
         };
-        let left = host.wall_left();
+        let stopwatch = Stopwatch::start(host);
         let census = self.walker.census(host, &window.range)?;
-        let time = left.saturating_sub(host.wall_left());
-        self.cursor.pace = pace.after_counting(census.expired, time);
+        self.cursor.pace = pace.after_counting(census.expired, stopwatch.elapsed(host));
         if census.expired == 0 {
             self.pass(window, census, Obstacle::Protection);
         } else if census.expired <= pace.limit() || window.range.point().is_some() {
@@ -133,12 +143,12 @@ impl Sweep<'_> {
     }
 
     fn window(&mut self, host: &impl Host, end: Option<Tuple>) -> Result<Option<Window>, Failure> {
-        let coverage = self.cursor.route.coverage;
-        let window = self.walker.window(host, &mut self.cursor.route, end)?;
-        if self.cursor.route.coverage != coverage {
-            self.cursor.kept = Kept::default();
+        match self.walker.window(host, &mut self.cursor.route, end)? {
+            Next::Window(window) => return Ok(Some(window)),
+            Next::Restarted => self.cursor.kept = Kept::default(),
+            Next::NoWindow => {}
         }
-        Ok(window)
+        Ok(None)
     }
 
     /// Passes up to this many rows that are not live, but not the last that it can see.
@@ -187,9 +197,9 @@ impl Sweep<'_> {
             is_impatient: self.cursor.precautions.contains(&Precaution::ShortWaits),
             watch: self.watch,
         };
-        let left = host.wall_left();
+        let stopwatch = Stopwatch::start(host);
         let result = batch.delete(host, &self.walker);
-        let time = left.saturating_sub(host.wall_left());
+        let time = stopwatch.elapsed(host);
         self.account(&result, batch.max_rows);
 
         let deleted = match result {

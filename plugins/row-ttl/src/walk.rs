@@ -28,13 +28,12 @@ const SAMPLE_ROWS: u64 = 1000;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Route {
     ranges: Vec<Range>,
-    /// If this changes, the route has started again.
-    pub(crate) coverage: Coverage,
+    coverage: Coverage,
 }
 
 /// Which rows a route passes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Coverage {
+enum Coverage {
     Table,
     /// Only a part of the index on the time.
     OldTimes,
@@ -62,6 +61,16 @@ impl Route {
 pub(crate) struct Window {
     pub(crate) range: Range,
     rest: Option<Range>,
+}
+
+/// The result of looking for a window.
+#[derive(Debug)]
+pub(crate) enum Next {
+    Window(Window),
+    /// The route has ended, or its next range has been divided.
+    NoWindow,
+    /// The route starts again and passes the whole table, so earlier counts are void.
+    Restarted,
 }
 
 /// The number of rows with each verdict.
@@ -199,18 +208,18 @@ impl<'a> Walker<'a> {
         host: &impl Host,
         route: &mut Route,
         end: Option<Tuple>,
-    ) -> Result<Option<Window>, Failure> {
+    ) -> Result<Next, Failure> {
         let Some(range) = route.next() else {
-            return Ok(None);
+            return Ok(Next::NoWindow);
         };
         let Some(end) = end else {
             let range = range.clone();
-            return Ok(Some(Window { range, rest: None }));
+            return Ok(Next::Window(Window { range, rest: None }));
         };
         let target = self.statements.target;
         if range.scope == Scope::Times && target.key.is_some() && self.is_malformed(&end) {
             *route = self.route_by_key(host)?;
-            return Ok(None);
+            return Ok(Next::Restarted);
         }
         let (range, rest) = range.split(end);
         let window = Window {
@@ -225,7 +234,7 @@ impl<'a> Walker<'a> {
         let (Scope::Times, Some(time), Some(index)) =
             (&window.range.scope, tie, &target.time_index)
         else {
-            return Ok(Some(window));
+            return Ok(Next::Window(window));
         };
         if index.ties != Ties::Indexed && self.is_crowded(host, &window.range)? {
             if target.key.is_none() {
@@ -237,13 +246,14 @@ impl<'a> Walker<'a> {
             }
             // One pass over the table is cheaper than sorting these rows for every batch.
             *route = self.route_by_key(host)?;
+            Ok(Next::Restarted)
         } else if index.ties == Ties::Inseparable {
-            return Ok(Some(window));
+            Ok(Next::Window(window))
         } else {
             route.pass(window);
             route.ranges.push(Range::all(Scope::Tie(time)));
+            Ok(Next::NoWindow)
         }
-        Ok(None)
     }
 
     /// Whether a time would have another place in the order as a parameter: a date such as MySQL's

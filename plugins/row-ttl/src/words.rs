@@ -47,7 +47,12 @@ pub(crate) fn share(part: u64, whole: u64) -> String {
 }
 
 pub(crate) fn list(items: &[impl Display]) -> String {
-    let named = Vec::from_iter(items.iter().take(LISTED).map(ToString::to_string)).join(", ");
+    let named = items
+        .iter()
+        .take(LISTED)
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(", ");
     match items.len().saturating_sub(LISTED) {
         0 => named,
         others => format!("{named} and {others} more"),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aedile_plugin::{Failure, Host, Report, sql};
-use aedile_turns::{SLEEP, Turns};
+use aedile_turns::{SLEEP, Stopwatch, Turns};
 use serde::{Deserialize, Serialize};
 
 use crate::{Config, count, execute_all};
@@ -83,7 +83,7 @@ pub(crate) fn until_unchanged(
     let mut rests = Rests::new(host, database);
     let (mut batches, mut rows) = (0_u64, 0);
     let end = loop {
-        let left = host.wall_left();
+        let stopwatch = Stopwatch::start(host);
         let batch = database.transaction(host, |transaction| {
             execute_all(config, |statement| transaction.execute(statement, ()))
         });
@@ -95,7 +95,7 @@ pub(crate) fn until_unchanged(
         if earlier.saturating_add(batches) > config.max_batches() {
             break End::Limit;
         }
-        let took = left.saturating_sub(host.wall_left());
+        let took = stopwatch.elapsed(host);
         if let Err(error) = rests.after_batch(host, took) {
             break End::Failed(error);
         }

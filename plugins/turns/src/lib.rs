@@ -20,11 +20,30 @@ const GAP_DIVISOR: i64 = 3;
 /// The statement that waits for its parameter in seconds, without a lock.
 pub const SLEEP: &str = "SELECT aedile_sleep(?)";
 
+/// Measures time within a tick, during which the host's clock stands still.
+#[derive(Clone, Copy, Debug)]
+pub struct Stopwatch {
+    wall_left: Duration,
+}
+
+impl Stopwatch {
+    /// Starts measuring.
+    pub fn start(host: &impl Job) -> Self {
+        let wall_left = host.wall_left();
+        Self { wall_left }
+    }
+
+    /// The time since the start.
+    pub fn elapsed(self, host: &impl Job) -> Duration {
+        self.wall_left.saturating_sub(host.wall_left())
+    }
+}
+
 /// A clock that advances during a tick.
 #[derive(Clone, Copy, Debug)]
 pub struct Turns {
     began: TimestampMs,
-    wall: Duration,
+    stopwatch: Stopwatch,
 }
 
 impl Turns {
@@ -32,16 +51,15 @@ impl Turns {
     pub fn start(host: &impl Job) -> Self {
         Self {
             began: host.now(),
-            wall: host.wall_left(),
+            stopwatch: Stopwatch::start(host),
         }
     }
 
     /// How long to rest after a batch that has just taken this long.
     pub fn rest_after(self, host: &impl Job, batch: Duration) -> Duration {
-        let left = host.wall_left();
-        let elapsed = milliseconds(self.wall.saturating_sub(left));
+        let elapsed = milliseconds(self.stopwatch.elapsed(host));
         let rest = rest(self.began.saturating_add(elapsed), milliseconds(batch));
-        Duration::from_millis(rest.unsigned_abs()).min(left / 2)
+        Duration::from_millis(rest.unsigned_abs()).min(host.wall_left() / 2)
     }
 }
 

@@ -6,6 +6,16 @@ use aedile_plugin::sql::{Error, Row};
 use super::{Column, IndexPart, Kind, Name, Queries, Role, Table, indexes};
 use crate::db::Db;
 
+/// Takes a schema and a table. `family` has that table, its partitions and its inheriting tables.
+macro_rules! with_family {
+    () => {
+        "WITH RECURSIVE family AS (
+            SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+            WHERE nspname = $1 AND relname = $2
+            UNION SELECT inhrelid FROM pg_inherits JOIN family ON inhparent = family.oid)"
+    };
+}
+
 pub(super) const QUERIES: Queries = Queries {
     // `to_regclass` follows the search path, but also shortens long names.
     locate: "
@@ -17,11 +27,9 @@ pub(super) const QUERIES: Queries = Queries {
                   WHERE s.nspname::text = $1::text AND t.relname = $2::text::name) END",
     // A key can also refer to a partition or an inheriting table. The copies that PostgreSQL makes
     // of a key for each partition are left out. A child is indexed if all its partitions are.
-    references: "
-        WITH RECURSIVE family AS (
-            SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-            WHERE nspname = $1 AND relname = $2
-            UNION SELECT inhrelid FROM pg_inherits JOIN family ON inhparent = family.oid),
+    references: concat!(
+        with_family!(),
+        ",
         keys AS (
             SELECT oid, conparentid, conrelid, confrelid, conkey, confkey, confdeltype
             FROM pg_constraint WHERE contype = 'f' AND confrelid IN (SELECT oid FROM family))
@@ -47,7 +55,8 @@ pub(super) const QUERIES: Queries = Queries {
         JOIN pg_attribute child ON child.attrelid = conrelid AND child.attnum = own
         JOIN pg_attribute parent ON parent.attrelid = confrelid AND parent.attnum = other
         WHERE conparentid NOT IN (SELECT oid FROM keys)
-        ORDER BY nspname, relname, k.oid",
+        ORDER BY nspname, relname, k.oid"
+    ),
     // The bit 8 stands for `DELETE`.
     triggers: "
         SELECT prosrc AS source FROM pg_trigger
@@ -55,15 +64,12 @@ pub(super) const QUERIES: Queries = Queries {
         JOIN pg_namespace n ON n.oid = relnamespace
         JOIN pg_proc p ON p.oid = tgfoid
         WHERE nspname = $1 AND relname = $2 AND tgtype & 8 > 0 AND NOT tgisinternal",
-    estimate: Some(
+    estimate: Some(concat!(
+        with_family!(),
         "
-        WITH RECURSIVE family AS (
-            SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-            WHERE nspname = $1 AND relname = $2
-            UNION SELECT inhrelid FROM pg_inherits JOIN family ON inhparent = family.oid)
         SELECT sum(reltuples::float8)::bigint FROM pg_class JOIN family USING (oid)
         WHERE relkind = 'r' AND reltuples > 0",
-    ),
+    )),
 };
 
 /// Follows domains to their base types.

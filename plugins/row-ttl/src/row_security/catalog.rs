@@ -52,8 +52,20 @@ pub(super) struct Function {
     pub(super) lookup: Option<Lookup>,
 }
 
+/// Whether a row of `pg_policy` applies to a role. The role 0 is `PUBLIC`.
+macro_rules! policy_binds {
+    ($role:literal) => {
+        concat!(
+            "EXISTS (SELECT FROM unnest(polroles) AS role ",
+            "WHERE CASE WHEN role = 0 THEN true ELSE pg_has_role(",
+            $role,
+            ", role, 'USAGE') END)"
+        )
+    };
+}
+
 /// Takes a role or null. Gives the columns of a [`Relation`]. It needs a `WHERE` clause.
-const RELATIONS: &str = "
+const RELATIONS: &str = concat!("
     SELECT nspname AS schema_name, relname AS table_name,
         coalesce(CASE WHEN is_bound THEN access.reads END, 'all') AS reads,
         coalesce(CASE WHEN is_bound THEN access.deletes END, 'all') AS deletes,
@@ -77,10 +89,7 @@ const RELATIONS: &str = "
                 THEN 'all' ELSE 'some' END AS rows
             FROM pg_policy, LATERAL (SELECT pg_get_expr(polqual, polrelid) = 'true' AS is_open) qual
             WHERE polrelid = c.oid AND polcmd::text IN (command, '*') AND polqual IS NOT NULL
-            AND EXISTS (
-                SELECT FROM unnest(polroles) AS role
-                WHERE CASE WHEN role = 0 THEN true ELSE pg_has_role(r.oid, role, 'USAGE') END)
-        ) policies) access";
+            AND ", policy_binds!("r.oid"), ") policies) access");
 
 /// Gives the columns of a [`Function`], except for compiled ones. It needs a further condition.
 const FUNCTIONS: &str = "
@@ -95,13 +104,14 @@ const FUNCTIONS: &str = "
     WHERE lanname NOT IN ('c', 'internal') AND nspname <> 'pg_catalog'";
 
 /// Takes a quoted table. Gives the conditions of the policies that bind the login's deletes.
-const POLICIES: &str = "
+const POLICIES: &str = concat!(
+    "
     SELECT pg_get_expr(polqual, polrelid) FROM pg_policy
     WHERE polrelid = $1::text::regclass AND row_security_active(polrelid)
         AND polcmd IN ('r', 'd', '*') AND polqual IS NOT NULL
-        AND EXISTS (
-            SELECT FROM unnest(polroles) AS role
-            WHERE CASE WHEN role = 0 THEN true ELSE pg_has_role(role, 'USAGE') END)";
+        AND ",
+    policy_binds!("current_user")
+);
 
 /// Whether a trigger can refuse a row. In its type, the bit 2 stands for `BEFORE`, and 8 for `DELETE`.
 const REFUSES: &str = r"

@@ -89,7 +89,9 @@ pub(super) fn mentions(text: &str) -> Mentions {
             (Token::Word(first) | Token::Quoted(first), ..) => {
                 let mention = qualified(first.clone(), &mut tokens);
                 if tokens.peek() == Some(&Token::Symbol('(')) {
-                    found.is_dynamic |= TEXT_RUNNERS.iter().any(|it| mention.name.starts_with(it));
+                    found.is_dynamic |= TEXT_RUNNERS
+                        .iter()
+                        .any(|runner| mention.name.starts_with(runner));
                     found.functions.insert(mention);
                 } else if place == Place::BeforeTable {
                     found.relations.insert(mention);
@@ -203,7 +205,7 @@ mod tests {
             Some(schema) => format!("{schema}.{name}"),
             None => name.clone(),
         };
-        Vec::from_iter(mentions.iter().map(spell)).join(" ")
+        mentions.iter().map(spell).collect::<Vec<_>>().join(" ")
     }
 
     #[test]

@@ -106,7 +106,10 @@ impl Source {
 fn judges(host: &impl Host, subject: Subject<'_>) -> Result<Vec<Source>, Error> {
     let Subject { db, target, .. } = subject;
     let condition = target.condition.clone();
-    let mut judges = Vec::from_iter(condition.map(|text| Source::root(Judge::Condition, text)));
+    let mut judges: Vec<_> = condition
+        .into_iter()
+        .map(|text| Source::root(Judge::Condition, text))
+        .collect();
     if subject.is_filtered {
         let policies = catalog::policies(host, db, &target.table)?.into_iter();
         judges.extend(policies.map(|text| Source::root(Judge::Policy { negates: false }, text)));

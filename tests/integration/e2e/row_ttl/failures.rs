@@ -35,7 +35,7 @@ async fn a_broken_trigger_fails_the_run_but_blocks_no_other_row(kind: Kind) {
     fixture.sql(&format!("UPDATE t SET seen = {OLD}")).await;
     let report = fixture.run();
     assert!(report["run"]["summary"].to_string().contains("actor"));
-    assert_eq!(fixture.rows("t").await, Vec::from_iter(1..=1000));
+    assert_eq!(fixture.rows("t").await, (1..=1000).collect::<Vec<_>>());
 }
 
 async fn good_rows_between_faulty_ones_go_in_one_run(kind: Kind) {
@@ -43,7 +43,7 @@ async fn good_rows_between_faulty_ones_go_in_one_run(kind: Kind) {
     fixture.fill(200, "true").await;
     fixture.add_trigger("OLD.n % 12 <> 2", "false").await;
     fixture.expire(&json!({})).await;
-    let faulty = Vec::from_iter((1..=200).filter(|n| n % 12 != 2));
+    let faulty: Vec<_> = (1..=200).filter(|n| n % 12 != 2).collect();
     assert_eq!(fixture.rows("t").await, faulty);
 }
 

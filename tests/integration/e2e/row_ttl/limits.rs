@@ -1,6 +1,7 @@
 //! `max-delete`.
 
 use std::fs;
+use std::process::Command;
 
 use aedile_tests_support::databases::Kind;
 use aedile_tests_support::environment::BOUND;
@@ -87,6 +88,74 @@ async fn an_approval_does_not_pass_to_another_selection_of_rows() {
     fixture.run();
     set(&fixture, json!({"max-delete": 1}));
     fixture.fail().await;
+}
+
+#[tokio::test]
+async fn a_restore_does_not_bring_back_a_used_approval() {
+    let mut fixture = Fixture::new(Kind::Sqlite).await;
+    fixture.fill(100, "n <= 50").await;
+    fixture
+        .deploy(0, &json!({"max-delete": 5}), &["--on-demand"])
+        .await;
+    fixture.fail().await;
+    fixture.approve("50");
+    fixture.leader.take().unwrap().stop();
+    fixture.json(0, &["backup", "now"]);
+    let dir = fixture.dir.path().to_owned();
+    let shell = |script| {
+        let status = Command::new("sh")
+            .args(["-ec", script])
+            .current_dir(&dir)
+            .status();
+        assert!(status.unwrap().success(), "{script}");
+    };
+    shell("cp -R store saved");
+
+    fixture.lead().await;
+    assert_eq!(fixture.run()["request"]["done_items"], 50);
+    fixture.sql(&format!("UPDATE t SET seen = {OLD}")).await;
+    fixture.leader.take().unwrap().stop();
+    shell("rm -r meta.db* store; mv saved store");
+    fixture.json(0, &["restore", "--yes"]);
+    fixture.json(0, &["store", "confirm"]);
+
+    fixture.lead().await;
+    fixture.fail().await;
+    assert_eq!(fixture.rows("t").await.len(), 50);
+    fixture.approve("60");
+    assert_eq!(fixture.run()["request"]["done_items"], 50);
+}
+
+#[tokio::test]
+async fn a_canary_leaves_the_approval_to_the_live_version() {
+    let mut fixture = Fixture::new(Kind::Sqlite).await;
+    fixture.fill(40, "true").await;
+    let live = json!({"max-delete": 1, "where": "n <= 20"});
+    fixture.deploy(0, &live, &["--on-demand"]).await;
+    fixture.fail().await;
+    let candidate = config(&json!({"max-delete": 1, "where": "n > 25"}));
+    let deploy = ["plugin", "deploy", "row-ttl", "--instance=job-1"];
+    let flags = ["--canary=100", "--plugin-config", &candidate];
+    fixture.json(0, &[&deploy[..], &flags].concat());
+    fixture.approve("20");
+    assert_eq!(fixture.run()["request"]["done_items"], 20);
+    assert_eq!(fixture.rows("t").await, (21..=40).collect::<Vec<_>>());
+}
+
+#[tokio::test]
+async fn a_request_continues_the_scheduled_run_that_has_taken_the_approval() {
+    for schedule in ["--cron=* * * * * *", "--every=1s"] {
+        let mut fixture = Fixture::new(Kind::Sqlite).await;
+        fixture.fill(160, "true").await;
+        let job = json!({"max-delete": 1, "rate-limit": 20, "batch-size": 5});
+        fixture.deploy(0, &job, &[schedule]).await;
+        fixture.fail().await;
+        fixture.approve("160");
+        let has_begun = async || (fixture.rows("t").await.len() < 160).then_some(());
+        until("the scheduled run deletes", BOUND, has_begun).await;
+        fixture.run();
+        assert_eq!(fixture.rows("t").await, [0; 0], "{schedule}");
+    }
 }
 
 async fn a_share_is_of_the_rows_that_the_table_has_now(kind: Kind) {

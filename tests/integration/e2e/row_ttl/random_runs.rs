@@ -83,7 +83,9 @@ fn rows() -> impl Strategy<Value = Vec<Row>> {
     weights.prop_flat_map(|(readable, broken)| {
         let times = [
             vec![Time::Null, Time::Zero, Time::Unreadable],
-            Vec::from_iter((0..readable).map(|day| Time::DaysAgo(2 * day + 1))),
+            (0..readable)
+                .map(|day| Time::DaysAgo(2 * day + 1))
+                .collect::<Vec<_>>(),
         ];
         let obstacles = [
             vec![
@@ -225,7 +227,7 @@ impl Case {
                 row.obstacle
             )
         });
-        let rows = Vec::from_iter(rows).join(", ");
+        let rows = rows.collect::<Vec<_>>().join(", ");
         let time = if self.is_numeric {
             "bigint"
         } else {

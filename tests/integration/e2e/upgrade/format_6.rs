@@ -215,7 +215,7 @@ async fn interrupted_expiries_continue_from_their_cursors() {
         assert_eq!(old.state().await.kv_get(&cursor), None);
 
         let live = (10..=100).step_by(10);
-        let mut kept = Vec::from_iter(live.chain(protected.iter().copied()));
+        let mut kept: Vec<_> = live.chain(protected.iter().copied()).collect();
         kept.sort_unstable();
         assert_eq!(ids(table).await, [&[1], &kept[..]].concat(), "{table}");
         old.json(&format!("plugin run {job} --wait"));

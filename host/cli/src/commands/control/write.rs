@@ -36,7 +36,10 @@ pub(crate) async fn change(
     let mut draft = drafted.map_err(locate(config))?;
     // The warnings about flags have been printed already.
     let cron = config.text(settings::CRON);
-    let mut printed = Vec::from_iter(cron.and_then(aedile_runtime::cron_warning));
+    let mut printed: Vec<_> = cron
+        .and_then(aedile_runtime::cron_warning)
+        .into_iter()
+        .collect();
     let result = if dry_run {
         draft.dry_run().await
     } else {
