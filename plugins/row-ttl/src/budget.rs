@@ -336,7 +336,7 @@ mod tests {
         }
     }
 
-    const REWINDS: [&str; 2] = ["aedile/backup/generation", "aedile/lost-commits/1-node"];
+    const REWINDS: [&str; 2] = ["aedile/backup/lineage", "aedile/lost-commits/1-node"];
 
     #[test]
     fn a_restore_or_a_loss_of_commits_voids_the_allowance_and_the_approval() {

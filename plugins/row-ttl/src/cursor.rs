@@ -11,7 +11,7 @@ use crate::pace::Pace;
 use crate::scan::{Counter, Tally};
 use crate::survey::Survey;
 use crate::target::Target;
-use crate::walk::Route;
+use crate::walk::{Route, Walker};
 
 const KEY: &str = "cursor";
 
@@ -41,6 +41,8 @@ pub(crate) enum Stage {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Cursor {
     pub(crate) owner: u64,
+    #[serde(default)]
+    run: String,
     /// The time of the run's first tick. Rows that expire later are left to the next run.
     pub(crate) began: TimestampMs,
     #[serde(default)]
@@ -53,6 +55,9 @@ pub(crate) struct Cursor {
     /// The rows that all ticks have deleted.
     #[serde(default)]
     pub(crate) deleted: u64,
+    /// The rows that the run had deleted before another configuration or index restarted it.
+    #[serde(default)]
+    pub(crate) deleted_earlier: u64,
     #[serde(default)]
     pub(crate) faults: Faults,
     /// Whether the sweep has stopped early, because it has used up what `max-delete` allowed.
@@ -71,26 +76,39 @@ pub(crate) fn owner(run: &str, config: &Map<String, Value>, target: &Target) -> 
 }
 
 impl Cursor {
-    pub(crate) fn new(owner: u64, began: TimestampMs, route: Route, target: &Target) -> Self {
-        Self {
+    /// Starts a walk, which replaces any stored one.
+    pub(crate) fn start(
+        host: &impl Host,
+        run: &str,
+        owner: u64,
+        began: TimestampMs,
+        walker: &Walker<'_>,
+    ) -> Result<Self, Failure> {
+        let replaced = Self::stored(host).filter(|stored| stored.run == run);
+        Ok(Self {
             owner,
+            run: run.to_owned(),
             began,
             stage: Stage::Sweep,
-            route,
-            pace: Pace::first(target.first_span()),
+            route: walker.route(host)?,
+            pace: Pace::first(walker.statements.target.first_span()),
             precautions: Vec::new(),
             kept: Kept::default(),
             deleted: 0,
+            deleted_earlier: replaced.map_or(0, |old| old.deleted_earlier + old.deleted),
             faults: Faults::default(),
             is_exhausted: false,
             is_catching_up: false,
-        }
+        })
+    }
+
+    fn stored(host: &impl Host) -> Option<Self> {
+        host.get_json(KEY).ok().flatten()
     }
 
     /// The stored cursor, unless it is damaged or another owner's.
     pub(crate) fn load(host: &impl Host, owner: u64) -> Option<Self> {
-        let stored: Self = host.get_json(KEY).ok()??;
-        (stored.owner == owner).then_some(stored)
+        Self::stored(host).filter(|stored| stored.owner == owner)
     }
 
     /// Whether a tick that starts here has less to do, or an easier task, than one that starts there.

@@ -3,26 +3,27 @@
 use aedile_plugin::Host;
 use serde::{Deserialize, Serialize};
 
-/// Every restore raises this number.
-const GENERATION_KEY: &str = "aedile/backup/generation";
+use crate::keys;
+
+/// A restore changes this key, and so does the confirmation of an outdated database.
+const LINEAGE_KEY: &str = "aedile/backup/lineage";
 /// A failover that loses commits adds a key here, which sorts after the earlier ones.
 const LOSSES_PREFIX: &str = "aedile/lost-commits/";
 /// More than the host keeps.
 const MAX_LOSSES: u32 = 100;
 
-/// The period since the metadata database was last restored or lost commits. The default is that of
-/// a database to which neither has happened.
+/// The period since the metadata database was last restored, was confirmed or lost commits. The
+/// default is that of a database to which none of that has happened.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Epoch {
-    generation: Option<String>,
+    lineage: Option<u64>,
     last_loss: Option<String>,
 }
 
 impl Epoch {
     pub(crate) fn current(host: &impl Host) -> Self {
-        let generation = host.kv_get(GENERATION_KEY);
         Self {
-            generation: generation.map(|number| String::from_utf8_lossy(&number).into_owned()),
+            lineage: host.kv_get(LINEAGE_KEY).map(keys::fingerprint),
             last_loss: host.kv_keys(LOSSES_PREFIX, None, MAX_LOSSES).pop(),
         }
     }

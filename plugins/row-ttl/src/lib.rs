@@ -149,7 +149,7 @@ fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
     let walker = walker_at(began.min(now))?;
     let cursor = match stored {
         Some(cursor) => cursor,
-        None => Cursor::new(owner, began, walker.route(host)?, &target),
+        None => Cursor::start(host, &run, owner, began, &walker)?,
     };
     let sweep = Sweep {
         walker,

@@ -41,6 +41,8 @@ pub(crate) struct Progress<'a> {
     pub(crate) ttl: Duration,
     pub(crate) cutoff: Timestamp,
     pub(crate) deleted: u64,
+    /// The rows that it had deleted before it was restarted.
+    pub(crate) deleted_earlier: u64,
     pub(crate) kept: Kept,
     pub(crate) first_fault: Option<&'a str>,
     pub(crate) is_catching_up: bool,
@@ -122,9 +124,13 @@ impl Progress<'_> {
                     .to_owned()
             }
         };
+        let (nothing, restart) = match self.restart() {
+            Some(clause) => ("nothing more", format!("; {clause}")),
+            None => ("nothing", String::new()),
+        };
         format!(
-            "{} of {} would exceed `max-delete` of {}, so nothing was deleted; to approve that, \
-             run {}; {}{approved}",
+            "{} of {} would exceed `max-delete` of {}, so {nothing} was deleted; to approve that, \
+             run {}; {}{approved}{restart}",
             Count::exactly(excess.found),
             self.table,
             excess.limit.explain(excess.size),
@@ -141,8 +147,16 @@ impl Progress<'_> {
         format!("deleted {rows} from {}; {cutoff}", self.table)
     }
 
+    fn restart(&self) -> Option<String> {
+        let rows = Count::exactly(self.deleted_earlier);
+        (rows.rows > 0).then(|| {
+            format!("the run had also deleted {rows} before its configuration or indexes changed")
+        })
+    }
+
     fn remarks(&self) -> Vec<String> {
         let warnings = self.warnings.iter().map(ToString::to_string);
+        let warnings = self.restart().into_iter().chain(warnings);
         let fault = (self.first_fault).map(|error| format!("the first error was: {error}"));
         warnings.chain(self.kept.clauses()).chain(fault).collect()
     }
@@ -184,6 +198,7 @@ mod tests {
                 ttl: Duration::ZERO,
                 cutoff: Timestamp::UNIX_EPOCH,
                 deleted,
+                deleted_earlier: 0,
                 kept: Kept {
                     protected: Count::exactly(5),
                     ..Kept::default()

@@ -238,6 +238,7 @@ impl<'a> Run<'a> {
             ttl: self.config.ttl,
             cutoff: statements.cutoff,
             deleted: cursor.deleted,
+            deleted_earlier: cursor.deleted_earlier,
             kept: cursor.kept,
             first_fault: cursor.faults.first.as_deref(),
             is_catching_up: cursor.is_catching_up,

@@ -92,38 +92,74 @@ async fn an_approval_does_not_pass_to_another_selection_of_rows() {
 
 #[tokio::test]
 async fn a_restore_does_not_bring_back_a_used_approval() {
+    let lose = "rm -r meta.db* store; mv saved/store .";
+    a_used_approval_stays_used(lose, &[&["restore", "--yes"], &["store", "confirm"]]).await;
+}
+
+#[tokio::test]
+async fn an_old_dump_does_not_bring_back_a_used_approval() {
+    let load = "rm meta.db*; mv saved/meta.db* .";
+    a_used_approval_stays_used(load, &[&["store", "confirm"]]).await;
+}
+
+/// `rewind` is a script that puts back files which were saved between an approval and its use.
+async fn a_used_approval_stays_used(rewind: &str, recovery: &[&[&str]]) {
     let mut fixture = Fixture::new(Kind::Sqlite).await;
-    fixture.fill(100, "n <= 50").await;
-    fixture
-        .deploy(0, &json!({"max-delete": 5}), &["--on-demand"])
-        .await;
-    fixture.fail().await;
-    fixture.approve("50");
-    fixture.leader.take().unwrap().stop();
-    fixture.json(0, &["backup", "now"]);
     let dir = fixture.dir.path().to_owned();
     let shell = |script| {
-        let status = Command::new("sh")
-            .args(["-ec", script])
-            .current_dir(&dir)
-            .status();
+        let mut command = Command::new("sh");
+        let status = command.args(["-ec", script]).current_dir(&dir).status();
         assert!(status.unwrap().success(), "{script}");
     };
-    shell("cp -R store saved");
+    let stop_and_back_up = |fixture: &mut Fixture| {
+        fixture.leader.take().unwrap().stop();
+        fixture.json(0, &["backup", "now"]);
+    };
+    fixture.fill(100, "n <= 50").await;
+    let job = json!({"max-delete": 5});
+    fixture.deploy(0, &job, &["--on-demand"]).await;
+    fixture.fail().await;
+    fixture.approve("50");
+    stop_and_back_up(&mut fixture);
+    shell("mkdir saved; cp -R meta.db* store saved");
 
     fixture.lead().await;
     assert_eq!(fixture.run()["request"]["done_items"], 50);
     fixture.sql(&format!("UPDATE t SET seen = {OLD}")).await;
-    fixture.leader.take().unwrap().stop();
-    shell("rm -r meta.db* store; mv saved store");
-    fixture.json(0, &["restore", "--yes"]);
-    fixture.json(0, &["store", "confirm"]);
+    stop_and_back_up(&mut fixture);
+    shell(rewind);
+    for command in recovery {
+        fixture.json(0, command);
+    }
 
     fixture.lead().await;
     fixture.fail().await;
     assert_eq!(fixture.rows("t").await.len(), 50);
     fixture.approve("60");
     assert_eq!(fixture.run()["request"]["done_items"], 50);
+}
+
+#[tokio::test]
+async fn a_run_that_is_refused_after_a_change_reports_what_it_had_deleted() {
+    const ROWS: usize = 10_000;
+    let mut fixture = Fixture::new(Kind::Sqlite).await;
+    fixture.fill(ROWS as u64, "true").await;
+    // At this rate, the backlog outlasts the test.
+    let slow = json!({"rate-limit": 20, "batch-size": 5});
+    fixture.deploy(0, &slow, &["--on-demand"]).await;
+    let job = fixture.job();
+    fixture.json(0, &["plugin", "run", &job]);
+    let has_begun = async || (fixture.rows("t").await.len() < ROWS).then_some(());
+    until("the run deletes", BOUND, has_begun).await;
+    let limited = config(&json!({"max-delete": 1}));
+    fixture.json(0, &["plugin", "set", &job, "--plugin-config", &limited]);
+    let failure = async || {
+        let health = &fixture.json(0, &["plugin", "show", &job])["health"];
+        (health["state"] == "failing").then(|| health["reason"].to_string())
+    };
+    let reason = until("the run fails", BOUND, failure).await.0;
+    let deleted = ROWS - fixture.rows("t").await.len();
+    assert!(reason.contains(&format!(" {deleted} row")), "{reason}");
 }
 
 #[tokio::test]
