@@ -5,7 +5,7 @@ use aedile_tests_support::environment::{BOUND, SHORT_TTL};
 use aedile_tests_support::wait::until;
 use serde_json::{Value, json};
 
-use super::fixture::{Fixture, OLD, config};
+use super::fixture::{Fixture, OLD};
 
 aedile_tests_support::for_each_database!(a_backlog_continues_under_each_new_leader);
 
@@ -53,11 +53,7 @@ async fn a_backlog_continues_under_each_new_leader(kind: Kind) {
     fixture.kill_after_progress(&cursor).await;
     assert_eq!(fixture.rows("t").await[0], 5);
 
-    let fast = config(&json!({}));
-    fixture.json(
-        0,
-        &["plugin", "set", &fixture.job(), "--plugin-config", &fast],
-    );
+    fixture.set(&json!({}));
     fixture.lead().await;
     until("the run ends", BOUND, async || {
         (fixture.keys() == 0).then_some(())

@@ -196,6 +196,12 @@ impl Fixture {
         errors
     }
 
+    /// Gives the latest job another configuration.
+    pub(super) fn set(&self, changes: &Value) {
+        let (job, config) = (self.job(), config(changes));
+        self.json(0, &["plugin", "set", &job, "--plugin-config", &config]);
+    }
+
     /// The summary of a new job's preflight.
     pub(super) async fn preview(&mut self, changes: &Value) -> String {
         self.lead().await;

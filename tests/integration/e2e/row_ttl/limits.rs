@@ -64,29 +64,22 @@ async fn the_printed_approval_suffices_although_more_rows_have_expired() {
 async fn an_approval_does_not_pass_to_another_selection_of_rows() {
     let mut fixture = Fixture::new(Kind::Sqlite).await;
     fixture.fill(40, "true").await;
-    let set = |fixture: &Fixture, changes| {
-        let (job, config) = (fixture.job(), config(&changes));
-        fixture.json(0, &["plugin", "set", &job, "--plugin-config", &config]);
-    };
     let first = json!({"max-delete": 1, "where": "n <= 20"});
     fixture.deploy(0, &first, &["--on-demand"]).await;
     fixture.fail().await;
     fixture.approve("20");
-    set(&fixture, json!({"max-delete": 1, "where": "n > 30"}));
+    fixture.set(&json!({"max-delete": 1, "where": "n > 30"}));
     fixture.fail().await;
     assert_eq!(fixture.rows("t").await.len(), 40);
 
     fixture.approve("20");
-    set(
-        &fixture,
-        json!({"max-delete": 1, "where": "n > 30", "batch-size": 2}),
-    );
+    fixture.set(&json!({"max-delete": 1, "where": "n > 30", "batch-size": 2}));
     assert_eq!(fixture.run()["request"]["done_items"], 10);
 
     fixture.approve("1000");
-    set(&fixture, json!({"where": "n > 30"}));
+    fixture.set(&json!({"where": "n > 30"}));
     fixture.run();
-    set(&fixture, json!({"max-delete": 1}));
+    fixture.set(&json!({"max-delete": 1}));
     fixture.fail().await;
 }
 
@@ -151,8 +144,7 @@ async fn a_run_that_is_refused_after_a_change_reports_what_it_had_deleted() {
     fixture.json(0, &["plugin", "run", &job]);
     let has_begun = async || (fixture.rows("t").await.len() < ROWS).then_some(());
     until("the run deletes", BOUND, has_begun).await;
-    let limited = config(&json!({"max-delete": 1}));
-    fixture.json(0, &["plugin", "set", &job, "--plugin-config", &limited]);
+    fixture.set(&json!({"max-delete": 1}));
     let failure = async || {
         let health = &fixture.json(0, &["plugin", "show", &job])["health"];
         (health["state"] == "failing").then(|| health["reason"].to_string())
