@@ -104,19 +104,18 @@ impl Budget {
 
     /// What an approval of this many rows is worth after all that may have happened since it was given.
     fn approval_of(&self, rows: u64) -> Approval {
-        match &self.stored {
-            Some(_) if self.is_from_earlier_epoch() => Approval::Void,
-            Some(account) if account.config != self.config && !account.refusals.is_empty() => {
-                Approval::Exactly(rows)
-            }
-            None if self.epoch != Epoch::default() => Approval::Exactly(rows),
-            _ => Approval::UpTo(rows),
+        match (&self.stored, self.has_epoch_changed()) {
+            (Some(_), true) => Approval::Void,
+            (None, true) => Approval::Exactly(rows),
+            (Some(account), false) if account.config != self.config => Approval::Exactly(rows),
+            (_, false) => Approval::UpTo(rows),
         }
     }
 
-    /// Whether a restore or a loss of commits has voided the stored account.
-    pub(crate) fn is_from_earlier_epoch(&self) -> bool {
-        (self.stored.as_ref()).is_some_and(|account| account.epoch != self.epoch)
+    /// Whether a restore or a loss of commits may have followed the job's last run.
+    pub(crate) fn has_epoch_changed(&self) -> bool {
+        let known = self.stored.as_ref().map(|account| &account.epoch);
+        *known.unwrap_or(&Epoch::default()) != self.epoch
     }
 
     /// Takes the operator's approval, if there is one and the run has no claim yet.
@@ -211,15 +210,9 @@ impl Budget {
         if self.claim.left.is_some() && self.claim.run != DRY_RUN {
             return self.settle(host);
         }
-        if self.epoch != Epoch::default() {
-            // This shows that a later approval was given in this epoch.
-            self.refusals.clear();
-            return self.store(host, None);
-        }
-        if self.stored.is_some() {
-            keys::discard(host, KEY);
-        }
-        Ok(())
+        // Even an empty account tells the next run whether the epoch or the configuration has changed.
+        self.refusals.clear();
+        self.store(host, None)
     }
 
     fn save(&mut self, host: &mut impl Host) -> Result<(), Failure> {

@@ -138,8 +138,8 @@ fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
     let mut budget = None;
     if config.max_delete.is_some() {
         let budget = budget.insert(Budget::load(host, &run, config.scope, began));
-        // An approval that is given during a run is meant for the next, but a void one must go now.
-        if stored.is_none() || budget.is_from_earlier_epoch() {
+        // An approval that is given during a run is meant for the next, unless it may be a used one.
+        if stored.is_none() || budget.has_epoch_changed() {
             budget.take_approval(host)?;
         }
         began = budget.began();

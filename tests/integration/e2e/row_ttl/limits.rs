@@ -84,6 +84,25 @@ async fn an_approval_does_not_pass_to_another_selection_of_rows() {
 }
 
 #[tokio::test]
+async fn a_spare_approval_does_not_pass_to_a_mistyped_ttl() {
+    for expired in [0, 1] {
+        let mut fixture = Fixture::new(Kind::Sqlite).await;
+        fixture.fill(40, &format!("n <= {expired}")).await;
+        assert_eq!(fixture.expire(&json!({"max-delete": 1})).await, expired);
+        fixture
+            .sql("UPDATE t SET seen = datetime('now', '-1 day')")
+            .await;
+        fixture.approve("200");
+        fixture.set(&json!({"max-delete": 1, "ttl": "10m"}));
+        fixture.fail().await;
+        assert_eq!(fixture.rows("t").await.len() as u64, 40 - expired);
+
+        fixture.approve("200");
+        assert_eq!(fixture.run()["request"]["done_items"], 40 - expired);
+    }
+}
+
+#[tokio::test]
 async fn a_restore_does_not_bring_back_a_used_approval() {
     let lose = "rm -r meta.db* store; mv saved/store .";
     a_used_approval_stays_used(lose, &[&["restore", "--yes"], &["store", "confirm"]]).await;
