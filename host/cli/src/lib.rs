@@ -181,6 +181,7 @@ async fn run(path: &[&str], leaf: &ArgMatches, config: &Config) -> anyhow::Resul
         ["runs", "cancel"] => boxed(|| requested::cancel(config, text(leaf, "run"))).await,
         ["runs", "resume"] => boxed(|| requested::resume(config, text(leaf, "run"))).await,
         ["runs", "repeat"] => boxed(|| requested::repeat(config, text(leaf, "run"))).await,
+        ["runs", "retry"] => boxed(|| requested::retry(config, text(leaf, "run"))).await,
         ["runs", "show"] if aedile_ops::runs::is_id(text(leaf, "run")) => {
             boxed(|| requested::show(config, text(leaf, "run"))).await
         }
@@ -201,6 +202,7 @@ async fn run(path: &[&str], leaf: &ArgMatches, config: &Config) -> anyhow::Resul
         ["hold", "add"] => boxed(|| commands::hold::add(config, text(leaf, "target"))).await,
         ["hold", "rm"] => boxed(|| commands::hold::remove(config, text(leaf, "target"))).await,
         ["store", "confirm"] => boxed(|| commands::confirm::store(config)).await,
+        ["store", "trust-database"] => boxed(|| commands::confirm::trust_database(config)).await,
         ["backup", "now"] => boxed(|| commands::recovery::backup::now(config)).await,
         ["rename"] => {
             boxed(|| commands::recovery::rename::run(config, text(leaf, "from"), text(leaf, "to")))

@@ -13,7 +13,7 @@ use crate::driver::mysql::Mysql;
 use crate::driver::postgres::Postgres;
 use crate::driver::sqlite::Sqlite;
 use crate::driver::{CONNECT_TIMEOUT, Connection};
-use crate::{Dialect, Error, ErrorKind, Metadata, Options, Trust, keys};
+use crate::{Dialect, Error, ErrorKind, Metadata, Options, Trust, Turn, keys};
 
 /// Supplies the address for each new connection, so that a rotated password takes effect.
 #[async_trait]
@@ -94,6 +94,26 @@ impl Database {
         checked.map_err(Error::connection)?
     }
 
+    /// The entry's settings.
+    pub fn options(&self) -> &Options {
+        &self.options
+    }
+
+    /// A turn for a connection: the `earlier` one if that is for this database, or else a new one.
+    pub fn turn(&self, earlier: Option<Turn>) -> Turn {
+        let own = earlier.filter(|turn| turn.belongs_to(&self.permits));
+        own.unwrap_or_else(|| Turn::new(&self.permits))
+    }
+
+    /// The error of a call that has waited for a connection in vain.
+    pub fn pool_exhausted(&self) -> Error {
+        let message = format!(
+            "other jobs hold all connections to this database (max-connections = {})",
+            self.options.max_connections
+        );
+        Error::new(ErrorKind::Unavailable, message)
+    }
+
     async fn url(&self) -> Result<DatabaseUrl, Error> {
         let url = self.source.url().await;
         url.map_err(|reason| Error::new(ErrorKind::Unavailable, reason))
@@ -105,15 +125,10 @@ impl Database {
         clock: &SharedClock,
         limit: Duration,
     ) -> Result<OwnedSemaphorePermit, Error> {
-        let permit = self.permits.clone().acquire_owned();
-        if let Ok(Ok(permit)) = clock.timeout(limit, permit).await {
-            return Ok(permit);
-        }
-        let message = format!(
-            "other jobs hold all connections to this database (max-connections = {})",
-            self.options.max_connections
-        );
-        Err(Error::new(ErrorKind::Unavailable, message))
+        let mut turn = self.turn(None);
+        // A turn that is not granted in time has no permit.
+        let _ = clock.timeout(limit, turn.granted()).await;
+        turn.into_permit().ok_or_else(|| self.pool_exhausted())
     }
 
     /// Connects and checks the login. The caller limits the time.
@@ -122,6 +137,10 @@ impl Database {
         clock: &SharedClock,
         statement_limit: Duration,
     ) -> Result<Box<dyn Connection>, Error> {
+        #[cfg(feature = "simulation")]
+        if let Some(connection) = crate::simulation::connect(clock) {
+            return Ok(connection);
+        }
         let options = &self.options;
         // A refused login is temporary too: the password may be in the middle of a rotation.
         let unavailable = |error: Error| error.with_kind(ErrorKind::Unavailable);

@@ -19,6 +19,9 @@ mod metadata;
 mod options;
 mod rules;
 mod session;
+#[cfg(feature = "simulation")]
+pub mod simulation;
+mod turn;
 mod value;
 
 pub use call::{Answer, Budget, Call, Key, KeyScope, Origin, Reply, Statement};
@@ -29,4 +32,5 @@ pub use error::{Error, ErrorKind};
 pub use metadata::Metadata;
 pub use options::{Dialect, Options, PoolMode, Trust};
 pub use session::Session;
+pub use turn::Turn;
 pub use value::{Column, Rows, Value};

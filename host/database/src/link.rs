@@ -39,13 +39,14 @@ enum Stage {
 struct Open {
     connection: Box<dyn Connection>,
     stage: Stage,
-    _permit: OwnedSemaphorePermit,
 }
 
 pub(crate) struct Link {
     database: Database,
     clock: SharedClock,
     open: Option<Open>,
+    /// The right to a connection. It outlasts a failed one, so that a tick queues only once.
+    pub(crate) permit: Option<OwnedSemaphorePermit>,
     /// Kept for the tick, because statements are admitted before they are sent.
     dialect: Option<Dialect>,
     /// Whether later statements may rely on the session, so that no other can replace it.
@@ -59,6 +60,7 @@ impl Link {
             database,
             clock,
             open: None,
+            permit: None,
             dialect: None,
             has_state: false,
             claims: 0,
@@ -152,7 +154,9 @@ impl Link {
             ));
         }
         let (clock, started) = (&self.clock, self.clock.boot());
-        let permit = self.database.reserve(clock, time).await?;
+        if self.permit.is_none() {
+            self.permit = Some(self.database.reserve(clock, time).await?);
+        }
         let time = time.saturating_sub(clock.boot().since(started));
         let connect = self.database.connect(clock, time);
         let connected = clock.timeout(time.min(CONNECT_TIMEOUT), connect).await;
@@ -164,7 +168,6 @@ impl Link {
         Ok(Open {
             connection,
             stage: Stage::Uncommitted,
-            _permit: permit,
         })
     }
 

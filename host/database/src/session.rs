@@ -10,7 +10,7 @@ use crate::link::{Link, Operation};
 use crate::rules::{self, Kind, Place};
 use crate::{
     Answer, Budget, Call, Database, Dialect, Error, ErrorKind, Key, Origin, Reply, Rows, Statement,
-    keys, value,
+    Turn, keys, value,
 };
 
 /// The transaction as the plugin sees it.
@@ -79,6 +79,18 @@ impl Session {
     /// Whether the plugin has begun a transaction and not ended it.
     pub fn in_transaction(&self) -> bool {
         !matches!(self.transaction, Transaction::None)
+    }
+
+    /// Whether a live session has yet to get the right to a connection.
+    pub fn needs_turn(&self) -> bool {
+        matches!(&self.target, Target::Live(link) if link.permit.is_none())
+    }
+
+    /// Gives a live session a granted turn, so that no call has to wait for one.
+    pub fn take_turn(&mut self, turn: Turn) {
+        if let Target::Live(link) = &mut self.target {
+            link.permit = turn.into_permit();
+        }
     }
 
     /// Serves a call. If the future is dropped, the session must be closed without another call.

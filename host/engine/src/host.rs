@@ -291,6 +291,12 @@ pub trait Host: Any + Send {
         None
     }
 
+    /// The time for which the host has kept the tick waiting. Not a stable interface.
+    #[doc(hidden)]
+    fn waited_time(&mut self) -> crate::waited::WaitedTime {
+        crate::waited::WaitedTime::default()
+    }
+
     /// `health.jobs`.
     async fn health_jobs(&mut self, after: Option<String>, limit: usize) -> Reply<Vec<JobHealth>> {
         let _ = (after, limit);

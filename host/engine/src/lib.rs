@@ -73,6 +73,7 @@ mod text;
 mod tick;
 mod ticker;
 pub mod value;
+mod waited;
 
 pub use bindings::wit;
 pub use compile::CompileOptions;
@@ -110,4 +111,5 @@ pub mod internal {
     pub use crate::manifest::check_deployable;
     pub use crate::shorten::shorten;
     pub use crate::text::sanitize_to;
+    pub use crate::waited::WaitedTime;
 }

@@ -50,7 +50,7 @@ impl Step {
         if disabled && report.follows == Some(0) {
             rollout::check_name_is_free(cluster, editor.name).await?;
         }
-        editor.describe(&mut report);
+        editor.describe(&mut report).await;
         report.listing = Listing::of(&editor.log.view().state);
         if let Some(record) = editor.reconfigured(&report) {
             report.needs_preview = true;
@@ -115,6 +115,11 @@ impl<'a> Draft<'a> {
     /// What to show before the write, if a plugin with effects gets another configuration.
     pub fn preview(&self) -> Option<&Report> {
         self.report.needs_preview.then_some(&self.report)
+    }
+
+    /// The warning that the change makes a job with effects run again early, which is among the notes.
+    pub fn early_run(&self) -> Option<&str> {
+        self.report.early_run.as_deref()
     }
 
     /// Whether an operator who can be asked must agree to the preview.

@@ -12,7 +12,7 @@ use aedile_runtime::internal::{
 
 use crate::module_use::Reservation;
 use crate::version_settings::VersionSettings;
-use crate::{Conflict, Editor, Error, Outcome, Report, older_nodes};
+use crate::{Conflict, Editor, Error, Outcome, Report, older_nodes, repeats};
 
 impl Editor<'_> {
     /// The plugin's versions. Read [`Editor::current`] first, so that a later change loses the race.
@@ -51,7 +51,7 @@ impl Editor<'_> {
     }
 
     /// Adds to a draft what it alters for the live version, and what becomes of a candidate.
-    pub(crate) fn describe(&self, report: &mut Report) {
+    pub(crate) async fn describe(&self, report: &mut Report) {
         let (before, after) = (self.versions(), self.versions_after(report));
         report.live_beside_candidate = after
             .candidate
@@ -89,7 +89,20 @@ impl Editor<'_> {
                 .is_some();
             let waits = report.rests || (has_attempts && next.record.schedule.cron.is_some());
             if waits && next.record.enabled && !next.record.removed {
-                report.notes.push(format!("a change does not repeat a run that has failed; to run the job now: aedile plugin run {}", self.name));
+                let remedy = repeats::remedy(&self.log.view().state, self.name);
+                report.notes.push(format!(
+                    "a change does not repeat a run that has failed; {remedy}"
+                ));
+            }
+            let is_new_canary = report.record.action == Action::Deploy && report.record.canary > 0;
+            let due = if live.same_setting(&next) {
+                is_new_canary.then_some(&report.record)
+            } else {
+                Some(&next.record)
+            };
+            if let Some(due) = due {
+                report.early_run = repeats::early_run(self.log, report, due).await;
+                report.notes.extend(report.early_run.clone());
             }
         }
         if let Some(candidate) = before.candidate

@@ -238,6 +238,7 @@ impl Upload {
         report.settings_file = file.map(|file| file.path.display().to_string());
         report.waiting_runs = Some(waiting_runs(&editor.log.view().state, name) as u64);
         report.requested = requested.to_vec();
+        report.default_interval = Some(self.module.inspection.manifest.schedule.interval);
         report.destructive = added_destructive(before, &report.record);
         report.destructive.retain(|grant| requested.contains(grant));
         let stored = state_version(&editor.log.view().state, name);

@@ -5,7 +5,9 @@ use aedile_log::Log;
 use aedile_runtime::control::{
     self, Action, ChangeError, ControlError, Current, Record, RequestedRun, Revision,
 };
-use aedile_runtime::internal::{is_plugin_name, requested_grants, submit_run, waiting_runs};
+use aedile_runtime::internal::{
+    RetriedRun, is_plugin_name, requested_grants, submit_run, waiting_runs,
+};
 use aedile_runtime::{PluginSettings, RunLimits};
 
 use crate::report::{VersionRole, added_destructive};
@@ -70,7 +72,7 @@ impl<'a> Editor<'a> {
     /// The edit is invalid for this plugin, conflicts with another, or cannot be written.
     pub async fn apply(&self, edit: &Edit) -> Result<Report, Error> {
         let mut report = self.draft_edit(edit)?;
-        self.describe(&mut report);
+        self.describe(&mut report).await;
         self.write(report).await
     }
 
@@ -103,6 +105,16 @@ impl<'a> Editor<'a> {
         clock: &SharedClock,
         input: Option<&str>,
     ) -> Result<RequestedRun, Error> {
+        self.submit(clock, input, None).await
+    }
+
+    /// [`Self::submit_run`], perhaps as a retry.
+    pub(crate) async fn submit(
+        &self,
+        clock: &SharedClock,
+        input: Option<&str>,
+        retry: Option<RetriedRun>,
+    ) -> Result<RequestedRun, Error> {
         let mut current = self.current()?;
         let deployed = current.previous > 0 && current.removed.is_none();
         let runs_locally = match &current.record {
@@ -128,6 +140,7 @@ impl<'a> Editor<'a> {
             self.name,
             &self.author.who,
             input,
+            retry,
         )
         .await?)
     }

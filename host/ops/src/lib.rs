@@ -51,6 +51,7 @@ mod preview;
 mod prune;
 pub mod recovery;
 pub mod removal;
+mod repeats;
 mod report;
 mod request;
 pub mod review;
@@ -99,7 +100,9 @@ pub mod internal {
     pub use crate::own_schema::check_own_schema;
     pub use crate::preview::{no_preview, previewed_revision};
     pub use crate::removal::modules::{PrunedModules, prune_with_modules};
+    pub use crate::repeats::new_run_warning;
     pub use crate::runs::requested::{RequestPage, RunTarget, follow_request, request_page};
+    pub use crate::runs::retry::{Retried, Retry};
     pub use crate::runs::search::{RunSearch, known_plugins};
     pub use crate::schedule_preview::SchedulePreview;
     pub use crate::settings::split_grants;

@@ -17,10 +17,20 @@ const JOB_RULES: Release = [0, 1, 4];
 const SQL: Release = [0, 1, 4];
 /// The first release with the interfaces `secrets` and `health`.
 const SECRETS: Release = [0, 1, 4];
+/// The first release whose nodes serve a retry.
+const RETRIES: Release = [0, 1, 5];
 
 /// One note for each such node and each part that it does not honour.
 pub(crate) async fn notes(log: &Log, report: &Report) -> Vec<String> {
-    let gaps = gaps(report);
+    describe(log, &gaps(report)).await
+}
+
+/// One note for each node that does not know retries.
+pub(crate) async fn retry_notes(log: &Log) -> Vec<String> {
+    describe(log, &[(RETRIES, "leaves a retry waiting while it leads")]).await
+}
+
+async fn describe(log: &Log, gaps: &[(Release, &str)]) -> Vec<String> {
     let mut notes = Vec::new();
     if gaps.is_empty() {
         return notes;

@@ -158,6 +158,12 @@ pub struct Report {
     /// Whether the plugin's last run has failed, so that the change does not make its interval due.
     #[serde(skip)]
     pub(crate) rests: bool,
+    /// Deploy: the interval in the module's manifest.
+    #[serde(skip)]
+    pub(crate) default_interval: Option<std::time::Duration>,
+    /// The note that the change makes a job with effects run again before its interval has passed.
+    #[serde(skip)]
+    pub(crate) early_run: Option<String>,
     /// Whether the plugin had a candidate before the change.
     #[serde(skip)]
     pub(crate) had_candidate: bool,
@@ -275,6 +281,8 @@ impl Report {
             requested: Vec::new(),
             destructive: Vec::new(),
             settings_file: None,
+            default_interval: None,
+            early_run: None,
             notes: Vec::new(),
         }
     }

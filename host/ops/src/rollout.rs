@@ -301,6 +301,8 @@ struct Course {
     is_obsolete: bool,
     /// How to roll it back, if the leader will not.
     manual_rollback: Option<String>,
+    /// How to try the job again.
+    remedy: String,
 }
 
 impl Course {
@@ -325,6 +327,7 @@ fn follow(state: &State, report: &Report, written: u64) -> Course {
         carrier: written,
         is_obsolete: false,
         manual_rollback: None,
+        remedy: crate::repeats::remedy(state, name),
     };
     let mut superseded = false;
     let start = control::first_number(state, name).max(written + 1);
@@ -397,9 +400,9 @@ fn explain_failure(report: &Report, course: &Course, node: &str, error: &str) ->
     if report.outcome == Outcome::Written {
         return text;
     }
-    let name = &report.plugin;
     format!(
-        "{text}. This command changed nothing and started no tick; to try again now: aedile plugin run {name}"
+        "{text}. This command changed nothing and started no tick; {}",
+        course.remedy
     )
 }
 

@@ -128,6 +128,7 @@ pub mod internal {
     pub use crate::control::health::knows_state;
     pub use crate::control::hold::lost::UNDELETE_HOLDER;
     pub use crate::control::instance::{instance_name, instance_of, is_plugin_name, module_of};
+    pub use crate::control::job_health::due::last_run_time;
     pub use crate::control::job_health::facts::{Attempt, RunResult};
     pub use crate::control::job_health::roster::KnownFacts;
     pub use crate::control::job_health::{HealthState, JobHealth};
@@ -140,16 +141,18 @@ pub mod internal {
     pub use crate::control::requested::finish::{cancel_run, record_cancellations};
     pub use crate::control::requested::lookup::{RequestFilter, Tables};
     pub use crate::control::requested::plugin_of;
-    pub use crate::control::requested::queue::waiting_runs;
+    pub use crate::control::requested::queue::{RetriedRun, waiting_runs};
     pub use crate::control::requested::suspension::{resume_run, suspend_runs};
+    pub use crate::control::resumable::{Continuation, continuation, open_runs_in_doubt};
     pub use crate::control::rollback::withheld_rollback;
     pub use crate::control::run_now::submit_run;
     pub use crate::control::settings::{check_declared_lease, check_scope};
-    pub use crate::control::stand_in::{NO_STAND_IN, reconfigures_effects};
+    pub use crate::control::stand_in::{NO_STAND_IN, has_effects, reconfigures_effects};
     pub use crate::control::standalone::{STANDALONE_REASON, is_standalone_default};
     pub use crate::control::state_version::{
         key as state_version_key, read as state_version, write as put_state_version,
     };
+    pub use crate::control::unsettled::{Doubt, UnsettledRun, retry_advice};
     pub use crate::control::versions::Versions;
     pub use crate::control::write::{WriteOptions, check_storable, write_revision};
     pub use crate::guard::composites::{RecordedParts, recorded_parts};
@@ -163,14 +166,16 @@ pub mod internal {
         STALE_RESTORE, is_pending, node_epochs, why_pending,
     };
     pub use crate::model::not_exercised::PREPARED_WRITES;
+    pub use crate::model::outcome::RunOutcome;
     pub use crate::model::refusal::{Refusal, RefusalKind};
     pub use crate::model::release::predates;
-    pub use crate::model::run_detail::{IdRange, NORMAL_OUTCOMES, RunDetail, is_run};
+    pub use crate::model::run_detail::{IdRange, RunDetail, is_run};
     pub use crate::model::store_record::{
         KEY as STORE_KEY, confirmed_at, record_store, records_other_store,
     };
     pub use crate::model::timetable::{cron_local_time, cron_zone, zone_rules};
     pub use crate::model::trigger::{Items, RunTrigger};
+    pub use crate::model::wait::UNVERIFIED_ADDRESS;
     pub use crate::node::observer::{
         archive_health, are_parts_blocked, is_loaded, known_facts, own_heartbeat, own_run_limits,
         refresh_facts,
@@ -187,6 +192,7 @@ pub mod internal {
     pub use crate::source::failure::{LoadFault, Persistence};
     pub use crate::source::settings::{SETTINGS_KEYS, check_keys, settings_of, warnings_of};
     pub use crate::source::settings_file::read_with_defaults;
+    pub use crate::standing::address::forget_addresses;
     pub use crate::standing::id::{assign_new_id, claim_store};
     pub use crate::standing::{
         Scrutiny, Standing, is_store_in_use, noted_refusal, running_rival, standing,

@@ -111,7 +111,9 @@ fn note_condition(record: &mut Record, job: &JobHealth, context: Context) {
         Condition::Late | Condition::Failing | Condition::New => {}
     }
     match problem(job.condition) {
-        Some(kind) if record.open == Some(kind) => record.since = since,
+        Some(kind) if record.open == Some(kind) && !record.lacks_run_of(&job.reason) => {
+            record.since = since;
+        }
         Some(kind) if is_alerting(job, context) => record.begin(kind, since, &job.reason),
         _ => {}
     }

@@ -46,6 +46,9 @@ pub(crate) struct Record {
     pub(crate) rolled_back: Option<TimestampMs>,
     /// Since when the job has not been listed.
     pub(crate) missing: Option<TimestampMs>,
+    /// The latest run for which a reported reason has advised a retry.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unsettled: Option<String>,
     /// The number of the latest event.
     events: u64,
     /// Oldest first.
@@ -59,7 +62,13 @@ pub(crate) struct Record {
 impl Record {
     pub(crate) fn begin(&mut self, kind: Kind, since: TimestampMs, reason: &str) {
         (self.open, self.since) = (Some(kind), since);
+        self.unsettled = run_to_retry(reason).map(str::to_owned);
         self.push(kind, since, reason);
+    }
+
+    /// Whether the reason names a run that may have committed, and that has not been reported.
+    pub(crate) fn lacks_run_of(&self, reason: &str) -> bool {
+        run_to_retry(reason).is_some_and(|run| self.unsettled.as_deref() != Some(run))
     }
 
     /// Ends the open problem, if there is one.
@@ -87,6 +96,13 @@ impl Record {
         self.pending.clear();
         (self.waiting, self.dropped) = (None, 0);
     }
+}
+
+/// The id in the host's advice. `health.jobs` has no field for it.
+fn run_to_retry(reason: &str) -> Option<&str> {
+    const ID_DIGITS: usize = 32;
+    let (_, rest) = reason.split_once("`aedile runs retry ")?;
+    rest.get(..ID_DIGITS)
 }
 
 /// A line break would let a job's text pass for the report of another job.

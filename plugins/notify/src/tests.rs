@@ -449,3 +449,18 @@ fn mistakes_in_the_configuration_name_their_key_but_no_secret() {
         );
     }
 }
+
+#[test]
+fn a_failing_job_is_reported_again_for_a_run_that_may_have_committed() {
+    let mut cluster = Cluster::started();
+    cluster.change("sql.charge", Condition::Failing);
+    assert_eq!(cluster.events(), ["sql.charge failing"]);
+    for (digit, error, messages) in [("a", "a lost reply", 1), ("a", "a trap", 0), ("b", "", 1)] {
+        let reason = format!(
+            "settle it with `aedile runs retry {}`: {error}",
+            digit.repeat(32)
+        );
+        cluster.host.external().jobs[0].reason = reason;
+        assert_eq!(cluster.events().len(), messages);
+    }
+}

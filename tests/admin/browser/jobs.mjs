@@ -150,6 +150,34 @@ async function checkVerdicts() {
   }
 }
 
+/** Retries the first run of `sql.totals` from the history, and a failed request from its list. */
+async function checkRetries() {
+  const confirmRetry = async () => {
+    await has('#dialog', 'same run id');
+    await page.locator('#confirm').click();
+    await page.locator('#confirm').waitFor({ state: 'detached' });
+  };
+
+  await visit('#/plugins/sql.totals');
+  const failed = page.locator('#run-list > .run', { has: page.locator('.chip', { hasText: /^failed$/ }) });
+  await failed.locator('button.row').click();
+  const id = await failed.locator('dt:text-is("Run id") + dd').textContent();
+  await failed.getByRole('button', { name: 'Retry', exact: true }).click();
+  await confirmRetry();
+  await has('#toast', 'transaction key');
+  await has('#requested-list li', new RegExp(`succeeded.*Retry of run ${id}`));
+  const retry = page.locator('#requested-list').getByRole('button', { name: 'Retry', exact: true });
+  assert.equal(await retry.count(), 0);
+
+  // Its table exists by now.
+  await visit('#/plugins/sql.create');
+  await runNow('sql.create');
+  await retry.click();
+  await confirmRetry();
+  await has('#requested-list li', /failed.*Retry of run [0-9a-f]{32}/);
+  await shoot('retry');
+}
+
 try {
   await checkFailure();
   await checkSearchAndPages();
@@ -157,6 +185,7 @@ try {
   await checkRecovery();
   await checkSchedule({ page, has, shoot });
   await checkVerdicts();
+  await checkRetries();
   await visit('#/plugins/sql.totls');
   await has('.banner', 'sql.totals');
   assert.deepEqual(errors, []);

@@ -67,6 +67,23 @@ fn unreadable_archive_is_reported_and_does_not_stop_cleaning() {
 }
 
 #[test]
+fn denied_write_fails_the_job_until_a_backup_is_stored() {
+    let mut cluster = Cluster::new(Base, 3);
+    cluster.leading("anna", "");
+    cluster.advance(secs(40));
+    let health =
+        |cluster: &mut Cluster| cluster.json(0, "plugin show backup")["health"]["state"].take();
+    cluster.deny(CHAINS, "AccessDenied");
+    cluster.put("a", "1");
+    cluster.advance(secs(70));
+    assert_eq!(health(&mut cluster), "failing");
+    cluster.allow();
+    cluster.advance(secs(40));
+    assert_eq!(health(&mut cluster), "ok");
+    assert!(cluster.restored().0.kv_get("a").is_some());
+}
+
+#[test]
 fn fork_stops_deletes_and_backups_until_it_is_confirmed() {
     let mut cluster = Cluster::forked();
     cluster.mark([1]);

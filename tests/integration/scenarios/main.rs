@@ -29,6 +29,7 @@ mod plugin_files;
 mod plugin_state;
 mod previews;
 mod requested;
+mod retries;
 mod rollbacks;
 mod run_ids;
 mod run_limit_settings;

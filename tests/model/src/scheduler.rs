@@ -146,6 +146,7 @@ impl World {
             backoff: self.backoff.map(instant),
             is_held: false,
             run_ends: None,
+            wait_ends: None,
         };
         self.policy.next(&inputs, instant(self.now))
     }
@@ -268,7 +269,9 @@ impl SchedulerModel {
             (_, Settlement::Retry(_) | Settlement::Postpone) => {
                 world.first_request = FirstRequest::ReadyAt(world.now + 1);
             }
-            (_, Settlement::Requeue) => world.first_request = FirstRequest::ReadyAt(0),
+            (_, Settlement::Requeue | Settlement::Wait) => {
+                world.first_request = FirstRequest::ReadyAt(0)
+            }
         }
     }
 

@@ -54,6 +54,8 @@ pub(crate) struct Bucket {
     pub(crate) refuses: u64,
     /// Whether every request fails.
     pub(crate) down: bool,
+    /// Requests for keys with this prefix fail, so a node can start but not read them.
+    pub(crate) failing: Option<&'static str>,
     /// Requests for keys with this prefix get status 403 with this code.
     pub(crate) denied: Option<(&'static str, &'static str)>,
     /// Listings of this prefix get status 403.
@@ -194,7 +196,8 @@ impl World {
     }
 
     fn serve(&mut self, request: &Request) -> Response {
-        if self.bucket.down {
+        let failing = self.bucket.failing;
+        if self.bucket.down || failing.is_some_and(|prefix| request.key.starts_with(prefix)) {
             self.fired("store down");
             return Response::error(500, "InternalError");
         }

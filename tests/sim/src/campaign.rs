@@ -129,11 +129,13 @@ pub enum Suite {
     Apply,
     /// The health that commands and the API show, while jobs and leaders fail.
     Health,
+    /// Keyed SQL jobs that wait for connections, keys and the store, or may have committed.
+    Waits,
 }
 
 impl Suite {
     /// All suites.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Faults,
         Self::Commands,
         Self::Trash,
@@ -142,6 +144,7 @@ impl Suite {
         Self::Jobs,
         Self::Apply,
         Self::Health,
+        Self::Waits,
     ];
 
     /// The beginning of its test's name.
@@ -155,6 +158,7 @@ impl Suite {
             Self::Jobs => "random_jobs",
             Self::Apply => "random_files",
             Self::Health => "random_health",
+            Self::Waits => "random_waits",
         }
     }
 
@@ -165,7 +169,9 @@ impl Suite {
             Self::Commands => Plan::with_commands(seed),
             Self::Trash => trash::plan(seed),
             Self::Disasters => disaster::plan(seed),
-            Self::Standalone | Self::Jobs | Self::Apply | Self::Health => standalone::plan(seed),
+            Self::Standalone | Self::Jobs | Self::Apply | Self::Health | Self::Waits => {
+                standalone::plan(seed)
+            }
         }
     }
 
@@ -179,6 +185,7 @@ impl Suite {
             Self::Jobs => disaster::jobs::run(plan),
             Self::Apply => disaster::apply::run(plan),
             Self::Health => disaster::jobs::health::run(plan),
+            Self::Waits => standalone::waits::run(plan),
         }
     }
 
@@ -192,6 +199,7 @@ impl Suite {
             Self::Jobs => &crate::jobs::KINDS,
             Self::Apply => &crate::jobs_file::KINDS,
             Self::Health => &crate::jobs::health::KINDS,
+            Self::Waits => &standalone::waits::KINDS,
         }
     }
 
@@ -199,6 +207,7 @@ impl Suite {
     fn seeds_to_cover(self) -> u64 {
         match self {
             Self::Apply => 50,
+            Self::Waits => 300,
             Self::Standalone | Self::Jobs | Self::Health => 500,
             _ => 1000,
         }

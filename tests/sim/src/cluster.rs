@@ -17,7 +17,7 @@ use crate::plan::Plan;
 use crate::random::Random;
 use crate::sites::Site;
 use crate::world::{Event, Link, Machine, Nanos, Port, Shared, World};
-use crate::{bucket, commands, native, operator, ticks};
+use crate::{application, bucket, commands, native, operator, ticks};
 
 /// A lifecycle command for the machine with the given index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,6 +76,7 @@ impl Drop for Cluster {
             route(url, None);
             aedile_log::internal::route(url, None);
         }
+        aedile_database::simulation::route(None);
         aedile_storage::internal::route(None);
         aedile_engine::internal::route(None);
     }
@@ -247,6 +248,7 @@ impl Cluster {
         self.routes.insert(url.to_owned());
         aedile_log::internal::route(url, Some(Arc::new(LogLink(shared.clone()))));
         route(url, Some(Arc::new(LeaseLink(shared.clone()))));
+        aedile_database::simulation::route(Some(application::connector(shared.clone())));
         aedile_storage::internal::route(Some(bucket::transport(move || shared.caller())));
         aedile_engine::internal::route(Some(Engine::clone(&self.engine)));
     }

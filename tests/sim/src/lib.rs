@@ -2,6 +2,7 @@
 //! `README.md`.
 
 mod acts;
+mod application;
 pub mod bucket;
 pub mod campaign;
 mod clock;

@@ -13,6 +13,7 @@ use aedile_lease::LeaseName;
 use aedile_runtime::compat::LeasePolicy;
 
 use crate::acts;
+use crate::application::Application;
 use crate::bucket::Bucket;
 use crate::clock::Reading;
 use crate::cluster::Order;
@@ -104,6 +105,7 @@ pub struct World {
     pub(crate) random: Random,
     pub(crate) machines: Vec<Machine>,
     pub(crate) database: Database,
+    pub(crate) application: Application,
     pub(crate) bucket: Bucket,
     /// Replaces `bucket` in a scenario that needs the dates and versions of all keys.
     pub(crate) dated_bucket: Option<aedile_tests_s3::Versioned>,
@@ -180,6 +182,7 @@ impl World {
             queue: BTreeMap::new(),
             sequence: 0,
             database: Database::default(),
+            application: Application::default(),
             bucket: Bucket::new(plan.jobs),
             dated_bucket: None,
             sites: Sites::default(),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use aedile_ops::Author;
-use aedile_ops::internal::{Effect, RequestPage, request_page};
+use aedile_ops::internal::{Effect, RequestPage, Retried, Retry, new_run_warning, request_page};
 use aedile_ops::runs::{RequestedRun, RunQueue, RunState, input_to_repeat};
 use aedile_runtime::internal::RequestFilter;
 use axum::extract::rejection::QueryRejection;
@@ -33,7 +33,7 @@ pub(super) struct RunNow {
     revision: Option<u64>,
 }
 
-/// A request to repeat or resume a run.
+/// A request to repeat, retry or resume a run.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RepeatRun {
@@ -99,12 +99,35 @@ async fn submit(
     author: &Author,
     input: Option<&str>,
 ) -> Result<Json<QueuedRun>, Problem> {
+    let warning = new_run_warning(&app.observer.log().view().state, plugin);
     let request = editor(app, plugin, author)?
         .submit_run(&app.clock, input)
         .await?;
-    let Json(done) = Done::with_note("asked", format!("run {} is queued", request.id));
-    let done = done.with_notice(app, Effect::of_request(plugin));
-    Ok(Json(QueuedRun { done, request }))
+    let notes = [format!("run {} is queued", request.id)];
+    Ok(queued(
+        app,
+        request,
+        notes.into_iter().chain(warning).collect(),
+    ))
+}
+
+fn queued(app: &AppState, request: RequestedRun, notes: Vec<String>) -> Json<QueuedRun> {
+    let done =
+        Done::with_notes("asked", notes).with_notice(app, Effect::of_request(&request.plugin));
+    Json(QueuedRun { done, request })
+}
+
+/// `POST /api/v1/runs/{run}/retry`.
+pub(super) async fn retry(
+    State(app): App,
+    Name(run): Name,
+    Json(body): Json<RepeatRun>,
+) -> Result<Json<QueuedRun>, Problem> {
+    let author = author(body.who, String::new(), None)?;
+    let retry = Retry::find(app.observer.log(), &run).await?;
+    let editor = editor(&app, retry.plugin(), &author)?;
+    let Retried { request, notes, .. } = retry.submit(&editor, &app.clock).await?;
+    Ok(queued(&app, request, notes))
 }
 
 /// `POST /api/v1/plugins/{plugin}/run`.

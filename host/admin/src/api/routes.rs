@@ -460,6 +460,15 @@ fn requested_runs() -> Vec<Route> {
             )
             .errors(&[404, 409]),
         ),
+        route(
+            "/api/v1/runs/{run}/retry",
+            requested::retry,
+            Op::post::<requested::RepeatRun, requested::QueuedRun>(
+                "retryRun",
+                "Run a failed run again under its id",
+            )
+            .errors(&[404, 409]),
+        ),
     ]
 }
 

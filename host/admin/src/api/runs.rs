@@ -5,7 +5,7 @@ use std::sync::Arc;
 use aedile_log::RunRecord;
 use aedile_ops::internal::RunSearch;
 use aedile_runtime::Reclaimed;
-use aedile_runtime::internal::{RunDetail, RunTrigger};
+use aedile_runtime::internal::{RunDetail, RunOutcome, RunTrigger};
 use aedile_runtime::runs::{Choice, Run};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
@@ -80,7 +80,7 @@ impl ListedRun {
             trigger: RunTrigger::of(record),
             reclaimed: Reclaimed::of_run(record),
             failed_items: detail.failed,
-            routine: matches!(record.outcome.as_str(), "done" | "more")
+            routine: RunOutcome::parse(&record.outcome).is_success()
                 && detail.failed == 0
                 && detail.asked_by.is_empty()
                 && detail.log.iter().all(|line| line.level == "info"),

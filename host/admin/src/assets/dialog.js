@@ -74,5 +74,6 @@ export function toast(text) {
   at.textContent = text;
   at.className = 'shown';
   clearTimeout(leaving);
-  leaving = setTimeout(() => { at.className = ''; }, 6000);
+  // A long warning stays until it can have been read.
+  leaving = setTimeout(() => { at.className = ''; }, Math.max(6000, 60 * text.length));
 }

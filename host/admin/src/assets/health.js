@@ -37,6 +37,7 @@ export const OUTCOMES = {
   done: ['good', 'done'],
   more: ['good', 'more to do'],
   retry: ['warn', 'will retry'],
+  waiting: ['calm', 'waiting'],
   reject: ['bad', 'rejected'],
   trap: ['bad', 'trapped'],
   limit: ['bad', 'limit exceeded'],

@@ -24,6 +24,9 @@ const WAITS = {
   load: 'loading',
   canary: 'after its canary',
   request: 'on request',
+  connection: 'needs a connection',
+  key: 'its key is locked',
+  store: 'needs the store',
 };
 
 /** @type {(at: number, now: number) => unknown} */

@@ -1,4 +1,4 @@
-// Requested runs: starting, listing, cancelling, resuming and repeating them.
+// Requested runs: starting, listing, cancelling, resuming, repeating and retrying them.
 
 import { confirm, toast } from './dialog.js';
 import { h } from './dom.js';
@@ -18,9 +18,15 @@ import { ago, count, moment, number } from './text.js';
  * @property {number} done_items
  * @property {number} failed_items
  * @property {boolean} suspended
+ * @property {string | null} run_id The id that its ticks can read, once that is certain.
+ * @property {number | null} scheduled_at
+ * @property {boolean} retry Whether it runs a failed run again under that run's id.
+ * @property {boolean} may_have_committed
  * @property {{text: string} | null} waits_for
  * @property {{summary: string} | null} last_run
  */
+
+/** @typedef {{request: RequestedRun, notes?: string[]}} Changed */
 
 /**
  * The requests that a page shows: one by its id, or a page of those that match.
@@ -97,6 +103,18 @@ function result(run) {
   ].filter(Boolean).join('; ');
 }
 
+/**
+ * A request's state, and the node's warnings about it.
+ * @param {Changed} changed
+ */
+function announcement({ request: { id, state }, notes = [] }) {
+  const warnings = notes.filter((note) => note !== `run ${id} is queued`);
+  return [`Run ${id} is ${state}.`, ...warnings.map((note) => `Note: ${note}.`)].join(' ');
+}
+
+/** @param {RequestedRun} run */
+const canRetry = (run) => Boolean(run.run_id) && ['failed', 'cancelled'].includes(run.state);
+
 /** @param {RequestedRun} run */
 const colour = (run) => (run.state === 'succeeded' && run.failed_items > 0 ? 'warn' : COLOURS[run.state] ?? 'calm');
 
@@ -119,12 +137,12 @@ export function createRequested(api) {
 
   /**
    * @param {{title: string, text: string, button: string, reason?: boolean, fields?: object[]}} question
-   * @param {(values: Record<string, string>) => Promise<RequestedRun>} request
+   * @param {(values: Record<string, string>) => Promise<Changed>} request
    */
   async function change(question, request) {
-    const run = await api.authorize() && await confirm(question, request);
-    if (!run) return;
-    toast(`Run ${run.id} is ${run.state}.`);
+    const changed = await api.authorize() && await confirm(question, request);
+    if (!changed) return;
+    toast(announcement(changed));
     await load();
   }
 
@@ -133,7 +151,7 @@ export function createRequested(api) {
     title: `Cancel run ${run.id}?`,
     text: 'A tick in progress ends first, and may complete the run. Nothing is undone.',
     button: 'Cancel run',
-  }, (by) => api.post(`requested-runs/${run.id}/cancel`, by));
+  }, async (by) => ({ request: await api.post(`requested-runs/${run.id}/cancel`, by) }));
 
   /** @param {RequestedRun} run */
   const resume = (run) => change({
@@ -141,7 +159,7 @@ export function createRequested(api) {
     text: 'A restore has suspended it. It may already have run, or been cancelled, after the last backup.',
     button: 'Resume',
     reason: false,
-  }, (by) => api.post(`requested-runs/${run.id}/resume`, by));
+  }, async (by) => ({ request: await api.post(`requested-runs/${run.id}/resume`, by) }));
 
   /** @param {RequestedRun} run */
   const repeat = (run) => change({
@@ -149,7 +167,18 @@ export function createRequested(api) {
     text: `The current version of ${run.plugin} will run ${run.input === null ? 'without an input' : 'with the same input'}.`,
     button: 'Repeat',
     reason: false,
-  }, async (by) => (await api.post(`requested-runs/${run.id}/repeat`, by)).request);
+    fields: run.may_have_committed
+      ? [h('p', { class: 'notice warn' }, 'This run may have committed. A repeat has a new run id, and can apply the same work again. Use Retry instead.')]
+      : [],
+  }, (by) => api.post(`requested-runs/${run.id}/repeat`, by));
+
+  /** @param {string} id The id of a run or of its request. */
+  const retry = (id) => change({
+    title: `Retry run ${id}?`,
+    text: 'It runs again under the same run id, so a transaction with a key is not applied twice. Work without a key may be repeated.',
+    button: 'Retry',
+    reason: false,
+  }, (by) => api.post(`runs/${encodeURIComponent(id)}/retry`, by));
 
   /** @param {RequestedRun} run */
   const action = (run) => (run.ended === null
@@ -160,6 +189,7 @@ export function createRequested(api) {
   const description = (run) => h('div', null,
     h('p', null, h('a', { href: `#/requests/${run.id}` }, h('code', null, run.id)), ` by ${run.who}, `,
       h('time', { title: moment(run.at) }, ago(run.at, api.now())), `, ${count(run.attempts, 'attempt')}`),
+    run.retry && h('p', null, 'Retry of run ', h('code', null, run.run_id)),
     run.input !== null && h('p', { class: 'input' }, 'Input: ', h('code', null, run.input)),
     h('p', { class: 'calm' }, result(run)));
 
@@ -169,8 +199,10 @@ export function createRequested(api) {
     shown.runs?.map((run) => h('li', { key: run.id, class: 'row' },
       h('span', { class: `chip ${colour(run)}` }, run.state),
       description(run),
-      writes && run.suspended && h('button', { onclick: () => resume(run) }, 'Resume'),
-      writes && action(run))));
+      writes && h('div', { class: 'acts' },
+        run.suspended && h('button', { onclick: () => resume(run) }, 'Resume'),
+        canRetry(run) && h('button', { onclick: () => retry(run.id) }, 'Retry'),
+        action(run)))));
 
   /**
    * @param {string} title
@@ -209,6 +241,7 @@ export function createRequested(api) {
     const fact = (name, value) => h('div', null, h('dt', null, name), h('dd', null, value));
     return h('div', { class: 'panel more', id: 'request-facts' }, h('dl', { class: 'facts' },
       fact('Plugin', h('a', { href: `#/plugins/${run.plugin}` }, run.plugin)),
+      run.run_id && fact('Run id', run.run_id),
       fact('Requested', moment(run.at)),
       run.ended !== null && fact('Ended', moment(run.ended)),
       fact('Items done', number(run.done_items)),
@@ -217,6 +250,7 @@ export function createRequested(api) {
 
   return {
     load,
+    retry,
     /** @param {Selection | null} selection */
     select(selection) {
       shown = { selection };
@@ -233,7 +267,7 @@ export function createRequested(api) {
       reason: false,
       fields: [h('label', null, 'Input as JSON ', h('small', null, 'optional; recorded, so no secrets'),
         h('textarea', { name: 'input', id: 'input', rows: 3, spellcheck: 'false' }))],
-    }, async ({ input, ...by }) => (await api.post(`plugins/${plugin}/run`, { ...by, revision, ...parseInput(input) })).request),
+    }, ({ input, ...by }) => api.post(`plugins/${plugin}/run`, { ...by, revision, ...parseInput(input) })),
     /**
      * The section of a plugin's page.
      * @param {{writes: boolean}} overview

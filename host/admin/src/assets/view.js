@@ -332,12 +332,14 @@ function commands(of) {
 
 const logLine = (line) => h('li', { class: line.level }, h('time', { title: moment(line.at) }, clock(line.at)), h('span', null, line.text));
 
-function detail(s, run) {
+function detail(s, act, run) {
   const found = s.details.get(run.run);
   if (!found) return h('div', { class: 'more' }, h('p', { class: 'calm' }, 'Loading…'));
   const of = found.detail;
   return h('div', { class: 'more' },
     h('p', { class: 'summary' }, run.summary),
+    s.overview.writes && run.run_id && ['failed', 'missed'].includes(run.outcome)
+      && h('p', null, h('button', { onclick: () => act.requested.retry(run.run_id) }, 'Retry')),
     h('dl', { class: 'facts' },
       run.trigger && h('div', null, h('dt', null, 'Trigger'), h('dd', null, run.trigger)),
       run.run_id && h('div', null, h('dt', null, 'Run id'), h('dd', null, run.run_id)),
@@ -381,7 +383,7 @@ function runRow(s, act, run) {
   return h('li', { key: run.run, class: run.failed ? 'run failed' : 'run' },
     h('button', { class: 'row', 'aria-expanded': `${s.open.has(run.run)}`, onclick: () => act.openRun(run.run) },
       runCells(s, [run], run.summary)),
-    s.open.has(run.run) && detail(s, run));
+    s.open.has(run.run) && detail(s, act, run));
 }
 
 function groupRow(s, act, { key, runs: all }) {

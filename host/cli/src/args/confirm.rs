@@ -20,7 +20,8 @@ pub(super) fn commands() -> [Command; 2] {
             "store",
             "The object store that belongs to this database",
             confirm(),
-        ),
+        )
+        .subcommand(trust_database()),
         group(
             "clock",
             "The database clock, by which ages are measured",
@@ -44,6 +45,18 @@ fn confirm() -> Command {
              other copy of either is refused afterwards. It exits 5 while nodes run on such a copy.",
         )
         .after_long_help("Example:\n  aedile store confirm --why \"moved to the new bucket\"")
+}
+
+fn trust_database() -> Command {
+    named("trust-database", &[s::META_URL, s::JSON])
+        .about("Run jobs with effects on a moved database while the store is unreachable")
+        .long_about(
+            "Declare that a standalone database at a new address is the cluster's own, and not a \
+             copy. Its nodes then run jobs that delete or send, as they do after a restart during \
+             an outage of the store. SQL writes and files still wait for the store. The command \
+             needs no store. Never run it on a staging copy: its jobs would act a second time.",
+        )
+        .after_long_help("Example:\n  aedile store trust-database")
 }
 
 fn accept() -> Command {

@@ -55,7 +55,7 @@ pub(super) fn runs() -> Command {
             s::JSON,
         ],
     )
-    .about("List and show plugin runs, or cancel, resume and repeat requested ones")
+    .about("List, show and retry runs, or cancel, resume and repeat requested ones")
     .long_about(
         "List ticks that did work or failed on any node, newest first. Consecutive ticks of one \
          plugin form one run. The last 1000 runs of each plugin are kept.",
@@ -79,7 +79,26 @@ pub(super) fn runs() -> Command {
             .arg(wait_for_run())
             .after_long_help("Example:\n  aedile runs show 1204"),
     )
+    .subcommand(retry())
     .subcommands(requested_runs())
+}
+
+fn retry() -> Command {
+    named("retry", &[s::META_URL, s::WHO, s::JSON])
+        .about("Run a failed run again under its id, so that it is applied once")
+        .long_about(
+            "Run a failed or missed run again with its id, scheduled time and input. If it had \
+             committed a keyed transaction, that is not applied again. The schedule is left as it \
+             is. Exits 2 if the run is unknown, has not failed, or is older than its keys.",
+        )
+        .arg(
+            Arg::new("run")
+                .value_name("RUN")
+                .required(true)
+                .help("Run number from `aedile runs`, or the id of a run or requested run"),
+        )
+        .arg(wait_for_run())
+        .after_long_help("Example:\n  aedile runs retry 1204 --wait")
 }
 
 fn requested_runs() -> [Command; 4] {

@@ -1,4 +1,4 @@
-//! `aedile store confirm` and `aedile clock accept`.
+//! `aedile store` and `aedile clock accept`.
 
 use aedile_ops::describe;
 use aedile_ops::internal::Subject;
@@ -96,6 +96,28 @@ async fn reachable_wal(config: &Config) -> anyhow::Result<Option<StorageUri>> {
         store.check().await?;
     }
     Ok(wal)
+}
+
+/// Record that the database is no copy.
+pub(crate) async fn trust_database(config: &Config) -> anyhow::Result<Exit> {
+    let json = config.switch(settings::JSON)?;
+    let author = author(config, settings::WHY)?;
+    let cluster = commands::database(config)?;
+    let (outcome, text) = if cluster.controls(&author).trust_database().await? {
+        let text = "jobs with effects may run at this address; SQL writes and files still wait for the store";
+        ("trusted", text)
+    } else {
+        (
+            "unchanged",
+            "no address is recorded, so no job waits for that",
+        )
+    };
+    if json {
+        output::json(&serde_json::json!({"outcome": outcome}))?;
+    } else {
+        output::line(text);
+    }
+    Ok(Exit::Ok)
 }
 
 #[derive(serde::Serialize)]

@@ -232,11 +232,7 @@ pub(crate) async fn show(config: &Config, wanted: &str) -> anyhow::Result<Exit> 
 
 /// Finds a run by number or name, or its latest entry by its id.
 async fn find(reader: &Reader, wanted: &str) -> Result<Option<RunRecord>, LogError> {
-    let search = match wanted.parse() {
-        Ok(number) => RunSearch::Numbered(number),
-        Err(_) => RunSearch::Named(wanted.to_owned()),
-    };
-    Ok(search
+    Ok(RunSearch::of(wanted)
         .read(RunHistory::Reader(reader), None, 1)
         .await?
         .pop())

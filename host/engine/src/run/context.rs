@@ -18,6 +18,7 @@ use crate::host::{Call, Host};
 use crate::limits::{LimitName, Limits};
 use crate::mask::Mask;
 use crate::tick::{Control, Metrics, TickInput, Usage};
+use crate::waited::WaitedTime;
 use crate::wit::HostError;
 
 /// An in-flight host call.
@@ -50,6 +51,7 @@ pub(crate) struct Context {
     pub(crate) abort: AbortSignal,
     pub(crate) slot: PermitSlot,
     pub(crate) started: BootInstant,
+    pub(crate) waited: WaitedTime,
     pub(crate) usage: Usage,
     pub(crate) metrics: Metrics,
     /// Bytes of log lines so far.
@@ -66,7 +68,7 @@ impl Context {
     pub(crate) fn new(
         clock: SharedClock,
         input: TickInput,
-        host: Option<Box<dyn Host>>,
+        mut host: Option<Box<dyn Host>>,
         limits: Limits,
         control: Control,
         slot: PermitSlot,
@@ -77,6 +79,10 @@ impl Context {
             abort: AbortSignal::default(),
             slot,
             started: clock.boot(),
+            waited: host
+                .as_deref_mut()
+                .map(Host::waited_time)
+                .unwrap_or_default(),
             usage: Usage::default(),
             metrics: Metrics::default(),
             logged: 0,
@@ -96,6 +102,12 @@ impl Context {
         self.clock.boot().since(self.started)
     }
 
+    /// What remains of the wall limit.
+    pub(crate) fn wall_left(&self) -> Duration {
+        let wall = self.limits.wall;
+        wall.saturating_sub(self.waited.charge(self.elapsed(), wall))
+    }
+
     /// Checks the abort signal, the authority and the time limits.
     pub(crate) fn check_runnable(&self) -> Result<(), AbortReason> {
         if let Some(reason) = self.abort.get() {
@@ -110,7 +122,7 @@ impl Context {
                 format!("the plugin used {:?} of CPU time", self.limits.cpu),
             ));
         }
-        if self.elapsed() >= self.limits.wall {
+        if self.wall_left().is_zero() {
             return Err(wall_limit_exceeded(&self.limits));
         }
         Ok(())

@@ -29,6 +29,7 @@ use crate::limits::Limits;
 use crate::text::sanitize;
 use crate::tick::{Control, Metrics, TickEnd, Usage};
 use crate::ticker::{PERIOD, Ticker};
+use crate::waited::WaitedTime;
 use crate::wit::{Failure, Report};
 use abort::{AbortReason, classify};
 pub(crate) use context::Context;
@@ -124,6 +125,7 @@ async fn run_in_store(
         control: context.control.clone(),
         abort: context.abort.clone(),
         slot: context.slot.clone(),
+        waited: context.waited.clone(),
     };
     let meter = context.meter.clone();
     let mut store = Store::new(&shared.wasm, context);
@@ -209,6 +211,7 @@ struct Watchdog {
     control: Control,
     abort: AbortSignal,
     slot: PermitSlot,
+    waited: WaitedTime,
 }
 
 impl Watchdog {
@@ -227,7 +230,7 @@ impl Watchdog {
                 () = clock.sleep(PERIOD) => {}
             }
             let now = clock.boot();
-            if now.since(started) >= self.limits.wall {
+            if self.waited.charge(now.since(started), self.limits.wall) >= self.limits.wall {
                 self.abort.set(wall_limit_exceeded(&self.limits));
             } else if !(self.control.authority)() {
                 self.abort.set(AbortReason::LeaseLost);

@@ -7,6 +7,7 @@ use aedile_runtime::internal::HealthState;
 use aedile_state::State;
 
 use super::{Findings, services};
+use crate::standing::report::copy_warning;
 use crate::{describe, health, lost_commits, rollout};
 
 pub(super) const TOPIC: &str = "jobs";
@@ -21,7 +22,8 @@ pub(super) async fn check(
     now: i64,
     findings: &mut Findings,
 ) {
-    if let Some(warning) = lost_commits::warning(state, now) {
+    let lost = lost_commits::warnings(state, now);
+    for warning in lost.chain(copy_warning(nodes, now)) {
         findings.warn("database", warning, "");
     }
     let running = Vec::from_iter(rollout::live(nodes, now).cloned());

@@ -1,6 +1,7 @@
 //! Confirming the store and the database's clock.
 
 use aedile_runtime::guard::{ConfirmStore, StoreConfirmation, accept_clock, confirm_store};
+use aedile_runtime::internal::forget_addresses;
 
 use super::{Access, Controls};
 use crate::listing::Listing;
@@ -41,6 +42,18 @@ impl Controls<'_> {
         let confirmation = self.close(&log, result.map_err(Error::from)).await?;
         check::wal::log_problems(cluster, &view.state, &store, &wal).await;
         Ok((confirmation, Listing::of(&view.state)))
+    }
+
+    /// Lets standalone nodes run jobs with effects although they cannot compare the database with
+    /// its store. Returns whether that changes anything. Not a stable interface.
+    ///
+    /// # Errors
+    /// The database fails.
+    #[doc(hidden)]
+    pub async fn trust_database(&self) -> Result<bool, Error> {
+        let log = self.open().await?;
+        let result = forget_addresses(&log).await;
+        self.close(&log, result.map_err(Error::from)).await
     }
 
     /// Records that the database's clock is right, and returns its time in Unix milliseconds.

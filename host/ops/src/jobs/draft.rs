@@ -120,7 +120,7 @@ impl Drafter<'_> {
         let grants = self.grants(entry, &module, upload.base(&editor)?.as_ref(), &history)?;
         upload.grant(Grants::new(grants.added.clone(), Vec::new()));
         let mut report = upload.outline(&editor)?;
-        editor.describe(&mut report);
+        editor.describe(&mut report).await;
 
         let mut kept = grants.kept;
         if entry.settings.enabled && !report.record.enabled {
@@ -181,7 +181,7 @@ impl Drafter<'_> {
             // The file can stop a job even if it may change nothing else.
             (JobOutcome::Skipped, Some(live)) if live.record.enabled && !entry.settings.enabled => {
                 let mut disable = editor.draft_edit(&Edit::Disable)?;
-                editor.describe(&mut disable);
+                editor.describe(&mut disable).await;
                 job.outcome = JobOutcome::Valid;
                 job.changes.clone_from(&disable.live_changes);
                 let settings = disable.settings();

@@ -1,6 +1,7 @@
 //! Follows a plugin's run history, and runs a plugin on request.
 
 pub(crate) mod requested;
+pub(crate) mod retry;
 pub(crate) mod search;
 
 use std::ops::ControlFlow;

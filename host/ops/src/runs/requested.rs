@@ -7,17 +7,19 @@ use aedile_log::internal::{Condition, RowKind, RunHistory};
 use aedile_log::{Log, RunRecord};
 use aedile_runtime::control::{self, RequestedRun, RunState};
 use aedile_runtime::internal::{
-    Items, RequestFilter, RunDetail, Tables, cancel_run, plugin_of, resume_run,
+    Items, RequestFilter, RunDetail, RunOutcome, Tables, cancel_run, plugin_of, resume_run,
 };
 use aedile_runtime::runs::{self, Run};
 use aedile_state::State;
 
 use super::POLL_INTERVAL;
+use super::retry::Retry;
+use crate::repeats::new_run_warning;
 use crate::standing::notices::{Effect, log_notice};
 use crate::{Author, Cluster, Editor, Error, ErrorKind, check_name};
 
 /// How long a lookup waits for the end of the log.
-const CATCH_UP: Duration = Duration::from_secs(5);
+pub(super) const CATCH_UP: Duration = Duration::from_secs(5);
 
 /// How often a wait looks for its reason. A run that starts promptly costs no such queries.
 const EXPLAIN_INTERVAL: Duration = Duration::from_secs(2);
@@ -36,6 +38,8 @@ pub enum RunTarget<'a> {
     },
     /// A new one with the plugin and input of the run with this id.
     Repeat(&'a str, &'a Author),
+    /// A failed one again, under its id. See [`Retry::find`] for the ways to name it.
+    Retry(&'a str, &'a Author),
     /// The one with this id.
     Existing(&'a str),
     /// The same, which is resumed if it is suspended.
@@ -64,6 +68,8 @@ pub struct Requested {
     pub run: Option<RunRecord>,
     /// Its id and state.
     pub request: RequestedRun,
+    /// The warnings about a retry.
+    pub notes: Vec<String>,
 }
 
 /// The requested runs of a cluster, through an open log. [`Editor::submit_run`] adds one.
@@ -188,6 +194,7 @@ impl<'a> RunQueue<'a> {
         Ok(Requested {
             at: request.at,
             run: self.result(&request).await,
+            notes: Vec::new(),
             request,
         })
     }
@@ -226,7 +233,7 @@ impl<'a> RunQueue<'a> {
             let detail = RunDetail::of(run);
             detail.requests.is_none()
                 && detail.asked_by.contains(&request.who)
-                && !matches!(run.outcome.as_str(), "more" | "lease-lost")
+                && !RunOutcome::parse(&run.outcome).continues_attempt()
         });
         let [run] = &candidates[..] else {
             return Err(Error::Backend(
@@ -383,6 +390,7 @@ pub async fn follow_request(
     let log = cluster.open_log().await?;
     let queue = RunQueue::new(&log);
     let result = Box::pin(async {
+        let mut notes = Vec::new();
         let request = match target {
             RunTarget::New {
                 plugin,
@@ -394,6 +402,13 @@ pub async fn follow_request(
                 let input = input_to_repeat(&earlier)?;
                 submit(cluster, &log, &earlier.plugin, author, input).await?
             }
+            RunTarget::Retry(run, author) => {
+                let retry = Retry::find(&log, run).await?;
+                let editor = editor(cluster, &log, retry.plugin(), author)?;
+                let retried = retry.submit(&editor, &cluster.clock).await?;
+                notes = retried.notes;
+                retried.request
+            }
             RunTarget::Existing(id) => queue.find(id).await?,
             RunTarget::Resume(id) => queue.resume(id).await?,
         };
@@ -401,8 +416,14 @@ pub async fn follow_request(
             RunTarget::Existing(_) => Effect::Unchanged,
             _ => Effect::of_request(&request.plugin),
         };
+        for note in &notes {
+            tracing::warn!("{note}");
+        }
         log_notice(cluster, &log, effect).await;
-        (queue.observe(&cluster.clock, request, timeout, observer)).await
+        let requested = queue
+            .observe(&cluster.clock, request, timeout, observer)
+            .await?;
+        Ok(Requested { notes, ..requested })
     })
     .await;
     log.close().await;
@@ -416,8 +437,22 @@ async fn submit(
     author: &Author,
     input: Option<&str>,
 ) -> Result<RequestedRun, Error> {
-    let editor = Editor::new(log, plugin, author, cluster.builtin_defaults(plugin)?)?;
-    editor.submit_run(&cluster.clock, input).await
+    let warning = new_run_warning(&log.view().state, plugin);
+    let editor = editor(cluster, log, plugin, author)?;
+    let request = editor.submit_run(&cluster.clock, input).await?;
+    if let Some(warning) = warning {
+        tracing::warn!("{warning}");
+    }
+    Ok(request)
+}
+
+fn editor<'a>(
+    cluster: &Cluster,
+    log: &'a Log,
+    plugin: &'a str,
+    author: &'a Author,
+) -> Result<Editor<'a>, Error> {
+    Editor::new(log, plugin, author, cluster.builtin_defaults(plugin)?)
 }
 
 /// The input with which to repeat a run.

@@ -1,15 +1,22 @@
 //! Finds runs. The database narrows each search down, and [`RunSearch::takes`] has the last word.
 
 use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
 use aedile_clock::UnixMillis;
 use aedile_log::internal::{Condition, RowKind, RunHistory};
 use aedile_log::{LogError, NodeRecord, RunRecord};
-use aedile_runtime::internal::{Heartbeat, NORMAL_OUTCOMES, RunDetail, is_run};
+use aedile_runtime::internal::{Heartbeat, RunDetail, RunOutcome, is_run};
 use aedile_runtime::runs::Choice;
 
 /// How many of the newest runs contribute to [`known_plugins`].
 const RECENT_RUNS: usize = 200;
+
+/// The outcomes that are not failures in themselves.
+static NORMAL_OUTCOMES: LazyLock<Vec<&str>> = LazyLock::new(|| {
+    let normal = RunOutcome::known().filter(|outcome| !outcome.is_failure());
+    normal.map(RunOutcome::as_str).collect()
+});
 
 /// Selects the runs that have tried to delete an object.
 pub(crate) const HAS_DELETIONS: Condition<'static> = Condition::DetailContains(r#""objects":{""#);
@@ -29,6 +36,14 @@ pub enum RunSearch {
 }
 
 impl RunSearch {
+    /// The search for what an operator has typed: a number, a name or an id.
+    pub fn of(wanted: &str) -> Self {
+        match wanted.parse() {
+            Ok(number) => Self::Numbered(number),
+            Err(_) => Self::Named(wanted.to_owned()),
+        }
+    }
+
     /// Whether a run matches.
     pub fn takes(&self, run: &RunRecord) -> bool {
         match self {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use aedile_log::{NodeRecord, Reader};
 use aedile_runtime::internal::{
-    Heartbeat, Refusal, RefusalKind, Scrutiny, Standing, confirmed_at, is_pending, noted_refusal,
-    standing,
+    Heartbeat, Refusal, RefusalKind, Scrutiny, Standing, UNVERIFIED_ADDRESS, confirmed_at,
+    is_pending, noted_refusal, standing,
 };
 use aedile_runtime::{LeaseStatus, Role};
 use aedile_state::State;
@@ -49,6 +49,18 @@ pub(crate) async fn known_refusal(
         None => noted_refusal(reader, state).await.ok().flatten(),
         refusal => refusal,
     }
+}
+
+/// The warning about the running nodes whose database may be a copy, if there are any.
+pub(crate) fn copy_warning(nodes: &[NodeRecord], now: i64) -> Option<String> {
+    let holding = live(nodes, now).filter(|node| Heartbeat::of(node).may_have_copy);
+    let names: Vec<&str> = holding.map(|node| node.node.as_str()).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "jobs that can delete or send wait on {} until the store answers: {UNVERIFIED_ADDRESS}",
+            names.join(", ")
+        )
+    })
 }
 
 fn has_leader(leases: &[LeaseStatus]) -> bool {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use aedile_clock::BootInstant;
 use aedile_engine::wit::Archive;
 use aedile_log::View;
+use aedile_state::State;
 use aedile_state::internal::Mode;
 use aedile_storage::internal::{self as storage, ARCHIVE_PREFIX};
 use aedile_storage::{StorageError, Store};
@@ -16,17 +17,18 @@ use crate::archive::continuity::find_fork;
 use crate::archive::coverage::is_change;
 use crate::archive::head::{Addition, Head};
 use crate::archive::replay::Unusable;
-use crate::archive::serial::{note_failure, raise_serial};
+use crate::archive::serial::{last_written, note_failure, raise_serial};
 use crate::archive::{ArchiveError, replay};
 use crate::backend::{Backend, BackendError};
 use crate::guard::{Action, Guards};
 use crate::model::heartbeat::ArchiveHealth;
-use crate::model::lineage::Lineage;
+use crate::model::lineage::{Lineage, is_pending};
 use crate::model::lock;
+use crate::standing::id::READ_ONLY_KEY;
 
 /// Routine rows are archived once this many wait: about an hour of an idle cluster.
 const ROUTINE_ROWS: usize = 4096;
-/// How long to wait after the store has denied a request.
+/// How long to wait after a store that takes no backups has denied a request.
 const DENIED_PAUSE: Duration = Duration::from_secs(600);
 /// How long to wait after pruning was refused, which can take a replay to find out.
 const PRUNE_PAUSE: Duration = Duration::from_secs(12 * 3600);
@@ -52,6 +54,16 @@ enum Goal {
     NewChain,
 }
 
+/// The result of one attempt to bring the archive up to date.
+#[derive(Debug)]
+pub(crate) struct Backup {
+    pub(crate) archive: Archive,
+    /// Why it could not store what it should have.
+    pub(crate) failure: Option<String>,
+    /// The last archived row, if it has succeeded.
+    reached: Option<u64>,
+}
+
 /// A term's work on the archive.
 #[derive(Debug)]
 pub(crate) struct ArchiveWriter {
@@ -66,6 +78,10 @@ pub(crate) struct ArchiveWriter {
 struct Progress {
     /// `None` until the archive has been compared with the database.
     head: Option<Head>,
+    /// The last row that the archive was seen to have.
+    archived: Option<u64>,
+    /// Whether the last attempt has failed only in writing its file. Pruning may make room for it.
+    has_failed_to_write: bool,
     health: ArchiveHealth,
     /// The next file of the newest chain to read again.
     next_verified: usize,
@@ -134,13 +150,13 @@ impl ArchiveWriter {
         &self,
         guards: &Guards<impl Backend>,
         snapshot: bool,
-    ) -> Result<Archive, BackendError> {
+    ) -> Result<Backup, BackendError> {
         let goal = if snapshot {
             Goal::NewChain
         } else {
             Goal::Changes
         };
-        Ok(self.extend(guards, goal).await?.0)
+        self.extend(guards, goal).await
     }
 
     /// Succeeds once an intact chain, which the database continues, reaches the row `index`.
@@ -149,7 +165,9 @@ impl ArchiveWriter {
         guards: &Guards<impl Backend>,
         index: u64,
     ) -> Result<(), BackendError> {
-        let (archive, reached) = self.extend(guards, Goal::Row(index)).await?;
+        let Backup {
+            archive, reached, ..
+        } = self.extend(guards, Goal::Row(index)).await?;
         if reached < Some(index) {
             let reason =
                 (archive.problem).unwrap_or_else(|| "the database did not answer".to_owned());
@@ -162,16 +180,15 @@ impl ArchiveWriter {
         Ok(())
     }
 
-    /// Also returns the last archived row, if this attempt has succeeded.
     async fn extend(
         &self,
         guards: &Guards<impl Backend>,
         goal: Goal,
-    ) -> Result<(Archive, Option<u64>), BackendError> {
+    ) -> Result<Backup, BackendError> {
         let _turn = guards.until_term_ends(self.turn.acquire()).await?;
         let mut progress = std::mem::take(&mut *lock(&self.progress));
         let mut wrote_snapshot = false;
-        let mut reached = None;
+        let (mut reached, mut failure) = (None, None);
         if progress.paused_until <= Some(guards.boot()) && !guards.backend.is_dry_run() {
             guards.authority()?;
             let result = guards
@@ -181,7 +198,18 @@ impl ArchiveWriter {
             wrote_snapshot = matches!(result, Ok(true));
             let head = progress.head.as_ref().filter(|_| result.is_ok());
             reached = head.and_then(|head| Some(head.tip.as_ref()?.last));
-            progress.record(result.err(), guards.boot());
+            let view = guards.backend.latest();
+            let is_expected = progress.expects_backups(&view.state);
+            if let Err(error) = &result {
+                let has_changes =
+                    |archived| rows_after(archived, goal, &guards.backend, &view).is_some();
+                let was_due = goal == Goal::NewChain || progress.archived.is_none_or(has_changes);
+                failure = (is_expected && was_due).then(|| error.to_string());
+            }
+            let pauses = !is_expected && matches!(result, Err(Failure::Denied(_)));
+            progress.paused_until = pauses.then(|| guards.boot() + DENIED_PAUSE);
+            progress.archived = reached.or(progress.archived);
+            progress.record(result.err());
             *lock(&self.health) = Some((guards.boot(), progress.health.clone()));
         }
         let chain = progress.head.as_ref().and_then(|head| head.chains.last());
@@ -197,10 +225,14 @@ impl ArchiveWriter {
             problem: progress.health.problem.clone(),
         };
         *lock(&self.progress) = progress;
-        Ok((archive, reached))
+        Ok(Backup {
+            archive,
+            failure,
+            reached,
+        })
     }
 
-    /// Deletes old chains, if this term has brought the archive up to date. Returns their number.
+    /// Deletes old chains, if this term has found the archive intact. Returns their number.
     pub(crate) async fn prune(
         &self,
         guards: &Guards<impl Backend>,
@@ -224,10 +256,18 @@ impl ArchiveWriter {
 }
 
 impl Progress {
+    /// Whether the cluster relies on backups, unlike one whose store has always been read-only.
+    fn expects_backups(&self, state: &State) -> bool {
+        let has_had_one = self.health.current_at.is_some() || last_written(state) > 0;
+        let needs_one = Mode::of(state).pairs_with_store() && state.kv_get(READ_ONLY_KEY).is_none();
+        (has_had_one || needs_one) && !is_pending(state)
+    }
+
     /// Returns whether it wrote a snapshot.
     async fn write(&mut self, guards: &Guards<impl Backend>, goal: Goal) -> Result<bool, Failure> {
         let backend = &guards.backend;
         let continuity = guards.trust.continuity();
+        self.has_failed_to_write = false;
         let is_intact = match self.head {
             Some(_) => self.verify(backend.store()).await?,
             None => {
@@ -275,6 +315,7 @@ impl Progress {
             let written = head
                 .append(backend.store(), addition, view.clone(), time, &gate)
                 .await;
+            self.has_failed_to_write = written.is_err();
             if written.is_err()
                 && let Some(command) = note_failure(&view.state)
             {
@@ -320,7 +361,7 @@ impl Progress {
     }
 
     /// Notes the result of an attempt, and logs it if it is news.
-    fn record(&mut self, failure: Option<Failure>, now: BootInstant) {
+    fn record(&mut self, failure: Option<Failure>) {
         if let Some(head) = &self.head {
             self.health.bytes = head.chains.iter().map(Chain::bytes).sum();
         }
@@ -330,7 +371,6 @@ impl Progress {
         if is_unavailable && !was_unavailable {
             return;
         }
-        self.paused_until = matches!(failure, Some(Failure::Denied(_))).then(|| now + DENIED_PAUSE);
         let problem = failure.map(|failure| failure.to_string());
         match &problem {
             _ if problem == self.health.problem => {}
@@ -358,7 +398,8 @@ impl Progress {
         else {
             return Ok(0);
         };
-        if self.health.problem.is_some() || self.prune_paused_until > Some(guards.boot()) {
+        let is_doubtful = self.health.problem.is_some() && !self.has_failed_to_write;
+        if is_doubtful || self.prune_paused_until > Some(guards.boot()) {
             return Ok(0);
         }
         let keep_ms = i64::try_from(keep.as_millis()).unwrap_or(i64::MAX);

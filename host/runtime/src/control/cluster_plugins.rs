@@ -106,6 +106,7 @@ pub fn cluster_plugins(
             let leads = leader == Some(&&status.holder);
             // A leader knows every deployment, so another node can only add one that was removed.
             if leads || leader.is_none() || plugin.wanted.is_none() || seen.is_none() {
+                let wait = heartbeat.and_then(|heartbeat| heartbeat.waits.get(&plugin.name));
                 plugins.push(ClusterPlugin {
                     node: status.node.clone(),
                     leads,
@@ -115,7 +116,7 @@ pub fn cluster_plugins(
                         .map(str::to_owned),
                     stores_health: heartbeat.is_none_or(|heartbeat| heartbeat.stores_health),
                     status: plugin.clone(),
-                    waits_for: waiting::of_plugin(plugin, &status.problems, leads, leases),
+                    waits_for: waiting::of_plugin(plugin, wait, &status.problems, leads, leases),
                 });
             }
         }

@@ -3,7 +3,7 @@
 use super::PREFIX;
 use super::read::PRUNED_PREFIX;
 use super::requested::plugin_of;
-use super::requested::queue::BY_ID;
+use super::requested::queue::{BY_ID, RETRIES};
 
 /// What a key holds for its plugin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +22,8 @@ pub(crate) fn subject(key: &str) -> Option<(&str, Topic)> {
     }
     let (kind, rest) = key.strip_prefix("aedile/")?.split_once('/')?;
     let (plugin, rest) = rest.split_once('/').unwrap_or((rest, ""));
-    let topic = if key.starts_with(PREFIX) && rest.starts_with("run/") {
+    let topic = if key.starts_with(RETRIES) || (key.starts_with(PREFIX) && rest.starts_with("run/"))
+    {
         Topic::Requests
     } else if key.starts_with(PREFIX) || key.starts_with(PRUNED_PREFIX) {
         Topic::Revisions
@@ -54,6 +55,7 @@ mod tests {
                 "aedile/plugin-run/cancel/my-job.a-0123456789abcdef",
                 Some(Topic::Requests),
             ),
+            ("aedile/plugin-retry/my-job.a/1-2", Some(Topic::Requests)),
             ("aedile/plugin-lease/my-job.a/night", Some(Topic::Other)),
             ("aedile/plugin-state/my-job.a", Some(Topic::Other)),
             ("aedile/kv/my-job.a/run/1", Some(Topic::Other)),

@@ -7,7 +7,7 @@
 use aedile_state::State;
 use serde::{Deserialize, Serialize};
 
-use super::{Action, ModuleRef, Record, first_number, history, revision_key};
+use super::{Action, ModuleRef, Record, first_number, history, revision, revision_key};
 
 /// Where a revision's settings come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,9 +32,12 @@ impl Source {
     pub(super) fn of_next(state: &State, name: &str, record: &Record) -> Self {
         let local = match record.action {
             Action::Enable | Action::Disable => is_switch(record) && is_only_switched(state, name),
-            // The nodes' own settings would give back what has been revoked.
+            // The nodes' own settings would give back what has been revoked, or an earlier schedule.
             Action::Rollback => record.of.is_some_and(|target| {
-                uses_local_settings(state, name, target) && !is_revoked_since(state, name, target)
+                let earlier = revision(state, name, target).and_then(Result::ok);
+                uses_local_settings(state, name, target)
+                    && !is_revoked_since(state, name, target)
+                    && earlier.is_some_and(|earlier| earlier.record.schedule == record.schedule)
             }),
             _ => false,
         };

@@ -56,6 +56,7 @@ mod step_down;
 pub(crate) mod stop_file;
 pub(crate) mod unchanged;
 pub(crate) mod uncommitted;
+pub(crate) mod unsettled;
 pub(crate) mod versions;
 pub(crate) mod waiting;
 pub(crate) mod write;

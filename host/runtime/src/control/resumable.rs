@@ -7,9 +7,55 @@ use aedile_state::State;
 use super::requested::queue;
 use crate::model::run_id::RunIdentity;
 
+pub(crate) const OPEN_RUNS: &str = "aedile/plugin-open-run/";
+
 /// The key of a plugin's unfinished scheduled run. Its record has the fields of a [`RunIdentity`].
 pub(crate) fn open_run_key(plugin: &str) -> String {
-    format!("aedile/plugin-open-run/{plugin}")
+    format!("{OPEN_RUNS}{plugin}")
+}
+
+/// The plugin's unfinished scheduled run, if that is recorded.
+pub(crate) fn open_run(state: &State, plugin: &str) -> Option<RunIdentity> {
+    serde_json::from_slice(state.kv_get(&open_run_key(plugin))?).ok()
+}
+
+/// The ids of the unfinished scheduled runs that may have committed, by plugin.
+pub fn open_runs_in_doubt(state: &State) -> impl Iterator<Item = (&str, String)> {
+    #[derive(serde::Deserialize)]
+    struct OpenRun {
+        #[serde(flatten)]
+        identity: RunIdentity,
+        may_have_committed: bool,
+    }
+    state.kv_scan(OPEN_RUNS, None).filter_map(|(key, value)| {
+        let run: OpenRun = serde_json::from_slice(value).ok()?;
+        let plugin = &key[OPEN_RUNS.len()..];
+        run.may_have_committed.then_some((plugin, run.identity.id))
+    })
+}
+
+/// What can still give a run another tick.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Continuation {
+    /// The schedule, or the request that has begun it.
+    Unfinished,
+    /// The retry with this id, which is the first in the queue.
+    Retry(String),
+}
+
+/// What can still give one of a plugin's runs another tick, if anything.
+pub fn continuation(state: &State, plugin: &str, run_id: &str) -> Option<Continuation> {
+    if open_run(state, plugin).is_some_and(|run| run.id == run_id) {
+        return Some(Continuation::Unfinished);
+    }
+    let request = queue::pending(state, plugin).find(|request| match &request.progress.run {
+        Some(run) => run.id == run_id,
+        None => RunIdentity::of_request(&request.key).id == run_id,
+    })?;
+    Some(match request.stored.retry {
+        Some(_) => Continuation::Retry(request.id),
+        None => Continuation::Unfinished,
+    })
 }
 
 /// The ids of the plugin's runs that may have begun and can resume, other than `current`.
@@ -17,8 +63,7 @@ pub(crate) fn open_run_key(plugin: &str) -> String {
 /// A run is recorded before a tick gets its id, and stays so while it is retried. Only a request
 /// that a restore has suspended may have run without a trace.
 pub(crate) fn resumable_runs(state: &State, plugin: &str, current: &str) -> Vec<String> {
-    let scheduled = (state.kv_get(&open_run_key(plugin)))
-        .and_then(|record| serde_json::from_slice::<RunIdentity>(record).ok());
+    let scheduled = open_run(state, plugin);
     let requested = queue::pending(state, plugin).filter_map(|request| {
         let untraced = || {
             request

@@ -6,7 +6,7 @@ use aedile_clock::{Mutant, mutant};
 use aedile_state::State;
 
 use crate::control::health::{has_passed_probation, is_healthy, knows_state};
-use crate::control::stand_in::reconfigures_effects;
+use crate::control::stand_in::{has_effects, reconfigures_effects};
 use crate::control::unchanged::{continued_revision, equivalent_revisions};
 use crate::control::versions::Versions;
 use crate::control::{self, Action, ModuleRef, Record, Revision};
@@ -61,8 +61,8 @@ pub(crate) fn last_automatic_rollback(state: &State, name: &str) -> Option<Revis
 ///
 /// A target was not itself rolled back, is not one of the `unrunnable` revisions, knows the stored
 /// state, and has no grant or prefix that an operator has since revoked. It never precedes an
-/// operator's rollback or removal. It keeps a schedule that the operator has since set by itself.
-/// The leader writes it only if [`manual_rollback`] has no objection.
+/// operator's rollback or removal. It keeps a schedule that the operator has since set by itself, and
+/// any schedule of a plugin with effects. The leader writes it only if [`manual_rollback`] has no objection.
 pub(crate) fn rollback_target(
     state: &State,
     name: &str,
@@ -84,6 +84,17 @@ pub(crate) fn rollback_target(
         return None;
     }
     Some(target)
+}
+
+/// The rollback from `bad` to the built-in module as a revision with the `builtin` settings, if a
+/// plain removal would change the schedule of a plugin with effects.
+pub(crate) fn builtin_with_schedule(bad: &Record, builtin: Record) -> Option<Record> {
+    let keeps_schedule = bad.canary == 0 && (has_effects(bad) || has_effects(&builtin));
+    (keeps_schedule && bad.schedule != builtin.schedule).then(|| Record {
+        schedule: bad.schedule.clone(),
+        enabled: true,
+        ..builtin
+    })
 }
 
 /// Says how to make the rollback to `target` by hand, if it must not be automatic. `builtin` has the
@@ -196,6 +207,9 @@ fn find_target(
         }
         if let Some(schedule) = &chosen_schedule {
             revision.record.schedule.clone_from(schedule);
+        }
+        if !is_canary && (has_effects(&bad.record) || has_effects(&revision.record)) {
+            revision.record.schedule.clone_from(&bad.record.schedule);
         }
         let record = &revision.record;
         let automatic = is_automatic_rollback(record);

@@ -4,7 +4,7 @@ use aedile_clock::SharedClock;
 use aedile_log::Log;
 use aedile_state::{Command, State};
 
-use super::requested::queue::{self, Pending, StoredRequest};
+use super::requested::queue::{self, Pending, RetriedRun, StoredRequest};
 use super::{ControlError, Current, RequestedRun, RunState, VERSION};
 use crate::control::confirm::write_keys;
 use crate::model::entropy::nonce;
@@ -27,18 +27,24 @@ pub struct RunRequest {
 /// The command that queues a run request. `nonce` distinguishes requests made in the same
 /// millisecond.
 pub fn run_now(plugin: &str, who: &str, at_ms: i64, nonce: u64) -> Command {
-    request(plugin, who, at_ms, nonce).enqueue()
+    request(plugin, stored(who, at_ms), nonce).enqueue()
 }
 
-fn request(plugin: &str, who: &str, at_ms: i64, nonce: u64) -> Pending {
-    let stored = StoredRequest {
+fn stored(who: &str, at_ms: i64) -> StoredRequest {
+    StoredRequest {
         v: VERSION,
         who: who.to_owned(),
         at_ms,
-        input: None,
-        revision: None,
+        ..StoredRequest::default()
+    }
+}
+
+fn request(plugin: &str, stored: StoredRequest, nonce: u64) -> Pending {
+    let prefix = match stored.retry {
+        Some(_) => queue::retry_prefix(plugin),
+        None => queue::prefix(plugin),
     };
-    let key = format!("{}{:020}-{nonce:016x}", queue::prefix(plugin), at_ms.max(0));
+    let key = format!("{prefix}{:020}-{nonce:016x}", stored.at_ms.max(0));
     Pending::new(plugin, key, stored)
 }
 
@@ -69,10 +75,12 @@ pub async fn ask_for_run(
     who: &str,
     input: Option<&str>,
 ) -> Result<i64, ControlError> {
-    Ok(submit_run(log, clock, current, name, who, input).await?.at)
+    Ok(submit_run(log, clock, current, name, who, input, None)
+        .await?
+        .at)
 }
 
-/// [`ask_for_run`], returning the run's record.
+/// [`ask_for_run`], returning the run's record. A `retry` runs under the id of an earlier run.
 ///
 /// # Errors
 /// The same.
@@ -83,6 +91,7 @@ pub async fn submit_run(
     name: &str,
     who: &str,
     input: Option<&str>,
+    retry: Option<RetriedRun>,
 ) -> Result<RequestedRun, ControlError> {
     if let Some(Err(reason)) = input.map(check_input) {
         return Err(ControlError::Change(super::ChangeError::Refused(reason)));
@@ -94,9 +103,13 @@ pub async fn submit_run(
     }
     let at = log.database_now().await?.0;
     queue::check_room(&log.view().state, name)?;
-    let mut request = request(name, who, at, nonce(clock));
-    request.stored.input = input.map(str::to_owned);
-    request.stored.revision = Some(current.previous);
+    let stored = StoredRequest {
+        input: input.map(str::to_owned),
+        revision: Some(current.previous),
+        retry,
+        ..stored(who, at)
+    };
+    let request = request(name, stored, nonce(clock));
     write_keys(log, vec![request.enqueue()]).await?;
     Ok(request.record(RunState::Waiting, None))
 }

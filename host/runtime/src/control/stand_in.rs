@@ -2,7 +2,7 @@
 //! automatic rollback, or on a node that has not loaded the live one.
 
 use aedile_engine::Grant;
-use aedile_engine::internal::has_effects;
+use aedile_engine::internal as engine;
 use serde_json::{Map, Value};
 
 use super::Record;
@@ -48,11 +48,16 @@ impl<'a> Behaviour<'a> {
     }
 
     /// A grant from a later release is assumed to have effects.
-    fn has_effects(self) -> bool {
+    pub(crate) fn has_effects(self) -> bool {
         let mut granted = self.granted.iter().map(|text| text.parse().ok());
-        self.requested.iter().any(has_effects)
-            || granted.any(|grant| grant.as_ref().is_none_or(has_effects))
+        self.requested.iter().any(engine::has_effects)
+            || granted.any(|grant| grant.as_ref().is_none_or(engine::has_effects))
     }
+}
+
+/// Whether a version can delete or send.
+pub fn has_effects(record: &Record) -> bool {
+    Behaviour::of_record(record).has_effects()
 }
 
 /// Whether the two have different configurations, and either has effects.

@@ -7,6 +7,7 @@ use super::{RequestedRun, RunState, SHARED_LEASE};
 use crate::model::report::Problem;
 use crate::model::status::{LeaseStatus, PluginState, PluginStatus, WantedState};
 use crate::model::timetable::ON_DEMAND;
+use crate::model::wait::{Wait, WaitCause};
 
 /// The kind of thing that a run waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +37,12 @@ pub enum WaitKind {
     Queue,
     /// An operator who resumes or cancels a request that a restore has suspended.
     Resume,
+    /// One of the leader's connections to a database.
+    Connection,
+    /// The end of a transaction that locks the run's key.
+    Key,
+    /// The verification of the metadata against the store.
+    Store,
 }
 
 /// What a run waits for.
@@ -58,9 +65,10 @@ fn reason(kind: WaitKind, text: impl Into<String>) -> WaitReason {
 }
 
 /// What a plugin's next run waits for, other than its scheduled time. `leads` says whether the node
-/// that reported `status` and `problems` holds the plugin's lease.
+/// that reported `status`, `wait` and `problems` holds the plugin's lease.
 pub(super) fn of_plugin(
     status: &PluginStatus,
+    wait: Option<&Wait>,
     problems: &[Problem],
     leads: bool,
     leases: &[LeaseStatus],
@@ -70,6 +78,14 @@ pub(super) fn of_plugin(
     }
     if let Some(obstacle) = obstacle(status, leads, leases) {
         return Some(obstacle);
+    }
+    if let Some(Wait { cause, text }) = wait {
+        let kind = match cause {
+            WaitCause::Connection => WaitKind::Connection,
+            WaitCause::Key => WaitKind::Key,
+            WaitCause::Store | WaitCause::Address => WaitKind::Store,
+        };
+        return Some(reason(kind, text));
     }
     match status.state {
         _ if status.schedule == ON_DEMAND => Some(reason(WaitKind::Request, "a request")),

@@ -7,6 +7,7 @@ use aedile_engine::wit::Archive;
 use aedile_state::internal::Mode;
 
 use crate::backend::Backend;
+use crate::capability::backup::Backup;
 use crate::host::PluginHost;
 
 impl<B: Backend> PluginHost<B> {
@@ -19,8 +20,17 @@ impl<B: Backend> PluginHost<B> {
                     .write(&capabilities.guards, snapshot)
                     .await?)
             })
-            .await;
-        // The tick succeeds, so its run must say that.
+            .await?;
+        if let Ok(Backup {
+            failure: Some(reason),
+            ..
+        }) = &reply
+        {
+            self.notes
+                .failed_backup(format!("nothing was backed up: {reason}"));
+        }
+        let reply = Ok(reply.map(|backup| backup.archive));
+        // The call succeeds, so its run must say that.
         let problem = match &reply {
             _ if !Mode::of(&self.view.state).is_claimed() => {
                 Some("PicoMQ has not used this database; see `aedile check`")

@@ -32,6 +32,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
+use aedile_engine::internal::WaitedTime;
 use aedile_engine::wit::{
     Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
     DeleteOutcome, Exchanged, Extent, HostError, HttpOptions, JobHealth, KvEntry, Level, Mark,
@@ -441,6 +442,10 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
         let mut key = [0; 32];
         backend.clock().random(&mut key);
         Some(key)
+    }
+
+    fn waited_time(&mut self) -> WaitedTime {
+        self.account.waits.time.clone()
     }
 
     async fn health_jobs(&mut self, after: Option<String>, limit: usize) -> Reply<Vec<JobHealth>> {

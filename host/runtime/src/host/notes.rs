@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
 
 use super::log_buffer::LogBuffer;
 use crate::model::activity::{LogLine, LogPosition};
@@ -27,6 +28,8 @@ pub(crate) enum Impact {
     None,
     /// It is no work, but belongs in the history.
     Failure,
+    /// It has failed, but may have committed a write.
+    UnknownCommit,
     /// It is work, although it may have changed nothing.
     Attempt,
     /// It is work, and counts as one change.
@@ -69,6 +72,12 @@ pub(crate) struct TickRecord {
     has_change: bool,
     pub(crate) has_failure: bool,
     pub(crate) has_commit: bool,
+    pub(crate) has_unknown_commit: bool,
+    /// The shortest retention of the keys that its transactions had.
+    key_retention: Option<Duration>,
+    has_keyless_write: bool,
+    /// Why a backup that was due could not be stored.
+    pub(crate) failed_backup: Option<String>,
     /// The rows that those commits have changed.
     pub(crate) changed_rows: u64,
     deletions: BTreeMap<&'static str, u64>,
@@ -105,6 +114,11 @@ impl TickRecord {
         *of_command.entry(answer).or_default() += count;
     }
 
+    fn used_key(&mut self, retention: Duration) {
+        let shortest = self.key_retention.get_or_insert(retention);
+        *shortest = retention.min(*shortest);
+    }
+
     /// Merges in the record of a later tick.
     pub(crate) fn add(&mut self, more: &Self) {
         self.applied += more.applied;
@@ -112,6 +126,11 @@ impl TickRecord {
         self.has_change |= more.has_change;
         self.has_failure |= more.has_failure;
         self.has_commit |= more.has_commit;
+        self.has_unknown_commit |= more.has_unknown_commit;
+        self.has_keyless_write |= more.has_keyless_write;
+        if let Some(retention) = more.key_retention {
+            self.used_key(retention);
+        }
         self.changed_rows += more.changed_rows;
         self.left_out += more.left_out;
         self.log_end = more.log_end.or(self.log_end);
@@ -155,7 +174,14 @@ impl TickRecord {
 
     /// Whether it has, or may have, changed something in an outside service.
     pub(crate) fn has_acted_outside(&self) -> bool {
-        self.has_attempt || self.has_change || self.has_commit
+        self.has_attempt || self.has_change || self.has_commit || self.has_unknown_commit
+    }
+
+    /// Whether a new run could apply its writes to a database a second time. A commit without a key
+    /// or a changed row may be no more than a setting.
+    pub(crate) fn may_have_committed(&self) -> bool {
+        let has_keyed_commit = self.has_commit && self.key_retention.is_some();
+        self.has_unknown_commit || has_keyed_commit || self.changed_rows > 0
     }
 
     /// Store reads as call, outcome and count.
@@ -171,6 +197,9 @@ impl TickRecord {
             answers: counts(self.answers),
             commands: owned(self.commands, counts),
             changed_rows: self.changed_rows,
+            has_keyless_write: self.has_keyless_write,
+            key_retention_ms: (self.key_retention)
+                .map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX)),
             deletions: counts(self.deletions),
             objects: owned(self.objects, |ranges| {
                 ranges
@@ -232,6 +261,34 @@ impl TickRecorder {
         self.noted().changes()
     }
 
+    /// See [`TickRecord::has_acted_outside`].
+    pub(super) fn has_acted_outside(&self) -> bool {
+        self.noted().has_acted_outside()
+    }
+
+    /// Whether the tick has only read so far.
+    pub(super) fn has_only_read(&self) -> bool {
+        let noted = self.noted();
+        noted.changes() == 0 && !noted.has_acted_outside() && !noted.answers.contains_key("unknown")
+    }
+
+    /// Records a transaction whose key is kept for this long.
+    pub(super) fn used_key(&self, retention: Duration) {
+        self.noted().used_key(retention);
+    }
+
+    pub(super) fn has_used_key(&self) -> bool {
+        self.noted().key_retention.is_some()
+    }
+
+    pub(super) fn wrote_without_key(&self) {
+        self.noted().has_keyless_write = true;
+    }
+
+    pub(super) fn failed_backup(&self, reason: String) {
+        self.noted().failed_backup = Some(reason);
+    }
+
     /// Records the results of a command's items.
     pub(crate) fn answers(&self, command: &'static str, answers: &[&'static str]) {
         let mut noted = self.noted();
@@ -252,6 +309,7 @@ impl TickRecorder {
         match entry.impact {
             Impact::None => {}
             Impact::Failure => noted.has_failure = true,
+            Impact::UnknownCommit => (noted.has_failure, noted.has_unknown_commit) = (true, true),
             Impact::Attempt => noted.has_attempt = true,
             Impact::Change => {
                 noted.has_change = true;

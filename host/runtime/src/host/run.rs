@@ -1,6 +1,7 @@
 //! Implements `run.current`, which stores a run's id before it first returns it.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use aedile_engine::{Reply, wit};
 use aedile_state::Command;
@@ -27,15 +28,26 @@ pub(crate) enum IdUse {
 pub(crate) struct CurrentRun {
     pub(crate) identity: RunIdentity,
     trigger: RunTrigger,
+    pub(super) retry: RetryGuard,
     /// What must be in the log before the id is returned.
     writes: Vec<Command>,
     id_use: Mutex<IdUse>,
+}
+
+/// What keeps a retry from applying its run twice. Other runs have the default.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RetryGuard {
+    /// How old the run was when the retry was requested.
+    pub(crate) age: Option<Duration>,
+    /// Whether a tick must claim a key before it writes without one.
+    pub(crate) needs_key: bool,
 }
 
 impl CurrentRun {
     pub(crate) fn new(
         identity: RunIdentity,
         trigger: RunTrigger,
+        retry: RetryGuard,
         writes: Vec<Command>,
     ) -> Arc<Self> {
         // Nothing is left to write if an earlier tick has read the id.
@@ -47,6 +59,7 @@ impl CurrentRun {
         Arc::new(Self {
             identity,
             trigger,
+            retry,
             writes,
             id_use: Mutex::new(id_use),
         })
@@ -55,7 +68,12 @@ impl CurrentRun {
     /// What a dry run sees.
     pub(crate) fn dry(trigger: RunTrigger, scheduled_at: Option<i64>) -> Arc<Self> {
         let id = "dry-run".to_owned();
-        Self::new(RunIdentity { id, scheduled_at }, trigger, Vec::new())
+        Self::new(
+            RunIdentity { id, scheduled_at },
+            trigger,
+            RetryGuard::default(),
+            Vec::new(),
+        )
     }
 
     pub(crate) fn id_use(&self) -> IdUse {

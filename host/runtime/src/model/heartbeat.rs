@@ -11,6 +11,7 @@ use crate::model::activity::Activity;
 use crate::model::refusal::Refusal;
 use crate::model::status::{PluginStatus, Role, Status};
 use crate::model::timetable::RELEASED_ZONE_RULES;
+use crate::model::wait::Wait;
 use crate::model::{elapsed, readable_fields};
 
 /// What a node reports about itself.
@@ -37,6 +38,12 @@ pub struct Heartbeat {
     /// Why canaries fail or wait, by plugin. Releases up to 0.1.2 omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) canary_errors: Option<BTreeMap<String, String>>,
+    /// What due runs wait for, by plugin.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) waits: BTreeMap<String, Wait>,
+    /// Whether it holds back jobs with effects, because its database may be a copy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_have_copy: bool,
     /// The version of its time zone rules. Releases up to 0.1.3 omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) zone_rules: Option<String>,

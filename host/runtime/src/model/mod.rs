@@ -10,6 +10,7 @@ pub(crate) mod lineage;
 pub(crate) mod not_exercised;
 pub(crate) mod options;
 pub(crate) mod orphan;
+pub(crate) mod outcome;
 pub(crate) mod plan;
 pub(crate) mod ranges;
 pub(crate) mod reclaimed;
@@ -32,6 +33,7 @@ pub(crate) mod timetable;
 pub(crate) mod trash;
 pub(crate) mod trigger;
 pub(crate) mod usage;
+pub(crate) mod wait;
 pub(crate) mod watchdog;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -11,9 +11,6 @@ use super::readable_fields;
 use super::reclaimed::Reclaimed;
 use super::trigger::RunTrigger;
 
-/// The outcomes that are not failures in themselves.
-pub const NORMAL_OUTCOMES: [&str; 5] = ["done", "more", "lease-lost", "canary", "promoted"];
-
 /// Details of a run. All fields are optional, and older versions record fewer.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Detail))]
@@ -66,6 +63,16 @@ pub struct RunDetail {
     pub commands: BTreeMap<String, BTreeMap<String, u64>>,
     /// The rows that committed SQL statements have inserted, updated or deleted.
     pub changed_rows: u64,
+    /// For how long the keys of its transactions are kept, in milliseconds. Absent if it used none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub key_retention_ms: Option<u64>,
+    /// Whether it has also begun a write without a key.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_keyless_write: bool,
+    /// Whether the run has failed for good, but may have committed. A retry settles that.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub may_have_committed: bool,
     /// Object counts by deletion outcome.
     pub deletions: BTreeMap<String, u64>,
     /// Object IDs by deletion outcome.

@@ -4,7 +4,8 @@ use aedile_log::RunRecord;
 use aedile_state::ObjectId;
 use serde::{Deserialize, Serialize};
 
-use crate::model::run_detail::{NORMAL_OUTCOMES, RunDetail};
+use crate::model::outcome::RunOutcome;
+use crate::model::run_detail::RunDetail;
 use crate::model::trigger::Items;
 
 /// One entry in a plugin's run history.
@@ -64,7 +65,7 @@ pub fn name(run: &RunRecord) -> String {
 
 /// Whether a run ended in a failure, or every one of its items failed.
 pub fn failed(run: &RunRecord) -> bool {
-    !NORMAL_OUTCOMES.contains(&run.outcome.as_str()) || Items::of(run).all_failed()
+    RunOutcome::parse(&run.outcome).is_failure() || Items::of(run).all_failed()
 }
 
 /// A filter over the run history.

@@ -3,6 +3,8 @@
 use utoipa::PartialSchema as _;
 use utoipa::openapi::{ObjectBuilder, OneOfBuilder, Type};
 
+use super::outcome::RunOutcome;
+
 fn string_enum(description: &str, values: &[&str]) -> ObjectBuilder {
     ObjectBuilder::new()
         .schema_type(Type::String)
@@ -11,16 +13,7 @@ fn string_enum(description: &str, values: &[&str]) -> ObjectBuilder {
 }
 
 pub(crate) fn tick_outcome() -> ObjectBuilder {
-    let values = [
-        "done",
-        "more",
-        "retry",
-        "reject",
-        "trap",
-        "limit",
-        "lease-lost",
-        "host-error",
-    ];
+    let values = RunOutcome::OF_TICKS.map(RunOutcome::as_str);
     string_enum("How the tick ended.", &values)
 }
 

@@ -215,8 +215,8 @@ pub struct LastTick {
     pub started: i64,
     /// Duration in milliseconds.
     pub took_ms: u64,
-    /// One of `done`, `more`, `retry`, `reject`, `trap`, `limit`, `lease-lost` or
-    /// `host-error`.
+    /// One of `done`, `more`, `retry`, `reject`, `trap`, `limit`, `lease-lost`,
+    /// `host-error` or `waiting`.
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::model::schema::tick_outcome))]
     pub outcome: String,
     /// The plugin's summary, or the error.

@@ -2,50 +2,68 @@
 
 use aedile_engine::TickEnd;
 
+use crate::model::outcome::RunOutcome;
 use crate::model::schedule::Failure;
+use crate::model::wait::Wait;
 
 /// How a tick ended.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct TickOutcome {
-    /// The outcome's name in metrics and the run history.
-    pub(crate) outcome: &'static str,
+    pub(crate) outcome: RunOutcome,
     /// The plugin's summary, or the error.
     pub(crate) text: String,
     /// The kind of failure, if the tick failed.
     pub(crate) failure: Option<Failure>,
     /// Whether the lease was lost.
     pub(crate) lost: bool,
+    /// What it waits for, if that is its outcome.
+    pub(crate) wait: Option<Wait>,
 }
 
-const LIMIT: &str = "limit";
-
 impl TickOutcome {
+    pub(crate) fn waiting(wait: Wait) -> Self {
+        Self {
+            outcome: RunOutcome::Waiting,
+            text: format!("waits for {}", wait.text),
+            failure: None,
+            lost: false,
+            wait: Some(wait),
+        }
+    }
+
     /// Whether the tick was stopped at one of its limits.
     pub(crate) fn exceeded_limit(&self) -> bool {
-        self.outcome == LIMIT
+        self.outcome == RunOutcome::Limit
+    }
+
+    /// Whether the tick has neither succeeded nor failed.
+    pub(crate) fn is_inconclusive(&self) -> bool {
+        self.lost || self.wait.is_some()
     }
 }
 
 /// Classifies the engine's result.
 pub(crate) fn describe(end: &TickEnd) -> TickOutcome {
+    use RunOutcome::{Done, HostError, LeaseLost, Limit, More, Reject, Retry, Trap};
     let (outcome, text, failure) = match end {
-        TickEnd::Done(report) => ("done", report.summary.clone(), None),
-        TickEnd::More(report) => ("more", report.summary.clone(), None),
-        TickEnd::Retry { after, reason } => ("retry", reason.clone(), Some(Failure::Retry(*after))),
-        TickEnd::Reject { reason } => ("reject", reason.clone(), Some(Failure::Reject)),
-        TickEnd::Trap { message } => ("trap", message.clone(), Some(Failure::Fault)),
+        TickEnd::Done(report) => (Done, report.summary.clone(), None),
+        TickEnd::More(report) => (More, report.summary.clone(), None),
+        TickEnd::Retry { after, reason } => (Retry, reason.clone(), Some(Failure::Retry(*after))),
+        TickEnd::Reject { reason } => (Reject, reason.clone(), Some(Failure::Reject)),
+        TickEnd::Trap { message } => (Trap, message.clone(), Some(Failure::Fault)),
         TickEnd::Limit { which, detail } => (
-            LIMIT,
+            Limit,
             format!("limit `{}`: {detail}", which.as_str()),
             Some(Failure::Fault),
         ),
-        TickEnd::LeaseLost => ("lease-lost", "the lease was lost".to_owned(), None),
-        TickEnd::HostError(text) => ("host-error", text.clone(), Some(Failure::Fault)),
+        TickEnd::LeaseLost => (LeaseLost, "the lease was lost".to_owned(), None),
+        TickEnd::HostError(text) => (HostError, text.clone(), Some(Failure::Fault)),
     };
     TickOutcome {
         outcome,
         text,
         failure,
         lost: matches!(end, TickEnd::LeaseLost),
+        wait: None,
     }
 }

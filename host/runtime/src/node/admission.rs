@@ -1,7 +1,6 @@
 //! Keeps a standalone node from leading unless its database and its store are the cluster.
 
-use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Mutex, OnceLock};
 
 use aedile_clock::watch;
 use aedile_log::Log;
@@ -11,6 +10,7 @@ use aedile_state::internal::Mode;
 use crate::model::heartbeat::PresenceReport;
 use crate::model::lock;
 use crate::model::refusal::{Refusal, RefusalKind};
+use crate::standing::address::StoreKnowledge;
 use crate::standing::judge::Verdict;
 use crate::standing::occupancy::Peer;
 
@@ -23,8 +23,8 @@ pub(crate) struct Admission {
     pub(super) since: Mutex<Option<i64>>,
     /// Why the last attempt to decide has failed.
     pub(super) failure: Mutex<Option<String>>,
-    /// Whether the verdict was reached without any answer from the store.
-    pub(super) is_store_unseen: Arc<AtomicBool>,
+    /// What the verdict rests on.
+    pub(super) knowledge: watch::Sender<StoreKnowledge>,
     /// The heartbeat that its first one has replaced.
     pub(super) predecessor: OnceLock<Option<Peer>>,
     /// Its last write of the presence file.
@@ -55,6 +55,12 @@ impl Admission {
             Verdict::Doubtful(refusal) | Verdict::Refused(refusal) => Some(refusal),
             _ => None,
         }
+    }
+
+    /// Whether the node holds back jobs with effects, because its database may be a copy.
+    pub(super) fn may_have_copy(&self, log: &Log) -> bool {
+        let knowledge = *self.knowledge.borrow();
+        self.verdict(log) == Some(Verdict::Unverified) && knowledge.suggests_copy(log)
     }
 
     /// Whether the node may hold a lease.

@@ -1,7 +1,6 @@
 //! Decides about a standalone node's admission, at its start and whenever that may have changed.
 
 use std::convert::Infallible;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
@@ -18,9 +17,11 @@ use crate::model::lineage::Lineage;
 use crate::model::lock;
 use crate::model::refusal::{Refusal, RefusalKind};
 use crate::model::store_record::{self, Record};
+use crate::standing::address::{self, StoreKnowledge};
 use crate::standing::facts::{Asker, Continuity, Facts, NodeFacts};
 use crate::standing::id::{self, Pairing, claim_store};
 use crate::standing::judge::{Upkeep, Verdict, judge};
+use crate::standing::occupancy::Occupancy;
 use crate::standing::presence::{EXPIRY, POLL, Phase};
 use crate::standing::survey::{ANSWER_LIMIT, Depth, Survey, WATCH};
 
@@ -86,6 +87,7 @@ pub(super) async fn follow(context: &NodeContext) -> Infallible {
     };
     loop {
         if Mode::of(&deps.log.view().state).has_picomq_nodes() {
+            (context.admission.knowledge).send_replace(StoreKnowledge::Current);
             return std::future::pending().await;
         }
         let premises = Premises::of(context);
@@ -172,8 +174,9 @@ impl Monitor<'_> {
             )
         };
         *lock(&admission.failure) = decided.as_ref().err().map(describe);
+        let knowledge = *admission.knowledge.borrow();
         match decided {
-            Ok(Verdict::Unverified) if admission.is_store_unseen.load(Ordering::Relaxed) => WATCH,
+            Ok(Verdict::Unverified) if knowledge == StoreKnowledge::Unseen => WATCH,
             Ok(Verdict::Active(_) | Verdict::Unverified | Verdict::Rehearsal) => POLL,
             Ok(Verdict::Plausible(_) | Verdict::Doubtful(_)) => WATCH,
             Ok(Verdict::Refused(_)) => REFUSED_POLL,
@@ -188,7 +191,7 @@ impl Monitor<'_> {
         let context = self.context;
         let (admission, log) = (&context.admission, &context.deps.log);
         let premises = Premises::of(context);
-        let reloaded = premises.reloads;
+        let (reloaded, has_diverged) = (premises.reloads, premises.has_diverged);
         let is_compared = self.compared.as_ref() == Some(&premises);
         let depth = if is_compared {
             Depth::Routine
@@ -227,11 +230,20 @@ impl Monitor<'_> {
         } else if facts.continuity == Continuity::Continues {
             (self.compared, self.highest_serial) = (Some(premises), 0);
         }
-        // After a refusal the flag stays as it is, for the term that is about to end.
-        if facts.outage.is_some() && admission.verdict(log).is_none() {
-            admission.is_store_unseen.store(true, Ordering::Relaxed);
-        } else if facts.outage.is_none() && is_admitted {
-            admission.is_store_unseen.store(false, Ordering::Relaxed);
+        let compared = self.compared.as_ref();
+        let has_agreed = compared.is_some_and(|compared| compared.reloads == reloaded);
+        let earlier = *admission.knowledge.borrow();
+        let knowledge = match facts.outage {
+            Some(_) if admission.verdict(log).is_none() => StoreKnowledge::Unseen,
+            Some(_) if has_agreed && !has_diverged => StoreKnowledge::Remembered,
+            None if has_agreed => StoreKnowledge::Current,
+            None if is_admitted => StoreKnowledge::Uncompared,
+            // A refusal changes nothing for the term that is about to end.
+            _ => earlier,
+        };
+        if knowledge != earlier {
+            admission.knowledge.send_replace(knowledge);
+            context.plugins.health.notify_changed();
         }
         let decision = Some((verdict.clone(), reloaded));
         if *admission.decision.borrow() != decision {
@@ -293,6 +305,10 @@ impl Monitor<'_> {
             }
             record.locations.push(location);
             id::record(log, vec![record.replace()]).await?;
+        }
+        let has_other_nodes = facts.occupancy != Occupancy::Idle;
+        if let Some(note) = address::note(&log.view().state, &facts.addresses, has_other_nodes) {
+            id::record(log, vec![note]).await?;
         }
         if presence::is_due(facts) {
             let last = facts.sighting.as_ref().map(|it| &it.presence.report);

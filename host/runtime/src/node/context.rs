@@ -175,7 +175,7 @@ impl NodeContext {
             plugins: Box::new(self.plugins.set.subscribe()),
         };
         let trust = StoreTrust::new(self.deps.options.confirm_empty_store)
-            .unless(self.admission.is_store_unseen.clone());
+            .following(self.admission.knowledge.subscribe());
         let guards = Guards::new(
             backend,
             self.deferred.clone(),

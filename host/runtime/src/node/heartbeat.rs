@@ -15,6 +15,7 @@ use crate::model::error::chain;
 use crate::model::heartbeat::{Heartbeat, Permissions};
 use crate::model::status::{PluginState, Role, Status, StopFile, WantedState};
 use crate::model::timetable::zone_rules;
+use crate::model::wait::WaitCause;
 use crate::node::activity_row::ActivityRow;
 use crate::node::context::NodeContext;
 use crate::node::row_name::RowName;
@@ -60,6 +61,8 @@ struct Summary {
     store_suspect: Option<String>,
     backup_fails: bool,
     truncation_fails: bool,
+    waits: Vec<(String, WaitCause)>,
+    may_have_copy: bool,
     listings: Listings,
 }
 
@@ -284,6 +287,8 @@ pub(super) fn compose(context: &NodeContext, status: Status) -> Heartbeat {
         activity: context.plugins.health.activities.report(),
         permissions: permissions.collect(),
         canary_errors: Some(context.plugins.health.canary_errors()),
+        waits: context.plugins.health.waits(),
+        may_have_copy: context.admission.may_have_copy(&deps.log),
         zone_rules: Some(zone_rules().to_owned()),
         standalone: Mode::of(&deps.log.view().state).is_reported_as_standalone(),
         refusal: context.admission.refusal(&deps.log),
@@ -322,7 +327,10 @@ fn summarize(context: &NodeContext, status: &Status) -> Summary {
     });
     let named = status.named_leases.iter();
     let named = named.map(|lease| (lease.name.clone(), lease.role, lease.epoch));
+    let waits = context.plugins.health.waits().into_iter();
     Summary {
+        waits: waits.map(|(plugin, wait)| (plugin, wait.cause)).collect(),
+        may_have_copy: context.admission.may_have_copy(&context.deps.log),
         role: status.role,
         ineligible_reason: (status.role == Role::Ineligible).then(|| status.detail.clone()),
         epoch: status.epoch,

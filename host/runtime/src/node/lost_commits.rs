@@ -16,7 +16,7 @@ use crate::control::requested::finish::KeyWriter as _;
 use crate::control::rollback::AUTOMATIC_AUTHOR;
 use crate::control::write::{WriteOptions, write_revision};
 use crate::control::{self, Action, ControlError, ModuleRef, Record, WriteOutcome};
-use crate::standing::lost_commits::{Decision, Former, consequences};
+use crate::standing::lost_commits::{Decision, Former, consequences, lost_successes};
 
 /// How many actions a loss's record names, and how many the reason of a wait does.
 const MAX_RECORDED: usize = 20;
@@ -86,7 +86,11 @@ async fn record(context: &NodeContext, log: &Log, loss: &Loss) -> Result<(), Con
         actions: actions.iter().take(MAX_RECORDED).cloned().collect(),
     };
     let mut writes = found.repairs;
-    writes.extend(record.store(&log.view().state, loss.noticed.0));
+    let current = &log.view().state;
+    for run in lost_successes(commands(state, lost), current, record.at_ms) {
+        writes.extend(run.store(current));
+    }
+    writes.extend(record.store(current, loss.noticed.0));
     log.write(writes).await?;
     tracing::warn!(
         rows = record.rows,

@@ -83,7 +83,7 @@ pub(super) async fn before_stop(term: &TermContext, set: &PluginSet) {
     }
     let writing = Box::pin(term.capabilities.archive.write(&term.guards, false));
     let problem = match term.clock.timeout(STOP_LIMIT, writing).await {
-        Ok(Ok(archive)) => archive.problem,
+        Ok(Ok(backup)) => backup.archive.problem,
         Ok(Err(BackendError::Unavailable(reason))) => Some(reason),
         Ok(Err(BackendError::LeaseLost)) => Some("the lease was lost".to_owned()),
         Err(elapsed) => Some(elapsed.to_string()),

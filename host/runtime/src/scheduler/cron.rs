@@ -58,9 +58,26 @@ pub(crate) fn next(cron: &Cron, done: UnixMillis, now: UnixMillis) -> Option<Nex
     })
 }
 
+/// The time of the run that stands for the cron times from `first` up to `now`. Those that are past
+/// their deadline come first, and are missed together.
+pub(super) fn due(
+    cron: &Cron,
+    first: UnixMillis,
+    now: UnixMillis,
+    deadline: Option<Duration>,
+) -> UnixMillis {
+    let deadline_ms = deadline.and_then(|deadline| i64::try_from(deadline.as_millis()).ok());
+    let cutoff = deadline_ms.map(|deadline| UnixMillis(now.0.saturating_sub(deadline)));
+    latest(
+        cron,
+        first,
+        cutoff.filter(|cutoff| first <= *cutoff).unwrap_or(now),
+    )
+}
+
 /// The latest cron time up to `now`, given that `first` is one. A binary search keeps a long outage
 /// cheap.
-pub(super) fn latest(cron: &Cron, first: UnixMillis, now: UnixMillis) -> UnixMillis {
+fn latest(cron: &Cron, first: UnixMillis, now: UnixMillis) -> UnixMillis {
     let (mut found, mut bound) = (first, now);
     while let Some(next) = cron.after(found).filter(|next| *next <= bound) {
         let middle = UnixMillis(next.0.midpoint(bound.0));
@@ -282,6 +299,15 @@ mod tests {
         ] {
             let cron = Cron::parse(text).expect("an expression");
             assert_eq!(latest(&cron, ms(0), ms(now)), ms(expected), "{text}");
+        }
+    }
+
+    #[test]
+    fn times_past_their_deadline_come_before_the_latest() {
+        let cron = Cron::parse("*/10 * * * * *").expect("an expression");
+        for (now, deadline, expected) in [(21, 8, 10), (29, 8, 20), (21, 21, 0), (21, 22, 20)] {
+            let deadline = Some(Duration::from_secs(deadline));
+            assert_eq!(due(&cron, ms(0), ms(now), deadline), ms(expected));
         }
     }
 

@@ -46,7 +46,7 @@ impl CustomMetrics {
             };
             self.samples.insert(key.clone(), sample);
         }
-        if !result.more && result.end.failure.is_none() && !result.end.lost {
+        if !result.more && result.end.failure.is_none() && !result.end.is_inconclusive() {
             // Otherwise the gauge of a deleted stream, say, would be exported forever.
             let previous = std::mem::replace(&mut self.completed, self.ticks);
             self.samples

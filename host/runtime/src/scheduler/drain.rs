@@ -119,7 +119,10 @@ pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
                     }
                     TickStatus::Finished | TickStatus::More(_) => break,
                     TickStatus::Interrupted => return Err(BackendError::LeaseLost),
-                    TickStatus::Retry(_) | TickStatus::Failed | TickStatus::NotStarted => {
+                    TickStatus::Retry(_)
+                    | TickStatus::Failed
+                    | TickStatus::NotStarted
+                    | TickStatus::Waiting => {
                         result.failure = Some(ticked.end.text);
                         break;
                     }

@@ -23,6 +23,7 @@ use crate::model::schedule::{CircuitBreaker, FailurePolicy};
 use crate::model::settings::PluginSettings;
 use crate::model::status::{LastTick, PluginState, PluginStatus, WantedState};
 use crate::model::trigger::RunTrigger;
+use crate::model::wait::Wait;
 use crate::source::{LoadedPlugin, PluginSet};
 
 /// Runs kept in memory.
@@ -43,6 +44,8 @@ struct Entry {
     next: Option<(BootInstant, i64)>,
     /// The version whose tick is in progress.
     running: Option<Arc<LoadedPlugin>>,
+    /// What its due run waits for.
+    wait: Option<Wait>,
     last: Option<LastTick>,
     ticks: u64,
     failed: u64,
@@ -295,6 +298,20 @@ impl PluginHealthRegistry {
         changed
     }
 
+    pub(super) fn set_wait(&self, name: &str, wait: Option<Wait>) {
+        if let Some(entry) = self.entries().get_mut(name) {
+            entry.wait = wait;
+        }
+        self.notify_changed();
+    }
+
+    /// What due runs wait for, by plugin.
+    pub(crate) fn waits(&self) -> BTreeMap<String, Wait> {
+        (self.entries().iter())
+            .filter_map(|(name, entry)| Some((name.clone(), entry.wait.clone()?)))
+            .collect()
+    }
+
     /// Why canaries fail or wait, by plugin.
     pub(crate) fn canary_errors(&self) -> BTreeMap<String, String> {
         (self.entries().iter())
@@ -312,6 +329,7 @@ impl PluginHealthRegistry {
         for (_, entry) in entries.iter_mut().filter(|(name, _)| !others(name)) {
             entry.running = None;
             entry.next = None;
+            entry.wait = None;
         }
         drop(entries);
         self.notify_changed();
@@ -439,7 +457,9 @@ impl PluginHealthRegistry {
 
 /// Whether a tick counts towards the plugin's circuit breaker. The rejection of an input is no fault.
 fn shows_health(loaded: &LoadedPlugin, ticked: &TickResult) -> bool {
-    health_report::counts(loaded, ticked.had_input) && !ticked.end.lost && !ticked.rejects_input()
+    health_report::counts(loaded, ticked.had_input)
+        && !ticked.end.is_inconclusive()
+        && !ticked.rejects_input()
 }
 
 impl Entry {
@@ -483,7 +503,7 @@ impl Entry {
         self.last = Some(LastTick {
             started: ticked.started.0,
             took_ms: u64::try_from(ticked.took.as_millis()).unwrap_or(u64::MAX),
-            outcome: ticked.end.outcome.to_owned(),
+            outcome: ticked.end.outcome.to_string(),
             summary: ticked.end.text.clone(),
             cpu_ms: u64::try_from(ticked.usage.cpu.as_millis()).unwrap_or(u64::MAX),
             peak_memory: ticked.peak_memory as u64,

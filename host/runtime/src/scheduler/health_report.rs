@@ -10,9 +10,10 @@ use crate::capability::health::LedJob;
 use crate::control::job_health::ALERT_DELAY;
 use crate::control::job_health::facts::{Attempt, Event, RunResult, Sequel, Tick};
 use crate::model::elapsed;
-use crate::model::run_id::RunIdentity;
+use crate::model::outcome::RunOutcome;
 use crate::model::timetable::Timetable;
 use crate::model::trigger::{Items, RunTrigger};
+use crate::model::wait::Wait;
 use crate::source::LoadedPlugin;
 
 /// Reports on one job during one term.
@@ -61,7 +62,13 @@ impl HealthReporter {
         self.job.while_ticking(tick).await
     }
 
-    /// Reports the end of such a tick.
+    /// Reports what a due run waits for, if anything.
+    pub(super) fn waiting(&self, wait: Option<&Wait>) {
+        self.job
+            .note(Event::Waiting(wait.map(|wait| wait.text.clone())));
+    }
+
+    /// Reports the end of a tick that [counts].
     pub(super) async fn ticked(&self, loaded: &LoadedPlugin, ticked: &TickResult) {
         let status = ticked.status();
         let ends_run = match ticked.trigger {
@@ -71,7 +78,7 @@ impl HealthReporter {
         let is_stalled = status == TickStatus::More(Work::None) && !ends_run && ticked.failed == 0;
         let took_ms = u64::try_from(ticked.took.as_millis()).unwrap_or(u64::MAX);
         let started = self.job.cache.now().saturating_sub_unsigned(took_ms);
-        let result = RunResult::of_outcome(ticked.end.outcome, started, took_ms);
+        let result = RunResult::of_outcome(ticked.end.outcome.as_str(), started, took_ms);
         let Some(result) = result.filter(|_| status != TickStatus::Interrupted && !is_stalled)
         else {
             return;
@@ -101,17 +108,17 @@ impl HealthReporter {
     pub(super) async fn given_up(
         &self,
         loaded: &LoadedPlugin,
-        run: Option<&RunIdentity>,
-        outcome: &str,
+        run: Option<&str>,
+        outcome: RunOutcome,
         reason: String,
     ) {
         let result = RunResult {
             started: self.job.cache.now(),
-            outcome: outcome.to_owned(),
+            outcome: outcome.to_string(),
             ..RunResult::default()
         };
         let attempt = self.attempt(loaded, result, reason);
-        let run = run.map(|run| run.id.clone());
+        let run = run.map(str::to_owned);
         self.job.note(Event::Ticked(Tick {
             attempt,
             run,
@@ -127,8 +134,8 @@ impl HealthReporter {
     }
 
     /// The error of this run's latest attempt, under any leader.
-    pub(super) fn last_error(&self, run: Option<&RunIdentity>) -> Option<String> {
-        self.job.facts()?.error_of(&run?.id).map(str::to_owned)
+    pub(super) fn last_error(&self, run: Option<&str>) -> Option<String> {
+        self.job.facts()?.error_of(run?).map(str::to_owned)
     }
 
     pub(super) async fn flush(&self) {

@@ -11,7 +11,7 @@ pub(crate) fn tick(loaded: &LoadedPlugin, ticked: &TickResult) {
     let of = |more: &[(&'static str, &'static str)]| labels(name, &version, more);
     metrics::counter!(
         "aedile_plugin_ticks_total",
-        of(&[("outcome", ticked.end.outcome)])
+        of(&[("outcome", ticked.end.outcome.as_str())])
     )
     .increment(1);
     metrics::histogram!("aedile_plugin_tick_duration_seconds", of(&[])).record(ticked.took);

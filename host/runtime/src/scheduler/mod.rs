@@ -36,6 +36,7 @@ mod step_down;
 mod term;
 mod tick;
 mod unsaved;
+mod waiting;
 mod wakeups;
 
 pub(crate) use drain::{PluginPass, Ticker, drain, left_over};

@@ -13,6 +13,7 @@ use super::policy::attempts::{Attempts, Event};
 use super::unsaved::Unsaved;
 use crate::control;
 pub(super) use crate::control::resumable::open_run_key as key;
+use crate::control::unsettled::{Doubt, UnsettledRun};
 use crate::model::elapsed;
 use crate::model::run_id::RunIdentity;
 use crate::model::timetable::Timetable;
@@ -38,6 +39,9 @@ pub(super) struct OpenRun {
     pub(super) attempt: Option<u64>,
     pub(super) last_tick: Option<LastTick>,
     pub(super) delay: Option<Delay>,
+    /// Whether any of its ticks may have committed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) may_have_committed: bool,
 }
 
 /// The latest tick of a run.
@@ -104,6 +108,7 @@ impl OpenRun {
             attempt: None,
             last_tick: None,
             delay: None,
+            may_have_committed: false,
         }
     }
 
@@ -125,6 +130,7 @@ impl OpenRun {
                 Event::Failed(Duration::ZERO)
             };
             run.apply(event, loaded, started);
+            run.may_have_committed |= loaded.can_commit();
         }
         Some(run)
     }
@@ -135,6 +141,17 @@ impl OpenRun {
             // Strings and numbers always serialize.
             value: serde_json::to_vec(self).unwrap_or_default(),
         }
+    }
+
+    /// The commands that record it as unsettled, if it ends now and may have committed.
+    pub(super) fn unsettle(&self, state: &State, plugin: &str, now: UnixMillis) -> Vec<Command> {
+        if !self.may_have_committed {
+            return Vec::new();
+        }
+        let identity = self.identity.clone();
+        let mut run = UnsettledRun::new(state, plugin, identity, Doubt::MayHaveCommitted, now.0);
+        run.revision = self.revision;
+        run.store(state)
     }
 
     pub(super) fn cron_time(&self) -> Option<UnixMillis> {
@@ -155,6 +172,11 @@ impl OpenRun {
             && !control::read::is_removed_since(state, loaded.name(), self.revision)
     }
 
+    /// Whether a later cron time must not take its place.
+    pub(super) fn has_begun(&self) -> bool {
+        self.is_read || self.attempts.has_begun()
+    }
+
     /// Whether the run must be seen to its end under its own id, even after a disable.
     pub(super) fn is_tracked(&self, loaded: &LoadedPlugin) -> bool {
         self.is_read || (self.attempts.has_begun() && !loaded.run_limits.is_empty())
@@ -163,7 +185,9 @@ impl OpenRun {
     /// Whether the next leader would act differently on the two.
     pub(super) fn differs_from(&self, other: &Self) -> bool {
         let essence = |run: &Self| (run.is_read, run.attempts, run.attempt, run.delay);
-        self.identity != other.identity || essence(self) != essence(other)
+        self.identity != other.identity
+            || self.may_have_committed != other.may_have_committed
+            || essence(self) != essence(other)
     }
 
     /// Applies the end of a tick, at `ended`.

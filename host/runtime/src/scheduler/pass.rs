@@ -9,6 +9,7 @@ use super::drain::{MAX_UNSEEN_TICKS, Ticker, drain};
 use super::policy::Queue;
 use super::request_sweep::Sweep;
 use super::runner::{Leader, Runner};
+use super::status::TickStatus;
 use super::{TickResult, ownership};
 use crate::backend::BackendError;
 use crate::control::requested::queue::runnable_runs;
@@ -83,7 +84,10 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
                 if ticked.end.lost {
                     return Err(BackendError::LeaseLost);
                 }
-                if !ticked.had_input && ticked.noted.has_acted_outside() {
+                if ticked.status() == TickStatus::Waiting {
+                    break;
+                }
+                if !ticked.had_input && !ticked.is_retry && ticked.noted.has_acted_outside() {
                     self.acted.insert(name.to_owned());
                 }
             }
@@ -129,6 +133,11 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
         self.ticks += 1;
         let reason = match ticked.end.failure {
             Some(_) if trigger == RunTrigger::Request => Some(ticked.end.text.clone()),
+            None if trigger == RunTrigger::Request && ticked.end.wait.is_some() => {
+                Some(ticked.end.text.clone())
+            }
+            // A pass only warns of a backup that has failed.
+            None if ticked.noted.failed_backup.is_some() => None,
             _ => ended.into_iter().find_map(|request| request.reason),
         };
         if let Some(reason) = reason {

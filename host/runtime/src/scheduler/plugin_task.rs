@@ -9,6 +9,7 @@ use aedile_clock::{BootInstant, Mutant, mutant, watch};
 use aedile_engine::Grant;
 use aedile_log::View;
 use aedile_state::State;
+use futures_util::future::OptionFuture;
 use tokio_util::sync::CancellationToken;
 
 use super::backoff::BackoffWatch;
@@ -23,6 +24,7 @@ use super::requests::is_being_replaced;
 use super::runner::Runner;
 use super::status::TickStatus;
 use super::term::GRACE;
+use super::waiting::Waiting;
 use super::wakeups::Alarm;
 use super::{TermContext, TickResult, ownership, rollout};
 use crate::backend::{Backend as _, ClockJump};
@@ -30,6 +32,7 @@ use crate::control::SHARED_LEASE;
 use crate::control::rollback::is_withdrawn;
 use crate::control::stop_file::StopList;
 use crate::control::unchanged::equivalent_revisions;
+use crate::control::unsettled::retry_advice;
 use crate::model::lineage;
 use crate::model::timetable::Timetable;
 use crate::model::trigger::RunTrigger;
@@ -96,6 +99,9 @@ pub(super) async fn run_plugin(
         set,
     };
     watched.run(task.run(&watched)).await;
+    if task.runner.waiting.take().is_some() {
+        term.health.set_wait(&task.name, None);
+    }
     // The job's next leader starts from what is stored.
     if backend.authority().is_some() {
         task.runner.health.flush().await;
@@ -154,21 +160,29 @@ impl PluginTask {
             }
             let inputs = self.inputs(loaded, &set).await;
             self.report_next_run(policy, &inputs);
-            match policy.next(&inputs, self.term.clock.boot()) {
+            let next = policy.next(&inputs, self.term.clock.boot());
+            if matches!(
+                next,
+                Next::Wait(_) | Next::Canary | Next::CanaryAsScheduledRun
+            ) {
+                self.runner.stop_waiting();
+            }
+            match next {
                 Next::Wait(until) => {
                     // The set keeps the modules of all plugins in memory.
                     drop(set);
                     policy.idled();
-                    self.wait(until, decisions.as_ref()).await?;
-                    if !self.schedule.is_saved() {
-                        self.schedule.save(loaded).await;
-                    }
+                    self.wait(loaded, until, decisions.as_ref()).await?;
+                }
+                Next::Postpone(until) => {
+                    drop(set);
+                    self.wait(loaded, Some(until), decisions.as_ref()).await?;
                 }
                 Next::ReadSchedule => policy.set_due(self.schedule.read(loaded).await),
                 Next::GiveUp => self.give_up(policy, loaded).await,
                 Next::Canary => self.canary_tick(policy, loaded).await,
                 Next::CanaryAsScheduledRun => self.canary_run(policy, loaded).await,
-                next @ (Next::Tick(trigger) | Next::CanaryAndTick(trigger)) => {
+                Next::Tick(trigger) | Next::CanaryAndTick(trigger) => {
                     let trigger = match trigger {
                         Trigger::Schedule => Some(trigger),
                         _ => self.runner.claim(loaded, &set).await,
@@ -279,29 +293,40 @@ impl PluginTask {
 
     /// Ends the scheduled run, which has reached one of its limits.
     async fn give_up(&mut self, policy: &mut Policy, loaded: &LoadedPlugin) {
-        let run = self.schedule.identity().cloned();
+        let run = self.schedule.open_run().cloned();
         let Some((run, (ending, _))) = run.zip(self.schedule.ending(loaded)) else {
             return;
         };
         let (plugin, reason, health) = (&self.name, ending.reason(), &self.runner.health);
         let error = self.term.health.run_ended(plugin);
-        let cause = match (ending, error.or_else(|| health.last_error(Some(&run)))) {
+        let run_id = &run.identity.id;
+        let cause = match (ending, error.or_else(|| health.last_error(Some(run_id)))) {
+            _ if let Some(Waiting { wait, .. }) = &self.runner.waiting
+                && ending != Ending::Exhausted =>
+            {
+                format!(" (it waited for {})", wait.text)
+            }
             (Ending::Missed, _) => String::new(),
             // An earlier leader may have come to this end, too late to record it.
-            (_, Some(error)) if !error.starts_with(reason) => format!(" ({error})"),
+            (_, Some(error)) if !error.contains(reason) => format!(" ({error})"),
+            _ if run.may_have_committed => String::new(),
             _ => ", but may have done some of its work".to_owned(),
         };
-        let summary =
-            format!("{reason}{cause}; to run the job now, use `aedile plugin run {plugin}`");
+        let summary = if run.may_have_committed {
+            // The command comes first, because notifications shorten a reason.
+            format!("{}: {reason}{cause}", retry_advice(run_id))
+        } else {
+            format!("{reason}{cause}; to run the job now, use `aedile plugin run {plugin}`")
+        };
         health
-            .given_up(loaded, Some(&run), ending.outcome(), summary.clone())
+            .given_up(loaded, Some(run_id), ending.outcome(), summary.clone())
             .await;
         policy.set_due(self.schedule.give_up(loaded, ending).await);
         if !self.schedule.is_saved() && self.term.guards.authority().is_err() {
             // The next leader comes to the same end, and records it.
             return;
         }
-        tracing::error!(plugin, run_id = run.id, "{summary}");
+        tracing::error!(plugin, run_id, "{summary}");
         let history = self.runner.history();
         history
             .given_up(loaded, run, ending.outcome(), summary)
@@ -332,12 +357,14 @@ impl PluginTask {
             backoff: self.backoff.end().max(self.schedule.retry_at()),
             is_held,
             run_ends: self.schedule.ending(loaded).map(|(_, time)| time),
+            wait_ends: self.runner.waiting.as_ref().map(Waiting::ends),
         }
     }
 
     /// Waits until `until`, or until an input may have changed. Returns `None` if the task must end.
     async fn wait(
         &mut self,
+        loaded: &LoadedPlugin,
         until: Option<BootInstant>,
         decisions: Option<&DecisionWatch>,
     ) -> Option<()> {
@@ -347,14 +374,20 @@ impl PluginTask {
             .into_iter()
             .chain(next_save)
             .fold(now + IDLE_WAKEUP, Ord::min);
+        let granted = OptionFuture::from(self.runner.waiting.as_mut().map(Waiting::granted));
         tokio::select! {
             biased;
-            () = self.stop.cancelled() => None,
-            changed = self.stops.changed() => changed.ok(),
-            () = self.alarm.wait(deadline) => Some(()),
+            () = self.stop.cancelled() => return None,
+            changed = self.stops.changed() => changed.ok()?,
+            Some(()) = granted => {}
+            () = self.alarm.wait(deadline) => {}
             // Any row can make a backup due.
-            () = self.views.another(), if decisions.is_some() => Some(()),
+            () = self.views.another(), if decisions.is_some() => {}
         }
+        if !self.schedule.is_saved() {
+            self.schedule.save(loaded).await;
+        }
+        Some(())
     }
 
     /// Runs a live tick and applies its result. Returns `None` if it ended with the term.
@@ -385,7 +418,7 @@ impl PluginTask {
         }
         tracing::debug!(
             plugin = self.name,
-            outcome = ticked.end.outcome,
+            outcome = ticked.end.outcome.as_str(),
             took_us = ticked.took.as_micros() as u64,
             "tick finished"
         );
@@ -493,10 +526,10 @@ fn has_same_live_version(one: &LoadedPlugin, other: &LoadedPlugin) -> bool {
         && one.run_limits == other.run_limits
 }
 
-/// How long a tick of the live version or its canary can take.
+/// How long a tick of the live version or its canary can take, with its waits.
 fn longest_tick(loaded: &LoadedPlugin) -> Duration {
     let longest =
-        |loaded: &LoadedPlugin| loaded.settings.limits.wall + loaded.settings.limits.grace;
+        |loaded: &LoadedPlugin| 2 * loaded.settings.limits.wall + loaded.settings.limits.grace;
     let canary = loaded.canary.as_ref();
     longest(loaded).max(canary.map_or(Duration::ZERO, |canary| longest(&canary.loaded)))
 }

@@ -8,6 +8,7 @@
 //! 5. No scheduled tick comes between the ticks of a request's attempt, because a plugin may keep
 //!    one position for whatever run is in progress.
 //! 6. A run that has reached one of its [limits](attempts) is given up before anything else starts.
+//! 7. While a run waits for a connection, its key or the store, nothing of its plugin ticks.
 //!
 //! `tests/model` explores the first five rules exhaustively.
 
@@ -35,7 +36,7 @@ pub enum Trigger {
     Schedule,
     /// A request without an input, which does the same work as a scheduled run.
     Request,
-    /// A request that cannot stand in for one, because it has an input or has read another run id.
+    /// A request that cannot stand in for one, because it has an input or another run id.
     RequestWithInput,
 }
 
@@ -104,6 +105,8 @@ pub struct Inputs {
     pub is_held: bool,
     /// When the scheduled run reaches one of its limits.
     pub run_ends: Option<BootInstant>,
+    /// When to tick again, if the last tick has ended in a wait.
+    pub wait_ends: Option<BootInstant>,
 }
 
 /// What to do now.
@@ -121,6 +124,8 @@ pub enum Next {
     ReadSchedule,
     /// Record the scheduled run as failed or missed.
     GiveUp,
+    /// A tick is due, but would meet the same wait. Decide again at this time, or once that ends.
+    Postpone(BootInstant),
     /// Wait until this time, or until an input changes.
     Wait(Option<BootInstant>),
 }
@@ -236,6 +241,12 @@ impl Policy {
         let canary = self.canary_time(inputs);
         match trigger {
             Some(_) if self.versions == LoadedVersions::CanaryOnly => Next::CanaryAsScheduledRun,
+            // The canary has mirrored the first tick, and would queue behind this one's connection.
+            Some(trigger) if has_come(inputs.wait_ends) => Next::Tick(trigger),
+            Some(_) if let Some(end) = inputs.wait_ends => {
+                let times = [self.recheck_time(), run_ends];
+                Next::Postpone(times.into_iter().flatten().fold(end, Ord::min))
+            }
             Some(trigger) if has_come(canary) || self.is_mirrored(trigger) => {
                 Next::CanaryAndTick(trigger)
             }

@@ -50,7 +50,7 @@ impl Probation {
             self.items = items;
         }
         match ticked.end.failure {
-            None if ticked.end.lost => Verdict::Undecided,
+            None if ticked.end.is_inconclusive() => Verdict::Undecided,
             // As with `retry`, the cause is more often a service than the version.
             None if items.all_failed() => {
                 self.failures = 0;

@@ -126,9 +126,10 @@ impl RecordedSchedule {
                 run.is_read || run.last_started() > last.filter(|time| *time <= now)
             }
         };
-        let has_begun = |run: &OpenRun| run.is_read || run.attempts.has_begun();
-        self.run
-            .take_if(|run| !(has_begun(run) && run.belongs_to(state, loaded) && is_owed(run)));
+        if let Some(run) = self.run.take_if(|run| !run.belongs_to(state, loaded)) {
+            self.unsaved.extend(run.unsettle(state, name, now));
+        }
+        self.run.take_if(|run| !(run.has_begun() && is_owed(run)));
         let is_unchanged = |run: &&OpenRun| {
             (run.last_tick.as_ref())
                 .is_some_and(|tick| last_run::is_version(state, loaded, &tick.version))
@@ -214,21 +215,26 @@ impl RecordedSchedule {
         })
     }
 
-    /// Opens a run for the latest cron time that has come by `at`, unless one has begun.
+    /// Opens a run for the cron times that have come by `at`, unless one has begun.
     pub(super) fn open_due_run(&mut self, loaded: &LoadedPlugin, at: BootInstant) {
         let now = self.time_at(at);
         let (Timetable::Cron(cron), Some(slot)) = (&loaded.timetable, self.slot) else {
             return;
         };
-        if slot > now
-            || self
-                .run
-                .as_ref()
-                .is_some_and(|run| run.attempts.has_begun())
-        {
+        if slot > now || self.run.as_ref().is_some_and(OpenRun::has_begun) {
             return;
         }
-        let (time, backend) = (cron::latest(cron, slot, now), &self.guards.backend);
+        let open = self.run.as_ref().and_then(OpenRun::cron_time);
+        let time = cron::due(
+            cron,
+            open.unwrap_or(slot),
+            now,
+            loaded.run_limits.deadline(),
+        );
+        if open == Some(time) {
+            return;
+        }
+        let backend = &self.guards.backend;
         let state = &backend.latest().state;
         let identity = match cluster_id::read(state) {
             Some(cluster) => RunIdentity::of_cron_time(cluster, loaded.name(), time),

@@ -24,7 +24,7 @@ use crate::control::requested::queue::{self, Claim, Pending};
 use crate::control::requested::{RequestedRun, RunState};
 use crate::control::{self, ControlError, SHARED_LEASE};
 use crate::guard::Guards;
-use crate::host::run::IdUse;
+use crate::host::run::{IdUse, RetryGuard};
 use crate::model::elapsed;
 use crate::model::run_id::RunIdentity;
 use crate::model::runs::Run;
@@ -53,14 +53,17 @@ pub(super) const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct Requests {
     owner: QueueOwner,
     plugin: String,
-    /// One request with an input, or any number without.
+    /// One retry or request with an input, or any number of others.
     serving: Vec<Pending>,
     /// The last retry time that was waited for, by the database's clock and by this node's.
     backoff: Option<(i64, BootInstant)>,
     /// The ticks in a row that could not start.
     not_started: u32,
-    /// The last request that has used all its attempts, until that is reported.
-    pub(super) exhausted: Option<RequestedRun>,
+    /// Whether the current attempt has had a tick that reported more work.
+    is_mid_attempt: bool,
+    /// The last request that has used all its attempts, or has failed but may have committed, until
+    /// that is reported.
+    pub(super) given_up: Option<RequestedRun>,
 }
 
 /// The term of a node or of a single pass, as far as the queues need it.
@@ -123,7 +126,8 @@ impl Requests {
             serving: Vec::new(),
             backoff: None,
             not_started: 0,
-            exhausted: None,
+            is_mid_attempt: false,
+            given_up: None,
         }
     }
 
@@ -153,6 +157,17 @@ impl Requests {
         Some(known.unwrap_or_else(|| RunIdentity::of_request(&oldest.key)))
     }
 
+    pub(super) fn retry_guard(&self) -> RetryGuard {
+        let guard = self.serving.first().and_then(|Pending { stored, .. }| {
+            let run = stored.retry.as_ref()?;
+            Some(RetryGuard {
+                age: run.began.map(|began| elapsed(began, stored.at_ms)),
+                needs_key: run.needs_key,
+            })
+        });
+        guard.unwrap_or_default()
+    }
+
     /// The writes after which the current run's requests keep this identity.
     pub(super) fn pin(&self, identity: &RunIdentity) -> impl Iterator<Item = Command> {
         let lacking = (self.serving.iter())
@@ -167,6 +182,7 @@ impl Requests {
     pub(super) fn attribute(&self, ticked: &mut TickResult) {
         ticked.had_input = self.input().is_some();
         for request in &self.serving {
+            ticked.is_retry |= request.stored.retry.is_some();
             ticked.asked.push(request.stored.who.clone());
             ticked.requests.push(request.id.clone());
         }
@@ -197,6 +213,11 @@ impl Requests {
         let mut next = self.next(loaded, set);
         if self.serving.is_empty() && self.pause(&next).await.is_some() {
             return None;
+        }
+        self.is_mid_attempt &= self.is_serving();
+        for Pending { progress, .. } in &mut next {
+            // The term that has left its claim could not record how its tick ended.
+            progress.may_have_committed |= progress.claim.is_some() && loaded.can_commit();
         }
         self.end_exhausted(&mut next).await;
         let mut merged = self.serving.iter().chain(&next);
@@ -294,7 +315,11 @@ impl Requests {
         for Pending { progress, .. } in &mut self.serving {
             has_news |= progress.unsuccessful > 0 || (progress.items.done == 0 && ticked.done > 0);
             progress.items.add(ticked.items());
-            if ticked.id_use == IdUse::Read {
+            let may_have_committed = ticked.noted.may_have_committed();
+            has_news |= may_have_committed && !progress.may_have_committed;
+            progress.may_have_committed |= may_have_committed;
+            let ends = matches!(settlement, Settlement::Complete | Settlement::Fail);
+            if ticked.id_use == IdUse::Read || ends {
                 progress.run.clone_from(&ticked.run);
             }
             if run.is_some() {
@@ -305,6 +330,7 @@ impl Requests {
             Settlement::Postpone => self.not_started.saturating_add(1),
             _ => 0,
         };
+        self.is_mid_attempt |= settlement == Settlement::Continue;
         match settlement {
             _ if self.serving.is_empty() => {}
             Settlement::Continue if has_news => {
@@ -328,6 +354,14 @@ impl Requests {
                 }
                 self.release().await;
             }
+            // No other run may come between the ticks of an attempt.
+            Settlement::Wait if self.is_mid_attempt => {}
+            Settlement::Wait => {
+                for Pending { progress, .. } in &mut self.serving {
+                    progress.attempts = progress.attempts.saturating_sub(1);
+                }
+                self.release().await;
+            }
             Settlement::Requeue => self.release().await,
         }
         Vec::new()
@@ -337,6 +371,7 @@ impl Requests {
     async fn end(&mut self, outcome: impl Fn(&Pending) -> RequestedRun) -> Vec<RequestedRun> {
         let served = std::mem::take(&mut self.serving);
         let outcomes: Vec<_> = served.iter().map(outcome).collect();
+        self.given_up = outcomes.iter().find(|run| run.may_have_committed).cloned();
         if !self.decide(outcomes.clone()).await {
             self.report_interruption(&served).await;
         }
@@ -347,7 +382,7 @@ impl Requests {
     async fn end_exhausted(&mut self, requests: &mut Vec<Pending>) {
         let exhausted = requests.extract_if(.., |request| is_exhausted(request));
         let outcomes = Vec::from_iter(exhausted.map(|request| give_up(&request)));
-        self.exhausted = outcomes.last().cloned();
+        self.given_up = outcomes.last().cloned();
         self.decide(outcomes).await;
     }
 
@@ -421,7 +456,7 @@ impl Requests {
             // Every look at the queue would pass an ended request until the next sweep.
             let dequeue =
                 queue::key_of(&view.state, &outcome.id).map(|key| Command::DeleteKv { key });
-            commands.push(decide(outcome, now));
+            commands.extend(decide(&view.state, outcome, now));
             commands.extend(dequeue);
         }
         self.owner.persist(&self.plugin, commands).await

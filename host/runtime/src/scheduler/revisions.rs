@@ -7,12 +7,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::TermContext;
 use crate::control::rollback::{
-    AUTOMATIC_AUTHOR, back_to, limits_after_rollback, manual_rollback, rollback_target,
+    AUTOMATIC_AUTHOR, back_to, builtin_with_schedule, limits_after_rollback, manual_rollback,
+    rollback_target,
 };
+use crate::control::stand_in::has_effects;
 use crate::control::write::{WriteOptions, write_revision};
 use crate::control::{self, Action, Record, Revision, WriteOutcome};
 use crate::model::not_exercised::NotExercised;
-use crate::source::LoadedPlugin;
+use crate::source::{LoadedPlugin, Viability};
 
 /// How long the search for a version that can run may take. The last one tried then counts as such.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(45);
@@ -95,17 +97,25 @@ impl RevisionWriter<'_> {
         let deadline = term.clock.boot() + SEARCH_TIMEOUT;
         let mut unrunnable = Vec::new();
         loop {
-            let target = rollback_target(&state, name, bad, builtin, &unrunnable)?;
+            let mut target = rollback_target(&state, name, bad, builtin, &unrunnable)?;
             // The built-in module is always loaded.
+            if let Some(builtin) = self.builtin().filter(|_| target.removed) {
+                return Some(builtin_with_schedule(&bad.record, builtin).unwrap_or(target));
+            }
             let (Some(number), Some(loader)) = (target.of, &term.loader) else {
                 return Some(target);
             };
             let local = control::uses_local_settings(&state, name, number);
-            let trial = loader.can_run(self.running, &target, local);
+            let trial = loader.try_load(self.running, &target, local);
             let left = deadline.since(term.clock.boot());
-            if term.clock.timeout(left, trial).await.unwrap_or(true)
-                || mutant(Mutant::RollsBackBlindly)
+            let tried = term.clock.timeout(left, trial).await;
+            let viability = tried.unwrap_or(Viability::Unknown);
+            if let Viability::Runs { interval } = viability
+                && bad.record.canary == 0
             {
+                self.keep_interval(&mut target, interval);
+            }
+            if viability != Viability::Fails || mutant(Mutant::RollsBackBlindly) {
                 return Some(target);
             }
             tracing::warn!(
@@ -118,6 +128,18 @@ impl RevisionWriter<'_> {
                 return None;
             }
             unrunnable.push(number);
+        }
+    }
+
+    /// Writes the running interval into the target of a plugin with effects, if the target's
+    /// manifest would give it `another`.
+    fn keep_interval(&self, target: &mut Record, another: Option<Duration>) {
+        let is_kept = has_effects(target) || self.running.has_effects();
+        if let (Some(current), Some(another)) = (self.running.timetable.interval(), another)
+            && is_kept
+            && current != another
+        {
+            target.schedule.interval_ms = u64::try_from(current.as_millis()).ok();
         }
     }
 

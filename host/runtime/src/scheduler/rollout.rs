@@ -13,6 +13,7 @@ use super::status::TickStatus;
 use super::{TermContext, TickResult};
 use crate::backend::Backend as _;
 use crate::control::health::has_passed_probation;
+use crate::model::outcome::RunOutcome;
 use crate::model::trigger::RunTrigger;
 use crate::source::LoadedPlugin;
 
@@ -54,18 +55,18 @@ pub(super) async fn canary_tick(
         Step::Interrupted => {}
         Step::Inconclusive { news, .. } | Step::Continue { difference: news } => {
             if let Some(news) = news {
-                history.canary(canary, "canary", news, &[]).await;
+                history.canary(canary, RunOutcome::Canary, news, &[]).await;
             }
         }
         Step::Passed { summary, gaps } => {
             history
-                .canary(canary, "promoted", summary.clone(), &gaps)
+                .canary(canary, RunOutcome::Promoted, summary.clone(), &gaps)
                 .await;
             writer.promote(canary.revision, &summary, &gaps).await;
         }
         Step::Failed(error) => {
             history
-                .canary(canary, "canary-failed", error.clone(), &[])
+                .canary(canary, RunOutcome::CanaryFailed, error.clone(), &[])
                 .await;
             let why = format!("canary failed: {error}");
             writer.roll_back(canary.revision, &why).await;

@@ -1,11 +1,13 @@
 //! Runs one plugin's live ticks, records their runs and settles their requests. Nodes and single
 //! passes differ only in when they call it.
 
-use std::pin::pin;
+use std::future::ready;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, OnceLock};
 
 use aedile_engine::Control;
 use aedile_state::State;
+use futures_util::future::Either;
 use tokio_util::sync::CancellationToken;
 
 use super::activity::RunTracker;
@@ -15,14 +17,19 @@ use super::open_run::Offer;
 use super::policy::{Queue, Trigger};
 use super::requests::{QueueOwner, Requests};
 use super::runs::RunRecorder;
+use super::waiting::Waiting;
 use super::{LeaderIdentity, PluginHealthRegistry, TickResult, tick};
 use crate::backend::{BackendError, Live};
 use crate::capability::Capabilities;
 use crate::capability::health::HealthCache;
 use crate::control::RequestedRun;
+use crate::host::PluginHost;
 use crate::host::run::{CurrentRun, IdUse};
+use crate::model::outcome::RunOutcome;
 use crate::model::run_id::RunIdentity;
+use crate::model::tick::TickOutcome;
 use crate::model::trigger::RunTrigger;
+use crate::model::wait::{Wait, WaitCause};
 use crate::source::{LoadedPlugin, PluginSet};
 
 /// What the runners of one term share.
@@ -55,10 +62,13 @@ impl Leader {
 #[derive(Debug)]
 pub(super) struct Runner {
     leader: Leader,
+    plugin: String,
     runs: RunRecorder,
     tracker: RunTracker,
     pub(super) health: HealthReporter,
     requests: Requests,
+    /// The wait in which the last tick has ended.
+    pub(super) waiting: Option<Waiting>,
     /// The run of a single pass.
     pass: Option<RunIdentity>,
 }
@@ -77,6 +87,8 @@ impl Runner {
             requests: Requests::new(leader.queue_owner(), plugin.to_owned()),
             health: HealthReporter::new(leader, plugin),
             leader: leader.clone(),
+            plugin: plugin.to_owned(),
+            waiting: None,
             pass: None,
         }
     }
@@ -95,7 +107,7 @@ impl Runner {
     ) -> Option<Trigger> {
         let is_new_run = !self.requests.is_serving();
         let claimed = Box::pin(self.requests.claim(loaded, set)).await;
-        self.report_exhausted(loaded, None).await;
+        self.report_given_up(loaded, None).await;
         if is_new_run || claimed.is_none() {
             self.end_entry().await;
         }
@@ -140,40 +152,65 @@ impl Runner {
     ) -> TickResult {
         let identity = self.identity(scheduled.as_ref().map(Offer::identity));
         let scheduled = scheduled.filter(|offer| *offer.identity() == identity);
-        let current = OnceLock::new();
+        let (current, account) = (OnceLock::new(), OnceLock::new());
+        let resumed = CancellationToken::new();
+        let mut earlier = self.waiting.take();
         let leader = &self.leader;
         let (requests, tracker) = (&self.requests, &self.tracker);
-        let ticking = pin!(tick(
-            &leader.capabilities,
-            loaded,
-            &leader.identity,
-            control,
-            |host| {
-                if !may_start(&host.view.state) {
-                    return Err(BackendError::LeaseLost);
-                }
-                host.input = requests.input();
-                let (identity, mut writes) = match scheduled {
-                    Some(offer) => offer.accept(loaded.name(), host.now),
-                    None => (identity.clone(), Vec::new()),
-                };
-                writes.extend(requests.pin(&identity));
-                tracker.tick_began(
-                    &loaded.manifest().version,
-                    trigger,
-                    &identity.id,
-                    &host.notes,
-                );
-                let run = current.get_or_init(|| CurrentRun::new(identity, trigger, writes));
-                host.run = Some(run.clone());
-                Ok(())
-            },
-        ));
+        let guards = &leader.capabilities.guards;
+        let is_held =
+            guards.trust.knowledge().suggests_copy(&guards.backend.log) && loaded.has_effects();
+        let awaited = earlier
+            .as_mut()
+            .map(|waiting| (waiting.wait.cause, waiting.take_turn()));
+        if matches!(awaited, None | Some((WaitCause::Address, _))) {
+            resumed.cancel();
+        }
+        let prepare = |host: &mut PluginHost<Live>| {
+            if !may_start(&host.view.state) {
+                return Err(BackendError::LeaseLost);
+            }
+            host.input = requests.input();
+            if let Some((cause, turn)) = awaited {
+                host.account.waits.follow(cause, turn, resumed.clone());
+            }
+            account.get_or_init(|| host.account.clone());
+            let (identity, mut writes) = match scheduled {
+                Some(offer) => offer.accept(loaded.name(), host.now),
+                None => (identity.clone(), Vec::new()),
+            };
+            writes.extend(requests.pin(&identity));
+            tracker.tick_began(
+                &loaded.manifest().version,
+                trigger,
+                &identity.id,
+                &host.notes,
+            );
+            let run = current
+                .get_or_init(|| CurrentRun::new(identity, trigger, requests.retry_guard(), writes));
+            host.run = Some(run.clone());
+            Ok(())
+        };
         let counts = health_report::counts(loaded, requests.input().is_some());
-        let ticking = pin!(self.runs.during(ticking));
-        let mut ticked = match counts {
-            true => self.health.during(ticking).await,
-            false => ticking.await,
+        let mut ticked = if is_held {
+            let end = TickOutcome::waiting(Wait::address());
+            TickResult::with_outcome(guards.backend.clock.unix(), end)
+        } else {
+            let ticking = pin!(tick(
+                &leader.capabilities,
+                loaded,
+                &leader.identity,
+                control,
+                prepare
+            ));
+            let ticking = pin!(self.runs.during(ticking));
+            let end_wait = || {
+                if earlier.is_some() {
+                    leader.health.set_wait(loaded.name(), None);
+                }
+            };
+            let health = counts.then_some(&self.health);
+            observe(ticking, &resumed, end_wait, health).await
         };
         ticked.trigger = Some(trigger);
         (ticked.run, ticked.id_use) = match current.get() {
@@ -182,10 +219,26 @@ impl Runner {
         };
         requests.attribute(&mut ticked);
         tracker.tick_ended(&ticked);
-        if counts {
+        let turn = account.get().and_then(|account| account.waits.take_turn());
+        if let Some(wait) = &ticked.end.wait {
+            let waiting = Waiting::new(wait.clone(), earlier.as_ref(), turn, guards.boot());
+            self.waiting = Some(waiting);
+            leader.health.set_wait(loaded.name(), Some(wait.clone()));
+            self.health.waiting(Some(wait).filter(|_| counts));
+        } else if counts {
+            drop(turn);
             self.health.ticked(loaded, &ticked).await;
         }
         ticked
+    }
+
+    /// Ends the wait, and gives up its place in the queue, because no run is due any more.
+    pub(super) fn stop_waiting(&mut self) {
+        if self.waiting.take().is_some() {
+            self.leader.health.set_wait(&self.plugin, None);
+        }
+        // An earlier leader may have stored one.
+        self.health.waiting(None);
     }
 
     /// Adds a tick to the history, and applies it to the requests that it served. Returns those
@@ -195,25 +248,36 @@ impl Runner {
         loaded: &LoadedPlugin,
         ticked: &TickResult,
     ) -> Vec<RequestedRun> {
-        let run = self.runs.note(loaded, ticked).await;
+        let waiting = self.waiting.as_ref().filter(|_| ticked.end.wait.is_some());
+        let run = match waiting {
+            Some(waiting) if !waiting.is_news() => self.runs.flush().await,
+            _ => self.runs.note(loaded, ticked).await,
+        };
         let ended = Box::pin(self.requests.settle(ticked, run)).await;
-        self.report_exhausted(loaded, ticked.run.as_ref()).await;
+        self.report_given_up(loaded, ticked.run.as_ref()).await;
         ended
     }
 
-    /// Reports a request that has used all its attempts, if there is one.
-    async fn report_exhausted(&mut self, loaded: &LoadedPlugin, run: Option<&RunIdentity>) {
-        if let Some(request) = self.requests.exhausted.take()
-            && health_report::counts(loaded, request.input.is_some())
-        {
-            let reason = request.reason.unwrap_or_default();
-            let reason = match self.health.last_error(run) {
-                Some(error) => format!("{reason} ({error})"),
-                None => reason,
-            };
+    /// Reports a request whose failure its last tick does not fully describe, if there is one.
+    async fn report_given_up(&mut self, loaded: &LoadedPlugin, run: Option<&RunIdentity>) {
+        let Some(request) = self.requests.given_up.take() else {
+            return;
+        };
+        let run = run.map(|run| run.id.as_str());
+        let reason = request.reason.clone().unwrap_or_default();
+        let error = request.last_run.as_ref().filter(|last| last.failed);
+        let reason = match error.map(|last| &last.summary) {
+            Some(error) => format!("{reason} ({error})"),
+            None => reason,
+        };
+        if health_report::counts(loaded, request.input.is_some()) {
+            let outcome = RunOutcome::Failed;
             self.health
-                .given_up(loaded, run, request.state.as_str(), reason)
+                .given_up(loaded, run, outcome, reason.clone())
                 .await;
+        }
+        if request.may_have_committed {
+            self.runs.unsettled(loaded, request, reason).await;
         }
     }
 
@@ -230,5 +294,30 @@ impl Runner {
 
     pub(super) fn history(&self) -> &RunRecorder {
         &self.runs
+    }
+}
+
+/// Reports a tick as activity only once it has `resumed`. Until then its run goes on waiting, and
+/// can become late.
+async fn observe(
+    mut ticking: Pin<&mut impl Future<Output = TickResult>>,
+    resumed: &CancellationToken,
+    end_wait: impl FnOnce(),
+    health: Option<&HealthReporter>,
+) -> TickResult {
+    let ended = tokio::select! {
+        biased;
+        () = resumed.cancelled() => None,
+        ticked = &mut ticking => Some(ticked),
+    };
+    let rest = match ended {
+        Some(ticked) if ticked.end.wait.is_some() => return ticked,
+        Some(ticked) => Either::Left(ready(ticked)),
+        None => Either::Right(ticking),
+    };
+    end_wait();
+    match health {
+        Some(health) => health.during(rest).await,
+        None => rest.await,
     }
 }

@@ -12,10 +12,13 @@ use aedile_clock::{BootInstant, SharedClock, UnixMillis};
 use aedile_log::internal::record_runs;
 use aedile_log::{Log, RunRecord};
 
+use super::open_run::OpenRun;
 use super::{LeaderIdentity, PluginHealthRegistry, TickResult};
+use crate::control::RequestedRun;
 use crate::host::notes::TickRecord;
 use crate::model::error::chain;
 use crate::model::not_exercised::NotExercised;
+use crate::model::outcome::RunOutcome;
 use crate::model::reclaimed::Reclaimed;
 use crate::model::run_detail::RunDetail;
 use crate::model::run_id::RunIdentity;
@@ -138,7 +141,7 @@ impl RunRecorder {
         let is_long =
             ticked.took >= LONG_TICK || self.clock.boot().since(streak.began) >= MAX_STREAK;
         let record = RunRecord {
-            outcome: ticked.end.outcome.to_owned(),
+            outcome: ticked.end.outcome.to_string(),
             ..self.record(loaded)
         };
         self.streak = Some((streak, record));
@@ -195,7 +198,7 @@ impl RunRecorder {
     pub(crate) async fn canary(
         &self,
         canary: &Canary,
-        outcome: &str,
+        outcome: RunOutcome,
         summary: String,
         not_exercised: &[NotExercised],
     ) {
@@ -213,13 +216,14 @@ impl RunRecorder {
     pub(super) async fn given_up(
         &self,
         loaded: &LoadedPlugin,
-        run: RunIdentity,
-        outcome: &str,
+        run: OpenRun,
+        outcome: RunOutcome,
         summary: String,
     ) {
         let detail = RunDetail {
-            run_id: Some(run.id),
-            scheduled_at: run.scheduled_at,
+            run_id: Some(run.identity.id),
+            scheduled_at: run.identity.scheduled_at,
+            may_have_committed: run.may_have_committed,
             revision: loaded.revision,
             trigger: Some(RunTrigger::Schedule),
             ..RunDetail::default()
@@ -227,16 +231,37 @@ impl RunRecorder {
         self.write_event(loaded, outcome, summary, &detail).await;
     }
 
+    /// Records a request that has failed, but may have committed.
+    pub(super) async fn unsettled(
+        &self,
+        loaded: &LoadedPlugin,
+        request: RequestedRun,
+        summary: String,
+    ) {
+        let detail = RunDetail {
+            run_id: request.run_id,
+            scheduled_at: request.scheduled_at,
+            may_have_committed: true,
+            revision: loaded.revision,
+            trigger: Some(RunTrigger::Request),
+            asked_by: vec![request.who],
+            requests: Some(vec![request.id]),
+            ..RunDetail::default()
+        };
+        self.write_event(loaded, RunOutcome::Failed, summary, &detail)
+            .await;
+    }
+
     /// Writes an entry that has no live ticks.
     async fn write_event(
         &self,
         loaded: &LoadedPlugin,
-        outcome: &str,
+        outcome: RunOutcome,
         summary: String,
         detail: &RunDetail,
     ) {
         let record = RunRecord {
-            outcome: outcome.to_owned(),
+            outcome: outcome.to_string(),
             summary,
             detail: serde_json::json!(detail),
             ..self.record(loaded)

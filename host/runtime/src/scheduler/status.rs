@@ -26,6 +26,8 @@ pub enum TickStatus {
     Failed,
     /// The host could not start it, for example during an outage of the database.
     NotStarted,
+    /// It lacked a connection, its key or the store's verification.
+    Waiting,
     /// The host stopped it before its run was complete.
     Interrupted,
 }
@@ -45,6 +47,8 @@ pub enum Settlement {
     Postpone,
     /// It returns to the queue, and keeps its attempts.
     Requeue,
+    /// It goes on once its wait has ended, and keeps its attempts.
+    Wait,
 }
 
 impl TickStatus {
@@ -56,6 +60,7 @@ impl TickStatus {
             Self::Failed => Settlement::Fail,
             Self::Retry(after) => Settlement::Retry(after),
             Self::NotStarted => Settlement::Postpone,
+            Self::Waiting => Settlement::Wait,
             Self::Interrupted => Settlement::Requeue,
         }
     }

@@ -23,6 +23,7 @@ use crate::host::PluginHost;
 use crate::host::notes::TickRecord;
 use crate::host::run::IdUse;
 use crate::model::entropy::tick_seed;
+use crate::model::outcome::RunOutcome;
 use crate::model::reclaimed::Reclaimed;
 use crate::model::run_id::RunIdentity;
 use crate::model::schedule::Failure;
@@ -56,6 +57,8 @@ pub(crate) struct TickResult {
     pub(crate) requests: Vec<String>,
     /// Whether it had a request's input.
     pub(crate) had_input: bool,
+    /// Whether it ran an earlier run again, at an operator's request.
+    pub(crate) is_retry: bool,
     pub(crate) took: Duration,
     pub(crate) end: TickOutcome,
     pub(crate) more: bool,
@@ -84,6 +87,7 @@ impl TickResult {
             Some(Failure::Retry(_)) if self.now.is_none() => TickStatus::NotStarted,
             Some(Failure::Retry(after)) => TickStatus::Retry(after),
             Some(Failure::Reject | Failure::Fault) => TickStatus::Failed,
+            None if self.end.wait.is_some() => TickStatus::Waiting,
             None if self.end.lost => TickStatus::Interrupted,
             None if !self.more => TickStatus::Finished,
             None if self.was_stopped => TickStatus::Interrupted,
@@ -110,6 +114,10 @@ impl TickResult {
 
     /// A result with no work done.
     pub(super) fn ended(started: UnixMillis, end: &TickEnd) -> Self {
+        Self::with_outcome(started, describe(end))
+    }
+
+    pub(super) fn with_outcome(started: UnixMillis, end: TickOutcome) -> Self {
         Self {
             started,
             now: None,
@@ -119,8 +127,9 @@ impl TickResult {
             asked: Vec::new(),
             requests: Vec::new(),
             had_input: false,
+            is_retry: false,
             took: Duration::ZERO,
-            end: describe(end),
+            end,
             more: false,
             was_stopped: false,
             done: 0,
@@ -162,7 +171,7 @@ impl TickResult {
     }
 
     fn record_in_span(&self, span: &Span) {
-        span.record("outcome", self.end.outcome);
+        span.record("outcome", self.end.outcome.as_str());
         span.record("says", self.end.text.as_str());
         // Trace collectors have no unsigned type and would receive strings.
         span.record("cpu_us", self.cpu.as_micros() as i64);
@@ -185,6 +194,7 @@ impl TickResult {
             || self.failed > 0
             || self.noted.has_failure
             || self.end.failure.is_some()
+            || self.end.wait.is_some()
             || !self.asked.is_empty()
     }
 }
@@ -303,7 +313,7 @@ pub(crate) async fn tick_on<B: Backend + std::fmt::Debug>(
         Err(error) => return TickResult::not_started(started, error),
     };
     drop(tick.host);
-    let end = account.settle(tick.end).await;
+    let end = account.settle(&tick.end).await;
     if let dropped @ 1.. = tick.usage.log_dropped {
         let text =
             format!("lines dropped because the tick exceeded its log-bytes limit: {dropped}");
@@ -322,17 +332,24 @@ pub(crate) async fn tick_on<B: Backend + std::fmt::Debug>(
         gauges: tick.metrics.gauges,
         noted: notes.take(),
         took: clock.boot().since(began),
-        ..TickResult::ended(started, &end)
+        ..TickResult::with_outcome(started, end)
     };
     if tick.metrics.dropped > 0 {
         ticked
             .counters
             .insert("aedile_dropped".to_owned(), tick.metrics.dropped);
     }
-    if let TickEnd::Done(report) | TickEnd::More(report) = &end {
+    if let TickEnd::Done(report) | TickEnd::More(report) = &tick.end
+        && ticked.end.outcome.is_success()
+    {
         ticked.done = report.done;
         ticked.failed = report.failed;
         ticked.more = report.more;
+    }
+    // As a failed item it causes no backoff, so the next interval tries again.
+    if let (Some(reason), RunOutcome::Done) = (&ticked.noted.failed_backup, ticked.end.outcome) {
+        (ticked.done, ticked.failed) = (0, 1);
+        ticked.end.text.clone_from(reason);
     }
     ticked
 }

@@ -87,6 +87,16 @@ impl LoadedPlugin {
         Behaviour::of_settings(&self.settings).with_grants(&self.manifest().grants)
     }
 
+    /// Whether it can delete or send.
+    pub(crate) fn has_effects(&self) -> bool {
+        self.behaviour().has_effects()
+    }
+
+    /// Whether it can write to a database.
+    pub(crate) fn can_commit(&self) -> bool {
+        self.manifest().grants.contains(&Grant::SQL_EXECUTE)
+    }
+
     /// A disabled copy.
     pub(crate) fn disabled(&self) -> Self {
         let mut loaded = self.clone();
@@ -247,7 +257,7 @@ pub(crate) async fn ready(
     })
 }
 
-fn timetable(plugin: &Plugin, settings: &PluginSettings) -> Result<Timetable, String> {
+pub(super) fn timetable(plugin: &Plugin, settings: &PluginSettings) -> Result<Timetable, String> {
     let wanted = plugin.manifest().schedule;
     let schedule = &settings.schedule;
     if schedule.on_demand {

@@ -9,7 +9,7 @@ pub(crate) mod settings_file;
 mod shared;
 mod watch;
 
-pub(crate) use deployed::RevisionLoader;
+pub(crate) use deployed::{RevisionLoader, Viability};
 pub(crate) use load::{Canary, GrantSource, LoadedPlugin, load};
 pub use settings::{
     SettingsError, parse_settings, parse_settings_with_run_limits, settings_warnings,

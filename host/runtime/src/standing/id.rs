@@ -23,7 +23,7 @@ use crate::model::store_record::Record;
 /// The database's copy of the id. In the control range, which no plugin can write.
 pub(crate) const KEY: &str = "aedile/store-id";
 /// Says that the store has refused the id, which explains why it has no backups either.
-pub(super) const READ_ONLY_KEY: &str = "aedile/store-read-only";
+pub(crate) const READ_ONLY_KEY: &str = "aedile/store-read-only";
 /// The keys that relate a database to its archive.
 const ARCHIVE_KEYS: &str = "aedile/backup/";
 

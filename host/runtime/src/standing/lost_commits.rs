@@ -9,12 +9,16 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use aedile_state::{Command, State};
+use serde::Deserialize;
 
 use crate::archive::file::generation;
 use crate::control::lost_commits::{EDITS, EDITS_KEPT, current_wait, is_wait};
 use crate::control::requested::queue::{self, CANCEL, OUTCOME};
+use crate::control::resumable::{OPEN_RUNS, open_run_key};
 use crate::control::rollback::AUTOMATIC_AUTHOR;
-use crate::control::{self, Action, Record, revision_key};
+use crate::control::unsettled::{Doubt, UnsettledRun};
+use crate::control::{self, Action, Record, RequestedRun, RunState, revision_key};
+use crate::model::run_id::RunIdentity;
 
 /// What a node knew before the loss.
 #[derive(Debug)]
@@ -135,6 +139,61 @@ pub(crate) fn consequences(former: &Former<'_>, current: &State) -> Consequences
         .map(|(plugin, _)| plugin.clone())
         .collect();
     found
+}
+
+/// The runs whose success the `lost` commands had recorded. Their own transactions may be lost too,
+/// because the application's tables may be on the same server.
+pub(crate) fn lost_successes(
+    lost: impl IntoIterator<Item = Command>,
+    current: &State,
+    now: i64,
+) -> Vec<UnsettledRun> {
+    let mut open_runs = BTreeMap::new();
+    let mut found: Vec<UnsettledRun> = Vec::new();
+    for command in lost {
+        match command {
+            Command::PutKvIfAbsent { key, value } if key.starts_with(OUTCOME) => {
+                let request = serde_json::from_slice::<RequestedRun>(&value).ok();
+                let success = request.filter(|request| request.state == RunState::Succeeded);
+                let run = success.and_then(|request| {
+                    UnsettledRun::of_request(current, &request, Doubt::LostSuccess, now)
+                });
+                // A request can have stood in for a scheduled run.
+                found.retain(|earlier| {
+                    earlier.request.is_some()
+                        || run.as_ref().is_none_or(|run| run.run_id != earlier.run_id)
+                });
+                found.extend(run);
+            }
+            Command::PutKv { key, value } if key.starts_with(OPEN_RUNS) => {
+                open_runs.insert(key, value);
+            }
+            Command::DeleteKv { key } if key.starts_with(OPEN_RUNS) => {
+                let plugin = &key[OPEN_RUNS.len()..];
+                let last = open_runs.insert(key.clone(), Vec::new());
+                let last = last.as_deref().or(current.kv_get(&open_run_key(plugin)));
+                let run = last.and_then(|record| completed_run(current, plugin, record));
+                let lost = |run| UnsettledRun::new(current, plugin, run, Doubt::LostSuccess, now);
+                found.extend(run.map(lost));
+            }
+            _ => {}
+        }
+    }
+    found
+}
+
+/// The run in the last record before its end, if a tick has ended it.
+fn completed_run(state: &State, plugin: &str, record: &[u8]) -> Option<RunIdentity> {
+    #[derive(Deserialize)]
+    struct OpenRun {
+        #[serde(flatten)]
+        identity: RunIdentity,
+        attempt: Option<u64>,
+    }
+    let run: OpenRun = serde_json::from_slice(record).ok()?;
+    let limits = control::run_limits(state, plugin, control::latest_number(state, plugin));
+    // With limits, a run that ends between attempts has been given up.
+    (run.attempt.is_some() || limits.is_empty()).then_some(run.identity)
 }
 
 /// Whether a snapshot lacks a decision that the `former` state had. A restore chooses its own.

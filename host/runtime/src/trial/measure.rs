@@ -12,6 +12,7 @@ use super::scenario::Scenario;
 use super::{Subject, TestEnvironment, TrialError};
 use crate::backend::{Answers, Backend as _};
 use crate::model::not_exercised::NotExercised;
+use crate::model::outcome::RunOutcome;
 use crate::scheduler::TickResult;
 
 /// The usage of one resource and its limit.
@@ -71,7 +72,7 @@ pub struct Measured {
 impl Measured {
     /// Whether its tick failed.
     pub fn failed(&self) -> bool {
-        !matches!(self.outcome.as_str(), "done" | "more")
+        !RunOutcome::parse(&self.outcome).is_success()
     }
 }
 
@@ -126,7 +127,7 @@ pub async fn measure_scenario(
     for run in 0..runs.max(1) {
         let (ticked, boundary, answers) = once(&runner, run > 0).await;
         if run == 0 {
-            measured.outcome = ticked.end.outcome.to_owned();
+            measured.outcome = ticked.end.outcome.to_string();
             measured.text = ticked.end.text.clone();
             measured.boundary = boundary;
             not_exercised = answers.not_exercised(measured.failed().then_some(&measured.text));

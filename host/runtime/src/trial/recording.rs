@@ -523,6 +523,10 @@ impl<H: Host> Host for RecordingHost<H> {
         self.host.random_key()
     }
 
+    fn waited_time(&mut self) -> aedile_engine::internal::WaitedTime {
+        self.host.waited_time()
+    }
+
     async fn health_jobs(&mut self, after: Option<String>, limit: usize) -> Reply<Vec<JobHealth>> {
         let to_host = after.wire();
         let reply = self.host.health_jobs(after, limit).await;

@@ -529,7 +529,7 @@ fn compare_runs(baseline: &RunResult, other: &RunResult) -> Option<String> {
 
 fn tick_report(ticked: &TickResult) -> TrialTick {
     TrialTick {
-        outcome: ticked.end.outcome.to_owned(),
+        outcome: ticked.end.outcome.to_string(),
         text: ticked.end.text.clone(),
         more: ticked.more,
         done: ticked.done,

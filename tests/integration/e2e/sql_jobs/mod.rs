@@ -5,3 +5,4 @@
 mod exactly_once;
 mod secrets;
 mod sessions;
+mod waits;

@@ -112,6 +112,12 @@ fn random_health_agrees_with_the_trace_of_ticks() {
 }
 
 #[test]
+fn random_waits_use_no_attempt_and_apply_each_run_once() {
+    let claim = "Simulated SQL jobs wait without failing, and apply each run once";
+    campaign(Suite::Waits, "waits", claim);
+}
+
+#[test]
 fn clusters_with_the_same_jobs_share_no_run_id() {
     let [one, two] = [1, 2].map(first_run_ids);
     assert_eq!((one.len(), two.len()), (6, 6));

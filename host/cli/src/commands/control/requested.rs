@@ -46,6 +46,12 @@ pub(crate) async fn repeat(config: &Config, id: &str) -> anyhow::Result<Exit> {
     report(config, &cluster(config, None)?, target).await
 }
 
+/// `aedile runs retry`.
+pub(crate) async fn retry(config: &Config, run: &str) -> anyhow::Result<Exit> {
+    let target = RunTarget::Retry(run, &flags::author(config)?);
+    report(config, &cluster(config, None)?, target).await
+}
+
 /// `aedile runs resume`.
 pub(crate) async fn resume(config: &Config, id: &str) -> anyhow::Result<Exit> {
     report(config, &commands::database(config)?, RunTarget::Resume(id)).await
@@ -89,7 +95,11 @@ async fn report(config: &Config, cluster: &Cluster, target: RunTarget<'_>) -> an
     let json = config.switch(settings::JSON)?;
     let timeout = timeout(config)?;
     let Requested {
-        at, run, request, ..
+        at,
+        run,
+        request,
+        notes,
+        ..
     } = follow(cluster, target, timeout).await?;
     let RequestedRun {
         id, plugin, who, ..
@@ -107,6 +117,9 @@ async fn report(config: &Config, cluster: &Cluster, target: RunTarget<'_>) -> an
         if let Some(run) = &run {
             document["run"] = activity::as_json(run);
         }
+        if matches!(target, RunTarget::Retry(..)) {
+            document["notes"] = json!(notes);
+        }
         output::json(&document)?;
         return Ok(exit);
     }
@@ -121,6 +134,9 @@ async fn report(config: &Config, cluster: &Cluster, target: RunTarget<'_>) -> an
         }
         (RunState::Failed | RunState::Cancelled, Some(reason)) => {
             output::line(&format!("run {id} {state} ({reason})"))
+        }
+        (RunState::Failed, None) if request.retry => {
+            output::line(&format!("to try again: aedile runs retry {id}"));
         }
         (RunState::Failed, None) => output::line(&format!("to try again: aedile runs repeat {id}")),
         _ if timeout.is_zero() => {
@@ -173,6 +189,10 @@ pub(crate) async fn show(config: &Config, id: &str) -> anyhow::Result<Exit> {
             Some(format!("{} by {}", format::time(request.at), request.who)),
         ),
         ("input", request.input),
+        (
+            if request.retry { "retry of" } else { "run id" },
+            request.run_id,
+        ),
         ("attempts", Some(request.attempts.to_string())),
         ("waits for", request.waits_for.map(|reason| reason.text)),
         ("retry at", request.retry_at.map(format::time)),

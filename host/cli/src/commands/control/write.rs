@@ -53,6 +53,13 @@ pub(crate) async fn change(
                 confirm(&format!("Change the configuration of {}?", preview.plugin))?;
             }
         }
+        if let Some(note) = draft.early_run().map(str::to_owned)
+            && !json
+            && !printed.contains(&note)
+        {
+            output::line(&note);
+            printed.push(note);
+        }
         Box::pin(draft.write()).await
     };
     let mut unmet = None;

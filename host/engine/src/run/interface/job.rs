@@ -19,10 +19,6 @@ impl Context {
     fn cpu_left(&self) -> Duration {
         self.limits.cpu.saturating_sub(self.meter.spent())
     }
-
-    fn wall_left(&self) -> Duration {
-        self.limits.wall.saturating_sub(self.elapsed())
-    }
 }
 
 impl Host for Context {

@@ -89,6 +89,6 @@ impl Context {
 
     /// How long a call may take while leaving the plugin time to handle a timeout.
     pub(super) fn time_for_call(&self) -> Duration {
-        self.limits.wall.saturating_sub(self.elapsed()) / 10 * 9
+        self.wall_left() / 10 * 9
     }
 }

@@ -5,7 +5,7 @@ use aedile_clock::UnixMillis;
 use aedile_state::State;
 
 use super::facts::Facts;
-use crate::control::read::is_removed_since;
+use crate::control::read::{is_removed_since, numbers};
 use crate::control::{Record, Schedule, latest_number, revision};
 use crate::model::timetable::next_cron_runs;
 
@@ -45,7 +45,7 @@ impl Facts {
             let is_canary = later.canary > 0;
             let is_unchanged = in_force.as_ref() == Some(&later.schedule) && self.due.is_some();
             if !later.enabled || later.removed {
-                self.due = None;
+                (self.due, self.waiting) = (None, None);
             } else if !is_canary && !is_unchanged {
                 self.due = first_run(&later, last_run);
                 in_force = Some(later.schedule);
@@ -78,6 +78,14 @@ fn first_run(record: &Record, last_run: Option<i64>) -> Option<i64> {
 
 pub(super) fn next_cron_time(cron: &str, after: i64) -> Option<i64> {
     Some(next_cron_runs(cron, UnixMillis(after), 1).first()?.0)
+}
+
+/// [`last_recorded_run`], unless that is only the start of a cron schedule.
+pub fn last_run_time(state: &State, name: &str) -> Option<i64> {
+    let time = last_recorded_run(state, name)?;
+    let records = numbers(state, name).filter_map(|number| revision(state, name, number)?.ok());
+    let mut times = records.map(|revision| revision.record.at_ms);
+    (times.find(|&set| set <= time) != Some(time)).then_some(time)
 }
 
 /// The time of the job's last run according to the log's schedule records.

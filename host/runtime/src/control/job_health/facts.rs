@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ALERT_DELAY, GRACE, HealthState};
 use crate::model::elapsed;
+use crate::model::outcome::{RunOutcome, Signal};
 use crate::model::trigger::Items;
 
 /// The number of runs in [`Facts::recent`].
@@ -74,6 +75,14 @@ pub(crate) struct Incident {
     pub(crate) reason: String,
 }
 
+/// The wait of a due run, which is no attempt.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Waiting {
+    since: i64,
+    /// The words that follow "waits for".
+    pub(super) text: String,
+}
+
 /// What follows a tick.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sequel {
@@ -104,6 +113,8 @@ pub(crate) enum Event {
     Loaded(Option<String>),
     /// A tick is in progress.
     Active,
+    /// A due run waits for this, or for nothing any more.
+    Waiting(Option<String>),
     Ticked(Tick),
     /// The job no longer exists.
     Removed,
@@ -131,6 +142,8 @@ pub(crate) struct Facts {
     pub(super) file: Option<String>,
     /// When a tick was last known to be in progress.
     pub(super) active_at: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) waiting: Option<Waiting>,
     pub(super) last_attempt: Option<Attempt>,
     pub(super) last_success: Option<i64>,
     pub(crate) failure: Option<Failure>,
@@ -154,7 +167,8 @@ impl Facts {
 
     /// Since when a run has been waiting to start, if that is longer than the grace period.
     pub(super) fn late_since(&self, now: i64) -> Option<i64> {
-        let since = self.next_run()?;
+        let waiting_since = self.waiting.as_ref().map(|waiting| waiting.since);
+        let since = waiting_since.or(self.next_run())?;
         (elapsed(since, now) > GRACE).then_some(since)
     }
 
@@ -176,6 +190,7 @@ impl Facts {
                 Urgency::Immediate
             }
             Event::Active => self.activate(now),
+            Event::Waiting(text) => self.wait(text, now),
             Event::Ticked(tick) => self.ticked(tick, now),
             Event::Removed => {
                 *self = Self::default();
@@ -204,12 +219,29 @@ impl Facts {
         urgency
     }
 
+    fn wait(&mut self, text: Option<String>, now: i64) -> Urgency {
+        let earlier = self.waiting.take();
+        let since = earlier
+            .as_ref()
+            .map_or(now, |waiting| waiting.since.min(now));
+        self.waiting = text.map(|mut text| {
+            shorten(&mut text);
+            Waiting { since, text }
+        });
+        match (&earlier, &self.waiting) {
+            (earlier, current) if earlier == current => Urgency::None,
+            // The job is not late before the next periodic write.
+            (_, Some(_)) => Urgency::Periodic,
+            (_, None) => Urgency::Immediate,
+        }
+    }
+
     fn activate(&mut self, now: i64) -> Urgency {
         let late_since = self.late_since(now).filter(|_| self.failure.is_none());
         // Others would find the job late before the next periodic write.
         let is_delayed =
             (self.due.max(self.active_at)).is_none_or(|since| elapsed(since, now) > FREQUENT);
-        self.active_at = Some(now);
+        (self.active_at, self.waiting) = (Some(now), None);
         if let Some(since) = late_since {
             let reason = "a due run started late".to_owned();
             self.resolved = Some(Incident {
@@ -234,7 +266,7 @@ impl Facts {
             None => self.succeed(now),
         }
         self.last_attempt = Some(attempt);
-        self.active_at = Some(now);
+        (self.active_at, self.waiting) = (Some(now), None);
         match self.verdict() != before || sequel == Sequel::Nothing {
             true => Urgency::Immediate,
             false => Urgency::Periodic,
@@ -324,10 +356,10 @@ impl Facts {
 impl RunResult {
     /// The result of a live tick or run with this outcome; `None` for one that shows nothing.
     pub(crate) fn of_outcome(outcome: &str, started: i64, took_ms: u64) -> Option<Self> {
-        let succeeded = match outcome {
-            "done" | "more" => true,
-            "lease-lost" | "canary" | "canary-failed" | "promoted" => return None,
-            _ => false,
+        let succeeded = match RunOutcome::parse(outcome).meaning().signal {
+            Signal::Success => true,
+            Signal::Failure => false,
+            Signal::CandidateFailure | Signal::Nothing => return None,
         };
         Some(Self {
             started,

@@ -11,6 +11,7 @@ use super::facts::{Attempt, Event, Facts, RunResult, Sequel, Tick};
 use crate::control::latest;
 use crate::control::read::is_removed_since;
 use crate::model::elapsed;
+use crate::model::outcome::RunOutcome;
 use crate::model::run_detail::RunDetail;
 use crate::model::trigger::{Items, RunTrigger};
 
@@ -87,9 +88,10 @@ fn tick(run: &RunRecord) -> Option<Tick> {
         },
         run: detail.run_id,
         items: Items::of(run),
-        sequel: match run.outcome.as_str() {
-            "failed" | "missed" => Sequel::Nothing,
-            _ => Sequel::AnotherRunSoon,
+        sequel: if RunOutcome::parse(&run.outcome).needs_operator() {
+            Sequel::Nothing
+        } else {
+            Sequel::AnotherRunSoon
         },
     })
 }

@@ -16,6 +16,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use self::facts::{Attempt, Facts, Failure, Incident, RunResult};
+use super::unsettled::{UnsettledRun, retry_advice};
 use crate::model::elapsed;
 
 /// How long a due run may wait before its job is late. It exceeds the age that stored facts can have.
@@ -109,6 +110,8 @@ struct Job {
     wait: Option<(i64, String)>,
     /// The words that follow "waits for". They explain a state, but never decide it.
     obstacle: Option<String>,
+    /// Its latest run that has failed, but may have committed.
+    unsettled: Option<UnsettledRun>,
 }
 
 /// A job's health at `now`.
@@ -121,6 +124,14 @@ fn assess(job: Job, mut facts: Facts, now: i64) -> JobHealth {
             is_permanent: true,
         });
     }
+    // Later failures must not hide it, until the job has succeeded again.
+    if let (Some(failure), Some(run)) = (&mut facts.failure, &job.unsettled)
+        && facts.last_success < Some(run.since)
+        && !failure.reason.contains(&run.run_id)
+    {
+        failure.reason = format!("{}: {}", retry_advice(&run.run_id), failure.reason);
+    }
+    let awaited = facts.waiting.as_ref().map(|waiting| &waiting.text);
     let (state, since, reason) = match (&facts.failure, facts.late_since(now)) {
         _ if job.is_off && !waits => (HealthState::Off, None, None),
         (Some(failure), _) => (
@@ -143,7 +154,7 @@ fn assess(job: Job, mut facts: Facts, now: i64) -> JobHealth {
     JobHealth {
         state,
         since,
-        reason: reason.map(|reason| match &job.obstacle {
+        reason: reason.map(|reason| match job.obstacle.as_ref().or(awaited) {
             Some(obstacle) => format!("{reason}; the job waits for {obstacle}"),
             None => reason.to_owned(),
         }),

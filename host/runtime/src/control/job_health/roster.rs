@@ -16,6 +16,7 @@ use super::{Job, JobHealth, assess};
 use crate::control::cluster_plugins::ClusterPlugin;
 use crate::control::lost_commits::current_wait;
 use crate::control::requested::queue;
+use crate::control::unsettled::UnsettledRun;
 use crate::control::{self, Schedule, WaitKind};
 use crate::model::heartbeat::Heartbeat;
 use crate::model::report::Problem;
@@ -217,6 +218,7 @@ impl Sources<'_> {
             .unwrap_or_default();
         let wait = current_wait(state, &name).map(|record| (record.at_ms, record.why));
         Some(Job {
+            unsettled: UnsettledRun::latest_failure(state, &name),
             name,
             schedule,
             is_off,

@@ -12,6 +12,7 @@ use super::lookup::Tables;
 use super::queue::{self, BY_ID, OUTCOME};
 use super::{RequestedRun, RunState, plugin_of};
 use crate::control::ControlError;
+use crate::control::unsettled::{self, Doubt, UnsettledRun};
 
 /// Commands per proposal.
 const BATCH: usize = 128;
@@ -49,13 +50,26 @@ impl KeyWriter for Log {
     }
 }
 
-/// The command that gives a request its outcome, unless it has one.
-pub(crate) fn decide(mut outcome: RequestedRun, now: UnixMillis) -> Command {
+/// The commands that give a request its outcome, unless it has one.
+pub(crate) fn decide(state: &State, mut outcome: RequestedRun, now: UnixMillis) -> Vec<Command> {
     outcome.ended = Some(now.0);
-    Command::PutKvIfAbsent {
+    let mut commands = settlement(state, &outcome, now);
+    commands.push(Command::PutKvIfAbsent {
         key: format!("{OUTCOME}{}", outcome.id),
         value: serde_json::to_vec(&outcome).unwrap_or_default(),
+    });
+    commands
+}
+
+/// The commands that record whether an outcome leaves its run unsettled.
+fn settlement(state: &State, outcome: &RequestedRun, now: UnixMillis) -> Vec<Command> {
+    if outcome.may_have_committed {
+        let run = UnsettledRun::of_request(state, outcome, Doubt::MayHaveCommitted, now.0);
+        return run.map(|run| run.store(state)).unwrap_or_default();
     }
+    let applied = (outcome.run_id.as_ref()).filter(|_| outcome.state == RunState::Succeeded);
+    let settled = applied.and_then(|run_id| unsettled::settle(state, &outcome.plugin, run_id));
+    settled.into_iter().collect()
 }
 
 /// Cancels a request. If a leader is running it, that leader ends it after the current tick.
@@ -96,8 +110,9 @@ pub(crate) async fn end_cancelled(
     cancelled.retain(|request| !request.is_running(&leases));
     if !cancelled.is_empty() {
         let now = log.database_now().await?;
-        let outcomes = cancelled.iter().map(|request| {
+        let outcomes = cancelled.iter().flat_map(|request| {
             decide(
+                &view.state,
                 request.record(RunState::Cancelled, request.cancellation(&view.state)),
                 now,
             )

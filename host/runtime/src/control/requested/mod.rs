@@ -4,6 +4,7 @@
 //! | Key | Written by | Value |
 //! |---|---|---|
 //! | `aedile/plugin/NAME/run/…` | The operator, once | The request |
+//! | `aedile/plugin-retry/NAME/…` | The operator, once | A retry, which earlier releases would serve under a new id |
 //! | `aedile/plugin-run/progress/ID` | The leader | Its attempts, and the term that is running it |
 //! | `aedile/plugin-run/interrupted/ID` | A former leader | The terms whose claims were not left by a crash |
 //! | `aedile/plugin-run/cancel/ID` | The operator | Why it is to be cancelled |
@@ -107,6 +108,18 @@ pub struct RequestedRun {
     /// waits until an operator resumes or cancels it.
     #[serde(default)]
     pub suspended: bool,
+    /// The id that its ticks can read, once that is certain.
+    #[serde(default)]
+    pub run_id: Option<String>,
+    /// The scheduled time of that run, if it has one.
+    #[serde(default)]
+    pub scheduled_at: Option<i64>,
+    /// Whether it runs a failed run again under that run's id.
+    #[serde(default)]
+    pub retry: bool,
+    /// Whether it has not succeeded, but may have committed. A retry settles that.
+    #[serde(default)]
+    pub may_have_committed: bool,
     /// What it waits for, if that is known.
     #[serde(default)]
     pub waits_for: Option<WaitReason>,

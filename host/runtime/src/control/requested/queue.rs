@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{RequestedRun, RunState};
 use crate::control::key_subject::{Topic, subject};
 use crate::control::read::read;
+use crate::control::unsettled::retry_advice;
 use crate::control::{Action, ChangeError, PREFIX, revision_key};
 use crate::model::run_id::RunIdentity;
 use crate::model::runs::Run;
@@ -20,6 +21,8 @@ pub(crate) const CANCEL: &str = "aedile/plugin-run/cancel/";
 pub(crate) const OUTCOME: &str = "aedile/plugin-run/outcome/";
 const INTERRUPTED: &str = "aedile/plugin-run/interrupted/";
 pub(crate) const SUSPENDED: &str = "aedile/plugin-run/suspended/";
+/// The prefix of retries. A plugin's retries and its other requests form one queue.
+pub(crate) const RETRIES: &str = "aedile/plugin-retry/";
 /// The prefixes of the keys that end in a request's id.
 pub(crate) const BY_ID: [&str; 5] = [PROGRESS, CANCEL, OUTCOME, INTERRUPTED, SUSPENDED];
 
@@ -41,6 +44,23 @@ pub(crate) struct StoredRequest {
     /// The plugin's latest revision that the author saw. Earlier releases did not store it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) revision: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) retry: Option<RetriedRun>,
+}
+
+/// The run that a retry repeats. Times are Unix milliseconds by the database clock.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetriedRun {
+    /// The id that its ticks can read.
+    pub id: String,
+    /// Its scheduled time.
+    pub scheduled_at: Option<i64>,
+    /// It has no key from before this time. `None` if it has never started.
+    pub began: Option<i64>,
+    /// Whether it may have committed.
+    pub may_have_committed: bool,
+    /// Whether only its key can tell that, so that the job's new version must check it.
+    pub needs_key: bool,
 }
 
 /// The term that is running a request.
@@ -73,6 +93,9 @@ pub(crate) struct Progress {
     /// The run that serves it, once a tick has read that.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) run: Option<RunIdentity>,
+    /// Whether any of its ticks may have committed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) may_have_committed: bool,
     /// Whether a restore has suspended it. This outlasts the suspension.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) restored: bool,
@@ -120,6 +143,10 @@ pub(crate) fn prefix(plugin: &str) -> String {
     format!("{PREFIX}{plugin}/run/")
 }
 
+pub(crate) fn retry_prefix(plugin: &str) -> String {
+    format!("{RETRIES}{plugin}/")
+}
+
 /// A request's id. It is the FNV-1a hash of the key, so requests of earlier releases have one too.
 pub(crate) fn id(plugin: &str, key: &str) -> String {
     let hash = key.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
@@ -146,7 +173,7 @@ pub(super) fn was_restored(state: &State, id: &str) -> bool {
 pub(crate) fn plugins(state: &State) -> BTreeSet<&str> {
     let entries = BY_ID
         .into_iter()
-        .chain([PREFIX])
+        .chain([PREFIX, RETRIES])
         .flat_map(|prefix| state.kv_scan(prefix, None));
     entries.filter_map(|(key, _)| plugin_of_key(key)).collect()
 }
@@ -168,9 +195,18 @@ pub(crate) fn active<'a>(state: &'a State, plugin: &'a str) -> impl Iterator<Ite
 
 /// The keys of a plugin's requests, oldest first.
 pub(crate) fn keys<'a>(state: &'a State, plugin: &str) -> impl Iterator<Item = String> + use<'a> {
-    let prefix = prefix(plugin);
-    let after = move |key: Option<&str>| Some(state.kv_scan(&prefix, key).next()?.0.to_owned());
-    std::iter::successors(after(None), move |key| after(Some(key)))
+    let below = |prefix: String| {
+        let after = move |key: Option<&str>| Some(state.kv_scan(&prefix, key).next()?.0.to_owned());
+        std::iter::successors(after(None), move |key| after(Some(key))).peekable()
+    };
+    let (mut requests, mut retries) = (below(prefix(plugin)), below(retry_prefix(plugin)));
+    // The last part of a key begins with its time.
+    let is_before = |one: &str, other: &str| one.rsplit('/').next() < other.rsplit('/').next();
+    std::iter::from_fn(move || {
+        let request = requests.peek();
+        let retry = retries.next_if(|retry| request.is_none_or(|next| is_before(retry, next)));
+        retry.or_else(|| requests.next())
+    })
 }
 
 /// The key of the request with this id, while that is in its queue.
@@ -200,9 +236,8 @@ pub(crate) fn runnable_runs(state: &State, plugin: &str) -> usize {
 
 /// Fails if a plugin's queue is full.
 pub(crate) fn check_room(state: &State, plugin: &str) -> Result<(), ChangeError> {
-    let sizes: Vec<usize> = state
-        .kv_scan(&prefix(plugin), None)
-        .map(|(_, value)| value.len())
+    let sizes: Vec<usize> = keys(state, plugin)
+        .filter_map(|key| Some(state.kv_get(&key)?.len()))
         .collect();
     if sizes.len() < MAX_REQUESTS && sizes.iter().sum::<usize>() < MAX_BYTES {
         return Ok(());
@@ -224,7 +259,9 @@ impl Pending {
             is_damaged: stored.is_err(),
             ..Self::new(plugin, key.to_owned(), stored.unwrap_or_default())
         };
-        request.progress = Progress::read(state, &request.id);
+        let initial = std::mem::replace(&mut request.progress, Progress::read(state, &request.id));
+        request.progress.run = initial.run.or(request.progress.run);
+        request.progress.may_have_committed |= initial.may_have_committed;
         request.is_suspended = is_suspended(state, &request.id);
         let mut interruptions = request.interruptions(state).into_iter();
         let claim = request.progress.claim.as_ref();
@@ -236,20 +273,29 @@ impl Pending {
     }
 
     pub(crate) fn new(plugin: &str, key: String, stored: StoredRequest) -> Self {
+        let retry = stored.retry.as_ref();
+        let progress = Progress {
+            run: retry.map(|run| RunIdentity {
+                id: run.id.clone(),
+                scheduled_at: run.scheduled_at,
+            }),
+            may_have_committed: retry.is_some_and(|run| run.may_have_committed),
+            ..Progress::default()
+        };
         Self {
             id: id(plugin, &key),
             key,
             plugin: plugin.to_owned(),
             stored,
-            progress: Progress::default(),
+            progress,
             is_damaged: false,
             is_suspended: false,
         }
     }
 
-    /// Whether it is known to have no input.
+    /// Whether it is known to be no more than a new run without an input.
     pub(crate) fn is_plain(&self) -> bool {
-        self.stored.input.is_none() && !self.is_damaged
+        self.stored.input.is_none() && self.stored.retry.is_none() && !self.is_damaged
     }
 
     /// Its interruptions, latest first.
@@ -331,7 +377,22 @@ impl Pending {
 
     /// Its record in this state.
     pub(crate) fn record(&self, state: RunState, reason: Option<String>) -> RequestedRun {
+        let may_have_committed = self.progress.may_have_committed && state != RunState::Succeeded;
+        let has_ticked = state.is_final() && self.progress.attempts > 0;
+        let own = || has_ticked.then(|| RunIdentity::of_request(&self.key));
+        let run = self.progress.run.clone().or_else(own);
+        let unsettled = run
+            .as_ref()
+            .filter(|_| may_have_committed && state.is_final());
+        let reason = match (unsettled.map(|run| retry_advice(&run.id)), reason) {
+            (Some(advice), Some(reason)) => Some(format!("{advice}: {reason}")),
+            (advice, reason) => advice.or(reason),
+        };
         RequestedRun {
+            scheduled_at: run.as_ref().and_then(|run| run.scheduled_at),
+            run_id: run.map(|run| run.id),
+            retry: self.stored.retry.is_some(),
+            may_have_committed,
             id: self.id.clone(),
             plugin: self.plugin.clone(),
             who: self.stored.who.clone(),

@@ -1,11 +1,10 @@
 //! Applies the store verdict to the deletes of one term.
 
 use std::collections::HashSet;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use aedile_clock::{BootInstant, Mutant, mutant};
+use aedile_clock::{BootInstant, Mutant, mutant, watch};
 use aedile_state::internal::Mode;
 use aedile_state::{Command, ObjectId, State};
 use tokio::sync::OnceCell;
@@ -20,6 +19,7 @@ use crate::guard::term;
 use crate::model::error::chain;
 use crate::model::lock;
 use crate::model::store_record::Record;
+use crate::standing::address::StoreKnowledge;
 
 /// How long a verdict is used before the store is inspected again.
 const VALIDITY: Duration = Duration::from_secs(30);
@@ -31,8 +31,8 @@ pub(crate) struct StoreTrust {
     continuity: Arc<Continuity>,
     /// Set once the store of a standalone database has been inspected.
     inspected: OnceCell<()>,
-    /// Set while a standalone node leads without ever having read its store's id.
-    is_unseen: Arc<AtomicBool>,
+    /// What a standalone node knows about its store, across terms.
+    knowledge: Option<watch::Receiver<StoreKnowledge>>,
     inner: Mutex<Inner>,
 }
 
@@ -64,14 +64,31 @@ impl StoreTrust {
             confirmed,
             continuity: Arc::default(),
             inspected: OnceCell::new(),
-            is_unseen: Arc::default(),
+            knowledge: None,
             inner: Mutex::default(),
         }
     }
 
-    /// Treats the store as unavailable while the flag is set, because the database may be a copy.
-    pub(crate) fn unless(self, is_unseen: Arc<AtomicBool>) -> Self {
-        Self { is_unseen, ..self }
+    /// Takes account of what the node has found out about the store before and beside this term.
+    pub(crate) fn following(self, knowledge: watch::Receiver<StoreKnowledge>) -> Self {
+        let knowledge = Some(knowledge);
+        Self { knowledge, ..self }
+    }
+
+    pub(crate) fn knowledge(&self) -> StoreKnowledge {
+        let current = self.knowledge.as_ref().map(|knowledge| *knowledge.borrow());
+        current.unwrap_or_default()
+    }
+
+    /// Completes once an outage leaves the node with its earlier verdict.
+    async fn until_remembered(&self) {
+        let is_remembered = |knowledge: &StoreKnowledge| *knowledge == StoreKnowledge::Remembered;
+        if let Some(mut knowledge) = self.knowledge.clone()
+            && knowledge.wait_for(is_remembered).await.is_ok()
+        {
+            return;
+        }
+        std::future::pending().await
     }
 
     /// A verdict of its own for a dry run within this term, which shares the replay of the archive.
@@ -137,7 +154,7 @@ impl StoreTrust {
         candidates: &[ObjectId],
     ) -> Result<Evidence, BackendError> {
         term::check_lease(backend)?;
-        if self.is_unseen.load(Ordering::Relaxed) {
+        if self.knowledge() == StoreKnowledge::Unseen {
             let reason = "the store has not answered since this node loaded the database";
             return Err(BackendError::Unavailable(reason.to_owned()));
         }
@@ -190,15 +207,23 @@ impl StoreTrust {
 
     /// Why plugins' files may not be changed, if they may not. A term's first change waits for the
     /// comparison with the archive, because a job on an outdated database would overwrite newer files.
+    /// During an outage of the store, the node's own comparison takes its place.
     pub(crate) async fn refusal_of_files(
         &self,
         backend: &impl Backend,
     ) -> Result<Option<String>, BackendError> {
-        if !backend.is_dry_run() {
+        let compare = async {
             self.verify_if_standalone(backend).await?;
             let compared =
                 term::until_end(backend, Box::pin(self.continuity.load(backend))).await?;
-            accept_unreadable_archive(compared)?;
+            accept_unreadable_archive(compared)
+        };
+        if !backend.is_dry_run() {
+            tokio::select! {
+                biased;
+                () = self.until_remembered() => {}
+                compared = compare => compared?,
+            }
         }
         Ok(self.known_refusal(&backend.latest().state))
     }

@@ -5,14 +5,17 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
-use aedile_engine::TickEnd;
+use aedile_engine::{LimitName, TickEnd};
 use tokio::runtime::Handle;
 use tokio_util::task::TaskTracker;
 
+use super::waits::Waits;
 use crate::backend::Backend;
 use crate::guard::Guards;
 use crate::host::notes::{Entry, Impact, TickRecorder};
 use crate::model::lock;
+use crate::model::tick::{TickOutcome, describe};
+use crate::model::wait::Wait;
 
 /// Looking up a metric costs too much to do it for every call that is not work in itself.
 const PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
@@ -33,6 +36,7 @@ pub(crate) struct Account<B> {
     unpublished: Mutex<Unpublished>,
     /// Why a write was refused, if the state of the metadata was the cause.
     pub(super) refusal: OnceLock<String>,
+    pub(crate) waits: Waits,
     closing: TaskTracker,
 }
 
@@ -44,6 +48,7 @@ impl<B: Backend> Account<B> {
             notes,
             unpublished: Mutex::default(),
             refusal: OnceLock::new(),
+            waits: Waits::default(),
             closing: TaskTracker::new(),
         }
     }
@@ -93,17 +98,36 @@ impl<B: Backend> Account<B> {
 
     /// Waits until everything is closed, and returns how the tick has really ended. Its host must
     /// have been dropped.
-    pub(crate) async fn settle(&self, end: TickEnd) -> TickEnd {
+    pub(crate) async fn settle(&self, end: &TickEnd) -> TickOutcome {
         self.publish(&mut lock(&self.unpublished));
         self.closing.close();
         self.closing.wait().await;
-        match (self.refusal.get(), end) {
-            (None, end) | (_, end @ TickEnd::LeaseLost) => end,
+        let refusal = (self.refusal.get()).map(|reason| format!("a write was refused: {reason}"));
+        // Each repetition would send or commit again, so only the attempts can limit them.
+        let may_wait = !self.notes.has_acted_outside();
+        match (refusal, self.waits.take()) {
+            _ if matches!(end, TickEnd::LeaseLost) => describe(end),
             // Whatever the plugin made of the error, its work is not done and it is not at fault.
-            (Some(reason), _) => TickEnd::Retry {
+            (Some(reason), _) if may_wait => TickOutcome::waiting(Wait::store(reason)),
+            (Some(reason), _) => describe(&TickEnd::Retry {
                 after: Duration::ZERO,
-                reason: format!("a write was refused: {reason}"),
-            },
+                reason,
+            }),
+            (None, Some(wait)) if may_wait && can_follow_wait(end) => TickOutcome::waiting(wait),
+            (None, _) => describe(end),
         }
     }
+}
+
+/// Whether a wait alone can end a tick like this: by its error, by its length, or through the host.
+fn can_follow_wait(end: &TickEnd) -> bool {
+    matches!(
+        end,
+        TickEnd::Retry { .. }
+            | TickEnd::HostError(_)
+            | TickEnd::Limit {
+                which: LimitName::Wall,
+                ..
+            }
+    )
 }

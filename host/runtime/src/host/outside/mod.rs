@@ -4,6 +4,7 @@
 //! [`Entry`], and know no service by name.
 
 mod account;
+mod waits;
 
 use aedile_engine::Fatal;
 use aedile_engine::wit::HostError;
@@ -12,6 +13,7 @@ pub(crate) use self::account::Account;
 use super::PluginHost;
 use super::notes::Entry;
 use crate::backend::{Backend, BackendError, Dry, Effect, Evidence};
+use crate::model::wait::{Wait, WaitCause};
 
 /// What the plugin gets from a service.
 pub(super) type Returned<S> = Result<<S as Service>::Response, <S as Service>::Error>;
@@ -131,8 +133,12 @@ impl<B: Backend> PluginHost<B> {
                 let doubt = self.doubt_about_metadata().await?;
                 let current = doubt.map_or(Ok(()), |doubt| Err(BackendError::Unavailable(doubt)));
                 let admitted = self.guards.backend.may_act().and(current);
-                if let Err(BackendError::Unavailable(reason)) = &admitted {
-                    self.account.refusal.get_or_init(|| reason.clone());
+                match &admitted {
+                    Ok(()) => self.account.waits.pass(WaitCause::Store),
+                    Err(BackendError::Unavailable(reason)) => {
+                        self.account.refusal.get_or_init(|| reason.clone());
+                    }
+                    Err(BackendError::LeaseLost) => {}
                 }
                 admitted
             }
@@ -145,7 +151,17 @@ impl<B: Backend> PluginHost<B> {
             let guards = self.guards.clone();
             let compare =
                 Box::pin(async move { guards.trust.refusal_of_files(&guards.backend).await });
-            if let Err(HostError::Unavailable(reason)) = self.tracked(compare).await? {
+            self.account
+                .waits
+                .begin(Wait::store("the store has not answered"));
+            let clock = self.guards.backend.clock();
+            let compared = self
+                .account
+                .waits
+                .time
+                .during(clock, self.tracked(compare))
+                .await;
+            if let Err(HostError::Unavailable(reason)) = compared? {
                 return Ok(Some(format!(
                     "the metadata cannot be compared with the store: {reason}"
                 )));

@@ -4,6 +4,7 @@ mod convert;
 mod dry;
 mod keys;
 mod open;
+mod queue;
 pub(crate) mod tally;
 
 use std::sync::Arc;
@@ -76,6 +77,10 @@ impl<B: Backend> Drop for Sessions<B> {
 }
 
 impl<B: Backend> PluginHost<B> {
+    fn is_live(&self) -> bool {
+        !self.guards.backend.is_dry_run()
+    }
+
     pub(super) async fn call_sql(
         &self,
         request: SqlRequest,
@@ -128,12 +133,32 @@ impl Sql {
                 )));
             }
         };
-        Ok(
-            match self.databases[position].session.call(call, budget).await {
-                Ok(answer) => Ok((Response::Session(answer.reply), answer.origin)),
-                Err(error) => Err(convert::error(error)),
-            },
-        )
+        if call != Call::Rollback {
+            // The plugin has gone on after any earlier wait.
+            host.account.waits.take();
+        }
+        if matches!(call, Call::Begin(None) | Call::Autocommit(_))
+            && let Err(error) = queue::admit_keyless_write(host)
+        {
+            return Ok(Err(convert::error(error)));
+        }
+        let connects = matches!(call, Call::Query(_) | Call::Begin(_) | Call::Autocommit(_));
+        if connects
+            && host.is_live()
+            && self.databases[position].session.needs_turn()
+            && let Err(error) = Box::pin(self.queue(host, position, budget)).await?
+        {
+            return Ok(Err(convert::error(error)));
+        }
+        let open = &mut self.databases[position];
+        let result = match call {
+            Call::Begin(Some(key)) => Box::pin(open.claim(host, key, budget)).await,
+            call => open.session.call(call, budget).await,
+        };
+        Ok(match result {
+            Ok(answer) => Ok((Response::Session(answer.reply), answer.origin)),
+            Err(error) => Err(convert::error(error)),
+        })
     }
 
     async fn key_scope<B: Backend>(

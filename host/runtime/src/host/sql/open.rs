@@ -33,7 +33,7 @@ pub(super) struct OpenDatabase {
     pub(super) tally: Tally,
     /// The statements that were only prepared.
     pub(super) skipped: usize,
-    database: Option<Database>,
+    pub(super) database: Option<Database>,
 }
 
 impl OpenDatabase {

@@ -80,7 +80,7 @@ impl Tally {
                     ..
                 })),
             )
-            | (Step::Commit | Step::Autocommit, None) => ("unknown", Impact::Failure),
+            | (Step::Commit | Step::Autocommit, None) => ("unknown", Impact::UnknownCommit),
             (_, Some(Err(_)) | None) => ("rejected", Impact::Failure),
         };
         let statement = Entry::new(STATEMENT, answer, impact);

@@ -5,6 +5,7 @@ use std::time::Duration;
 use aedile_clock::{Mutant, mutant};
 use serde::{Deserialize, Serialize};
 
+use crate::model::outcome::RunOutcome;
 use crate::model::run_limits::RunLimits;
 
 /// The delay before the second attempt of a run with `attempts`, which then doubles.
@@ -17,7 +18,7 @@ pub(crate) const MAX_REQUESTED_DELAY: Duration = Duration::from_hours(24);
 /// How a tick of a scheduled run ended, unless it completed the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
-    /// The plugin was not called.
+    /// The plugin was not called, or has only waited.
     NotStarted,
     /// The host stopped it, or it served a request, which has attempts of its own.
     Interrupted,
@@ -108,10 +109,10 @@ impl Attempts {
 
 impl Ending {
     /// The outcome in the history.
-    pub(crate) fn outcome(self) -> &'static str {
+    pub(crate) fn outcome(self) -> RunOutcome {
         match self {
-            Self::Missed => "missed",
-            Self::Exhausted | Self::Overdue => "failed",
+            Self::Missed => RunOutcome::Missed,
+            Self::Exhausted | Self::Overdue => RunOutcome::Failed,
         }
     }
 

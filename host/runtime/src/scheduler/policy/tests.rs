@@ -3,13 +3,14 @@ use super::*;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-const UNFINISHED: [TickStatus; 7] = [
+const UNFINISHED: [TickStatus; 8] = [
     TickStatus::More(Work::Seen),
     TickStatus::More(Work::Reported),
     TickStatus::More(Work::None),
     TickStatus::Retry(Duration::ZERO),
     TickStatus::Failed,
     TickStatus::NotStarted,
+    TickStatus::Waiting,
     TickStatus::Interrupted,
 ];
 
@@ -38,6 +39,27 @@ fn inputs(queue: Queue) -> Inputs {
         backoff: None,
         is_held: false,
         run_ends: None,
+        wait_ends: None,
+    }
+}
+
+#[test]
+fn a_wait_postpones_due_ticks_but_not_a_deadline() {
+    let waiting = |run_ends: Option<u64>| Inputs {
+        wait_ends: Some(at(60)),
+        run_ends: run_ends.map(at),
+        ..inputs(Queue::Empty)
+    };
+    let with_canary = policy(LoadedVersions::LiveAndCanary, None, Due::At(at(0)));
+    for (policy, run_ends, now, expected) in [
+        (cron(0), None, 10, Next::Postpone(at(60))),
+        (cron(0), Some(30), 10, Next::Postpone(at(30))),
+        (cron(0), Some(30), 30, Next::GiveUp),
+        (with_canary, None, 10, Next::Postpone(at(60))),
+        (with_canary, None, 60, Next::Tick(Schedule)),
+        (cron(90), None, 10, Next::Wait(Some(at(90)))),
+    ] {
+        assert_eq!(policy.next(&waiting(run_ends), at(now)), expected);
     }
 }
 

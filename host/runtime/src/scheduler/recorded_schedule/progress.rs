@@ -6,9 +6,11 @@ use aedile_clock::{BootInstant, UnixMillis};
 
 use super::{RETRY_DELAY, RecordedSchedule, without_jump};
 use crate::backend::Backend as _;
+use crate::control::unsettled;
 use crate::host::run::IdUse;
 use crate::model::elapsed;
 use crate::model::entropy::nonce;
+use crate::model::outcome::AttemptUse;
 use crate::model::run_id::RunIdentity;
 use crate::model::schedule::Failure;
 use crate::model::timetable::Timetable;
@@ -24,6 +26,11 @@ impl RecordedSchedule {
     /// The run that is due or has begun.
     pub(crate) fn identity(&self) -> Option<&RunIdentity> {
         self.run.as_ref().map(|run| &run.identity)
+    }
+
+    /// The same with its progress.
+    pub(in crate::scheduler) fn open_run(&self) -> Option<&OpenRun> {
+        self.run.as_ref()
     }
 
     /// The end of the delay before the run's next attempt.
@@ -109,6 +116,7 @@ impl RecordedSchedule {
             if !run.is_read && ticked.id_use != IdUse::Unread {
                 self.note_reading(&mut run, loaded, ticked.id_use);
             }
+            run.may_have_committed |= ticked.noted.may_have_committed();
             if ticked.trigger == Some(RunTrigger::Schedule) {
                 let start = started.unwrap_or(self.time_at(self.boot()));
                 let ended = later(start, ticked.took);
@@ -128,6 +136,13 @@ impl RecordedSchedule {
                     || last_run::is_worth_recording(interval, ticked)
             });
             let last = started.filter(|_| is_worth_recording);
+            if !ticked.items().all_failed() {
+                let (state, run) = (&self.guards.backend.latest().state, ticked.run.as_ref());
+                let settled = run.and_then(|run| unsettled::settle(state, loaded.name(), &run.id));
+                self.unsaved.extend(settled);
+            } else if ticked.noted.has_unknown_commit {
+                self.note_failure(loaded);
+            }
             self.end_run(loaded, last.map(|started| last_tick(loaded, started)));
         }
         let has_failed = matches!(event, Event::Failed(_) | Event::Rejected);
@@ -165,11 +180,21 @@ impl RecordedSchedule {
                 version: last_run::failed_in(run.revision),
             })
         });
+        self.note_failure(loaded);
         self.end_run(loaded, last.clone());
         self.save(loaded).await;
         let now = self.boot();
         last.and_then(|tick| self.interval_end(loaded, UnixMillis(tick.started), self.time_at(now)))
             .map_or(Due::Recheck { at: now, run: None }, Due::At)
+    }
+
+    /// Records the run as unsettled together with its end, if it may have committed.
+    fn note_failure(&mut self, loaded: &LoadedPlugin) {
+        if let Some(run) = &self.run {
+            let state = &self.guards.backend.latest().state;
+            let now = self.time_at(self.boot());
+            self.unsaved.extend(run.unsettle(state, loaded.name(), now));
+        }
     }
 
     /// Moves the schedule past the run. Its `last` tick starts an interval, and covers the cron times
@@ -232,12 +257,12 @@ fn last_tick(loaded: &LoadedPlugin, started: UnixMillis) -> LastTick {
 }
 
 fn event(ticked: &TickResult, max_delay: Duration) -> Event {
-    match ticked.end.failure {
-        Some(Failure::Reject) => Event::Rejected,
-        _ if ticked.now.is_none() => Event::NotStarted,
-        Some(Failure::Retry(after)) => Event::Failed(after.min(max_delay)),
-        Some(Failure::Fault) => Event::Failed(Duration::ZERO),
-        None if ticked.more => Event::More,
-        None => Event::Interrupted,
+    match (ticked.end.outcome.meaning().attempts, ticked.end.failure) {
+        (AttemptUse::All, _) => Event::Rejected,
+        _ if ticked.now.is_none() || ticked.end.wait.is_some() => Event::NotStarted,
+        (AttemptUse::One, Some(Failure::Retry(after))) => Event::Failed(after.min(max_delay)),
+        (AttemptUse::One, _) => Event::Failed(Duration::ZERO),
+        (AttemptUse::Reset, _) => Event::More,
+        (AttemptUse::None, _) => Event::Interrupted,
     }
 }

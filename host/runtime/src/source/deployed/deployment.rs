@@ -12,10 +12,11 @@ use super::select::{Base, Choice, Entry, LoadState, choose, versions};
 use crate::control::rollback::AUTOMATIC_AUTHOR;
 use crate::control::stand_in::NO_STAND_IN;
 use crate::control::versions::{Versions, recent};
-use crate::control::{self, Action, grant_command, revision_key};
+use crate::control::{self, Action, Record, grant_command, revision_key};
 use crate::model::report::Problem;
+use crate::model::settings::PluginSettings;
 use crate::model::status::{RolledBack, Wanted, WantedState};
-use crate::source::load::{Canary, LoadedPlugin};
+use crate::source::load::{Canary, LoadedPlugin, timetable};
 use crate::source::shared::{Claim, SharedModules};
 
 /// How many revisions to search for one that can run.
@@ -222,6 +223,19 @@ impl Deployment {
         let (grants, prefixes) = (&mut settings.grants, &mut settings.kv_prefixes);
         self.versions
             .restrict(stem.revision.unwrap_or(0), grants, prefixes);
+        let live_timetable = self
+            .unloadable_live()
+            .filter(|_| stem.has_effects())
+            .and_then(|live| {
+                let schedule = live.schedule.settings();
+                let rescheduled = PluginSettings {
+                    schedule,
+                    ..settings.clone()
+                };
+                let timetable = timetable(&stem.plugin, &rescheduled).ok()?;
+                settings = rescheduled;
+                Some(timetable)
+            });
         let same = |chosen: &Chosen| {
             let base_is = match (&chosen.base, &base) {
                 (None, None) => true,
@@ -238,6 +252,7 @@ impl Deployment {
         } else {
             let mut loaded = LoadedPlugin::clone(&stem);
             loaded.settings = settings;
+            loaded.timetable = live_timetable.unwrap_or(loaded.timetable);
             loaded.canary_only = base.is_none();
             loaded.canary = canary.map(|canary| {
                 Arc::new(Canary {
@@ -253,6 +268,21 @@ impl Deployment {
             canary: number,
             loaded,
         });
+    }
+
+    /// The live revision, if it has failed to load. A plugin with effects follows its schedule even
+    /// while an earlier version runs in its place.
+    fn unloadable_live(&self) -> Option<&Record> {
+        let live = self.versions.live.as_ref()?;
+        let entry = self
+            .entries
+            .iter()
+            .find(|entry| entry.number == live.number)?;
+        let has_failed = matches!(
+            entry.load_state,
+            LoadState::Refused(_) | LoadState::Failed(_)
+        );
+        (has_failed && !entry.local).then_some(&live.record)
     }
 
     /// Drops the modules of older revisions that are neither live nor a canary.

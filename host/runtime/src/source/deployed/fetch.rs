@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use aedile_engine::{Engine, Manifest, Plugin};
 use aedile_storage::Store;
@@ -70,6 +71,17 @@ impl From<LoadFailure> for FetchError {
     }
 }
 
+/// Whether a revision could run on this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Viability {
+    /// With the interval that its settings or its module give it, if any.
+    Runs {
+        interval: Option<Duration>,
+    },
+    Unknown,
+    Fails,
+}
+
 fn refused(reason: impl std::fmt::Display) -> FetchError {
     FetchError::Permanent(LoadState::Refused(reason.to_string()))
 }
@@ -98,12 +110,12 @@ impl RevisionLoader {
 
     /// Whether these settings could run in place of `running`, at the latest after an outage. `local`
     /// leaves them to this node's configuration.
-    pub(crate) async fn can_run(
+    pub(crate) async fn try_load(
         &self,
         running: &LoadedPlugin,
         record: &Record,
         local: bool,
-    ) -> bool {
+    ) -> Viability {
         let claim = self.modules.claim(&record.module);
         let job = Job {
             name: running.name().to_owned(),
@@ -116,9 +128,13 @@ impl RevisionLoader {
             .prepare(&job, claim, &mpsc::unbounded_channel().0)
             .await
         {
-            Ok(_) => true,
-            Err(FetchError::Failed { transient, .. }) => transient,
-            Err(FetchError::Permanent(_)) => false,
+            Ok(loaded) => Viability::Runs {
+                interval: loaded.timetable.interval(),
+            },
+            Err(FetchError::Failed {
+                transient: true, ..
+            }) => Viability::Unknown,
+            Err(FetchError::Failed { .. } | FetchError::Permanent(_)) => Viability::Fails,
         }
     }
 

@@ -19,7 +19,7 @@ use aedile_state::internal::{KeyWatch, Mode};
 use tokio::sync::mpsc;
 use tokio::task::{Id, JoinError, JoinSet};
 
-pub(crate) use fetch::RevisionLoader;
+pub(crate) use fetch::{RevisionLoader, Viability};
 
 use self::deployment::Deployment;
 use self::fetch::{FetchError, Job};

@@ -7,6 +7,7 @@ mod large_values;
 mod lost_commits;
 mod nodes;
 mod old_dumps;
+pub(crate) mod waits;
 mod wrong_stores;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +19,7 @@ use aedile_ops::recovery::Restore;
 use aedile_ops::{Author, Change, Deploy, Error, Node};
 use aedile_state::{Command, Dialect, codec};
 use aedile_tests_support::guests::modules::Module;
+use tempfile::NamedTempFile;
 
 use self::checks::{OWN_NODES, PROMPTLY};
 use super::Scenario;
@@ -135,7 +137,8 @@ pub(crate) fn run(plan: &Plan) -> Outcome {
     super::play(&with_guest, |scenario| {
         scenario.picomq.sim.0.engine = ENGINE.0.clone();
         scenario.picomq.sim.0.shared.lock().acts = Some(Vec::new());
-        Jobs { scenario }.play();
+        let config = None;
+        Jobs { scenario, config }.play();
     })
 }
 
@@ -155,6 +158,8 @@ type Action<Script> = fn(&mut Script);
 
 struct Jobs<'a> {
     scenario: &'a mut Scenario,
+    /// The configuration file of all processes.
+    config: Option<NamedTempFile>,
 }
 
 impl Jobs<'_> {

@@ -33,6 +33,19 @@ pub(super) enum Trouble {
     Restart,
 }
 
+/// Splits a command line at spaces, except within single quotes.
+fn words(line: &str) -> Vec<String> {
+    let mut words = Vec::new();
+    for (part, is_quoted) in line.split('\'').zip([false, true].into_iter().cycle()) {
+        if is_quoted {
+            words.push(part.to_owned());
+        } else {
+            words.extend(part.split_whitespace().map(str::to_owned));
+        }
+    }
+    words
+}
+
 /// Commands.
 impl Jobs<'_> {
     /// The selected database and store. Outside [`Self::at`], they are the cluster's.
@@ -66,14 +79,17 @@ impl Jobs<'_> {
         result
     }
 
-    fn spawn(&mut self, machine: usize, line: &str) -> Process {
+    pub(super) fn spawn(&mut self, machine: usize, line: &str) -> Process {
         let (target, url) = (self.home(), self.scenario.url());
         self.note(format!("machine {machine} runs `{line}` on {target:?}"));
         let variables = BTreeMap::from([
             ("AEDILE_ADMIN", "off".to_owned()),
             ("AEDILE_STORAGE", bucket::uri(target.store.bucket())),
         ]);
-        let arguments = line.split_whitespace().map(str::to_owned).collect();
+        let mut arguments = words(line);
+        if let Some(file) = &self.config {
+            arguments.push(format!("--config={}", file.path().display()));
+        }
         self.sim().execute(machine, &url, arguments, variables)
     }
 

@@ -1,0 +1,174 @@
+//! Runs a failed run again under its id, so that its keys settle whether it had committed.
+
+mod decide;
+
+use aedile_clock::SharedClock;
+use aedile_log::Log;
+use aedile_log::internal::{RowKind, RunHistory};
+use aedile_runtime::control::{self, RequestedRun};
+use aedile_runtime::internal::{
+    Continuation, RunDetail, Tables, UnsettledRun, cancel_run, continuation,
+};
+use aedile_state::State;
+
+use self::decide::{Decision, Evidence, decide};
+use super::requested::CATCH_UP;
+use super::search::RunSearch;
+use super::{RunQueue, is_id};
+use crate::{Editor, Error, older_nodes};
+
+/// How many of the job's latest entries show what it has done since.
+const RECENT_ENTRIES: usize = 50;
+
+/// The retry of a run, which has been found but not yet checked or queued.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Retry {
+    evidence: Evidence,
+}
+
+/// A retry that is queued, or has succeeded.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Retried {
+    /// Its request.
+    pub request: RequestedRun,
+    /// Warnings for the operator.
+    pub notes: Vec<String>,
+}
+
+impl Retry {
+    /// Finds a run by its id, by the id of its request, or by the number or name of an entry.
+    ///
+    /// # Errors
+    /// The run is unknown, or the database fails.
+    pub async fn find(log: &Log, wanted: &str) -> Result<Self, Error> {
+        let view = log.catch_up(CATCH_UP).await?;
+        let (state, records) = (&view.state, log.records());
+        let (tables, history) = (Tables::Log(log), RunHistory::Records(&records));
+        let unsettled = UnsettledRun::all(state);
+        let named = tables.find(state, wanted).await?;
+        let (plugin, run_id) = identify(history, &unsettled, named.as_ref(), wanted).await?;
+        let entries = RunSearch::Named(run_id.clone());
+        let entries = entries.read(history, None, usize::MAX).await?;
+        let served = entries
+            .first()
+            .and_then(|entry| RunDetail::of(entry).requests);
+        let request = match served.iter().flatten().next() {
+            Some(id) => tables.find(state, id).await?,
+            None => named.filter(|_| entries.is_empty()),
+        };
+        let of_job = RowKind::Runs(Some(&plugin)).all();
+        let evidence = Evidence {
+            continuation: continuation(state, &plugin, &run_id),
+            unsettled: unsettled.into_iter().find(|run| run.run_id == run_id),
+            recent: history.newest(of_job, RECENT_ENTRIES).await?,
+            revision: control::latest(state, &plugin)
+                .and_then(Result::ok)
+                .map_or(0, |latest| latest.number),
+            now: log.database_now().await?.0,
+            plugin,
+            run_id,
+            entries,
+            request,
+        };
+        Ok(Self { evidence })
+    }
+
+    /// The run's plugin.
+    pub fn plugin(&self) -> &str {
+        &self.evidence.plugin
+    }
+
+    /// Queues the retry through an editor of that plugin, unless the run has one that is queued or
+    /// has succeeded.
+    ///
+    /// # Errors
+    /// The run has not failed, or is older than its keys. Otherwise as [`Editor::submit_run`].
+    pub async fn submit(&self, editor: &Editor<'_>, clock: &SharedClock) -> Result<Retried, Error> {
+        let (log, run_id) = (editor.log, &self.evidence.run_id);
+        let queue = RunQueue::new(log);
+        let refuse = |reason| Error::Precondition(format!("cannot retry run {run_id}: {reason}"));
+        let (request, mut notes) = match decide(&self.evidence).map_err(refuse)? {
+            Decision::Existing(id) => return existing(queue, &id).await,
+            Decision::Queue { run, input, notes } => (
+                editor.submit(clock, input.as_deref(), Some(run)).await?,
+                notes,
+            ),
+        };
+        if let Some(first) = self.earlier_retry(&log.view().state, &request) {
+            cancel_run(log, &request.id, &format!("{first} retries the same run")).await?;
+            return existing(queue, &first).await;
+        }
+        notes.extend(older_nodes::retry_notes(log).await);
+        Ok(Retried { request, notes })
+    }
+
+    /// The retry that a concurrent command has queued before `own`.
+    fn earlier_retry(&self, state: &State, own: &RequestedRun) -> Option<String> {
+        match continuation(state, &own.plugin, &self.evidence.run_id)? {
+            Continuation::Retry(first) if first != own.id => Some(first),
+            _ => None,
+        }
+    }
+}
+
+async fn existing(queue: RunQueue<'_>, id: &str) -> Result<Retried, Error> {
+    Ok(Retried {
+        request: queue.find(id).await?,
+        notes: vec![format!(
+            "{id} is already a retry of this run, so no other was queued"
+        )],
+    })
+}
+
+/// The plugin and the id of the run that `wanted` stands for. `request` is the one with that id.
+async fn identify(
+    history: RunHistory<'_>,
+    unsettled: &[UnsettledRun],
+    request: Option<&RequestedRun>,
+    wanted: &str,
+) -> Result<(String, String), Error> {
+    let refuse = |reason: &str| {
+        let wanted = wanted.escape_debug();
+        Err(Error::Precondition(format!(
+            "cannot retry run {wanted}: {reason}"
+        )))
+    };
+    let is_wanted =
+        |run: &&UnsettledRun| run.run_id == wanted || run.request.as_deref() == Some(wanted);
+    if let Some(run) = unsettled.iter().find(is_wanted) {
+        return Ok((run.plugin.clone(), run.run_id.clone()));
+    }
+    let search = match request {
+        Some(RequestedRun {
+            plugin,
+            run_id: Some(run_id),
+            ..
+        }) => {
+            return Ok((plugin.clone(), run_id.clone()));
+        }
+        Some(request) if !request.state.is_final() => return refuse(decide::STILL_OPEN),
+        // An earlier release has the id only in the history.
+        Some(RequestedRun {
+            last_run: Some(last),
+            ..
+        }) => RunSearch::Named(last.run.clone()),
+        Some(_) => return refuse("it has had no tick; `aedile runs repeat` requests it again"),
+        None if is_id(wanted) => {
+            return Err(Error::UnknownRun {
+                id: wanted.to_owned(),
+            });
+        }
+        None => RunSearch::of(wanted),
+    };
+    let Some(entry) = search.read(history, None, 1).await?.pop() else {
+        return Err(Error::UnknownRun {
+            id: wanted.to_owned(),
+        });
+    };
+    match RunDetail::of(&entry).run_id {
+        Some(run_id) => Ok((entry.plugin, run_id)),
+        None => refuse("it has no id, because it is a canary's or older than Aedile 0.1.4"),
+    }
+}

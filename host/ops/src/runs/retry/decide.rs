@@ -1,0 +1,293 @@
+//! Decides whether a run may be retried, and what to warn of. It has no clock or I/O.
+
+use aedile_log::RunRecord;
+use aedile_runtime::control::{RequestedRun, RunState};
+use aedile_runtime::internal::{
+    Continuation, Doubt, Items, RetriedRun, RunDetail, RunOutcome, RunTrigger, UnsettledRun,
+};
+use aedile_runtime::runs;
+
+use crate::format;
+
+pub(super) const STILL_OPEN: &str = "it has not ended; an enabled job continues it under its id, or ends it if the schedule has changed";
+
+/// What is known about a run.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Evidence {
+    pub(super) plugin: String,
+    pub(super) run_id: String,
+    pub(super) continuation: Option<Continuation>,
+    pub(super) unsettled: Option<UnsettledRun>,
+    /// Its entries in the history, newest first.
+    pub(super) entries: Vec<RunRecord>,
+    /// The request that the newest of them has served.
+    pub(super) request: Option<RequestedRun>,
+    /// The job's latest entries, newest first.
+    pub(super) recent: Vec<RunRecord>,
+    /// The job's latest revision.
+    pub(super) revision: u64,
+    pub(super) now: i64,
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Decision {
+    Queue {
+        run: RetriedRun,
+        input: Option<String>,
+        notes: Vec<String>,
+    },
+    /// The request with this id is a retry that is queued, or has succeeded.
+    Existing(String),
+}
+
+/// The error is why the run must not be retried.
+pub(super) fn decide(evidence: &Evidence) -> Result<Decision, String> {
+    match &evidence.continuation {
+        Some(Continuation::Unfinished) => return Err(STILL_OPEN.to_owned()),
+        Some(Continuation::Retry(id)) => return Ok(Decision::Existing(id.clone())),
+        None => {}
+    }
+    let details: Vec<RunDetail> = evidence.entries.iter().map(RunDetail::of).collect();
+    let retention = details
+        .iter()
+        .filter_map(|detail| detail.key_retention_ms)
+        .min();
+    let input = match (&evidence.unsettled, &evidence.request) {
+        (Some(run), _) => run.input.clone(),
+        (None, Some(request)) => match request.state {
+            RunState::Failed | RunState::Cancelled => request.input.clone(),
+            RunState::Succeeded if request.retry => {
+                return Ok(Decision::Existing(request.id.clone()));
+            }
+            RunState::Succeeded => return Err("it has succeeded".to_owned()),
+            _ => return Err(STILL_OPEN.to_owned()),
+        },
+        (None, None) => {
+            check_failed(evidence.entries.first(), retention.is_some())?;
+            None
+        }
+    };
+    let run = retried_run(evidence, &details);
+    if let Some((began, retention)) = run.began.zip(retention)
+        && began.saturating_add_unsigned(retention) <= evidence.now
+    {
+        return Err(format!(
+            "it began at {}, which is longer ago than `key-retention`, so its keys may have expired; \
+             check the data, and use `aedile plugin run {}` if it is not applied",
+            format::time(began),
+            evidence.plugin
+        ));
+    }
+    let notes = notes(evidence, &details, &run);
+    Ok(Decision::Queue { run, input, notes })
+}
+
+/// Judges a run without a request by its `last` entry.
+fn check_failed(last: Option<&RunRecord>, is_keyed: bool) -> Result<(), &'static str> {
+    let last = last.ok_or("the history no longer has it")?;
+    let (outcome, trigger) = (RunOutcome::parse(&last.outcome), RunTrigger::of(last));
+    // A run that has read its id is recorded for as long as it is open.
+    let has_ended = outcome.needs_operator() || is_keyed || trigger == Some(RunTrigger::Pass);
+    match outcome {
+        _ if trigger == Some(RunTrigger::Request) => {
+            Err("its request is no longer recorded, so its input is unknown")
+        }
+        RunOutcome::Done if Items::of(last).all_failed() => Ok(()),
+        RunOutcome::Done => Err("it has succeeded"),
+        _ if has_ended && runs::failed(last) => Ok(()),
+        _ => Err("it has not failed for good"),
+    }
+}
+
+fn retried_run(evidence: &Evidence, details: &[RunDetail]) -> RetriedRun {
+    let (unsettled, request) = (evidence.unsettled.as_ref(), evidence.request.as_ref());
+    let scheduled_at = (details.iter().find_map(|detail| detail.scheduled_at))
+        .or(unsettled.and_then(|run| run.scheduled_at))
+        .or(request.and_then(|request| request.scheduled_at));
+    let entries = evidence.entries.iter();
+    let begun = entries.filter(|entry| RunOutcome::parse(&entry.outcome) != RunOutcome::Missed);
+    let starts = begun.map(|entry| entry.started.0);
+    let may_have_committed = unsettled.is_some_and(|run| run.doubt == Doubt::MayHaveCommitted)
+        || request.is_some_and(|request| request.may_have_committed);
+    let is_in_doubt = may_have_committed || unsettled.is_some();
+    let witnesses = witnesses(evidence, details);
+    let had_only_keys =
+        has_key(&witnesses) && !witnesses.iter().any(|detail| detail.has_keyless_write);
+    RetriedRun {
+        id: evidence.run_id.clone(),
+        scheduled_at,
+        began: starts.chain(unsettled.map(|run| run.began)).min(),
+        may_have_committed,
+        needs_key: is_in_doubt && had_only_keys && earlier_revision(evidence, details).is_some(),
+    }
+}
+
+/// The entries that show how the run wrote. A crash or a failover can leave none for its ticks, and
+/// the job's other runs then tell.
+fn witnesses(evidence: &Evidence, details: &[RunDetail]) -> Vec<RunDetail> {
+    let has_ticks = details.iter().any(|detail| detail.ticks > 0);
+    let entries = if has_ticks {
+        &evidence.entries
+    } else {
+        &evidence.recent
+    };
+    entries.iter().map(RunDetail::of).collect()
+}
+
+fn has_key(details: &[RunDetail]) -> bool {
+    details
+        .iter()
+        .any(|detail| detail.key_retention_ms.is_some())
+}
+
+/// The run's revision, if the job has changed since.
+fn earlier_revision(evidence: &Evidence, details: &[RunDetail]) -> Option<u64> {
+    let revisions = details.iter().filter_map(|detail| detail.revision);
+    let first = revisions
+        .chain(evidence.unsettled.as_ref().map(|run| run.revision))
+        .min();
+    first.filter(|first| *first < evidence.revision)
+}
+
+fn notes(evidence: &Evidence, details: &[RunDetail], run: &RetriedRun) -> Vec<String> {
+    let mut notes = Vec::new();
+    let recent: Vec<RunDetail> = evidence.recent.iter().map(RunDetail::of).collect();
+    if run.began.is_some() && !has_key(&witnesses(evidence, details)) {
+        notes.push(
+            "the run is not known to have had a transaction key; without one, whatever it has \
+             committed or sent is repeated"
+                .to_owned(),
+        );
+    }
+    let unsettled = evidence.unsettled.as_ref();
+    if let Some(then) = earlier_revision(evidence, details) {
+        notes.push(format!(
+            "the job has changed since: the run had revision {then}, and the latest is {}",
+            evidence.revision
+        ));
+    }
+    let ended = evidence.entries.last().map(|entry| entry.ended.0);
+    let ended = ended.or(unsettled.map(|run| run.since));
+    let later = evidence.recent.iter().zip(&recent).find(|(entry, detail)| {
+        let is_other = detail
+            .run_id
+            .as_ref()
+            .is_some_and(|id| *id != evidence.run_id);
+        let has_run = RunOutcome::parse(&entry.outcome).is_success() || detail.may_have_committed;
+        is_other && has_run && Some(entry.started.0) >= ended
+    });
+    if let Some((entry, _)) = later {
+        notes.push(format!(
+            "the job has run since, at {}, so this run's work may be done already or come out of order",
+            format::time(entry.started.0)
+        ));
+    }
+    notes
+}
+
+#[cfg(test)]
+mod tests {
+    use aedile_clock::UnixMillis;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    const KEPT_MS: i64 = 1000;
+
+    fn entry(outcome: &str, at: i64, detail: Value) -> RunRecord {
+        RunRecord {
+            id: at,
+            plugin: "job".to_owned(),
+            version: String::new(),
+            digest: String::new(),
+            node: String::new(),
+            epoch: 1,
+            started: UnixMillis(at),
+            ended: UnixMillis(at),
+            outcome: outcome.to_owned(),
+            summary: String::new(),
+            detail,
+        }
+    }
+
+    /// A scheduled run with these outcomes, oldest first.
+    fn run(outcomes: &[&str], key_retention_ms: Option<i64>) -> Evidence {
+        let detail = json!({"run_id": "a", "ticks": 1, "revision": 1, "scheduled_at": 7, "key_retention_ms": key_retention_ms});
+        let entries = outcomes
+            .iter()
+            .rev()
+            .map(|outcome| entry(outcome, 10, detail.clone()));
+        Evidence {
+            run_id: "a".to_owned(),
+            entries: entries.collect(),
+            revision: 1,
+            now: 20,
+            ..Evidence::default()
+        }
+    }
+
+    fn warnings(evidence: &Evidence) -> Option<usize> {
+        match decide(evidence).ok()? {
+            Decision::Queue { run, notes, .. } => {
+                assert_eq!((run.id.as_str(), run.scheduled_at), ("a", Some(7)));
+                Some(notes.len())
+            }
+            existing => panic!("{existing:?}"),
+        }
+    }
+
+    #[test]
+    fn only_a_run_that_has_ended_without_success_is_retried() {
+        for (outcomes, retention, expected) in [
+            (&["retry", "failed"][..], Some(KEPT_MS), Some(0)),
+            (&["retry", "failed"], None, Some(1)),
+            (&["missed"], None, Some(0)),
+            (&["retry"], None, None),
+            (&["more"], Some(KEPT_MS), None),
+            (&["retry", "done"], Some(KEPT_MS), None),
+            (&[], None, None),
+        ] {
+            assert_eq!(
+                warnings(&run(outcomes, retention)),
+                expected,
+                "{outcomes:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn an_open_or_expired_run_is_refused_and_a_changed_job_is_named() {
+        let failed = || run(&["retry", "failed"], Some(KEPT_MS));
+        let continuation = Some(Continuation::Unfinished);
+        assert_eq!(
+            warnings(&Evidence {
+                continuation,
+                ..failed()
+            }),
+            None
+        );
+        assert_eq!(
+            warnings(&Evidence {
+                now: 9 + KEPT_MS,
+                ..failed()
+            }),
+            Some(0)
+        );
+        assert_eq!(
+            warnings(&Evidence {
+                now: 10 + KEPT_MS,
+                ..failed()
+            }),
+            None
+        );
+        let recent = vec![entry("done", 15, json!({"run_id": "b"}))];
+        assert_eq!(
+            warnings(&Evidence {
+                revision: 2,
+                recent,
+                ..failed()
+            }),
+            Some(2)
+        );
+    }
+}

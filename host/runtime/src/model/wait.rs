@@ -1,0 +1,62 @@
+//! What a run waits for without using an attempt.
+
+use std::fmt::Display;
+
+use serde::{Deserialize, Serialize};
+
+/// Why a node that may have a copy of the database runs no job with effects, and the override.
+pub const UNVERIFIED_ADDRESS: &str = "no node has verified the database at this address, so it may \
+    be a copy. If it is the cluster's own, `aedile store trust-database` ends that wait without the store";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum WaitCause {
+    Connection,
+    Key,
+    /// The metadata is not known to be current, so a write was refused.
+    Store,
+    /// The database may be a copy, so the tick did not start.
+    Address,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Wait {
+    pub(crate) cause: WaitCause,
+    /// The words that follow "waits for".
+    pub(crate) text: String,
+}
+
+impl Wait {
+    pub(crate) fn connection(database: &str, max_connections: u16) -> Self {
+        Self {
+            cause: WaitCause::Connection,
+            text: format!(
+                "a connection to `{database}`: other jobs hold them all (max-connections = \
+                 {max_connections})"
+            ),
+        }
+    }
+
+    pub(crate) fn key(database: &str) -> Self {
+        Self {
+            cause: WaitCause::Key,
+            text: format!(
+                "a transaction on `{database}` that locks its key, such as that of an earlier attempt"
+            ),
+        }
+    }
+
+    pub(crate) fn store(detail: impl Display) -> Self {
+        Self {
+            cause: WaitCause::Store,
+            text: format!("the verification of the metadata: {detail}"),
+        }
+    }
+
+    pub(crate) fn address() -> Self {
+        Self {
+            cause: WaitCause::Address,
+            text: format!("the comparison with the store: {UNVERIFIED_ADDRESS}"),
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! Runs that wait for a connection, and runs whose commit gets no reply.
+
+use std::time::Duration;
+
+use aedile_tests_support::databases::{Database, Kind};
+use aedile_tests_support::environment::BOUND;
+use aedile_tests_support::ledger::{Ledger, Site};
+use aedile_tests_support::proxy::{Lose, Proxy};
+use aedile_tests_support::wait::{clock, until};
+use serde_json::{Value, json};
+
+aedile_tests_support::for_each_server!(retries_settle_a_run_whose_commit_got_no_reply);
+
+const NEVER: &str = "0 3 29 2 *";
+const ENTRIES: &str = "SELECT count(*) FROM entry";
+
+fn database_entry(url: &str) -> String {
+    format!("[databases.app]\nurl = {url:?}\nplugins = ['sql.*']\n")
+}
+
+/// A daily schedule that is next due after this time.
+fn cron_in(delay: Duration) -> String {
+    let second = clock().unix().0 / 1000 + delay.as_secs() as i64;
+    format!(
+        "{} {} {} * * *",
+        second % 60,
+        second / 60 % 60,
+        second / 3600 % 24
+    )
+}
+
+/// Deploys jobs that each insert their number, and then run the further statements.
+fn apply(site: &Site, jobs: i64, schedule: &str, further: &[&str]) {
+    let mut text = String::new();
+    for number in 0..jobs {
+        let insert = format!("INSERT INTO entry (step) VALUES ({number})");
+        let statements = json!([&[insert.as_str()], further].concat());
+        text += &format!(
+            "[[job]]\nname = 'sql.job{number}'\nschedule = {{ {schedule} }}\n\
+             config = {{ database = 'app', statements = {statements} }}\n"
+        );
+    }
+    let file = tempfile::NamedTempFile::with_suffix(".toml").unwrap();
+    std::fs::write(&file, text).unwrap();
+    let path = file.path().to_str().unwrap();
+    site.command(
+        0,
+        &["apply", path, "--yes", "--grant=sql.execute", "--wait=2m"],
+    );
+}
+
+fn history(site: &Site) -> Vec<Value> {
+    let runs = site.command(0, &["runs", "--limit=1000"]);
+    let mut runs = runs["runs"].as_array().unwrap().clone();
+    runs.retain(|run| run["plugin"].as_str().unwrap().starts_with("sql."));
+    runs
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn forty_jobs_share_four_connections_through_a_crash() {
+    const JOBS: i64 = 40;
+    const SLEEP: &str = "SELECT pg_sleep(3)";
+    let target = Database::create(Kind::Postgres).await.unwrap();
+    let mut ledger = Ledger::create(&target.url()).await;
+    let site = Site::new(Kind::Postgres, &database_entry(&target.url())).await;
+    let mut leader = site.leader("a").await;
+    let _standby = site.node("b");
+    // The first deploy shows how long the second may take.
+    let began = clock().boot();
+    apply(&site, JOBS, &format!("cron = {NEVER:?}"), &[SLEEP]);
+    let cron = cron_in(clock().boot().since(began) + Duration::from_secs(10));
+    apply(&site, JOBS, &format!("cron = {cron:?}"), &[SLEEP]);
+
+    let is_midway = async || (ledger.number(ENTRIES).await >= JOBS / 4).then_some(());
+    until("ten jobs have committed", BOUND * 2, is_midway).await;
+    leader.crash();
+    let have_ended = async || {
+        let runs = history(&site);
+        let done = runs.iter().filter(|run| run["outcome"] == "done").count();
+        let has_all = ledger
+            .number("SELECT count(DISTINCT step) FROM entry")
+            .await
+            == JOBS;
+        // The crash may lose the entries of the jobs that have just committed.
+        (has_all && done >= JOBS as usize - 4).then_some(runs)
+    };
+    let (runs, _) = until("all jobs have committed", BOUND * 2, have_ended).await;
+    assert_eq!(ledger.number(ENTRIES).await, JOBS);
+    let failures: Vec<_> = runs.iter().filter(|run| run["failed"] != false).collect();
+    assert!(failures.is_empty(), "{failures:?}");
+}
+
+async fn retries_settle_a_run_whose_commit_got_no_reply(kind: Kind) {
+    let target = Database::create(kind).await.unwrap();
+    let mut ledger = Ledger::create(&target.url()).await;
+    let (proxy, url) = Proxy::of_commits(&target).await.unwrap();
+    let site = Site::new(Kind::Sqlite, &database_entry(&url)).await;
+    let _leader = site.leader("a").await;
+    apply(&site, 1, "on-demand = true", &[]);
+    // The first run creates the table of keys, and the second has only its own commit.
+    site.command(0, &["plugin", "run", "sql.job0", "--wait"]);
+    apply(&site, 1, "interval = '1h', attempts = 1", &[]);
+    let has_run = async || (history(&site).len() == 2).then_some(());
+    until("the schedule has run", BOUND, has_run).await;
+
+    proxy.lose(Lose::Reply, 1);
+    site.command(0, &["plugin", "set", "sql.job0", "--every=2h"]);
+    let has_failed = async || {
+        history(&site)
+            .into_iter()
+            .find(|run| run["outcome"] == "failed")
+    };
+    let (failed, _) = until("the run has failed", BOUND, has_failed).await;
+    assert_eq!(ledger.number(ENTRIES).await, 3);
+
+    let run_id = failed["run_id"].as_str().unwrap();
+    for mode in ["autocommit", "repeat"] {
+        let statements = ["INSERT INTO entry (step) VALUES (0)"];
+        let config = json!({"database": "app", "mode": mode, "statements": statements});
+        let config = format!("--plugin-config={config}");
+        site.command(
+            0,
+            &[
+                "plugin",
+                "set",
+                "sql.job0",
+                "--on-demand",
+                &config,
+                "--yes",
+                "--wait",
+            ],
+        );
+        site.command(6, &["runs", "retry", run_id, "--wait"]);
+    }
+    apply(&site, 1, "on-demand = true", &[]);
+    let retry = || site.command(0, &["runs", "retry", run_id, "--wait"]);
+    let retries = std::thread::scope(|scope| {
+        [scope.spawn(retry), scope.spawn(retry)].map(|thread| thread.join().unwrap())
+    });
+    for retried in retries {
+        assert_eq!(retried["request"]["run_id"], run_id);
+        assert_eq!(retried["request"]["state"], "succeeded");
+    }
+    assert_eq!(ledger.number(ENTRIES).await, 3);
+    let shown = site.command(0, &["plugin", "show", "sql.job0"]);
+    assert_eq!(shown["health"]["state"], "ok");
+}

@@ -1,0 +1,101 @@
+//! A run is repeated under its id, and a change that repeats one early says so.
+
+use aedile_log::{Log, NodeRecord};
+use aedile_state::Dialect::Base;
+use aedile_tests_support::guests::modules::Module;
+use aedile_tests_support::picomq::assert_contains;
+use serde_json::json;
+
+use crate::cluster::{Cluster, secs};
+
+fn deploy(cluster: &mut Cluster, module: &Module, flags: &str) {
+    let file = cluster.module(module);
+    cluster.aedile(0, &format!("plugin deploy {file} {flags}"));
+}
+
+fn deploy_sound(cluster: &mut Cluster, flags: &str) {
+    let module = Module::noter("job", "2.0.0", "ran", "2");
+    deploy(
+        cluster,
+        &module,
+        &format!("--grant commands.put-kv {flags}"),
+    );
+}
+
+#[test]
+fn a_retry_keeps_its_run_id_and_is_hidden_from_older_nodes() {
+    let mut cluster = Cluster::new(Base, 4);
+    let node = cluster.leading("anna", "");
+    deploy(
+        &mut cluster,
+        &Module::trapping("job", "1.0.0"),
+        "--on-demand --force --wait",
+    );
+    let failed = cluster.json(6, "plugin run job --wait")["request"].take();
+    cluster.terminate(&node);
+    deploy_sound(&mut cluster, "");
+    let old = NodeRecord {
+        node: "elder".to_owned(),
+        started: cluster.now(),
+        seen: cluster.now(),
+        version: "0.1.4".to_owned(),
+        applied_index: 0,
+        status: json!({"role": "follower", "heartbeat_ms": 30_000}),
+    };
+    cluster
+        .operate(async move |log: Log, _| log.records().heartbeat(&old).await)
+        .unwrap();
+
+    let retry = format!("runs retry {}", failed["id"].as_str().unwrap());
+    let queued = cluster.json(0, &retry);
+    for warning in ["elder", "transaction key", "has changed"] {
+        assert_contains(&queued["notes"].to_string(), warning);
+    }
+    let state = cluster.state();
+    assert_eq!(state.kv_scan("aedile/plugin/job/run/", None).count(), 0);
+
+    cluster.leading("anna", "");
+    let ended = cluster.json(0, &format!("{retry} --wait"))["request"].take();
+    assert_eq!(ended["id"], queued["request"]["id"]);
+    assert_eq!(ended["state"], "succeeded");
+    assert!(failed["run_id"].is_string() && ended["run_id"] == failed["run_id"]);
+}
+
+#[test]
+fn only_a_failed_run_can_be_retried() {
+    let mut cluster = Cluster::new(Base, 4);
+    let node = cluster.leading("anna", "");
+    deploy_sound(&mut cluster, "--on-demand --wait");
+    let succeeded = cluster.json(0, "plugin run job --wait")["request"]["id"].take();
+    cluster.terminate(&node);
+    let waiting = cluster.json(0, "plugin run job")["request"]["id"].take();
+    let rows = cluster.last_row();
+    let known = [&succeeded, &waiting].map(|id| id.as_str().unwrap());
+    for run in known
+        .into_iter()
+        .chain(["999999", "job-0123456789abcdef", "nonsense"])
+    {
+        cluster.aedile(2, &format!("runs retry {run}"));
+    }
+    assert_eq!(cluster.last_row(), rows);
+}
+
+#[test]
+fn a_change_says_when_it_repeats_a_job_with_effects_early() {
+    for (flags, warns) in [
+        ("--every 24h --grant http.send", true),
+        ("--every 24h", false),
+        ("--cron @daily --grant http.send", false),
+    ] {
+        let mut cluster = Cluster::new(Base, 4);
+        cluster.leading("anna", "");
+        deploy_sound(&mut cluster, &format!("{flags} --wait"));
+        cluster.advance(secs(10));
+        let change = r#"plugin set job --plugin-config {"days":365} --dry-run"#;
+        let notes = cluster.json(0, change)["notes"].to_string();
+        assert_eq!(notes.contains("last ran at"), warns, "{flags}: {notes}");
+        cluster.aedile(0, "plugin set job --cron @yearly --wait");
+        let notes = cluster.json(0, "plugin set job --every 24h")["notes"].to_string();
+        assert_eq!(notes.contains("last ran at"), warns, "{flags}: {notes}");
+    }
+}

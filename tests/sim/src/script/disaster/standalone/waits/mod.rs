@@ -1,0 +1,271 @@
+//! Keyed SQL jobs that wait, or whose outcome is unknown. The README lists the rules as W1 to W7.
+//!
+//! The checks read the application's tables, the trace of ticks, and what commands return. They use
+//! neither the scheduler nor the keys that it stores.
+
+mod connections;
+mod retries;
+mod schedules;
+mod store;
+
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use aedile_engine::{Engine, Plugin};
+use aedile_log::RunRecord;
+use chrono::{DateTime, Timelike as _};
+use serde_json::{Value, json};
+use tempfile::NamedTempFile;
+
+use super::nodes::Trouble;
+use super::{Action, GUEST, Jobs};
+use crate::application::{Application, CHARGE, Claim};
+use crate::jobs::secs;
+use crate::node;
+use crate::plan::Plan;
+use crate::run::Outcome;
+use crate::world::{Nanos, nanos};
+
+/// The events that a long campaign must include.
+pub(crate) const KINDS: [&str; 22] = [
+    "W1: a queue outlasted a crash",
+    "W1: a queue outlasted a handover",
+    "W1: a queued run became late",
+    "W1: a queued run missed its deadline",
+    "W1: a run waited for a dead leader's key",
+    "W1: a run waited for the store",
+    "W1: a single pass failed instead of waiting",
+    "W1: queued runs started in order",
+    "W2: a new leader wrote during an outage",
+    "W3: a copy ran no job without its store",
+    "W3: a moved database ran its jobs once it was trusted",
+    "W3: a restarted node ran its jobs without its store",
+    "W4: a request was retried",
+    "W4: a retry applied a run",
+    "W4: a retry found a run applied",
+    "W4: the doubt outlasted a cancel or a new schedule",
+    "W4: the doubt outlasted another failure",
+    "W5: a lost request was applied by a retry",
+    "W5: a lost scheduled run was applied by a retry",
+    "W6: a failing job kept its schedule",
+    "W6: a module went back, and its schedule stayed",
+    "W7: missed cron times shared an entry",
+];
+
+/// A cron schedule that is not due during a seed.
+const NEVER: &str = "--cron '0 3 29 2 *'";
+
+static ENGINE: LazyLock<(Arc<Engine>, Vec<Plugin>)> = LazyLock::new(|| {
+    let builtins = node::DEFAULTS.into_iter().chain(["sql"]);
+    let builtins = builtins.filter_map(|name| Some(aedile_builtins::find(name)?.bytes));
+    node::engine_with(builtins.chain(schedules::MODULES.iter().map(Vec::as_slice)))
+});
+
+/// Runs a seed on the cluster of [`super::plan`].
+pub(crate) fn run(plan: &Plan) -> Outcome {
+    let with_guest = Plan {
+        nodes: GUEST + 1,
+        ..plan.clone()
+    };
+    super::super::play(&with_guest, |scenario| {
+        scenario.picomq.sim.0.engine = ENGINE.0.clone();
+        scenario.picomq.sim.0.shared.lock().acts = Some(Vec::new());
+        scenario.declare_standalone().expect("the database is new");
+        let connections = 1 + scenario.random.below(2) as usize;
+        let config = Some(config_file(connections));
+        let mut script = Script {
+            cluster: Jobs { scenario, config },
+            connections,
+            deployed: 0,
+        };
+        script.play();
+    })
+}
+
+fn config_file(connections: usize) -> NamedTempFile {
+    let file = NamedTempFile::new().expect("a file");
+    let entry = format!(
+        "[databases.app]\nurl = 'postgres://jobs@127.0.0.1/app'\nplugins = ['sql.*']\n\
+         max-connections = {connections}\n"
+    );
+    std::fs::write(file.path(), entry).expect("a written file");
+    file
+}
+
+struct Script<'a> {
+    cluster: Jobs<'a>,
+    /// The `max-connections` of each node.
+    connections: usize,
+    deployed: usize,
+}
+
+/// A time of day, as a schedule.
+struct CronTime {
+    flag: String,
+    at: Nanos,
+}
+
+impl Script<'_> {
+    fn play(&mut self) {
+        self.cluster.start();
+        let episodes: [(usize, Action<Self>); 11] = [
+            (4, Self::fill_pool),
+            (1, Self::queue_for_minutes),
+            (2, Self::kill_leader_in_statement),
+            (2, Self::change_leader_without_store),
+            (2, Self::restart_without_store),
+            (2, Self::start_copy_without_store),
+            (5, Self::lose_reply_to_commit),
+            (3, Self::lose_success),
+            (1, Self::fail_after_new_schedule),
+            (1, Self::deploy_broken_module_with_schedule),
+            (2, Self::miss_cron_times),
+        ];
+        for _ in 0..=self.cluster.scenario.random.below(2) {
+            self.cluster.scenario.random.weighted(&episodes)(self);
+            self.cluster.pause(secs(10));
+        }
+        let most = self.application(|application| application.most_connections);
+        assert!(
+            most <= self.connections,
+            "W1: a node had {most} connections"
+        );
+    }
+
+    fn application<T>(&mut self, act: impl FnOnce(&mut Application) -> T) -> T {
+        act(&mut self.cluster.sim().0.shared.lock().application)
+    }
+
+    fn seconds(&mut self, least: u64, most: u64) -> u64 {
+        least + self.cluster.scenario.random.below(most - least + 1)
+    }
+
+    fn cron_in(&mut self, seconds: u64) -> CronTime {
+        let now = self.cluster.sim().now().0;
+        let due = DateTime::from_timestamp(now / 1000 + seconds as i64, 0).expect("a time");
+        let delay = Duration::from_millis((due.timestamp_millis() - now) as u64);
+        CronTime {
+            flag: format!(
+                "--cron '{} {} {} * * *'",
+                due.second(),
+                due.minute(),
+                due.hour()
+            ),
+            at: self.cluster.now() + nanos(delay),
+        }
+    }
+
+    fn advance_to(&mut self, time: Nanos) {
+        let left = time.saturating_sub(self.cluster.now());
+        self.cluster.advance(Duration::from_nanos(left));
+    }
+
+    /// Deploys a job whose transaction takes this long, with little time to spare.
+    fn deploy(&mut self, seconds: u64, flags: &str) -> String {
+        self.deployed += 1;
+        let (instance, wall) = (self.deployed, seconds + seconds / 8 + 3);
+        let statements = [CHARGE, &format!("SELECT pg_sleep({seconds})")];
+        let config = json!({"database": "app", "statements": statements});
+        let line = format!(
+            "plugin deploy sql --instance job{instance} --grant state,commands.put-kv,sql.execute \
+             --limit cpu=1s --limit wall={wall}s --plugin-config '{config}' {flags}"
+        );
+        self.cluster.aedile(0, &line);
+        format!("sql.job{instance}")
+    }
+
+    fn json(&mut self, line: &str) -> Value {
+        let operator = self.cluster.sim().operator();
+        let process = self.cluster.spawn(operator, &format!("{line} --json"));
+        let sim = self.cluster.sim();
+        sim.wait_until(line, |_| process.code().is_some());
+        let json = serde_json::from_str(&process.stdout());
+        json.unwrap_or_else(|_| panic!("`{line}` printed no JSON: {}", sim.output(&process)))
+    }
+
+    fn warnings(&mut self) -> String {
+        self.json("status")["warnings"].to_string()
+    }
+
+    fn health(&mut self, job: &str) -> Value {
+        self.json(&format!("plugin show {job}"))["health"].take()
+    }
+
+    fn history(&mut self, job: &str) -> Vec<RunRecord> {
+        let mut entries = self.cluster.sim().runs();
+        entries.retain(|entry| entry.plugin == job);
+        entries
+    }
+
+    fn charges(&mut self, job: &str) -> Vec<Claim> {
+        let mut charges = self.application(|application| application.data.charges.clone());
+        charges.retain(|charge| charge.job == job);
+        charges
+    }
+
+    fn await_that(
+        &mut self,
+        violation: &str,
+        limit: Duration,
+        condition: impl Fn(&mut Self) -> bool,
+    ) {
+        let end = self.cluster.now() + nanos(limit);
+        while !condition(self) {
+            assert!(self.cluster.now() < end, "{violation} within {limit:?}");
+            self.cluster.advance(Duration::from_millis(250));
+        }
+    }
+
+    /// Waits for an entry with this outcome, and returns it.
+    fn await_entry(&mut self, rule: &str, job: &str, outcome: &str, limit: Duration) -> RunRecord {
+        let find = |script: &mut Self| {
+            let mut entries = script.history(job).into_iter();
+            entries.find(|entry| entry.outcome == outcome)
+        };
+        let violation = format!("{rule}: {job} has no `{outcome}` entry");
+        self.await_that(&violation, limit, |script| find(script).is_some());
+        find(self).expect("an entry")
+    }
+
+    /// Checks that each job's only run is applied once, and that none has failed.
+    fn assert_applied(&mut self, rule: &str, jobs: &[String], limit: Duration) {
+        let violation = format!("{rule}: not all of {jobs:?} were applied");
+        self.await_that(&violation, limit, |script| {
+            jobs.iter().all(|job| !script.charges(job).is_empty())
+        });
+        self.cluster.advance(secs(5));
+        for job in jobs {
+            assert_eq!(self.charges(job).len(), 1, "{rule}: the charges of {job}");
+            self.assert_no_failure(rule, job);
+        }
+    }
+
+    fn assert_no_failure(&mut self, rule: &str, job: &str) {
+        for RunRecord {
+            outcome, summary, ..
+        } in self.history(job)
+        {
+            let is_failure = !["done", "waiting", "lease-lost"].contains(&outcome.as_str());
+            assert!(!is_failure, "{rule}: {job} has `{outcome}`: {summary}");
+        }
+    }
+
+    /// Checks that the job shows its wait, and no failure.
+    fn assert_waits_for(&mut self, job: &str, cause: &str) {
+        let violation = format!("W1: {job} shows no wait for {cause}");
+        self.await_that(&violation, secs(10), |script| {
+            let shown = script.json(&format!("plugin show {job}"));
+            assert_ne!(shown["health"]["state"], "failing", "W1: {shown}");
+            shown["cluster"]["waits_for"]["kind"] == cause
+        });
+    }
+
+    /// Causes a change of leader, or nothing.
+    fn trouble(&mut self, troubles: &[Trouble]) -> Trouble {
+        let trouble = self.cluster.pick(troubles);
+        if trouble != Trouble::Nothing {
+            self.cluster.endure(trouble, &[]);
+        }
+        trouble
+    }
+}
