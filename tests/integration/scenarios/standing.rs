@@ -212,6 +212,9 @@ fn old_dump_runs_nothing_until_it_is_restored_or_kept() {
 #[test]
 fn copy_waits_through_the_originals_restarts_and_outages() {
     let (mut cluster, mut anna) = quiet();
+    // The record of a failed backup would be a change, which makes the copy outdated too.
+    cluster.aedile(0, "plugin disable backup --wait");
+    cluster.aedile(0, "backup now");
     cluster.copy_database(Site::Second);
     cluster.use_database(Site::Second);
     let (rows, backups) = (cluster.last_row(), cluster.keys("aedile/backup/"));

@@ -2,17 +2,26 @@
 
 use aedile_log::internal::is_routine;
 use aedile_log::{LogError, Reader, View};
-use aedile_state::{Dialect, codec};
+use aedile_state::{Action, Command, Dialect, Entry, codec};
 
 use super::head::Head;
 use crate::backend::Catalog;
+use crate::model::store_record::VERIFIED_ADDRESSES;
 
 /// How many rows are read at a time.
 const PAGE: u64 = 256;
 
 /// Whether a restore that lacks this row loses something.
 pub(crate) fn is_change(dialect: Dialect, row: &[u8]) -> bool {
-    !codec::decode_row(dialect, row).is_ok_and(|entries| entries.iter().all(is_routine))
+    !codec::decode_row(dialect, row).is_ok_and(|entries| entries.iter().all(is_dispensable))
+}
+
+/// A backup of a new address would let an idle copy make its original look outdated.
+fn is_dispensable(entry: &Entry) -> bool {
+    match &entry.action {
+        Action::Common(Command::PutKv { key, .. }) if key == VERIFIED_ADDRESSES => true,
+        _ => is_routine(entry),
+    }
 }
 
 /// A row up to which a readable chain has every change, and a time at which no change followed it.

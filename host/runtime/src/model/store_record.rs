@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 
 /// In the control range, which no plugin can write.
 pub const KEY: &str = "aedile/store";
+/// The addresses at which nodes have compared a standalone database with its store.
+pub(crate) const VERIFIED_ADDRESSES: &str = "aedile/verified-addresses";
 
 /// When an operator last confirmed the store, in Unix milliseconds.
 pub fn confirmed_at(state: &State) -> Option<i64> {

@@ -8,9 +8,8 @@ use aedile_state::{Command, State};
 use super::id::record;
 use crate::model::error::RuntimeError;
 use crate::model::lineage::is_pending;
+use crate::model::store_record::VERIFIED_ADDRESSES as KEY;
 
-/// In the control range, which no plugin can write.
-const KEY: &str = "aedile/verified-addresses";
 const MAX_ADDRESSES: usize = 32;
 
 /// What a node knows about its store.

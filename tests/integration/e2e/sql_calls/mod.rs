@@ -316,7 +316,7 @@ async fn no_write_succeeds_while_the_metadata_is_in_doubt() {
                 fixture.last_run().get("outcome").cloned()
             })
             .await;
-            assert_eq!(outcome, "retry", "{state}");
+            assert_eq!(outcome, "waiting", "{state}");
         }
         assert_eq!(node.stop(), Some(0));
         assert_eq!(fixture.balance().await, 0, "{state}");

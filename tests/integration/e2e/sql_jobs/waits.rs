@@ -50,7 +50,7 @@ fn apply(site: &Site, jobs: i64, schedule: &str, further: &[&str]) {
 }
 
 fn history(site: &Site) -> Vec<Value> {
-    let runs = site.command(0, &["runs", "--limit=1000"]);
+    let runs = site.command(0, &["runs", "--all"]);
     let mut runs = runs["runs"].as_array().unwrap().clone();
     runs.retain(|run| run["plugin"].as_str().unwrap().starts_with("sql."));
     runs
@@ -63,7 +63,9 @@ async fn forty_jobs_share_four_connections_through_a_crash() {
     const SLEEP: &str = "SELECT pg_sleep(3)";
     let target = Database::create(Kind::Postgres).await.unwrap();
     let mut ledger = Ledger::create(&target.url()).await;
-    let site = Site::new(Kind::Postgres, &database_entry(&target.url())).await;
+    // The server has only one login.
+    let config = database_entry(&target.url()) + "trusted = true";
+    let site = Site::new(Kind::Postgres, &config).await;
     let mut leader = site.leader("a").await;
     let _standby = site.node("b");
     // The first deploy shows how long the second may take.
