@@ -80,7 +80,7 @@ pub(super) fn next_cron_time(cron: &str, after: i64) -> Option<i64> {
     Some(next_cron_runs(cron, UnixMillis(after), 1).first()?.0)
 }
 
-/// [`last_recorded_run`], unless that is only the start of a cron schedule.
+/// When the job last ran according to the log, unless that is only the start of a cron schedule.
 pub fn last_run_time(state: &State, name: &str) -> Option<i64> {
     let time = last_recorded_run(state, name)?;
     let records = numbers(state, name).filter_map(|number| revision(state, name, number)?.ok());
