@@ -105,6 +105,7 @@ async fn every_response_matches_the_openapi_document() {
     divergence(&client.with(TOKEN), &env).await;
     // Checked last, so that the steps above overlap with the 15 s poll interval.
     polled_data(&client).await;
+    retry(&client.with(TOKEN), &env).await;
 
     let bad = client.ask("GET", "/api/v1/objects/x", &[], None).await;
     assert_eq!(bad.status, 400);
@@ -490,6 +491,35 @@ async fn a_failed_run_shows_its_error_and_log() {
     let line = "aedile_plugin_ticks_total{plugin=\"broken\",version=\"1.0.0\",outcome=\"trap\"}";
     assert!(reply.body.contains(line), "{}", reply.body);
     operator.close().await;
+}
+
+/// Retries a run that has failed, and one that does not exist.
+async fn retry(client: &aedile_tests_admin::Client, env: &Environment) {
+    let operator = Operator::new(env).await;
+    let module = Module::trapping("broken", "1.0.0");
+    operator
+        .deploy(&module, |record| record.schedule.on_demand = true)
+        .await;
+    operator.close().await;
+    let is_loaded = |status: &Value| {
+        let plugins = status["node"]["plugins"].as_array().unwrap();
+        plugins.iter().any(|plugin| plugin["name"] == "broken")
+    };
+    client
+        .until("the plugin", "/api/v1/status", is_loaded)
+        .await;
+    let who = json!({"who": "ann"});
+    let queued = client.post("/api/v1/plugins/broken/run", &who).await.json();
+    let id = queued["request"]["id"].as_str().unwrap();
+    let path = format!("/api/v1/requested-runs/{id}");
+    let has_failed = |run: &Value| run["state"] == "failed";
+    let failed = client.until("a failure", &path, has_failed).await;
+    let path = format!("/api/v1/runs/{id}/retry");
+    let retried = client.post(&path, &who).await.json();
+    assert_eq!(retried["request"]["retry"], true, "{retried}");
+    assert_eq!(retried["request"]["run_id"], failed["run_id"]);
+    let unknown = client.post("/api/v1/runs/999999/retry", &who).await;
+    assert_eq!(unknown.status, 404);
 }
 
 /// Lists, repeats and cancels a run of the cleaner.
