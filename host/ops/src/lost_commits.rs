@@ -1,52 +1,23 @@
-//! Tells an operator about commits that a standalone database has lost, or whose outcome is unknown.
+//! Tells an operator about commits that a standalone database has lost.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aedile_log::{Log, LogError, LogHealth, View};
 use aedile_runtime::control;
-use aedile_runtime::internal::{Doubt, LossRecord, UnsettledRun, open_runs_in_doubt};
+use aedile_runtime::internal::{Doubt, LossRecord};
 use aedile_state::State;
 use aedile_state::internal::Mode;
 
+use crate::repeats::recently_unsettled;
 use crate::rollout::CATCH_UP_TIMEOUT;
 use crate::{Outcome, Report, format};
 
 /// How long a loss is reported. A job that waits because of it is reported until that ends.
 const REPORTED_MS: i64 = 24 * 3_600_000;
 
-/// The warnings about recent losses, and about runs whose outcome is unknown.
-pub(crate) fn warnings(state: &State, now: i64) -> impl Iterator<Item = String> {
-    let failures = recent_runs(state, Doubt::MayHaveCommitted, now).map(|names| {
-        format!(
-            "these runs did not succeed, but may have committed; settle each with `aedile runs \
-             retry ID`: {names}"
-        )
-    });
-    let is_disabled = |plugin| {
-        let latest = control::latest(state, plugin).and_then(Result::ok);
-        latest.is_some_and(|latest| !latest.record.enabled && !latest.record.removed)
-    };
-    let halted = open_runs_in_doubt(state).filter(move |(plugin, _)| is_disabled(plugin));
-    let halted = halted.map(|(plugin, run_id)| {
-        format!("{plugin} was disabled during run {run_id}, which may have committed; enable it to settle that run")
-    });
-    losses(state, now).into_iter().chain(failures).chain(halted)
-}
-
-/// Lists the runs that have recently become unsettled for this reason.
-fn recent_runs(state: &State, doubt: Doubt, now: i64) -> Option<String> {
-    let mut runs = UnsettledRun::all(state);
-    runs.retain(|run| run.doubt == doubt && now.saturating_sub(run.since) < REPORTED_MS);
-    let name = |run: UnsettledRun| {
-        let scheduled = || format!("{} of {}", run.run_id, run.plugin);
-        run.request.clone().unwrap_or_else(scheduled)
-    };
-    let names: Vec<String> = runs.into_iter().map(name).collect();
-    (!names.is_empty()).then(|| names.join(", "))
-}
-
-fn losses(state: &State, now: i64) -> Option<String> {
+/// The warning about recent losses.
+pub(crate) fn warning(state: &State, now: i64) -> Option<String> {
     let mut records = LossRecord::all(state);
     records.retain(|record| now.saturating_sub(record.at_ms) < REPORTED_MS);
     let latest = records.iter().map(|record| record.at_ms).max()?;
@@ -64,7 +35,7 @@ fn losses(state: &State, now: i64) -> Option<String> {
             Vec::from_iter(actions).join("; ")
         );
     }
-    if let Some(names) = recent_runs(state, Doubt::LostSuccess, now) {
+    if let Some(names) = recently_unsettled(state, Doubt::LostSuccess, now) {
         text = format!(
             "{text}. The success of these runs was lost, and so were their changes if their tables \
              share that server; settle each with `aedile runs retry ID`: {names}"

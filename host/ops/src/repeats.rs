@@ -1,14 +1,52 @@
-//! Warns before a job with effects does its work again.
+//! Warns before a job with effects does its work again, and of runs that may have committed.
 
 use aedile_log::Log;
-use aedile_log::internal::{RowKind, RunHistory};
-use aedile_runtime::control::Record;
+use aedile_log::internal::RunHistory;
+use aedile_runtime::control::{self, Record};
 use aedile_runtime::internal::{
-    RunOutcome, UnsettledRun, has_effects, last_run_time, open_runs_in_doubt, retry_advice,
+    Doubt, RunOutcome, UnsettledRun, has_effects, last_run_time, open_runs_in_doubt, retry_advice,
 };
 use aedile_state::State;
 
+use crate::runs::search::latest_entries;
 use crate::{Report, format};
+
+/// How long `status` and `check` name a run whose outcome is unknown.
+const REPORTED_MS: i64 = 24 * 3_600_000;
+
+/// The warnings about runs that may have committed, and that nothing will settle by itself.
+pub(crate) fn unsettled_warnings(state: &State, now: i64) -> impl Iterator<Item = String> {
+    let failures = recently_unsettled(state, Doubt::MayHaveCommitted, now).map(|names| {
+        format!(
+            "these runs did not succeed, but may have committed; settle each with `aedile runs \
+             retry ID`: {names}"
+        )
+    });
+    let is_disabled = |plugin| {
+        let latest = control::latest(state, plugin).and_then(Result::ok);
+        latest.is_some_and(|latest| !latest.record.enabled && !latest.record.removed)
+    };
+    let halted = open_runs_in_doubt(state).filter(move |(plugin, _)| is_disabled(plugin));
+    let halted = halted.map(|(plugin, run_id)| {
+        format!(
+            "{plugin} was disabled during run {run_id}, which may have committed; enable it to \
+             settle that run"
+        )
+    });
+    failures.into_iter().chain(halted)
+}
+
+/// Lists the runs that have recently become unsettled for this reason.
+pub(crate) fn recently_unsettled(state: &State, doubt: Doubt, now: i64) -> Option<String> {
+    let mut runs = UnsettledRun::all(state);
+    runs.retain(|run| run.doubt == doubt && now.saturating_sub(run.since) < REPORTED_MS);
+    let name = |run: UnsettledRun| {
+        let scheduled = || format!("{} of {}", run.run_id, run.plugin);
+        run.request.clone().unwrap_or_else(scheduled)
+    };
+    let names: Vec<String> = runs.into_iter().map(name).collect();
+    (!names.is_empty()).then(|| names.join(", "))
+}
 
 /// How to make up for a failed run: by a new one, unless that could apply it twice.
 pub(crate) fn remedy(state: &State, plugin: &str) -> String {
@@ -35,10 +73,8 @@ pub fn new_run_warning(state: &State, plugin: &str) -> Option<String> {
 /// The start of the plugin's latest success in the history, which outlasts a change of schedule.
 async fn last_success(log: &Log, plugin: &str) -> Option<i64> {
     const ENTRIES: usize = 10;
-    let (records, of_plugin) = (log.records(), RowKind::Runs(Some(plugin)).all());
-    let entries = RunHistory::Records(&records)
-        .newest(of_plugin, ENTRIES)
-        .await;
+    let records = log.records();
+    let entries = latest_entries(RunHistory::Records(&records), plugin, ENTRIES).await;
     let mut entries = entries.ok()?.into_iter();
     let success = entries.find(|entry| RunOutcome::parse(&entry.outcome).is_success())?;
     Some(success.started.0)

@@ -301,8 +301,8 @@ struct Course {
     is_obsolete: bool,
     /// How to roll it back, if the leader will not.
     manual_rollback: Option<String>,
-    /// How to try the job again.
-    remedy: String,
+    /// How to try the job again, if the command has changed nothing and so started no tick.
+    remedy: Option<String>,
 }
 
 impl Course {
@@ -327,7 +327,7 @@ fn follow(state: &State, report: &Report, written: u64) -> Course {
         carrier: written,
         is_obsolete: false,
         manual_rollback: None,
-        remedy: crate::repeats::remedy(state, name),
+        remedy: (report.outcome != Outcome::Written).then(|| crate::repeats::remedy(state, name)),
     };
     let mut superseded = false;
     let start = control::first_number(state, name).max(written + 1);
@@ -397,13 +397,12 @@ fn explain_failure(report: &Report, course: &Course, node: &str, error: &str) ->
     {
         text = format!("{text}; {advice}");
     }
-    if report.outcome == Outcome::Written {
-        return text;
+    match &course.remedy {
+        Some(remedy) => {
+            format!("{text}. This command changed nothing and started no tick; {remedy}")
+        }
+        None => text,
     }
-    format!(
-        "{text}. This command changed nothing and started no tick; {}",
-        course.remedy
-    )
 }
 
 /// Why a node runs no version, if that is because it cannot load the live one.

@@ -163,7 +163,8 @@ impl ClusterStatus {
         let mut warnings = Vec::from_iter(refusal.iter().map(ToString::to_string));
         warnings.extend(review::cluster(&view.state, &Nodes::new(&nodes, now), own));
         warnings.extend(crate::standing::report::copy_warning(&nodes, now));
-        warnings.extend(crate::lost_commits::warnings(&view.state, now));
+        warnings.extend(crate::lost_commits::warning(&view.state, now));
+        warnings.extend(crate::repeats::unsettled_warnings(&view.state, now));
         warnings.extend(last_pass_warnings(&reader.terms(RECENT_TERMS).await?));
         let policy = LeasePolicy::of(view.state.dialect());
         if leases.iter().any(|row| picomq_leads(row, policy)) {

@@ -137,6 +137,7 @@ pub mod internal {
     pub use crate::control::lost_commits::{LossRecord, mark_edit};
     pub use crate::control::node_config::configured_run_limits;
     pub use crate::control::prune::delete_keys;
+    pub use crate::control::read::latest_number;
     pub use crate::control::read::not_exercised_by_canary;
     pub use crate::control::requested::finish::{cancel_run, record_cancellations};
     pub use crate::control::requested::lookup::{RequestFilter, Tables};

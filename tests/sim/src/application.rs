@@ -117,6 +117,7 @@ impl Application {
                 (session.claim, session.has_charged) = (None, false);
                 Ok(Reply::changed(0))
             }
+            other => panic!("the application does not serve {other:?}"),
         };
         self.sessions.insert(id, session);
         reply

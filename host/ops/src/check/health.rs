@@ -1,5 +1,5 @@
-//! Warns of failing and late jobs, and of lost commits. They never fail the check, because they keep
-//! no node from starting.
+//! Warns of failing and late jobs, lost commits and unsettled runs. They never fail the check, because
+//! they keep no node from starting.
 
 use aedile_log::{NodeRecord, Reader};
 use aedile_runtime::LeaseStatus;
@@ -7,6 +7,7 @@ use aedile_runtime::internal::HealthState;
 use aedile_state::State;
 
 use super::{Findings, services};
+use crate::repeats::unsettled_warnings;
 use crate::standing::report::copy_warning;
 use crate::{describe, health, lost_commits, rollout};
 
@@ -22,8 +23,9 @@ pub(super) async fn check(
     now: i64,
     findings: &mut Findings,
 ) {
-    let lost = lost_commits::warnings(state, now);
-    for warning in lost.chain(copy_warning(nodes, now)) {
+    let lost = lost_commits::warning(state, now).into_iter();
+    let unsettled = unsettled_warnings(state, now);
+    for warning in lost.chain(unsettled).chain(copy_warning(nodes, now)) {
         findings.warn("database", warning, "");
     }
     let running = Vec::from_iter(rollout::live(nodes, now).cloned());

@@ -4,16 +4,16 @@ mod decide;
 
 use aedile_clock::SharedClock;
 use aedile_log::Log;
-use aedile_log::internal::{RowKind, RunHistory};
-use aedile_runtime::control::{self, RequestedRun};
+use aedile_log::internal::RunHistory;
+use aedile_runtime::control::RequestedRun;
 use aedile_runtime::internal::{
-    Continuation, RunDetail, Tables, UnsettledRun, cancel_run, continuation,
+    Continuation, Tables, UnsettledRun, cancel_run, continuation, latest_number,
 };
 use aedile_state::State;
 
-use self::decide::{Decision, Evidence, decide};
+use self::decide::{Decision, Entry, Evidence, decide};
 use super::requested::CATCH_UP;
-use super::search::RunSearch;
+use super::search::{RunSearch, latest_entries};
 use super::{RunQueue, is_id};
 use crate::{Editor, Error, older_nodes};
 
@@ -49,23 +49,20 @@ impl Retry {
         let unsettled = UnsettledRun::all(state);
         let named = tables.find(state, wanted).await?;
         let (plugin, run_id) = identify(history, &unsettled, named.as_ref(), wanted).await?;
-        let entries = RunSearch::Named(run_id.clone());
-        let entries = entries.read(history, None, usize::MAX).await?;
+        let of_run = RunSearch::Named(run_id.clone());
+        let entries = Entry::all(of_run.read(history, None, usize::MAX).await?);
         let served = entries
             .first()
-            .and_then(|entry| RunDetail::of(entry).requests);
-        let request = match served.iter().flatten().next() {
+            .and_then(|entry| entry.detail.requests.as_ref()?.first());
+        let request = match served {
             Some(id) => tables.find(state, id).await?,
             None => named.filter(|_| entries.is_empty()),
         };
-        let of_job = RowKind::Runs(Some(&plugin)).all();
         let evidence = Evidence {
             continuation: continuation(state, &plugin, &run_id),
             unsettled: unsettled.into_iter().find(|run| run.run_id == run_id),
-            recent: history.newest(of_job, RECENT_ENTRIES).await?,
-            revision: control::latest(state, &plugin)
-                .and_then(Result::ok)
-                .map_or(0, |latest| latest.number),
+            recent: Entry::all(latest_entries(history, &plugin, RECENT_ENTRIES).await?),
+            revision: latest_number(state, &plugin),
             now: log.database_now().await?.0,
             plugin,
             run_id,
@@ -162,13 +159,13 @@ async fn identify(
         }
         None => RunSearch::of(wanted),
     };
-    let Some(entry) = search.read(history, None, 1).await?.pop() else {
+    let Some(entry) = Entry::all(search.read(history, None, 1).await?).pop() else {
         return Err(Error::UnknownRun {
             id: wanted.to_owned(),
         });
     };
-    match RunDetail::of(&entry).run_id {
-        Some(run_id) => Ok((entry.plugin, run_id)),
+    match entry.detail.run_id {
+        Some(run_id) => Ok((entry.record.plugin, run_id)),
         None => refuse("it has no id, because it is a canary's or older than Aedile 0.1.4"),
     }
 }

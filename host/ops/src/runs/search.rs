@@ -112,6 +112,16 @@ fn readings(name: &str) -> impl Iterator<Item = (&str, UnixMillis)> {
     })
 }
 
+/// A plugin's newest `limit` entries, newest first.
+pub(crate) async fn latest_entries(
+    history: RunHistory<'_>,
+    plugin: &str,
+    limit: usize,
+) -> Result<Vec<RunRecord>, LogError> {
+    let of_plugin = RowKind::Runs(Some(plugin)).all();
+    history.newest(of_plugin, limit).await
+}
+
 /// The plugins that nodes report or that have run lately, and `wanted` if it has ever run.
 ///
 /// # Errors
@@ -121,7 +131,7 @@ pub async fn known_plugins(
     nodes: &[NodeRecord],
     wanted: &str,
 ) -> Result<BTreeSet<String>, LogError> {
-    let own = history.newest(RowKind::Runs(Some(wanted)).all(), 1).await?;
+    let own = latest_entries(history, wanted, 1).await?;
     let recent = history
         .newest(RowKind::Runs(None).all(), RECENT_RUNS)
         .await?;

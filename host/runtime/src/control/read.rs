@@ -119,7 +119,7 @@ pub(super) fn numbers(state: &State, name: &str) -> impl Iterator<Item = u64> {
 }
 
 /// The number of a plugin's latest revision, even if that is unreadable; 0 if it has none.
-pub(crate) fn latest_number(state: &State, name: &str) -> u64 {
+pub fn latest_number(state: &State, name: &str) -> u64 {
     numbers(state, name).next().unwrap_or(0)
 }
 

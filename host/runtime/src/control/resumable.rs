@@ -3,32 +3,45 @@
 use std::collections::BTreeSet;
 
 use aedile_state::State;
+use serde::Deserialize;
 
 use super::requested::queue;
 use crate::model::run_id::RunIdentity;
 
 pub(crate) const OPEN_RUNS: &str = "aedile/plugin-open-run/";
 
-/// The key of a plugin's unfinished scheduled run. Its record has the fields of a [`RunIdentity`].
+/// The part of the scheduler's record of an unfinished run that others read.
+#[derive(Debug, Deserialize)]
+pub(crate) struct OpenRunSummary {
+    #[serde(flatten)]
+    pub(crate) identity: RunIdentity,
+    /// Set while an attempt is in progress.
+    pub(crate) attempt: Option<u64>,
+    #[serde(default)]
+    may_have_committed: bool,
+}
+
+impl OpenRunSummary {
+    pub(crate) fn parse(record: &[u8]) -> Option<Self> {
+        serde_json::from_slice(record).ok()
+    }
+}
+
+/// The key of a plugin's unfinished scheduled run.
 pub(crate) fn open_run_key(plugin: &str) -> String {
     format!("{OPEN_RUNS}{plugin}")
 }
 
 /// The plugin's unfinished scheduled run, if that is recorded.
 pub(crate) fn open_run(state: &State, plugin: &str) -> Option<RunIdentity> {
-    serde_json::from_slice(state.kv_get(&open_run_key(plugin))?).ok()
+    let record = state.kv_get(&open_run_key(plugin))?;
+    Some(OpenRunSummary::parse(record)?.identity)
 }
 
 /// The ids of the unfinished scheduled runs that may have committed, by plugin.
 pub fn open_runs_in_doubt(state: &State) -> impl Iterator<Item = (&str, String)> {
-    #[derive(serde::Deserialize)]
-    struct OpenRun {
-        #[serde(flatten)]
-        identity: RunIdentity,
-        may_have_committed: bool,
-    }
     state.kv_scan(OPEN_RUNS, None).filter_map(|(key, value)| {
-        let run: OpenRun = serde_json::from_slice(value).ok()?;
+        let run = OpenRunSummary::parse(value)?;
         let plugin = &key[OPEN_RUNS.len()..];
         run.may_have_committed.then_some((plugin, run.identity.id))
     })
@@ -36,6 +49,7 @@ pub fn open_runs_in_doubt(state: &State) -> impl Iterator<Item = (&str, String)>
 
 /// What can still give a run another tick.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Continuation {
     /// The schedule, or the request that has begun it.
     Unfinished,

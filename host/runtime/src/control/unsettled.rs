@@ -50,7 +50,7 @@ pub struct UnsettledRun {
     pub revision: u64,
 }
 
-/// What an operator is told about a run that may have committed. The `notify` job looks for the command.
+/// The advice for a run that may have committed. The `notify` job searches for the command in it.
 pub fn retry_advice(run_id: &str) -> String {
     format!("a run may have committed, so settle it with `aedile runs retry {run_id}`")
 }

@@ -9,12 +9,11 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use aedile_state::{Command, State};
-use serde::Deserialize;
 
 use crate::archive::file::generation;
 use crate::control::lost_commits::{EDITS, EDITS_KEPT, current_wait, is_wait};
 use crate::control::requested::queue::{self, CANCEL, OUTCOME};
-use crate::control::resumable::{OPEN_RUNS, open_run_key};
+use crate::control::resumable::{OPEN_RUNS, OpenRunSummary, open_run_key};
 use crate::control::rollback::AUTOMATIC_AUTHOR;
 use crate::control::unsettled::{Doubt, UnsettledRun};
 use crate::control::{self, Action, Record, RequestedRun, RunState, revision_key};
@@ -184,13 +183,7 @@ pub(crate) fn lost_successes(
 
 /// The run in the last record before its end, if a tick has ended it.
 fn completed_run(state: &State, plugin: &str, record: &[u8]) -> Option<RunIdentity> {
-    #[derive(Deserialize)]
-    struct OpenRun {
-        #[serde(flatten)]
-        identity: RunIdentity,
-        attempt: Option<u64>,
-    }
-    let run: OpenRun = serde_json::from_slice(record).ok()?;
+    let run = OpenRunSummary::parse(record)?;
     let limits = control::run_limits(state, plugin, control::latest_number(state, plugin));
     // With limits, a run that ends between attempts has been given up.
     (run.attempt.is_some() || limits.is_empty()).then_some(run.identity)

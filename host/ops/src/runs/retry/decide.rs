@@ -11,6 +11,27 @@ use crate::format;
 
 pub(super) const STILL_OPEN: &str = "it has not ended; an enabled job continues it under its id, or ends it if the schedule has changed";
 
+/// An entry of the history, with its detail parsed.
+#[derive(Clone, Debug)]
+pub(super) struct Entry {
+    pub(super) record: RunRecord,
+    pub(super) detail: RunDetail,
+}
+
+impl Entry {
+    pub(super) fn all(records: impl IntoIterator<Item = RunRecord>) -> Vec<Self> {
+        let parse = |record| Self {
+            detail: RunDetail::of(&record),
+            record,
+        };
+        records.into_iter().map(parse).collect()
+    }
+
+    fn outcome(&self) -> RunOutcome {
+        RunOutcome::parse(&self.record.outcome)
+    }
+}
+
 /// What is known about a run.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Evidence {
@@ -19,14 +40,50 @@ pub(super) struct Evidence {
     pub(super) continuation: Option<Continuation>,
     pub(super) unsettled: Option<UnsettledRun>,
     /// Its entries in the history, newest first.
-    pub(super) entries: Vec<RunRecord>,
+    pub(super) entries: Vec<Entry>,
     /// The request that the newest of them has served.
     pub(super) request: Option<RequestedRun>,
     /// The job's latest entries, newest first.
-    pub(super) recent: Vec<RunRecord>,
+    pub(super) recent: Vec<Entry>,
     /// The job's latest revision.
     pub(super) revision: u64,
     pub(super) now: i64,
+}
+
+impl Evidence {
+    fn details(&self) -> impl Iterator<Item = &RunDetail> {
+        self.entries.iter().map(|entry| &entry.detail)
+    }
+
+    /// The entries that show how the run wrote. A crash or a failover can leave none for its ticks,
+    /// and the job's other runs then tell.
+    fn witnesses(&self) -> &[Entry] {
+        if self.details().any(|detail| detail.ticks > 0) {
+            &self.entries
+        } else {
+            &self.recent
+        }
+    }
+
+    /// The run's revision, if the job has changed since.
+    fn earlier_revision(&self) -> Option<u64> {
+        let revisions = self.details().filter_map(|detail| detail.revision);
+        let recorded = self.unsettled.as_ref().map(|run| run.revision);
+        let first = revisions.chain(recorded).min()?;
+        (first < self.revision).then_some(first)
+    }
+
+    /// The newest entry of a later run that has succeeded or may have committed.
+    fn later_run(&self) -> Option<&Entry> {
+        let ended = self.entries.last().map(|entry| entry.record.ended.0);
+        let ended = ended.or(self.unsettled.as_ref().map(|run| run.since));
+        self.recent.iter().find(|entry| {
+            let run_id = entry.detail.run_id.as_ref();
+            let is_other = run_id.is_some_and(|id| *id != self.run_id);
+            let has_run = entry.outcome().is_success() || entry.detail.may_have_committed;
+            is_other && has_run && Some(entry.record.started.0) >= ended
+        })
+    }
 }
 
 #[derive(Debug, PartialEq)]
@@ -43,13 +100,12 @@ pub(super) enum Decision {
 /// The error is why the run must not be retried.
 pub(super) fn decide(evidence: &Evidence) -> Result<Decision, String> {
     match &evidence.continuation {
-        Some(Continuation::Unfinished) => return Err(STILL_OPEN.to_owned()),
         Some(Continuation::Retry(id)) => return Ok(Decision::Existing(id.clone())),
+        Some(_) => return Err(STILL_OPEN.to_owned()),
         None => {}
     }
-    let details: Vec<RunDetail> = evidence.entries.iter().map(RunDetail::of).collect();
-    let retention = details
-        .iter()
+    let retention = evidence
+        .details()
         .filter_map(|detail| detail.key_retention_ms)
         .min();
     let input = match (&evidence.unsettled, &evidence.request) {
@@ -67,7 +123,7 @@ pub(super) fn decide(evidence: &Evidence) -> Result<Decision, String> {
             None
         }
     };
-    let run = retried_run(evidence, &details);
+    let run = retried_run(evidence);
     if let Some((began, retention)) = run.began.zip(retention)
         && began.saturating_add_unsigned(retention) <= evidence.now
     {
@@ -78,108 +134,73 @@ pub(super) fn decide(evidence: &Evidence) -> Result<Decision, String> {
             evidence.plugin
         ));
     }
-    let notes = notes(evidence, &details, &run);
+    let notes = notes(evidence, &run);
     Ok(Decision::Queue { run, input, notes })
 }
 
 /// Judges a run without a request by its `last` entry.
-fn check_failed(last: Option<&RunRecord>, is_keyed: bool) -> Result<(), &'static str> {
+fn check_failed(last: Option<&Entry>, is_keyed: bool) -> Result<(), &'static str> {
     let last = last.ok_or("the history no longer has it")?;
-    let (outcome, trigger) = (RunOutcome::parse(&last.outcome), RunTrigger::of(last));
+    let (outcome, trigger) = (last.outcome(), RunTrigger::of(&last.record));
     // A run that has read its id is recorded for as long as it is open.
     let has_ended = outcome.needs_operator() || is_keyed || trigger == Some(RunTrigger::Pass);
     match outcome {
         _ if trigger == Some(RunTrigger::Request) => {
             Err("its request is no longer recorded, so its input is unknown")
         }
-        RunOutcome::Done if Items::of(last).all_failed() => Ok(()),
+        RunOutcome::Done if Items::of(&last.record).all_failed() => Ok(()),
         RunOutcome::Done => Err("it has succeeded"),
-        _ if has_ended && runs::failed(last) => Ok(()),
+        _ if has_ended && runs::failed(&last.record) => Ok(()),
         _ => Err("it has not failed for good"),
     }
 }
 
-fn retried_run(evidence: &Evidence, details: &[RunDetail]) -> RetriedRun {
+fn retried_run(evidence: &Evidence) -> RetriedRun {
     let (unsettled, request) = (evidence.unsettled.as_ref(), evidence.request.as_ref());
-    let scheduled_at = (details.iter().find_map(|detail| detail.scheduled_at))
+    let scheduled_at = (evidence.details().find_map(|detail| detail.scheduled_at))
         .or(unsettled.and_then(|run| run.scheduled_at))
         .or(request.and_then(|request| request.scheduled_at));
     let entries = evidence.entries.iter();
-    let begun = entries.filter(|entry| RunOutcome::parse(&entry.outcome) != RunOutcome::Missed);
-    let starts = begun.map(|entry| entry.started.0);
-    let may_have_committed = unsettled.is_some_and(|run| run.doubt == Doubt::MayHaveCommitted)
-        || request.is_some_and(|request| request.may_have_committed);
-    let is_in_doubt = may_have_committed || unsettled.is_some();
-    let witnesses = witnesses(evidence, details);
+    let begun = entries.filter(|entry| entry.outcome() != RunOutcome::Missed);
+    let starts = begun.map(|entry| entry.record.started.0);
+    let witnesses = evidence.witnesses();
     let had_only_keys =
-        has_key(&witnesses) && !witnesses.iter().any(|detail| detail.has_keyless_write);
-    RetriedRun {
-        id: evidence.run_id.clone(),
-        scheduled_at,
-        began: starts.chain(unsettled.map(|run| run.began)).min(),
-        may_have_committed,
-        needs_key: is_in_doubt && had_only_keys && earlier_revision(evidence, details).is_some(),
-    }
+        has_key(witnesses) && !witnesses.iter().any(|entry| entry.detail.has_keyless_write);
+
+    let mut run = RetriedRun::new(evidence.run_id.clone(), scheduled_at);
+    run.began = starts.chain(unsettled.map(|run| run.began)).min();
+    run.may_have_committed = unsettled.is_some_and(|run| run.doubt == Doubt::MayHaveCommitted)
+        || request.is_some_and(|request| request.may_have_committed);
+    let is_in_doubt = run.may_have_committed || unsettled.is_some();
+    run.needs_key = is_in_doubt && had_only_keys && evidence.earlier_revision().is_some();
+    run
 }
 
-/// The entries that show how the run wrote. A crash or a failover can leave none for its ticks, and
-/// the job's other runs then tell.
-fn witnesses(evidence: &Evidence, details: &[RunDetail]) -> Vec<RunDetail> {
-    let has_ticks = details.iter().any(|detail| detail.ticks > 0);
-    let entries = if has_ticks {
-        &evidence.entries
-    } else {
-        &evidence.recent
-    };
-    entries.iter().map(RunDetail::of).collect()
-}
-
-fn has_key(details: &[RunDetail]) -> bool {
-    details
+fn has_key(entries: &[Entry]) -> bool {
+    entries
         .iter()
-        .any(|detail| detail.key_retention_ms.is_some())
+        .any(|entry| entry.detail.key_retention_ms.is_some())
 }
 
-/// The run's revision, if the job has changed since.
-fn earlier_revision(evidence: &Evidence, details: &[RunDetail]) -> Option<u64> {
-    let revisions = details.iter().filter_map(|detail| detail.revision);
-    let first = revisions
-        .chain(evidence.unsettled.as_ref().map(|run| run.revision))
-        .min();
-    first.filter(|first| *first < evidence.revision)
-}
-
-fn notes(evidence: &Evidence, details: &[RunDetail], run: &RetriedRun) -> Vec<String> {
+fn notes(evidence: &Evidence, run: &RetriedRun) -> Vec<String> {
     let mut notes = Vec::new();
-    let recent: Vec<RunDetail> = evidence.recent.iter().map(RunDetail::of).collect();
-    if run.began.is_some() && !has_key(&witnesses(evidence, details)) {
+    if run.began.is_some() && !has_key(evidence.witnesses()) {
         notes.push(
             "the run is not known to have had a transaction key; without one, whatever it has \
              committed or sent is repeated"
                 .to_owned(),
         );
     }
-    let unsettled = evidence.unsettled.as_ref();
-    if let Some(then) = earlier_revision(evidence, details) {
+    if let Some(then) = evidence.earlier_revision() {
         notes.push(format!(
             "the job has changed since: the run had revision {then}, and the latest is {}",
             evidence.revision
         ));
     }
-    let ended = evidence.entries.last().map(|entry| entry.ended.0);
-    let ended = ended.or(unsettled.map(|run| run.since));
-    let later = evidence.recent.iter().zip(&recent).find(|(entry, detail)| {
-        let is_other = detail
-            .run_id
-            .as_ref()
-            .is_some_and(|id| *id != evidence.run_id);
-        let has_run = RunOutcome::parse(&entry.outcome).is_success() || detail.may_have_committed;
-        is_other && has_run && Some(entry.started.0) >= ended
-    });
-    if let Some((entry, _)) = later {
+    if let Some(later) = evidence.later_run() {
         notes.push(format!(
             "the job has run since, at {}, so this run's work may be done already or come out of order",
-            format::time(entry.started.0)
+            format::time(later.record.started.0)
         ));
     }
     notes
@@ -219,7 +240,7 @@ mod tests {
             .map(|outcome| entry(outcome, 10, detail.clone()));
         Evidence {
             run_id: "a".to_owned(),
-            entries: entries.collect(),
+            entries: Entry::all(entries),
             revision: 1,
             now: 20,
             ..Evidence::default()
@@ -280,7 +301,7 @@ mod tests {
             }),
             None
         );
-        let recent = vec![entry("done", 15, json!({"run_id": "b"}))];
+        let recent = Entry::all([entry("done", 15, json!({"run_id": "b"}))]);
         assert_eq!(
             warnings(&Evidence {
                 revision: 2,

@@ -64,6 +64,10 @@ pub(crate) fn decide(state: &State, mut outcome: RequestedRun, now: UnixMillis) 
 /// The commands that record whether an outcome leaves its run unsettled.
 fn settlement(state: &State, outcome: &RequestedRun, now: UnixMillis) -> Vec<Command> {
     if outcome.may_have_committed {
+        // A retry that never ran adds no doubt, and a concurrent one may have settled its run.
+        if outcome.retry && outcome.attempts == 0 {
+            return Vec::new();
+        }
         let run = UnsettledRun::of_request(state, outcome, Doubt::MayHaveCommitted, now.0);
         return run.map(|run| run.store(state)).unwrap_or_default();
     }
@@ -179,4 +183,30 @@ pub(crate) fn forget(state: &State, id: &str) -> Vec<Command> {
         .filter(|key| state.kv_get(key).is_some())
         .map(|key| Command::DeleteKv { key })
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::queue::{Pending, RetriedRun, StoredRequest};
+    use super::*;
+
+    #[test]
+    fn a_cancelled_retry_unsettles_its_run_only_if_it_has_run() {
+        for (attempts, unsettled) in [(0, 0), (1, 1)] {
+            let mut run = RetriedRun::new("run".to_owned(), None);
+            run.may_have_committed = true;
+            let stored = StoredRequest {
+                retry: Some(run),
+                ..StoredRequest::default()
+            };
+            let mut retry = Pending::new("job", queue::retry_prefix("job") + "1", stored);
+            retry.progress.attempts = attempts;
+            let mut state = State::new();
+            let outcome = retry.record(RunState::Cancelled, None);
+            for command in decide(&state, outcome, UnixMillis(1)) {
+                state.apply(&command).unwrap();
+            }
+            assert_eq!(UnsettledRun::all(&state).len(), unsettled);
+        }
+    }
 }

@@ -49,7 +49,8 @@ pub(crate) struct StoredRequest {
 }
 
 /// The run that a retry repeats. Times are Unix milliseconds by the database clock.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct RetriedRun {
     /// The id that its ticks can read.
     pub id: String,
@@ -61,6 +62,19 @@ pub struct RetriedRun {
     pub may_have_committed: bool,
     /// Whether only its key can tell that, so that the job's new version must check it.
     pub needs_key: bool,
+}
+
+impl RetriedRun {
+    /// A run that has never started.
+    pub fn new(id: String, scheduled_at: Option<i64>) -> Self {
+        Self {
+            id,
+            scheduled_at,
+            began: None,
+            may_have_committed: false,
+            needs_key: false,
+        }
+    }
 }
 
 /// The term that is running a request.

@@ -27,7 +27,7 @@ use crate::run::Outcome;
 use crate::world::{Nanos, nanos};
 
 /// The events that a long campaign must include.
-pub(crate) const KINDS: [&str; 22] = [
+pub(crate) const KINDS: [&str; 23] = [
     "W1: a queue outlasted a crash",
     "W1: a queue outlasted a handover",
     "W1: a queued run became late",
@@ -40,6 +40,7 @@ pub(crate) const KINDS: [&str; 22] = [
     "W3: a copy ran no job without its store",
     "W3: a moved database ran its jobs once it was trusted",
     "W3: a restarted node ran its jobs without its store",
+    "W4: a change advised a retry",
     "W4: a request was retried",
     "W4: a retry applied a run",
     "W4: a retry found a run applied",

@@ -91,7 +91,8 @@ impl Script<'_> {
         });
         self.cluster.advance(secs(3));
         self.trouble(&[Trouble::Nothing, Trouble::StepDown, Trouble::Crash]);
-        let is_abandoned = self.cluster.chance(300) && self.abandon(&job, request.as_deref());
+        let is_abandoned =
+            self.cluster.chance(300) && self.abandon(&job, &run_id, request.as_deref());
         if is_abandoned {
             let status = self.warnings();
             let name = request.as_ref().unwrap_or(&run_id);
@@ -122,7 +123,7 @@ impl Script<'_> {
     }
 
     /// Ends a run between its attempts. Returns false if it has ended by itself.
-    fn abandon(&mut self, job: &str, request: Option<&str>) -> bool {
+    fn abandon(&mut self, job: &str, run_id: &str, request: Option<&str>) -> bool {
         if request.is_none() && self.cluster.chance(500) {
             self.cluster
                 .aedile(0, &format!("plugin disable {job} --wait"));
@@ -131,7 +132,11 @@ impl Script<'_> {
                 warnings.contains("may have committed"),
                 "W4: a disable hides a run: {warnings}"
             );
-            self.cluster.aedile(0, &format!("plugin enable {job}"));
+            self.assert_retry_advised(&format!("plugin enable {job}"), run_id);
+        }
+        if request.is_none() {
+            let change = format!("plugin set {job} --limit memory=32MiB --dry-run");
+            self.assert_retry_advised(&change, run_id);
         }
         let line = match request {
             Some(id) => format!("runs cancel {id}"),
@@ -140,6 +145,18 @@ impl Script<'_> {
         let (code, _) = self.cluster.attempt(&line);
         self.cluster.advance(PROMPTLY);
         code == 0
+    }
+
+    /// Checks that a command does not advise a new run while this one may have committed.
+    fn assert_retry_advised(&mut self, line: &str, run_id: &str) {
+        let notes = self.json(line)["notes"].to_string();
+        assert!(
+            !notes.contains("plugin run"),
+            "W4: `{line}` advises a new run: {notes}"
+        );
+        if notes.contains(&format!("runs retry {run_id}")) {
+            self.cluster.fired("W4: a change advised a retry");
+        }
     }
 
     fn await_failure(&mut self, job: &str, request: Option<&str>) {
