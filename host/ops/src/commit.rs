@@ -91,7 +91,7 @@ impl Editor<'_> {
             if waits && next.record.enabled && !next.record.removed {
                 let remedy = repeats::remedy(&self.log.view().state, self.name);
                 report.notes.push(format!(
-                    "a change does not repeat a run that has failed; {remedy}"
+                    "if the job's last run has failed, this change does not repeat it; {remedy}"
                 ));
             }
             let is_new_canary = report.record.action == Action::Deploy && report.record.canary > 0;
@@ -101,7 +101,7 @@ impl Editor<'_> {
                 Some(&next.record)
             };
             if let Some(due) = due {
-                report.early_run = repeats::early_run(self.log, report, due).await;
+                report.early_run = repeats::early_run(self.log, report, &live.record, due).await;
                 report.notes.extend(report.early_run.clone());
             }
         }

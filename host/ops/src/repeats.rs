@@ -29,8 +29,8 @@ pub(crate) fn unsettled_warnings(state: &State, now: i64) -> impl Iterator<Item 
     let halted = open_runs_in_doubt(state).filter(move |(plugin, _)| is_disabled(plugin));
     let halted = halted.map(|(plugin, run_id)| {
         format!(
-            "{plugin} was disabled during run {run_id}, which may have committed; enable it to \
-             settle that run"
+            "{plugin} was disabled during run {run_id}, which may have committed; once it is \
+             enabled, that run goes on or is listed for a retry"
         )
     });
     failures.into_iter().chain(halted)
@@ -48,17 +48,23 @@ pub(crate) fn recently_unsettled(state: &State, doubt: Doubt, now: i64) -> Optio
     (!names.is_empty()).then(|| names.join(", "))
 }
 
+/// The id of the plugin's unfinished run, if that may have committed.
+fn open_run_in_doubt(state: &State, plugin: &str) -> Option<String> {
+    let (_, run_id) = open_runs_in_doubt(state).find(|(name, _)| *name == plugin)?;
+    Some(run_id)
+}
+
 /// How to make up for a failed run: by a new one, unless that could apply it twice.
 pub(crate) fn remedy(state: &State, plugin: &str) -> String {
-    if let Some((_, run_id)) = open_runs_in_doubt(state).find(|(name, _)| *name == plugin) {
+    if let Some(run_id) = open_run_in_doubt(state, plugin) {
         return format!(
             "run {run_id} may have committed. It goes on under its id if the job keeps its \
-             schedule; otherwise settle it with `aedile runs retry {run_id}`"
+             schedule and its key; otherwise settle it with `aedile runs retry {run_id}`"
         );
     }
     match UnsettledRun::at_risk_of_repeat(state, plugin) {
         Some(run) => retry_advice(&run.run_id),
-        None => format!("to run the job now: aedile plugin run {plugin}"),
+        None => format!("to start a new run: aedile plugin run {plugin}"),
     }
 }
 
@@ -80,15 +86,38 @@ async fn last_success(log: &Log, plugin: &str) -> Option<i64> {
     Some(success.started.0)
 }
 
-/// The note for a change after which `next` is due at once, if its interval has not passed.
-pub(crate) async fn early_run(log: &Log, report: &Report, next: &Record) -> Option<String> {
+/// The note for a change from `live` after which `next` is due at once, if its interval has not
+/// passed or its last run may have committed.
+pub(crate) async fn early_run(
+    log: &Log,
+    report: &Report,
+    live: &Record,
+    next: &Record,
+) -> Option<String> {
     let schedule = next.schedule.settings();
     let has_interval = schedule.cron.is_none() && !schedule.on_demand;
     if !(has_interval && next.enabled && !next.removed && has_effects(next)) || report.rests {
         return None;
     }
-    let recorded = last_run_time(&log.view().state, &report.plugin);
-    let last = recorded.max(last_success(log, &report.plugin).await)?;
+    let (state, plugin) = (&log.view().state, &report.plugin);
+    let when = if next.canary > 0 {
+        "once it is promoted"
+    } else {
+        "at once"
+    };
+    let in_doubt = match open_run_in_doubt(state, plugin) {
+        // A run on an interval goes on under its id.
+        Some(run_id) => live.schedule.cron.is_some().then_some(run_id),
+        None => UnsettledRun::at_risk_of_repeat(state, plugin).map(|run| run.run_id),
+    };
+    if let Some(run_id) = in_doubt {
+        return Some(format!(
+            "this change makes {plugin} run again {when} under a new id, which can apply the same \
+             work twice, because run {run_id} may have committed; first let that run end, and if \
+             it fails, settle it with `aedile runs retry {run_id}`"
+        ));
+    }
+    let last = last_run_time(state, plugin).max(last_success(log, plugin).await)?;
     // Only a deploy knows the interval in the manifest. In doubt, it warns.
     if let Some(interval) = schedule.interval.or(report.default_interval)
         && let Ok(now) = log.database_now().await
@@ -96,15 +125,9 @@ pub(crate) async fn early_run(log: &Log, report: &Report, next: &Record) -> Opti
     {
         return None;
     }
-    let when = if next.canary > 0 {
-        "once it is promoted"
-    } else {
-        "at once"
-    };
     Some(format!(
-        "this change makes {} run again {when}, although it last ran at {}; a job that must not \
+        "this change makes {plugin} run again {when}, although it last ran at {}; a job that must not \
          repeat needs a cron schedule",
-        report.plugin,
         format::time(last)
     ))
 }

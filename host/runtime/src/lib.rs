@@ -162,6 +162,7 @@ pub mod internal {
     pub use crate::guard::window::undelete_time_left;
     pub use crate::model::entropy::nonce;
     pub use crate::model::heartbeat::{ArchiveHealth, Heartbeat, Permissions, latest_leader};
+    pub use crate::model::keyed_writes::keyed_revision;
     pub use crate::model::lineage::{
         Abandoned, Excluded, Lineage, Position, REHEARSAL, RecordPosition, RestoreRecord,
         STALE_RESTORE, is_pending, node_epochs, why_pending,

@@ -124,7 +124,7 @@ impl Application {
     }
 
     fn commit(&mut self, session: &mut Session) -> Result<Reply, Failure> {
-        let claim = session.claim.take().expect("a keyed transaction");
+        let claim = (session.claim.take()).expect("W4: a run has committed without its key");
         let outage = self.next_outage.take();
         if outage != Some(Outage::BeforeCommit) {
             self.data

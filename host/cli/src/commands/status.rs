@@ -237,7 +237,7 @@ fn backup(found: &ClusterStatus) {
     };
     let text = backup
         .current_at
-        .map_or("none of this database".to_owned(), |at| {
+        .map_or("none known of this database".to_owned(), |at| {
             format!(
                 "current as of {}, {}",
                 format::ago(at, found.now),

@@ -34,7 +34,7 @@ pub(crate) struct CurrentRun {
     id_use: Mutex<IdUse>,
 }
 
-/// What keeps a retry from applying its run twice. Other runs have the default.
+/// What keeps a retry or a further attempt from applying its run twice.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RetryGuard {
     /// How old the run was when the retry was requested.

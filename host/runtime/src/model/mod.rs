@@ -6,6 +6,7 @@ pub(crate) mod counted;
 pub(crate) mod entropy;
 pub(crate) mod error;
 pub(crate) mod heartbeat;
+pub(crate) mod keyed_writes;
 pub(crate) mod lineage;
 pub(crate) mod not_exercised;
 pub(crate) mod options;

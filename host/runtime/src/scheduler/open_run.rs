@@ -221,6 +221,11 @@ impl Offer {
         &self.run.identity
     }
 
+    /// The revision with which the run began, if it may have committed.
+    pub(super) fn revision_in_doubt(&self) -> Option<u64> {
+        self.run.may_have_committed.then_some(self.run.revision)
+    }
+
     /// The identity for a tick that starts at `now`, and the writes after which the run keeps it.
     pub(super) fn accept(mut self, plugin: &str, now: i64) -> (RunIdentity, Vec<Command>) {
         if self.run.is_read {

@@ -168,6 +168,12 @@ impl Requests {
         guard.unwrap_or_default()
     }
 
+    /// The revision for which the current run was requested, if it may have committed.
+    pub(super) fn revision_in_doubt(&self) -> Option<u64> {
+        let in_doubt = (self.serving.iter()).filter(|request| request.progress.may_have_committed);
+        in_doubt.filter_map(|request| request.stored.revision).min()
+    }
+
     /// The writes after which the current run's requests keep this identity.
     pub(super) fn pin(&self, identity: &RunIdentity) -> impl Iterator<Item = Command> {
         let lacking = (self.serving.iter())

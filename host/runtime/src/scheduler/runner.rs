@@ -152,6 +152,12 @@ impl Runner {
     ) -> TickResult {
         let identity = self.identity(scheduled.as_ref().map(Offer::identity));
         let scheduled = scheduled.filter(|offer| *offer.identity() == identity);
+        let mut retry = self.requests.retry_guard();
+        let in_doubt = (scheduled.as_ref().and_then(Offer::revision_in_doubt))
+            .or_else(|| self.requests.revision_in_doubt());
+        if in_doubt.is_some_and(|revision| Some(revision) < loaded.revision) {
+            retry.needs_key |= Box::pin(self.runs.repeats_keyed_tick(loaded, &identity.id)).await;
+        }
         let (current, account) = (OnceLock::new(), OnceLock::new());
         let resumed = CancellationToken::new();
         let mut earlier = self.waiting.take();
@@ -186,8 +192,7 @@ impl Runner {
                 &identity.id,
                 &host.notes,
             );
-            let run = current
-                .get_or_init(|| CurrentRun::new(identity, trigger, requests.retry_guard(), writes));
+            let run = current.get_or_init(|| CurrentRun::new(identity, trigger, retry, writes));
             host.run = Some(run.clone());
             Ok(())
         };

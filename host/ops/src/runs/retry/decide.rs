@@ -4,6 +4,7 @@ use aedile_log::RunRecord;
 use aedile_runtime::control::{RequestedRun, RunState};
 use aedile_runtime::internal::{
     Continuation, Doubt, Items, RetriedRun, RunDetail, RunOutcome, RunTrigger, UnsettledRun,
+    keyed_revision,
 };
 use aedile_runtime::runs;
 
@@ -55,14 +56,18 @@ impl Evidence {
         self.entries.iter().map(|entry| &entry.detail)
     }
 
-    /// The entries that show how the run wrote. A crash or a failover can leave none for its ticks,
-    /// and the job's other runs then tell.
-    fn witnesses(&self) -> &[Entry] {
-        if self.details().any(|detail| detail.ticks > 0) {
-            &self.entries
-        } else {
-            &self.recent
-        }
+    /// Whether an entry began after the run had first ended.
+    fn is_later(&self, entry: &Entry) -> bool {
+        let ended = self.entries.last().map(|entry| entry.record.ended.0);
+        let ended = ended.or(self.unsettled.as_ref().map(|run| run.since));
+        Some(entry.record.started.0) >= ended
+    }
+
+    /// See [`keyed_revision`]. Later entries count only if no earlier one shows a write.
+    fn keyed_revision(&self) -> Option<u64> {
+        let earlier = self.recent.iter().filter(|entry| !self.is_later(entry));
+        let others = earlier.chain(&self.recent).map(|entry| &entry.detail);
+        keyed_revision(self.details(), others)
     }
 
     /// The run's revision, if the job has changed since.
@@ -75,13 +80,11 @@ impl Evidence {
 
     /// The newest entry of a later run that has succeeded or may have committed.
     fn later_run(&self) -> Option<&Entry> {
-        let ended = self.entries.last().map(|entry| entry.record.ended.0);
-        let ended = ended.or(self.unsettled.as_ref().map(|run| run.since));
         self.recent.iter().find(|entry| {
             let run_id = entry.detail.run_id.as_ref();
             let is_other = run_id.is_some_and(|id| *id != self.run_id);
             let has_run = entry.outcome().is_success() || entry.detail.may_have_committed;
-            is_other && has_run && Some(entry.record.started.0) >= ended
+            is_other && has_run && self.is_later(entry)
         })
     }
 }
@@ -163,31 +166,23 @@ fn retried_run(evidence: &Evidence) -> RetriedRun {
     let entries = evidence.entries.iter();
     let begun = entries.filter(|entry| entry.outcome() != RunOutcome::Missed);
     let starts = begun.map(|entry| entry.record.started.0);
-    let witnesses = evidence.witnesses();
-    let had_only_keys =
-        has_key(witnesses) && !witnesses.iter().any(|entry| entry.detail.has_keyless_write);
 
     let mut run = RetriedRun::new(evidence.run_id.clone(), scheduled_at);
     run.began = starts.chain(unsettled.map(|run| run.began)).min();
     run.may_have_committed = unsettled.is_some_and(|run| run.doubt == Doubt::MayHaveCommitted)
         || request.is_some_and(|request| request.may_have_committed);
     let is_in_doubt = run.may_have_committed || unsettled.is_some();
-    run.needs_key = is_in_doubt && had_only_keys && evidence.earlier_revision().is_some();
+    let keyed = evidence.keyed_revision();
+    run.needs_key = is_in_doubt && keyed.is_some_and(|keyed| keyed < evidence.revision);
     run
-}
-
-fn has_key(entries: &[Entry]) -> bool {
-    entries
-        .iter()
-        .any(|entry| entry.detail.key_retention_ms.is_some())
 }
 
 fn notes(evidence: &Evidence, run: &RetriedRun) -> Vec<String> {
     let mut notes = Vec::new();
-    if run.began.is_some() && !has_key(evidence.witnesses()) {
+    if run.began.is_some() && evidence.keyed_revision().is_none() {
         notes.push(
-            "the run is not known to have had a transaction key; without one, whatever it has \
-             committed or sent is repeated"
+            "the run is not known to have had a transaction key for every write; whatever it has \
+             committed without one, or sent, is repeated"
                 .to_owned(),
         );
     }

@@ -27,7 +27,7 @@ use crate::run::Outcome;
 use crate::world::{Nanos, nanos};
 
 /// The events that a long campaign must include.
-pub(crate) const KINDS: [&str; 23] = [
+pub(crate) const KINDS: [&str; 24] = [
     "W1: a queue outlasted a crash",
     "W1: a queue outlasted a handover",
     "W1: a queued run became late",
@@ -41,6 +41,7 @@ pub(crate) const KINDS: [&str; 23] = [
     "W3: a moved database ran its jobs once it was trusted",
     "W3: a restarted node ran its jobs without its store",
     "W4: a change advised a retry",
+    "W4: a job dropped its key between two attempts",
     "W4: a request was retried",
     "W4: a retry applied a run",
     "W4: a retry found a run applied",
@@ -106,6 +107,12 @@ struct CronTime {
     at: Nanos,
 }
 
+/// The configuration of a job that charges, and then takes this long.
+fn config(seconds: u64, mode: &str) -> Value {
+    let statements = [CHARGE, &format!("SELECT pg_sleep({seconds})")];
+    json!({"database": "app", "mode": mode, "statements": statements})
+}
+
 impl Script<'_> {
     fn play(&mut self) {
         self.cluster.start();
@@ -165,8 +172,7 @@ impl Script<'_> {
     fn deploy(&mut self, seconds: u64, flags: &str) -> String {
         self.deployed += 1;
         let (instance, wall) = (self.deployed, seconds + seconds / 8 + 3);
-        let statements = [CHARGE, &format!("SELECT pg_sleep({seconds})")];
-        let config = json!({"database": "app", "statements": statements});
+        let config = config(seconds, "transaction");
         let line = format!(
             "plugin deploy sql --instance job{instance} --grant state,commands.put-kv,sql.execute \
              --limit cpu=1s --limit wall={wall}s --plugin-config '{config}' {flags}"

@@ -3,9 +3,12 @@
 use std::time::Duration;
 
 use super::super::checks::PROMPTLY;
-use super::{NEVER, Script, Trouble};
+use super::{NEVER, Script, Trouble, config};
 use crate::application::Outage;
 use crate::jobs::secs;
+
+/// How long the transaction takes whose commit gets no reply.
+const SECONDS: u64 = 3;
 
 const HANDOVERS: [Trouble; 4] = [
     Trouble::Nothing,
@@ -81,7 +84,7 @@ impl Script<'_> {
             .pick(&[Outage::BeforeCommit, Outage::BeforeReply]);
         self.application(|application| application.next_outage = Some(outage));
         let attempts = self.seconds(1, 3);
-        let (job, request) = self.run_once(3, attempts);
+        let (job, request) = self.run_once(SECONDS, attempts);
         let run_id = self.await_claim(&job);
         self.assert_retry_refused(&run_id);
         self.assert_retry_refused("unknown");
@@ -102,6 +105,8 @@ impl Script<'_> {
             );
             self.cluster
                 .fired("W4: the doubt outlasted a cancel or a new schedule");
+        } else if self.cluster.chance(400) {
+            self.drop_key(&job, request.as_deref());
         } else {
             self.await_failure(&job, request.as_deref());
             self.trouble(&HANDOVERS);
@@ -122,6 +127,32 @@ impl Script<'_> {
         }
     }
 
+    /// Gives the job a mode without a key until its run has failed, while the server is up again.
+    fn drop_key(&mut self, job: &str, request: Option<&str>) {
+        let set_mode = |script: &mut Self, mode| {
+            let (instance, config) = (job.trim_start_matches("sql."), config(SECONDS, mode));
+            // The preflight of a job without a key reads its URL on another thread.
+            let line = format!(
+                "plugin deploy sql --instance {instance} --force --plugin-config '{config}'"
+            );
+            script.cluster.aedile(0, &line);
+            script.cluster.advance(PROMPTLY);
+        };
+        let mode = self.cluster.pick(&["autocommit", "repeat"]);
+        set_mode(self, mode);
+        self.application(|application| application.is_down = false);
+        self.await_failure(job, request);
+        if self
+            .history(job)
+            .iter()
+            .any(|entry| entry.outcome == "reject")
+        {
+            self.cluster
+                .fired("W4: a job dropped its key between two attempts");
+        }
+        set_mode(self, "transaction");
+    }
+
     /// Ends a run between its attempts. Returns false if it has ended by itself.
     fn abandon(&mut self, job: &str, run_id: &str, request: Option<&str>) -> bool {
         if request.is_none() && self.cluster.chance(500) {
@@ -137,6 +168,12 @@ impl Script<'_> {
         if request.is_none() {
             let change = format!("plugin set {job} --limit memory=32MiB --dry-run");
             self.assert_retry_advised(&change, run_id);
+            let notes =
+                self.json(&format!("plugin set {job} --every 24h --dry-run"))["notes"].to_string();
+            assert!(
+                notes.contains(run_id),
+                "W9: a change to an interval hides a run: {notes}"
+            );
         }
         let line = match request {
             Some(id) => format!("runs cancel {id}"),
