@@ -74,20 +74,22 @@ async fn forty_jobs_share_four_connections_through_a_crash() {
     let cron = cron_in(clock().boot().since(began) + Duration::from_secs(10));
     apply(&site, JOBS, &format!("cron = {cron:?}"), &[SLEEP]);
 
-    let is_midway = async || (ledger.number(ENTRIES).await >= JOBS / 4).then_some(());
-    until("ten jobs have committed", BOUND * 2, is_midway).await;
-    leader.crash();
+    // Each job has a bound of its own, so that the whole queue may take any time.
+    for count in 1..=JOBS {
+        let applied = "SELECT count(DISTINCT step) FROM entry";
+        let is_reached = async || (ledger.number(applied).await >= count).then_some(());
+        until(&format!("job {count} commits"), BOUND * 2, is_reached).await;
+        if count == JOBS / 4 {
+            leader.crash();
+        }
+    }
     let have_ended = async || {
         let runs = history(&site);
         let done = runs.iter().filter(|run| run["outcome"] == "done").count();
-        let has_all = ledger
-            .number("SELECT count(DISTINCT step) FROM entry")
-            .await
-            == JOBS;
         // The crash may lose the entries of the jobs that have just committed.
-        (has_all && done >= JOBS as usize - 4).then_some(runs)
+        (done >= JOBS as usize - 4).then_some(runs)
     };
-    let (runs, _) = until("all jobs have committed", BOUND * 2, have_ended).await;
+    let (runs, _) = until("the runs are recorded", BOUND, have_ended).await;
     assert_eq!(ledger.number(ENTRIES).await, JOBS);
     let failures: Vec<_> = runs.iter().filter(|run| run["failed"] != false).collect();
     assert!(failures.is_empty(), "{failures:?}");
