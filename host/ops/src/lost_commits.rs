@@ -9,12 +9,9 @@ use aedile_runtime::internal::{Doubt, LossRecord};
 use aedile_state::State;
 use aedile_state::internal::Mode;
 
-use crate::repeats::recently_unsettled;
+use crate::repeats::{REPORTED_MS, recently_unsettled};
 use crate::rollout::CATCH_UP_TIMEOUT;
 use crate::{Outcome, Report, format};
-
-/// How long a loss is reported. A job that waits because of it is reported until that ends.
-const REPORTED_MS: i64 = 24 * 3_600_000;
 
 /// The warning about recent losses.
 pub(crate) fn warning(state: &State, now: i64) -> Option<String> {

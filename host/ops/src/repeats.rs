@@ -4,15 +4,16 @@ use aedile_log::Log;
 use aedile_log::internal::RunHistory;
 use aedile_runtime::control::{self, Record};
 use aedile_runtime::internal::{
-    Doubt, RunOutcome, UnsettledRun, has_effects, last_run_time, open_runs_in_doubt, retry_advice,
+    Doubt, RunOutcome, UnsettledRun, has_effects, last_run_time, open_run_in_doubt,
+    open_runs_in_doubt, retry_advice,
 };
 use aedile_state::State;
 
 use crate::runs::search::latest_entries;
 use crate::{Report, format};
 
-/// How long `status` and `check` name a run whose outcome is unknown.
-const REPORTED_MS: i64 = 24 * 3_600_000;
+/// How long `status` and `check` report a loss of commits, or a run whose outcome is unknown.
+pub(crate) const REPORTED_MS: i64 = 24 * 3_600_000;
 
 /// The warnings about runs that may have committed, and that nothing will settle by itself.
 pub(crate) fn unsettled_warnings(state: &State, now: i64) -> impl Iterator<Item = String> {
@@ -46,12 +47,6 @@ pub(crate) fn recently_unsettled(state: &State, doubt: Doubt, now: i64) -> Optio
     };
     let names: Vec<String> = runs.into_iter().map(name).collect();
     (!names.is_empty()).then(|| names.join(", "))
-}
-
-/// The id of the plugin's unfinished run, if that may have committed.
-fn open_run_in_doubt(state: &State, plugin: &str) -> Option<String> {
-    let (_, run_id) = open_runs_in_doubt(state).find(|(name, _)| *name == plugin)?;
-    Some(run_id)
 }
 
 /// How to make up for a failed run: by a new one, unless that could apply it twice.
@@ -107,14 +102,16 @@ pub(crate) async fn early_run(
     };
     let in_doubt = match open_run_in_doubt(state, plugin) {
         // A run on an interval goes on under its id.
-        Some(run_id) => live.schedule.cron.is_some().then_some(run_id),
-        None => UnsettledRun::at_risk_of_repeat(state, plugin).map(|run| run.run_id),
+        Some(_) if live.schedule.cron.is_none() => None,
+        Some(run_id) => Some((run_id, "first let that run end, and if it fails, settle it")),
+        None => UnsettledRun::at_risk_of_repeat(state, plugin)
+            .map(|run| (run.run_id, "first settle it")),
     };
-    if let Some(run_id) = in_doubt {
+    if let Some((run_id, advice)) = in_doubt {
         return Some(format!(
             "this change makes {plugin} run again {when} under a new id, which can apply the same \
-             work twice, because run {run_id} may have committed; first let that run end, and if \
-             it fails, settle it with `aedile runs retry {run_id}`"
+             work twice, because run {run_id} may have committed; {advice} with `aedile runs \
+             retry {run_id}`"
         ));
     }
     let last = last_run_time(state, plugin).max(last_success(log, plugin).await)?;

@@ -5,9 +5,9 @@ mod decide;
 use aedile_clock::SharedClock;
 use aedile_log::Log;
 use aedile_log::internal::RunHistory;
-use aedile_runtime::control::RequestedRun;
+use aedile_runtime::control::{self, RequestedRun};
 use aedile_runtime::internal::{
-    Continuation, Tables, UnsettledRun, cancel_run, continuation, latest_number,
+    Continuation, RECENT_ENTRIES, Tables, UnsettledRun, cancel_run, continuation, latest_number,
 };
 use aedile_state::State;
 
@@ -16,9 +16,6 @@ use super::requested::CATCH_UP;
 use super::search::{RunSearch, latest_entries};
 use super::{RunQueue, is_id};
 use crate::{Editor, Error, older_nodes};
-
-/// How many of the job's latest entries show what it has done since.
-const RECENT_ENTRIES: usize = 50;
 
 /// The retry of a run, which has been found but not yet checked or queued.
 #[derive(Debug)]
@@ -58,12 +55,15 @@ impl Retry {
             Some(id) => tables.find(state, id).await?,
             None => named.filter(|_| entries.is_empty()),
         };
+        let unsettled = unsettled.into_iter().find(|run| run.run_id == run_id);
+        let due = unsettled.as_ref().map(|run| run.began);
         let evidence = Evidence {
             continuation: continuation(state, &plugin, &run_id),
-            unsettled: unsettled.into_iter().find(|run| run.run_id == run_id),
             recent: Entry::all(latest_entries(history, &plugin, RECENT_ENTRIES).await?),
             revision: latest_number(state, &plugin),
+            revision_when_due: due.map_or(0, |due| revision_at(state, &plugin, due)),
             now: log.database_now().await?.0,
+            unsettled,
             plugin,
             run_id,
             entries,
@@ -108,6 +108,13 @@ impl Retry {
             _ => None,
         }
     }
+}
+
+/// The plugin's latest revision at a time; zero if that is no longer kept.
+fn revision_at(state: &State, plugin: &str, at_ms: i64) -> u64 {
+    let revisions = control::history(state, plugin).into_iter().flatten();
+    let earlier = revisions.filter(|revision| revision.record.at_ms <= at_ms);
+    earlier.map(|revision| revision.number).max().unwrap_or(0)
 }
 
 async fn existing(queue: RunQueue<'_>, id: &str) -> Result<Retried, Error> {

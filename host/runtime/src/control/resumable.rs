@@ -40,11 +40,19 @@ pub(crate) fn open_run(state: &State, plugin: &str) -> Option<RunIdentity> {
 
 /// The ids of the unfinished scheduled runs that may have committed, by plugin.
 pub fn open_runs_in_doubt(state: &State) -> impl Iterator<Item = (&str, String)> {
-    state.kv_scan(OPEN_RUNS, None).filter_map(|(key, value)| {
-        let run = OpenRunSummary::parse(value)?;
-        let plugin = &key[OPEN_RUNS.len()..];
-        run.may_have_committed.then_some((plugin, run.identity.id))
-    })
+    state
+        .kv_scan(OPEN_RUNS, None)
+        .filter_map(|(key, value)| Some((&key[OPEN_RUNS.len()..], id_in_doubt(value)?)))
+}
+
+/// The id of the plugin's unfinished scheduled run, if that may have committed.
+pub fn open_run_in_doubt(state: &State, plugin: &str) -> Option<String> {
+    id_in_doubt(state.kv_get(&open_run_key(plugin))?)
+}
+
+fn id_in_doubt(record: &[u8]) -> Option<String> {
+    let run = OpenRunSummary::parse(record)?;
+    run.may_have_committed.then_some(run.identity.id)
 }
 
 /// What can still give a run another tick.

@@ -20,11 +20,11 @@ use super::status::Settlement;
 use crate::backend::{Backend as _, Live};
 use crate::control::requested::finish::{KeyWriter, decide};
 use crate::control::requested::lookup::Tables;
-use crate::control::requested::queue::{self, Claim, Pending};
+use crate::control::requested::queue::{self, Claim, Pending, RetriedRun};
 use crate::control::requested::{RequestedRun, RunState};
 use crate::control::{self, ControlError, SHARED_LEASE};
 use crate::guard::Guards;
-use crate::host::run::{IdUse, RetryGuard};
+use crate::host::run::IdUse;
 use crate::model::elapsed;
 use crate::model::run_id::RunIdentity;
 use crate::model::runs::Run;
@@ -157,15 +157,11 @@ impl Requests {
         Some(known.unwrap_or_else(|| RunIdentity::of_request(&oldest.key)))
     }
 
-    pub(super) fn retry_guard(&self) -> RetryGuard {
-        let guard = self.serving.first().and_then(|Pending { stored, .. }| {
-            let run = stored.retry.as_ref()?;
-            Some(RetryGuard {
-                age: run.began.map(|began| elapsed(began, stored.at_ms)),
-                needs_key: run.needs_key,
-            })
-        });
-        guard.unwrap_or_default()
+    /// The run that the current request retries, and how old that was when it was requested.
+    pub(super) fn retried(&self) -> Option<(&RetriedRun, Option<Duration>)> {
+        let stored = &self.serving.first()?.stored;
+        let run = stored.retry.as_ref()?;
+        Some((run, run.began.map(|began| elapsed(began, stored.at_ms))))
     }
 
     /// The revision for which the current run was requested, if it may have committed.

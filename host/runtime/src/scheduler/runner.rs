@@ -6,6 +6,8 @@ use std::pin::{Pin, pin};
 use std::sync::{Arc, OnceLock};
 
 use aedile_engine::Control;
+use aedile_log::RunRecord;
+use aedile_log::internal::{RowKind, RunHistory};
 use aedile_state::State;
 use futures_util::future::Either;
 use tokio_util::sync::CancellationToken;
@@ -24,7 +26,9 @@ use crate::capability::Capabilities;
 use crate::capability::health::HealthCache;
 use crate::control::RequestedRun;
 use crate::host::PluginHost;
-use crate::host::run::{CurrentRun, IdUse};
+use crate::host::run::{CurrentRun, IdUse, RetryGuard};
+use crate::model::error::chain;
+use crate::model::keyed_writes::{RECENT_ENTRIES, RunSoFar};
 use crate::model::outcome::RunOutcome;
 use crate::model::run_id::RunIdentity;
 use crate::model::tick::TickOutcome;
@@ -139,6 +143,48 @@ impl Runner {
         Mirror { input, run }
     }
 
+    /// What keeps the next tick from applying its run twice.
+    async fn retry_guard(
+        &self,
+        loaded: &LoadedPlugin,
+        identity: &RunIdentity,
+        scheduled: Option<&Offer>,
+    ) -> Result<RetryGuard, BackendError> {
+        let retried = self.requests.retried();
+        let age = retried.and_then(|(_, age)| age);
+        // A module from a file has no revision, and its entries have none either.
+        let Some(revision) = loaded.revision else {
+            return Ok(RetryGuard {
+                age,
+                needs_key: false,
+            });
+        };
+        let in_doubt_since = scheduled
+            .and_then(Offer::revision_in_doubt)
+            .or_else(|| self.requests.revision_in_doubt());
+        let run = RunSoFar {
+            id: &identity.id,
+            in_doubt_since: in_doubt_since.filter(|_| !self.runs.is_under_way(identity)),
+            retried_keys: retried.and_then(|(run, _)| run.keyed_revision),
+        };
+        let recent = if run.needs_history(revision) {
+            self.recent_entries().await?
+        } else {
+            Vec::new()
+        };
+        let needs_key = run.needs_key(revision, &recent);
+        Ok(RetryGuard { age, needs_key })
+    }
+
+    async fn recent_entries(&self) -> Result<Vec<RunRecord>, BackendError> {
+        let records = self.leader.capabilities.guards.backend.log.records();
+        let of_plugin = RowKind::Runs(Some(&self.plugin)).all();
+        let entries = RunHistory::Records(&records).newest(of_plugin, RECENT_ENTRIES);
+        entries.await.map_err(|error| {
+            BackendError::Unavailable(format!("cannot read the run history: {}", chain(&error)))
+        })
+    }
+
     /// Runs one tick, which serves the claimed requests if there are any. `scheduled` is the scheduled
     /// run that it may belong to, and `may_start` sees the state that it starts from.
     /// [`Self::settle`] must follow.
@@ -152,12 +198,8 @@ impl Runner {
     ) -> TickResult {
         let identity = self.identity(scheduled.as_ref().map(Offer::identity));
         let scheduled = scheduled.filter(|offer| *offer.identity() == identity);
-        let mut retry = self.requests.retry_guard();
-        let in_doubt = (scheduled.as_ref().and_then(Offer::revision_in_doubt))
-            .or_else(|| self.requests.revision_in_doubt());
-        if in_doubt.is_some_and(|revision| Some(revision) < loaded.revision) {
-            retry.needs_key |= Box::pin(self.runs.repeats_keyed_tick(loaded, &identity.id)).await;
-        }
+        let guard = Box::pin(self.retry_guard(loaded, &identity, scheduled.as_ref())).await;
+        let retry = guard.as_ref().copied().unwrap_or_default();
         let (current, account) = (OnceLock::new(), OnceLock::new());
         let resumed = CancellationToken::new();
         let mut earlier = self.waiting.take();
@@ -200,6 +242,8 @@ impl Runner {
         let mut ticked = if is_held {
             let end = TickOutcome::waiting(Wait::address());
             TickResult::with_outcome(guards.backend.clock.unix(), end)
+        } else if let Err(error) = guard {
+            TickResult::not_started(guards.backend.clock.unix(), error)
         } else {
             let ticking = pin!(tick(
                 &leader.capabilities,

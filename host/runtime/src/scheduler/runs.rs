@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, SharedClock, UnixMillis};
-use aedile_log::internal::{RowKind, RunHistory, record_runs};
+use aedile_log::internal::record_runs;
 use aedile_log::{Log, RunRecord};
 
 use super::open_run::OpenRun;
@@ -17,7 +17,6 @@ use super::{LeaderIdentity, PluginHealthRegistry, TickResult};
 use crate::control::RequestedRun;
 use crate::host::notes::TickRecord;
 use crate::model::error::chain;
-use crate::model::keyed_writes::keyed_revision;
 use crate::model::not_exercised::NotExercised;
 use crate::model::outcome::RunOutcome;
 use crate::model::reclaimed::Reclaimed;
@@ -26,9 +25,6 @@ use crate::model::run_id::RunIdentity;
 use crate::model::runs::Run;
 use crate::model::trigger::{Items, RunTrigger};
 use crate::source::{Canary, LoadedPlugin};
-
-/// How many of a plugin's latest entries show how its open run has written.
-const RECENT_ENTRIES: usize = 50;
 
 /// Longest streak that one record covers.
 const MAX_STREAK: Duration = Duration::from_secs(5);
@@ -155,28 +151,11 @@ impl RunRecorder {
         self.flush().await
     }
 
-    /// Whether the next tick repeats one that wrote only with keys, under an earlier revision. It
-    /// does not if the run has reported progress since.
-    pub(super) async fn repeats_keyed_tick(&self, loaded: &LoadedPlugin, run_id: &str) -> bool {
-        if self.streak.is_some() {
-            return false;
-        }
-        let (records, of_plugin) = (self.log.records(), RowKind::Runs(Some(loaded.name())).all());
-        let entries = RunHistory::Records(&records).newest(of_plugin, RECENT_ENTRIES);
-        let Ok(entries) = entries.await else {
-            // A denied write can be retried, but a second one cannot be undone.
-            return true;
-        };
-        let details: Vec<RunDetail> = entries.iter().map(RunDetail::of).collect();
-        let is_own = |detail: &&RunDetail| detail.run_id.as_deref() == Some(run_id);
-        let last = entries
-            .iter()
-            .zip(&details)
-            .find(|(_, detail)| is_own(detail));
-        let has_progressed =
-            last.is_some_and(|(entry, _)| RunOutcome::parse(&entry.outcome).is_success());
-        let keyed = keyed_revision(details.iter().filter(is_own), &details);
-        !has_progressed && keyed.is_some_and(|keyed| Some(keyed) < loaded.revision)
+    /// Whether the last tick has made progress on this run, which is not yet in the history.
+    pub(super) fn is_under_way(&self, run: &RunIdentity) -> bool {
+        let unwritten = self.streak.as_ref();
+        let current = unwritten.and_then(|(streak, _)| streak.run.as_ref());
+        current.is_some_and(|current| current.id == run.id)
     }
 
     /// Awaits a tick. If it turns out to be long, the ticks before it are written meanwhile.

@@ -119,25 +119,23 @@ async fn retries_settle_a_run_whose_commit_got_no_reply(kind: Kind) {
     assert_eq!(ledger.number(ENTRIES).await, 3);
 
     let run_id = failed["run_id"].as_str().unwrap();
-    for mode in ["autocommit", "repeat"] {
+    let change = |command: &str, mode: &str| {
         let statements = ["INSERT INTO entry (step) VALUES (0)"];
         let config = json!({"database": "app", "mode": mode, "statements": statements});
         let config = format!("--plugin-config={config}");
-        site.command(
-            0,
-            &[
-                "plugin",
-                "set",
-                "sql.job0",
-                "--on-demand",
-                &config,
-                "--yes",
-                "--wait",
-            ],
-        );
-        site.command(6, &["runs", "retry", run_id, "--wait"]);
-    }
+        let words: Vec<&str> = command.split(' ').chain([config.as_str()]).collect();
+        site.command(0, &words);
+    };
+    let canary = "plugin deploy sql --instance=job0 --canary=100";
+    change("plugin set sql.job0 --on-demand --yes --wait", "autocommit");
+    site.command(6, &["runs", "retry", run_id, "--wait"]);
+    change(canary, "repeat");
+    site.command(0, &["plugin", "promote", "sql.job0", "--wait"]);
+    site.command(6, &["runs", "retry", run_id, "--wait"]);
+
+    // The live version serves the retry, whatever the canary would write.
     apply(&site, 1, "on-demand = true", &[]);
+    change(canary, "autocommit");
     let retry = || site.command(0, &["runs", "retry", run_id, "--wait"]);
     let retries = std::thread::scope(|scope| {
         [scope.spawn(retry), scope.spawn(retry)].map(|thread| thread.join().unwrap())

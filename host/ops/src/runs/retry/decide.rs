@@ -48,6 +48,8 @@ pub(super) struct Evidence {
     pub(super) recent: Vec<Entry>,
     /// The job's latest revision.
     pub(super) revision: u64,
+    /// Its revision when the unsettled run was requested or became due; zero if that is unknown.
+    pub(super) revision_when_due: u64,
     pub(super) now: i64,
 }
 
@@ -67,15 +69,16 @@ impl Evidence {
     fn keyed_revision(&self) -> Option<u64> {
         let earlier = self.recent.iter().filter(|entry| !self.is_later(entry));
         let others = earlier.chain(&self.recent).map(|entry| &entry.detail);
-        keyed_revision(self.details(), others)
+        // An attempt that has crashed may have had an earlier revision than any on record.
+        let began = self.first_revision().min(self.revision_when_due);
+        keyed_revision(self.details(), others, began)
     }
 
-    /// The run's revision, if the job has changed since.
-    fn earlier_revision(&self) -> Option<u64> {
+    /// The first revision that is on record for the run.
+    fn first_revision(&self) -> u64 {
         let revisions = self.details().filter_map(|detail| detail.revision);
         let recorded = self.unsettled.as_ref().map(|run| run.revision);
-        let first = revisions.chain(recorded).min()?;
-        (first < self.revision).then_some(first)
+        revisions.chain(recorded).min().unwrap_or(self.revision)
     }
 
     /// The newest entry of a later run that has succeeded or may have committed.
@@ -172,8 +175,7 @@ fn retried_run(evidence: &Evidence) -> RetriedRun {
     run.may_have_committed = unsettled.is_some_and(|run| run.doubt == Doubt::MayHaveCommitted)
         || request.is_some_and(|request| request.may_have_committed);
     let is_in_doubt = run.may_have_committed || unsettled.is_some();
-    let keyed = evidence.keyed_revision();
-    run.needs_key = is_in_doubt && keyed.is_some_and(|keyed| keyed < evidence.revision);
+    run.keyed_revision = evidence.keyed_revision().filter(|_| is_in_doubt);
     run
 }
 
@@ -186,7 +188,8 @@ fn notes(evidence: &Evidence, run: &RetriedRun) -> Vec<String> {
                 .to_owned(),
         );
     }
-    if let Some(then) = evidence.earlier_revision() {
+    let then = evidence.first_revision();
+    if then < evidence.revision {
         notes.push(format!(
             "the job has changed since: the run had revision {then}, and the latest is {}",
             evidence.revision
@@ -268,6 +271,25 @@ mod tests {
                 expected,
                 "{outcomes:?}"
             );
+        }
+    }
+
+    #[test]
+    fn a_crashed_run_has_its_jobs_keys_under_the_revision_that_it_was_due_with() {
+        let unsettled = json!({"plugin": "job", "run_id": "a", "doubt": "may-have-committed", "began": 5, "since": 10, "revision": 2});
+        let keyed = json!({"run_id": "b", "revision": 1, "key_retention_ms": KEPT_MS});
+        let denied = json!({"run_id": "a", "revision": 2});
+        for revision_when_due in [1, 2] {
+            let evidence = Evidence {
+                unsettled: serde_json::from_value(unsettled.clone()).unwrap(),
+                entries: Entry::all([entry("reject", 10, denied.clone())]),
+                recent: Entry::all([entry("done", 1, keyed.clone())]),
+                revision: 2,
+                revision_when_due,
+                ..Evidence::default()
+            };
+            let keyed_revision = retried_run(&evidence).keyed_revision;
+            assert_eq!(keyed_revision, Some(revision_when_due));
         }
     }
 

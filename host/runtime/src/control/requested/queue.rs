@@ -60,8 +60,8 @@ pub struct RetriedRun {
     pub began: Option<i64>,
     /// Whether it may have committed.
     pub may_have_committed: bool,
-    /// Whether only its key can tell that, so that the job's new version must check it.
-    pub needs_key: bool,
+    /// The revision under which it may have committed, if it had a key for every write.
+    pub keyed_revision: Option<u64>,
 }
 
 impl RetriedRun {
@@ -72,7 +72,7 @@ impl RetriedRun {
             scheduled_at,
             began: None,
             may_have_committed: false,
-            needs_key: false,
+            keyed_revision: None,
         }
     }
 }
