@@ -2,69 +2,53 @@
 
 use std::collections::BTreeSet;
 
-use super::super::checks::{OWN_NODES, PROMPTLY};
-use super::{Script, Trouble};
+use super::super::checks::PROMPTLY;
+use super::{CronTime, Script, Trouble};
 use crate::jobs::secs;
 use crate::world::{Nanos, nanos};
 
 impl Script<'_> {
-    /// More jobs than connections share a cron time.
+    /// Twice as many jobs as connections share a cron time, and more are due a second later.
     pub(super) fn fill_pool(&mut self) {
         use Trouble::{Crash, Nothing, RollingRestart, StepDown};
-        let (length, due) = (self.seconds(2, 4), self.cron_in(10));
+        let (length, due, next) = (self.seconds(2, 4), self.cron_in(10), self.cron_in(11));
         let trouble = self
             .cluster
             .pick(&[Nothing, Crash, StepDown, RollingRestart]);
         // Only a crash may use an attempt.
         let attempts = if trouble == Crash { 2 } else { 1 };
-        let flags = format!("{} --attempts {attempts}", due.flag);
-        let count = self.connections as u64 * self.seconds(3, 4);
-        let jobs: Vec<_> = (0..count).map(|_| self.deploy(length, &flags)).collect();
+        let connections = self.connections as u64;
+        let late_count = connections * self.seconds(1, 2);
+        let mut deploy = |count: u64, due: &CronTime| -> Vec<String> {
+            let flags = format!("{} --attempts {attempts}", due.flag);
+            (0..count).map(|_| self.deploy(length, &flags)).collect()
+        };
+        let (first, second) = (deploy(connections * 2, &due), deploy(late_count, &next));
+        let jobs = [first.as_slice(), &second].concat();
         self.advance_to(due.at);
         self.cluster.pause(secs(length * 2));
         self.trouble(&[trouble]);
-        self.assert_applied("W1", &jobs, secs(count * length + 90));
-        self.cluster.fired(match trouble {
-            Nothing => self.assert_order(&jobs, due.at),
+        self.assert_applied("W1", &jobs, secs(jobs.len() as u64 * length + 90));
+        let event = match trouble {
+            Nothing => self.assert_order(&first, &second),
             Crash => "W1: a queue outlasted a crash",
             _ => "W1: a queue outlasted a handover",
-        });
+        };
+        self.cluster.fired(event);
     }
 
-    /// Checks that no run has overtaken one that was waiting before it.
-    fn assert_order(&self, jobs: &[String], due: Nanos) -> &'static str {
-        let first_tick = |job: &String| {
-            let tick = self
-                .cluster
-                .find(OWN_NODES, due - nanos(secs(1)), |act| act.is_tick_of(job));
-            tick.expect("a tick").at
+    /// Checks that no run has overtaken one that was waiting before it. Runs that share a cron time
+    /// begin to wait in any order, because each first stores its id.
+    fn assert_order(&mut self, first: &[String], second: &[String]) -> &'static str {
+        let claims = self.application(|application| application.claims.clone());
+        let claimed_by = |jobs: &[String]| -> Vec<Nanos> {
+            let own = claims.iter().filter(|claim| jobs.contains(&claim.job));
+            own.map(|claim| claim.at).collect()
         };
-        let claims = self
-            .cluster
-            .scenario
-            .picomq
-            .sim
-            .0
-            .shared
-            .lock()
-            .application
-            .claims
-            .clone();
-        let claims: Vec<_> = claims
-            .iter()
-            .filter(|claim| jobs.contains(&claim.job))
-            .collect();
-        // Those that get a connection at the same time may connect in any order.
-        for (earlier, later) in claims.iter().zip(&claims[self.connections..]) {
-            let (is_same_round, is_in_order) = (
-                later.at < earlier.at + nanos(secs(1)),
-                first_tick(&earlier.job) <= first_tick(&later.job),
-            );
-            assert!(
-                is_same_round || is_in_order,
-                "W1: {earlier:?} has overtaken {later:?}"
-            );
-        }
+        assert!(
+            claimed_by(first).last() < claimed_by(second).first(),
+            "W1: one of {second:?} has overtaken one of {first:?}: {claims:#?}"
+        );
         "W1: queued runs started in order"
     }
 
