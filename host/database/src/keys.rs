@@ -177,6 +177,36 @@ async fn read_result(connection: &mut dyn Connection, key: &Key) -> Result<Vec<u
     }
 }
 
+/// Whether the run of `probe` has committed any key.
+///
+/// No query sees a commit that is still in progress, so `probe` is also claimed, which waits for a
+/// transaction that holds it, and then released.
+pub(crate) async fn has_committed(
+    connection: &mut dyn Connection,
+    probe: &Key,
+) -> Result<bool, Error> {
+    let server = connection.server();
+    let mut sql = Builder::new(server);
+    let text = format!(
+        "SELECT id FROM {} WHERE owner = {} AND run_id = {} LIMIT 1",
+        server.key_table,
+        sql.bind(Value::Text(owner(probe))),
+        sql.bind(probe.scope.run.as_str())
+    );
+    let found = match connection.run_own(&sql.finish(text), Kind::Read).await {
+        Ok(found) if found.rows.is_empty() => insert(connection, probe)
+            .await
+            .map(|stored| stored.is_some()),
+        found => found.map(|_| true),
+    };
+    connection.rollback().await;
+    match found {
+        // A job that has never used a key needs neither the table nor a right to it.
+        Err(error) if is_missing(&error) || error.kind == ErrorKind::Denied => Ok(false),
+        found => found,
+    }
+}
+
 /// The statement that stores a transaction's result with its key.
 pub(crate) fn store_result(server: &Server, key: &Key, result: Vec<u8>) -> Statement {
     let mut sql = Builder::new(server);

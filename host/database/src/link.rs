@@ -21,6 +21,8 @@ pub(crate) enum Operation<'a> {
     Run(&'a Statement, Kind, Place),
     Prepare(&'a Statement, Kind),
     CheckKeys,
+    /// Answers `Redundant` if this key's run has committed any key.
+    FindKeys(&'a Key),
     /// Before this key is claimed, with the retention.
     ExpireKeys(&'a Key, Duration),
     Begin(Option<&'a Key>),
@@ -205,6 +207,13 @@ impl Open {
             Operation::CheckKeys => {
                 keys::check_access(connection).await?;
                 Reply::Started
+            }
+            Operation::FindKeys(probe) => {
+                if keys::has_committed(connection, probe).await? {
+                    Reply::Redundant(Vec::new())
+                } else {
+                    Reply::RolledBack
+                }
             }
             Operation::Begin(None) => {
                 connection.begin(Begin::Guarded).await?;

@@ -1,6 +1,7 @@
 //! The calls of one tick on one database. Live and dry sessions follow the same rules.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::{fmt, mem};
 
 use aedile_clock::SharedClock;
@@ -9,8 +10,8 @@ use crate::error::READ_ONLY;
 use crate::link::{Link, Operation};
 use crate::rules::{self, Kind, Place};
 use crate::{
-    Answer, Budget, Call, Database, Dialect, Error, ErrorKind, Key, Origin, Reply, Rows, Statement,
-    Turn, keys, value,
+    Answer, Budget, Call, Database, Dialect, Error, ErrorKind, Key, KeyScope, Origin, Reply, Rows,
+    Statement, Turn, keys, value,
 };
 
 /// The transaction as the plugin sees it.
@@ -107,6 +108,24 @@ impl Session {
             self.transaction = Transaction::None;
         }
         result
+    }
+
+    /// Whether the scope's run has committed any key. It waits for a transaction whose key is the
+    /// run's id, and changes nothing. A dry session finds none.
+    ///
+    /// # Errors
+    /// A transaction is open, or the database has failed.
+    pub async fn has_committed(&mut self, scope: KeyScope, budget: Budget) -> Result<bool, Error> {
+        if self.in_transaction() {
+            return Err(Error::invalid("a transaction is open on this database"));
+        }
+        let Target::Live(link) = &mut self.target else {
+            return Ok(false);
+        };
+        let name = scope.run.clone();
+        let probe = Key::new(Arc::new(scope), name);
+        let reply = link.perform(Operation::FindKeys(&probe), budget).await?;
+        Ok(matches!(reply, Reply::Redundant(_)))
     }
 
     /// Rolls back the open transaction because a call in it was refused, so that the rest of it

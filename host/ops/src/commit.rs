@@ -73,6 +73,10 @@ impl Editor<'_> {
         }
         report.had_candidate = before.candidate.is_some();
         report.had_live_version = live.is_some();
+        let follows_removal = live.is_none() && report.follows.unwrap_or_default() > 0;
+        if let Some(next) = next.as_ref().filter(|_| follows_removal) {
+            report.early_run = repeats::early_run(self.log, report, None, &next.record).await;
+        }
         if let Some((live, next)) = live.zip(next) {
             let has_other_lease = |record: &Record| record.lease != live.record.lease;
             report.changes_lease = has_other_lease(&next.record)
@@ -101,10 +105,11 @@ impl Editor<'_> {
                 Some(&next.record)
             };
             if let Some(due) = due {
-                report.early_run = repeats::early_run(self.log, report, &live.record, due).await;
-                report.notes.extend(report.early_run.clone());
+                report.early_run =
+                    repeats::early_run(self.log, report, Some(&live.record), due).await;
             }
         }
+        report.notes.extend(report.early_run.clone());
         if let Some(candidate) = before.candidate
             && candidate.record.module.digest() != report.record.module.digest()
         {

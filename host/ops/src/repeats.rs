@@ -1,11 +1,11 @@
 //! Warns before a job with effects does its work again, and of runs that may have committed.
 
-use aedile_log::Log;
 use aedile_log::internal::RunHistory;
+use aedile_log::{Log, RunRecord};
 use aedile_runtime::control::{self, Record};
 use aedile_runtime::internal::{
-    Doubt, RunOutcome, UnsettledRun, has_effects, last_run_time, open_run_in_doubt,
-    open_runs_in_doubt, retry_advice,
+    Doubt, RunDetail, RunOutcome, UnfinishedRun, UnsettledRun, has_effects, last_run_time,
+    retry_advice,
 };
 use aedile_state::State;
 
@@ -23,16 +23,17 @@ pub(crate) fn unsettled_warnings(state: &State, now: i64) -> impl Iterator<Item 
              retry ID`: {names}"
         )
     });
-    let is_disabled = |plugin| {
-        let latest = control::latest(state, plugin).and_then(Result::ok);
-        latest.is_some_and(|latest| !latest.record.enabled && !latest.record.removed)
-    };
-    let halted = open_runs_in_doubt(state).filter(move |(plugin, _)| is_disabled(plugin));
-    let halted = halted.map(|(plugin, run_id)| {
-        format!(
-            "{plugin} was disabled during run {run_id}, which may have committed; once it is \
-             enabled, that run goes on or is listed for a retry"
-        )
+    let halted = control::names(state).into_iter().filter_map(|plugin| {
+        let record = control::latest(state, &plugin)?.ok()?.record;
+        if record.enabled || record.removed {
+            return None;
+        }
+        let run = UnfinishedRun::all(state, &plugin).find(|run| run.may_have_committed)?;
+        Some(format!(
+            "{plugin} was disabled during run {}, which may have committed; once it is enabled, \
+             that run goes on or is listed for a retry",
+            run.id
+        ))
     });
     failures.into_iter().chain(halted)
 }
@@ -51,10 +52,10 @@ pub(crate) fn recently_unsettled(state: &State, doubt: Doubt, now: i64) -> Optio
 
 /// How to make up for a failed run: by a new one, unless that could apply it twice.
 pub(crate) fn remedy(state: &State, plugin: &str) -> String {
-    if let Some(run_id) = open_run_in_doubt(state, plugin) {
+    if let Some(UnfinishedRun { id, .. }) = UnfinishedRun::all(state, plugin).next() {
         return format!(
-            "run {run_id} may have committed. It goes on under its id if the job keeps its \
-             schedule and its key; otherwise settle it with `aedile runs retry {run_id}`"
+            "run {id} has not ended, and may have committed. It goes on under its id if the job \
+             keeps its schedule and its key; otherwise settle it with `aedile runs retry {id}`"
         );
     }
     match UnsettledRun::at_risk_of_repeat(state, plugin) {
@@ -65,28 +66,62 @@ pub(crate) fn remedy(state: &State, plugin: &str) -> String {
 
 /// The warning for a new run of a plugin whose last one may have committed.
 pub fn new_run_warning(state: &State, plugin: &str) -> Option<String> {
-    let advice = retry_advice(&UnsettledRun::at_risk_of_repeat(state, plugin)?.run_id);
+    if let Some(run) = UnsettledRun::at_risk_of_repeat(state, plugin) {
+        let advice = retry_advice(&run.run_id);
+        return Some(format!(
+            "a new run has a new id, and can apply the same work again; {advice}"
+        ));
+    }
+    let record = control::latest(state, plugin)?.ok()?.record;
+    let run = UnfinishedRun::all(state, plugin).find(|_| has_effects(&record))?;
     Some(format!(
-        "a new run has a new id, and can apply the same work again; {advice}"
+        "run {} has not ended, and may have committed. A request that joins it skips what it has \
+         committed under a key, and any other can apply the same work again",
+        run.id
     ))
 }
 
-/// The start of the plugin's latest success in the history, which outlasts a change of schedule.
-async fn last_success(log: &Log, plugin: &str) -> Option<i64> {
+/// The plugin's latest entry that has succeeded or may have committed. The history outlasts a
+/// removal and a change of schedule.
+async fn last_applied(log: &Log, plugin: &str) -> Option<RunRecord> {
     const ENTRIES: usize = 10;
     let records = log.records();
     let entries = latest_entries(RunHistory::Records(&records), plugin, ENTRIES).await;
     let mut entries = entries.ok()?.into_iter();
-    let success = entries.find(|entry| RunOutcome::parse(&entry.outcome).is_success())?;
-    Some(success.started.0)
+    entries.find(|entry| is_success(entry) || RunDetail::of(entry).may_have_committed)
 }
 
-/// The note for a change from `live` after which `next` is due at once, if its interval has not
-/// passed or its last run may have committed.
+fn is_success(entry: &RunRecord) -> bool {
+    RunOutcome::parse(&entry.outcome).is_success()
+}
+
+/// The run whose work a new run on an interval could repeat, and what to do before it is retried.
+fn run_in_doubt(
+    state: &State,
+    plugin: &str,
+    live: Option<&Record>,
+    last: Option<&RunRecord>,
+) -> Option<(String, &'static str)> {
+    let Some(live) = live else {
+        // A removal has ended the job's runs, and left only their history.
+        let run_id = RunDetail::of(last.filter(|entry| !is_success(entry))?).run_id?;
+        return Some((run_id, "first deploy it with --on-demand, and settle it"));
+    };
+    match UnfinishedRun::all(state, plugin).next() {
+        // A run on an interval goes on under its id.
+        Some(run) if run.is_scheduled && live.schedule.cron.is_none() => None,
+        Some(run) => Some((run.id, "first let that run end, and if it fails, settle it")),
+        None => UnsettledRun::at_risk_of_repeat(state, plugin)
+            .map(|run| (run.run_id, "first settle it")),
+    }
+}
+
+/// The note for a change after which `next` is due at once, if its interval has not passed or its
+/// last run may have committed. A removed job has no `live` version.
 pub(crate) async fn early_run(
     log: &Log,
     report: &Report,
-    live: &Record,
+    live: Option<&Record>,
     next: &Record,
 ) -> Option<String> {
     let schedule = next.schedule.settings();
@@ -100,21 +135,15 @@ pub(crate) async fn early_run(
     } else {
         "at once"
     };
-    let in_doubt = match open_run_in_doubt(state, plugin) {
-        // A run on an interval goes on under its id.
-        Some(_) if live.schedule.cron.is_none() => None,
-        Some(run_id) => Some((run_id, "first let that run end, and if it fails, settle it")),
-        None => UnsettledRun::at_risk_of_repeat(state, plugin)
-            .map(|run| (run.run_id, "first settle it")),
-    };
-    if let Some((run_id, advice)) = in_doubt {
+    let last = last_applied(log, plugin).await;
+    if let Some((run_id, advice)) = run_in_doubt(state, plugin, live, last.as_ref()) {
         return Some(format!(
             "this change makes {plugin} run again {when} under a new id, which can apply the same \
              work twice, because run {run_id} may have committed; {advice} with `aedile runs \
              retry {run_id}`"
         ));
     }
-    let last = last_run_time(state, plugin).max(last_success(log, plugin).await)?;
+    let last = last_run_time(state, plugin).max(last.map(|entry| entry.started.0))?;
     // Only a deploy knows the interval in the manifest. In doubt, it warns.
     if let Some(interval) = schedule.interval.or(report.default_interval)
         && let Ok(now) = log.database_now().await

@@ -144,9 +144,7 @@ pub mod internal {
     pub use crate::control::requested::plugin_of;
     pub use crate::control::requested::queue::{RetriedRun, waiting_runs};
     pub use crate::control::requested::suspension::{resume_run, suspend_runs};
-    pub use crate::control::resumable::{
-        Continuation, continuation, open_run_in_doubt, open_runs_in_doubt,
-    };
+    pub use crate::control::resumable::{Continuation, UnfinishedRun, continuation};
     pub use crate::control::rollback::withheld_rollback;
     pub use crate::control::run_now::submit_run;
     pub use crate::control::settings::{check_declared_lease, check_scope};
@@ -164,7 +162,7 @@ pub mod internal {
     pub use crate::guard::window::undelete_time_left;
     pub use crate::model::entropy::nonce;
     pub use crate::model::heartbeat::{ArchiveHealth, Heartbeat, Permissions, latest_leader};
-    pub use crate::model::keyed_writes::{RECENT_ENTRIES, keyed_revision};
+    pub use crate::model::keyed_writes::RECENT_ENTRIES;
     pub use crate::model::lineage::{
         Abandoned, Excluded, Lineage, Position, REHEARSAL, RecordPosition, RestoreRecord,
         STALE_RESTORE, is_pending, node_epochs, why_pending,

@@ -4,6 +4,7 @@
 //! until it ends. That of a dead client ends only after its statement and the idle timeout.
 
 use std::collections::BTreeMap;
+use std::mem;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +23,9 @@ pub(crate) const CHARGE: &str = "UPDATE account SET charges = charges + 1";
 const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// How long the reply to a stalled commit takes.
+const STALL: Duration = Duration::from_secs(60);
+
 /// A run that has claimed its key.
 #[derive(Clone, Debug)]
 pub(crate) struct Claim {
@@ -35,8 +39,7 @@ pub(crate) struct Claim {
 /// What has been committed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Data {
-    /// With their results.
-    keys: BTreeMap<String, Value>,
+    keys: BTreeMap<String, Claim>,
     pub(crate) charges: Vec<Claim>,
 }
 
@@ -66,6 +69,9 @@ pub(crate) struct Application {
     /// How many claims have found their key locked.
     pub(crate) conflicts: u64,
     pub(crate) next_outage: Option<Outage>,
+    pub(crate) stalls_next_commit: bool,
+    /// The charges without a key. `None` while every job must have one.
+    pub(crate) keyless_charges: Option<u64>,
     pub(crate) is_down: bool,
     /// Whether [`CHARGE`] fails.
     pub(crate) lacks_table: bool,
@@ -124,12 +130,15 @@ impl Application {
     }
 
     fn commit(&mut self, session: &mut Session) -> Result<Reply, Failure> {
-        let claim = (session.claim.take()).expect("W4: a run has committed without its key");
+        let Some(claim) = session.claim.take() else {
+            let charges = self.keyless_charges.as_mut();
+            *charges.expect("W4: a run has committed without its key") +=
+                u64::from(mem::take(&mut session.has_charged));
+            return Ok(Reply::changed(0));
+        };
         let outage = self.next_outage.take();
         if outage != Some(Outage::BeforeCommit) {
-            self.data
-                .keys
-                .insert(claim.key.clone(), claim.result.clone());
+            self.data.keys.insert(claim.key.clone(), claim.clone());
             self.data
                 .charges
                 .extend(session.has_charged.then_some(claim));
@@ -138,6 +147,7 @@ impl Application {
         self.is_down = outage.is_some();
         match outage {
             Some(_) => Err(Failure::Disconnected),
+            None if mem::take(&mut self.stalls_next_commit) => Ok(Reply::Sleep(STALL)),
             None => Ok(Reply::changed(0)),
         }
     }
@@ -167,10 +177,14 @@ impl Application {
             Some("INSERT") => self.claim(session, statement, now),
             Some("SELECT") => {
                 let mut rows = Rows::default();
-                let [Value::Text(key)] = &statement.parameters[..] else {
-                    panic!("not a key: {statement:?}");
+                rows.rows = match &statement.parameters[..] {
+                    [Value::Text(key)] => vec![vec![self.data.keys[key].result.clone()]],
+                    [Value::Text(_), Value::Text(run_id)] => (self.data.keys.values())
+                        .filter(|claim| claim.run_id == *run_id)
+                        .map(|claim| vec![Value::Text(claim.key.clone())])
+                        .collect(),
+                    _ => panic!("neither a key nor an owner and a run: {statement:?}"),
                 };
-                rows.rows = vec![vec![self.data.keys[key].clone()]];
                 Reply::Rows(rows)
             }
             Some("UPDATE") => {

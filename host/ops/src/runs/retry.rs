@@ -57,11 +57,13 @@ impl Retry {
         };
         let unsettled = unsettled.into_iter().find(|run| run.run_id == run_id);
         let due = unsettled.as_ref().map(|run| run.began);
+        let latest = control::latest(state, &plugin).and_then(Result::ok);
         let evidence = Evidence {
             continuation: continuation(state, &plugin, &run_id),
             recent: Entry::all(latest_entries(history, &plugin, RECENT_ENTRIES).await?),
             revision: latest_number(state, &plugin),
-            revision_when_due: due.map_or(0, |due| revision_at(state, &plugin, due)),
+            revision_when_due: due.map(|due| revision_at(state, &plugin, due)),
+            is_removed: latest.is_some_and(|latest| latest.record.removed),
             now: log.database_now().await?.0,
             unsettled,
             plugin,

@@ -18,6 +18,8 @@ pub(crate) struct OpenRunSummary {
     /// Set while an attempt is in progress.
     pub(crate) attempt: Option<u64>,
     #[serde(default)]
+    is_read: bool,
+    #[serde(default)]
     may_have_committed: bool,
 }
 
@@ -38,21 +40,41 @@ pub(crate) fn open_run(state: &State, plugin: &str) -> Option<RunIdentity> {
     Some(OpenRunSummary::parse(record)?.identity)
 }
 
-/// The ids of the unfinished scheduled runs that may have committed, by plugin.
-pub fn open_runs_in_doubt(state: &State) -> impl Iterator<Item = (&str, String)> {
-    state
-        .kv_scan(OPEN_RUNS, None)
-        .filter_map(|(key, value)| Some((&key[OPEN_RUNS.len()..], id_in_doubt(value)?)))
+/// A run that has read its id, as it must before it uses a key, or may have committed without one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UnfinishedRun {
+    /// The id that its ticks can read.
+    pub id: String,
+    /// Whether the schedule has begun it, and not a request.
+    pub is_scheduled: bool,
+    /// Whether a tick has reported that it may have committed. One that is running or has crashed
+    /// has not.
+    pub may_have_committed: bool,
 }
 
-/// The id of the plugin's unfinished scheduled run, if that may have committed.
-pub fn open_run_in_doubt(state: &State, plugin: &str) -> Option<String> {
-    id_in_doubt(state.kv_get(&open_run_key(plugin))?)
-}
-
-fn id_in_doubt(record: &[u8]) -> Option<String> {
-    let run = OpenRunSummary::parse(record)?;
-    run.may_have_committed.then_some(run.identity.id)
+impl UnfinishedRun {
+    /// Those of a plugin, beginning with the scheduled one.
+    pub fn all<'a>(state: &'a State, plugin: &'a str) -> impl Iterator<Item = Self> + 'a {
+        let record = state.kv_get(&open_run_key(plugin));
+        let scheduled = (record.and_then(OpenRunSummary::parse))
+            .filter(|run| run.is_read || run.may_have_committed)
+            .map(|run| Self {
+                id: run.identity.id,
+                is_scheduled: true,
+                may_have_committed: run.may_have_committed,
+            });
+        let requested = queue::pending(state, plugin).filter_map(|request| {
+            let may_have_committed = request.progress.may_have_committed;
+            let unread = || may_have_committed.then(|| RunIdentity::of_request(&request.key));
+            Some(Self {
+                id: request.progress.run.or_else(unread)?.id,
+                is_scheduled: false,
+                may_have_committed,
+            })
+        });
+        scheduled.into_iter().chain(requested)
+    }
 }
 
 /// What can still give a run another tick.

@@ -39,8 +39,8 @@ pub(crate) struct CurrentRun {
 pub(crate) struct RetryGuard {
     /// How old the run was when the retry was requested.
     pub(crate) age: Option<Duration>,
-    /// Whether a tick must claim a key before it writes without one.
-    pub(crate) needs_key: bool,
+    /// Whether a write without a key is denied if the run has committed one.
+    pub(crate) may_repeat_keys: bool,
 }
 
 impl CurrentRun {

@@ -1,4 +1,5 @@
-//! Decides from the history whether only its keys keep a run from being applied twice.
+//! Decides whether a tick may repeat what another revision has committed under a key. The table of
+//! keys then tells whether it would.
 
 use aedile_log::RunRecord;
 
@@ -8,70 +9,27 @@ use super::run_detail::RunDetail;
 /// How many of a plugin's latest entries are read to tell how it has been writing.
 pub const RECENT_ENTRIES: usize = 50;
 
-/// What is known of the run that the next tick belongs to.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct RunSoFar<'a> {
-    pub(crate) id: &'a str,
-    /// The revision with which it began, if the next tick may repeat one that has committed.
-    pub(crate) in_doubt_since: Option<u64>,
-    /// For a retry, the [`keyed_revision`] that was found when it was requested.
-    pub(crate) retried_keys: Option<u64>,
-}
-
-impl RunSoFar<'_> {
-    /// Whether [`Self::needs_key`] depends on the history.
-    pub(crate) fn needs_history(&self, revision: u64) -> bool {
-        self.in_doubt_since.is_some_and(|began| began != revision)
+/// Whether a tick of `revision` may repeat a keyed tick of its run, which began under another one.
+/// `recent` are the plugin's entries from the newest. A crash or a restore can leave none, so it may
+/// unless they show otherwise.
+pub(crate) fn may_repeat_keys(run_id: &str, revision: u64, recent: &[RunRecord]) -> bool {
+    let details: Vec<RunDetail> = recent.iter().map(RunDetail::of).collect();
+    let is_keyed = |detail: &RunDetail| detail.key_retention_ms.is_some();
+    let is_progress = |entry: &RunRecord| RunOutcome::parse(&entry.outcome) == RunOutcome::More;
+    let last_step = (recent.iter().zip(&details))
+        .filter(|(_, detail)| detail.run_id.as_deref() == Some(run_id))
+        .find(|(entry, detail)| is_progress(entry) || is_keyed(detail));
+    if last_step.is_some_and(|(entry, _)| is_progress(entry)) {
+        // The run's keys belong to steps that it has left behind.
+        return false;
     }
-
-    /// Whether a tick of `revision` must claim a key before it writes, because another revision may
-    /// have committed the same work under one. `recent` are the plugin's entries from the newest.
-    pub(crate) fn needs_key(&self, revision: u64, recent: &[RunRecord]) -> bool {
-        let keyed = [self.retried_keys, self.repeated_keys(recent)];
-        keyed.into_iter().flatten().any(|keyed| keyed != revision)
-    }
-
-    /// The [`keyed_revision`] of the ticks since the run's last progress.
-    fn repeated_keys(&self, recent: &[RunRecord]) -> Option<u64> {
-        let began = self.in_doubt_since?;
-        let (mut unfinished, mut others) = (Vec::new(), Vec::new());
-        for entry in recent {
-            let detail = RunDetail::of(entry);
-            if detail.run_id.as_deref() != Some(self.id) {
-                others.push(detail);
-            } else if RunOutcome::parse(&entry.outcome).is_success() {
-                // Other runs do not show how this one writes after its first tick.
-                return keyed_revision(&unfinished, [], began);
-            } else {
-                unfinished.push(detail);
-            }
-        }
-        keyed_revision(&unfinished, &others, began)
-    }
-}
-
-/// The revision under which a run has written SQL, if it had a key for every write.
-///
-/// `own` are the run's entries. A crash can leave none that shows a write. The run is then taken to
-/// have written under the revision with which it `began`, and in the same way as the first of the
-/// job's `other` entries that shows one.
-pub fn keyed_revision<'a>(
-    own: impl IntoIterator<Item = &'a RunDetail>,
-    other: impl IntoIterator<Item = &'a RunDetail>,
-    began: u64,
-) -> Option<u64> {
-    let has_written =
-        |detail: &&RunDetail| detail.has_keyless_write || detail.key_retention_ms.is_some();
-    let writes: Vec<&RunDetail> = own.into_iter().filter(has_written).collect();
-    if writes.is_empty() {
-        let example = other.into_iter().find(has_written)?;
-        return (!example.has_keyless_write).then_some(began);
-    }
-    if writes.iter().any(|detail| detail.has_keyless_write) {
-        return None;
-    }
-    let revisions = writes.iter().map(|detail| detail.revision.unwrap_or(began));
-    revisions.min()
+    let Some(keyed) = details.iter().find(|detail| is_keyed(detail)) else {
+        return true;
+    };
+    let keeps_keys = keyed.revision == Some(revision);
+    let mixes_writes = (details.iter())
+        .any(|detail| detail.revision == keyed.revision && detail.has_keyless_write);
+    !keeps_keys && !mixes_writes
 }
 
 #[cfg(test)]
@@ -82,7 +40,7 @@ mod tests {
     use super::*;
 
     /// Reads entries such as `a1k:retry`: the run `a`, revision 1, and a write with a key. `w` is a
-    /// write without one, and `-` is none.
+    /// write without one, `b` is both, and `-` is none.
     fn history(entries: &str) -> Vec<RunRecord> {
         let parse = |entry: &str| RunRecord {
             id: 0,
@@ -98,51 +56,36 @@ mod tests {
             detail: json!({
                 "run_id": entry[..1],
                 "revision": entry[1..2].parse::<u64>().unwrap(),
-                "key_retention_ms": (&entry[2..3] == "k").then_some(1),
-                "has_keyless_write": &entry[2..3] == "w",
+                "key_retention_ms": "kb".contains(&entry[2..3]).then_some(1),
+                "has_keyless_write": "wb".contains(&entry[2..3]),
             }),
         };
         entries.split_whitespace().map(parse).collect()
     }
 
     #[test]
-    fn a_key_is_needed_to_repeat_what_another_revision_wrote_with_keys() {
-        for (began, newest_first, expected) in [
-            (2, "a2k:retry", true),
-            (2, "a3-:retry a2k:retry b1w:done", true),
-            (2, "b2w:done a2k:retry", true),
-            (2, "a2w:retry a2k:retry", false),
-            (2, "a3k:retry", false),
-            (2, "", false),
-            // A crash has left no entry that shows a write.
-            (2, "a2-:waiting b1k:done c1w:done", true),
-            (2, "b1w:done c1k:done", false),
-            (3, "b1k:done", false),
+    fn only_progress_or_a_job_that_keeps_its_keys_rules_out_a_repeat() {
+        for (newest_first, expected) in [
+            ("a2k:retry", true),
+            ("a3-:retry a2k:retry z1w:done", true),
+            ("a3w:retry a2k:retry", true),
+            ("a2k:done", true),
+            // A crash or a restore has left no entry that shows the run's write.
+            ("", true),
+            ("a2-:waiting z1w:done", true),
+            ("z1w:more", true),
+            // The job has not dropped its keys.
+            ("a3k:retry", false),
+            ("z3k:done a2k:failed", false),
+            ("a2b:retry", false),
+            ("z2w:done z2k:more", false),
             // The run has made progress.
-            (2, "a2k:more b1k:done", false),
-            (2, "a3-:retry a2k:more", false),
-            (2, "a2k:retry a2w:more", true),
-            // A restore has taken the revisions back.
-            (2, "a7k:retry", true),
+            ("z2k:done a2k:more", false),
+            ("a3-:retry a2k:more", false),
+            ("a2k:retry a2k:more", true),
         ] {
-            let run = RunSoFar {
-                id: "a",
-                in_doubt_since: Some(began),
-                retried_keys: None,
-            };
-            let needs_key = run.needs_key(3, &history(newest_first));
-            assert_eq!(needs_key, expected, "{began}: {newest_first}");
+            let may_repeat = may_repeat_keys("a", 3, &history(newest_first));
+            assert_eq!(may_repeat, expected, "{newest_first}");
         }
-    }
-
-    #[test]
-    fn a_retry_needs_a_key_under_any_other_revision_than_its_runs() {
-        let run = RunSoFar {
-            id: "a",
-            in_doubt_since: None,
-            retried_keys: Some(2),
-        };
-        let needs_key = [1, 2, 3].map(|revision| run.needs_key(revision, &[]));
-        assert_eq!(needs_key, [true, false, true]);
     }
 }

@@ -221,9 +221,9 @@ impl Offer {
         &self.run.identity
     }
 
-    /// The revision with which the run began, if it may have committed.
-    pub(super) fn revision_in_doubt(&self) -> Option<u64> {
-        self.run.may_have_committed.then_some(self.run.revision)
+    /// The earliest revision that the run can have had, if a tick has read its id.
+    pub(super) fn begun_with(&self) -> Option<u64> {
+        self.run.is_read.then_some(self.run.revision)
     }
 
     /// The identity for a tick that starts at `now`, and the writes after which the run keeps it.

@@ -20,7 +20,7 @@ use super::status::Settlement;
 use crate::backend::{Backend as _, Live};
 use crate::control::requested::finish::{KeyWriter, decide};
 use crate::control::requested::lookup::Tables;
-use crate::control::requested::queue::{self, Claim, Pending, RetriedRun};
+use crate::control::requested::queue::{self, Claim, Pending};
 use crate::control::requested::{RequestedRun, RunState};
 use crate::control::{self, ControlError, SHARED_LEASE};
 use crate::guard::Guards;
@@ -157,17 +157,20 @@ impl Requests {
         Some(known.unwrap_or_else(|| RunIdentity::of_request(&oldest.key)))
     }
 
-    /// The run that the current request retries, and how old that was when it was requested.
-    pub(super) fn retried(&self) -> Option<(&RetriedRun, Option<Duration>)> {
+    /// How old the run that the current request retries was when that was requested.
+    pub(super) fn retry_age(&self) -> Option<Duration> {
         let stored = &self.serving.first()?.stored;
-        let run = stored.retry.as_ref()?;
-        Some((run, run.began.map(|began| elapsed(began, stored.at_ms))))
+        Some(elapsed(stored.retry.as_ref()?.began?, stored.at_ms))
     }
 
-    /// The revision for which the current run was requested, if it may have committed.
-    pub(super) fn revision_in_doubt(&self) -> Option<u64> {
-        let in_doubt = (self.serving.iter()).filter(|request| request.progress.may_have_committed);
-        in_doubt.filter_map(|request| request.stored.revision).min()
+    /// The earliest revision that the current run can have had, if a tick has read its id.
+    pub(super) fn begun_with(&self) -> Option<u64> {
+        let begun = (self.serving.iter()).filter(|request| request.progress.run.is_some());
+        let revision = |Pending { stored, .. }: &Pending| match &stored.retry {
+            Some(run) => run.revision,
+            None => stored.revision.unwrap_or(0),
+        };
+        begun.map(revision).min()
     }
 
     /// The writes after which the current run's requests keep this identity.

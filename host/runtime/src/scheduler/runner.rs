@@ -28,7 +28,7 @@ use crate::control::RequestedRun;
 use crate::host::PluginHost;
 use crate::host::run::{CurrentRun, IdUse, RetryGuard};
 use crate::model::error::chain;
-use crate::model::keyed_writes::{RECENT_ENTRIES, RunSoFar};
+use crate::model::keyed_writes::{RECENT_ENTRIES, may_repeat_keys};
 use crate::model::outcome::RunOutcome;
 use crate::model::run_id::RunIdentity;
 use crate::model::tick::TickOutcome;
@@ -150,30 +150,22 @@ impl Runner {
         identity: &RunIdentity,
         scheduled: Option<&Offer>,
     ) -> Result<RetryGuard, BackendError> {
-        let retried = self.requests.retried();
-        let age = retried.and_then(|(_, age)| age);
-        // A module from a file has no revision, and its entries have none either.
-        let Some(revision) = loaded.revision else {
-            return Ok(RetryGuard {
-                age,
-                needs_key: false,
-            });
+        let revisions = [
+            scheduled.and_then(Offer::begun_with),
+            self.requests.begun_with(),
+        ];
+        let has_changed = |current: &u64| revisions.iter().flatten().any(|began| began != current);
+        // A module from a file has no revision.
+        let may_repeat_keys = match loaded.revision.filter(has_changed) {
+            Some(revision) if loaded.can_commit() && !self.runs.is_under_way(identity) => {
+                may_repeat_keys(&identity.id, revision, &self.recent_entries().await?)
+            }
+            _ => false,
         };
-        let in_doubt_since = scheduled
-            .and_then(Offer::revision_in_doubt)
-            .or_else(|| self.requests.revision_in_doubt());
-        let run = RunSoFar {
-            id: &identity.id,
-            in_doubt_since: in_doubt_since.filter(|_| !self.runs.is_under_way(identity)),
-            retried_keys: retried.and_then(|(run, _)| run.keyed_revision),
-        };
-        let recent = if run.needs_history(revision) {
-            self.recent_entries().await?
-        } else {
-            Vec::new()
-        };
-        let needs_key = run.needs_key(revision, &recent);
-        Ok(RetryGuard { age, needs_key })
+        Ok(RetryGuard {
+            age: self.requests.retry_age(),
+            may_repeat_keys,
+        })
     }
 
     async fn recent_entries(&self) -> Result<Vec<RunRecord>, BackendError> {

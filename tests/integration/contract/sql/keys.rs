@@ -15,6 +15,7 @@ use super::*;
 for_each_database!(
     keys_are_exact_and_belong_to_one_plugin,
     misused_keys_are_refused,
+    a_run_finds_its_own_keys_and_leaves_none,
     competing_leaders_apply_each_key_once,
     a_tick_may_end_at_any_point,
     random_histories_expire_only_finished_runs,
@@ -23,6 +24,7 @@ for_each_server!(
     a_lost_reply_is_unknown_and_then_redundant,
     the_error_has_the_statements_for_the_table,
     changing_the_schema_does_not_move_the_keys,
+    a_search_for_keys_waits_for_a_commit_and_needs_no_right,
 );
 
 async fn keys_are_exact_and_belong_to_one_plugin(kind: Kind) {
@@ -59,6 +61,46 @@ async fn misused_keys_are_refused(kind: Kind) {
         );
     }
     assert_eq!(app.balance().await, 1);
+}
+
+async fn has_committed(tick: &mut Tick) -> Result<bool, Error> {
+    let scope = tick.scope.clone();
+    tick.session.has_committed(scope, tick.budget).await
+}
+
+async fn a_run_finds_its_own_keys_and_leaves_none(kind: Kind) {
+    let mut app = App::new(kind).await;
+    assert_eq!(has_committed(&mut app.tick()).await, Ok(false));
+    assert_eq!(app.raw.tables().await.unwrap(), ["account"]);
+    app.tick().add_once("batch 1").await.unwrap();
+    for (plugin, run, expected) in [
+        ("job", "run", true),
+        ("job", "next", false),
+        ("other", "run", false),
+    ] {
+        let mut tick = app.tick();
+        tick.scope = KeyScope::new("cluster", plugin, run);
+        assert_eq!(has_committed(&mut tick).await, Ok(expected));
+        tick.autocommit(ADD).await.unwrap();
+    }
+    let keys = format!("SELECT count(*) FROM {KEY_TABLE}");
+    assert_eq!((app.number(&keys).await, app.balance().await), (1, 4));
+}
+
+async fn a_search_for_keys_waits_for_a_commit_and_needs_no_right(kind: Kind) {
+    let mut app = App::new(kind).await;
+    let (mut earlier, mut later) = (app.tick(), app.tick());
+    assert_eq!(earlier.claim("run").await, Ok(Reply::Started));
+    let (found, committed) = tokio::join!(has_committed(&mut later), async {
+        app.until_running("INSERT", 1).await;
+        earlier.commit().await
+    });
+    assert_eq!(committed.and(found), Ok(true));
+
+    let url = app.database.role(&["SELECT, UPDATE ON account"]).await;
+    let mut stranger = Tick::at(&url.unwrap());
+    assert_eq!(has_committed(&mut stranger).await, Ok(false));
+    stranger.autocommit(ADD).await.unwrap();
 }
 
 async fn competing_leaders_apply_each_key_once(kind: Kind) {

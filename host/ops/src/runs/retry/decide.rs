@@ -4,13 +4,12 @@ use aedile_log::RunRecord;
 use aedile_runtime::control::{RequestedRun, RunState};
 use aedile_runtime::internal::{
     Continuation, Doubt, Items, RetriedRun, RunDetail, RunOutcome, RunTrigger, UnsettledRun,
-    keyed_revision,
 };
 use aedile_runtime::runs;
 
 use crate::format;
 
-pub(super) const STILL_OPEN: &str = "it has not ended; an enabled job continues it under its id, or ends it if the schedule has changed";
+pub(super) const STILL_OPEN: &str = "it has not ended; an enabled job continues it under its id, or ends it if the schedule has changed; a suspended request needs `aedile runs resume`";
 
 /// An entry of the history, with its detail parsed.
 #[derive(Clone, Debug)]
@@ -48,8 +47,9 @@ pub(super) struct Evidence {
     pub(super) recent: Vec<Entry>,
     /// The job's latest revision.
     pub(super) revision: u64,
-    /// Its revision when the unsettled run was requested or became due; zero if that is unknown.
-    pub(super) revision_when_due: u64,
+    /// Its revision when the unsettled run was requested or became due; zero if that is not kept.
+    pub(super) revision_when_due: Option<u64>,
+    pub(super) is_removed: bool,
     pub(super) now: i64,
 }
 
@@ -65,13 +65,24 @@ impl Evidence {
         Some(entry.record.started.0) >= ended
     }
 
-    /// See [`keyed_revision`]. Later entries count only if no earlier one shows a write.
-    fn keyed_revision(&self) -> Option<u64> {
-        let earlier = self.recent.iter().filter(|entry| !self.is_later(entry));
-        let others = earlier.chain(&self.recent).map(|entry| &entry.detail);
-        // An attempt that has crashed may have had an earlier revision than any on record.
-        let began = self.first_revision().min(self.revision_when_due);
-        keyed_revision(self.details(), others, began)
+    /// Whether the history shows a key for every write. If a crash has left no entry with a write,
+    /// the other runs of its revision stand in.
+    fn is_keyed(&self) -> bool {
+        let has_written =
+            |detail: &&RunDetail| detail.has_keyless_write || detail.key_retention_ms.is_some();
+        let mut writes: Vec<&RunDetail> = self.details().filter(has_written).collect();
+        if writes.is_empty() {
+            let others = self.recent.iter().map(|entry| &entry.detail);
+            let alike = others.filter(|detail| detail.revision == Some(self.earliest_revision()));
+            writes.extend(alike.filter(has_written));
+        }
+        !writes.is_empty() && writes.iter().all(|detail| !detail.has_keyless_write)
+    }
+
+    /// An attempt that has crashed may have had an earlier revision than any on record.
+    fn earliest_revision(&self) -> u64 {
+        let first = self.first_revision();
+        self.revision_when_due.map_or(first, |due| due.min(first))
     }
 
     /// The first revision that is on record for the run.
@@ -105,6 +116,13 @@ pub(super) enum Decision {
 
 /// The error is why the run must not be retried.
 pub(super) fn decide(evidence: &Evidence) -> Result<Decision, String> {
+    if evidence.is_removed {
+        return Err(format!(
+            "{} was removed; first deploy it again with --on-demand, because a schedule would \
+             start a run under a new id",
+            evidence.plugin
+        ));
+    }
     match &evidence.continuation {
         Some(Continuation::Retry(id)) => return Ok(Decision::Existing(id.clone())),
         Some(_) => return Err(STILL_OPEN.to_owned()),
@@ -174,14 +192,13 @@ fn retried_run(evidence: &Evidence) -> RetriedRun {
     run.began = starts.chain(unsettled.map(|run| run.began)).min();
     run.may_have_committed = unsettled.is_some_and(|run| run.doubt == Doubt::MayHaveCommitted)
         || request.is_some_and(|request| request.may_have_committed);
-    let is_in_doubt = run.may_have_committed || unsettled.is_some();
-    run.keyed_revision = evidence.keyed_revision().filter(|_| is_in_doubt);
+    run.revision = evidence.earliest_revision();
     run
 }
 
 fn notes(evidence: &Evidence, run: &RetriedRun) -> Vec<String> {
     let mut notes = Vec::new();
-    if run.began.is_some() && evidence.keyed_revision().is_none() {
+    if run.began.is_some() && !evidence.is_keyed() {
         notes.push(
             "the run is not known to have had a transaction key for every write; whatever it has \
              committed without one, or sent, is repeated"
@@ -275,21 +292,21 @@ mod tests {
     }
 
     #[test]
-    fn a_crashed_run_has_its_jobs_keys_under_the_revision_that_it_was_due_with() {
+    fn a_crashed_run_is_judged_by_the_revision_that_it_was_due_with() {
         let unsettled = json!({"plugin": "job", "run_id": "a", "doubt": "may-have-committed", "began": 5, "since": 10, "revision": 2});
         let keyed = json!({"run_id": "b", "revision": 1, "key_retention_ms": KEPT_MS});
         let denied = json!({"run_id": "a", "revision": 2});
-        for revision_when_due in [1, 2] {
+        for (revision, is_keyed) in [(1, true), (2, false)] {
             let evidence = Evidence {
                 unsettled: serde_json::from_value(unsettled.clone()).unwrap(),
                 entries: Entry::all([entry("reject", 10, denied.clone())]),
                 recent: Entry::all([entry("done", 1, keyed.clone())]),
                 revision: 2,
-                revision_when_due,
+                revision_when_due: Some(revision),
                 ..Evidence::default()
             };
-            let keyed_revision = retried_run(&evidence).keyed_revision;
-            assert_eq!(keyed_revision, Some(revision_when_due));
+            assert_eq!(retried_run(&evidence).revision, revision);
+            assert_eq!(evidence.is_keyed(), is_keyed);
         }
     }
 

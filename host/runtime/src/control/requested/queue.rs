@@ -60,8 +60,9 @@ pub struct RetriedRun {
     pub began: Option<i64>,
     /// Whether it may have committed.
     pub may_have_committed: bool,
-    /// The revision under which it may have committed, if it had a key for every write.
-    pub keyed_revision: Option<u64>,
+    /// The earliest revision that it can have had; zero if that is unknown.
+    #[serde(default)]
+    pub revision: u64,
 }
 
 impl RetriedRun {
@@ -72,7 +73,7 @@ impl RetriedRun {
             scheduled_at,
             began: None,
             may_have_committed: false,
-            keyed_revision: None,
+            revision: 0,
         }
     }
 }

@@ -137,11 +137,6 @@ impl Sql {
             // The plugin has gone on after any earlier wait.
             host.account.waits.take();
         }
-        if matches!(call, Call::Begin(None) | Call::Autocommit(_))
-            && let Err(error) = queue::admit_keyless_write(host)
-        {
-            return Ok(Err(convert::error(error)));
-        }
         let connects = matches!(call, Call::Query(_) | Call::Begin(_) | Call::Autocommit(_));
         if connects
             && host.is_live()
@@ -151,6 +146,11 @@ impl Sql {
             return Ok(Err(convert::error(error)));
         }
         let open = &mut self.databases[position];
+        if matches!(call, Call::Begin(None) | Call::Autocommit(_))
+            && let Err(error) = open.admit_keyless_write(host, &mut budget).await
+        {
+            return Ok(Err(convert::error(error)));
+        }
         let result = match call {
             Call::Begin(Some(key)) => Box::pin(open.claim(host, key, budget)).await,
             call => open.session.call(call, budget).await,

@@ -34,6 +34,8 @@ pub(super) struct OpenDatabase {
     /// The statements that were only prepared.
     pub(super) skipped: usize,
     pub(super) database: Option<Database>,
+    /// Whether the tick has found that its run has committed no key here.
+    pub(super) has_no_keys: bool,
 }
 
 impl OpenDatabase {
@@ -88,6 +90,7 @@ impl OpenDatabase {
             tally: Tally::default(),
             skipped: 0,
             database,
+            has_no_keys: false,
         })
     }
 

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use aedile_database::{Answer, Budget, Call, Error, ErrorKind, Key};
+use aedile_database::{Answer, Budget, Call, Error, ErrorKind, Key, KeyScope};
 use aedile_engine::Fatal;
 
 use super::Sql;
 use super::open::OpenDatabase;
 use crate::backend::Backend;
 use crate::host::PluginHost;
+use crate::model::cluster_id;
 use crate::model::wait::{Wait, WaitCause};
 
 /// How long a tick that can start again waits for a connection itself. Its task then does, so that
@@ -54,19 +55,31 @@ impl Sql {
     }
 }
 
-/// Refuses a write without a key if it could repeat what the retried run has committed under one.
-pub(super) fn admit_keyless_write<B: Backend>(host: &PluginHost<B>) -> Result<(), Error> {
-    let needs_key = host.run.as_ref().is_some_and(|run| run.retry.needs_key);
-    if needs_key && !host.notes.has_used_key() {
-        let reason = "this run may have committed under a key, but the job now writes without one, \
-                      which could apply it twice; roll the job back and retry, or check the data";
-        return Err(Error::new(ErrorKind::Denied, reason));
-    }
-    host.notes.wrote_without_key();
-    Ok(())
-}
-
 impl OpenDatabase {
+    /// Refuses a write without a key if it could repeat what its run has committed under one.
+    pub(super) async fn admit_keyless_write<B: Backend>(
+        &mut self,
+        host: &PluginHost<B>,
+        budget: &mut Budget,
+    ) -> Result<(), Error> {
+        let is_exempt =
+            self.has_no_keys || host.notes.has_used_key() || self.session.in_transaction();
+        if !is_exempt && let Some(scope) = scope_of_repeat(host) {
+            let began = host.guards.boot();
+            let search = Box::pin(self.session.has_committed(scope, *budget));
+            if wait_for_key(host, &self.name, *budget, search).await? {
+                let reason = "this run has committed under a key, but the job now writes without \
+                              one, which could apply it twice; roll the job back and retry, or \
+                              check the data";
+                return Err(Error::new(ErrorKind::Denied, reason));
+            }
+            self.has_no_keys = true;
+            budget.time = budget.time.saturating_sub(host.guards.boot().since(began));
+        }
+        host.notes.wrote_without_key();
+        Ok(())
+    }
+
     /// Begins a keyed transaction, which waits while another one holds the key.
     pub(super) async fn claim<B: Backend>(
         &mut self,
@@ -84,16 +97,35 @@ impl OpenDatabase {
             return Err(Error::new(ErrorKind::Denied, reason));
         }
         host.notes.used_key(retention);
-        host.account.waits.begin(Wait::key(&self.name));
-        let result = self.session.call(Call::Begin(Some(key)), budget).await;
-        let is_locked = result.as_ref().is_err_and(|error| match error.kind {
-            ErrorKind::Conflict => true,
-            ErrorKind::Timeout => budget.time >= CLAIM_TIME,
-            _ => false,
-        });
-        if !is_locked {
-            host.account.waits.pass(WaitCause::Key);
-        }
-        result
+        let claim = self.session.call(Call::Begin(Some(key)), budget);
+        wait_for_key(host, &self.name, budget, claim).await
     }
+}
+
+/// The scope of the tick's run, if another revision may have done the tick's work under a key.
+fn scope_of_repeat<B: Backend>(host: &PluginHost<B>) -> Option<KeyScope> {
+    let run = host.run.as_ref().filter(|run| run.retry.may_repeat_keys)?;
+    // The cluster has an id before it has a key.
+    let cluster = String::from_utf8_lossy(cluster_id::read(&host.view.state)?);
+    Some(KeyScope::new(&cluster, &host.plugin, &run.identity.id))
+}
+
+/// Awaits a call that needs a key. If another transaction keeps that locked, the run waits.
+async fn wait_for_key<B: Backend, T>(
+    host: &PluginHost<B>,
+    database: &str,
+    budget: Budget,
+    call: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Error> {
+    host.account.waits.begin(Wait::key(database));
+    let result = call.await;
+    let is_locked = result.as_ref().is_err_and(|error| match error.kind {
+        ErrorKind::Conflict => true,
+        ErrorKind::Timeout => budget.time >= CLAIM_TIME,
+        _ => false,
+    });
+    if !is_locked {
+        host.account.waits.pass(WaitCause::Key);
+    }
+    result
 }

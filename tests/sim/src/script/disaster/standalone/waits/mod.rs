@@ -27,7 +27,7 @@ use crate::run::Outcome;
 use crate::world::{Nanos, nanos};
 
 /// The events that a long campaign must include.
-pub(crate) const KINDS: [&str; 24] = [
+pub(crate) const KINDS: [&str; 27] = [
     "W1: a queue outlasted a crash",
     "W1: a queue outlasted a handover",
     "W1: a queued run became late",
@@ -41,10 +41,13 @@ pub(crate) const KINDS: [&str; 24] = [
     "W3: a moved database ran its jobs once it was trusted",
     "W3: a restarted node ran its jobs without its store",
     "W4: a change advised a retry",
+    "W4: a crashed run was not repeated without its key",
     "W4: a job dropped its key between two attempts",
+    "W4: a removed job's run was settled",
     "W4: a request was retried",
     "W4: a retry applied a run",
     "W4: a retry found a run applied",
+    "W4: an unapplied run went on without a key",
     "W4: the doubt outlasted a cancel or a new schedule",
     "W4: the doubt outlasted another failure",
     "W5: a lost request was applied by a retry",
@@ -56,6 +59,8 @@ pub(crate) const KINDS: [&str; 24] = [
 
 /// A cron schedule that is not due during a seed.
 const NEVER: &str = "--cron '0 3 29 2 *'";
+
+const GRANTS: &str = "--grant state,commands.put-kv,sql.execute";
 
 static ENGINE: LazyLock<(Arc<Engine>, Vec<Plugin>)> = LazyLock::new(|| {
     let builtins = node::DEFAULTS.into_iter().chain(["sql"]);
@@ -116,7 +121,7 @@ fn config(seconds: u64, mode: &str) -> Value {
 impl Script<'_> {
     fn play(&mut self) {
         self.cluster.start();
-        let episodes: [(usize, Action<Self>); 11] = [
+        let episodes: [(usize, Action<Self>); 12] = [
             (4, Self::fill_pool),
             (1, Self::queue_for_minutes),
             (2, Self::kill_leader_in_statement),
@@ -124,6 +129,7 @@ impl Script<'_> {
             (2, Self::restart_without_store),
             (2, Self::start_copy_without_store),
             (5, Self::lose_reply_to_commit),
+            (2, Self::crash_after_commit),
             (3, Self::lose_success),
             (1, Self::fail_after_new_schedule),
             (1, Self::deploy_broken_module_with_schedule),
@@ -174,7 +180,7 @@ impl Script<'_> {
         let (instance, wall) = (self.deployed, seconds + seconds / 8 + 3);
         let config = config(seconds, "transaction");
         let line = format!(
-            "plugin deploy sql --instance job{instance} --grant state,commands.put-kv,sql.execute \
+            "plugin deploy sql --instance job{instance} {GRANTS} \
              --limit cpu=1s --limit wall={wall}s --plugin-config '{config}' {flags}"
         );
         self.cluster.aedile(0, &line);

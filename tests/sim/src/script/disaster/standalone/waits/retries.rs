@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use super::super::checks::PROMPTLY;
-use super::{NEVER, Script, Trouble, config};
+use super::{GRANTS, NEVER, Script, Trouble, config};
 use crate::application::Outage;
 use crate::jobs::secs;
 
 /// How long the transaction takes whose commit gets no reply.
 const SECONDS: u64 = 3;
+
+const ALL_ATTEMPTS: Duration = secs(300);
 
 const HANDOVERS: [Trouble; 4] = [
     Trouble::Nothing,
@@ -31,9 +33,10 @@ impl Script<'_> {
     }
 
     /// Deploys a job that runs once, and returns its name and the id of its request, if any.
-    fn run_once(&mut self, seconds: u64, attempts: u64) -> (String, Option<String>) {
+    fn run_once(&mut self, seconds: u64, attempts: Option<u64>) -> (String, Option<String>) {
         if self.cluster.chance(600) {
-            let flags = format!("{} --attempts {attempts}", self.cron_in(5).flag);
+            let mut flags = self.cron_in(5).flag;
+            flags.extend(attempts.map(|attempts| format!(" --attempts {attempts}")));
             return (self.deploy(seconds, &flags), None);
         }
         let job = self.deploy(seconds, &format!("{NEVER} --wait"));
@@ -84,7 +87,7 @@ impl Script<'_> {
             .pick(&[Outage::BeforeCommit, Outage::BeforeReply]);
         self.application(|application| application.next_outage = Some(outage));
         let attempts = self.seconds(1, 3);
-        let (job, request) = self.run_once(SECONDS, attempts);
+        let (job, request) = self.run_once(SECONDS, Some(attempts));
         let run_id = self.await_claim(&job);
         self.assert_retry_refused(&run_id);
         self.assert_retry_refused("unknown");
@@ -106,11 +109,17 @@ impl Script<'_> {
             self.cluster
                 .fired("W4: the doubt outlasted a cancel or a new schedule");
         } else if self.cluster.chance(400) {
+            if outage == Outage::BeforeCommit {
+                return self.finish_without_key(&job, &run_id);
+            }
             self.drop_key(&job, request.as_deref());
         } else {
             self.await_failure(&job, request.as_deref());
             self.trouble(&HANDOVERS);
             self.assert_doubt(&job, &run_id);
+            if self.cluster.chance(300) {
+                self.remove_and_deploy_again(&job, &run_id);
+            }
         }
 
         self.application(|application| application.is_down = false);
@@ -127,35 +136,102 @@ impl Script<'_> {
         }
     }
 
+    fn set_mode(&mut self, job: &str, mode: &str) {
+        let (instance, config) = (job.trim_start_matches("sql."), config(SECONDS, mode));
+        // The preflight of a job without a key reads its URL on another thread.
+        let line =
+            format!("plugin deploy sql --instance {instance} --force --plugin-config '{config}'");
+        self.cluster.aedile(0, &line);
+        self.cluster.advance(PROMPTLY);
+    }
+
+    fn has_entry(&mut self, job: &str, outcomes: &[&str]) -> bool {
+        let history = self.history(job);
+        (history.iter()).any(|entry| outcomes.contains(&entry.outcome.as_str()))
+    }
+
+    /// All nodes crash before the reply to a job's first commit, and the job then drops its key.
+    pub(super) fn crash_after_commit(&mut self) {
+        self.application(|application| application.stalls_next_commit = true);
+        let attempts = self.cluster.pick(&[None, Some(1), Some(3)]);
+        let (job, _) = self.run_once(SECONDS, attempts);
+        let run_id = self.await_claim(&job);
+        self.await_that("a run has not committed", PROMPTLY, |script| {
+            !script.charges(&job).is_empty()
+        });
+        self.cluster.crash();
+        let mode = self.cluster.pick(&["autocommit", "repeat"]);
+        self.set_mode(&job, mode);
+        self.cluster.start();
+        self.await_that("W4: a run has not failed", ALL_ATTEMPTS, |script| {
+            script.has_entry(&job, &["reject", "failed"])
+        });
+        self.cluster.advance(secs(5));
+        self.cluster
+            .aedile(6, &format!("runs retry {run_id} --wait"));
+        self.set_mode(&job, "transaction");
+        self.settle("W4", &job, &run_id, &run_id);
+        self.cluster
+            .fired("W4: a crashed run was not repeated without its key");
+    }
+
+    /// A run that has committed nothing is applied in a mode without a key, by itself or by a retry.
+    fn finish_without_key(&mut self, job: &str, run_id: &str) {
+        self.set_mode(job, "autocommit");
+        self.application(|application| {
+            application.keyless_charges = Some(0);
+            application.is_down = false;
+        });
+        self.await_that("W4: a run has not ended", ALL_ATTEMPTS, |script| {
+            script.has_entry(job, &["done", "failed"])
+        });
+        if !self.has_entry(job, &["done"]) {
+            self.cluster
+                .aedile(0, &format!("runs retry {run_id} --wait"));
+        }
+        let charges = self.application(|application| application.keyless_charges.take());
+        assert_eq!(charges, Some(1), "W4: the charges of {job} without a key");
+        self.cluster
+            .fired("W4: an unapplied run went on without a key");
+    }
+
+    /// Follows the advice for the run of a removed job.
+    fn remove_and_deploy_again(&mut self, job: &str, run_id: &str) {
+        self.cluster.aedile(0, &format!("plugin remove {job}"));
+        self.assert_retry_refused(run_id);
+        let (instance, config) = (
+            job.trim_start_matches("sql."),
+            config(SECONDS, "transaction"),
+        );
+        let deploy = format!(
+            "plugin deploy sql --instance {instance} --force {GRANTS} --limit wall=10s \
+             --plugin-config '{config}'"
+        );
+        let notes = self.json(&format!("{deploy} --every 24h --dry-run"))["notes"].to_string();
+        assert!(
+            notes.contains(run_id),
+            "W9: a deploy after a removal hides a run: {notes}"
+        );
+        self.cluster.aedile(0, &format!("{deploy} --on-demand"));
+        self.cluster.fired("W4: a removed job's run was settled");
+    }
+
     /// Gives the job a mode without a key until its run has failed, while the server is up again.
     fn drop_key(&mut self, job: &str, request: Option<&str>) {
-        let set_mode = |script: &mut Self, mode| {
-            let (instance, config) = (job.trim_start_matches("sql."), config(SECONDS, mode));
-            // The preflight of a job without a key reads its URL on another thread.
-            let line = format!(
-                "plugin deploy sql --instance {instance} --force --plugin-config '{config}'"
-            );
-            script.cluster.aedile(0, &line);
-            script.cluster.advance(PROMPTLY);
-        };
         let mode = self.cluster.pick(&["autocommit", "repeat"]);
-        set_mode(self, mode);
+        self.set_mode(job, mode);
         self.application(|application| application.is_down = false);
         self.await_failure(job, request);
-        if self
-            .history(job)
-            .iter()
-            .any(|entry| entry.outcome == "reject")
-        {
+        if self.has_entry(job, &["reject"]) {
             self.cluster
                 .fired("W4: a job dropped its key between two attempts");
         }
-        set_mode(self, "transaction");
+        self.set_mode(job, "transaction");
     }
 
     /// Ends a run between its attempts. Returns false if it has ended by itself.
     fn abandon(&mut self, job: &str, run_id: &str, request: Option<&str>) -> bool {
-        if request.is_none() && self.cluster.chance(500) {
+        if self.cluster.chance(500) {
             self.cluster
                 .aedile(0, &format!("plugin disable {job} --wait"));
             let warnings = self.warnings();
@@ -197,7 +273,6 @@ impl Script<'_> {
     }
 
     fn await_failure(&mut self, job: &str, request: Option<&str>) {
-        const ALL_ATTEMPTS: Duration = secs(300);
         let Some(request) = request else {
             self.await_entry("W4", job, "failed", ALL_ATTEMPTS);
             return;
@@ -229,7 +304,7 @@ impl Script<'_> {
         // A backup of the lost rows would make the standby an old dump.
         self.cluster.aedile(0, "plugin disable backup --wait");
         let attempts = self.seconds(1, 2);
-        let (job, request) = self.run_once(4, attempts);
+        let (job, request) = self.run_once(4, Some(attempts));
         let run_id = self.await_claim(&job);
         self.cluster.advance(secs(1));
         let standby = self.cluster.sim().dump();
