@@ -218,6 +218,10 @@ impl State {
                 if self.stopping.is_none() {
                     let end = now + 3 * self.rules.timeout;
                     self.stopping = Some(end);
+                    // All ticks have ended, whether or not the owner has reported that.
+                    if let Some(lost) = &mut self.lost {
+                        lost.owner_done = true;
+                    }
                     match (&mut self.role, self.lost) {
                         (Role::Releasing { give_up_at, .. }, _) => *give_up_at = end,
                         (Role::Holding { epoch, .. }, _) => {

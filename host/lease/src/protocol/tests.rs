@@ -314,6 +314,24 @@ fn river_286_a_stop_while_a_lost_term_is_taken_back_releases_what_it_gets() {
     assert_eq!((row.epoch, row.expires_at_ms), (epoch + 1, 0));
 }
 
+#[test]
+fn a_stop_releases_an_acquisition_that_follows_another_holders_term() {
+    let (mut world, epoch) = held(2);
+    world.run(&Op::Pause(0, true)).expect("paused");
+    world.smooth(2 * TTL).expect("the other takes over");
+    world.owner_done(1, epoch + 1, None).expect("done");
+    world.run(&Op::RoundTrip(1)).expect("released");
+    world.run(&Op::Announce(0)).expect("it looks");
+    world.deliver(0, 0);
+    world.answer(0, 0).expect("answered");
+    assert_eq!(world.pending(0), 1);
+    world.stop(0).expect("stop");
+    world.run(&Op::RoundTrip(0)).expect("acquired");
+    assert!(world.keepers[0].stopped);
+    let row = world.row.as_ref().expect("a row");
+    assert_eq!((row.epoch, row.expires_at_ms), (epoch + 2, 0));
+}
+
 /// A world whose only request in flight is keeper 0's acquisition.
 fn acquiring() -> World {
     let mut world = world(1);
