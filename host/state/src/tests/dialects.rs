@@ -1,7 +1,6 @@
 //! Properties that hold in every dialect, and dialect detection.
 
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 
 use super::aim::aimed;
 use super::generate::sequence;
@@ -62,10 +61,7 @@ fn dialect() -> impl Strategy<Value = Dialect> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        rng_seed: RngSeed::Fixed(23),
-        ..ProptestConfig::with_cases(200)
-    })]
+    #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
     fn outcomes_and_snapshots_are_consistent(dialect in dialect(), commands in sequence(60)) {

@@ -155,11 +155,6 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig {
-            rng_seed: proptest::test_runner::RngSeed::Fixed(1),
-            ..ProptestConfig::default()
-        })]
-
         #[test]
         fn a_damaged_body_obeys_the_limit(at: prop::sample::Index, byte: u8) {
             for (encoding, mut body) in samples() {
