@@ -73,11 +73,7 @@ impl Editor<'_> {
         }
         report.had_candidate = before.candidate.is_some();
         report.had_live_version = live.is_some();
-        let follows_removal = live.is_none() && report.follows.unwrap_or_default() > 0;
-        if let Some(next) = next.as_ref().filter(|_| follows_removal) {
-            report.early_run = repeats::early_run(self.log, report, None, &next.record).await;
-        }
-        if let Some((live, next)) = live.zip(next) {
+        if let (Some(live), Some(next)) = (&live, &next) {
             let has_other_lease = |record: &Record| record.lease != live.record.lease;
             report.changes_lease = has_other_lease(&next.record)
                 || (report.record.action == Action::Deploy && has_other_lease(&report.record));
@@ -98,16 +94,10 @@ impl Editor<'_> {
                     "if the job's last run has failed, this change does not repeat it; {remedy}"
                 ));
             }
-            let is_new_canary = report.record.action == Action::Deploy && report.record.canary > 0;
-            let due = if live.same_setting(&next) {
-                is_new_canary.then_some(&report.record)
-            } else {
-                Some(&next.record)
-            };
-            if let Some(due) = due {
-                report.early_run =
-                    repeats::early_run(self.log, report, Some(&live.record), due).await;
-            }
+        }
+        if let Some(due) = due_version(report, live.as_ref(), next.as_ref()) {
+            let live = live.as_ref().map(|live| &live.record);
+            report.early_run = repeats::early_run(self.log, report, live, due).await;
         }
         report.notes.extend(report.early_run.clone());
         if let Some(candidate) = before.candidate
@@ -227,6 +217,22 @@ impl Editor<'_> {
         }
         let notes = older_nodes::notes(self.log, report).await;
         report.notes.extend(notes);
+    }
+}
+
+/// The version that a draft makes due at once if it is on an interval. A job's first is not early.
+fn due_version<'a>(
+    report: &'a Report,
+    live: Option<&VersionSettings>,
+    next: Option<&'a VersionSettings>,
+) -> Option<&'a Record> {
+    let next = next?;
+    let follows_revision = report.follows.unwrap_or_default() > 0;
+    let is_new_canary = report.record.action == Action::Deploy && report.record.canary > 0;
+    match live {
+        None => follows_revision.then_some(&next.record),
+        Some(live) if live.same_setting(next) => is_new_canary.then_some(&report.record),
+        Some(_) => Some(&next.record),
     }
 }
 

@@ -144,7 +144,7 @@ pub mod internal {
     pub use crate::control::requested::plugin_of;
     pub use crate::control::requested::queue::{RetriedRun, waiting_runs};
     pub use crate::control::requested::suspension::{resume_run, suspend_runs};
-    pub use crate::control::resumable::{Continuation, UnfinishedRun, continuation};
+    pub use crate::control::resumable::{RunOrigin, RunStage, UnfinishedRun, continuation};
     pub use crate::control::rollback::withheld_rollback;
     pub use crate::control::run_now::submit_run;
     pub use crate::control::settings::{check_declared_lease, check_scope};

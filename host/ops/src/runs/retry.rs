@@ -7,7 +7,7 @@ use aedile_log::Log;
 use aedile_log::internal::RunHistory;
 use aedile_runtime::control::{self, RequestedRun};
 use aedile_runtime::internal::{
-    Continuation, RECENT_ENTRIES, Tables, UnsettledRun, cancel_run, continuation, latest_number,
+    RECENT_ENTRIES, RunOrigin, Tables, UnsettledRun, cancel_run, continuation, latest_number,
 };
 use aedile_state::State;
 
@@ -57,14 +57,15 @@ impl Retry {
         };
         let unsettled = unsettled.into_iter().find(|run| run.run_id == run_id);
         let due = unsettled.as_ref().map(|run| run.began);
-        let latest = control::latest(state, &plugin).and_then(Result::ok);
+        let revision = latest_number(state, &plugin);
+        let latest = control::revision(state, &plugin, revision).and_then(Result::ok);
         let evidence = Evidence {
             continuation: continuation(state, &plugin, &run_id),
             recent: Entry::all(latest_entries(history, &plugin, RECENT_ENTRIES).await?),
-            revision: latest_number(state, &plugin),
             revision_when_due: due.map(|due| revision_at(state, &plugin, due)),
             is_removed: latest.is_some_and(|latest| latest.record.removed),
             now: log.database_now().await?.0,
+            revision,
             unsettled,
             plugin,
             run_id,
@@ -106,7 +107,7 @@ impl Retry {
     /// The retry that a concurrent command has queued before `own`.
     fn earlier_retry(&self, state: &State, own: &RequestedRun) -> Option<String> {
         match continuation(state, &own.plugin, &self.evidence.run_id)? {
-            Continuation::Retry(first) if first != own.id => Some(first),
+            RunOrigin::Retry(first) if first != own.id => Some(first),
             _ => None,
         }
     }

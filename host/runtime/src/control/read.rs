@@ -1,5 +1,6 @@
 //! Reads plugin revisions from the replicated state.
 
+use aedile_engine::Grant;
 use aedile_state::State;
 use aedile_state::internal::keys_descending;
 
@@ -110,6 +111,13 @@ pub fn history(state: &State, name: &str) -> Vec<Result<Revision, Damaged>> {
 pub fn latest(state: &State, name: &str) -> Option<Result<Revision, Damaged>> {
     let key = revision_key(name, numbers(state, name).next()?);
     Some(read(name, &key, state.kv_get(&key)?))
+}
+
+/// Whether a plugin has been granted writes to a database. A revocation undoes no commit.
+pub(crate) fn was_granted_writes(state: &State, name: &str) -> bool {
+    let execute = Grant::SQL_EXECUTE.to_string();
+    let mut revisions = history(state, name).into_iter().flatten();
+    revisions.any(|revision| revision.record.grants.contains(&execute))
 }
 
 /// The numbers of a plugin's revisions, readable or not, newest first.

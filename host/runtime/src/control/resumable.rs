@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 use aedile_state::State;
 use serde::Deserialize;
 
-use super::requested::queue;
+use super::read::was_granted_writes;
+use super::requested::queue::{self, Pending};
 use crate::model::run_id::RunIdentity;
+use crate::model::run_phase::Phase;
 
 pub(crate) const OPEN_RUNS: &str = "aedile/plugin-open-run/";
 
@@ -21,6 +23,13 @@ pub(crate) struct OpenRunSummary {
     is_read: bool,
     #[serde(default)]
     may_have_committed: bool,
+    #[serde(default)]
+    attempts: AttemptsSummary,
+}
+
+#[derive(Debug, Default, Deserialize)]
+struct AttemptsSummary {
+    phase: Phase,
 }
 
 impl OpenRunSummary {
@@ -34,90 +43,120 @@ pub(crate) fn open_run_key(plugin: &str) -> String {
     format!("{OPEN_RUNS}{plugin}")
 }
 
-/// The plugin's unfinished scheduled run, if that is recorded.
-pub(crate) fn open_run(state: &State, plugin: &str) -> Option<RunIdentity> {
-    let record = state.kv_get(&open_run_key(plugin))?;
-    Some(OpenRunSummary::parse(record)?.identity)
+/// What gives an unfinished run its next tick.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RunOrigin {
+    /// The plugin's schedule.
+    Schedule,
+    /// A request for a new run.
+    Request,
+    /// The retry with this id.
+    Retry(String),
 }
 
-/// A run that has read its id, as it must before it uses a key, or may have committed without one.
+/// What is known of an unfinished run, from the weakest evidence of a commit to the strongest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum RunStage {
+    /// No tick has read its id, as it must before it uses a key.
+    Waiting,
+    /// A tick has read its id, or a restore has left that unknown.
+    Begun,
+    /// An attempt is in progress, or has crashed.
+    InAttempt,
+    /// A tick may have committed, and the last one has succeeded with more work.
+    Continuing,
+    /// A tick may have committed, and the last attempt has not succeeded.
+    InDoubt,
+}
+
+/// A run that can still have another tick.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UnfinishedRun {
     /// The id that its ticks can read.
     pub id: String,
-    /// Whether the schedule has begun it, and not a request.
-    pub is_scheduled: bool,
-    /// Whether a tick has reported that it may have committed. One that is running or has crashed
-    /// has not.
-    pub may_have_committed: bool,
+    /// What gives it the next tick.
+    pub origin: RunOrigin,
+    /// How far it has come.
+    pub stage: RunStage,
 }
 
 impl UnfinishedRun {
-    /// Those of a plugin, beginning with the scheduled one.
+    /// A plugin's scheduled run, and then its queue. A run that serves several of those repeats.
     pub fn all<'a>(state: &'a State, plugin: &'a str) -> impl Iterator<Item = Self> + 'a {
         let record = state.kv_get(&open_run_key(plugin));
-        let scheduled = (record.and_then(OpenRunSummary::parse))
-            .filter(|run| run.is_read || run.may_have_committed)
-            .map(|run| Self {
-                id: run.identity.id,
-                is_scheduled: true,
-                may_have_committed: run.may_have_committed,
-            });
-        let requested = queue::pending(state, plugin).filter_map(|request| {
-            let may_have_committed = request.progress.may_have_committed;
-            let unread = || may_have_committed.then(|| RunIdentity::of_request(&request.key));
-            Some(Self {
-                id: request.progress.run.or_else(unread)?.id,
-                is_scheduled: false,
-                may_have_committed,
-            })
-        });
+        let scheduled = record.and_then(OpenRunSummary::parse).map(Self::scheduled);
+        let requested = queue::pending(state, plugin).map(Self::requested);
         scheduled.into_iter().chain(requested)
     }
-}
 
-/// What can still give a run another tick.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Continuation {
-    /// The schedule, or the request that has begun it.
-    Unfinished,
-    /// The retry with this id, which is the first in the queue.
-    Retry(String),
-}
-
-/// What can still give one of a plugin's runs another tick, if anything.
-pub fn continuation(state: &State, plugin: &str, run_id: &str) -> Option<Continuation> {
-    if open_run(state, plugin).is_some_and(|run| run.id == run_id) {
-        return Some(Continuation::Unfinished);
+    /// Those that may have committed. A crash leaves no report, so the runs of a plugin that can
+    /// write count from `stage` on.
+    pub fn possibly_committed<'a>(
+        state: &'a State,
+        plugin: &'a str,
+        stage: RunStage,
+    ) -> impl Iterator<Item = Self> + 'a {
+        Self::all(state, plugin).filter(move |run| {
+            run.stage >= RunStage::Continuing
+                || (run.stage >= stage && was_granted_writes(state, plugin))
+        })
     }
-    let request = queue::pending(state, plugin).find(|request| match &request.progress.run {
-        Some(run) => run.id == run_id,
-        None => RunIdentity::of_request(&request.key).id == run_id,
-    })?;
-    Some(match request.stored.retry {
-        Some(_) => Continuation::Retry(request.id),
-        None => Continuation::Unfinished,
-    })
+
+    fn scheduled(run: OpenRunSummary) -> Self {
+        let stage = match run.attempts.phase {
+            Phase::Continuing if run.may_have_committed => RunStage::Continuing,
+            _ if run.may_have_committed => RunStage::InDoubt,
+            _ if run.attempt.is_some() => RunStage::InAttempt,
+            _ if run.is_read => RunStage::Begun,
+            _ => RunStage::Waiting,
+        };
+        Self {
+            id: run.identity.id,
+            origin: RunOrigin::Schedule,
+            stage,
+        }
+    }
+
+    fn requested(request: Pending) -> Self {
+        let progress = request.progress;
+        // A retry has its id before its first attempt.
+        let is_read =
+            progress.run.is_some() && (request.stored.retry.is_none() || progress.attempts > 0);
+        let is_continuing = progress.claim.is_some() && progress.unsuccessful == 0;
+        let stage = match progress.claim {
+            _ if progress.may_have_committed && is_continuing => RunStage::Continuing,
+            _ if progress.may_have_committed => RunStage::InDoubt,
+            Some(_) => RunStage::InAttempt,
+            None if is_read || request.is_suspended => RunStage::Begun,
+            None => RunStage::Waiting,
+        };
+        let own = || RunIdentity::of_request(&request.key);
+        Self {
+            id: progress.run.unwrap_or_else(own).id,
+            origin: match request.stored.retry {
+                Some(_) => RunOrigin::Retry(request.id),
+                None => RunOrigin::Request,
+            },
+            stage,
+        }
+    }
+}
+
+/// What gives one of a plugin's runs its next tick, if anything.
+pub fn continuation(state: &State, plugin: &str, run_id: &str) -> Option<RunOrigin> {
+    let run = UnfinishedRun::all(state, plugin).find(|run| run.id == run_id)?;
+    Some(run.origin)
 }
 
 /// The ids of the plugin's runs that may have begun and can resume, other than `current`.
-///
-/// A run is recorded before a tick gets its id, and stays so while it is retried. Only a request
-/// that a restore has suspended may have run without a trace.
 pub(crate) fn resumable_runs(state: &State, plugin: &str, current: &str) -> Vec<String> {
-    let scheduled = open_run(state, plugin);
-    let requested = queue::pending(state, plugin).filter_map(|request| {
-        let untraced = || {
-            request
-                .is_suspended
-                .then(|| RunIdentity::of_request(&request.key))
-        };
-        request.progress.run.or_else(untraced)
-    });
-    let mut ids = BTreeSet::from_iter(requested.chain(scheduled).map(|run| run.id));
-    ids.remove(current);
+    let is_new =
+        |run: &UnfinishedRun| run.origin == RunOrigin::Request && run.stage == RunStage::Waiting;
+    let runs = UnfinishedRun::all(state, plugin).filter(|run| !is_new(run) && run.id != current);
+    let ids: BTreeSet<String> = runs.map(|run| run.id).collect();
     ids.into_iter().collect()
 }
 
@@ -125,8 +164,33 @@ pub(crate) fn resumable_runs(state: &State, plugin: &str, current: &str) -> Vec<
 mod tests {
     use aedile_state::Command;
 
-    use super::queue::{Pending, SUSPENDED, StoredRequest};
+    use super::queue::{Claim, RetriedRun, SUSPENDED, StoredRequest};
     use super::*;
+
+    #[test]
+    fn a_request_has_the_stage_of_its_progress() {
+        let stored = StoredRequest {
+            retry: Some(RetriedRun::new("missed".to_owned(), None)),
+            ..StoredRequest::default()
+        };
+        let mut request = Pending::new("job", queue::retry_prefix("job") + "1", stored);
+        let stage = |request: &Pending| UnfinishedRun::requested(request.clone()).stage;
+        assert_eq!(stage(&request), RunStage::Waiting);
+        let claim = Claim {
+            lease: "main".to_owned(),
+            epoch: 1,
+        };
+        request.progress.begin_attempt(claim.clone());
+        assert_eq!(stage(&request), RunStage::InAttempt);
+        request.progress.claim = None;
+        assert_eq!(stage(&request), RunStage::Begun);
+        request.progress.may_have_committed = true;
+        assert_eq!(stage(&request), RunStage::InDoubt);
+        request.progress.begin_attempt(claim);
+        assert_eq!(stage(&request), RunStage::InDoubt);
+        request.progress.unsuccessful = 0;
+        assert_eq!(stage(&request), RunStage::Continuing);
+    }
 
     #[test]
     fn open_begun_and_suspended_runs_can_resume() {

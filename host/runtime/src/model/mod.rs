@@ -21,6 +21,7 @@ pub(crate) mod report;
 pub(crate) mod run_detail;
 pub(crate) mod run_id;
 pub(crate) mod run_limits;
+pub(crate) mod run_phase;
 pub mod runs;
 pub(crate) mod schedule;
 #[cfg(feature = "openapi")]

@@ -221,8 +221,7 @@ impl Requests {
         }
         self.is_mid_attempt &= self.is_serving();
         for Pending { progress, .. } in &mut next {
-            // The term that has left its claim could not record how its tick ended.
-            progress.may_have_committed |= progress.claim.is_some() && loaded.can_commit();
+            progress.note_abandoned_claim(loaded.can_commit());
         }
         self.end_exhausted(&mut next).await;
         let mut merged = self.serving.iter().chain(&next);

@@ -3,7 +3,7 @@
 use aedile_log::RunRecord;
 use aedile_runtime::control::{RequestedRun, RunState};
 use aedile_runtime::internal::{
-    Continuation, Doubt, Items, RetriedRun, RunDetail, RunOutcome, RunTrigger, UnsettledRun,
+    Doubt, Items, RetriedRun, RunDetail, RunOrigin, RunOutcome, RunTrigger, UnsettledRun,
 };
 use aedile_runtime::runs;
 
@@ -37,7 +37,7 @@ impl Entry {
 pub(super) struct Evidence {
     pub(super) plugin: String,
     pub(super) run_id: String,
-    pub(super) continuation: Option<Continuation>,
+    pub(super) continuation: Option<RunOrigin>,
     pub(super) unsettled: Option<UnsettledRun>,
     /// Its entries in the history, newest first.
     pub(super) entries: Vec<Entry>,
@@ -124,7 +124,7 @@ pub(super) fn decide(evidence: &Evidence) -> Result<Decision, String> {
         ));
     }
     match &evidence.continuation {
-        Some(Continuation::Retry(id)) => return Ok(Decision::Existing(id.clone())),
+        Some(RunOrigin::Retry(id)) => return Ok(Decision::Existing(id.clone())),
         Some(_) => return Err(STILL_OPEN.to_owned()),
         None => {}
     }
@@ -313,7 +313,7 @@ mod tests {
     #[test]
     fn an_open_or_expired_run_is_refused_and_a_changed_job_is_named() {
         let failed = || run(&["retry", "failed"], Some(KEPT_MS));
-        let continuation = Some(Continuation::Unfinished);
+        let continuation = Some(RunOrigin::Schedule);
         assert_eq!(
             warnings(&Evidence {
                 continuation,

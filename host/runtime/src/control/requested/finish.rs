@@ -9,9 +9,10 @@ use aedile_state::{Command, State};
 use async_trait::async_trait;
 
 use super::lookup::Tables;
-use super::queue::{self, BY_ID, OUTCOME};
+use super::queue::{self, BY_ID, OUTCOME, Pending};
 use super::{RequestedRun, RunState, plugin_of};
 use crate::control::ControlError;
+use crate::control::read::was_granted_writes;
 use crate::control::unsettled::{self, Doubt, UnsettledRun};
 
 /// Commands per proposal.
@@ -113,6 +114,10 @@ pub(crate) async fn end_cancelled(
     let leases = Tables::Log(log).leases_for(&cancelled).await?;
     cancelled.retain(|request| !request.is_running(&leases));
     if !cancelled.is_empty() {
+        let can_commit = was_granted_writes(&view.state, plugin);
+        for Pending { progress, .. } in &mut cancelled {
+            progress.note_abandoned_claim(can_commit);
+        }
         let now = log.database_now().await?;
         let outcomes = cancelled.iter().flat_map(|request| {
             decide(
@@ -187,7 +192,7 @@ pub(crate) fn forget(state: &State, id: &str) -> Vec<Command> {
 
 #[cfg(test)]
 mod tests {
-    use super::queue::{Pending, RetriedRun, StoredRequest};
+    use super::queue::{RetriedRun, StoredRequest};
     use super::*;
 
     #[test]

@@ -132,6 +132,11 @@ impl Progress {
         self.claim = Some(claim);
     }
 
+    /// A term that has left its claim could not record how its tick ended.
+    pub(crate) fn note_abandoned_claim(&mut self, can_commit: bool) {
+        self.may_have_committed |= self.claim.is_some() && can_commit;
+    }
+
     /// Takes back the current attempt, which was interrupted.
     pub(crate) fn refund_attempt(&mut self) {
         if !mutant(Mutant::HandoverSpendsAttempt) {

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::outcome::RunOutcome;
 use crate::model::run_limits::RunLimits;
+use crate::model::run_phase::Phase;
 
 /// The delay before the second attempt of a run with `attempts`, which then doubles.
 const FIRST_DELAY: Duration = Duration::from_secs(30);
@@ -38,17 +39,6 @@ pub(crate) enum Ending {
     Missed,
     /// Its deadline passed before its next attempt.
     Overdue,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-enum Phase {
-    #[default]
-    Due,
-    /// Its next tick starts another attempt.
-    Retrying,
-    /// Its next tick follows `more`.
-    Continuing,
 }
 
 /// How far a scheduled run has come.

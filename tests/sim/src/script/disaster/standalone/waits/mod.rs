@@ -27,7 +27,7 @@ use crate::run::Outcome;
 use crate::world::{Nanos, nanos};
 
 /// The events that a long campaign must include.
-pub(crate) const KINDS: [&str; 27] = [
+pub(crate) const KINDS: [&str; 28] = [
     "W1: a queue outlasted a crash",
     "W1: a queue outlasted a handover",
     "W1: a queued run became late",
@@ -41,6 +41,7 @@ pub(crate) const KINDS: [&str; 27] = [
     "W3: a moved database ran its jobs once it was trusted",
     "W3: a restarted node ran its jobs without its store",
     "W4: a change advised a retry",
+    "W4: a crashed request was cancelled and settled",
     "W4: a crashed run was not repeated without its key",
     "W4: a job dropped its key between two attempts",
     "W4: a removed job's run was settled",
@@ -118,6 +119,16 @@ fn config(seconds: u64, mode: &str) -> Value {
     json!({"database": "app", "mode": mode, "statements": statements})
 }
 
+/// The command that deploys a job whose transaction takes this long, with little time to spare.
+fn deploy_line(job: &str, seconds: u64, flags: &str) -> String {
+    let (instance, wall) = (job.trim_start_matches("sql."), seconds + seconds / 8 + 3);
+    let config = config(seconds, "transaction");
+    format!(
+        "plugin deploy sql --instance {instance} {GRANTS} \
+         --limit cpu=1s --limit wall={wall}s --plugin-config '{config}' {flags}"
+    )
+}
+
 impl Script<'_> {
     fn play(&mut self) {
         self.cluster.start();
@@ -174,17 +185,12 @@ impl Script<'_> {
         self.cluster.advance(Duration::from_nanos(left));
     }
 
-    /// Deploys a job whose transaction takes this long, with little time to spare.
+    /// Deploys a new job, and returns its name.
     fn deploy(&mut self, seconds: u64, flags: &str) -> String {
         self.deployed += 1;
-        let (instance, wall) = (self.deployed, seconds + seconds / 8 + 3);
-        let config = config(seconds, "transaction");
-        let line = format!(
-            "plugin deploy sql --instance job{instance} {GRANTS} \
-             --limit cpu=1s --limit wall={wall}s --plugin-config '{config}' {flags}"
-        );
-        self.cluster.aedile(0, &line);
-        format!("sql.job{instance}")
+        let job = format!("sql.job{}", self.deployed);
+        self.cluster.aedile(0, &deploy_line(&job, seconds, flags));
+        job
     }
 
     fn json(&mut self, line: &str) -> Value {
@@ -229,15 +235,25 @@ impl Script<'_> {
         }
     }
 
-    /// Waits for an entry with this outcome, and returns it.
-    fn await_entry(&mut self, rule: &str, job: &str, outcome: &str, limit: Duration) -> RunRecord {
-        let find = |script: &mut Self| {
-            let mut entries = script.history(job).into_iter();
-            entries.find(|entry| entry.outcome == outcome)
-        };
-        let violation = format!("{rule}: {job} has no `{outcome}` entry");
-        self.await_that(&violation, limit, |script| find(script).is_some());
-        find(self).expect("an entry")
+    /// The job's first entry with one of these outcomes.
+    fn entry(&mut self, job: &str, outcomes: &[&str]) -> Option<RunRecord> {
+        let mut entries = self.history(job).into_iter();
+        entries.find(|entry| outcomes.contains(&entry.outcome.as_str()))
+    }
+
+    /// Waits for such an entry, and returns it.
+    fn await_entry(
+        &mut self,
+        rule: &str,
+        job: &str,
+        outcomes: &[&str],
+        limit: Duration,
+    ) -> RunRecord {
+        let violation = format!("{rule}: {job} has no entry of {outcomes:?}");
+        self.await_that(&violation, limit, |script| {
+            script.entry(job, outcomes).is_some()
+        });
+        self.entry(job, outcomes).expect("an entry")
     }
 
     /// Checks that each job's only run is applied once, and that none has failed.

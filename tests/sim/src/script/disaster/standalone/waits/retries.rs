@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::super::checks::PROMPTLY;
-use super::{GRANTS, NEVER, Script, Trouble, config};
+use super::{NEVER, Script, Trouble, config, deploy_line};
 use crate::application::Outage;
 use crate::jobs::secs;
 
@@ -145,27 +145,24 @@ impl Script<'_> {
         self.cluster.advance(PROMPTLY);
     }
 
-    fn has_entry(&mut self, job: &str, outcomes: &[&str]) -> bool {
-        let history = self.history(job);
-        (history.iter()).any(|entry| outcomes.contains(&entry.outcome.as_str()))
-    }
-
-    /// All nodes crash before the reply to a job's first commit, and the job then drops its key.
+    /// All nodes crash before the reply to a job's first commit, and the job then drops its key or
+    /// has its request cancelled.
     pub(super) fn crash_after_commit(&mut self) {
         self.application(|application| application.stalls_next_commit = true);
         let attempts = self.cluster.pick(&[None, Some(1), Some(3)]);
-        let (job, _) = self.run_once(SECONDS, attempts);
+        let (job, request) = self.run_once(SECONDS, attempts);
         let run_id = self.await_claim(&job);
         self.await_that("a run has not committed", PROMPTLY, |script| {
             !script.charges(&job).is_empty()
         });
         self.cluster.crash();
+        if let Some(request) = request.filter(|_| self.cluster.chance(500)) {
+            return self.cancel_crashed_request(&job, &request, &run_id);
+        }
         let mode = self.cluster.pick(&["autocommit", "repeat"]);
         self.set_mode(&job, mode);
         self.cluster.start();
-        self.await_that("W4: a run has not failed", ALL_ATTEMPTS, |script| {
-            script.has_entry(&job, &["reject", "failed"])
-        });
+        self.await_entry("W4", &job, &["reject", "failed"], ALL_ATTEMPTS);
         self.cluster.advance(secs(5));
         self.cluster
             .aedile(6, &format!("runs retry {run_id} --wait"));
@@ -175,6 +172,21 @@ impl Script<'_> {
             .fired("W4: a crashed run was not repeated without its key");
     }
 
+    /// Cancels a request while no node runs, before or after the lease has expired.
+    fn cancel_crashed_request(&mut self, job: &str, request: &str, run_id: &str) {
+        let downtime = self.seconds(0, 60);
+        self.cluster.advance(secs(downtime));
+        self.cluster.aedile(0, &format!("runs cancel {request}"));
+        self.cluster.start();
+        let violation = "W4: a cancelled request that has committed is not named";
+        self.await_that(violation, PROMPTLY, |script| {
+            script.warnings().contains(request)
+        });
+        self.settle("W4", job, request, run_id);
+        self.cluster
+            .fired("W4: a crashed request was cancelled and settled");
+    }
+
     /// A run that has committed nothing is applied in a mode without a key, by itself or by a retry.
     fn finish_without_key(&mut self, job: &str, run_id: &str) {
         self.set_mode(job, "autocommit");
@@ -182,10 +194,8 @@ impl Script<'_> {
             application.keyless_charges = Some(0);
             application.is_down = false;
         });
-        self.await_that("W4: a run has not ended", ALL_ATTEMPTS, |script| {
-            script.has_entry(job, &["done", "failed"])
-        });
-        if !self.has_entry(job, &["done"]) {
+        let last = self.await_entry("W4", job, &["done", "failed"], ALL_ATTEMPTS);
+        if last.outcome == "failed" {
             self.cluster
                 .aedile(0, &format!("runs retry {run_id} --wait"));
         }
@@ -199,14 +209,7 @@ impl Script<'_> {
     fn remove_and_deploy_again(&mut self, job: &str, run_id: &str) {
         self.cluster.aedile(0, &format!("plugin remove {job}"));
         self.assert_retry_refused(run_id);
-        let (instance, config) = (
-            job.trim_start_matches("sql."),
-            config(SECONDS, "transaction"),
-        );
-        let deploy = format!(
-            "plugin deploy sql --instance {instance} --force {GRANTS} --limit wall=10s \
-             --plugin-config '{config}'"
-        );
+        let deploy = deploy_line(job, SECONDS, "--force");
         let notes = self.json(&format!("{deploy} --every 24h --dry-run"))["notes"].to_string();
         assert!(
             notes.contains(run_id),
@@ -222,7 +225,7 @@ impl Script<'_> {
         self.set_mode(job, mode);
         self.application(|application| application.is_down = false);
         self.await_failure(job, request);
-        if self.has_entry(job, &["reject"]) {
+        if self.entry(job, &["reject"]).is_some() {
             self.cluster
                 .fired("W4: a job dropped its key between two attempts");
         }
@@ -274,7 +277,7 @@ impl Script<'_> {
 
     fn await_failure(&mut self, job: &str, request: Option<&str>) {
         let Some(request) = request else {
-            self.await_entry("W4", job, "failed", ALL_ATTEMPTS);
+            self.await_entry("W4", job, &["failed"], ALL_ATTEMPTS);
             return;
         };
         self.await_that("W4: a request has not failed", ALL_ATTEMPTS, |script| {
@@ -309,7 +312,7 @@ impl Script<'_> {
         self.cluster.advance(secs(1));
         let standby = self.cluster.sim().dump();
         let data = self.application(|application| application.data.clone());
-        self.await_entry("W5", &job, "done", PROMPTLY);
+        self.await_entry("W5", &job, &["done"], PROMPTLY);
         self.cluster.advance(secs(2));
         self.cluster.pause(secs(10));
 

@@ -85,7 +85,7 @@ impl Script<'_> {
     pub(super) fn miss_cron_times(&mut self) {
         const PERIOD_MS: i64 = 10_000;
         let job = self.deploy(0, "--cron '*/10 * * * * *' --deadline 4s");
-        self.await_entry("W7", &job, "done", PROMPTLY);
+        self.await_entry("W7", &job, &["done"], PROMPTLY);
         let absence = self.seconds(25, 70);
         if self.cluster.chance(500) {
             self.cluster.aedile(0, "lease freeze");
