@@ -109,6 +109,7 @@ pub mod internal {
     pub use crate::engine::route;
     pub use crate::grant::{can_act_on_age, functions, has_effects};
     pub use crate::manifest::check_deployable;
+    pub use crate::mask::overwrite_secrets;
     pub use crate::shorten::shorten;
     pub use crate::text::sanitize_to;
     pub use crate::waited::WaitedTime;

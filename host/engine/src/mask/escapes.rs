@@ -26,9 +26,9 @@ pub(super) struct Reading {
 
 impl Reading {
     /// The text as it is, and after each round of decoding that changes it.
-    pub(super) fn all(text: &str) -> impl Iterator<Item = Self> {
+    pub(super) fn all(text: &[u8]) -> impl Iterator<Item = Self> {
         let literal = Self {
-            bytes: text.as_bytes().to_vec(),
+            bytes: text.to_vec(),
             sources: (0..text.len()).map(|at| at..at + 1).collect(),
         };
         std::iter::successors(Some(literal), Self::decoded).take(1 + MAX_DEPTH)

@@ -7,6 +7,7 @@
 mod escapes;
 #[cfg(test)]
 mod tests;
+mod whole;
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -14,6 +15,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 
 use self::escapes::Reading;
+pub use self::whole::overwrite_secrets;
 use crate::text::LINE_BYTES;
 
 const REPLACEMENT: &str = "***";
@@ -44,7 +46,7 @@ pub(crate) struct Mask {
 impl Mask {
     pub(crate) fn add(&mut self, secret: &str) {
         // What only looks like an escape is decoded along with the real ones around it.
-        for reading in Reading::all(secret) {
+        for reading in Reading::all(secret.as_bytes()) {
             self.add_fragments(&reading.bytes);
         }
         for (head, tail) in edges(secret.as_bytes()) {
@@ -97,7 +99,7 @@ impl Mask {
     /// Whether each byte of `text` belongs to a secret.
     fn find(&self, text: &str) -> Vec<bool> {
         let mut is_secret = vec![false; text.len()];
-        for reading in Reading::all(text) {
+        for reading in Reading::all(text.as_bytes()) {
             for (&length, fragments) in &self.by_length {
                 for (at, window) in reading.bytes.windows(length).enumerate() {
                     if fragments.contains(&fold(window)) {
@@ -123,17 +125,21 @@ fn edges(bytes: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
     EDGE_BYTES.map_while(|length| Some((bytes.get(..length)?, &bytes[bytes.len() - length..])))
 }
 
-/// Removes the differences of letter case, of the two Base64 alphabets, and of a form's spaces.
 fn fold(bytes: &[u8]) -> Fragment {
     let mut fragment = Fragment::default();
-    for (folded, byte) in fragment.iter_mut().zip(bytes) {
-        *folded = match byte {
-            b'-' | b' ' => b'+',
-            b'_' => b'/',
-            other => other.to_ascii_lowercase(),
-        };
+    for (folded, &byte) in fragment.iter_mut().zip(bytes) {
+        *folded = fold_byte(byte);
     }
     fragment
+}
+
+/// Removes the differences of letter case, of the two Base64 alphabets, and of a form's spaces.
+fn fold_byte(byte: u8) -> u8 {
+    match byte {
+        b'-' | b' ' => b'+',
+        b'_' => b'/',
+        other => other.to_ascii_lowercase(),
+    }
 }
 
 /// The lines, and the words that may be used on their own, such as the password of a URL or of a

@@ -8,6 +8,10 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+/// A file may be on a network mount.
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 const MAX_BYTES: usize = 16 << 10;
 const BYTE_ORDER_MARK: char = '\u{feff}';
@@ -45,6 +49,9 @@ impl Source {
             Self::File(path) => {
                 read_file(path).map_err(|error| format!("its file cannot be read: {error}"))
             }
+            Self::Variable(name) if name.starts_with('$') => Err(
+                "its environment variable is not set; write env:VARIABLE without `$`".to_owned(),
+            ),
             Self::Variable(name) => Ok(std::env::var_os(name)
                 .ok_or("its environment variable is not set")?
                 .into_encoded_bytes()),

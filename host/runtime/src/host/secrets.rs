@@ -23,6 +23,12 @@ impl<B: Backend> PluginHost<B> {
         if !backend.is_dry_run() {
             // A failure is reported if the plugin asks for that secret.
             join_all(listed.iter().map(|secret| secret.read(backend.clock()))).await;
+            let of_origins = self
+                .guards
+                .services
+                .http
+                .secrets_of(&self.plugin, backend.clock());
+            self.secrets_to_mask.extend(of_origins.await);
         }
         self.secrets_to_mask
             .extend(listed.iter().flat_map(ListedSecret::recent));

@@ -5,9 +5,12 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use aedile_clock::SharedClock;
 use reqwest::{Client, Url};
 
-use super::secret::Secret;
+use super::secret::{Secret, Secrets};
+use crate::backend::named_secrets::SecretValue;
+use crate::backend::secret::READ_TIMEOUT;
 use crate::control::pattern::PluginPattern;
 use crate::model::error::{RuntimeError, chain};
 
@@ -67,6 +70,29 @@ impl HttpAccess {
             .iter()
             .map(|rule| rule.plugin.clone())
             .collect()
+    }
+
+    /// The current secrets of the plugin's origins, to mask them in its text. One that cannot be
+    /// read is left out: no request can send it either.
+    pub(crate) async fn secrets_of(&self, plugin: &str, clock: &SharedClock) -> Vec<SecretValue> {
+        let mut rules = self.rules();
+        rules.retain(|rule| rule.plugin.matches(plugin) && !rule.secrets.is_empty());
+        if rules.is_empty() {
+            return Vec::new();
+        }
+        let read = clock.workers().run(move || {
+            let mut values = Vec::new();
+            for secrets in rules
+                .iter()
+                .flat_map(|rule| Secrets::read(&rule.secrets, &rule.origin))
+            {
+                let parts = secrets.parts().into_iter().map(String::from_utf8_lossy);
+                values.extend(parts.map(|part| SecretValue(part.into_owned())));
+            }
+            values
+        });
+        let read = clock.timeout(READ_TIMEOUT, read).await;
+        read.ok().and_then(Result::ok).unwrap_or_default()
     }
 
     pub(super) fn rules(&self) -> Rules {

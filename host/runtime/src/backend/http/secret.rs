@@ -1,5 +1,6 @@
 //! Reads secret headers and URLs, and masks them in responses.
 
+use aedile_engine::internal::overwrite_secrets;
 use reqwest::Url;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 
@@ -102,7 +103,7 @@ impl Secrets {
     }
 
     /// The values, and the pieces of them that a server may quote separately.
-    fn parts(&self) -> Vec<&[u8]> {
+    pub(super) fn parts(&self) -> Vec<&[u8]> {
         let is_long = |part: &&[u8]| part.len() >= MIN_WORD_BYTES;
         let mut parts = Vec::new();
         for value in self
@@ -136,47 +137,10 @@ impl Secrets {
 
     /// Overwrites every secret in `text` with asterisks, keeping its length.
     pub(super) fn mask(&self, text: &[u8]) -> Vec<u8> {
-        // Search the original, so that masking one secret cannot hide an overlapping one.
-        let mut masked = text.to_vec();
-        for secret in self.parts() {
-            for start in 0..text.len() {
-                if let Some(length) = match_length(&text[start..], secret) {
-                    masked[start..start + length].fill(b'*');
-                }
-            }
-        }
-        masked
+        overwrite_secrets(&self.parts(), text)
     }
 
     pub(super) fn mask_text(&self, text: impl AsRef<[u8]>) -> String {
         String::from_utf8_lossy(&self.mask(text.as_ref())).into_owned()
     }
-}
-
-/// The length of `secret` at the start of `text`, in any letter case and with URL, JSON or
-/// numeric HTML escapes.
-fn match_length(text: &[u8], secret: &[u8]) -> Option<usize> {
-    if text.get(..secret.len())?.eq_ignore_ascii_case(secret) {
-        return Some(secret.len());
-    }
-    secret.iter().try_fold(0, |at, wanted| {
-        let literal = (*text.get(at)?, 1);
-        let mut readings = unescape(&text[at..]).into_iter().chain([literal]);
-        let (_, length) = readings.find(|(byte, _)| byte.eq_ignore_ascii_case(wanted))?;
-        Some(at + length)
-    })
-}
-
-/// The byte that an escape at the start of `text` stands for, and the escape's length.
-fn unescape(text: &[u8]) -> Option<(u8, usize)> {
-    let (digits, radix, length) = match *text {
-        [b'%', a, b, ..] => ([a, b], 16, 3),
-        [b'\\', b'u', b'0', b'0', a, b, ..] | [b'&', b'#', b'x', a, b, b';', ..] => ([a, b], 16, 6),
-        [b'&', b'#', a, b, b';', ..] => ([a, b], 10, 5),
-        [b'\\', byte, ..] => return Some((byte, 2)),
-        [b'+', ..] => return Some((b' ', 1)),
-        _ => return None,
-    };
-    let byte = u8::from_str_radix(str::from_utf8(&digits).ok()?, radix).ok()?;
-    Some((byte, length))
 }

@@ -172,6 +172,8 @@ fn escaped_secrets_are_masked() {
         "Bearer+a%2FB%2bc%3D",
         r"a\/B\u002Bc\u003d",
         "a&#x2F;B&#43;c=",
+        "QmVhcmVyIGEvQitjPQ",
+        "612f422b633d",
     ] {
         let masked = format!("Bearer: <{}>", "*".repeat(echo.len()));
         assert_eq!(secrets.mask_text(format!("Bearer: <{echo}>")), masked);
@@ -216,4 +218,17 @@ fn secret_url_is_masked_and_outlasts_an_invalid_value() {
             "services: no **********"
         );
     }
+}
+
+#[tokio::test]
+async fn only_its_own_secret_headers_are_masked_in_a_plugins_text() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "Zx81kQ02ab").unwrap();
+    let mut access = HttpAccess::default();
+    let entry = format!("a.*=https://h.example X-Key=file:{}", file.path().display());
+    access.allow(&entry).unwrap();
+    let clock: aedile_clock::SharedClock = std::sync::Arc::new(aedile_clock::SystemClock);
+    let own = access.secrets_of("a.one", &clock).await;
+    assert!(matches!(&own[..], [value] if value.0 == "Zx81kQ02ab"));
+    assert_eq!(access.secrets_of("b", &clock).await, []);
 }

@@ -9,22 +9,18 @@ mod scripted;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use aedile_clock::SharedClock;
 use futures_util::future::join_all;
 
 pub use self::entry::{SecretEntry, check_secret_name};
 pub use self::scripted::TestSecrets;
-use super::secret::Rotating;
+use super::secret::{READ_TIMEOUT, Rotating};
 use crate::control::pattern::PluginPattern;
 use crate::model::lock;
 
 /// How many values of a secret stay masked. Old ones often remain valid for a while.
 const RECENT_VALUES: usize = 4;
-
-/// A file may be on a network mount.
-const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The secrets that each plugin may read. The default lists none. Clones share the list.
 ///
