@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use aedile_engine::{EngineOptions, Grant};
-use aedile_runtime::control::{self, Action, ModuleRef, Record};
+use aedile_runtime::control::{self, Action, ModuleRef, Record, grant_command, missing_grants};
 use aedile_runtime::internal::{
     Lineage, ListedService, Preflight, REHEARSAL, Unlisted, instance_name, instance_of,
     preflight_with, state_version, waiting_runs,
@@ -15,6 +15,7 @@ use aedile_runtime::{
 use aedile_storage::Store;
 use aedile_supply::{Bundle, SupplyError, check_signature_text, sha256_hex};
 
+use crate::decisions::{History, Lack};
 use crate::file_settings::{self, FileSettings};
 use crate::module::{Location, Module, origin};
 use crate::module_use::await_deletions;
@@ -23,6 +24,25 @@ use crate::standing::check_upload;
 use crate::validate::{check_manifest, revalidate};
 use crate::version_settings::VersionSettings;
 use crate::{Cluster, Deploy, Editor, Error, Grants, Import, Outcome, Report, local, rollout};
+
+/// The result of a preflight that has found no mistake.
+pub(crate) enum Tried {
+    Passed(Box<Preflight>),
+    /// The tick needs these grants, and did not run.
+    Revoked(Vec<Grant>),
+}
+
+impl Tried {
+    pub(crate) fn add_to(self, report: &mut Report) {
+        match self {
+            Self::Passed(passed) => report.set_first_tick(*passed),
+            Self::Revoked(grants) => report.notes.push(format!(
+                "the first tick was not checked, because a revocation binds the preflight too: {}",
+                grant_command(&report.plugin, &grants)
+            )),
+        }
+    }
+}
 
 /// The field of an exported record that has an instance's suffix.
 pub(crate) const EXPORTED_INSTANCE: &str = "instance";
@@ -187,7 +207,9 @@ impl Upload {
             self.validate(cluster, &report.record).await?;
             report.notes.push(SKIPPED_PREFLIGHT.to_owned());
         } else {
-            report.set_first_tick(self.first_tick(cluster, &report.record).await?);
+            self.preflight(cluster, editor, &report.record)
+                .await?
+                .add_to(&mut report);
         }
         // Changes need no privilege on the heartbeats.
         let services = ListedService::needed_by(self.requested());
@@ -331,6 +353,28 @@ impl Upload {
         .await
     }
 
+    /// Runs the first tick, unless it would get a grant that was revoked. Its reads are real.
+    pub(crate) async fn preflight(
+        &self,
+        cluster: &Cluster,
+        editor: &Editor<'_>,
+        record: &Record,
+    ) -> Result<Tried, Error> {
+        let mut revoked = missing_grants(self.requested(), record);
+        if !revoked.is_empty() {
+            let history = History::before(record.action, &editor.log.view().state, &self.name);
+            revoked.retain(|grant| history.lack(&grant.to_string()) != Lack::NotRevoked);
+        }
+        if revoked.is_empty() {
+            return Ok(Tried::Passed(Box::new(
+                self.first_tick(cluster, record).await?,
+            )));
+        }
+        self.validate(cluster, record).await?;
+        Ok(Tried::Revoked(revoked))
+    }
+
+    /// Runs the first tick with every grant that the module requests.
     pub(crate) async fn first_tick(
         &self,
         cluster: &Cluster,

@@ -24,6 +24,7 @@ pub mod check;
 mod cluster;
 mod commit;
 pub mod controls;
+mod decisions;
 mod deploy;
 mod difference;
 mod edit;

@@ -82,9 +82,9 @@ async fn preflight(
              with --to, or stop the plugin with `aedile plugin disable {name}`"
         )));
     }
-    let plan = module.first_tick(cluster, record).await?;
+    let tried = module.preflight(cluster, editor, record).await?;
     let missing = missing_grants(module.requested(), record);
-    report.set_first_tick(plan);
+    tried.add_to(report);
     if !missing.is_empty() {
         let command = grant_command(name, &missing);
         report.notes.push(format!(

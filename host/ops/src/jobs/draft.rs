@@ -8,10 +8,10 @@ use aedile_log::{Log, NodeRecord};
 use aedile_runtime::control::{Action, DEFAULT_GRANTS, Revision, missing_grants};
 use aedile_runtime::internal::{ListedService, check_storable, module_of, requested_grants};
 
-use super::decisions::{History, permissions};
 use super::grants::{Decision, Request};
 use super::report::attribution;
 use super::{ApplyOptions, Entry, Job, JobOutcome, Kept, Mistake, timetable};
+use crate::decisions::{History, permissions};
 use crate::deploy::{SKIPPED_PREFLIGHT, Upload};
 use crate::module::{Location, Module};
 use crate::version_settings::VersionSettings;
@@ -295,7 +295,10 @@ impl Drafter<'_> {
                     upload.validate(cluster, &report.record).await?;
                     report.notes.push(SKIPPED_PREFLIGHT.to_owned());
                 } else {
-                    report.set_first_tick(upload.first_tick(cluster, &report.record).await?);
+                    upload
+                        .preflight(cluster, editor, &report.record)
+                        .await?
+                        .add_to(report);
                 }
                 let notes = older_nodes::notes(self.log, report).await;
                 report.notes.extend(notes);
@@ -305,8 +308,8 @@ impl Drafter<'_> {
                 // They describe a change.
                 report.notes.clear();
                 if self.options.previews_all && !self.options.force {
-                    match upload.first_tick(cluster, &report.record).await {
-                        Ok(passed) => report.set_first_tick(passed),
+                    match upload.preflight(cluster, editor, &report.record).await {
+                        Ok(tried) => tried.add_to(report),
                         Err(error) => report.notes.push(describe(&error)),
                     }
                 }

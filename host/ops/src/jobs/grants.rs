@@ -4,7 +4,7 @@ use aedile_engine::Grant;
 use aedile_runtime::control::{Action, DEFAULT_GRANTS};
 
 use super::Kept;
-use super::decisions::{History, Lack};
+use crate::decisions::{History, Lack};
 use crate::file_settings::needs_consent;
 
 /// What the decision depends on. Permissions are written as for `plugin grant`.

@@ -5,7 +5,6 @@
 //! on, so a change that comes in between wins. Nothing records the file itself: a repeat finds the
 //! written jobs unchanged, and so completes an interrupted one.
 
-mod decisions;
 mod draft;
 mod file;
 mod grants;

@@ -1,4 +1,4 @@
-//! Decides from a job's history what a file may not undo. It has no clock or I/O.
+//! Decides from a job's history what a file or a preflight may not undo. It has no clock or I/O.
 
 use aedile_runtime::control::{self, Action, Record, Revision};
 use aedile_state::State;
@@ -8,7 +8,7 @@ use crate::version_settings::VersionSettings;
 
 /// The revisions of a job's current deployment, newest first.
 #[derive(Debug)]
-pub(super) struct History {
+pub(crate) struct History {
     revisions: Vec<(Revision, VersionSettings)>,
     /// Whether earlier ones are pruned or unreadable.
     is_incomplete: bool,
@@ -16,7 +16,7 @@ pub(super) struct History {
 
 /// What the history says of a permission that a job lacks.
 #[derive(Debug, PartialEq)]
-pub(super) enum Lack<'a> {
+pub(crate) enum Lack<'a> {
     NotRevoked,
     Revoked(&'a Revision),
     /// The history may have lost its revocation.
@@ -24,7 +24,7 @@ pub(super) enum Lack<'a> {
 }
 
 /// A record's permissions, written as for `plugin grant`.
-pub(super) fn permissions(grants: &[String], kv_prefixes: &[String]) -> Vec<String> {
+pub(crate) fn permissions(grants: &[String], kv_prefixes: &[String]) -> Vec<String> {
     let prefixes = kv_prefixes
         .iter()
         .map(|prefix| format!("{KEY_PREFIX}{prefix}"));
@@ -39,8 +39,16 @@ fn holds(record: &Record, permission: &str) -> bool {
 }
 
 impl History {
-    pub(super) fn read(state: &State, name: &str) -> Self {
+    pub(crate) fn read(state: &State, name: &str) -> Self {
+        Self::before(Action::Deploy, state, name)
+    }
+
+    /// The history that a change continues. Only a rollback continues that of a removed job.
+    pub(crate) fn before(next: Action, state: &State, name: &str) -> Self {
         let stored = control::history(state, name).into_iter().rev();
+        let stored = stored.skip_while(|revision| {
+            next == Action::Rollback && revision.as_ref().is_ok_and(|last| last.record.removed)
+        });
         let revisions = stored.map(|revision| {
             let revision = revision.ok()?;
             Some((
@@ -99,7 +107,7 @@ impl History {
             .take_while(move |(revision, ..)| !goes_live(&revision.record))
     }
 
-    pub(super) fn lack(&self, permission: &str) -> Lack<'_> {
+    pub(crate) fn lack(&self, permission: &str) -> Lack<'_> {
         let takes = |(_, after, before): &(_, &VersionSettings, Option<&VersionSettings>)| {
             !holds(&after.record, permission)
                 && before.is_some_and(|it| holds(&it.record, permission))
@@ -115,20 +123,20 @@ impl History {
     }
 
     /// The revision that disabled the job.
-    pub(super) fn disabling(&self) -> Option<&Revision> {
+    pub(crate) fn disabling(&self) -> Option<&Revision> {
         let disabled = self.revisions.iter().map(|(revision, _)| revision);
         let oldest = disabled.take_while(|it| !it.record.enabled).last()?;
         (oldest.record.action == Action::Disable || !self.is_incomplete).then_some(oldest)
     }
 
     /// The latest `set` since the last deploy.
-    pub(super) fn last_set(&self) -> Option<&Revision> {
+    pub(crate) fn last_set(&self) -> Option<&Revision> {
         let mut revisions = self.steps_since_deploy().map(|(revision, ..)| revision);
         revisions.find(|revision| revision.record.action == Action::Set)
     }
 
     /// The latest rollback of a live version since the last deploy.
-    pub(super) fn last_rollback(&self) -> Option<&Revision> {
+    pub(crate) fn last_rollback(&self) -> Option<&Revision> {
         let steps = self.steps_since_deploy();
         let of_live = steps.filter(|(.., before)| before.is_none_or(|it| it.record.canary == 0));
         let mut revisions = of_live.map(|(revision, ..)| revision);
@@ -136,7 +144,7 @@ impl History {
     }
 
     /// Whether no earlier revision is known.
-    pub(super) fn begins_with(&self, revision: &Revision) -> bool {
+    pub(crate) fn begins_with(&self, revision: &Revision) -> bool {
         let oldest = self.revisions.last();
         oldest.is_some_and(|(oldest, _)| oldest.number == revision.number)
     }
@@ -145,7 +153,7 @@ impl History {
     ///
     /// It would if `next` brings back every part of the module and the configuration that the rollback
     /// changed or, if it changed neither, every other setting. A fix differs in at least one of them.
-    pub(super) fn undone_rollback(
+    pub(crate) fn undone_rollback(
         &self,
         live: &VersionSettings,
         next: &VersionSettings,
