@@ -1,5 +1,5 @@
-//! Recognises the usual statements that no database runs in a transaction. A dry run only prepares
-//! them, so they would first fail at the job's scheduled time.
+//! Recognises the usual statements that no database runs in a transaction. Unlike the
+//! preflight, this needs no database.
 
 pub(crate) fn is_required(statement: &str) -> bool {
     // The words of a comment are no keywords.

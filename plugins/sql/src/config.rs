@@ -5,7 +5,7 @@ use std::slice;
 
 use serde::Deserialize;
 
-use crate::autocommit;
+use crate::{autocommit, remedy};
 
 const DEFAULT_MAX_BATCHES: u64 = 100_000;
 
@@ -23,11 +23,47 @@ pub struct Config {
 #[derive(Debug, Deserialize)]
 #[serde(
     untagged,
-    expecting = "`statements` must be a string or a list of strings"
+    expecting = "`statements` must be a string, or a list of strings and of tables such as \
+                 { sql = \"…\", with = [\"scheduled-time\", \"run-id\"] }"
 )]
 enum Statements {
-    One(String),
-    Several(Vec<String>),
+    Several(Vec<Statement>),
+    One(Statement),
+}
+
+/// An entry of `statements`.
+#[derive(Debug, Deserialize)]
+#[serde(untagged, deny_unknown_fields)]
+pub(crate) enum Statement {
+    Plain(String),
+    Bound {
+        sql: String,
+        #[serde(default)]
+        with: Vec<Parameter>,
+    },
+}
+
+impl Statement {
+    pub(crate) fn text(&self) -> &str {
+        match self {
+            Self::Plain(sql) | Self::Bound { sql, .. } => sql,
+        }
+    }
+
+    pub(crate) fn parameters(&self) -> &[Parameter] {
+        match self {
+            Self::Plain(_) => &[],
+            Self::Bound { with, .. } => with,
+        }
+    }
+}
+
+/// A value that a statement can take from its run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Parameter {
+    ScheduledTime,
+    RunId,
 }
 
 /// How the statements are committed.
@@ -44,7 +80,7 @@ pub(crate) enum Mode {
 }
 
 impl Config {
-    pub(crate) fn statements(&self) -> &[String] {
+    pub(crate) fn statements(&self) -> &[Statement] {
         match &self.statements {
             Statements::One(statement) => slice::from_ref(statement),
             Statements::Several(statements) => statements,
@@ -63,16 +99,16 @@ impl Config {
         if statements.is_empty() {
             return Err("`statements` is empty".to_owned());
         }
-        if let Some(index) = statements.iter().position(|text| text.trim().is_empty()) {
+        let texts = || statements.iter().map(Statement::text);
+        if let Some(index) = texts().position(|text| text.trim().is_empty()) {
             return Err(format!("`statements`: statement {} is empty", index + 1));
         }
-        let misplaced = statements
-            .iter()
-            .position(|text| autocommit::is_required(text));
+        let misplaced = texts().position(autocommit::is_required);
         if let Some(index) = misplaced.filter(|_| self.mode != Mode::Autocommit) {
             return Err(format!(
-                "statement {}: it cannot run in a transaction; set mode = \"autocommit\"",
-                index + 1
+                "statement {}: it cannot run in a transaction; {}",
+                index + 1,
+                remedy::AUTOCOMMIT
             ));
         }
         if self.max_batches.is_some() && self.mode != Mode::Repeat {

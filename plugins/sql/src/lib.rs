@@ -5,7 +5,10 @@
 
 mod autocommit;
 mod config;
+mod remedy;
 mod repeat;
+mod results;
+mod run;
 #[cfg(test)]
 mod tests;
 
@@ -13,6 +16,8 @@ use aedile_plugin::{Failure, Host, Plugin, Report, sql};
 
 pub use crate::config::Config;
 use crate::config::Mode;
+use crate::results::Count;
+use crate::run::Run;
 
 /// The id of every dry run.
 const DRY_RUN: &str = "dry-run";
@@ -30,15 +35,17 @@ impl Plugin for SqlJob {
     }
 
     fn tick(host: &mut impl Host, config: &Config) -> Result<Report, Failure> {
-        let run = host.current_run()?.id;
+        let run = Run::current(host, config)?;
         let mut report = match config.mode {
             Mode::Transaction => once(host, config, &run),
             Mode::Repeat => repeat::until_unchanged(host, config, &run),
-            Mode::Autocommit => one_by_one(host, config),
+            Mode::Autocommit => one_by_one(host, config, &run),
         }?;
         // The counts of a dry run are invented.
-        if run == DRY_RUN {
+        if run.id == DRY_RUN {
             report.summary = format!("would run {}", statements(config));
+        } else if !report.more {
+            run.succeed(host);
         }
         Ok(report)
     }
@@ -46,9 +53,11 @@ impl Plugin for SqlJob {
 
 aedile_plugin::export!(SqlJob);
 
-fn once(host: &mut impl Host, config: &Config, run: &str) -> Result<Report, Failure> {
-    let outcome = sql::database(&config.database).once(host, run, |transaction| {
-        execute_all(config, |statement| transaction.execute(statement, ()))
+fn once(host: &mut impl Host, config: &Config, run: &Run) -> Result<Report, Failure> {
+    let outcome = sql::database(&config.database).once(host, &run.id, |transaction| {
+        execute_all(config, run, |text, values| {
+            transaction.execute_returning(text, values)
+        })
     })?;
     let mut report = completed(config, outcome.value);
     if outcome.redundant {
@@ -57,10 +66,10 @@ fn once(host: &mut impl Host, config: &Config, run: &str) -> Result<Report, Fail
     Ok(report)
 }
 
-fn one_by_one(host: &mut impl Host, config: &Config) -> Result<Report, Failure> {
+fn one_by_one(host: &mut impl Host, config: &Config, run: &Run) -> Result<Report, Failure> {
     let database = sql::database(&config.database);
-    let changed = execute_all(config, |statement| {
-        Ok(database.autocommit(host, statement, ())?.changed())
+    let changed = execute_all(config, run, |text, values| {
+        database.autocommit(host, text, values)
     })?;
     Ok(completed(config, changed))
 }
@@ -68,33 +77,29 @@ fn one_by_one(host: &mut impl Host, config: &Config) -> Result<Report, Failure> 
 /// Executes the statements in order, and returns the number of rows that they changed.
 fn execute_all(
     config: &Config,
-    mut execute: impl FnMut(&str) -> Result<u64, sql::Error>,
+    run: &Run,
+    mut execute: impl FnMut(&str, Vec<sql::Value>) -> Result<sql::Rows, sql::Error>,
 ) -> Result<u64, sql::Error> {
-    let numbered = config.statements().iter().zip(1..);
-    numbered
-        .map(|(statement, number)| execute(statement).map_err(|error| explain(error, number)))
-        .sum()
-}
-
-fn explain(mut error: sql::Error, statement: u32) -> sql::Error {
-    /// PostgreSQL's `active_sql_transaction`, and MySQL's refusal within an XA transaction.
-    const NEEDS_AUTOCOMMIT: [&str; 2] = ["25001", "XAE07"];
-    let sqlstate = error.sqlstate.as_deref().unwrap_or_default();
-    let remedy = match error.kind {
-        sql::ErrorKind::UnlistedDatabase => return error,
-        sql::ErrorKind::Timeout => "; to give it more time, raise the job's `wall` limit",
-        _ if NEEDS_AUTOCOMMIT.contains(&sqlstate) => "; set mode = \"autocommit\"",
-        _ => "",
-    };
-    error.message = format!("statement {statement}: {}{remedy}", error.message);
-    error
+    let mut changed = 0;
+    for (statement, number) in config.statements().iter().zip(1..) {
+        let text = statement.text();
+        changed += execute(text, run.values(statement))
+            .and_then(|rows| {
+                results::check_pragma(text, &rows).map(|()| results::changed(text, &rows))
+            })
+            .map_err(|error| remedy::explain(error, number, text))?;
+    }
+    Ok(changed)
 }
 
 /// Counts the statements as the items, so that a run which changes no row is recorded too.
 fn completed(config: &Config, changed: u64) -> Report {
-    let rows = count(changed, "row", "rows");
+    let ran = format!("ran {}", statements(config));
     Report {
-        summary: format!("ran {}, which changed {rows}", statements(config)),
+        summary: match Count::of(config).describe(changed) {
+            Some(rows) => format!("{ran}, which changed {rows}"),
+            None => ran,
+        },
         done: config.statements().len() as u64,
         failed: 0,
         more: false,

@@ -6,6 +6,8 @@ use aedile_plugin::{Failure, Host, Report, sql};
 use aedile_turns::{SLEEP, Stopwatch, Turns};
 use serde::{Deserialize, Serialize};
 
+use crate::results::Count;
+use crate::run::Run;
 use crate::{Config, count, execute_all};
 
 const PROGRESS_KEY: &str = "batches";
@@ -68,9 +70,9 @@ impl<'a> Rests<'a> {
 pub(crate) fn until_unchanged(
     host: &mut impl Host,
     config: &Config,
-    run: &str,
+    current: &Run,
 ) -> Result<Report, Failure> {
-    let run = run.to_owned();
+    let run = current.id.clone();
     let stored = host.get_json::<Progress>(PROGRESS_KEY).ok().flatten();
     let earlier = stored
         .filter(|progress| progress.run == run)
@@ -85,7 +87,9 @@ pub(crate) fn until_unchanged(
     let end = loop {
         let stopwatch = Stopwatch::start(host);
         let batch = database.transaction(host, |transaction| {
-            execute_all(config, |statement| transaction.execute(statement, ()))
+            execute_all(config, current, |text, values| {
+                transaction.execute_returning(text, values)
+            })
         });
         match batch {
             Err(error) => break End::Failed(error),
@@ -104,11 +108,12 @@ pub(crate) fn until_unchanged(
         }
     };
 
-    let summary = format!(
-        "changed {} in {}",
-        count(rows, "row", "rows"),
-        count(batches, "batch", "batches")
-    );
+    let summary = match Count::of(config).describe(rows) {
+        Some(rows) => format!("changed {rows} in {}", count(batches, "batch", "batches")),
+        None => {
+            "ran 1 batch, and did not repeat it: the database reported no changed rows".to_owned()
+        }
+    };
     let more = match end {
         End::Unchanged => false,
         End::OutOfTime => true,

@@ -1,8 +1,8 @@
 use std::time::Duration;
 
-use aedile_plugin::sql::{Column, Error, ErrorKind, ResultSet};
+use aedile_plugin::sql::{Column, Error, ErrorKind, ResultSet, Value as SqlValue, instant};
 use aedile_plugin::testing::Host;
-use aedile_plugin::{Failure, Report};
+use aedile_plugin::{Failure, Job as _, Report};
 use serde_json::{Value, json};
 
 use crate::SqlJob;
@@ -137,6 +137,14 @@ fn mistakes_in_the_configuration_name_their_key() {
         (json!({"statements": ["SELECT 1", " \n"]}), "`statements`"),
         (json!({"statements": 1}), "`statements`"),
         (
+            json!({"statements": [{"sql": "A", "with": ["today"]}]}),
+            "`statements`",
+        ),
+        (
+            json!({"statements": [{"sql": "A", "wiht": []}]}),
+            "`statements`",
+        ),
+        (
             json!({"statements": "A", "max-batches": 5}),
             "`max-batches`",
         ),
@@ -146,5 +154,61 @@ fn mistakes_in_the_configuration_name_their_key() {
         config["database"] = json!("app");
         let error = Host::validate::<SqlJob>(&config.to_string()).expect_err(key);
         assert!(error.contains(key), "{error}");
+    }
+}
+
+#[test]
+fn a_run_keeps_its_time_across_attempts_and_other_runs() {
+    let statement = json!({"sql": "INSERT a", "with": ["run-id", "scheduled-time"]});
+    let config = json!({"statements": [statement], "mode": "autocommit"});
+    let mut host = Host::new("sql.rollup");
+    host.database("app").answer_changed("INSERT", 1);
+    let attempt = |host: &mut Host, run: &str, scheduled_at| {
+        host.advance(Duration::from_secs(86_400));
+        (host.current_run.id, host.current_run.scheduled_at) = (run.to_owned(), scheduled_at);
+        let ticked = tick(host, config.clone());
+        assert!(!matches!(ticked, Err(Failure::Reject(_))), "{ticked:?}");
+        let sent = host.database("app").statements.last().expect("a statement");
+        assert_eq!(sent.parameters[0], SqlValue::Text(run.to_owned()));
+        sent.parameters[1].clone()
+    };
+    assert_eq!(attempt(&mut host, "cron", Some(60_000)), instant(60_000));
+
+    let conflict = Error::new(ErrorKind::Conflict, "deadlock");
+    host.database("app").fail("INSERT", conflict);
+    let start = attempt(&mut host, "failed", None);
+    assert_eq!(start, instant(host.now()));
+    for number in 0..150 {
+        let run = format!("other-{number}");
+        let time = attempt(&mut host, &run, None);
+        assert_eq!(time, instant(host.now()));
+        assert_eq!(attempt(&mut host, &run, None), time);
+    }
+    assert_eq!(attempt(&mut host, "failed", None), start);
+}
+
+#[test]
+fn a_summary_has_only_a_count_that_is_known() {
+    for (statements, changed, expected) in [
+        (
+            vec!["SET a = 1", "-- old\n/* rows */ delete a"],
+            0,
+            "which changed 0 rows",
+        ),
+        (vec!["SELECT deleted INTO @n"], 1, "ran 1 statement"),
+        (vec!["VACUUM"], 0, "ran 1 statement"),
+        (vec!["delete a", "CALL b()"], 0, "ran 2 statements"),
+        (
+            vec!["delete a", "CALL b()"],
+            5,
+            "which changed at least 5 rows",
+        ),
+    ] {
+        let mut host = Host::new("sql.job");
+        host.current_run.id = "live".to_owned();
+        host.database("app").answer_changed("delete", changed);
+        let config = json!({"statements": statements, "mode": "autocommit"});
+        let summary = tick(&mut host, config).expect("a run").summary;
+        assert!(summary.ends_with(expected), "{summary}");
     }
 }
