@@ -51,8 +51,8 @@ Each table `[databases.NAME]` lets plugins use a database through [SQL](sql.md).
 | `plugins` | list | none | The plugins that may use it. `NAME.*` covers the instances of the module NAME, but not NAME itself. |
 | `trusted` | switch | false | Accept a login that can write this cluster's metadata. |
 | `max-connections` | 1 to 100 | 4 | How many ticks on one node may be connected at once. |
-| `lock-timeout` | 1ms to 1h | 2s | How long a statement may wait for a lock. |
-| `idle-transaction-timeout` | 1ms to 1h | 10s | How long the server keeps a transaction whose node is silent. |
+| `lock-timeout` | 1ms to 1h | 2s, or the login's if tighter | How long a statement may wait for a lock. |
+| `idle-transaction-timeout` | 1ms to 1h | 10s, or the login's if tighter | How long the server keeps a transaction whose node is silent. |
 | `key-retention` | 1h to 100 years | 100d | The minimum time for which a transaction's key is kept. |
 | `pool-mode` | `transaction` or `session` | `transaction` | The mode of a pooler in front of PostgreSQL, if there is one. |
 

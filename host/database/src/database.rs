@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use aedile_clock::SharedClock;
 use aedile_sql::DatabaseUrl;
+use aedile_sql::internal::{login_warning, primary_server};
 use async_trait::async_trait;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -13,7 +14,7 @@ use crate::driver::mysql::Mysql;
 use crate::driver::postgres::Postgres;
 use crate::driver::sqlite::Sqlite;
 use crate::driver::{CONNECT_TIMEOUT, Connection};
-use crate::{Dialect, Error, ErrorKind, Metadata, Options, Trust, Turn, keys};
+use crate::{Dialect, Error, ErrorKind, Metadata, Options, ReplacedLimit, Trust, Turn, keys};
 
 /// Supplies the address for each new connection, so that a rotated password takes effect.
 #[async_trait]
@@ -52,6 +53,10 @@ pub struct Report {
     pub version: String,
     /// Whether the login can use or create the table of keys. The error has the statements to run.
     pub keys: Result<(), Error>,
+    /// The login's limits that the entry loosens, or that a job can.
+    pub replaced_limits: Vec<ReplacedLimit>,
+    /// Why the login may stop working.
+    pub login_warning: Option<&'static str>,
 }
 
 impl Database {
@@ -79,16 +84,19 @@ impl Database {
     /// The database cannot be reached, or the login is refused.
     pub async fn check(&self, clock: &SharedClock) -> Result<Report, Error> {
         let check = async {
-            let mut connection = self.connect(clock, CONNECT_TIMEOUT).await?;
-            let keys = keys::check_access(&mut *connection).await;
+            let mut connection = self.connect(clock, Duration::MAX).await?;
+            let keys = keys::check_access(&mut *connection).await.map(drop);
+            let login_warning = login_warning(&self.url().await?, clock).await;
             let server = connection.server();
-            let (dialect, version) = (server.dialect, server.version.clone());
-            connection.close().await;
-            Ok(Report {
-                dialect,
-                version,
+            let report = Report {
+                dialect: server.dialect,
+                version: server.version.clone(),
                 keys,
-            })
+                replaced_limits: server.replaced_limits.clone(),
+                login_warning,
+            };
+            connection.close().await;
+            Ok(report)
         };
         let checked = clock.timeout(CONNECT_TIMEOUT, check).await;
         checked.map_err(Error::connection)?
@@ -146,7 +154,7 @@ impl Database {
         let unavailable = |error: Error| error.with_kind(ErrorKind::Unavailable);
         let mut connection: Box<dyn Connection> = match self.url().await? {
             DatabaseUrl::Postgres(url) => {
-                let host = url.primary(clock, CONNECT_TIMEOUT / 3).await;
+                let host = primary_server(&url, clock, CONNECT_TIMEOUT / 3).await;
                 let host = host.map_err(Error::connection)?;
                 let opened = Postgres::open(&host, url.search_path(), options, statement_limit);
                 Box::new(opened.await.map_err(unavailable)?)

@@ -54,6 +54,11 @@ impl ErrorKind {
 /// The SQLSTATE of a write in a read-only transaction, or on a standby.
 pub(crate) const READ_ONLY: &str = "25006";
 
+/// That of a statement which a transaction refuses.
+pub(crate) const IN_TRANSACTION: &str = "25001";
+/// The same for MySQL's XA transactions.
+pub(crate) const IN_XA_TRANSACTION: &str = "XAE07";
+
 /// Why a call failed. It contains no password, but a trigger or routine may quote a value in it,
 /// so the host must not log that.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -90,6 +95,11 @@ impl Error {
 
     pub(crate) fn invalid(message: impl Into<String>) -> Self {
         Self::new(ErrorKind::InvalidArgument, message)
+    }
+
+    /// Refuses a statement for its text, so that no other parameter or key would help.
+    pub(crate) fn unsupported(message: impl Into<String>) -> Self {
+        Self::of_sqlstate("0A000", message).with_kind(ErrorKind::InvalidArgument)
     }
 
     pub(crate) fn connection(cause: impl Display) -> Self {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::driver::{Begin, Connection, KEY_TABLE, Server};
 use crate::rules::Kind;
-use crate::{Dialect, Error, ErrorKind, Key, Statement, Value};
+use crate::{Dialect, Error, ErrorKind, Key, Remark, Statement, Value};
 
 const MAX_KEY_BYTES: usize = 512;
 const MAX_RESULT_BYTES: usize = 16 << 10;
@@ -252,9 +252,9 @@ pub(crate) async fn expire(
 }
 
 /// Checks, without writing, that the login can use the table or create it.
-pub(crate) async fn check_access(connection: &mut dyn Connection) -> Result<(), Error> {
+pub(crate) async fn check_access(connection: &mut dyn Connection) -> Result<Option<Remark>, Error> {
     let table = connection.server().key_table.clone();
-    let mut checked = Ok(());
+    let mut checked = Ok(None);
     for text in [
         format!("INSERT INTO {table} (id) SELECT id FROM {table}"),
         format!("UPDATE {table} SET result = NULL"),
@@ -265,7 +265,10 @@ pub(crate) async fn check_access(connection: &mut dyn Connection) -> Result<(), 
             .await
         {
             Ok(_) => continue,
-            Err(error) if is_missing(&error) => check_creation(connection).await,
+            Err(error) if is_missing(&error) => {
+                let creation = check_creation(connection).await;
+                creation.map(|()| Some(Remark::CreatesKeyTable))
+            }
             Err(error) => Err(error),
         };
         break;

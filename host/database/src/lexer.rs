@@ -24,12 +24,78 @@ impl Token<'_> {
 /// The tokens of a statement, without its comments. They are exact up to the first string, whose
 /// escapes can depend on the server's settings.
 pub(crate) fn tokens(text: &str, dialect: Dialect) -> impl Iterator<Item = Token<'_>> {
-    let mut rest = text;
-    std::iter::from_fn(move || {
-        let (token, after) = next_token(skip_blanks(rest, dialect), dialect)?;
-        rest = after;
+    let mut cursor = Cursor {
+        rest: text,
+        dialect,
+    };
+    std::iter::from_fn(move || cursor.token())
+}
+
+/// Reads a statement from its start.
+#[derive(Clone, Copy)]
+pub(crate) struct Cursor<'a> {
+    rest: &'a str,
+    dialect: Dialect,
+}
+
+impl<'a> Cursor<'a> {
+    pub(crate) fn new(text: &'a str, dialect: Dialect) -> Self {
+        let mut cursor = Self {
+            rest: text,
+            dialect,
+        };
+        while cursor.accept(";") {}
+        cursor
+    }
+
+    pub(crate) fn token(&mut self) -> Option<Token<'a>> {
+        let (token, rest) = next_token(skip_blanks(self.rest, self.dialect), self.dialect)?;
+        self.rest = rest;
         Some(token)
-    })
+    }
+
+    /// Passes these keywords and symbols, which are separated by spaces, if all of them follow.
+    pub(crate) fn accept(&mut self, phrase: &str) -> bool {
+        let mut ahead = *self;
+        let follows = phrase.split(' ').all(|expected| match ahead.token() {
+            Some(Token::Symbol(symbol)) => expected.chars().eq([symbol]),
+            token => token.is_some_and(|token| token.is(expected)),
+        });
+        if follows {
+            *self = ahead;
+        }
+        follows
+    }
+
+    /// Passes the first of these phrases that follows.
+    pub(crate) fn accept_any(&mut self, phrases: &[&str]) -> bool {
+        phrases.iter().any(|phrase| self.accept(phrase))
+    }
+
+    /// Whether the phrase occurs anywhere in the rest.
+    pub(crate) fn finds(mut self, phrase: &str) -> bool {
+        loop {
+            if self.accept(phrase) {
+                return true;
+            }
+            if self.token().is_none() {
+                return false;
+            }
+        }
+    }
+
+    /// Passes a name that may be qualified, and returns it as PostgreSQL spells it.
+    pub(crate) fn name(&mut self) -> Option<String> {
+        let mut parts = Vec::new();
+        while parts.is_empty() || self.accept(".") {
+            parts.push(match self.token()? {
+                Token::Word(word) => word.to_owned(),
+                Token::Name(name) => format!("\"{name}\""),
+                _ => return None,
+            });
+        }
+        Some(parts.join("."))
+    }
 }
 
 fn next_token(text: &str, dialect: Dialect) -> Option<(Token<'_>, &str)> {

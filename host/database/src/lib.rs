@@ -9,11 +9,14 @@
 //! `docs/reference/sql.md` describes the behaviour.
 
 mod call;
+mod concurrent;
 mod database;
 mod driver;
 mod error;
+mod foresight;
 mod keys;
 mod lexer;
+mod limits;
 mod link;
 mod metadata;
 mod options;
@@ -23,14 +26,18 @@ mod session;
 pub mod simulation;
 mod turn;
 mod value;
+mod warnings;
 
 pub use call::{Answer, Budget, Call, Key, KeyScope, Origin, Reply, Statement};
 pub use database::{Database, Report, UrlSource};
 pub use driver::KEY_TABLE;
 pub use driver::sqlite::copy as copy_sqlite;
 pub use error::{Error, ErrorKind};
+pub use foresight::Remark;
+pub use limits::ReplacedLimit;
 pub use metadata::Metadata;
 pub use options::{Dialect, Options, PoolMode, Trust};
 pub use session::Session;
 pub use turn::Turn;
 pub use value::{Column, Rows, Value};
+pub use warnings::Warnings;

@@ -5,9 +5,14 @@ use std::time::Duration;
 use aedile_clock::SharedClock;
 use tokio::sync::OwnedSemaphorePermit;
 
+use crate::concurrent::Concurrent;
 use crate::driver::{Begin, CONNECT_TIMEOUT, Connection};
+use crate::foresight::{self, Moment};
 use crate::rules::{Kind, Place, refused_write};
-use crate::{Budget, Database, Dialect, Error, ErrorKind, Key, Reply, Rows, Statement, keys};
+use crate::{
+    Budget, Database, Dialect, Error, ErrorKind, Key, Remark, Reply, Rows, Statement, Warnings,
+    keys,
+};
 
 /// How long cancelling and disconnecting may take. A handover waits for it.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -20,6 +25,8 @@ const EXPIRY_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) enum Operation<'a> {
     Run(&'a Statement, Kind, Place),
     Prepare(&'a Statement, Kind),
+    /// Prepares a statement, and finds what would keep it from running at that moment.
+    Rehearse(&'a Statement, Kind, Moment),
     CheckKeys,
     /// Answers `Redundant` if this key's run has committed any key.
     FindKeys(&'a Key),
@@ -54,6 +61,8 @@ pub(crate) struct Link {
     /// Whether later statements may rely on the session, so that no other can replace it.
     has_state: bool,
     claims: usize,
+    pub(crate) warnings: Warnings,
+    pub(crate) remarks: Vec<Remark>,
 }
 
 impl Link {
@@ -66,6 +75,8 @@ impl Link {
             dialect: None,
             has_state: false,
             claims: 0,
+            warnings: Warnings::default(),
+            remarks: Vec::new(),
         }
     }
 
@@ -130,8 +141,17 @@ impl Link {
                 | Operation::Run(_, Kind::Read | Kind::Pragma, Place::Autocommit)
         );
         let time = budget.time.saturating_sub(self.clock.boot().since(started));
-        let attempt = open.attempt(operation, budget.result_bytes);
+        let doubt = match &operation {
+            Operation::Run(statement, Kind::Other, _)
+                if Concurrent::of(&statement.text).is_some() =>
+            {
+                "it may have left an invalid index or a pending detach; another attempt names it"
+            }
+            _ => "the write may have been committed",
+        };
+        let attempt = open.attempt(operation, budget.result_bytes, &mut self.remarks);
         let attempt = self.clock.timeout(time, attempt).await;
+        self.warnings.merge(&open.connection.take_warnings());
         let (stage, is_usable) = (open.stage, attempt.is_ok() && open.connection.is_ready());
         if !is_usable {
             self.close().await;
@@ -142,9 +162,9 @@ impl Link {
         });
         self.has_state |= leaves_state && result.is_ok();
         result.map_err(|error| match stage {
-            Stage::Committing if !is_usable => error
-                .with_kind(ErrorKind::OutcomeUnknown)
-                .with_note("the write may have been committed"),
+            Stage::Committing if !is_usable => {
+                error.with_kind(ErrorKind::OutcomeUnknown).with_note(doubt)
+            }
             _ => error,
         })
     }
@@ -167,6 +187,8 @@ impl Link {
         if *self.dialect.get_or_insert(dialect) != dialect {
             return Err(Error::connection("the address now has another dialect"));
         }
+        let replaced = connection.server().replaced_limits.iter().copied();
+        self.remarks.extend(replaced.map(Remark::ReplacedLimit));
         Ok(Open {
             connection,
             stage: Stage::Uncommitted,
@@ -185,16 +207,26 @@ impl Link {
 }
 
 impl Open {
-    async fn attempt(&mut self, operation: Operation<'_>, limit: usize) -> Result<Reply, Error> {
+    async fn attempt(
+        &mut self,
+        operation: Operation<'_>,
+        limit: usize,
+        remarks: &mut Vec<Remark>,
+    ) -> Result<Reply, Error> {
         self.stage = Stage::Uncommitted;
-        let result = self.dispatch(operation, limit).await;
+        let result = self.dispatch(operation, limit, remarks).await;
         if result.is_err() {
             self.connection.rollback().await;
         }
         result
     }
 
-    async fn dispatch(&mut self, operation: Operation<'_>, limit: usize) -> Result<Reply, Error> {
+    async fn dispatch(
+        &mut self,
+        operation: Operation<'_>,
+        limit: usize,
+        remarks: &mut Vec<Remark>,
+    ) -> Result<Reply, Error> {
         let connection = &mut *self.connection;
         Ok(match operation {
             Operation::Run(statement, kind, place) => {
@@ -204,8 +236,19 @@ impl Open {
                 columns: connection.prepare(statement, kind).await?,
                 ..Rows::default()
             }),
+            Operation::Rehearse(statement, kind, moment) => {
+                let (text, dialect) = (&statement.text, connection.server().dialect);
+                foresight::check_place(text, dialect, moment)?;
+                let columns = connection.prepare(statement, kind).await?;
+                remarks.extend(connection.foresee(statement, kind, moment).await?);
+                remarks.extend(foresight::remarks(text, dialect, kind, moment));
+                Reply::Rows(Rows {
+                    columns,
+                    ..Rows::default()
+                })
+            }
             Operation::CheckKeys => {
-                keys::check_access(connection).await?;
+                remarks.extend(keys::check_access(connection).await?);
                 Reply::Started
             }
             Operation::FindKeys(probe) => {

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use aedile_clock::SharedClock;
+use aedile_sql::internal::metadata_server;
 use aedile_sql::{DatabaseUrl, PostgresUrl};
 
 use crate::driver::postgres::Postgres;
@@ -105,7 +106,7 @@ impl Metadata {
             return Ok(location);
         }
         let ask = async {
-            let host = url.locate(clock, CONNECT_TIMEOUT).await;
+            let host = metadata_server(url, clock, CONNECT_TIMEOUT).await;
             let host = host.map_err(Error::connection)?;
             let mut own = Postgres::open(&host, None, &Options::default(), CONNECT_TIMEOUT).await?;
             let system = system_identifier(&mut own).await?;

@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use aedile_sql::DatabaseUrl;
 
+const DEFAULT_LOCK_TIMEOUT: Duration = Duration::from_secs(2);
+const DEFAULT_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// A family of databases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -83,10 +86,37 @@ pub struct Options {
     pub lock_timeout: Duration,
     /// How long the server keeps a transaction whose client is silent.
     pub idle_transaction_timeout: Duration,
+    /// Whether the entry names the first, even if with its default value.
+    names_lock_timeout: bool,
+    /// The same for the second.
+    names_idle_timeout: bool,
     /// The minimum time for which a key is kept.
     pub key_retention: Duration,
     /// What to assume if a pooler is detected.
     pub pool_mode: PoolMode,
+}
+
+impl Options {
+    /// Sets the limit on lock waits, which then also replaces a tighter one of the login.
+    pub fn set_lock_timeout(&mut self, limit: Duration) {
+        (self.lock_timeout, self.names_lock_timeout) = (limit, true);
+    }
+
+    /// The same for the limit on idle transactions.
+    pub fn set_idle_transaction_timeout(&mut self, limit: Duration) {
+        (self.idle_transaction_timeout, self.names_idle_timeout) = (limit, true);
+    }
+
+    /// The limit on lock waits, unless it is only the default.
+    pub(crate) fn chosen_lock_timeout(&self) -> Option<Duration> {
+        Some(self.lock_timeout)
+            .filter(|&limit| self.names_lock_timeout || limit != DEFAULT_LOCK_TIMEOUT)
+    }
+
+    pub(crate) fn chosen_idle_timeout(&self) -> Option<Duration> {
+        Some(self.idle_transaction_timeout)
+            .filter(|&limit| self.names_idle_timeout || limit != DEFAULT_IDLE_TIMEOUT)
+    }
 }
 
 impl Default for Options {
@@ -94,8 +124,10 @@ impl Default for Options {
         Self {
             trust: Trust::Restricted,
             max_connections: 4,
-            lock_timeout: Duration::from_secs(2),
-            idle_transaction_timeout: Duration::from_secs(10),
+            lock_timeout: DEFAULT_LOCK_TIMEOUT,
+            idle_transaction_timeout: DEFAULT_IDLE_TIMEOUT,
+            names_lock_timeout: false,
+            names_idle_timeout: false,
             // A key that names a month or a quarter must outlive it.
             key_retention: Duration::from_hours(100 * 24),
             pool_mode: PoolMode::Transaction,

@@ -32,7 +32,7 @@ const TRANSACTION_CONTROL: &str =
 
 /// The statement's kind, if it may run in this place.
 pub(crate) fn admit(text: &str, dialect: Dialect, place: Place) -> Result<Kind, Error> {
-    let kind = classify(text, dialect).map_err(Error::invalid)?;
+    let kind = classify(text, dialect).map_err(Error::unsupported)?;
     if place == Place::ReadOnly && !matches!(kind, Kind::Read | Kind::Pragma) {
         let error = Error::of_sqlstate(READ_ONLY, "this statement is not a query");
         return Err(refused_write(error));

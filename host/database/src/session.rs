@@ -6,12 +6,13 @@ use std::{fmt, mem};
 
 use aedile_clock::SharedClock;
 
-use crate::error::READ_ONLY;
+use crate::error::{IN_TRANSACTION, IN_XA_TRANSACTION, READ_ONLY};
+use crate::foresight::{self, Moment};
 use crate::link::{Link, Operation};
 use crate::rules::{self, Kind, Place};
 use crate::{
-    Answer, Budget, Call, Database, Dialect, Error, ErrorKind, Key, KeyScope, Origin, Reply, Rows,
-    Statement, Turn, keys, value,
+    Answer, Budget, Call, Database, Dialect, Error, ErrorKind, Key, KeyScope, Origin, Remark,
+    Reply, Rows, Statement, Turn, Warnings, keys, value,
 };
 
 /// The transaction as the plugin sees it.
@@ -20,6 +21,8 @@ enum Transaction {
     Open {
         key: Option<Key>,
         changed: u64,
+        /// When its next statement runs. Only a dry session keeps track.
+        moment: Moment,
     },
     /// It was rolled back because of this error, but the plugin has not ended it.
     Failed(Error),
@@ -94,6 +97,22 @@ impl Session {
         }
     }
 
+    /// The server's warnings so far.
+    pub fn warnings(&self) -> Option<&Warnings> {
+        match &self.target {
+            Target::Live(link) | Target::Dry(link, _) => Some(&link.warnings),
+            Target::Absent => None,
+        }
+    }
+
+    /// What the calls since the last use of this function have given reason to say.
+    pub fn take_remarks(&mut self) -> Vec<Remark> {
+        match &mut self.target {
+            Target::Live(link) | Target::Dry(link, _) => mem::take(&mut link.remarks),
+            Target::Absent => Vec::new(),
+        }
+    }
+
     /// Serves a call. If the future is dropped, the session must be closed without another call.
     ///
     /// # Errors
@@ -158,7 +177,7 @@ impl Session {
                 Err(Error::invalid("no transaction is open on this database"))
             }
             (Call::Begin(key), None) => self.begin(key, budget).await,
-            (Call::Commit(result), Open { key, changed }) => {
+            (Call::Commit(result), Open { key, changed, .. }) => {
                 let (key, changed) = (key.take(), mem::take(changed));
                 self.commit(key, result, changed, budget).await
             }
@@ -196,7 +215,15 @@ impl Session {
             _ => invented(Reply::Started),
         };
         match answer.reply {
-            Reply::Started => self.transaction = Transaction::Open { key, changed: 0 },
+            Reply::Started => {
+                self.transaction = Transaction::Open {
+                    moment: key
+                        .as_ref()
+                        .map_or(Moment::BeforeQueries, |_| Moment::AfterQueries),
+                    key,
+                    changed: 0,
+                }
+            }
             _ => self.committed.extend(key.map(|key| key.name)),
         }
         Ok(answer)
@@ -277,13 +304,22 @@ impl Session {
             }
             return Ok(real(reply));
         };
-        let answer = match rehearse(link, &statement, (intent, kind, place), budget).await {
+        let moment = match &mut self.transaction {
+            Transaction::Open { moment, .. } if matches!(kind, Kind::Read | Kind::Write) => {
+                mem::replace(moment, Moment::AfterQueries)
+            }
+            Transaction::Open { moment, .. } => *moment,
+            _ => Moment::Alone,
+        };
+        let answer = match rehearse(link, &statement, (intent, kind, moment), budget).await {
             Err(error) if *schema == Schema::Uncertain && may_depend_on_schema(&error) => {
+                link.remarks.push(Remark::DependsOnSkipped);
                 invented(Reply::Rows(Rows::default()))
             }
             answer => answer?,
         };
-        if matches!(kind, Kind::Session | Kind::Other) {
+        // Outside a transaction, a live query is rolled back too.
+        if place != Place::ReadOnly && foresight::may_define_names(&statement.text, dialect, kind) {
             *schema = Schema::Uncertain;
         }
         Ok(answer)
@@ -306,19 +342,19 @@ fn admit(statement: &mut Statement, dialect: Dialect, place: Place) -> Result<Ki
 async fn rehearse(
     link: &mut Link,
     statement: &Statement,
-    (intent, kind, place): (Intent, Kind, Place),
+    (intent, kind, moment): (Intent, Kind, Moment),
     budget: Budget,
 ) -> Result<Answer, Error> {
     if intent == Intent::Read && matches!(kind, Kind::Read | Kind::Pragma) {
         let query = Operation::Run(statement, kind, Place::ReadOnly);
         match link.perform(query, budget).await {
             // In a live transaction, it may lock or write.
-            Err(error) if place == Place::Transaction && error.has_sqlstate(READ_ONLY) => {}
+            Err(error) if moment != Moment::Alone && error.has_sqlstate(READ_ONLY) => {}
             reply => return reply.map(real),
         }
     }
     let prepared = link
-        .perform(Operation::Prepare(statement, kind), budget)
+        .perform(Operation::Rehearse(statement, kind, moment), budget)
         .await;
     prepared.map(invented)
 }
@@ -330,7 +366,10 @@ fn is_syntax_error(error: &Error) -> bool {
 
 fn may_depend_on_schema(error: &Error) -> bool {
     let is_refusal = matches!(error.kind, ErrorKind::Statement | ErrorKind::Denied);
-    is_refusal && !is_syntax_error(error) && !error.has_sqlstate(READ_ONLY)
+    let is_about_place = [READ_ONLY, IN_TRANSACTION, IN_XA_TRANSACTION]
+        .iter()
+        .any(|sqlstate| error.has_sqlstate(sqlstate));
+    is_refusal && !is_syntax_error(error) && !is_about_place
 }
 
 fn real(reply: Reply) -> Answer {

@@ -62,6 +62,7 @@ pub(crate) fn connect(clock: &SharedClock) -> Option<Box<dyn Connection>> {
             version: "simulated".to_owned(),
             key_table: KEY_TABLE.to_owned(),
             login: "jobs".to_owned(),
+            replaced_limits: Vec::new(),
         },
         is_ready: true,
     }))

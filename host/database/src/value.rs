@@ -193,6 +193,10 @@ impl Rows {
     pub(crate) fn text(&self, column: usize) -> Option<&str> {
         self.field(column)?.as_str()
     }
+
+    pub(crate) fn named_text(&self, name: &str) -> Option<&str> {
+        self.text(self.columns.iter().position(|column| column.name == name)?)
+    }
 }
 
 /// Collects a result, and fails as soon as it exceeds a limit.

@@ -234,6 +234,7 @@ impl Report {
             )),
         };
         self.notes.extend(notable.filter_map(note));
+        self.notes.extend(passed.remarks);
         self.not_exercised = passed.not_exercised;
         self.first_tick = Some(passed.plan);
         self.preflight = Some(passed.report);

@@ -64,18 +64,20 @@ impl FromStr for DatabaseUrl {
     type Err = UrlError;
 
     fn from_str(text: &str) -> Result<Self, UrlError> {
-        if let Some(rest) = text.strip_prefix("sqlite:") {
+        if let Some(("sqlite" | "sqlite3", rest)) = text.split_once(':') {
             return sqlite(rest.strip_prefix("//").unwrap_or(rest));
         }
         if dsn::is_dsn(text) {
             return dsn::to_url(text).map_err(UrlError::Form)?.parse();
         }
-        let parsed = match text.split_once("://") {
-            Some(("postgres" | "postgresql", _)) => PostgresUrl::parse(text).map(Self::Postgres),
-            Some(("mysql" | "mariadb", _)) => mariadb(text),
-            _ => Err(UrlError::Form(
-                "expected sqlite:PATH or postgres://user@host:port/database, or mariadb://… or mysql://…",
-            )),
+        let (scheme, rest) = text.split_once("://").unwrap_or_default();
+        // SQLAlchemy appends the name of its driver.
+        let parsed = match scheme.split_once('+').map_or(scheme, |(name, _)| name) {
+            name @ ("postgres" | "postgresql") => postgres(&format!("{name}://{rest}")),
+            "postgis" | "jdbc:postgresql" => postgres(&format!("postgresql://{rest}")),
+            name @ ("mysql" | "mariadb") => mariadb(name, rest),
+            "mysql2" | "trilogy" => mariadb("mysql", rest),
+            _ => Err(UrlError::Form(expected_form(text))),
         };
         parsed.map_err(|error| match error {
             // The driver quotes the value that it rejects.
@@ -109,9 +111,34 @@ fn sqlite(path: &str) -> Result<DatabaseUrl, UrlError> {
     Err(UrlError::Form(reason))
 }
 
-fn mariadb(url: &str) -> Result<DatabaseUrl, UrlError> {
-    match MySqlConnectOptions::from_str(url)?.get_database() {
-        Some(_) => Ok(DatabaseUrl::Mariadb(url.to_owned())),
+/// The form that the author of an unknown one has probably meant.
+fn expected_form(text: &str) -> &'static str {
+    let has_prefix = |prefixes: [&str; 2]| prefixes.iter().any(|prefix| text.starts_with(prefix));
+    if has_prefix(["file:", "jdbc:sqlite:"]) || text.starts_with("sqlite+") {
+        "write a SQLite file as sqlite:PATH"
+    } else if has_prefix(["jdbc:mysql:", "jdbc:mariadb:"]) {
+        "write this JDBC URL as mysql://user:password@host:port/database"
+    } else {
+        "expected sqlite:PATH or postgres://user@host:port/database, or mariadb://… or mysql://…"
+    }
+}
+
+fn postgres(url: &str) -> Result<DatabaseUrl, UrlError> {
+    PostgresUrl::parse(url).map(DatabaseUrl::Postgres)
+}
+
+fn mariadb(scheme: &str, rest: &str) -> Result<DatabaseUrl, UrlError> {
+    let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+    // The driver needs a host even for a socket, which other clients name in other ways.
+    let url = if authority.ends_with('@') {
+        let path = path.replace("unix_socket=", "socket=");
+        let path = path.replace("socketPath=", "socket=");
+        format!("{scheme}://{authority}localhost{path}")
+    } else {
+        format!("{scheme}://{rest}")
+    };
+    match MySqlConnectOptions::from_str(&url)?.get_database() {
+        Some(_) => Ok(DatabaseUrl::Mariadb(url)),
         None => Err(UrlError::Form(
             "the database is missing: mariadb://user@host:port/database",
         )),
@@ -127,5 +154,38 @@ impl fmt::Display for DatabaseUrl {
 impl fmt::Debug for DatabaseUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_spellings_of_frameworks_are_accepted() {
+        for (text, expected) in [
+            ("postgresql+psycopg2://u@h/d", "postgresql://u@h/d"),
+            ("postgis://u@h/d", "postgresql://u@h/d"),
+            ("jdbc:postgresql://h/d?user=u", "postgresql://h/d?user=u"),
+            ("mysql2://u@h/d", "mysql://u@h/d"),
+            (
+                "mysql+pymysql://u:p@/d?unix_socket=/s",
+                "mysql://u:p@localhost/d?socket=/s",
+            ),
+            ("sqlite3:db/app.db", "sqlite:db/app.db"),
+        ] {
+            assert_eq!(text.parse::<DatabaseUrl>().unwrap().expose(), expected);
+        }
+    }
+
+    #[test]
+    fn a_refusal_shows_the_right_form() {
+        for (text, form) in [
+            ("file:./app.db", "as sqlite:PATH"),
+            ("jdbc:mysql://h/d?user=u", "as mysql://user"),
+        ] {
+            let refusal = text.parse::<DatabaseUrl>().unwrap_err().to_string();
+            assert!(refusal.contains(form), "{refusal}");
+        }
     }
 }

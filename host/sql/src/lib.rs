@@ -22,13 +22,16 @@ mod literal;
 mod locate;
 pub mod mariadb;
 mod mask;
+mod mysql_session;
 mod names;
 mod parameters;
+mod pgpass;
 mod postgres;
 mod privileges;
 mod redact;
 mod remedy;
 mod script;
+mod server;
 pub mod sqlite;
 mod tls;
 
@@ -44,10 +47,13 @@ pub use privileges::{Privilege, Privileges};
 pub mod internal {
     pub use crate::address::url_warnings;
     pub use crate::exposure::{Grantee, TableAccess};
+    pub use crate::locate::{metadata_server, primary_server};
+    pub use crate::mysql_session::{MysqlSession, login_warning};
     pub use crate::names::{PostgresSession, mariadb_name, postgres_names, sqlite_names};
     pub use crate::postgres::named_schema;
     pub use crate::privileges::other_roles;
     pub use crate::redact::{mariadb_message, metadata_message, postgres_message};
     pub use crate::remedy::with_remedy;
     pub use crate::script::run_sqlite_script;
+    pub use crate::server::{Pem, PostgresServer, Tls};
 }

@@ -11,6 +11,7 @@ use futures_util::stream::FuturesOrdered;
 use sqlx::postgres::{PgConnectOptions, PgRow};
 use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _, Row as _};
 
+use crate::server::PostgresServer;
 use crate::{Literal, PostgresUrl, Syntax};
 
 impl PostgresUrl {
@@ -27,19 +28,7 @@ impl PostgresUrl {
         clock: &SharedClock,
         limit: Duration,
     ) -> Result<PgConnectOptions, sqlx::Error> {
-        let host = self.primary(clock, limit).await?;
-        let Some(path) = &self.0.search_path else {
-            return Ok(host);
-        };
-        let decided = &self.0.sets_search_path;
-        if decided.get().is_none() {
-            let needed = within(clock, limit, needs_search_path(&host, path)).await?;
-            decided.get_or_init(|| needed);
-        }
-        Ok(match decided.get() {
-            Some(true) => host.options([("search_path", path)]),
-            _ => host,
-        })
+        metadata_server(self, clock, limit).await?.driver_options()
     }
 
     /// Like [`Self::locate`], for a database without a log: the caller sets [`Self::search_path`].
@@ -51,10 +40,7 @@ impl PostgresUrl {
         clock: &SharedClock,
         limit: Duration,
     ) -> Result<PgConnectOptions, sqlx::Error> {
-        match &self.hosts()?[..] {
-            [only] => Ok(only.clone()),
-            hosts => primary(hosts, clock, limit).await.cloned(),
-        }
+        primary_server(self, clock, limit).await?.driver_options()
     }
 
     /// The URL's schema parameter, unless `options` overrides it.
@@ -63,13 +49,52 @@ impl PostgresUrl {
     }
 }
 
+/// The settings that [`PostgresUrl::locate`] converts.
+///
+/// # Errors
+/// A server that had to be asked could not be reached or refused the login.
+pub async fn metadata_server(
+    url: &PostgresUrl,
+    clock: &SharedClock,
+    limit: Duration,
+) -> Result<PostgresServer, sqlx::Error> {
+    let mut server = primary_server(url, clock, limit).await?;
+    let Some(path) = &url.0.search_path else {
+        return Ok(server);
+    };
+    let decided = &url.0.sets_search_path;
+    if decided.get().is_none() {
+        let needed = within(clock, limit, needs_search_path(&server, path)).await?;
+        decided.get_or_init(|| needed);
+    }
+    if decided.get() == Some(&true) {
+        server.add_option("search_path", path);
+    }
+    Ok(server)
+}
+
+/// The settings that [`PostgresUrl::primary`] converts.
+///
+/// # Errors
+/// A server that had to be asked could not be reached or refused the login.
+pub async fn primary_server(
+    url: &PostgresUrl,
+    clock: &SharedClock,
+    limit: Duration,
+) -> Result<PostgresServer, sqlx::Error> {
+    match &url.servers()?[..] {
+        [only] => Ok(only.clone()),
+        hosts => primary(hosts, clock, limit).await.cloned(),
+    }
+}
+
 /// The first host that accepts writes, or the first host if all are read-only.
 /// They are asked concurrently, so that silent hosts cost one `limit` in total.
 async fn primary<'a>(
-    hosts: &'a [PgConnectOptions],
+    hosts: &'a [PostgresServer],
     clock: &SharedClock,
     limit: Duration,
-) -> Result<&'a PgConnectOptions, sqlx::Error> {
+) -> Result<&'a PostgresServer, sqlx::Error> {
     const READ_ONLY: &str = "SELECT current_setting('transaction_read_only')::bool";
     let mut answers = FuturesOrdered::new();
     for host in hosts {
@@ -97,7 +122,7 @@ async fn primary<'a>(
 ///
 /// PicoMQ's driver ignores the parameter, so a cluster started with the same URL has its
 /// tables in the default schema. They are used if the named schema has no log.
-async fn needs_search_path(host: &PgConnectOptions, path: &str) -> Result<bool, sqlx::Error> {
+async fn needs_search_path(host: &PostgresServer, path: &str) -> Result<bool, sqlx::Error> {
     const LOG: &str = "SELECT to_regclass('meta_log')::oid::bigint, current_schema()::text";
     let sql = format!(
         "{LOG}; SELECT set_config('search_path', {}, true); {LOG}",
@@ -122,10 +147,10 @@ async fn needs_search_path(host: &PgConnectOptions, path: &str) -> Result<bool, 
 
 /// Run statements that return `N` rows in total, on a connection of their own.
 async fn query<const N: usize>(
-    host: &PgConnectOptions,
+    host: &PostgresServer,
     sql: String,
 ) -> Result<[PgRow; N], sqlx::Error> {
-    let mut connection = host.connect().await?;
+    let mut connection = host.driver_options()?.connect().await?;
     let rows = sqlx::raw_sql(AssertSqlSafe(sql))
         .fetch_all(&mut connection)
         .await?;

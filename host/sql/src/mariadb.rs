@@ -5,7 +5,7 @@ use sqlx::error::DatabaseError;
 use sqlx::mysql::{MySqlConnectOptions, MySqlDatabaseError};
 
 use crate::parameters::{self, Query};
-use crate::tls;
+use crate::{mysql_session, tls};
 
 /// The current time in Unix milliseconds, in a UTC session. `NOW()` would return the
 /// statement's start time, before any lock wait.
@@ -36,6 +36,8 @@ pub(crate) fn warnings(url: &str) -> Vec<String> {
     let (_, query) = Query::split(url);
     let is_used = |key: &str, _: &str| parameters::MARIADB.contains(&key);
     let mut warnings = query.ignored(url, is_used, tls::MARIADB_ADVICE);
+    let values = query.0.iter();
+    warnings.extend(values.filter_map(|(key, value)| mysql_session::warning(key, value)));
     if let Ok(options) = options(url) {
         warnings.extend(tls::mariadb_warning(options.get_ssl_mode(), &query).map(str::to_owned));
     }

@@ -6,11 +6,10 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-use sqlx::ConnectOptions as _;
 use sqlx::mysql::MySqlConnectOptions;
-use sqlx::postgres::PgConnectOptions;
 
 use crate::PostgresUrl;
+use crate::server::PostgresServer;
 
 /// Shared by all containers of a machine, until it restarts.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
@@ -28,31 +27,21 @@ pub struct PostgresSession {
 
 /// One name for each host.
 pub fn postgres_names(url: &PostgresUrl, session: &PostgresSession) -> Vec<String> {
-    let name = |options: &PgConnectOptions| {
-        let host = host_address(options).unwrap_or_else(|| options.get_host().to_owned());
-        let server = Server::new(&host, options.get_socket());
+    let name = |settings: &PostgresServer| {
+        let address = settings.address.filter(|_| settings.socket.is_none());
+        let host = address.map_or_else(|| settings.host.clone(), |address| address.to_string());
+        let server = Server::new(&host, settings.socket.as_ref());
         // A pooler can give databases of the same name different aliases.
-        let database = options.get_database().unwrap_or(&session.database);
+        let database = settings.database.as_ref().unwrap_or(&session.database);
         let mut path = format!("{database}?schema={}", session.schema);
         // Supabase's pooler has one address for many servers, and takes the login ROLE.TENANT.
         let role = format!("{}.", session.role);
-        if let Some(tenant) = options.get_username().strip_prefix(&role) {
+        if let Some(tenant) = settings.user.strip_prefix(&role) {
             path = format!("{path}&tenant={tenant}");
         }
-        server.name("postgres", options.get_port(), &path)
+        server.name("postgres", settings.port, &path)
     };
-    url.hosts().iter().flatten().map(name).collect()
-}
-
-/// The parameter `hostaddr`, which has no getter.
-fn host_address(options: &PgConnectOptions) -> Option<String> {
-    if options.get_socket().is_some() {
-        return None;
-    }
-    // The conversion panics on names that a URL cannot hold.
-    let url = options.clone().username("user").host("host").to_url_lossy();
-    let (_, address) = url.query_pairs().find(|(key, _)| key == "hostaddr")?;
-    Some(address.into_owned())
+    url.servers().iter().flatten().map(name).collect()
 }
 
 /// The name of a MariaDB or MySQL database.

@@ -3,11 +3,8 @@
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-use sqlx::ConnectOptions as _;
-use sqlx::postgres::PgConnectOptions;
-use url::form_urlencoded;
-
 use crate::parameters::{self, Query};
+use crate::server::PostgresServer;
 use crate::{UrlError, mask, tls};
 
 /// A parsed PostgreSQL URL. Clones share the choice of schema.
@@ -16,9 +13,6 @@ pub struct PostgresUrl(pub(crate) Arc<Parsed>);
 
 pub(crate) struct Parsed {
     pub(crate) text: String,
-    /// The driver's URL for each host, in the order given.
-    urls: Vec<String>,
-    query: Query,
     pub(crate) search_path: Option<String>,
     /// Whether connections set `search_path`. Decided on first contact.
     pub(crate) sets_search_path: OnceLock<bool>,
@@ -39,8 +33,8 @@ fn search_path(query: &Query) -> Option<String> {
 /// The first schema that the URL or `PGOPTIONS` names. The log may be found in another.
 pub fn named_schema(url: &PostgresUrl) -> Option<String> {
     let path = url.0.search_path.clone().or_else(|| {
-        let host = url.hosts().ok()?.pop()?;
-        let (_, path) = host.get_options()?.rsplit_once("search_path=")?;
+        let options = url.servers().ok()?.pop()?.options()?;
+        let (_, path) = options.rsplit_once("search_path=")?;
         Some(path.to_owned())
     })?;
     match path.trim_start().strip_prefix('"') {
@@ -61,37 +55,24 @@ fn is_used(key: &str, value: &str) -> bool {
 
 impl PostgresUrl {
     pub(crate) fn parse(text: &str) -> Result<Self, UrlError> {
-        let (base, query) = Query::split(text);
+        let (_, query) = Query::split(text);
         let mut warnings = query.ignored(text, is_used, tls::POSTGRES_ADVICE);
         warnings.extend(tls::ignored_variables());
-        let urls = single_host_urls(base, &query)?;
-        for url in &urls {
-            let (_, warning) = tls::configure(url.parse()?, &query)?;
-            warnings.extend(warning.map(str::to_owned));
-        }
+        let found = servers(text)?.into_iter();
+        warnings.extend(found.filter_map(|(_, warning)| warning.map(str::to_owned)));
         warnings.dedup();
         Ok(Self(Arc::new(Parsed {
             text: text.to_owned(),
-            urls,
             search_path: search_path(&query),
-            query,
             sets_search_path: OnceLock::new(),
             warnings,
         })))
     }
 
-    /// New driver options for each host. The driver reads the password file once for each set
-    /// of options and caches the client certificate in it, so reusing one would miss a rotation.
-    pub(crate) fn hosts(&self) -> Result<Vec<PgConnectOptions>, sqlx::Error> {
-        let options = |url: &String| {
-            let (options, _) = tls::configure(url.parse()?, &self.0.query)
-                .map_err(|error| sqlx::Error::Configuration(error.into()))?;
-            // The driver would log slow statements, and their text contains rows.
-            let options = options.disable_statement_logging();
-            // Poolers may reject this startup parameter, and no query uses floats.
-            Ok(options.extra_float_digits(None))
-        };
-        self.0.urls.iter().map(options).collect()
+    /// The current settings for each host. The password file may have changed since the last call.
+    pub(crate) fn servers(&self) -> Result<Vec<PostgresServer>, sqlx::Error> {
+        let found = servers(&self.0.text).map_err(|error| sqlx::Error::Configuration(error.into()));
+        Ok(found?.into_iter().map(|(server, _)| server).collect())
     }
 
     /// Where the URL does less than it would in libpq, and what to do about it.
@@ -100,9 +81,10 @@ impl PostgresUrl {
     }
 }
 
-/// Expand comma-separated hosts and ports into one URL per host, for the driver.
-fn single_host_urls(base: &str, query: &Query) -> Result<Vec<String>, UrlError> {
+/// Expands comma-separated hosts and ports. Each server comes with a warning about TLS, if any.
+fn servers(url: &str) -> Result<Vec<(PostgresServer, Option<&'static str>)>, UrlError> {
     const LISTS: [&str; 3] = ["host", "hostaddr", "port"];
+    let (base, query) = Query::split(url);
     let rest = base.split_once("://").map_or(base, |(_, rest)| rest);
     let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     let (login, hosts) = authority.split_at(authority.rfind('@').map_or(0, |at| at + 1));
@@ -113,19 +95,18 @@ fn single_host_urls(base: &str, query: &Query) -> Result<Vec<String>, UrlError> 
     let count = lists.fold(1, |count, list| count.max(list.split(',').count()));
     (0..count)
         .map(|index| {
-            let mut encoded = form_urlencoded::Serializer::new(String::new());
+            let mut parameters = Vec::new();
             for (key, value) in &query.0 {
                 if LISTS.contains(&key.as_str()) {
-                    encoded.append_pair(key, item(value, index, count)?);
-                } else if parameters::is_for_driver(key) {
-                    encoded.append_pair(key, value);
+                    parameters.push((key.as_str(), item(value, index, count)?));
+                } else {
+                    parameters.push((key, value));
                 }
             }
             let host = item(hosts, index, count)?;
-            Ok(format!(
-                "postgres://{login}{host}{path}?{}",
-                encoded.finish()
-            ))
+            let mut server = PostgresServer::read((login, host, path), &parameters)?;
+            let warning = tls::configure(&mut server.tls, &query)?;
+            Ok((server, warning))
         })
         .collect()
 }
@@ -160,13 +141,38 @@ mod tests {
             ("postgres://a,b/d?port=7", [("a", 7), ("b", 7)]),
         ] {
             let parsed = PostgresUrl::parse(url).unwrap();
-            let hosts = parsed.hosts().unwrap();
-            let hosts = hosts.iter().map(|host| (host.get_host(), host.get_port()));
+            let servers = parsed.servers().unwrap();
+            let hosts = servers.iter().map(|server| (&*server.host, server.port));
             assert!(hosts.eq(expected), "{url}");
         }
         for url in ["postgres://a,b,c/d?port=1,2", "postgres://a,/d"] {
             assert!(PostgresUrl::parse(url).is_err(), "{url}");
         }
+    }
+
+    #[test]
+    fn a_login_needs_no_host() {
+        let url = "postgresql://a%2Cb:p%40@:7/d?host=/run/pg&sslmode=require&options[x]=a b";
+        let server = PostgresUrl::parse(url)
+            .unwrap()
+            .servers()
+            .unwrap()
+            .remove(0);
+        assert_eq!(server.password.as_deref(), Some("p@"));
+        assert_eq!(server.socket(), Some("/run/pg".as_ref()));
+        let driver = server.driver_options().unwrap();
+        assert_eq!(
+            (
+                driver.get_username(),
+                driver.get_port(),
+                driver.get_database()
+            ),
+            ("a,b", 7, Some("d"))
+        );
+        assert_eq!(driver.get_options(), Some(r"-c x=a\ b"));
+        assert_eq!(server.options().as_deref(), driver.get_options());
+        let mode = driver.get_ssl_mode();
+        assert!(matches!(mode, sqlx::postgres::PgSslMode::Disable));
     }
 
     /// The benchmarks rely on this to stay out of the cluster's schema.

@@ -1,4 +1,4 @@
-//! What to do about a failed TLS handshake.
+//! What to do about a failed TLS handshake or login.
 
 use std::fmt::Display;
 
@@ -71,6 +71,16 @@ const REMEDIES: &[(&[&str], &str)] = &[
         ],
         "enable TLS 1.3 on the server, or TLS 1.2 with ECDHE and AES-GCM; if it requires a client \
          certificate, set sslcert and sslkey",
+    ),
+    (
+        &["RSA auth backend disabled"],
+        "this login needs TLS or a socket: enable TLS on the server, and do not set \
+         ssl-mode=DISABLED",
+    ),
+    (
+        &["Failed to saslprep", "malformed SCRAM message"],
+        "the metadata, and a URL with several hosts, need a user without a comma, and a password \
+         without emoji or control characters",
     ),
     (
         &["server does not support TLS"],

@@ -3,10 +3,11 @@
 use std::env::var;
 
 use sqlx::mysql::MySqlSslMode;
-use sqlx::postgres::{PgConnectOptions, PgSslMode};
+use sqlx::postgres::PgSslMode;
 
 use crate::UrlError;
 use crate::parameters::Query;
+use crate::server::{Pem, Tls};
 
 pub(crate) const POSTGRES_ADVICE: &str =
     "only sslmode=verify-full ensures TLS with the right server";
@@ -38,31 +39,28 @@ const NOT_PINNED: &str = "the system's root certificates are trusted in addition
     to trust only that file, set SSL_CERT_FILE to it and unset SSL_CERT_DIR";
 
 /// Apply `sslrootcert=system`. Also returns a warning if libpq would check more.
-pub(crate) fn configure(
-    mut options: PgConnectOptions,
-    query: &Query,
-) -> Result<(PgConnectOptions, Option<&'static str>), UrlError> {
+pub(crate) fn configure(tls: &mut Tls, query: &Query) -> Result<Option<&'static str>, UrlError> {
     let named = query.get(&["sslrootcert", "ssl-root-cert", "ssl-ca"]);
     let Some(root) = named
         .map(str::to_owned)
         .or_else(|| var("PGSSLROOTCERT").ok())
     else {
-        let is_allow = matches!(options.get_ssl_mode(), PgSslMode::Allow);
-        return Ok((options, is_allow.then_some(NEVER_ENCRYPTED)));
+        let is_allow = matches!(tls.mode, PgSslMode::Allow);
+        return Ok(is_allow.then_some(NEVER_ENCRYPTED));
     };
     let system = root == "system";
     if system {
         // The driver always loads the system's roots, so there is nothing to add.
-        options = options.ssl_root_cert_from_pem(Vec::new());
+        tls.root = Some(Pem::Text(String::new()));
         if named.is_some()
             && query.get(&["sslmode", "ssl-mode"]).is_none()
             && var("PGSSLMODE").is_err()
         {
-            options = options.ssl_mode(PgSslMode::VerifyFull);
+            tls.mode = PgSslMode::VerifyFull;
         }
     }
     let pinned = is_pinned(&root);
-    let warning = match options.get_ssl_mode() {
+    let warning = match tls.mode {
         PgSslMode::Disable => None,
         PgSslMode::Allow | PgSslMode::Prefer | PgSslMode::Require => Some(NOT_VERIFIED),
         // Anyone can obtain a certificate from a public authority.
@@ -73,7 +71,7 @@ pub(crate) fn configure(
         }
         PgSslMode::VerifyCa | PgSslMode::VerifyFull => (!system && !pinned).then_some(NOT_PINNED),
     };
-    Ok((options, warning))
+    Ok(warning)
 }
 
 /// Whether this file has also replaced the system's roots.

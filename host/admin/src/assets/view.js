@@ -351,6 +351,7 @@ function detail(s, act, run) {
       of.peak_memory !== undefined && h('div', null, h('dt', null, 'Memory'), h('dd', null, bytes(of.peak_memory))),
       commands(of),
       of.changed_rows > 0 && h('div', null, h('dt', null, 'Rows changed'), h('dd', null, number(of.changed_rows))),
+      of.sql_warnings > 0 && h('div', null, h('dt', null, 'SQL warnings'), h('dd', null, number(of.sql_warnings))),
       tally('Deletes', of.deletions),
       of.asked_by && h('div', null, h('dt', null, 'Requested by'), h('dd', null, of.asked_by.join(', '))),
       of.requests && h('div', null, h('dt', null, 'Requests'), of.requests.map((id) => h('dd', null, h('a', { href: `#/requests/${id}` }, id)))),

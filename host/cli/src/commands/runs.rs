@@ -275,6 +275,9 @@ fn print_one(run: &RunRecord, now: i64, listing: &Listing) {
             format::count(detail.changed_rows, "row")
         ));
     }
+    if detail.sql_warnings > 0 {
+        output::line(&format!("warnings  {} from SQL", detail.sql_warnings));
+    }
     let revision = detail
         .revision
         .map_or(String::new(), |number| format!(", revision {number}"));

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
+use crate::foresight::Moment;
 use crate::rules::Kind;
-use crate::{Column, Dialect, Error, Rows, Statement};
+use crate::{Column, Dialect, Error, Remark, ReplacedLimit, Rows, Statement, Warnings};
 
 /// The limit for the results of this crate's own statements.
 const OWN_RESULT_BYTES: usize = 1 << 20;
@@ -39,6 +40,7 @@ pub(crate) struct Server {
     pub(crate) key_table: String,
     /// The login, quoted as `GRANT` needs it.
     pub(crate) login: String,
+    pub(crate) replaced_limits: Vec<ReplacedLimit>,
 }
 
 /// A connection. If one of its futures is dropped, it can only be closed.
@@ -58,6 +60,21 @@ pub(crate) trait Connection: Send {
 
     /// Lets the database check a statement without running it.
     async fn prepare(&mut self, statement: &Statement, kind: Kind) -> Result<Vec<Column>, Error>;
+
+    /// Fails if this server would refuse a prepared statement at that moment. It changes nothing.
+    async fn foresee(
+        &mut self,
+        _: &Statement,
+        _: Kind,
+        _: Moment,
+    ) -> Result<Option<Remark>, Error> {
+        Ok(None)
+    }
+
+    /// The warnings about a plugin's statements that have arrived since the last call.
+    fn take_warnings(&mut self) -> Warnings {
+        Warnings::default()
+    }
 
     /// Commits, provided that the final write, if any, succeeds.
     async fn commit(&mut self, last: Option<&Statement>) -> Result<(), Error>;

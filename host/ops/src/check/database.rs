@@ -10,6 +10,7 @@ use aedile_log::{
 use aedile_runtime::LeaseStatus;
 use aedile_runtime::compat::{DialectStatus, LeasePolicy, picomq_lease};
 use aedile_runtime::control::SHARED_LEASE;
+use aedile_sql::internal::login_warning;
 use aedile_state::internal::Mode;
 
 use super::{Findings, NodeSettings, health, latency, leader, privileges, schedules};
@@ -55,6 +56,9 @@ pub(super) async fn check(
         }
     };
     findings.ok(TOPIC, format!("{url} is reachable"));
+    if let Some(warning) = Box::pin(login_warning(url.address(), clock)).await {
+        findings.warn(TOPIC, warning, "");
+    }
     if let Some(storage) = &node.storage
         && let Err(error) = Box::pin(check_own_schema(url, storage, clock)).await
     {

@@ -16,6 +16,12 @@ pub(super) async fn check(access: &DatabaseAccess, clock: &SharedClock, findings
         match checked {
             Ok(report) => {
                 findings.ok(TOPIC, format!("{subject}: {} {}", report.dialect.name(), report.version));
+                for limit in report.replaced_limits {
+                    findings.warn(TOPIC, format!("{subject}: {limit}"), "");
+                }
+                if let Some(warning) = report.login_warning {
+                    findings.warn(TOPIC, format!("{subject}: {warning}"), "");
+                }
                 if let Err(error) = report.keys {
                     findings.warn(TOPIC, format!("{subject}: transaction keys cannot be stored or expired: {error}"), "");
                 }

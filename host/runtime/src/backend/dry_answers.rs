@@ -30,6 +30,8 @@ pub(crate) struct Answers {
     pub(crate) outage: Option<String>,
     /// Whether a service has found a mistake, and the plugin has not gone on since.
     pub(crate) ends_in_mistake: bool,
+    /// What the operator should know of its calls before it runs, in their order.
+    pub(crate) remarks: Vec<String>,
     invented: BTreeMap<DataSource, Invented>,
 }
 
@@ -80,6 +82,12 @@ impl Answers {
         invented.subjects.insert(subject);
         if gap.is_notable() && is_news {
             command.detail = format!("{}; {gap}", command.detail);
+        }
+    }
+
+    pub(crate) fn remark(&mut self, text: String) {
+        if !self.remarks.contains(&text) {
+            self.remarks.push(text);
         }
     }
 

@@ -80,6 +80,7 @@ pub(crate) struct TickRecord {
     pub(crate) failed_backup: Option<String>,
     /// The rows that those commits have changed.
     pub(crate) changed_rows: u64,
+    pub(crate) sql_warnings: u64,
     deletions: BTreeMap<&'static str, u64>,
     /// Store reads by call and outcome. Used only for metrics.
     reads: BTreeMap<(&'static str, &'static str), u64>,
@@ -132,6 +133,7 @@ impl TickRecord {
             self.used_key(retention);
         }
         self.changed_rows += more.changed_rows;
+        self.sql_warnings += more.sql_warnings;
         self.left_out += more.left_out;
         self.log_end = more.log_end.or(self.log_end);
         for line in &more.lines {
@@ -197,6 +199,7 @@ impl TickRecord {
             answers: counts(self.answers),
             commands: owned(self.commands, counts),
             changed_rows: self.changed_rows,
+            sql_warnings: self.sql_warnings,
             has_keyless_write: self.has_keyless_write,
             key_retention_ms: (self.key_retention)
                 .map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX)),
@@ -283,6 +286,14 @@ impl TickRecorder {
 
     pub(super) fn wrote_without_key(&self) {
         self.noted().has_keyless_write = true;
+    }
+
+    pub(super) fn add_sql_warnings(&self, count: u64) {
+        self.noted().sql_warnings += count;
+    }
+
+    pub(super) fn sql_warnings(&self) -> u64 {
+        self.noted().sql_warnings
     }
 
     pub(super) fn failed_backup(&self, reason: String) {

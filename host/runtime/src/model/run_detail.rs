@@ -11,6 +11,14 @@ use super::readable_fields;
 use super::reclaimed::Reclaimed;
 use super::trigger::RunTrigger;
 
+#[expect(
+    clippy::trivially_copy_pass_by_ref,
+    reason = "serde passes a reference"
+)]
+fn is_zero(count: &u64) -> bool {
+    *count == 0
+}
+
 /// Details of a run. All fields are optional, and older versions record fewer.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Detail))]
@@ -63,6 +71,9 @@ pub struct RunDetail {
     pub commands: BTreeMap<String, BTreeMap<String, u64>>,
     /// The rows that committed SQL statements have inserted, updated or deleted.
     pub changed_rows: u64,
+    /// The warnings that databases gave about its SQL statements. Absent if there were none.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub sql_warnings: u64,
     /// For how long the keys of its transactions are kept, in milliseconds. Absent if it used none.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]

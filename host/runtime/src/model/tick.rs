@@ -21,6 +21,16 @@ pub(crate) struct TickOutcome {
 }
 
 impl TickOutcome {
+    /// Adds what the plugin cannot know to the summary of a tick that has succeeded.
+    pub(crate) fn with_sql_warnings(mut self, count: u64) -> Self {
+        if count > 0 && matches!(self.outcome, RunOutcome::Done | RunOutcome::More) {
+            let separator = if self.text.is_empty() { "" } else { "; " };
+            let noun = if count == 1 { "warning" } else { "warnings" };
+            self.text += &format!("{separator}the database gave {count} {noun}");
+        }
+        self
+    }
+
     pub(crate) fn waiting(wait: Wait) -> Self {
         Self {
             outcome: RunOutcome::Waiting,

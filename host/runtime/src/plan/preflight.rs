@@ -45,6 +45,8 @@ pub struct Preflight {
     pub plan: Plan,
     /// What it could not exercise.
     pub not_exercised: Vec<NotExercised>,
+    /// What else the operator should know, such as the statements that were not checked.
+    pub remarks: Vec<String>,
     /// What the plugin says.
     pub report: TickReport,
 }
@@ -121,6 +123,7 @@ pub async fn preflight_with(
         let mut run = DryRun::begin(view, options, &services, clock, &reader, store).await?;
         let ticked = run.tick(&loaded).await;
         let report = report_of(&loaded, &ticked);
+        let remarks = run.take_remarks(loaded.name());
         let result = PluginPass {
             loaded,
             ticks: 1,
@@ -132,6 +135,7 @@ pub async fn preflight_with(
             None => Ok(Preflight {
                 plan,
                 not_exercised,
+                remarks,
                 report,
             }),
         }

@@ -262,6 +262,14 @@ impl DryRun {
         })
     }
 
+    /// What the operator should know of a plugin's calls so far.
+    pub(super) fn take_remarks(&self, plugin: &str) -> Vec<String> {
+        let mut remarks = Vec::new();
+        let backend = &self.capabilities.guards.backend;
+        backend.note_answers(plugin, |answers| remarks.append(&mut answers.remarks));
+        remarks
+    }
+
     pub(super) fn end(self, result: &[PluginPass]) -> (Plan, Vec<NotExercised>) {
         let mut gaps = Vec::new();
         let guards = &self.capabilities.guards;

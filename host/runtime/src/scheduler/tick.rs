@@ -193,6 +193,7 @@ impl TickResult {
         self.did_work()
             || self.failed > 0
             || self.noted.has_failure
+            || self.noted.sql_warnings > 0
             || self.end.failure.is_some()
             || self.end.wait.is_some()
             || !self.asked.is_empty()

@@ -101,10 +101,14 @@ async fn a_pooler_in_transaction_mode_gets_no_session_state() {
         assert_eq!(second.add_once(key).await, Ok(false));
     }
     assert_eq!(first.value("SHOW lock_timeout").await, "1min".into());
-    first
-        .autocommit("DO $$BEGIN ASSERT current_setting('lock_timeout') = '1min'; END$$")
-        .await
-        .unwrap();
+    // A routine may commit, so it has the role's limits. Other statements have the host's.
+    for statement in [
+        "DO $$BEGIN ASSERT current_setting('lock_timeout') = '0'; END$$",
+        "CREATE TABLE seen AS SELECT current_setting('lock_timeout')",
+    ] {
+        first.autocommit(statement).await.unwrap();
+    }
+    assert_eq!(first.value("TABLE seen").await, "1min".into());
     first.autocommit("VACUUM account").await.unwrap();
     fails(
         first.autocommit("SET lock_timeout = 5").await,
@@ -123,4 +127,58 @@ async fn a_pooler_in_transaction_mode_gets_no_session_state() {
         second.value("SELECT max(balance) FROM account").await,
         Value::Integer(3)
     );
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
+async fn a_routine_that_cannot_commit_starts_once_and_leaves_no_lock_on_a_pooler() {
+    const COMMITS: &str =
+        "DO $$BEGIN PERFORM pg_advisory_lock(nextval('public.starts')); COMMIT; END$$";
+    let cluster = Cluster::start().await.unwrap();
+    let pooler = Pooler::start(&cluster, 1).await.unwrap();
+    let url = pooler.url("postgres");
+    let mut application = Raw::connect(&cluster.url("postgres")).await.unwrap();
+    application
+        .run("CREATE SEQUENCE starts; CREATE SCHEMA app")
+        .await
+        .unwrap();
+    let mut tick = Tick::at(&url);
+    tick.begin().await;
+    fails(tick.execute(COMMITS).await, ErrorKind::Statement);
+    // Outside a transaction, it would have another schema.
+    let mut tick = Tick::at(&format!("{url}&schema=app"));
+    fails(tick.autocommit(COMMITS).await, ErrorKind::Statement);
+    let facts = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' \
+        UNION ALL SELECT last_value FROM starts";
+    assert_eq!(application.integers(facts).await.unwrap(), [0, 2]);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL and Linux"]
+async fn a_silent_connection_has_a_keepalive() {
+    const KEEPALIVE_TIMER: &str = "02:";
+    let app = App::new(Kind::Postgres).await;
+    let mut tick = app.tick();
+    let Value::Integer(port) = tick.value("SELECT inet_client_port()").await else {
+        panic!("the connection does not use TCP");
+    };
+    let server = app.database.address().unwrap().1;
+    let ends = [format!(":{port:04X}"), format!(":{server:04X}")];
+    let has_timer = |line: &str| {
+        let fields: Vec<_> = line.split_whitespace().collect();
+        fields[1].ends_with(&ends[0])
+            && fields[2].ends_with(&ends[1])
+            && fields[5].starts_with(KEEPALIVE_TIMER)
+    };
+    until("the timer", PATIENCE, async || {
+        let sockets =
+            ["tcp", "tcp6"].map(|name| std::fs::read_to_string(format!("/proc/net/{name}")));
+        sockets
+            .iter()
+            .flatten()
+            .flat_map(|table| table.lines())
+            .any(has_timer)
+            .then_some(())
+    })
+    .await;
 }

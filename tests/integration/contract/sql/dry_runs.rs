@@ -1,14 +1,22 @@
 //! A dry run reads, finds mistakes, and executes no write.
 
-use aedile_database::Origin;
+use aedile_database::{Origin, Remark};
 use aedile_tests_support::{for_each_database, for_each_server};
 
 use super::*;
 
-for_each_database!(writes_are_only_prepared, skipped_ddl_causes_no_false_errors);
-for_each_server!(missing_privileges_are_found);
+for_each_database!(
+    writes_are_only_prepared,
+    skipped_ddl_causes_no_false_errors,
+    the_table_of_keys_is_announced
+);
+for_each_server!(
+    missing_privileges_are_found,
+    what_was_not_checked_is_named,
+    what_a_transaction_refuses_is_refused
+);
 
-fn dry(url: &str) -> Tick {
+pub(super) fn dry(url: &str) -> Tick {
     Tick::new(Session::dry(Some(entry(url, |_| {})), clock()))
 }
 
@@ -87,6 +95,55 @@ async fn missing_privileges_are_found(kind: Kind) {
     fails(tick.claim("key").await, ErrorKind::Denied);
 }
 
+async fn the_table_of_keys_is_announced(kind: Kind) {
+    let app = App::new(kind).await;
+    for is_missing in [true, false] {
+        let mut tick = dry(&app.database.url());
+        tick.claim("key").await.unwrap();
+        let remarks = tick.session.take_remarks();
+        assert_eq!(remarks.contains(&Remark::CreatesKeyTable), is_missing);
+        app.tick().add_once("key").await.unwrap();
+    }
+}
+
+async fn what_was_not_checked_is_named(kind: Kind) {
+    const MISSPELT: &str = "DELETE FROM acount";
+    let app = App::new(kind).await;
+    let mut tick = dry(&app.database.url());
+    let tuning = match kind {
+        Kind::Mariadb => "SET lock_wait_timeout = 5",
+        _ => "SET lock_timeout = 5",
+    };
+    tick.autocommit(tuning).await.unwrap();
+    tick.autocommit("TRUNCATE account").await.unwrap();
+    fails(tick.autocommit(MISSPELT).await, ErrorKind::Statement);
+    tick.session.take_remarks();
+    for (statement, expected) in [
+        ("CREATE TABLE totals (n INT)", Some(Remark::OnlyParsed)),
+        (ADD, None),
+        (MISSPELT, Some(Remark::DependsOnSkipped)),
+    ] {
+        tick.autocommit(statement).await.unwrap();
+        assert_eq!(tick.session.take_remarks(), expected.as_slice());
+    }
+}
+
+async fn what_a_transaction_refuses_is_refused(kind: Kind) {
+    let app = App::new(kind).await;
+    let maintenance = match kind {
+        Kind::Mariadb => "TRUNCATE account",
+        _ => "/* nightly */ VACUUM account",
+    };
+    for statement in [maintenance, "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE"] {
+        let mut sqlstates = Vec::new();
+        for mut tick in [dry(&app.database.url()), app.tick()] {
+            tick.claim("key").await.unwrap();
+            sqlstates.push(fails(tick.execute(statement).await, ErrorKind::Statement).sqlstate);
+        }
+        assert_eq!(sqlstates[0], sqlstates[1], "{statement}");
+    }
+}
+
 #[tokio::test]
 #[ignore = "needs MariaDB"]
 async fn queries_use_the_time_zone_that_the_tick_has_set() {
@@ -96,4 +153,39 @@ async fn queries_use_the_time_zone_that_the_tick_has_set() {
     let hour = tick.value("SELECT HOUR(FROM_UNIXTIME(86400))").await;
     assert_eq!(hour, Value::Integer(9));
     fails(tick.query("SELECT n FROM typo").await, ErrorKind::Statement);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_missing_privilege_on_a_sequence_and_a_read_only_login_are_found() {
+    let mut app = App::new(Kind::Postgres).await;
+    app.run(r#"CREATE TABLE "Old" (id serial, n int); CREATE TABLE new (id int GENERATED ALWAYS AS IDENTITY, n int)"#).await;
+    let url = app
+        .database
+        .role(&[r#"INSERT ON "Old", new"#])
+        .await
+        .unwrap();
+    let mut tick = dry(&url);
+    let denied = tick
+        .autocommit(r#"INSERT INTO "Old" (n) VALUES (1), (2)"#)
+        .await;
+    fails(denied, ErrorKind::Denied);
+    for statement in [
+        r#"INSERT INTO "Old" VALUES (1, 1)"#,
+        "INSERT INTO new (n) VALUES (1)",
+    ] {
+        tick.autocommit(statement).await.unwrap();
+    }
+    assert_eq!(tick.session.take_remarks(), []);
+
+    let mut tick = dry(&format!(
+        "{url}?options=-cdefault_transaction_read_only%3Don"
+    ));
+    tick.autocommit("INSERT INTO new (n) VALUES (1)")
+        .await
+        .unwrap();
+    assert!(matches!(
+        tick.session.take_remarks()[..],
+        [Remark::Differs(_)]
+    ));
 }

@@ -206,3 +206,55 @@ async fn a_lost_session_is_not_replaced_in_silence(kind: Kind) {
     );
     assert_eq!(app.balance().await, 0);
 }
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn a_default_keeps_the_tighter_limits_of_mariadb_and_a_check_names_the_others() {
+    const LIMITS: &str = "SELECT CONCAT_WS(' ', @@innodb_lock_wait_timeout, @@lock_wait_timeout, \
+        @@idle_transaction_timeout)";
+    let cluster = aedile_tests_support::databases::Cluster::mariadb()
+        .await
+        .unwrap();
+    let url = cluster.maintenance_url();
+    let tighten = "SET GLOBAL innodb_lock_wait_timeout = 1, GLOBAL idle_transaction_timeout = 8, \
+        GLOBAL max_statement_time = 30";
+    Raw::connect(&url)
+        .await
+        .unwrap()
+        .run(tighten)
+        .await
+        .unwrap();
+    let replaced = async |database: Database| {
+        let limits = database.check(&clock()).await.unwrap().replaced_limits;
+        limits.iter().map(|limit| limit.setting).collect::<Vec<_>>()
+    };
+    let defaults = entry(&url, |options| *options = Options::default());
+    assert_eq!(
+        Tick::on(defaults.clone()).value(LIMITS).await,
+        "1 2 8".into()
+    );
+    assert_eq!(replaced(defaults).await, ["max_statement_time"]);
+    assert_eq!(Tick::at(&url).value(LIMITS).await, "60 60 600".into());
+    assert_eq!(
+        replaced(entry(&url, |_| {})).await,
+        [
+            "innodb_lock_wait_timeout",
+            "max_statement_time",
+            "idle_transaction_timeout"
+        ]
+    );
+}
+
+#[tokio::test]
+async fn the_values_of_a_wide_sqlite_row_share_one_limit() {
+    let app = App::new(Kind::Sqlite).await;
+    let lengths = |count| {
+        format!(
+            "SELECT {}",
+            vec!["length(randomblob(30000000))"; count].join(", ")
+        )
+    };
+    let mut tick = app.tick();
+    fails(tick.query(&lengths(12)).await, ErrorKind::Statement);
+    assert_eq!(tick.value(&lengths(1)).await, Value::Integer(30_000_000));
+}

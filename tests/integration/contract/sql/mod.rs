@@ -10,9 +10,11 @@ mod connections;
 mod dry_runs;
 mod keys;
 mod limits;
+mod maintenance;
 mod transactions;
 mod traps;
 mod values;
+mod warnings;
 
 use std::sync::Arc;
 use std::time::Duration;

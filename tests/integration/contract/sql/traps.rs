@@ -210,3 +210,18 @@ async fn sqlite_binds_numbered_placeholders_by_number() {
         .await;
     assert_eq!(rows.unwrap().rows, [["bab".into()]]);
 }
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn a_time_parameter_cannot_replace_the_count_of_changed_rows() {
+    let app = App::new(Kind::Mariadb).await;
+    let time = [Value::Instant("2027-01-31T00:00:00Z".to_owned())];
+    let mut tick = app.tick();
+    tick.begin().await;
+    tick.execute(ADD).await.unwrap();
+    tick.execute("SET @count = ROW_COUNT()").await.unwrap();
+    let kept = tick.with(Call::Execute, "SELECT @count, ?", &time).await;
+    assert_eq!(kept.unwrap().rows[0][0], Value::Integer(1));
+    let direct = tick.with(Call::Execute, "SELECT ROW_COUNT(), ?", &time);
+    fails(direct.await, ErrorKind::InvalidArgument);
+}

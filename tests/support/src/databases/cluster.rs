@@ -60,6 +60,8 @@ pub struct Cluster {
     /// The connection limit.
     connections: u32,
     durability: Durability,
+    /// The port of its Galera cluster, if it has one.
+    galera: Option<Port>,
     watch: Option<Child>,
 }
 
@@ -178,6 +180,7 @@ impl Cluster {
             port: Port::reserve()?,
             connections,
             durability,
+            galera: None,
             watch: None,
         };
         cluster.restart().await?;
@@ -222,6 +225,7 @@ impl Cluster {
             .arg(&self.program)
             .args(self.arguments())
             .args(self.durability_argument())
+            .args(self.galera.iter().flat_map(galera_arguments))
             // MariaDB stops on SIGTERM, whereas PostgreSQL would wait for its clients.
             .envs((self.kind == Kind::Mariadb).then_some(("STOP", "TERM")))
             .stdin(Stdio::piped())
@@ -305,6 +309,16 @@ impl Cluster {
         Ok(())
     }
 
+    /// Restarts MariaDB as the only node of a Galera cluster.
+    ///
+    /// # Errors
+    /// Galera is not installed, or fails.
+    pub async fn enable_galera(&mut self) -> Result<(), DatabaseError> {
+        self.stop();
+        self.galera = Some(Port::reserve()?);
+        self.restart().await
+    }
+
     /// Restarts PostgreSQL with TLS.
     ///
     /// # Errors
@@ -361,6 +375,18 @@ impl Cluster {
         let directory: &Path = self.directory.path();
         directory.join("server.log")
     }
+}
+
+fn galera_arguments(port: &Port) -> [String; 6] {
+    let address = format!("127.0.0.1:{}", port.number());
+    [
+        "--binlog-format=ROW".to_owned(),
+        "--wsrep-on=ON".to_owned(),
+        "--wsrep-provider=/usr/lib/galera/libgalera_smm.so".to_owned(),
+        "--wsrep-cluster-address=gcomm://".to_owned(),
+        format!("--wsrep-node-address={address}"),
+        format!("--wsrep-provider-options=gmcast.listen_addr=tcp://{address};gcache.size=8M"),
+    ]
 }
 
 impl Drop for Cluster {

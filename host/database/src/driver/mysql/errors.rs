@@ -7,8 +7,17 @@ use crate::{Error, ErrorKind, Rows};
 /// The statement was parsed, but its kind cannot be prepared.
 pub(super) const NOT_PREPARABLE: u32 = 1295;
 
+/// Galera answers this to `XA START`.
+pub(super) const NOT_SUPPORTED: u32 = 1235;
+
 /// The statement is not allowed in an XA transaction.
 const WRONG_XA_STATE: u32 = 1399;
+
+/// Since version 8.0.29, MySQL has this limit.
+pub(super) const NO_TEMPORARY_TABLES: &str = "MySQL refuses temporary tables in the XA transaction \
+    that keeps a job's statements together; use a derived table or WITH, or have an administrator \
+    run: SET PERSIST xa_detach_on_prepare = OFF";
+const TEMPORARY_TABLE_IN_XA: u32 = 4091;
 
 pub(super) fn convert(error: sqlx::Error) -> Error {
     let Some(cause) = error.as_database_error() else {
@@ -23,7 +32,12 @@ pub(super) fn convert(error: sqlx::Error) -> Error {
     let kind = match error.code.unwrap_or_default() {
         _ if ends_session(&error) => ErrorKind::Unavailable,
         WRONG_XA_STATE => {
-            return error.with_note("the statement would commit the transaction; use autocommit");
+            return error
+                .with_note("it would commit the transaction, and so can only run outside one");
+        }
+        // MariaDB has other errors with this number.
+        TEMPORARY_TABLE_IN_XA if error.message.contains("xa_detach_on_prepare") => {
+            return error.with_note(NO_TEMPORARY_TABLES);
         }
         // A changed record or table, a lock timeout, `NOWAIT`, or a deadlock.
         1020 | 1412 | 1615 | 1205 | 3572 | 1213 | 1613 | 1614 => ErrorKind::Conflict,
@@ -50,16 +64,18 @@ pub(super) fn ends_session(error: &Error) -> bool {
     class == Some("08") || matches!(error.code, Some(1927 | 3169 | 4031))
 }
 
-/// `OPTIMIZE`, `ANALYZE`, `CHECK` and `REPAIR TABLE` report errors as rows, without their numbers.
-pub(super) fn check_report(report: &Rows) -> Result<(), Error> {
+/// `OPTIMIZE`, `ANALYZE`, `CHECK` and `REPAIR TABLE` report problems as rows, without their numbers.
+pub(super) fn messages<'a>(report: &'a Rows, level: &'a str) -> impl Iterator<Item = &'a str> {
     let names = report.columns.iter().map(|column| column.name.as_str());
-    if !names.eq(["Table", "Op", "Msg_type", "Msg_text"]) {
-        return Ok(());
-    }
-    let Some(message) = report.rows.iter().find_map(|row| {
-        let is_error = row.get(2)?.as_str()?.eq_ignore_ascii_case("error");
-        row.get(3)?.as_str().filter(|_| is_error)
-    }) else {
+    let is_report = names.eq(["Table", "Op", "Msg_type", "Msg_text"]);
+    report.rows.iter().filter_map(move |row| {
+        let has_level = row.get(2)?.as_str()?.eq_ignore_ascii_case(level);
+        row.get(3)?.as_str().filter(|_| is_report && has_level)
+    })
+}
+
+pub(super) fn check_report(report: &Rows) -> Result<(), Error> {
+    let Some(message) = messages(report, "error").next() else {
         return Ok(());
     };
     let error = Error::of_sqlstate("HY000", message);

@@ -1,31 +1,50 @@
 //! MySQL and MariaDB. A plugin's text is always prepared first, which admits only one statement.
 
 mod errors;
+mod setup;
 mod values;
+mod warnings;
+mod zones;
 
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
+use aedile_sql::internal::MysqlSession;
 use async_trait::async_trait;
 use futures_util::TryStreamExt as _;
 use sqlx::mysql::{MySqlConnectOptions, MySqlConnection, MySqlTypeInfo};
 use sqlx::{
-    AssertSqlSafe, Column as _, ConnectOptions as _, Connection as _, Either, Executor as _,
-    Row as _, SqlSafeStr as _, Statement as _,
+    AssertSqlSafe, ConnectOptions as _, Connection as _, Either, Executor as _, Row as _,
+    SqlSafeStr as _, Statement as _,
 };
 
 use self::errors::convert;
-use super::{Begin, Connection, KEY_TABLE, OWN_RESULT_BYTES, Server};
+use self::setup::{Setup, set_up};
+use super::{Begin, Connection, OWN_RESULT_BYTES, Server};
+use crate::foresight::{self, Moment};
+use crate::lexer::Cursor;
+use crate::limits::Limits;
 use crate::rules::Kind;
-use crate::value::{Collector, sql_date_time};
-use crate::{Column, Dialect, Error, Options, Rows, Statement, Value};
+use crate::value::Collector;
+use crate::{Column, Dialect, Error, Options, Remark, Rows, Statement, Value, Warnings};
 
-/// The arguments of `CONVERT_TZ` for parameters.
-const FROM_UTC: &str = "'+00:00', @@time_zone";
-/// The same for results.
-const TO_UTC: &str = "@@time_zone, '+00:00'";
-/// How many instants one query converts.
-const CONVERSION_BATCH: usize = 500;
+/// Whose statement it is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Author {
+    Host,
+    Plugin,
+}
+
+/// An open transaction.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Transaction {
+    /// The host has chosen its statements.
+    Plain,
+    /// The server refuses whatever would commit it.
+    Xa,
+    /// The server has no XA transactions, so the host refuses whatever might.
+    Screened,
+}
 
 pub(crate) struct Mysql {
     connection: MySqlConnection,
@@ -34,23 +53,17 @@ pub(crate) struct Mysql {
     address: MySqlConnectOptions,
     /// A random name for the session's XA transactions, and for a lock that identifies it.
     token: String,
-    /// sqlx has no constructor for this type.
     decimal: MySqlTypeInfo,
-    /// Statements to send when a transaction starts and ends, if the server needs any in order to
-    /// limit idle ones.
+    /// See [`Setup::idle_limit`].
     idle_limit: (String, String),
-    transaction: Option<Begin>,
+    transaction: Option<Transaction>,
     is_ready: bool,
-}
-
-/// Whole seconds, up to the year that the settings accept.
-fn seconds(time: Duration) -> u128 {
-    time.as_millis().div_ceil(1000).clamp(1, 365 * 24 * 3600)
+    warnings: Warnings,
+    /// Whether the last statement was a plugin's. The next exchange then asks for its warnings.
+    has_unread_warnings: bool,
 }
 
 impl Mysql {
-    /// The session keeps the server's time zone and SQL mode, so that `NOW()` means what it means
-    /// to the application.
     pub(crate) async fn open(
         url: &str,
         options: &Options,
@@ -62,66 +75,27 @@ impl Mysql {
         let mut random = [0; 12];
         clock.random(&mut random);
         let token = format!("'aedile-{}'", hex::encode(random));
-        let facts = "SET NAMES utf8mb4; SELECT 0.0, VERSION(), CURRENT_USER()";
-        let facts = connection.fetch_one(facts).await.map_err(convert)?;
-        let fact = |column: usize| {
-            facts
-                .try_get_unchecked::<String, _>(column)
-                .map_err(convert)
-        };
-        let (version, account) = (fact(1)?, fact(2)?);
-        let (user, host) = account.rsplit_once('@').unwrap_or((&account, "%"));
-        let [lock, idle, statement] = [
-            options.lock_timeout,
-            options.idle_transaction_timeout,
-            statement_limit,
-        ]
-        .map(seconds);
-        let wait = format!(
-            "wait_timeout = {}",
-            seconds(statement_limit.saturating_mul(2)).max(idle)
+        let target = (
+            MysqlSession::of(url),
+            address.get_database().unwrap_or_default(),
         );
-        let (own_limits, idle_limit) = if version.contains("MariaDB") {
-            let limits =
-                format!("max_statement_time = {statement}, idle_transaction_timeout = {idle}");
-            (limits, Default::default())
-        } else {
-            let milliseconds = (statement * 1000).min(u32::MAX.into());
-            let toggle = (
-                format!("SET wait_timeout = {idle}; "),
-                format!("; SET {wait}"),
-            );
-            (format!("max_execution_time = {milliseconds}"), toggle)
-        };
-        let settings = format!(
-            "SET autocommit = 1, completion_type = 0, sql_select_limit = {}, \
-             innodb_lock_wait_timeout = {lock}, lock_wait_timeout = {lock}, \
-             net_write_timeout = {idle}, {wait}, {own_limits}; DO GET_LOCK({token}, 0)",
-            u64::MAX
-        );
-        connection
-            .execute(AssertSqlSafe(settings))
-            .await
-            .map_err(convert)?;
-        let quote = |name| Dialect::Mysql.quote(name);
-        let server = Server {
-            dialect: Dialect::Mysql,
-            version,
-            key_table: format!(
-                "{}.{KEY_TABLE}",
-                quote(address.get_database().unwrap_or_default())
-            ),
-            login: format!("{}@{}", quote(user), quote(host)),
-        };
+        let limits = Limits::new(options, statement_limit);
+        let Setup {
+            server,
+            decimal,
+            idle_limit,
+        } = set_up(&mut connection, target, limits, &token).await?;
         Ok(Self {
             connection,
             server,
             address,
             token,
-            decimal: facts.column(0).type_info().clone(),
+            decimal,
             idle_limit,
             transaction: None,
             is_ready: true,
+            warnings: Warnings::default(),
+            has_unread_warnings: false,
         })
     }
 
@@ -132,22 +106,69 @@ impl Mysql {
         result
     }
 
-    /// Runs statements of the host, up to the first that fails.
-    async fn script(&mut self, text: String) -> Result<(), Error> {
+    /// Runs statements of the host that return no rows, up to the first that fails.
+    async fn script(&mut self, mut text: String) -> Result<(), Error> {
+        if std::mem::take(&mut self.has_unread_warnings) {
+            text = format!("{}; {}; {text}", warnings::SHOW, warnings::CLEAR);
+        }
         self.is_ready = false;
-        let result = self.connection.execute(AssertSqlSafe(text)).await;
-        self.settle(result.map(drop).map_err(convert))
+        let shown = self.connection.fetch_all(AssertSqlSafe(text)).await;
+        let shown = self.settle(shown.map_err(convert))?;
+        warnings::count(&shown, &mut self.warnings);
+        Ok(())
+    }
+
+    async fn read_warnings(&mut self) -> Result<(), Error> {
+        if self.has_unread_warnings {
+            self.script("DO 0".to_owned()).await?;
+        }
+        Ok(())
+    }
+
+    /// Runs a statement, and converts its times.
+    async fn execute(
+        &mut self,
+        statement: &Statement,
+        author: Author,
+        limit: usize,
+    ) -> Result<Rows, Error> {
+        let columns = self.describe(statement).await?;
+        let mut parameters = statement.parameters.clone();
+        self.convert_parameters(&mut parameters).await?;
+        let parameters = columns.is_some().then_some(parameters.as_slice());
+        let mut rows = self.fetch(&statement.text, parameters, limit).await?;
+        self.has_unread_warnings = author == Author::Plugin;
+        self.convert_result(&mut rows).await?;
+        if rows.rows.is_empty() {
+            rows.columns = columns.unwrap_or_default();
+        }
+        Ok(rows)
+    }
+
+    /// Undoes what a statement other than a query or a write may have done to the session.
+    async fn tidy(&mut self, statement: &Statement) -> Result<(), Error> {
+        let mut sql = Cursor::new(&statement.text, Dialect::Mysql);
+        // A commit would end the effect of `SET TRANSACTION`.
+        if self.transaction.is_none() && !sql.accept("SET TRANSACTION") {
+            // Neither a setting nor a procedure may leave a transaction open.
+            self.script("SET autocommit = 1; COMMIT".to_owned()).await?;
+        }
+        // A prepared statement would ignore a later `USE`.
+        self.is_ready = false;
+        let cleared = self.connection.clear_cached_statements().await;
+        self.settle(cleared.map_err(convert))
     }
 
     /// The statement's columns, or `None` if it is valid but must be sent as text.
     async fn describe(&mut self, statement: &Statement) -> Result<Option<Vec<Column>>, Error> {
+        zones::check_parameters(statement)?;
         self.is_ready = false;
         let text = AssertSqlSafe(statement.text.as_str()).into_sql_str();
         let prepared = self.connection.prepare(text).await.map_err(convert);
         let given = statement.parameters.len();
         let prepared = match self.settle(prepared) {
             Err(error) if error.code == Some(errors::NOT_PREPARABLE) && given == 0 => {
-                return Ok(None);
+                return self.script(warnings::CLEAR.to_owned()).await.map(|()| None);
             }
             prepared => prepared?,
         };
@@ -196,35 +217,6 @@ impl Mysql {
         self.settle(result)
     }
 
-    /// Converts instants on the server, which alone knows the rules of the session's time zone.
-    async fn convert_zone(
-        &mut self,
-        mut instants: Vec<&mut String>,
-        zones: &str,
-    ) -> Result<(), Error> {
-        for batch in instants.chunks_mut(CONVERSION_BATCH) {
-            // The texts are canonical, so they need no escaping.
-            let calls: Vec<_> = (batch.iter())
-                .map(|time| {
-                    format!(
-                        "CAST(CONVERT_TZ('{}', {zones}) AS CHAR) t",
-                        sql_date_time(time)
-                    )
-                })
-                .collect();
-            let query = format!("SELECT {}", calls.join(", "));
-            let converted = self.fetch(&query, None, OWN_RESULT_BYTES).await?;
-            for (column, time) in batch.iter_mut().enumerate() {
-                let text = converted.text(column).unwrap_or_default();
-                let parsed: jiff::civil::DateTime = (text.parse()).map_err(|_| {
-                    Error::of_sqlstate("22008", "a time is out of the server's range")
-                })?;
-                **time = format!("{parsed}Z");
-            }
-        }
-        Ok(())
-    }
-
     /// Kills the session. Its lock identifies it: behind a load balancer or after a restart, its id
     /// could be another client's.
     async fn kill(&self) -> Result<(), sqlx::Error> {
@@ -238,12 +230,20 @@ impl Mysql {
     }
 }
 
-fn instants<'a>(values: impl IntoIterator<Item = &'a mut Value>) -> Vec<&'a mut String> {
-    let instants = values.into_iter().filter_map(|value| match value {
-        Value::Instant(text) => Some(text),
-        _ => None,
-    });
-    instants.collect()
+/// Refuses a statement that might commit a transaction which is not an XA transaction.
+fn screen(statement: &Statement, kind: Kind) -> Result<(), Error> {
+    let text = &statement.text;
+    if matches!(kind, Kind::Read | Kind::Write)
+        || foresight::only_tunes(text, Dialect::Mysql)
+        || foresight::is_about_temporary_table(text)
+    {
+        return Ok(());
+    }
+    Err(Error::unsupported(
+        "this server, like Galera, has no XA transactions, so nothing would keep this statement \
+         from committing part of the transaction; write it as INSERT, UPDATE or DELETE, or move \
+         it into a stored function",
+    ))
 }
 
 #[async_trait]
@@ -257,15 +257,24 @@ impl Connection for Mysql {
     }
 
     async fn begin(&mut self, purpose: Begin) -> Result<(), Error> {
-        let before = &self.idle_limit.0;
-        self.script(match purpose {
-            Begin::ReadOnly => format!("{before}START TRANSACTION READ ONLY"),
-            Begin::Single => format!("{before}START TRANSACTION"),
+        let before = self.idle_limit.0.clone();
+        let (start, transaction) = match purpose {
+            Begin::ReadOnly => ("START TRANSACTION READ ONLY", Transaction::Plain),
+            Begin::Single => ("START TRANSACTION", Transaction::Plain),
             // In any other transaction, DDL or a procedure could commit.
-            Begin::Guarded => format!("{before}XA START {}", self.token),
-        })
-        .await?;
-        self.transaction = Some(purpose);
+            Begin::Guarded => match self
+                .script(format!("{before}XA START {}", self.token))
+                .await
+            {
+                Err(error) if error.code == Some(errors::NOT_SUPPORTED) => {
+                    ("START TRANSACTION", Transaction::Screened)
+                }
+                started => return started.map(|()| self.transaction = Some(Transaction::Xa)),
+            },
+        };
+        self.script(format!("{before}{start}; {}", warnings::CLEAR))
+            .await?;
+        self.transaction = Some(transaction);
         Ok(())
     }
 
@@ -275,48 +284,73 @@ impl Connection for Mysql {
         kind: Kind,
         limit: usize,
     ) -> Result<Rows, Error> {
-        let columns = self.describe(statement).await?;
-        let mut parameters = statement.parameters.clone();
-        self.convert_zone(instants(&mut parameters), FROM_UTC)
-            .await?;
-        let parameters = columns.is_some().then_some(parameters.as_slice());
-        let mut rows = self.fetch(&statement.text, parameters, limit).await?;
-        let times = instants(rows.rows.iter_mut().flatten());
-        self.convert_zone(times, TO_UTC).await?;
-        if rows.rows.is_empty() {
-            rows.columns = columns.unwrap_or_default();
+        if self.transaction == Some(Transaction::Screened) {
+            screen(statement, kind)?;
         }
+        // Asking for the warnings would replace what `ROW_COUNT()` returns.
+        self.has_unread_warnings =
+            self.has_unread_warnings && !foresight::reads_diagnostics(&statement.text);
+        self.read_warnings().await?;
+        let mut rows = self.execute(statement, Author::Plugin, limit).await?;
         match kind {
             Kind::Read => {}
             // MariaDB gives no count with `RETURNING`.
             Kind::Write => rows.changed = rows.changed.max(rows.rows.len() as u64),
             _ => {
                 errors::check_report(&rows)?;
-                // A prepared statement would ignore a later `USE`.
-                self.is_ready = false;
-                let cleared = self.connection.clear_cached_statements().await;
-                self.settle(cleared.map_err(convert))?;
-                if self.transaction.is_none() {
-                    // Neither a setting nor a procedure may leave a transaction open.
-                    self.script("SET autocommit = 1; COMMIT".to_owned()).await?;
-                }
+                warnings::count_report(&rows, &mut self.warnings);
+                self.tidy(statement).await?;
             }
         }
         Ok(rows)
+    }
+
+    async fn run_own(&mut self, statement: &Statement, _: Kind) -> Result<Rows, Error> {
+        self.read_warnings().await?;
+        self.execute(statement, Author::Host, OWN_RESULT_BYTES)
+            .await
     }
 
     async fn prepare(&mut self, statement: &Statement, _: Kind) -> Result<Vec<Column>, Error> {
         Ok(self.describe(statement).await?.unwrap_or_default())
     }
 
+    async fn foresee(
+        &mut self,
+        statement: &Statement,
+        kind: Kind,
+        moment: Moment,
+    ) -> Result<Option<Remark>, Error> {
+        if moment == Moment::Alone || matches!(kind, Kind::Read | Kind::Write) {
+            return Ok(None);
+        }
+        self.begin(Begin::Guarded).await?;
+        let transaction = self.transaction;
+        self.rollback().await;
+        if transaction == Some(Transaction::Screened) {
+            screen(statement, kind)?;
+        } else if foresight::is_about_temporary_table(&statement.text) {
+            let detaches = "SHOW VARIABLES LIKE 'xa_detach_on_prepare'";
+            if self.fetch(detaches, None, OWN_RESULT_BYTES).await?.text(1) == Some("ON") {
+                return Err(Error::unsupported(errors::NO_TEMPORARY_TABLES));
+            }
+        }
+        Ok(None)
+    }
+
+    fn take_warnings(&mut self) -> Warnings {
+        std::mem::take(&mut self.warnings)
+    }
+
     async fn commit(&mut self, last: Option<&Statement>) -> Result<(), Error> {
         if let Some(last) = last {
+            self.read_warnings().await?;
             self.fetch(&last.text, Some(&last.parameters), OWN_RESULT_BYTES)
                 .await?;
         }
         let (token, after) = (&self.token, &self.idle_limit.1);
         let commit = match self.transaction.take() {
-            Some(Begin::Guarded) => format!("XA END {token}; XA COMMIT {token} ONE PHASE{after}"),
+            Some(Transaction::Xa) => format!("XA END {token}; XA COMMIT {token} ONE PHASE{after}"),
             _ => format!("COMMIT{after}"),
         };
         let committed = self.script(commit).await;
@@ -327,14 +361,15 @@ impl Connection for Mysql {
 
     async fn rollback(&mut self) {
         let rollback = match self.transaction.take() {
-            Some(Begin::Guarded) if self.is_ready => {
+            Some(Transaction::Xa) if self.is_ready => {
                 // This fails after a deadlock, which has already ended the transaction.
                 let _ = self.script(format!("XA END {}", self.token)).await;
                 format!("XA ROLLBACK {}", self.token)
             }
             _ => "ROLLBACK".to_owned(),
         };
-        self.is_ready = self.is_ready && self.script(rollback + &self.idle_limit.1).await.is_ok();
+        let rollback = format!("{rollback}{}; {}", self.idle_limit.1, warnings::CLEAR);
+        self.is_ready = self.is_ready && self.script(rollback).await.is_ok();
     }
 
     async fn close(mut self: Box<Self>) {

@@ -2,17 +2,18 @@
 
 use std::collections::HashMap;
 
+use aedile_sql::internal::PostgresServer;
 use fallible_iterator::FallibleIterator as _;
 use postgres_protocol::Oid;
 use postgres_protocol::message::backend::Message;
 use postgres_protocol::message::frontend;
-use sqlx::postgres::PgConnectOptions;
 
 use super::connect::{Canceller, connect};
 use super::values;
-use super::wire::{Wire, server_error, skipped_table};
+use super::wire::{Wire, server_error, skipped_table, warning_code};
+use crate::driver::OWN_RESULT_BYTES;
 use crate::value::Collector;
-use crate::{Column, Error, ErrorKind, Rows, Statement, Value};
+use crate::{Column, Error, ErrorKind, Rows, Statement, Value, Warnings};
 
 /// The most statements that a session prepares under a name.
 const MAX_NAMES: usize = 256;
@@ -41,17 +42,19 @@ pub(super) struct Client {
     status: Status,
     prepared: HashMap<(String, Vec<Oid>), String>,
     names_used: usize,
+    pub(super) warnings: Warnings,
 }
 
 impl Client {
-    pub(super) async fn connect(options: &PgConnectOptions) -> Result<Self, Error> {
-        let (wire, canceller) = connect(options).await?;
+    pub(super) async fn connect(server: &PostgresServer) -> Result<Self, Error> {
+        let (wire, canceller) = connect(server).await?;
         Ok(Self {
             wire,
             canceller,
             status: Status::Idle,
             prepared: HashMap::new(),
             names_used: 0,
+            warnings: Warnings::default(),
         })
     }
 
@@ -121,6 +124,12 @@ impl Client {
         Ok(name)
     }
 
+    /// Sends the batch, with one of this crate's own statements at its end.
+    pub(super) async fn ask(&mut self, text: &str, parameters: &[Value]) -> Result<Rows, Error> {
+        self.queue(text, parameters, Reuse::No)?;
+        self.send(OWN_RESULT_BYTES).await
+    }
+
     /// Sends the batch, which stops at its first error. Returns the last statement's result.
     pub(super) async fn send(&mut self, limit: usize) -> Result<Rows, Error> {
         frontend::sync(&mut self.wire.output);
@@ -166,7 +175,12 @@ impl Client {
                     });
                     collector.push(row.collect())?;
                 }
-                Message::NoticeResponse(body) => skipped = skipped.or_else(|| skipped_table(&body)),
+                Message::NoticeResponse(body) => {
+                    if let Some(code) = warning_code(&body) {
+                        self.warnings.add(&code, 1);
+                    }
+                    skipped = skipped.or_else(|| skipped_table(&body));
+                }
                 Message::CommandComplete(body) => match body.tag()? {
                     "VACUUM" | "ANALYZE" | "CLUSTER" => *refusal = skipped.take(),
                     tag => collector.result.changed = changed(tag),

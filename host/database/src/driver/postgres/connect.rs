@@ -1,17 +1,18 @@
-//! Connects and logs in with the options that sqlx has read from the URL and the environment.
+//! Connects and logs in.
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
-use percent_encoding::percent_decode_str;
+use aedile_sql::internal::{PostgresServer, Tls};
 use postgres_protocol::authentication::md5_hash;
 use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
 use postgres_protocol::message::backend::Message;
 use postgres_protocol::message::frontend;
 use rustls::pki_types::ServerName;
-use sqlx::ConnectOptions as _;
-use sqlx::postgres::{PgConnectOptions, PgSslMode};
+use socket2::{SockRef, TcpKeepalive};
+use sqlx::postgres::PgSslMode;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsConnector;
@@ -20,10 +21,15 @@ use super::tls;
 use super::wire::{Wire, server_error};
 use crate::Error;
 
+/// A long statement is silent. Gateways forget such a connection, and a failed server sends nothing.
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_mins(1))
+    .with_interval(Duration::from_secs(10));
+
 /// The way to the very server that has the session.
 enum Route {
     Unix(PathBuf),
-    Tcp(SocketAddr, String, tls::Settings),
+    Tcp(SocketAddr, String, Tls),
 }
 
 /// What is needed to cancel a session's statement.
@@ -48,40 +54,26 @@ impl Canceller {
     }
 }
 
-pub(super) async fn connect(options: &PgConnectOptions) -> Result<(Wire, Canceller), Error> {
-    // Some options have no getter. The conversion panics on names that a URL cannot hold.
-    let url = options.clone().username("user").host("host").to_url_lossy();
-    let parameter = |name: &str| {
-        let found = url.query_pairs().find(|(key, _)| key == name);
-        found.map(|(_, value)| value.into_owned())
-    };
-    let (host, port) = (
-        options.get_host().trim_matches(['[', ']']),
-        options.get_port(),
-    );
-    let socket = options.get_socket().map(PathBuf::as_path);
-    let (mut wire, route) = match socket.or(host.starts_with('/').then_some(Path::new(host))) {
+pub(super) async fn connect(server: &PostgresServer) -> Result<(Wire, Canceller), Error> {
+    let (host, port) = (server.host.trim_matches(['[', ']']), server.port);
+    let (mut wire, route) = match server.socket() {
         Some(directory) => {
             let path = directory.join(format!(".s.PGSQL.{port}"));
             let socket = UnixStream::connect(&path).await?;
             (Wire::new(Box::new(socket)), Route::Unix(path))
         }
         None => {
-            let tls = tls::Settings {
-                mode: options.get_ssl_mode(),
-                root: parameter("sslrootcert"),
-                certificate: parameter("sslcert"),
-                key: parameter("sslkey"),
+            let socket = match server.address {
+                Some(address) => TcpStream::connect((address, port)).await?,
+                None => TcpStream::connect((host, port)).await?,
             };
-            let address = parameter("hostaddr");
-            let socket = TcpStream::connect((address.as_deref().unwrap_or(host), port)).await?;
+            SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE)?;
             let peer = socket.peer_addr()?;
-            let wire = negotiate(socket, host, &tls).await?;
-            (wire, Route::Tcp(peer, host.to_owned(), tls))
+            let wire = negotiate(socket, host, &server.tls).await?;
+            (wire, Route::Tcp(peer, host.to_owned(), server.tls.clone()))
         }
     };
-    let password: Vec<u8> = percent_decode_str(url.password().unwrap_or_default()).collect();
-    let (process_id, secret) = log_in(&mut wire, options, &password).await?;
+    let (process_id, secret) = log_in(&mut wire, server).await?;
     Ok((
         wire,
         Canceller {
@@ -92,7 +84,7 @@ pub(super) async fn connect(options: &PgConnectOptions) -> Result<(Wire, Cancell
     ))
 }
 
-async fn negotiate(mut socket: TcpStream, host: &str, tls: &tls::Settings) -> Result<Wire, Error> {
+async fn negotiate(mut socket: TcpStream, host: &str, tls: &Tls) -> Result<Wire, Error> {
     socket.set_nodelay(true)?;
     if matches!(tls.mode, PgSslMode::Disable | PgSslMode::Allow) {
         return Ok(Wire::new(Box::new(socket)));
@@ -106,7 +98,7 @@ async fn negotiate(mut socket: TcpStream, host: &str, tls: &tls::Settings) -> Re
         _ => return Err(Error::connection("the server does not support TLS")),
     }
     let tls = tls.clone();
-    let config = tokio::task::spawn_blocking(move || tls.load()).await;
+    let config = tokio::task::spawn_blocking(move || tls::load(&tls)).await;
     let config = config
         .map_err(Error::connection)?
         .map_err(Error::connection)?;
@@ -118,23 +110,17 @@ async fn negotiate(mut socket: TcpStream, host: &str, tls: &tls::Settings) -> Re
 }
 
 /// Returns the key for cancelling.
-async fn log_in(
-    wire: &mut Wire,
-    options: &PgConnectOptions,
-    password: &[u8],
-) -> Result<(i32, i32), Error> {
-    let user = options.get_username();
+async fn log_in(wire: &mut Wire, server: &PostgresServer) -> Result<(i32, i32), Error> {
+    let (user, options) = (&*server.user, server.options());
+    let password = server.password.as_deref().unwrap_or_default().as_bytes();
+    let application = server.application_name.as_deref().unwrap_or("aedile-job");
     // PgBouncer accepts these, and sets them on each server connection that it assigns.
     let parameters = [
         ("user", Some(user)),
-        ("database", options.get_database()),
-        (
-            "application_name",
-            options.get_application_name().or(Some("aedile-job")),
-        ),
+        ("database", server.database.as_deref()),
+        ("application_name", Some(application)),
         ("client_encoding", Some("UTF8")),
-        ("DateStyle", Some("ISO")),
-        ("options", options.get_options()),
+        ("options", options.as_deref()),
     ];
     let parameters = parameters
         .into_iter()

@@ -1,77 +1,58 @@
 //! PostgreSQL, through `postgres-protocol`. The complete drivers return only binary values, which
 //! would make the list of types a closed one, and they buffer a row of any size.
 
+mod autocommit;
 mod client;
 mod connect;
+mod leftovers;
+mod preview;
+mod setup;
 mod tls;
 mod values;
 mod wire;
 
 use std::time::Duration;
 
-use aedile_sql::{Literal, Syntax};
+use aedile_sql::internal::PostgresServer;
 use async_trait::async_trait;
-use sqlx::postgres::PgConnectOptions;
 
 use self::client::{Client, Reuse, Status};
-use super::{Begin, Connection, KEY_TABLE, OWN_RESULT_BYTES, Server};
+use self::setup::{LockTimeouts, Setup, Tenure, set_up};
+use super::{Begin, Connection, OWN_RESULT_BYTES, Server};
+use crate::foresight::Moment;
+use crate::lexer::Cursor;
 use crate::rules::Kind;
-use crate::{Column, Dialect, Error, Options, PoolMode, Rows, Statement, Value};
+use crate::{Column, Dialect, Error, Options, Remark, Rows, Statement, Warnings};
 
-/// How long the server connection is this client's.
-enum Tenure {
-    Session,
-    /// A pooler passes it on afterwards, so each transaction starts with these `SET LOCAL`s.
-    Transaction(Vec<String>),
-}
+/// The SQLSTATE of a routine that commits inside a transaction.
+const ROUTINE_COMMITS: &str = "2D000";
 
 pub(crate) struct Postgres {
     client: Client,
     server: Server,
     tenure: Tenure,
+    /// `None` once the plugin may have set its own.
+    lock_timeouts: Option<LockTimeouts>,
 }
 
 impl Postgres {
     pub(crate) async fn open(
-        host: &PgConnectOptions,
+        host: &PostgresServer,
         search_path: Option<&str>,
         options: &Options,
         statement_limit: Duration,
     ) -> Result<Self, Error> {
         let mut client = Client::connect(host).await?;
-        let facts = describe(&mut client, search_path).await?;
-        let fact = |column| facts.text(column).unwrap_or_default();
-        let mut settings = limits(&mut client, options, statement_limit).await?;
-        // `SET` would take a quoted list for a single name.
-        let path = search_path.map(|path| Syntax::Postgres.encode(Literal::Text(path)));
-        let is_direct = fact(0) == client.process_id().to_string();
-        let is_local = !is_direct && options.pool_mode == PoolMode::Transaction;
-        let set = if is_local { "SET LOCAL " } else { "SET " };
-        settings
-            .iter_mut()
-            .for_each(|setting| setting.insert_str(0, set));
-        settings.extend(
-            path.map(|path| format!("SELECT set_config('search_path', {path}, {is_local})")),
-        );
-        let tenure = if is_local {
-            Tenure::Transaction(settings)
-        } else {
-            for setting in &settings {
-                client.queue(setting, &[], Reuse::No)?;
-            }
-            client.send(OWN_RESULT_BYTES).await?;
-            Tenure::Session
-        };
-        let server = Server {
-            dialect: Dialect::Postgres,
-            version: fact(1).to_owned(),
-            login: fact(2).to_owned(),
-            key_table: format!("{}.{KEY_TABLE}", fact(3)),
-        };
+        let Setup {
+            server,
+            tenure,
+            lock_timeouts,
+        } = set_up(&mut client, search_path, options, statement_limit).await?;
         Ok(Self {
             client,
             server,
             tenure,
+            lock_timeouts: Some(lock_timeouts),
         })
     }
 
@@ -86,7 +67,7 @@ impl Postgres {
 
     fn check_tenure(&self, kind: Kind) -> Result<(), Error> {
         match (&self.tenure, kind) {
-            (Tenure::Transaction(_), Kind::Session) => Err(Error::invalid(
+            (Tenure::Transaction(..), Kind::Session) => Err(Error::unsupported(
                 "this statement needs a session, but a pooler may pass the connection to other \
                  clients; use SET LOCAL in a transaction, connect directly, or set \
                  pool-mode = \"session\" if that is the pooler's mode",
@@ -95,72 +76,31 @@ impl Postgres {
         }
     }
 
-    /// Behind a pooler, limits exist only in a transaction. `None` if the statement refuses one.
-    async fn run_with_limits(
+    /// Sends a statement as it is.
+    async fn send(
         &mut self,
         statement: &Statement,
+        kind: Kind,
         limit: usize,
-    ) -> Result<Option<Rows>, Error> {
-        self.begin(Begin::Single).await?;
-        self.queue(statement, Kind::Other)?;
-        match self.client.send(limit).await {
-            Ok(rows) => self.commit(None).await.map(|()| Some(rows)),
-            Err(error) => {
-                self.rollback().await;
-                let refuses = error.has_sqlstate("25001") || error.has_sqlstate("2D000");
-                if refuses { Ok(None) } else { Err(error) }
+    ) -> Result<Rows, Error> {
+        self.queue(statement, kind)?;
+        let result = self.client.send(limit).await;
+        if !matches!(kind, Kind::Read | Kind::Write) {
+            // It may have changed what the prepared statements return.
+            self.client.discard();
+        }
+        match (result, &self.tenure) {
+            (Err(error), Tenure::Transaction(..)) if error.has_sqlstate(ROUTINE_COMMITS) => {
+                // A routine that commits guards its work with a session's lock, which would stay on
+                // the pooler's connection. That is this client's until the batch ends.
+                self.client.queue("ROLLBACK", &[], Reuse::No)?;
+                let unlock = "SELECT pg_advisory_unlock_all()";
+                self.client.ask(unlock, &[]).await?;
+                Err(error)
             }
+            (result, _) => result,
         }
     }
-}
-
-/// The server's process id and version, the login, and the schema for the table of keys.
-async fn describe(client: &mut Client, search_path: Option<&str>) -> Result<Rows, Error> {
-    const FACTS: &str = "SELECT pg_backend_pid()::text, current_setting('server_version'), \
-        quote_ident(current_user), quote_ident(coalesce((SELECT nspname FROM pg_namespace n \
-        JOIN pg_class c ON relnamespace = n.oid WHERE c.oid = to_regclass($1)), \
-        current_schema(), 'public'))";
-    if let Some(path) = search_path {
-        client.queue(
-            "SELECT set_config('search_path', $1, true)",
-            &[path.into()],
-            Reuse::No,
-        )?;
-    }
-    client.queue(FACTS, &[KEY_TABLE.into()], Reuse::No)?;
-    client.send(OWN_RESULT_BYTES).await
-}
-
-/// The assignments that limit a session and fix its output formats.
-async fn limits(
-    client: &mut Client,
-    options: &Options,
-    statement: Duration,
-) -> Result<Vec<String>, Error> {
-    let milliseconds = |time: Duration| time.as_millis().clamp(1, i32::MAX as u128).to_string();
-    let idle = milliseconds(options.idle_transaction_timeout);
-    let mut limits = vec![
-        format!("statement_timeout = {}", milliseconds(statement)),
-        format!("lock_timeout = {}", milliseconds(options.lock_timeout)),
-        format!("idle_in_transaction_session_timeout = {idle}"),
-        "bytea_output = hex".to_owned(),
-        "extra_float_digits = 3".to_owned(),
-    ];
-    // These stop the statement of a client that has died or no longer reads. They depend on the
-    // server's version and operating system.
-    for (name, value) in [
-        ("client_connection_check_interval", "250"),
-        ("tcp_user_timeout", &idle),
-    ] {
-        let probe = "SELECT set_config($1, $2, true) WHERE current_setting($1, true) IS NOT NULL";
-        client.queue(probe, &[name, value].map(Value::from), Reuse::No)?;
-        match client.send(OWN_RESULT_BYTES).await {
-            Ok(accepted) if !accepted.rows.is_empty() => limits.push(format!("{name} = {value}")),
-            Err(error) if error.kind.is_temporary() => return Err(error),
-            _ => {}
-        }
-    }
-    Ok(limits)
 }
 
 #[async_trait]
@@ -179,7 +119,7 @@ impl Connection for Postgres {
             Begin::Single | Begin::Guarded => "BEGIN",
         };
         self.client.queue(begin, &[], Reuse::No)?;
-        if let Tenure::Transaction(settings) = &self.tenure {
+        if let Tenure::Transaction(settings, _) = &self.tenure {
             for setting in settings {
                 self.client.queue(setting, &[], Reuse::No)?;
             }
@@ -195,25 +135,22 @@ impl Connection for Postgres {
     ) -> Result<Rows, Error> {
         self.check_tenure(kind)?;
         let is_alone = self.client.status() == Status::Idle && !self.client.has_queued();
-        if is_alone
-            && matches!(self.tenure, Tenure::Transaction(_))
-            && let Some(rows) = self.run_with_limits(statement, limit).await?
-        {
-            return Ok(rows);
+        let sets_session = kind == Kind::Session || statement.text.contains("set_config");
+        if sets_session && statement.text.to_ascii_lowercase().contains("lock_timeout") {
+            self.lock_timeouts = None;
         }
-        self.queue(statement, kind)?;
-        let rows = self.client.send(limit).await?;
-        if !matches!(kind, Kind::Read | Kind::Write) {
-            // It may have changed what the prepared statements return.
-            self.client.discard();
+        if is_alone {
+            Box::pin(self.run_alone(statement, kind, limit)).await
+        } else {
+            self.send(statement, kind, limit).await
         }
-        Ok(rows)
     }
 
     async fn prepare(&mut self, statement: &Statement, kind: Kind) -> Result<Vec<Column>, Error> {
         self.check_tenure(kind)?;
         self.begin(Begin::ReadOnly).await?;
-        if kind == Kind::Write {
+        let mut sql = Cursor::new(&statement.text, Dialect::Postgres);
+        if kind == Kind::Write || sql.accept_any(&["SELECT", "WITH"]) {
             // Unlike preparing, this also checks the privileges.
             let explain = format!("EXPLAIN (COSTS OFF) {}", statement.text);
             self.client
@@ -225,12 +162,26 @@ impl Connection for Postgres {
         Ok(described?.columns)
     }
 
+    async fn foresee(
+        &mut self,
+        statement: &Statement,
+        kind: Kind,
+        moment: Moment,
+    ) -> Result<Option<Remark>, Error> {
+        self.check_beyond_preparing(statement, moment).await?;
+        let difference = self.difference(&statement.text, kind, moment).await?;
+        Ok(difference.map(Remark::Differs))
+    }
+
+    fn take_warnings(&mut self) -> Warnings {
+        std::mem::take(&mut self.client.warnings)
+    }
+
     async fn commit(&mut self, last: Option<&Statement>) -> Result<(), Error> {
         if let Some(last) = last {
             self.queue(last, Kind::Write)?;
         }
-        self.client.queue("COMMIT", &[], Reuse::No)?;
-        self.client.send(OWN_RESULT_BYTES).await.map(drop)
+        self.client.ask("COMMIT", &[]).await.map(drop)
     }
 
     async fn rollback(&mut self) {

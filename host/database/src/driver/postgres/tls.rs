@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use aedile_sql::internal::{Pem, Tls};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{self, WebPkiSupportedAlgorithms};
@@ -12,60 +13,52 @@ use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme
 use sqlx::error::BoxDynError;
 use sqlx::postgres::PgSslMode;
 
-/// Each certificate or key is PEM text, or `file: PATH` as sqlx prints it.
-#[derive(Clone)]
-pub(super) struct Settings {
-    pub(super) mode: PgSslMode,
-    pub(super) root: Option<String>,
-    pub(super) certificate: Option<String>,
-    pub(super) key: Option<String>,
-}
-
-impl Settings {
-    /// Reads the files, and so blocks.
-    pub(super) fn load(&self) -> Result<ClientConfig, BoxDynError> {
-        let provider = Arc::new(crypto::ring::default_provider());
-        let verifier = Verifier {
-            check: match self.mode {
-                PgSslMode::VerifyFull => Check::ChainAndName(self.roots()?),
-                PgSslMode::VerifyCa => Check::Chain(self.roots()?),
-                _ => Check::Nothing,
-            },
-            algorithms: provider.signature_verification_algorithms,
-        };
-        let builder = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()?
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(verifier));
-        match (&self.certificate, &self.key) {
-            (None, None) => Ok(builder.with_no_client_auth()),
-            (Some(chain), Some(key)) => {
-                let key = PrivateKeyDer::from_pem_slice(&read(key)?)
-                    .map_err(|_| "sslkey is not a private key in PEM format")?;
-                Ok(builder.with_client_auth_cert(certificates(chain)?, key)?)
-            }
-            _ => Err("set both sslcert and sslkey, or neither".into()),
+/// Reads the files, and so blocks.
+pub(super) fn load(tls: &Tls) -> Result<ClientConfig, BoxDynError> {
+    let provider = Arc::new(crypto::ring::default_provider());
+    let verifier = Verifier {
+        check: match tls.mode {
+            PgSslMode::VerifyFull => Check::ChainAndName(roots(tls)?),
+            PgSslMode::VerifyCa => Check::Chain(roots(tls)?),
+            _ => Check::Nothing,
+        },
+        algorithms: provider.signature_verification_algorithms,
+    };
+    let builder = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier));
+    match (&tls.certificate, &tls.key) {
+        (None, None) => Ok(builder.with_no_client_auth()),
+        (Some(chain), Some(key)) => {
+            let key = PrivateKeyDer::from_pem_slice(&read(key)?)
+                .map_err(|_| "sslkey is not a private key in PEM format")?;
+            Ok(builder.with_client_auth_cert(certificates(chain)?, key)?)
         }
+        _ => Err("set both sslcert and sslkey, or neither".into()),
     }
+}
 
-    fn roots(&self) -> Result<RootCertStore, BoxDynError> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        for certificate in certificates(self.root.as_deref().unwrap_or_default())? {
-            roots.add(certificate)?;
+fn roots(tls: &Tls) -> Result<RootCertStore, BoxDynError> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    let named = tls.root.as_ref().map(certificates).transpose()?;
+    for certificate in named.unwrap_or_default() {
+        roots.add(certificate)?;
+    }
+    Ok(roots)
+}
+
+fn read(source: &Pem) -> Result<Vec<u8>, String> {
+    match source {
+        Pem::File(path) => {
+            std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
         }
-        Ok(roots)
+        Pem::Text(text) => Ok(text.clone().into_bytes()),
     }
 }
 
-fn read(source: &str) -> Result<Vec<u8>, String> {
-    match source.strip_prefix("file: ") {
-        Some(path) => std::fs::read(path).map_err(|error| format!("cannot read {path}: {error}")),
-        None => Ok(source.into()),
-    }
-}
-
-fn certificates(source: &str) -> Result<Vec<CertificateDer<'static>>, BoxDynError> {
+fn certificates(source: &Pem) -> Result<Vec<CertificateDer<'static>>, BoxDynError> {
     Ok(CertificateDer::pem_slice_iter(&read(source)?).collect::<Result<_, _>>()?)
 }
 

@@ -87,6 +87,12 @@ pub(super) fn server_error(body: &ErrorResponseBody) -> Error {
     }
 }
 
+/// The SQLSTATE of a notice that is a warning.
+pub(super) fn warning_code(notice: &NoticeResponseBody) -> Option<String> {
+    let severity = field(notice.fields(), b'V')?;
+    field(notice.fields(), b'C').filter(|_| severity == "WARNING")
+}
+
 /// `VACUUM`, `ANALYZE` and `CLUSTER` only warn of a table that the login may not maintain. That is
 /// normal for the shared catalogs, when a database's owner maintains all of it.
 pub(super) fn skipped_table(notice: &NoticeResponseBody) -> Option<Error> {

@@ -6,12 +6,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use rusqlite::OpenFlags;
 use rusqlite::config::DbConfig;
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 use rusqlite::limits::Limit;
+use rusqlite::{OpenFlags, ffi};
 
 use super::authorizer::{Access, allows};
+use super::memory::{self, MAX_VALUE_BYTES};
 use super::times::{self, ReadColumn};
 use super::values::{self, convert};
 use crate::error::READ_ONLY;
@@ -19,8 +20,6 @@ use crate::rules::Kind;
 use crate::value::Collector;
 use crate::{Column, Error, ErrorKind, Rows, Statement};
 
-/// The largest value or row that a statement may build in the node's memory.
-const MAX_VALUE_BYTES: i32 = 64 << 20;
 /// rusqlite recurses for each further statement before it refuses them.
 const MAX_SEMICOLONS: usize = 500;
 /// How many instructions SQLite runs between two checks for cancellation.
@@ -45,10 +44,12 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// Opens a file, and never creates it. SQLite would take a relative path for a URI.
 pub(super) fn open_existing(path: &Path, flags: OpenFlags) -> Result<rusqlite::Connection, Error> {
     let path = path.canonicalize().map_err(|error| {
-        Error::new(
-            ErrorKind::Unavailable,
-            format!("cannot open {}: {error}", path.display()),
-        )
+        let message = format!("cannot open {}: {error}", path.display());
+        let error = Error::new(ErrorKind::Unavailable, message);
+        if path.starts_with("~") {
+            return error.with_note("`~` is not expanded in a URL; write the whole path");
+        }
+        error
     })?;
     rusqlite::Connection::open_with_flags(path, flags | OpenFlags::SQLITE_OPEN_NO_MUTEX)
         .map_err(convert)
@@ -196,23 +197,42 @@ impl File {
             return Err(Error::of_sqlstate(READ_ONLY, "this statement writes"));
         }
         let changes_before = self.connection.total_changes();
-        let mut collector = Collector::new(limit);
-        let mut rows = prepared.raw_query();
-        while let Some(row) = rows.next().map_err(convert)? {
-            let fields = (0..row.as_ref().column_count()).map(|index| row.get_ref_unwrap(index));
-            let sizes = fields
-                .clone()
-                .map(|field| field.as_bytes().map_or(0, <[u8]>::len));
-            collector.check_room(sizes.sum())?;
-            collector.push(fields.map(values::decode).collect())?;
-        }
-        drop(rows);
-        // The first step prepares the statement again if the schema has changed.
-        collector.set_columns(values::columns(&prepared))?;
+        let value_limit = memory::value_limit(&statement.text, prepared.column_count());
+        self.limit_values(value_limit)?;
+        let collected = collect(&mut prepared, limit);
+        self.limit_values(MAX_VALUE_BYTES)?;
+        let mut rows = collected.map_err(|error| match error.code {
+            Some(code) if code == ffi::SQLITE_TOOBIG.unsigned_abs() => error.with_note(
+                format_args!("a value or row of this statement may have {value_limit} bytes"),
+            ),
+            _ => error,
+        })?;
         // `changes` is that of the last statement that could change rows.
         if changes_rows && self.connection.total_changes() != changes_before {
-            collector.result.changed = self.connection.changes();
+            rows.changed = self.connection.changes();
         }
-        Ok(collector.result)
+        Ok(rows)
     }
+
+    fn limit_values(&self, bytes: i32) -> Result<(), Error> {
+        let limited = self.connection.set_limit(Limit::SQLITE_LIMIT_LENGTH, bytes);
+        limited.map(drop).map_err(convert)
+    }
+}
+
+fn collect(prepared: &mut rusqlite::Statement<'_>, limit: usize) -> Result<Rows, Error> {
+    let mut collector = Collector::new(limit);
+    let mut rows = prepared.raw_query();
+    while let Some(row) = rows.next().map_err(convert)? {
+        let fields = (0..row.as_ref().column_count()).map(|index| row.get_ref_unwrap(index));
+        let sizes = fields
+            .clone()
+            .map(|field| field.as_bytes().map_or(0, <[u8]>::len));
+        collector.check_room(sizes.sum())?;
+        collector.push(fields.map(values::decode).collect())?;
+    }
+    drop(rows);
+    // The first step prepares the statement again if the schema has changed.
+    collector.set_columns(values::columns(prepared))?;
+    Ok(collector.result)
 }

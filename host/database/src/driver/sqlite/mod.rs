@@ -2,6 +2,7 @@
 
 mod authorizer;
 mod file;
+mod memory;
 mod sleep;
 mod times;
 mod values;
@@ -75,6 +76,7 @@ impl Sqlite {
                 version: rusqlite::version().to_owned(),
                 key_table: format!("main.{KEY_TABLE}"),
                 login: String::new(),
+                replaced_limits: Vec::new(),
             },
             cancelled,
             deferred_begin: None,

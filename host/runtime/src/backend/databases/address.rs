@@ -1,5 +1,7 @@
 //! Reads a database's URL for each connection.
 
+use std::fs::File;
+use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -45,6 +47,9 @@ impl Address {
             (Source::File(path), Some(metadata)) if is_same_file(path, metadata) => {
                 Err("its file holds the cluster's metadata".to_owned())
             }
+            (Source::File(path), _) if is_sqlite_file(path) => {
+                Err("file:PATH names a file that contains the URL; write a SQLite database as sqlite:PATH".to_owned())
+            }
             _ => secret.read(&self.database, parse_url),
         };
         url.map_err(|reason| format!("cannot use the database's `url`: {reason}"))
@@ -67,6 +72,15 @@ impl UrlSource for Address {
 pub(super) fn parse_url(text: &str) -> Result<DatabaseUrl, String> {
     text.parse::<DatabaseUrl>()
         .map_err(|error| error.to_string())
+}
+
+fn is_sqlite_file(path: &Path) -> bool {
+    const HEADER: &[u8; 16] = b"SQLite format 3\0";
+    let mut start = [0; HEADER.len()];
+    // Opening a pipe could block forever.
+    path.is_file()
+        && File::open(path).is_ok_and(|mut file| file.read_exact(&mut start).is_ok())
+        && start == *HEADER
 }
 
 fn is_same_file(one: &Path, other: &Path) -> bool {

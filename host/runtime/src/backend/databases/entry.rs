@@ -99,8 +99,8 @@ impl DatabaseEntry {
                 let count = text.parse().ok().filter(|count| (1..=100).contains(count));
                 options.max_connections = count.ok_or("expected an integer from 1 to 100")?;
             }
-            "lock-timeout" => options.lock_timeout = timeout()?,
-            "idle-transaction-timeout" => options.idle_transaction_timeout = timeout()?,
+            "lock-timeout" => options.set_lock_timeout(timeout()?),
+            "idle-transaction-timeout" => options.set_idle_transaction_timeout(timeout()?),
             "key-retention" => options.key_retention = duration(text, HOUR, CENTURY)?,
             "pool-mode" => {
                 options.pool_mode = match text.to_ascii_lowercase().as_str() {

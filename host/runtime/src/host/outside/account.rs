@@ -86,6 +86,10 @@ impl<B: Backend> Account<B> {
         self.notes.line(backend.clock().unix().0, "warn", text);
     }
 
+    pub(crate) fn add_sql_warnings(&self, count: u64) {
+        self.notes.add_sql_warnings(count);
+    }
+
     /// Runs `close`, which must limit its own time, as a task that both the tick and the term join.
     pub(crate) fn close_on(
         &self,
@@ -114,7 +118,7 @@ impl<B: Backend> Account<B> {
                 reason,
             }),
             (None, Some(wait)) if may_wait && can_follow_wait(end) => TickOutcome::waiting(wait),
-            (None, _) => describe(end),
+            (None, _) => describe(end).with_sql_warnings(self.notes.sql_warnings()),
         }
     }
 }

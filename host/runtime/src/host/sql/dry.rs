@@ -22,6 +22,7 @@ impl Sql {
     pub(super) async fn rehearse<B: Backend>(
         &mut self,
         host: &PluginHost<B>,
+        dry: &Dry,
         request: Checked,
     ) -> Result<DryAnswer<Returned<Self>>, Fatal> {
         let (position, step) = (request.position, Step::of(&request.call));
@@ -54,6 +55,16 @@ impl Sql {
             };
             (result.map(|(response, _)| response), evidence)
         };
+        for remark in self.databases[position].session.take_remarks() {
+            let subject = if remark.concerns_statement() {
+                &detail
+            } else {
+                &name
+            };
+            dry.note_answers(&host.plugin, |answers| {
+                answers.remark(format!("{subject}: {remark}"))
+            });
+        }
         match &result {
             Ok(Response::Session(Reply::Rows(rows))) if mode == Mode::Executes => {
                 detail += &format!(" (rows changed: {})", rows.changed);
@@ -96,6 +107,8 @@ fn judge(error: &SqlError, database: &str) -> Evidence {
     let problem = match error.kind {
         SqlErrorKind::Statement if sqlstate.starts_with(DATA_EXCEPTION) => return Evidence::None,
         SqlErrorKind::Statement | SqlErrorKind::Denied => return Evidence::Mistake,
+        // The host gives a SQLSTATE only if it refuses a statement's text.
+        SqlErrorKind::InvalidArgument if !sqlstate.is_empty() => return Evidence::Mistake,
         SqlErrorKind::Conflict => "is locked by another transaction",
         SqlErrorKind::Timeout => "did not answer in time",
         SqlErrorKind::Unavailable | SqlErrorKind::OutcomeUnknown => "is unavailable",

@@ -71,6 +71,13 @@ impl<B: Backend> Drop for Sessions<B> {
                     open.name
                 ));
             }
+            if let Some(warnings) = open.session.warnings().filter(|found| found.total() > 0) {
+                self.account.add_sql_warnings(warnings.total());
+                self.account.warn(&format!(
+                    "the database `{}` gave warnings: {warnings}",
+                    open.name
+                ));
+            }
             self.account.close_on(&self.runtime, open.session.close());
         }
     }
@@ -236,10 +243,10 @@ impl Service for Sql {
     async fn simulate<B: Backend>(
         &mut self,
         host: &PluginHost<B>,
-        _: &Dry,
+        dry: &Dry,
         request: Checked,
     ) -> Result<DryAnswer<Returned<Self>>, Fatal> {
-        self.rehearse(host, request).await
+        self.rehearse(host, dry, request).await
     }
 
     async fn refuse(&mut self, reason: String) -> SqlError {

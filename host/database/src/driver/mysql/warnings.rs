@@ -1,0 +1,29 @@
+//! Asks for a statement's warnings, because the driver drops their count.
+
+use sqlx::Row as _;
+use sqlx::mysql::MySqlRow;
+
+use crate::{Rows, Warnings};
+
+/// Their number, and as many of them as the server keeps.
+pub(super) const SHOW: &str = "SHOW COUNT(*) WARNINGS; SHOW WARNINGS";
+
+/// MariaDB keeps warnings and errors until a statement uses a table.
+pub(super) const CLEAR: &str = "DO (SELECT 1 FROM (SELECT 1) t)";
+
+/// Counts the result of [`SHOW`].
+pub(super) fn count(shown: &[MySqlRow], warnings: &mut Warnings) {
+    let Some((total, listed)) = shown.split_first() else {
+        return;
+    };
+    let number = |row: &MySqlRow, column| row.try_get_unchecked::<u64, _>(column).unwrap_or(0);
+    for warning in listed {
+        warnings.add(&number(warning, 1).to_string(), 1);
+    }
+    warnings.add_unlisted(number(total, 0).saturating_sub(listed.len() as u64));
+}
+
+/// Counts the warnings that `CHECK TABLE` and similar statements report as rows.
+pub(super) fn count_report(report: &Rows, warnings: &mut Warnings) {
+    warnings.add_unlisted(super::errors::messages(report, "warning").count() as u64);
+}
