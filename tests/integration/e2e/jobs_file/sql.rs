@@ -12,6 +12,7 @@ aedile_tests_support::for_each_database!(
     a_single_pass_runs_each_mode_once,
     a_failed_statement_commits_nothing,
     batches_continue_under_the_next_leader,
+    a_retry_has_the_time_and_the_id_of_its_run,
 );
 
 const JOB: &str = "sql.job";
@@ -179,4 +180,77 @@ async fn a_run_commits_once_although_its_leaders_are_killed_before_and_after_the
         assert_eq!(fixture.ledger.balance().await, 1, "{kind:?}");
         assert_eq!(fixture.ledger.number(ENTRIES).await, 1, "{kind:?}");
     }
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_preview_names_what_it_cannot_promise_and_respects_a_revocation() {
+    let mut fixture = Fixture::new(Kind::Sqlite, Kind::Postgres).await;
+    let tighten = "DO $$BEGIN EXECUTE format('ALTER DATABASE %I SET lock_timeout = 900', \
+        current_database()); END$$";
+    fixture.ledger.0.run(tighten).await.unwrap();
+    let preview = |code, statements: &[&str]| {
+        let file = format!(
+            "[[job]]\nname = '{JOB}'\nconfig = {{ database = 'app', statements = {statements:?} }}"
+        );
+        let report = fixture.project.apply(code, &file, &["--dry-run", GRANT]);
+        report["jobs"][0].clone()
+    };
+    let notes =
+        preview(0, &["CREATE TABLE totals (n int)", "DELETE FROM totals"])["notes"].to_string();
+    for subject in [
+        "lock_timeout",
+        "aedile_transaction_key",
+        "CREATE TABLE totals",
+        "DELETE FROM totals",
+    ] {
+        assert!(notes.contains(subject), "{notes}");
+    }
+    let misspelt = ["SET LOCAL lock_timeout = '9s'", "DELETE FROM acount"];
+    preview(6, &misspelt);
+    preview(6, &[CREDIT, "COMMIT"]);
+
+    // Without the grant, the preflight cannot find the mistake.
+    fixture.deploy("transaction", &[CREDIT]);
+    fixture.project.plugin(&["revoke", JOB, "sql.execute"]);
+    assert_eq!(preview(0, &misspelt)["preflight"], Value::Null);
+    fixture.project.plugin(&["remove", JOB]);
+    let restored = fixture.project.plugin(&["rollback", JOB]);
+    assert_eq!(restored["preflight"], Value::Null, "{restored}");
+    fixture.project.plugin(&["grant", JOB, "sql.execute"]);
+    preview(6, &misspelt);
+}
+
+async fn a_retry_has_the_time_and_the_id_of_its_run(kind: Kind) {
+    let mut fixture = Fixture::new(Kind::Sqlite, kind).await;
+    let (time, values) = match kind {
+        Kind::Postgres => ("TIMESTAMPTZ", "$1, $2"),
+        _ => ("DATETIME(3)", "?, ?"),
+    };
+    let tables = format!(
+        "CREATE TABLE seen (at {time}, run VARCHAR(64)); CREATE TABLE busy (n INT PRIMARY KEY); INSERT INTO busy VALUES (1)"
+    );
+    fixture.ledger.0.run(&tables).await.unwrap();
+    let file = format!(
+        "[[job]]\nname = '{JOB}'\nschedule.on-demand = true\n\
+         config = {{ database = 'app', mode = 'autocommit', statements = [{{ sql = \
+         'INSERT INTO seen VALUES ({values})', with = ['scheduled-time', 'run-id'] }}, \
+         'INSERT INTO busy VALUES (1)'] }}"
+    );
+    let (project, raw) = (&fixture.project, &mut fixture.ledger.0);
+    project.apply(0, &file, &["--yes", GRANT]);
+    let _leader = project.site.leader("a").await;
+    project.outcome(6, &project.request(JOB));
+    let id = &*raw.texts("SELECT run FROM seen").await.unwrap().remove(0);
+    for command in [
+        ["plugin", "run", JOB, "--wait=2m"],
+        ["runs", "retry", id, "--wait=2m"],
+    ] {
+        raw.run("DELETE FROM busy").await.unwrap();
+        project.site.command(0, &command);
+    }
+    let attempts = format!("SELECT count(*) FROM seen WHERE run = '{id}' GROUP BY at");
+    assert_eq!(raw.integers(&attempts).await.unwrap(), [2]);
+    let times = raw.integers("SELECT count(DISTINCT at) FROM seen").await;
+    assert_eq!(times.unwrap(), [2]);
 }

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+mod clients;
 mod exactly_once;
 mod secrets;
 mod sessions;
