@@ -130,7 +130,7 @@ fn postgres(url: &str) -> Result<DatabaseUrl, UrlError> {
 fn mariadb(scheme: &str, rest: &str) -> Result<DatabaseUrl, UrlError> {
     let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     // The driver needs a host even for a socket, which other clients name in other ways.
-    let url = if authority.ends_with('@') {
+    let url = if authority.ends_with('@') && !path.contains('@') {
         let path = path.replace("unix_socket=", "socket=");
         let path = path.replace("socketPath=", "socket=");
         format!("{scheme}://{authority}localhost{path}")
@@ -179,10 +179,12 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_shows_the_right_form() {
+    fn a_refusal_names_the_mistake() {
         for (text, form) in [
             ("file:./app.db", "as sqlite:PATH"),
             ("jdbc:mysql://h/d?user=u", "as mysql://user"),
+            ("postgres://u:a@/secret@h/d", "empty host"),
+            ("mysql://u:a@/secret@h/d", "empty host"),
         ] {
             let refusal = text.parse::<DatabaseUrl>().unwrap_err().to_string();
             assert!(refusal.contains(form), "{refusal}");

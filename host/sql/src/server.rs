@@ -97,7 +97,9 @@ impl PostgresServer {
     ) -> Result<Self, UrlError> {
         // libpq accepts a login or a port without a host, which a URL cannot have.
         let has_host = !host.is_empty() && !host.starts_with(':');
-        let stand_in = if has_host { "" } else { "localhost" };
+        // A further `@` ends a password that was not encoded, and must not name a database.
+        let is_hostless = !has_host && (login.is_empty() || !path.contains('@'));
+        let stand_in = if is_hostless { "localhost" } else { "" };
         let url: Url = parse(&format!("postgres://{login}{stand_in}{host}{path}"))?;
         let mut server = Self::of_environment();
         if let Some(host) = url.host_str().filter(|_| has_host) {
