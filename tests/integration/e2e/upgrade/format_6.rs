@@ -49,7 +49,9 @@ impl Fixture {
     }
 
     /// Starts the node `new` without `store confirm`, so it must recognise the store by its id.
-    fn unconfirmed_node(&self) -> Node {
+    async fn unconfirmed_node(&self) -> Node {
+        // The first connection changes the file's journal mode, which fails while a job writes.
+        self.app().await.close().await.unwrap();
         let args = ["--heartbeat", "1s", "--config", &self.path("aedile.toml")];
         Node::start_with("new", self.dir.path(), &args, &self.variables())
     }
@@ -117,7 +119,7 @@ async fn a_cluster_keeps_its_id_jobs_history_and_health() {
     let id = || fs::read_to_string(old.path(&format!("{STORE}/aedile/cluster/id"))).unwrap();
     let released_id = id();
 
-    let mut node = old.unconfirmed_node();
+    let mut node = old.unconfirmed_node().await;
     old.json("plugin run backup --wait");
     old.assert_health_kept(&["sql.totals", "sql.broken"]);
     let status = old.json("status");
@@ -156,7 +158,7 @@ async fn applying_the_same_file_writes_nothing() {
 async fn a_committed_key_is_still_redundant() {
     let old = Fixture::with_jobs();
     old.json("plugin enable sql.charge");
-    let _node = old.unconfirmed_node();
+    let _node = old.unconfirmed_node().await;
     old.assert_charged_once().await;
 
     old.json("plugin run sql.charge --wait");
@@ -180,7 +182,7 @@ async fn a_restore_keeps_the_jobs_and_their_transaction_keys(kind: Kind) {
     old.json("store confirm");
     old.json("plugin enable sql.charge");
     old.json(&format!("runs resume {CHARGE}"));
-    let _node = old.unconfirmed_node();
+    let _node = old.unconfirmed_node().await;
     old.assert_charged_once().await;
 }
 
@@ -200,7 +202,7 @@ async fn interrupted_expiries_continue_from_their_cursors() {
         app.integers(&query).await.unwrap()
     };
     let history = old.recorded("runs");
-    let _node = old.unconfirmed_node();
+    let _node = old.unconfirmed_node().await;
 
     for (table, protected) in [("sessions", &[][..]), ("events", &[3, 97])] {
         let job = format!("row-ttl.{table}");
@@ -247,7 +249,7 @@ async fn a_notifier_sends_only_its_undelivered_event() {
         &["plugin", "set", "notify.ops", "--plugin-config", &config],
     );
 
-    let _node = old.unconfirmed_node();
+    let _node = old.unconfirmed_node().await;
     let request = receiver.receive(&[]).await;
     let (_, body) = request.text.split_once("\r\n\r\n").unwrap();
     let message: Value = serde_json::from_str(body).unwrap();
@@ -260,7 +262,7 @@ async fn a_compiled_plugin_still_commits_a_keyed_transaction() {
     let config =
         json!({"database": "app", "statements": "INSERT INTO ledger (job) VALUES ('own')"});
     let (module, config) = (old.path("sql.wasm"), config.to_string());
-    let _node = old.unconfirmed_node();
+    let _node = old.unconfirmed_node().await;
     old.json("plugin run backup --wait");
     let deploy = ["plugin", "deploy", &module, "--plugin-config", &config];
     let flags = [
