@@ -86,7 +86,10 @@ impl Database {
         let check = async {
             let mut connection = self.connect(clock, Duration::MAX).await?;
             let keys = keys::check_access(&mut *connection).await.map(drop);
-            let login_warning = login_warning(&self.url().await?, clock).await;
+            let login_warning = match connection.server().dialect {
+                Dialect::Mysql => login_warning(&self.url().await?, clock).await,
+                Dialect::Postgres | Dialect::Sqlite => None,
+            };
             let server = connection.server();
             let report = Report {
                 dialect: server.dialect,
