@@ -92,9 +92,15 @@ const REMEDIES: &[(&[&str], &str)] = &[
     ),
 ];
 
+/// The driver goes on to quote a character of the password.
+const UNUSABLE_PASSWORD: &str = "Failed to saslprep password";
+
 /// The text of a connection's error, followed by its remedy if one is known.
 pub fn with_remedy(error: impl Display) -> String {
-    let text = error.to_string();
+    let mut text = error.to_string();
+    if let Some(start) = text.find(UNUSABLE_PASSWORD) {
+        text.truncate(start + UNUSABLE_PASSWORD.len());
+    }
     let known = REMEDIES
         .iter()
         .find(|(causes, _)| causes.iter().any(|cause| text.contains(cause)));

@@ -106,3 +106,16 @@ async fn a_login_that_a_pooler_refuses_is_not_an_outage() {
         "{refused:?}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_login_that_the_driver_cannot_send_gets_a_remedy_without_the_password() {
+    let mut server = Cluster::start().await.unwrap();
+    server.require_passwords().await.unwrap();
+    for login in ["a%2Cb:first", "pico:first%F0%9F%94%91"] {
+        let url = format!("postgres://{login}@127.0.0.1:{}/postgres", server.port());
+        let refused = open(&url, LogOptions::default()).await;
+        let message = refused.unwrap_err().to_string();
+        assert!(message.contains("a user without a comma"), "{message}");
+        assert!(!message.contains('\u{1f511}'), "{message}");
+    }
+}

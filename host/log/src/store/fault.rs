@@ -1,6 +1,6 @@
 //! Classifies driver errors.
 
-use aedile_sql::internal::metadata_message;
+use aedile_sql::internal::{metadata_message, with_remedy};
 use aedile_sql::mariadb;
 use sqlx::error::DatabaseError;
 use sqlx::postgres::{PgDatabaseError, PgSeverity};
@@ -168,7 +168,10 @@ pub(crate) fn classify_connect(error: &dyn DatabaseError, url: &str) -> LogError
             reason,
         },
         _ if is_login(error) => LogError::Login { url, reason },
-        _ => LogError::Unreachable { url, reason },
+        _ => LogError::Unreachable {
+            url,
+            reason: with_remedy(reason),
+        },
     }
 }
 
