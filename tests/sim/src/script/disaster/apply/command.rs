@@ -204,6 +204,10 @@ impl Script<'_> {
             let kept = job["kept"].as_array().expect("decisions").iter();
             let kept = BTreeSet::from_iter(kept.filter_map(|it| it["action"].as_str()));
             assert_eq!(kept, before[name].kept(name, outcome), "A4, A5: {job}");
+            if outcome == "written" {
+                let has_every_grant = before[name].revoked(name).is_empty();
+                assert_eq!(job["preflight"].is_object(), has_every_grant, "A4: {job}");
+            }
             if let (Some(rollback), "skipped") = (before[name].undone_by(&self.file[name]), outcome)
             {
                 self.scenario.fired(match rollback.is_automatic {
