@@ -48,6 +48,8 @@ enum Stage {
 struct Open {
     connection: Box<dyn Connection>,
     stage: Stage,
+    /// Those since the last operation.
+    remarks: Vec<Remark>,
 }
 
 pub(crate) struct Link {
@@ -149,9 +151,10 @@ impl Link {
             }
             _ => "the write may have been committed",
         };
-        let attempt = open.attempt(operation, budget.result_bytes, &mut self.remarks);
+        let attempt = open.attempt(operation, budget.result_bytes);
         let attempt = self.clock.timeout(time, attempt).await;
         self.warnings.merge(&open.connection.take_warnings());
+        self.remarks.append(&mut open.remarks);
         let (stage, is_usable) = (open.stage, attempt.is_ok() && open.connection.is_ready());
         if !is_usable {
             self.close().await;
@@ -188,8 +191,8 @@ impl Link {
             return Err(Error::connection("the address now has another dialect"));
         }
         let replaced = connection.server().replaced_limits.iter().copied();
-        self.remarks.extend(replaced.map(Remark::ReplacedLimit));
         Ok(Open {
+            remarks: replaced.map(Remark::ReplacedLimit).collect(),
             connection,
             stage: Stage::Uncommitted,
         })
@@ -207,26 +210,16 @@ impl Link {
 }
 
 impl Open {
-    async fn attempt(
-        &mut self,
-        operation: Operation<'_>,
-        limit: usize,
-        remarks: &mut Vec<Remark>,
-    ) -> Result<Reply, Error> {
+    async fn attempt(&mut self, operation: Operation<'_>, limit: usize) -> Result<Reply, Error> {
         self.stage = Stage::Uncommitted;
-        let result = self.dispatch(operation, limit, remarks).await;
+        let result = self.dispatch(operation, limit).await;
         if result.is_err() {
             self.connection.rollback().await;
         }
         result
     }
 
-    async fn dispatch(
-        &mut self,
-        operation: Operation<'_>,
-        limit: usize,
-        remarks: &mut Vec<Remark>,
-    ) -> Result<Reply, Error> {
+    async fn dispatch(&mut self, operation: Operation<'_>, limit: usize) -> Result<Reply, Error> {
         let connection = &mut *self.connection;
         Ok(match operation {
             Operation::Run(statement, kind, place) => {
@@ -240,15 +233,17 @@ impl Open {
                 let (text, dialect) = (&statement.text, connection.server().dialect);
                 foresight::check_place(text, dialect, moment)?;
                 let columns = connection.prepare(statement, kind).await?;
-                remarks.extend(connection.foresee(statement, kind, moment).await?);
-                remarks.extend(foresight::remarks(text, dialect, kind, moment));
+                self.remarks
+                    .extend(connection.foresee(statement, kind, moment).await?);
+                self.remarks
+                    .extend(foresight::remarks(text, dialect, kind, moment));
                 Reply::Rows(Rows {
                     columns,
                     ..Rows::default()
                 })
             }
             Operation::CheckKeys => {
-                remarks.extend(keys::check_access(connection).await?);
+                self.remarks.extend(keys::check_access(connection).await?);
                 Reply::Started
             }
             Operation::FindKeys(probe) => {

@@ -366,9 +366,8 @@ impl Upload {
             revoked.retain(|grant| history.lack(&grant.to_string()) != Lack::NotRevoked);
         }
         if revoked.is_empty() {
-            return Ok(Tried::Passed(Box::new(
-                self.first_tick(cluster, record).await?,
-            )));
+            let passed = self.first_tick(cluster, record).await?;
+            return Ok(Tried::Passed(Box::new(passed)));
         }
         self.validate(cluster, record).await?;
         Ok(Tried::Revoked(revoked))

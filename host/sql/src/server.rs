@@ -1,10 +1,10 @@
 //! The settings for one PostgreSQL server, from which both the metadata and the jobs connect.
 
 use std::env::var;
-use std::fmt;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use std::{fmt, fs};
 
 use percent_encoding::percent_decode_str;
 use sqlx::ConnectOptions as _;
@@ -16,6 +16,7 @@ use crate::{UrlError, pgpass};
 
 /// The source of a certificate or a key.
 #[derive(Clone)]
+#[non_exhaustive]
 pub enum Pem {
     /// A file.
     File(PathBuf),
@@ -30,6 +31,19 @@ impl fmt::Debug for Pem {
 }
 
 impl Pem {
+    /// Returns the text. Blocks.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    pub fn read(&self) -> Result<Vec<u8>, String> {
+        match self {
+            Self::File(path) => {
+                fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
+            }
+            Self::Text(text) => Ok(text.clone().into_bytes()),
+        }
+    }
+
     /// A variable can hold either form.
     fn of_variable(name: &str) -> Option<Self> {
         let value = var(name).ok()?;

@@ -1,16 +1,17 @@
 //! Recognises the usual statements that no database runs in a transaction. Unlike the
 //! preflight, this needs no database.
 
+use crate::keywords::keywords;
+
 pub(crate) fn is_required(statement: &str) -> bool {
-    // The words of a comment are no keywords.
+    // Only the database knows where a comment ends.
     if !statement.trim_start().starts_with(char::is_alphabetic) {
         return false;
     }
-    let words = statement.split(|character: char| !character.is_alphanumeric() && character != '_');
-    let words = words.filter(|word| !word.is_empty()).take(4);
-    let words = Vec::from_iter(words.map(str::to_ascii_uppercase));
+    let words: Vec<_> = keywords(statement).take(4).collect();
+    let words: Vec<_> = words.iter().map(String::as_str).collect();
     matches!(
-        Vec::from_iter(words.iter().map(String::as_str))[..],
+        words[..],
         ["VACUUM", ..]
             | ["OPTIMIZE" | "REPAIR" | "ANALYZE", "TABLE", ..]
             | ["CREATE" | "DROP", "INDEX", "CONCURRENTLY", ..]

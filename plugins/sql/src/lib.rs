@@ -5,6 +5,7 @@
 
 mod autocommit;
 mod config;
+mod keywords;
 mod remedy;
 mod repeat;
 mod results;

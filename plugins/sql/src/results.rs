@@ -3,6 +3,7 @@
 use aedile_plugin::sql::{Error, ErrorKind, Rows};
 
 use crate::config::Config;
+use crate::keywords::first_keyword;
 
 /// What the databases' counts say about the rows that statements have changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,21 +44,6 @@ pub(crate) fn changed(statement: &str, rows: &Rows) -> u64 {
         "SELECT" | "CREATE" => 0,
         _ => rows.changed(),
     }
-}
-
-/// In capitals.
-fn first_keyword(mut text: &str) -> String {
-    loop {
-        text = text.trim_start();
-        let end = match text.as_bytes() {
-            [b'-', b'-', ..] | [b'#', ..] => "\n",
-            [b'/', b'*', ..] => "*/",
-            _ => break,
-        };
-        text = text.split_once(end).map_or("", |(_, rest)| rest);
-    }
-    let mut words = text.split(|character: char| !character.is_alphabetic());
-    words.next().unwrap_or_default().to_ascii_uppercase()
 }
 
 /// Fails for a SQLite pragma that reports its failure as rows. Those can quote values.

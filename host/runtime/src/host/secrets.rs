@@ -18,16 +18,12 @@ impl<B: Backend> PluginHost<B> {
     /// Masks the plugin's secrets from the start of the tick. It can come across one without asking
     /// for it, in a response or in what an earlier tick has stored.
     pub(crate) async fn mask_listed_secrets(&mut self) {
-        let backend = &self.guards.backend;
-        let listed = self.guards.services.secrets.listed_for(&self.plugin);
+        let (backend, services) = (&self.guards.backend, &self.guards.services);
+        let listed = services.secrets.listed_for(&self.plugin);
         if !backend.is_dry_run() {
             // A failure is reported if the plugin asks for that secret.
             join_all(listed.iter().map(|secret| secret.read(backend.clock()))).await;
-            let of_origins = self
-                .guards
-                .services
-                .http
-                .secrets_of(&self.plugin, backend.clock());
+            let of_origins = services.http.secrets_of(&self.plugin, backend.clock());
             self.secrets_to_mask.extend(of_origins.await);
         }
         self.secrets_to_mask

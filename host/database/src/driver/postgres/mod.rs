@@ -20,9 +20,8 @@ use self::client::{Client, Reuse, Status};
 use self::setup::{LockTimeouts, Setup, Tenure, set_up};
 use super::{Begin, Connection, OWN_RESULT_BYTES, Server};
 use crate::foresight::Moment;
-use crate::lexer::Cursor;
 use crate::rules::Kind;
-use crate::{Column, Dialect, Error, Options, Remark, Rows, Statement, Warnings};
+use crate::{Column, Error, Options, Remark, Rows, Statement, Warnings};
 
 /// The SQLSTATE of a routine that commits inside a transaction.
 const ROUTINE_COMMITS: &str = "2D000";
@@ -33,6 +32,8 @@ pub(crate) struct Postgres {
     tenure: Tenure,
     /// `None` once the plugin may have set its own.
     lock_timeouts: Option<LockTimeouts>,
+    /// Whether the login or the server was read-only when the session started.
+    is_read_only: bool,
 }
 
 impl Postgres {
@@ -47,12 +48,14 @@ impl Postgres {
             server,
             tenure,
             lock_timeouts,
+            is_read_only,
         } = set_up(&mut client, search_path, options, statement_limit).await?;
         Ok(Self {
             client,
             server,
             tenure,
             lock_timeouts: Some(lock_timeouts),
+            is_read_only,
         })
     }
 
@@ -149,17 +152,9 @@ impl Connection for Postgres {
     async fn prepare(&mut self, statement: &Statement, kind: Kind) -> Result<Vec<Column>, Error> {
         self.check_tenure(kind)?;
         self.begin(Begin::ReadOnly).await?;
-        let mut sql = Cursor::new(&statement.text, Dialect::Postgres);
-        if kind == Kind::Write || sql.accept_any(&["SELECT", "WITH"]) {
-            // Unlike preparing, this also checks the privileges.
-            let explain = format!("EXPLAIN (COSTS OFF) {}", statement.text);
-            self.client
-                .queue(&explain, &statement.parameters, Reuse::No)?;
-        }
-        self.client.queue_description(statement)?;
-        let described = self.client.send(OWN_RESULT_BYTES).await;
+        let columns = self.describe(statement, kind).await;
         self.rollback().await;
-        Ok(described?.columns)
+        columns
     }
 
     async fn foresee(
@@ -169,7 +164,7 @@ impl Connection for Postgres {
         moment: Moment,
     ) -> Result<Option<Remark>, Error> {
         self.check_beyond_preparing(statement, moment).await?;
-        let difference = self.difference(&statement.text, kind, moment).await?;
+        let difference = self.difference(&statement.text, kind, moment);
         Ok(difference.map(Remark::Differs))
     }
 

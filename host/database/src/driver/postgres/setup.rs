@@ -40,6 +40,7 @@ pub(super) struct Setup {
     pub(super) server: Server,
     pub(super) tenure: Tenure,
     pub(super) lock_timeouts: LockTimeouts,
+    pub(super) is_read_only: bool,
 }
 
 pub(super) async fn set_up(
@@ -114,6 +115,7 @@ pub(super) async fn set_up(
             usual: lock,
             concurrent: concurrent.map_or(0, milliseconds),
         },
+        is_read_only: fact("read_only") == "on",
     })
 }
 
@@ -131,6 +133,7 @@ async fn describe(client: &mut Client, search_path: Option<&str>) -> Result<Rows
     let facts = format!(
         "SELECT pg_backend_pid()::text process, current_setting('server_version') AS version, \
          quote_ident(current_user) login, current_schemas(false)::text AS schemas, \
+         current_setting('transaction_read_only') read_only, \
          quote_ident(coalesce((SELECT nspname FROM pg_namespace n \
            JOIN pg_class c ON relnamespace = n.oid WHERE c.oid = to_regclass($1)), \
            current_schema(), 'public')) key_schema, {}",

@@ -31,7 +31,7 @@ pub(super) fn load(tls: &Tls) -> Result<ClientConfig, BoxDynError> {
     match (&tls.certificate, &tls.key) {
         (None, None) => Ok(builder.with_no_client_auth()),
         (Some(chain), Some(key)) => {
-            let key = PrivateKeyDer::from_pem_slice(&read(key)?)
+            let key = PrivateKeyDer::from_pem_slice(&key.read()?)
                 .map_err(|_| "sslkey is not a private key in PEM format")?;
             Ok(builder.with_client_auth_cert(certificates(chain)?, key)?)
         }
@@ -49,17 +49,8 @@ fn roots(tls: &Tls) -> Result<RootCertStore, BoxDynError> {
     Ok(roots)
 }
 
-fn read(source: &Pem) -> Result<Vec<u8>, String> {
-    match source {
-        Pem::File(path) => {
-            std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
-        }
-        Pem::Text(text) => Ok(text.clone().into_bytes()),
-    }
-}
-
 fn certificates(source: &Pem) -> Result<Vec<CertificateDer<'static>>, BoxDynError> {
-    Ok(CertificateDer::pem_slice_iter(&read(source)?).collect::<Result<_, _>>()?)
+    Ok(CertificateDer::pem_slice_iter(&source.read()?).collect::<Result<_, _>>()?)
 }
 
 #[derive(Debug)]

@@ -13,6 +13,9 @@ use async_trait::async_trait;
 use super::DatabaseEntry;
 use crate::backend::secret::{Rotating, Source};
 
+const IS_DATABASE: &str =
+    "file:PATH names a file that contains the URL; write a SQLite database as sqlite:PATH";
+
 /// The source of a database's URL, which a reload can replace. Clones share it.
 #[derive(Clone, Debug)]
 pub(super) struct Address {
@@ -47,8 +50,15 @@ impl Address {
             (Source::File(path), Some(metadata)) if is_same_file(path, metadata) => {
                 Err("its file holds the cluster's metadata".to_owned())
             }
-            (Source::File(path), _) if is_sqlite_file(path) => {
-                Err("file:PATH names a file that contains the URL; write a SQLite database as sqlite:PATH".to_owned())
+            (Source::File(path), _) => {
+                let read = secret.read(&self.database, parse_url);
+                read.map_err(|reason| {
+                    if is_sqlite_file(path) {
+                        IS_DATABASE.to_owned()
+                    } else {
+                        reason
+                    }
+                })
             }
             _ => secret.read(&self.database, parse_url),
         };
