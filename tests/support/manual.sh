@@ -66,7 +66,8 @@ sample() {
 continue_with() { # later|fork
     # A starting node deletes the write-ahead log of its predecessor.
     rm meta.db* objects/*/_kafka_picomq/1/*/wal/*
-    tar xzmf "$REPO/tests/fixtures/manual/$1.tar.gz"
+    # A restore reports the earliest evidence of a fork, so all files get the same time.
+    tar xzmvf "$REPO/tests/fixtures/manual/$1.tar.gz" | xargs touch -r meta.db
 }
 
 outdated_database() {
