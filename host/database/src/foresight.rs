@@ -20,6 +20,8 @@ pub enum Remark {
     OnlyParsed,
     /// The statement has failed, perhaps only because an earlier one was skipped.
     DependsOnSkipped,
+    /// The login may not use this sequence, and only a run would show whether the statement does.
+    MayUseSequence(String),
     /// The statement runs, but not as its author may expect.
     Differs(&'static str),
 }
@@ -45,6 +47,11 @@ impl fmt::Display for Remark {
             Self::DependsOnSkipped => f.write_str(
                 "not checked: it fails now, but may depend on an earlier statement that a preview \
                  does not run",
+            ),
+            Self::MayUseSequence(sequence) => write!(
+                f,
+                "not checked: it fails if it takes a value from the sequence {sequence}, on which \
+                 the login lacks USAGE"
             ),
             Self::Differs(how) => f.write_str(how),
         }

@@ -160,23 +160,38 @@ async fn queries_use_the_time_zone_that_the_tick_has_set() {
 async fn a_missing_privilege_on_a_sequence_and_a_read_only_login_are_found() {
     let mut app = App::new(Kind::Postgres).await;
     app.run(r#"CREATE TABLE "Old" (id serial, n int); CREATE TABLE new (id int GENERATED ALWAYS AS IDENTITY, n int)"#).await;
-    let url = app
-        .database
-        .role(&[r#"INSERT ON "Old", new"#])
-        .await
-        .unwrap();
+    app.run("CREATE SCHEMA closed; CREATE SEQUENCE closed.ids; GRANT USAGE ON closed.ids TO PUBLIC; ALTER TABLE new ADD shared int DEFAULT nextval('closed.ids')").await;
+    let privileges = r#"SELECT, INSERT, UPDATE ON "Old", new"#;
+    let url = app.database.role(&[privileges]).await.unwrap();
     let mut tick = dry(&url);
-    let denied = tick
-        .autocommit(r#"INSERT INTO "Old" (n) VALUES (1), (2)"#)
-        .await;
-    fails(denied, ErrorKind::Denied);
+    for statement in [
+        r#"INSERT INTO "Old" (n) VALUES (1), (2)"#,
+        r#"UPDATE "Old" SET id = DEFAULT"#,
+    ] {
+        fails(tick.autocommit(statement).await, ErrorKind::Denied);
+    }
+    let merge = |table| {
+        format!(
+            "MERGE INTO {table} USING (SELECT) s ON false WHEN NOT MATCHED THEN INSERT (n) VALUES (1)"
+        )
+    };
     for statement in [
         r#"INSERT INTO "Old" VALUES (1, 1)"#,
         "INSERT INTO new (n) VALUES (1)",
+        &merge("new"),
     ] {
         tick.autocommit(statement).await.unwrap();
     }
     assert_eq!(tick.session.take_remarks(), []);
+    for statement in [
+        r#"INSERT INTO "Old" VALUES (DEFAULT, 1), (7, 2)"#,
+        r#"WITH added AS (INSERT INTO "Old" VALUES (DEFAULT, 1), (7, 2)) SELECT 1"#,
+        &merge(r#""Old""#),
+    ] {
+        tick.autocommit(statement).await.unwrap();
+        let doubt = Remark::MayUseSequence(r#""Old_id_seq""#.to_owned());
+        assert_eq!(tick.session.take_remarks(), [doubt], "{statement}");
+    }
 
     let mut tick = dry(&format!(
         "{url}?options=-cdefault_transaction_read_only%3Don"

@@ -6,6 +6,7 @@ mod client;
 mod connect;
 mod leftovers;
 mod preview;
+mod sequences;
 mod setup;
 mod tls;
 mod values;
@@ -164,8 +165,13 @@ impl Connection for Postgres {
         moment: Moment,
     ) -> Result<Option<Remark>, Error> {
         self.check_beyond_preparing(statement, moment).await?;
-        let difference = self.difference(&statement.text, kind, moment);
-        Ok(difference.map(Remark::Differs))
+        match self.difference(&statement.text, kind, moment) {
+            Some(difference) => Ok(Some(Remark::Differs(difference))),
+            None if matches!(kind, Kind::Read | Kind::Write) => {
+                self.doubtful_sequence(&statement.text).await
+            }
+            None => Ok(None),
+        }
     }
 
     fn take_warnings(&mut self) -> Warnings {

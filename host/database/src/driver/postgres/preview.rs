@@ -3,18 +3,13 @@
 use super::autocommit::is_routine;
 use super::client::Reuse;
 use super::setup::{SearchPath, Tenure};
-use super::{Postgres, leftovers};
+use super::{Postgres, leftovers, sequences};
 use crate::concurrent::Concurrent;
 use crate::driver::{Begin, Connection as _, OWN_RESULT_BYTES};
 use crate::foresight::{self, Moment};
 use crate::lexer::Cursor;
 use crate::rules::Kind;
-use crate::{Column, Dialect, Error, ErrorKind, Rows, Statement, Value};
-
-/// The sequences that the plan `$1` takes values from, but the login may not. An identity column
-/// needs no privilege, and its call has no cast.
-const DENIED_SEQUENCES: &str = r"SELECT name FROM regexp_matches($1, 'nextval\(''([^'']+)''::regclass\)', 'g') found,
-    unnest(found) name WHERE NOT has_sequence_privilege(name, 'USAGE, UPDATE') LIMIT 1";
+use crate::{Column, Dialect, Error, ErrorKind, Statement};
 
 impl Postgres {
     /// Checks the statement in the open transaction, and returns its columns.
@@ -26,7 +21,7 @@ impl Postgres {
         let mut sql = Cursor::new(&statement.text, Dialect::Postgres);
         if kind == Kind::Write || sql.accept_any(&["SELECT", "WITH"]) {
             // Only a verbose plan shows the defaults of columns.
-            let is_verbose = Cursor::new(&statement.text, Dialect::Postgres).finds("INSERT");
+            let is_verbose = sequences::may_use_defaults(&statement.text);
             // Unlike preparing, this also checks the privileges.
             let explain = format!(
                 "EXPLAIN (VERBOSE {is_verbose}, COSTS OFF) {}",
@@ -39,28 +34,6 @@ impl Postgres {
         }
         self.client.queue_description(statement)?;
         Ok(self.client.send(OWN_RESULT_BYTES).await?.columns)
-    }
-
-    /// The server checks the privilege on a column's sequence only when it takes a value.
-    async fn check_sequences(&mut self, plan: &Rows) -> Result<(), Error> {
-        let lines = plan.rows.iter().flatten().filter_map(Value::as_str);
-        let calls: String = lines.filter(|line| line.contains("nextval(")).collect();
-        if calls.is_empty() {
-            return Ok(());
-        }
-        let denied = self
-            .client
-            .ask(DENIED_SEQUENCES, &[Value::Text(calls)])
-            .await?;
-        let Some(sequence) = denied.text(0) else {
-            return Ok(());
-        };
-        let message = format!(
-            "permission denied for sequence {sequence}; have its owner run: GRANT USAGE ON \
-             SEQUENCE {sequence} TO {}",
-            self.server.login
-        );
-        Err(Error::of_sqlstate("42501", message))
     }
 
     /// Fails if every live run of the statement would.
