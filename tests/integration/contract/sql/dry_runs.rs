@@ -204,3 +204,26 @@ async fn a_missing_privilege_on_a_sequence_and_a_read_only_login_are_found() {
         [Remark::Differs(_)]
     ));
 }
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_copy_of_many_wide_partitions_is_checked() {
+    let mut app = App::new(Kind::Postgres).await;
+    let columns = (0..100).map(|number| format!(", c{number:060} int"));
+    let columns: String = columns.collect();
+    app.run(&format!(
+        "CREATE TABLE events (day int{columns}) PARTITION BY LIST (day); \
+         CREATE TABLE copies (LIKE events, id serial)"
+    ))
+    .await;
+    for day in 0..200 {
+        let partition = format!("CREATE TABLE day_{day} PARTITION OF events FOR VALUES IN ({day})");
+        app.run(&partition).await;
+    }
+    let privileges = "SELECT, INSERT ON events, copies";
+    let mut tick = dry(&app.database.role(&[privileges]).await.unwrap());
+    let with_ids = "INSERT INTO copies SELECT *, 1 FROM events";
+    tick.autocommit(with_ids).await.unwrap();
+    let without_ids = "INSERT INTO copies SELECT * FROM events";
+    fails(tick.autocommit(without_ids).await, ErrorKind::Denied);
+}

@@ -11,6 +11,9 @@ use crate::lexer::Cursor;
 use crate::rules::Kind;
 use crate::{Column, Dialect, Error, ErrorKind, Statement};
 
+/// A verbose plan repeats the columns for each partition.
+const PLAN_BYTES: usize = 64 << 20;
+
 impl Postgres {
     /// Checks the statement in the open transaction, and returns its columns.
     pub(super) async fn describe(
@@ -27,7 +30,9 @@ impl Postgres {
                 "EXPLAIN (VERBOSE {is_verbose}, COSTS OFF) {}",
                 statement.text
             );
-            let plan = self.client.ask(&explain, &statement.parameters).await?;
+            self.client
+                .queue(&explain, &statement.parameters, Reuse::No)?;
+            let plan = self.client.send(PLAN_BYTES).await?;
             if is_verbose {
                 self.check_sequences(&plan).await?;
             }
