@@ -22,6 +22,8 @@ pub enum Remark {
     DependsOnSkipped,
     /// The login may not use this sequence, and only a run would show whether the statement does.
     MayUseSequence(String),
+    /// The statement calls a function that checks its privilege on a sequence only when it runs.
+    CallsSequence,
     /// The statement runs, but not as its author may expect.
     Differs(&'static str),
 }
@@ -52,6 +54,9 @@ impl fmt::Display for Remark {
                 f,
                 "not checked: it fails if it takes a value from the sequence {sequence}, on which \
                  the login lacks USAGE"
+            ),
+            Self::CallsSequence => f.write_str(
+                "not fully checked: a missing privilege for nextval or setval may show only in a run",
             ),
             Self::Differs(how) => f.write_str(how),
         }
@@ -221,6 +226,8 @@ pub(crate) fn reads_diagnostics(text: &str) -> bool {
 /// What there is to say about a statement that the database has prepared.
 pub(crate) fn remarks(text: &str, dialect: Dialect, kind: Kind, moment: Moment) -> Vec<Remark> {
     let mut sql = Cursor::new(text, dialect);
+    let calls_sequence =
+        dialect == Dialect::Postgres && (sql.finds("nextval (") || sql.finds("setval ("));
     let is_checked = match dialect {
         _ if !matches!(kind, Kind::Session | Kind::Other) => true,
         // The driver tries such a setting.
@@ -230,9 +237,13 @@ pub(crate) fn remarks(text: &str, dialect: Dialect, kind: Kind, moment: Moment) 
         // It resolves the names of every statement.
         Dialect::Sqlite => true,
     };
-    let only_parsed = (!is_checked).then_some(Remark::OnlyParsed);
+    let unchecked = if is_checked {
+        calls_sequence.then_some(Remark::CallsSequence)
+    } else {
+        Some(Remark::OnlyParsed)
+    };
     let differs = difference(text, dialect, moment).map(Remark::Differs);
-    only_parsed.into_iter().chain(differs).collect()
+    unchecked.into_iter().chain(differs).collect()
 }
 
 fn difference(text: &str, dialect: Dialect, moment: Moment) -> Option<&'static str> {

@@ -161,7 +161,9 @@ async fn a_missing_privilege_on_a_sequence_and_a_read_only_login_are_found() {
     let mut app = App::new(Kind::Postgres).await;
     app.run(r#"CREATE TABLE "Old" (id serial, n int); CREATE TABLE new (id int GENERATED ALWAYS AS IDENTITY, n int)"#).await;
     app.run("CREATE SCHEMA closed; CREATE SEQUENCE closed.ids; GRANT USAGE ON closed.ids TO PUBLIC; ALTER TABLE new ADD shared int DEFAULT nextval('closed.ids')").await;
-    let privileges = r#"SELECT, INSERT, UPDATE ON "Old", new"#;
+    app.run(r#"CREATE VIEW shown AS SELECT id, n FROM "Old""#)
+        .await;
+    let privileges = r#"SELECT, INSERT, UPDATE ON "Old", new, shown"#;
     let url = app.database.role(&[privileges]).await.unwrap();
     let mut tick = dry(&url);
     for statement in [
@@ -186,11 +188,19 @@ async fn a_missing_privilege_on_a_sequence_and_a_read_only_login_are_found() {
     for statement in [
         r#"INSERT INTO "Old" VALUES (DEFAULT, 1), (7, 2)"#,
         r#"WITH added AS (INSERT INTO "Old" VALUES (DEFAULT, 1), (7, 2)) SELECT 1"#,
+        "INSERT INTO shown VALUES (DEFAULT, 1), (7, 2)",
         &merge(r#""Old""#),
     ] {
         tick.autocommit(statement).await.unwrap();
         let doubt = Remark::MayUseSequence(r#""Old_id_seq""#.to_owned());
         assert_eq!(tick.session.take_remarks(), [doubt], "{statement}");
+    }
+    for statement in [
+        r#"INSERT INTO new (n) VALUES (nextval('"Old_id_seq"')), (2)"#,
+        r#"SELECT setval(pg_get_serial_sequence('"Old"', 'id'), 500)"#,
+    ] {
+        tick.autocommit(statement).await.unwrap();
+        assert_eq!(tick.session.take_remarks(), [Remark::CallsSequence]);
     }
 
     let mut tick = dry(&format!(

@@ -12,8 +12,12 @@ const DENIED: &str = "SELECT seqrelid::regclass::text FROM pg_catalog.pg_sequenc
     WHERE strpos($1, format('nextval(%L::regclass)', seqrelid::regclass)) > 0 \
     AND NOT has_sequence_privilege(seqrelid, 'USAGE, UPDATE') LIMIT 1";
 
-const DEFAULTS: &str =
-    "SELECT pg_get_expr(adbin, adrelid) FROM pg_catalog.pg_attrdef WHERE adrelid = to_regclass($1)";
+/// The defaults of the relation `$1` and, if it is a view, of those behind it.
+const DEFAULTS: &str = "WITH RECURSIVE written(id) AS (SELECT to_regclass($1)::oid \
+      UNION SELECT refobjid FROM written JOIN pg_catalog.pg_rewrite r ON ev_class = id \
+      JOIN pg_catalog.pg_depend ON classid = r.tableoid AND objid = r.oid \
+      WHERE refclassid = 'pg_catalog.pg_class'::regclass) \
+    SELECT pg_get_expr(adbin, adrelid) FROM pg_catalog.pg_attrdef JOIN written ON adrelid = id";
 
 pub(super) fn may_use_defaults(text: &str) -> bool {
     let sql = Cursor::new(text, Dialect::Postgres);
