@@ -8,12 +8,15 @@ use std::{env, fs};
 /// The permissions of the group and of others.
 const SHARED: u32 = 0o077;
 
-/// The password for a host, port, database and user.
-pub(crate) fn find(wanted: [&str; 4]) -> Option<String> {
+/// The password for a port, database and user, on the first of these hosts that has one.
+pub(crate) fn find(hosts: &[&str], [port, database, user]: [&str; 3]) -> Option<String> {
     let named = env::var_os("PGPASSFILE").map(PathBuf::from);
     let usual = env::home_dir().map(|home| home.join(".pgpass"));
     let mut files = named.iter().chain(&usual).filter_map(|path| read(path));
-    files.find_map(|text| text.lines().find_map(|line| password(line, wanted)))
+    files.find_map(|text| {
+        let mut keys = hosts.iter().map(|host| [host, port, database, user]);
+        keys.find_map(|wanted| text.lines().find_map(|line| password(line, wanted)))
+    })
 }
 
 fn read(path: &Path) -> Option<String> {

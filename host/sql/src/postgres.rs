@@ -1,5 +1,6 @@
 //! PostgreSQL URLs, including the libpq features that the driver lacks.
 
+use std::collections::HashSet;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
@@ -58,9 +59,12 @@ impl PostgresUrl {
         let (_, query) = Query::split(text);
         let mut warnings = query.ignored(text, is_used, tls::POSTGRES_ADVICE);
         warnings.extend(tls::ignored_variables());
-        let found = servers(text)?.into_iter();
-        warnings.extend(found.filter_map(|(_, warning)| warning.map(str::to_owned)));
-        warnings.dedup();
+        for (server, warning) in servers(text)? {
+            warnings.extend(warning.map(str::to_owned));
+            warnings.extend(tls::ignored_files(&server));
+        }
+        let mut seen = HashSet::new();
+        warnings.retain(|warning| seen.insert(warning.clone()));
         Ok(Self(Arc::new(Parsed {
             text: text.to_owned(),
             search_path: search_path(&query),

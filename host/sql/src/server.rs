@@ -138,11 +138,19 @@ impl PostgresServer {
             server.set(key, value)?;
         }
         if server.password.is_none() {
-            let database = server.database.as_deref().unwrap_or_default();
-            let port = server.port.to_string();
-            server.password = pgpass::find([&server.host, &port, database, &server.user]);
+            server.password = server.stored_password();
         }
         Ok(server)
+    }
+
+    fn stored_password(&self) -> Option<String> {
+        let hosts: &[&str] = match self.socket().and_then(Path::to_str) {
+            // libpq calls its default directory `localhost`.
+            Some(directory) => &[directory, &self.host, "localhost"],
+            None => &[&self.host],
+        };
+        let database = self.database.as_ref().unwrap_or(&self.user);
+        pgpass::find(hosts, [&self.port.to_string(), database, &self.user])
     }
 
     fn of_environment() -> Self {

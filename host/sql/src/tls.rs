@@ -1,13 +1,13 @@
 //! Where the driver's certificate checks differ from those of the servers' own clients.
 
-use std::env::var;
+use std::env::{home_dir, var};
 
 use sqlx::mysql::MySqlSslMode;
 use sqlx::postgres::PgSslMode;
 
 use crate::UrlError;
 use crate::parameters::Query;
-use crate::server::{Pem, Tls};
+use crate::server::{Pem, PostgresServer, Tls};
 
 pub(crate) const POSTGRES_ADVICE: &str =
     "only sslmode=verify-full ensures TLS with the right server";
@@ -78,6 +78,26 @@ pub(crate) fn configure(tls: &mut Tls, query: &Query) -> Result<Option<&'static 
 fn is_pinned(root: &str) -> bool {
     var("SSL_CERT_FILE").is_ok_and(|file| file == root)
         && var("SSL_CERT_DIR").unwrap_or_default().is_empty()
+}
+
+/// One warning for each file that libpq would use for this server without being told to.
+pub(crate) fn ignored_files(server: &PostgresServer) -> Vec<String> {
+    let tls = &server.tls;
+    let may_use_tls = server.socket().is_none() && !matches!(tls.mode, PgSslMode::Disable);
+    let Some(home) = home_dir().filter(|_| may_use_tls) else {
+        return Vec::new();
+    };
+    let files = [
+        (&tls.root, "root.crt", "sslmode=verify-full and sslrootcert"),
+        (&tls.certificate, "postgresql.crt", "sslcert and sslkey"),
+    ];
+    files
+        .into_iter()
+        .filter(|(named, file, _)| named.is_none() && home.join(".postgresql").join(file).exists())
+        .map(|(_, file, settings)| {
+            format!("~/.postgresql/{file} is ignored; to use it, set {settings}")
+        })
+        .collect()
 }
 
 /// One warning for each of libpq's TLS variables that is set without effect.

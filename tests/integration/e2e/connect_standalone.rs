@@ -193,6 +193,10 @@ async fn check_fails_if_the_ttl_is_too_short_for_the_distance(kind: Kind) {
 
 #[test]
 fn a_tls_option_without_effect_causes_a_warning_for_both_kinds_of_database() {
+    let home = TempDir::new().unwrap();
+    std::fs::create_dir(home.path().join(".postgresql")).unwrap();
+    std::fs::write(home.path().join(".postgresql/root.crt"), "").unwrap();
+    let home = Some(("HOME", home.path().to_str().unwrap()));
     for (scheme, parameter, variable, warnings) in [
         ("mysql", "ssl-mode=VERIFY_IDENTITY", None, 0),
         ("mysql", "sslMode=VERIFY_IDENTITY", None, 2),
@@ -204,6 +208,8 @@ fn a_tls_option_without_effect_causes_a_warning_for_both_kinds_of_database() {
         ("postgres", "sslmode=allow", None, 2),
         ("postgres", "", Some(("PGSSLMODE", "verify_full")), 2),
         ("postgres", "", Some(("PGCHANNELBINDING", "require")), 2),
+        ("postgres", "sslmode=require", home, 2),
+        ("postgres", "sslmode=disable", home, 0),
     ] {
         let url = format!("{scheme}://u@127.0.0.1:{}/d?{parameter}", closed_port());
         let mut variables = vec![("AEDILE_DATABASES_APP_URL", &*url)];

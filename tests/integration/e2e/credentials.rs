@@ -76,6 +76,17 @@ async fn the_password_file_is_read_for_each_connection_and_never_quoted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_password_file_can_name_a_socket() {
+    let (server, env) = cluster().await;
+    let (directory, port) = (server.socket_directory().display(), server.port());
+    let url = format!("postgres://pico@/postgres?host={directory}&port={port}");
+    write(&env, "credentials", &format!("AEDILE_META_URL={url}\n"));
+    let lines = format!("/other:*:*:*:wrong\n{directory}:{port}:postgres:pico:first\n");
+    write(&env, "pgpass", &lines);
+    assert_eq!(working_node(&env).await.stop(), Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_refused_node_restarts_with_the_new_password_in_its_configuration() {
     let (server, env) = cluster().await;
     write_url(&env, &server, "pico:first");

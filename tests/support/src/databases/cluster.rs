@@ -192,6 +192,11 @@ impl Cluster {
         self.port.number()
     }
 
+    /// The directory of the server's socket.
+    pub fn socket_directory(&self) -> &Path {
+        self.directory.path()
+    }
+
     /// The URL of a database on this server.
     pub fn url(&self, database: &str) -> String {
         let login = match self.kind {
@@ -339,8 +344,9 @@ impl Cluster {
     /// # Errors
     /// The server does not start.
     pub async fn require_passwords(&mut self) -> Result<(), DatabaseError> {
-        let rules =
-            "host all postgres 127.0.0.1/32 trust\nhost all all 127.0.0.1/32 scram-sha-256\n";
+        let rules = "host all postgres 127.0.0.1/32 trust\n\
+            host all all 127.0.0.1/32 scram-sha-256\n\
+            local all all scram-sha-256\n";
         self.stop();
         std::fs::write(self.directory.path().join("data/pg_hba.conf"), rules)?;
         self.restart().await

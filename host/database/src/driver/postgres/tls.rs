@@ -32,7 +32,7 @@ pub(super) fn load(tls: &Tls) -> Result<ClientConfig, BoxDynError> {
         (None, None) => Ok(builder.with_no_client_auth()),
         (Some(chain), Some(key)) => {
             let key = PrivateKeyDer::from_pem_slice(&key.read()?)
-                .map_err(|_| "sslkey is not a private key in PEM format")?;
+                .map_err(|_| "sslkey is not an unencrypted private key in PEM format")?;
             Ok(builder.with_client_auth_cert(certificates(chain)?, key)?)
         }
         _ => Err("set both sslcert and sslkey, or neither".into()),
