@@ -22,11 +22,7 @@ async fn addresses_work_as_for_the_metadata() {
     raw.run("CREATE SCHEMA app; CREATE ROLE \"a@b\" LOGIN PASSWORD 'p@ss %41é'")
         .await
         .unwrap();
-    let socket = raw
-        .texts("SHOW unix_socket_directories")
-        .await
-        .unwrap()
-        .remove(0);
+    let socket = cluster.socket_directory().display().to_string();
     let closed = Port::reserve().unwrap();
     for url in [
         format!("{url}?schema=app,public"),

@@ -155,7 +155,6 @@ async fn run(cases: &[Case]) {
     let cluster = Cluster::of(100).await.unwrap();
     let pooler = Pooler::start(&cluster, 1).await.unwrap();
     let (server, psql) = (cluster.url("postgres"), Client::Psql);
-    let socket = psql.ask(&server, &["SHOW unix_socket_directories"]);
     let mut pairs = Vec::new();
     for (number, case) in cases.iter().enumerate() {
         let targets = ["hand", "job"].map(|user| {
@@ -167,7 +166,7 @@ async fn run(cases: &[Case]) {
                 Route::Direct => format!("{admin}?application_name=test"),
                 Route::Pooler => pooler.url(&name),
                 Route::Socket => {
-                    let (socket, port) = (socket.trim(), cluster.port());
+                    let (socket, port) = (cluster.socket_directory().display(), cluster.port());
                     format!("postgresql://postgres:unused@/{name}?host={socket}&port={port}")
                 }
             };
