@@ -166,6 +166,7 @@ test-deployment: tools/deployment
 	$(THREADS) $(TEST) --test scenarios -- --ignored $(ALERT_RULES)
 	$(WITH_SERVERS) $(TEST) --test admin -- --include-ignored $(DEPLOYMENT_ADMIN)
 	$(WITH_SERVERS) $(TEST) --test e2e -- --include-ignored $(DEPLOYMENT_E2E)
+	tests/packages/rusqlite.sh
 
 # The test binaries of `make test`, of which only the ignored tests are left.
 BASIC = cli conformance contract engine scenarios simulation

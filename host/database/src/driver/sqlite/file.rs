@@ -12,6 +12,7 @@ use rusqlite::limits::Limit;
 use rusqlite::{OpenFlags, ffi};
 
 use super::authorizer::{Access, allows};
+use super::compat::{SetterResult as _, has_second_statement};
 use super::memory::{self, MAX_VALUE_BYTES};
 use super::times::{self, ReadColumn};
 use super::values::{self, convert};
@@ -61,7 +62,7 @@ impl File {
         lock_timeout: Duration,
         cancelled: Arc<AtomicBool>,
     ) -> Result<Self, Error> {
-        let file = Self {
+        let mut file = Self {
             connection: open_existing(path, OpenFlags::SQLITE_OPEN_READ_WRITE)?,
             shared: Arc::new(Mutex::new(Shared {
                 access: Access::Read,
@@ -73,25 +74,27 @@ impl File {
     }
 
     fn configure(
-        &self,
+        &mut self,
         lock_timeout: Duration,
         cancelled: Arc<AtomicBool>,
     ) -> rusqlite::Result<()> {
-        let connection = &self.connection;
+        let connection = &mut self.connection;
         connection.busy_timeout(lock_timeout.min(Duration::from_hours(24)))?;
-        connection.set_limit(Limit::SQLITE_LIMIT_LENGTH, MAX_VALUE_BYTES)?;
+        connection
+            .set_limit(Limit::SQLITE_LIMIT_LENGTH, MAX_VALUE_BYTES)
+            .into_result()?;
         connection.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, true)?;
         connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY, true)?;
         // A misspelt "name" would be a string, and so match every row or none.
         connection.set_db_config(DbConfig::SQLITE_DBCONFIG_DQS_DML, false)?;
         // This also fails if the file is not a database.
         connection.execute_batch("PRAGMA synchronous = FULL")?;
-        connection.progress_handler(
-            CHECK_INTERVAL,
-            Some(move || cancelled.load(Ordering::Relaxed)),
-        )?;
+        let is_cancelled = move || cancelled.load(Ordering::Relaxed);
+        connection
+            .progress_handler(CHECK_INTERVAL, Some(is_cancelled))
+            .into_result()?;
         let shared = self.shared.clone();
-        connection.authorizer(Some(move |context: AuthContext<'_>| {
+        let authorize = move |context: AuthContext<'_>| {
             let mut shared = lock(&shared);
             if let (
                 AuthAction::Read {
@@ -112,7 +115,8 @@ impl File {
             } else {
                 Authorization::Deny
             }
-        }))
+        };
+        connection.authorizer(Some(authorize)).into_result()
     }
 
     /// Runs a statement of the host that controls the transaction.
@@ -134,6 +138,9 @@ impl File {
             .connection
             .prepare_cached(&statement.text)
             .map_err(convert)?;
+        if has_second_statement(&statement.text) {
+            return Err(convert(rusqlite::Error::MultipleStatement));
+        }
         values::bind(&mut prepared, &statement.parameters)?;
         self.check_times(statement, &prepared)?;
         Ok(prepared)
@@ -216,7 +223,7 @@ impl File {
 
     fn limit_values(&self, bytes: i32) -> Result<(), Error> {
         let limited = self.connection.set_limit(Limit::SQLITE_LIMIT_LENGTH, bytes);
-        limited.map(drop).map_err(convert)
+        limited.into_result().map_err(convert)
     }
 }
 

@@ -1,9 +1,12 @@
 //! SQLite, through rusqlite, which has the authorizer that sqlx lacks.
 
 mod authorizer;
+mod compat;
 mod file;
 mod memory;
 mod sleep;
+#[cfg(test)]
+mod tests;
 mod times;
 mod values;
 

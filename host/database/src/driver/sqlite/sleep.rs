@@ -28,6 +28,7 @@ pub(super) fn register(connection: &Connection) -> rusqlite::Result<Waker> {
         }
     };
     let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DIRECTONLY;
-    connection.create_scalar_function("aedile_sleep", 1, flags, sleep)?;
+    // From rusqlite 0.43 on, the call is a mutable reference, which this closure accepts too.
+    connection.create_scalar_function("aedile_sleep", 1, flags, move |call| sleep(call))?;
     Ok(Waker { _sender: sender })
 }
