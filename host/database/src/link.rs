@@ -26,7 +26,7 @@ pub(crate) enum Operation<'a> {
     Run(&'a Statement, Kind, Place),
     Prepare(&'a Statement, Kind),
     /// Prepares a statement, and finds what would keep it from running at that moment.
-    Rehearse(&'a Statement, Kind, Moment),
+    DryRun(&'a Statement, Kind, Moment),
     CheckKeys,
     /// Answers `Redundant` if this key's run has committed any key.
     FindKeys(&'a Key),
@@ -229,7 +229,7 @@ impl Open {
                 columns: connection.prepare(statement, kind).await?,
                 ..Rows::default()
             }),
-            Operation::Rehearse(statement, kind, moment) => {
+            Operation::DryRun(statement, kind, moment) => {
                 let (text, dialect) = (&statement.text, connection.server().dialect);
                 foresight::check_place(text, dialect, moment)?;
                 let columns = connection.prepare(statement, kind).await?;

@@ -311,7 +311,7 @@ impl Session {
             Transaction::Open { moment, .. } => *moment,
             _ => Moment::Alone,
         };
-        let answer = match rehearse(link, &statement, (intent, kind, moment), budget).await {
+        let answer = match dry_run(link, &statement, (intent, kind, moment), budget).await {
             Err(error) if *schema == Schema::Uncertain && may_depend_on_schema(&error) => {
                 link.remarks.push(Remark::DependsOnSkipped);
                 invented(Reply::Rows(Rows::default()))
@@ -339,7 +339,7 @@ fn admit(statement: &mut Statement, dialect: Dialect, place: Place) -> Result<Ki
 }
 
 /// Runs a query read-only, and only prepares anything else.
-async fn rehearse(
+async fn dry_run(
     link: &mut Link,
     statement: &Statement,
     (intent, kind, moment): (Intent, Kind, Moment),
@@ -354,7 +354,7 @@ async fn rehearse(
         }
     }
     let prepared = link
-        .perform(Operation::Rehearse(statement, kind, moment), budget)
+        .perform(Operation::DryRun(statement, kind, moment), budget)
         .await;
     prepared.map(invented)
 }

@@ -5,7 +5,7 @@
 use serde_json::{Value, json};
 
 use crate::schema::{AEDILE_ACTIVITY, AEDILE_NODE};
-use crate::store::Store;
+use crate::store::SqlBackend;
 use crate::{Log, LogError, NodeRecord, Reader, TableState};
 
 const SERIAL: &str = "serial";
@@ -51,7 +51,7 @@ impl ActivityLink {
 }
 
 /// The heartbeats, each with its latest activity.
-pub(crate) async fn nodes(store: &dyn Store) -> Result<Vec<NodeRecord>, LogError> {
+pub(crate) async fn nodes(store: &dyn SqlBackend) -> Result<Vec<NodeRecord>, LogError> {
     let mut nodes = store.nodes(&AEDILE_NODE).await?;
     if nodes.iter().any(is_amendable) && store.columns(&AEDILE_ACTIVITY).await?.is_some() {
         // A login without access to the table still gets the heartbeats.

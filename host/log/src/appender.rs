@@ -67,7 +67,7 @@ use tokio_util::sync::CancellationToken;
 use crate::losses::{ERA_ENDED, Era, Losses};
 use crate::pending::{BatchId, Draft, Pending, Waiter};
 use crate::sender::next_epoch;
-use crate::store::{Anchor, Append, AppendContext, AppendError, Bounds, Position, Store};
+use crate::store::{Anchor, Append, AppendContext, AppendError, Bounds, Position, SqlBackend};
 use crate::view::{LogHealth, View};
 use crate::{Fence, LogErrorKind, metrics};
 
@@ -130,7 +130,7 @@ pub(crate) struct History {
 
 /// Sends batches, one at a time.
 pub(crate) struct Appender {
-    pub(crate) store: Arc<dyn Store>,
+    pub(crate) store: Arc<dyn SqlBackend>,
     pub(crate) clock: SharedClock,
     pub(crate) pending: Arc<Pending>,
     pub(crate) wake_tailer: Arc<Notify>,

@@ -16,7 +16,7 @@ use crate::selfcheck::{self, Comparison, MAX_VIEWS, RecentViews};
 use crate::snapshot_reads::SnapshotReads;
 use crate::snapshots::Backlog;
 use crate::speculative::{self, SpeculativeApply};
-use crate::store::{Anchor, Fetch, Fingerprint, Row, Store};
+use crate::store::{Anchor, Fetch, Fingerprint, Row, SqlBackend};
 use crate::verification;
 use crate::view::{Answer, LogHealth, View};
 use crate::{DialectOptions, LogError, LogOptions, Verification};
@@ -268,7 +268,7 @@ impl Applier {
 
     /// Installs the stored snapshot if its index is at least `least` and it is consistent
     /// with the view.
-    async fn install(&mut self, store: &dyn Store, least: u64) -> Result<Install, LogError> {
+    async fn install(&mut self, store: &dyn SqlBackend, least: u64) -> Result<Install, LogError> {
         let snapshot = match &mut self.snapshot_reads {
             Some(reads) => reads.read(store).await?,
             None => store.snapshot().await?,
@@ -315,7 +315,7 @@ impl Applier {
     /// Loads the snapshot and all current rows.
     pub(crate) async fn load(
         &mut self,
-        store: &dyn Store,
+        store: &dyn SqlBackend,
         options: &LogOptions,
     ) -> Result<(), LogError> {
         let installed = self.install(store, 1).await?;
@@ -326,20 +326,20 @@ impl Applier {
     /// Applies all rows after the view.
     pub(crate) async fn catch_up(
         &mut self,
-        store: &dyn Store,
+        store: &dyn SqlBackend,
         options: &LogOptions,
     ) -> Result<(), LogError> {
         let pending = Pending::default();
         loop {
             match self.step(store, options, &pending).await? {
-                Progress::Rows(Rows {
+                PollResult::Rows(Rows {
                     corrupt: Some(error),
                     ..
                 }) => return Err(error),
-                Progress::Rows(Rows { all: true, .. }) => return Ok(()),
-                Progress::Rows(_) | Progress::Installed => {}
-                Progress::Final(health) => return Err(LogError::Stopped(health.to_string())),
-                Progress::Contradicts(index, section) => {
+                PollResult::Rows(Rows { all: true, .. }) => return Ok(()),
+                PollResult::Rows(_) | PollResult::Installed => {}
+                PollResult::Final(health) => return Err(LogError::Stopped(health.to_string())),
+                PollResult::Contradicts(index, section) => {
                     return Err(LogError::Stopped(format!(
                         "the snapshot at index {index} contradicts the rows before it in its \
                          section {section:?}"
@@ -352,10 +352,10 @@ impl Applier {
     /// Polls the database once.
     pub(crate) async fn step(
         &mut self,
-        store: &dyn Store,
+        store: &dyn SqlBackend,
         options: &LogOptions,
         pending: &Pending,
-    ) -> Result<Progress, LogError> {
+    ) -> Result<PollResult, LogError> {
         self.recent.trim();
         let from = self.view.index;
         self.polls += 1;
@@ -370,9 +370,9 @@ impl Applier {
     /// The rows are validated like fetched ones.
     pub(crate) async fn apply_appended(
         &mut self,
-        store: &dyn Store,
+        store: &dyn SqlBackend,
         pending: &Pending,
-    ) -> Option<Result<Progress, LogError>> {
+    ) -> Option<Result<PollResult, LogError>> {
         let fetch = pending.take_appended(self.view.index)?;
         // Without the preceding row, these rows could continue a different history. Fall
         // back to a poll.
@@ -394,11 +394,11 @@ impl Applier {
 
     /// Handles a snapshot that contradicts the view. After a failover, lost rows are a
     /// likelier cause than local divergence.
-    fn contradicts(&self, index: u64, section: &'static str) -> Progress {
+    fn contradicts(&self, index: u64, section: &'static str) -> PollResult {
         if !self.history_unconfirmed {
-            return Progress::Contradicts(index, section);
+            return PollResult::Contradicts(index, section);
         }
-        Progress::Final(LogHealth::WentBack {
+        PollResult::Final(LogHealth::WentBack {
             applied: self.view.index,
             found: format!(
                 "another server has taken over, and its snapshot at index {index} contradicts \
@@ -407,8 +407,8 @@ impl Applier {
         })
     }
 
-    fn other_history(&self, index: u64) -> Progress {
-        Progress::Final(LogHealth::WentBack {
+    fn other_history(&self, index: u64) -> PollResult {
+        PollResult::Final(LogHealth::WentBack {
             applied: self.view.index,
             found: format!("the snapshot at index {index} does not continue those rows"),
         })
@@ -416,11 +416,11 @@ impl Applier {
 
     async fn process(
         &mut self,
-        store: &dyn Store,
+        store: &dyn SqlBackend,
         fetch: Fetch,
         all: bool,
         pending: &Pending,
-    ) -> Result<Progress, LogError> {
+    ) -> Result<PollResult, LogError> {
         match self.classify(fetch) {
             Step::Apply(rows) => {
                 let mut done = Rows {
@@ -448,7 +448,7 @@ impl Applier {
                         tokio::task::yield_now().await;
                     }
                 }
-                Ok(Progress::Rows(done))
+                Ok(PollResult::Rows(done))
             }
             Step::Reinstall => {
                 // If the snapshot has since disappeared, the next poll detects it.
@@ -459,9 +459,9 @@ impl Applier {
                         return Ok(self.contradicts(index, section));
                     }
                 }
-                Ok(Progress::Installed)
+                Ok(PollResult::Installed)
             }
-            Step::WentBack(found) => Ok(Progress::Final(LogHealth::WentBack {
+            Step::WentBack(found) => Ok(PollResult::Final(LogHealth::WentBack {
                 applied: self.view.index,
                 found,
             })),
@@ -476,7 +476,7 @@ impl Applier {
                         return Ok(self.contradicts(index, section));
                     }
                 }
-                Ok(Progress::Installed)
+                Ok(PollResult::Installed)
             }
         }
     }
@@ -530,7 +530,7 @@ pub(crate) struct Rows {
 
 /// The result of one poll.
 #[derive(Debug)]
-pub(crate) enum Progress {
+pub(crate) enum PollResult {
     /// Rows were applied, perhaps none.
     Rows(Rows),
     /// A snapshot was installed.

@@ -5,7 +5,7 @@ use aedile_state::{Action, Command, Dialect, Entry, State, codec};
 
 use crate::proposer::{is_nonce, nonce};
 use crate::sender::Encoding;
-use crate::store::{self, Access, Store};
+use crate::store::{self, Access, SqlBackend};
 use crate::{LogError, LogOptions, MetaUrl};
 
 /// Atomically rewrites a log that holds only Aedile's own key writes in `dialect`, and
@@ -25,7 +25,7 @@ pub async fn convert(
 }
 
 async fn rewrite(
-    store: &dyn Store,
+    store: &dyn SqlBackend,
     dialect: Dialect,
     clock: &SharedClock,
 ) -> Result<usize, LogError> {
@@ -48,7 +48,7 @@ async fn rewrite(
 
 /// The last index and the keys. Rows may differ in dialect, so that converting again
 /// repairs a conversion that raced with a writer.
-async fn replay(store: &dyn Store) -> Result<(u64, State), LogError> {
+async fn replay(store: &dyn SqlBackend) -> Result<(u64, State), LogError> {
     let mut last = 0;
     let mut state = State::in_dialect(Dialect::NEWEST);
     loop {

@@ -6,7 +6,7 @@ use aedile_clock::SharedClock;
 use aedile_state::internal::key_bytes;
 use aedile_state::{Action, Command, Entry};
 
-use crate::store::{self, Access, Store};
+use crate::store::{self, Access, SqlBackend};
 use crate::{Log, LogError, LogOptions, MetaUrl, RUNS_KEPT, Reader, RunRecord, View, schema};
 
 pub use crate::activity::{ActivityLink, activity_table};
@@ -57,7 +57,7 @@ impl StoredLog {
             .await
     }
 
-    async fn read(store: &dyn Store) -> Result<Self, LogError> {
+    async fn read(store: &dyn SqlBackend) -> Result<Self, LogError> {
         for _ in 1..ATTEMPTS {
             match Self::read_once(store).await {
                 Err(LogError::Gap { .. }) => {}
@@ -67,7 +67,7 @@ impl StoredLog {
         Self::read_once(store).await
     }
 
-    async fn read_once(store: &dyn Store) -> Result<Self, LogError> {
+    async fn read_once(store: &dyn SqlBackend) -> Result<Self, LogError> {
         let (index, snapshot) = store.snapshot().await?.unzip();
         let mut log = Self {
             index: index.unwrap_or(0),
@@ -149,7 +149,7 @@ pub async fn rows_of_reader(reader: &Reader, first: u64, last: u64) -> Result<Ro
         .await
 }
 
-async fn rows(store: &dyn Store, mut next: u64, last: u64) -> Result<Rows, LogError> {
+async fn rows(store: &dyn SqlBackend, mut next: u64, last: u64) -> Result<Rows, LogError> {
     let mut rows = Rows::new();
     while next <= last {
         let remaining = u32::try_from(last - next)

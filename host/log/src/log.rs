@@ -23,7 +23,7 @@ use crate::records::Records;
 use crate::selfcheck::SelfCheck;
 use crate::sender::{Encoding, write_obstacle};
 use crate::snapshots::{SnapshotControl, Snapshots};
-use crate::store::{self, Access, Store};
+use crate::store::{self, Access, SqlBackend};
 use crate::tailer::{CatchUps, Tailer, diverged};
 use crate::view::{Answer, LogHealth, View};
 use crate::{DialectOptions, Fence, LogError, LogOptions, MetaUrl, Verification, schema};
@@ -44,7 +44,7 @@ pub struct Log {
 
 struct Inner {
     url: String,
-    store: Arc<dyn Store>,
+    store: Arc<dyn SqlBackend>,
     options: LogOptions,
     clock: SharedClock,
     dialect: DialectOptions,
@@ -123,7 +123,7 @@ impl Log {
 
     pub(crate) async fn start(
         url: &MetaUrl,
-        store: Arc<dyn Store>,
+        store: Arc<dyn SqlBackend>,
         options: LogOptions,
         dialect: DialectOptions,
         clock: SharedClock,
@@ -227,7 +227,7 @@ impl Log {
         })
     }
 
-    pub(crate) fn store(&self) -> &dyn Store {
+    pub(crate) fn store(&self) -> &dyn SqlBackend {
         self.inner.store.as_ref()
     }
 

@@ -19,7 +19,9 @@ use crate::health::HealthStore;
 use crate::history::HistoryStore;
 use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord};
 use crate::schema::Table;
-use crate::store::{self, Access, Append, AppendError, Fetch, Position, Row, RowSize, Store, Tip};
+use crate::store::{
+    self, Access, Append, AppendError, Fetch, Position, Row, RowSize, SqlBackend, Tip,
+};
 use crate::{Answer, Fence, Log, LogError, LogHealth, LogOptions, MetaUrl};
 
 /// The fault to inject into an append.
@@ -47,7 +49,7 @@ enum Fault {
 
 struct Lossy {
     file: String,
-    inner: Arc<dyn Store>,
+    inner: Arc<dyn SqlBackend>,
     faults: Mutex<Vec<Fault>>,
     fired: Mutex<Vec<Fault>>,
     /// The number of fetches.
@@ -120,7 +122,7 @@ impl Lossy {
 }
 
 #[async_trait]
-impl Store for Lossy {
+impl SqlBackend for Lossy {
     async fn append(
         &self,
         position: &Position,

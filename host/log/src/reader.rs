@@ -16,7 +16,7 @@ use crate::history::read::RunHistory;
 use crate::history::writer::write_directly;
 use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord, RunRecord, take_divergence};
 use crate::schema::{self, TableState};
-use crate::store::{self, Access, Location, Store};
+use crate::store::{self, Access, Location, SqlBackend};
 use crate::view::View;
 use crate::{DialectOptions, LogError, LogOptions, MetaUrl, Verification};
 
@@ -25,7 +25,7 @@ pub use trace::{Change, Trace};
 /// A read-only connection to a metadata database. It never creates tables or appends rows.
 pub struct Reader {
     url: MetaUrl,
-    store: Mutex<Arc<dyn Store>>,
+    store: Mutex<Arc<dyn SqlBackend>>,
     /// That of `store`, readable without waiting for it.
     location: Box<RwLock<Location>>,
     options: LogOptions,
@@ -74,7 +74,7 @@ impl Reader {
     /// Runs a query, retrying if the SQLite file changed during it.
     pub(crate) async fn read<T, F>(
         &self,
-        query: impl Fn(Arc<dyn Store>) -> F,
+        query: impl Fn(Arc<dyn SqlBackend>) -> F,
     ) -> Result<T, LogError>
     where
         F: Future<Output = Result<T, LogError>>,
@@ -92,7 +92,7 @@ impl Reader {
         })
     }
 
-    async fn current(&self) -> Result<Arc<dyn Store>, LogError> {
+    async fn current(&self) -> Result<Arc<dyn SqlBackend>, LogError> {
         let mut current = self.store.lock().await;
         if current.is_stale() {
             let new = store::connect(&self.url, Access::Read, &self.options, &self.clock).await?;

@@ -12,7 +12,7 @@ use crate::history::query::RowKind;
 use crate::history::read::RunHistory;
 use crate::history::writer::{HistoryWriter, IfAbandoned, write_directly};
 use crate::schema::AEDILE_NODE;
-use crate::store::Store;
+use crate::store::SqlBackend;
 
 /// The number of runs retained per plugin.
 pub const RUNS_KEPT: u32 = 1000;
@@ -104,7 +104,7 @@ pub struct DivergenceRecord {
 /// Reads and writes the client's own tables.
 #[derive(Clone)]
 pub struct Records {
-    pub(crate) store: Arc<dyn Store>,
+    pub(crate) store: Arc<dyn SqlBackend>,
     pub(crate) writer: HistoryWriter,
 }
 
@@ -181,7 +181,7 @@ impl Records {
 
 /// See [`Records::clear_divergence`].
 pub(crate) async fn take_divergence(
-    store: &dyn Store,
+    store: &dyn SqlBackend,
     node: &str,
 ) -> Result<Option<DivergenceRecord>, LogError> {
     let all = store.divergences().await?;

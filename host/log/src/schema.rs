@@ -1,7 +1,7 @@
 //! Table definitions. PicoMQ's three tables are created if missing but never altered.
 
 use crate::LogError;
-use crate::store::Store;
+use crate::store::SqlBackend;
 use crate::url::Backend;
 
 /// A column: its name, its type on SQLite, its type on PostgreSQL. MariaDB's
@@ -321,7 +321,7 @@ fn show(columns: &[(String, String)]) -> String {
 /// Creates missing tables. `found` comes from [`inspect`], so none is created in an
 /// unrelated database. A complete schema is only read and needs no CREATE privilege.
 pub(crate) async fn ensure(
-    store: &dyn Store,
+    store: &dyn SqlBackend,
     backend: Backend,
     found: &[TableState],
 ) -> Result<(), LogError> {
@@ -353,7 +353,7 @@ pub struct TableState {
 
 /// Validates every existing table without creating any.
 pub(crate) async fn inspect(
-    store: &dyn Store,
+    store: &dyn SqlBackend,
     backend: Backend,
 ) -> Result<Vec<TableState>, LogError> {
     let mut tables = Vec::with_capacity(TABLES.len());

@@ -18,7 +18,7 @@ use aedile_clock::{SharedClock, watch};
 use aedile_state::{DialectSet, State};
 use tokio::task::JoinHandle;
 
-use crate::store::Store;
+use crate::store::SqlBackend;
 use crate::verification::{self, Verification};
 use crate::view::View;
 use crate::{LogError, metrics};
@@ -117,7 +117,11 @@ pub(crate) struct SelfCheck {
 
 impl SelfCheck {
     /// Start. `own` is the index of the last snapshot that this node stored.
-    pub(crate) fn start(store: Arc<dyn Store>, clock: SharedClock, own: Arc<AtomicU64>) -> Self {
+    pub(crate) fn start(
+        store: Arc<dyn SqlBackend>,
+        clock: SharedClock,
+        own: Arc<AtomicU64>,
+    ) -> Self {
         let (due, mut dues) = watch::channel(None::<View>);
         let (sender, found) = watch::channel(None);
         let (verifications, verified) = watch::channel(None);
@@ -192,7 +196,7 @@ impl SelfCheck {
 
 /// Runs one comparison. Returns `None` if the snapshot matches or has been replaced.
 async fn check(
-    store: &dyn Store,
+    store: &dyn SqlBackend,
     clock: &SharedClock,
     view: &View,
     verifications: &watch::Sender<Option<Verification>>,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use aedile_clock::SharedClock;
 
-use crate::store::{Row, Store};
+use crate::store::{Row, SqlBackend};
 use crate::{LogError, LogOptions};
 
 /// The shortest timeout, in statement timeouts.
@@ -33,7 +33,7 @@ impl SnapshotReads {
         }
     }
 
-    pub(crate) async fn read(&mut self, store: &dyn Store) -> Result<Option<Row>, LogError> {
+    pub(crate) async fn read(&mut self, store: &dyn SqlBackend) -> Result<Option<Row>, LogError> {
         let (began, timeout) = (self.clock.boot(), self.timeout);
         let result = self.clock.timeout(timeout, store.snapshot()).await;
         self.timeout = (self.clock.boot().since(began) * MARGIN).max(self.shortest);

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::appender::Observation;
-use crate::applier::{Applier, Progress};
+use crate::applier::{Applier, PollResult};
 use crate::forecast::Forecast;
 use crate::losses::Losses;
 use crate::pending::Pending;
@@ -20,7 +20,7 @@ use crate::records::DivergenceRecord;
 use crate::selfcheck::{Mismatch, SelfCheck};
 use crate::snapshot_reads::SnapshotReads;
 use crate::snapshots::{SnapshotRole, Snapshots};
-use crate::store::Store;
+use crate::store::SqlBackend;
 use crate::view::{LogHealth, View};
 use crate::{DialectOptions, LogError, LogOptions, Verification, metrics, verification};
 
@@ -29,7 +29,7 @@ const DIVERGENCE_POLL: Duration = Duration::from_secs(1);
 
 /// The task that polls and applies the log.
 pub(crate) struct Tailer {
-    pub(crate) store: Arc<dyn Store>,
+    pub(crate) store: Arc<dyn SqlBackend>,
     pub(crate) options: LogOptions,
     pub(crate) dialect: DialectOptions,
     pub(crate) verified: watch::Sender<Option<Verification>>,
@@ -327,7 +327,7 @@ impl Tailer {
             }
         };
         match step {
-            Ok(Progress::Rows(rows)) => {
+            Ok(PollResult::Rows(rows)) => {
                 self.mark_reachable();
                 if rows.count > 0 {
                     self.publish(applier);
@@ -359,7 +359,7 @@ impl Tailer {
                     (_, false) => PollOutcome::More,
                 }
             }
-            Ok(Progress::Installed) => {
+            Ok(PollResult::Installed) => {
                 self.snapshots.view_replaced();
                 self.mark_reachable();
                 self.publish(applier);
@@ -369,9 +369,11 @@ impl Tailer {
                 metrics::snapshot("installed");
                 PollOutcome::More
             }
-            Ok(Progress::Final(health)) if applier.loss_test.is_some() => PollOutcome::Lost(health),
-            Ok(Progress::Final(health)) => self.halt(health),
-            Ok(Progress::Contradicts(index, section)) => {
+            Ok(PollResult::Final(health)) if applier.loss_test.is_some() => {
+                PollOutcome::Lost(health)
+            }
+            Ok(PollResult::Final(health)) => self.halt(health),
+            Ok(PollResult::Contradicts(index, section)) => {
                 let what = "is inconsistent with the rows that this node applied";
                 self.diverge(index, section, what)
             }

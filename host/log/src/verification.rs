@@ -6,7 +6,7 @@
 use aedile_clock::UnixMillis;
 use aedile_state::{Dialect, DialectSet};
 
-use crate::store::Store;
+use crate::store::SqlBackend;
 use crate::{LogError, View};
 
 /// A replayed state matched a snapshot that rules out the other dialects.
@@ -46,7 +46,7 @@ impl Verification {
 ///
 /// A lost answer is an error: the record is not read again before the next snapshot.
 pub(crate) async fn load(
-    store: &dyn Store,
+    store: &dyn SqlBackend,
     snapshot: &View,
 ) -> Result<Option<Verification>, LogError> {
     let stored = match store.verification().await {
@@ -64,7 +64,7 @@ pub(crate) async fn load(
 }
 
 /// Stores a verification, or with `None` revokes the stored one.
-pub(crate) async fn save(store: &dyn Store, verification: Option<Verification>) {
+pub(crate) async fn save(store: &dyn SqlBackend, verification: Option<Verification>) {
     if let Err(error) = store.set_verification(verification).await {
         tracing::warn!(%error, "cannot update the table aedile_dialect");
     }

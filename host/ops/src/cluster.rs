@@ -15,13 +15,15 @@ use aedile_storage::{StorageUri, Store, StoreOptions};
 use aedile_supply::{Bundle, Trust};
 
 use crate::change::Draft;
-use crate::edit::existing;
-use crate::in_force::Nodes;
-use crate::module::job_module;
-use crate::report::VersionRole;
-use crate::settings::add_missing;
-use crate::version_settings::VersionSettings;
-use crate::{Author, Change, Editor, Error, Report, check_name, deploy, review};
+use crate::change::deploy;
+use crate::change::edit::existing;
+use crate::change::module::job_module;
+use crate::change::report::VersionRole;
+use crate::change::settings::add_missing;
+use crate::change::version_settings::VersionSettings;
+use crate::inspect::in_force::Nodes;
+use crate::node::review;
+use crate::{Author, Change, Editor, Error, Report, check_name};
 
 /// A cluster to operate on. Each operation opens and closes its own connections.
 #[derive(Clone, Debug)]
@@ -105,13 +107,13 @@ impl Cluster {
         }
     }
 
-    /// Validates a change and writes it as a new revision. Use [`rollout::wait`](crate::rollout::wait)
+    /// Validates a change and writes it as a new revision. Use [`rollout::wait`](crate::change::rollout::wait)
     /// to wait for the nodes to apply it.
     ///
     /// If it gives a plugin that can delete or send another configuration, the report has the
     /// [preflight](Report::preflight) of that configuration, or a note that says why not.
     ///
-    /// Modules are compiled, and their [schemas](crate::schema::check) evaluated, in this
+    /// Modules are compiled, and their [schemas](crate::change::schema::check) evaluated, in this
     /// process. Use a separate process for modules that you do not trust.
     ///
     /// # Errors

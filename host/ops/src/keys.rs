@@ -14,7 +14,8 @@ use aedile_state::{Command, State};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::{Error, Outcome, check_name, format, local, rollout};
+use crate::change::{local, rollout};
+use crate::{Error, Outcome, check_name, format};
 
 /// The largest value that an operator can set, in bytes.
 pub const MAX_VALUE_BYTES: usize = 1 << 20;
@@ -53,7 +54,7 @@ pub struct KeyValue {
     #[schema(required)]
     pub text: Option<String>,
     /// The value's bytes.
-    #[serde(rename = "base64", with = "crate::request::base64_bytes")]
+    #[serde(rename = "base64", with = "crate::change::request::base64_bytes")]
     #[schema(value_type = String, content_encoding = "base64")]
     pub value: Vec<u8>,
 }

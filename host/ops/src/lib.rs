@@ -18,97 +18,68 @@
 //! # }
 //! ```
 
-mod account;
 mod change;
 pub mod check;
 mod cluster;
-mod commit;
 pub mod controls;
-mod decisions;
-mod deploy;
-mod difference;
-mod edit;
 mod error;
-pub mod explain;
-mod file_settings;
-pub mod follow;
 pub mod format;
-mod health;
-pub mod in_force;
-mod input;
+mod inspect;
 mod jobs;
 pub mod keys;
-mod listing;
-mod local;
-mod logins;
-mod lost_commits;
-mod module;
-mod module_use;
-mod new_cluster;
 mod node;
-mod older_nodes;
-mod own_schema;
-mod preview;
-mod prune;
 pub mod recovery;
 pub mod removal;
-mod repeats;
-mod report;
-mod request;
-pub mod review;
-mod revoke;
-mod rollback;
-pub mod rollout;
 pub mod runs;
-mod schedule_preview;
-pub mod schema;
-mod set;
-mod settings;
 mod standalone;
-mod standby;
-mod standing;
-pub mod status;
 pub mod task;
 pub mod usage;
-mod validate;
-mod version_settings;
 
+pub use change::difference::Difference;
+pub use change::edit::{Editor, check_name};
+pub use change::file_settings::FileSettings;
+pub use change::report::{Outcome, Refusal, Report, VersionRole};
+pub use change::request::{Author, Change, Deploy, Edit, Import};
+pub use change::settings::{Grants, Settings};
+#[doc(inline)]
+pub use change::{rollout, schema};
 pub use cluster::Cluster;
 pub use controls::Controls;
-pub use difference::Difference;
-pub use edit::{Editor, check_name};
 pub use error::{Conflict, Error, ErrorKind, describe};
-pub use file_settings::FileSettings;
-pub use logins::Logins;
+#[doc(inline)]
+pub use inspect::{explain, follow, in_force, status};
 pub use node::Node;
-pub use report::{Outcome, Refusal, Report, VersionRole};
-pub use request::{Author, Change, Deploy, Edit, Import};
-pub use settings::{Grants, Settings};
+pub use node::logins::Logins;
+#[doc(inline)]
+pub use node::review;
 
 /// Shared between Aedile's crates. Not a stable interface.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::account::{Account, CanaryProgress, Candidate, PluginVersions, Version};
     pub use crate::change::Draft;
-    pub use crate::health::{HealthCounts, describe_counts, listed_jobs};
-    pub use crate::jobs::{
-        ApplyOptions, Entry, Job, JobOutcome, JobsFile, JobsPlan, Kept, Mistake, Modules, WaitFor,
+    pub use crate::change::module::{builtin_job, default_run_limits};
+    pub use crate::change::preview::{no_preview, previewed_revision};
+    pub use crate::change::repeats::new_run_warning;
+    pub use crate::change::settings::split_grants;
+    pub use crate::change::version_settings::VersionSettings;
+    pub use crate::inspect::health::{HealthCounts, describe_counts, listed_jobs};
+    pub use crate::inspect::listing::{Listing, Subject};
+    pub use crate::inspect::overview::{
+        CanaryProgress, Candidate, Overview, PluginVersions, Version,
     };
-    pub use crate::listing::{Listing, Subject};
-    pub use crate::module::{builtin_job, default_run_limits};
-    pub use crate::new_cluster::{NewCluster, new_cluster};
+    pub use crate::inspect::schedule_preview::SchedulePreview;
+    pub use crate::inspect::status::node_reports;
+    pub use crate::jobs::{
+        ApplyOptions, Job, JobEntry, JobOutcome, JobsFile, JobsPlan, Kept, Mistake, Modules,
+        WaitFor,
+    };
     pub use crate::node::plan_with_reports;
-    pub use crate::own_schema::check_own_schema;
-    pub use crate::preview::{no_preview, previewed_revision};
     pub use crate::removal::modules::{PrunedModules, prune_with_modules};
-    pub use crate::repeats::new_run_warning;
     pub use crate::runs::requested::{RequestPage, RunTarget, follow_request, request_page};
     pub use crate::runs::retry::{Retried, Retry};
     pub use crate::runs::search::{RunSearch, known_plugins};
-    pub use crate::schedule_preview::SchedulePreview;
-    pub use crate::settings::split_grants;
+    pub use crate::standalone::admission::notices::{Effect, change_notice, log_notice};
+    pub use crate::standalone::new_cluster::{NewCluster, new_cluster};
+    pub use crate::standalone::own_schema::check_own_schema;
     pub use crate::standalone::picomq_arrival;
-    pub use crate::standing::notices::{Effect, change_notice, log_notice};
-    pub use crate::status::node_reports;
-    pub use crate::version_settings::VersionSettings;
 }

@@ -74,7 +74,7 @@ pub struct Exported {
     /// The plugin's name.
     pub plugin: String,
     /// A tar archive in base64. `aedile plugin import` accepts the decoded archive.
-    #[serde(with = "crate::request::base64_bytes")]
+    #[serde(with = "crate::change::request::base64_bytes")]
     #[schema(value_type = String, content_encoding = "base64")]
     pub bundle: Vec<u8>,
 }

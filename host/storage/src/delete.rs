@@ -50,7 +50,7 @@ impl DeleteCheck for Unchecked {
 
 /// The result of one request for one object.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum DeleteResult {
     /// The request produced an outcome.
     Done(DeleteOutcome),
     /// Retry with a single-object request.
@@ -86,7 +86,7 @@ struct Run<'a> {
     throttled: HashMap<u64, u8>,
     /// Maximum objects per request.
     chunk: usize,
-    requests: JoinSet<Vec<(u64, Verdict)>>,
+    requests: JoinSet<Vec<(u64, DeleteResult)>>,
     /// The requests in flight, and when each was sent.
     in_flight: HashMap<Id, (Request, BootInstant)>,
     /// Whether any object is gone.
@@ -292,7 +292,7 @@ impl Run<'_> {
                     }
                     let mut verdicts = Vec::with_capacity(ids.len());
                     for id in ids {
-                        verdicts.push((id, Verdict::Done(store.delete_one(id, limit).await)));
+                        verdicts.push((id, DeleteResult::Done(store.delete_one(id, limit).await)));
                     }
                     verdicts
                 })
@@ -302,7 +302,7 @@ impl Run<'_> {
             .insert(handle.id(), (request, self.context.clock.boot()));
     }
 
-    fn complete(&mut self, joined: Result<(Id, Vec<(u64, Verdict)>), JoinError>) {
+    fn complete(&mut self, joined: Result<(Id, Vec<(u64, DeleteResult)>), JoinError>) {
         let (id, verdicts) = match joined {
             Ok((id, verdicts)) => (id, Ok(verdicts)),
             Err(error) => (error.id(), Err(error)),
@@ -316,7 +316,7 @@ impl Run<'_> {
             request
                 .ids
                 .iter()
-                .map(|id| (*id, Verdict::Done(lost.clone())))
+                .map(|id| (*id, DeleteResult::Done(lost.clone())))
                 .collect()
         });
         let max = if request.bulk {
@@ -326,7 +326,7 @@ impl Run<'_> {
         };
         let throttled = verdicts
             .iter()
-            .filter(|(_, verdict)| *verdict == Verdict::Done(DeleteOutcome::Throttled))
+            .filter(|(_, verdict)| *verdict == DeleteResult::Done(DeleteOutcome::Throttled))
             .count();
         let now = self.context.clock.boot();
         let accepted = verdicts.len() - throttled;
@@ -335,14 +335,14 @@ impl Run<'_> {
             .answered(sent..now, throttled, accepted, max);
         // A slow filesystem worker can reach the gate's deadline. If it made progress,
         // requeue the remainder, since the deadline may have been extended.
-        let unsent = Verdict::Done(DeleteOutcome::NotSent);
+        let unsent = DeleteResult::Done(DeleteOutcome::NotSent);
         let progressed = verdicts.iter().any(|(_, verdict)| *verdict != unsent);
         for (id, verdict) in verdicts {
             match verdict {
                 verdict if progressed && verdict == unsent => self.bulk_queue.push_back(id),
-                Verdict::Done(outcome) => self.note(id, outcome, request.bulk),
-                Verdict::RetrySingle => self.single_queue.push_back(id),
-                Verdict::RetrySmaller => self.bulk_queue.push_back(id),
+                DeleteResult::Done(outcome) => self.note(id, outcome, request.bulk),
+                DeleteResult::RetrySingle => self.single_queue.push_back(id),
+                DeleteResult::RetrySmaller => self.bulk_queue.push_back(id),
             }
         }
     }

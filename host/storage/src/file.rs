@@ -19,7 +19,7 @@ use rustix::fs::{Access, AtFlags, accessat};
 use rustix::io::Errno;
 
 use self::plugin_files::{open_dir, split};
-use crate::delete::Verdict;
+use crate::delete::DeleteResult;
 use crate::dir_cleanup::DirCleanup;
 use crate::keys::may_be_known;
 use crate::owner::{self, Sharing};
@@ -154,7 +154,7 @@ impl FileStore {
         &self,
         ids: &[u64],
         should_continue: impl Fn() -> bool,
-    ) -> Vec<(u64, Verdict)> {
+    ) -> Vec<(u64, DeleteResult)> {
         let there = self.check_root().map_err(|error| error.to_string());
         ids.iter()
             .map(|id| {
@@ -163,7 +163,7 @@ impl FileStore {
                     Ok(()) if !should_continue() => DeleteOutcome::NotSent,
                     Ok(()) => self.delete_one(*id),
                 };
-                (*id, Verdict::Done(outcome))
+                (*id, DeleteResult::Done(outcome))
             })
             .collect()
     }

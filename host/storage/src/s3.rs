@@ -21,7 +21,7 @@ use object_store::{GetOptions, GetRange, ObjectMeta, ObjectStore as _, ObjectSto
 
 pub(crate) use self::plugin_files::FileWrite;
 use crate::clients::Routes;
-use crate::delete::Verdict;
+use crate::delete::DeleteResult;
 use crate::response::{ErrorResponse, KeyResult, line};
 use crate::wire::{Record, Response, recorded};
 use crate::{
@@ -124,8 +124,12 @@ impl S3Store {
     }
 
     /// Delete these objects with one request.
-    pub(crate) async fn delete_chunk(&self, ids: &[u64], limit: Duration) -> Vec<(u64, Verdict)> {
-        let all = |verdict: &Verdict| ids.iter().map(|id| (*id, verdict.clone())).collect();
+    pub(crate) async fn delete_chunk(
+        &self,
+        ids: &[u64],
+        limit: Duration,
+    ) -> Vec<(u64, DeleteResult)> {
+        let all = |verdict: &DeleteResult| ids.iter().map(|id| (*id, verdict.clone())).collect();
         let (clients, limit) = match self.clients_within(limit).await {
             Ok(found) => found,
             Err(reason) => return all(&retry(reason)),
@@ -146,7 +150,7 @@ impl S3Store {
             Some(Response::Bulk(answer)) => answer,
             Some(Response::Refused(refusal)) => {
                 return match self.chunk_refused(refusal, ids.len()) {
-                    Verdict::Done(DeleteOutcome::Retry(reason))
+                    DeleteResult::Done(DeleteOutcome::Retry(reason))
                         if !refusal.no_bucket() && !refusal.wrong_endpoint() =>
                     {
                         self.chunk_failed(ids, &reason)
@@ -156,7 +160,7 @@ impl S3Store {
             }
             Some(Response::Malformed(reason)) => {
                 tracing::warn!(bucket = self.bucket(), %reason, "invalid bulk delete response; deleting objects individually");
-                return all(&Verdict::RetrySingle);
+                return all(&DeleteResult::RetrySingle);
             }
             Some(Response::Failed { text, .. }) => {
                 return all(&retry(text.clone()));
@@ -174,9 +178,9 @@ impl S3Store {
             .zip(key_results)
             .map(|(id, key_results)| {
                 let verdict = match key_results {
-                    KeyResult::Deleted => Verdict::Done(DeleteOutcome::Deleted),
-                    KeyResult::Refused(refusal) => Verdict::Done(refusal.outcome()),
-                    KeyResult::Unreported => Verdict::RetrySingle,
+                    KeyResult::Deleted => DeleteResult::Done(DeleteOutcome::Deleted),
+                    KeyResult::Refused(refusal) => DeleteResult::Done(refusal.outcome()),
+                    KeyResult::Unreported => DeleteResult::RetrySingle,
                 };
                 (*id, verdict)
             })
@@ -184,7 +188,7 @@ impl S3Store {
     }
 
     /// Maps the error of a whole bulk request to a verdict for each of its objects.
-    fn chunk_refused(&self, refusal: &ErrorResponse, keys: usize) -> Verdict {
+    fn chunk_refused(&self, refusal: &ErrorResponse, keys: usize) -> DeleteResult {
         if refusal.malformed() && keys > SMALL_BULK {
             if self.bulk_limit.fetch_min(SMALL_BULK, Ordering::Relaxed) > SMALL_BULK {
                 tracing::warn!(
@@ -194,11 +198,11 @@ impl S3Store {
                      a time"
                 );
             }
-            return Verdict::RetrySmaller;
+            return DeleteResult::RetrySmaller;
         }
         if refusal.bulk_unsupported() {
             self.disable_bulk(refusal);
-            return Verdict::RetrySingle;
+            return DeleteResult::RetrySingle;
         }
         let rejected = (400..500).contains(&refusal.status)
             && !matches!(refusal.status, 404 | 408 | 410)
@@ -206,9 +210,9 @@ impl S3Store {
             && !refusal.wrong_endpoint();
         if (rejected || refusal.denied()) && !refusal.is_auth_error() && !refusal.no_bucket() {
             // The cause may be one of the objects, or the form of the request.
-            return Verdict::RetrySingle;
+            return DeleteResult::RetrySingle;
         }
-        Verdict::Done(match refusal.outcome() {
+        DeleteResult::Done(match refusal.outcome() {
             // `NoSuchKey` for a whole request does not prove that any object is absent.
             DeleteOutcome::Absent => DeleteOutcome::Retry(refusal.text()),
             outcome => outcome,
@@ -217,7 +221,7 @@ impl S3Store {
 
     /// Handle an error that may be an outage or the service's way of refusing bulk deletes.
     /// One single delete tells them apart without flooding a service that is down.
-    fn chunk_failed(&self, ids: &[u64], reason: &str) -> Vec<(u64, Verdict)> {
+    fn chunk_failed(&self, ids: &[u64], reason: &str) -> Vec<(u64, DeleteResult)> {
         let singles = if self.bulk_failures.fetch_add(1, Ordering::Relaxed) < BULK_FAILURES {
             0
         } else if self.single_works.load(Ordering::Relaxed) {
@@ -225,7 +229,7 @@ impl S3Store {
         } else {
             1
         };
-        let verdicts = std::iter::repeat_n(Verdict::RetrySingle, singles)
+        let verdicts = std::iter::repeat_n(DeleteResult::RetrySingle, singles)
             .chain(std::iter::repeat(retry(reason.to_owned())));
         ids.iter().copied().zip(verdicts).collect()
     }
@@ -483,8 +487,8 @@ fn exact_path(key: &str) -> Path {
     Path::parse(key).unwrap_or_else(|_| Path::from(key))
 }
 
-fn retry(text: String) -> Verdict {
-    Verdict::Done(DeleteOutcome::Retry(text))
+fn retry(text: String) -> DeleteResult {
+    DeleteResult::Done(DeleteOutcome::Retry(text))
 }
 
 fn stored(meta: ObjectMeta) -> Stored {

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+mod admission;
 mod alerts;
 mod approvals;
 mod authoring;
@@ -36,7 +37,6 @@ mod run_limit_settings;
 mod scheduling;
 mod settings;
 mod shared_modules;
-mod standing;
 mod status;
 mod store;
 mod swaps;

@@ -39,7 +39,7 @@ use aedile_clock::{SharedClock, SystemClock};
 use aedile_log::internal::following;
 use aedile_log::{NodeRecord, Reader};
 use aedile_ops::Cluster;
-use aedile_ops::internal::Account;
+use aedile_ops::internal::Overview;
 use aedile_runtime::internal::Refusal;
 use aedile_state::State;
 
@@ -72,9 +72,9 @@ async fn reader(config: &Config, clock: &SharedClock) -> anyhow::Result<Reader> 
 }
 
 /// Reads what the database says about the nodes and their plugins.
-async fn read_account(config: &Config) -> anyhow::Result<Account> {
+async fn read_overview(config: &Config) -> anyhow::Result<Overview> {
     let reader = following(reader(config, &clock()).await?);
-    let account = Account::read(&reader, &database(config)?).await;
+    let account = Overview::read(&reader, &database(config)?).await;
     reader.close().await;
     Ok(account?)
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aedile_engine::{Engine, EngineOptions, Grant, Inspection, Kind};
 use aedile_ops::format;
-use aedile_ops::internal::{Account, Subject, listed_jobs};
+use aedile_ops::internal::{Overview, Subject, listed_jobs};
 use aedile_runtime::PluginStatus;
 use aedile_runtime::internal::{ClusterPlugin, JobHealth};
 use anyhow::Context;
@@ -35,12 +35,12 @@ struct NodePlugin {
 pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     let clock = commands::clock();
-    let account = commands::read_account(config).await?;
-    let (records, in_cluster, now) = (&account.nodes, &account.plugins, account.now);
-    let jobs = listed_jobs(&account.view.state, account.jobs.clone());
+    let overview = commands::read_overview(config).await?;
+    let (records, in_cluster, now) = (&overview.nodes, &overview.plugins, overview.now);
+    let jobs = listed_jobs(&overview.view.state, overview.jobs.clone());
     let cluster = commands::control::cluster(config, None)?;
-    let listing = account.listing();
-    let (deployed, deployed_json) = commands::control::deployed(&account, &cluster, &listing);
+    let listing = overview.listing();
+    let (deployed, deployed_json) = commands::control::deployed(&overview, &cluster, &listing);
     let mut on_nodes: Vec<NodePlugin> = records
         .iter()
         .filter_map(|record| Some((record, node_status(record)?)))
@@ -67,19 +67,19 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
             "deployed": deployed_json,
             "cluster": in_cluster,
             "jobs": jobs,
-            "refusal": account.refusal,
+            "refusal": overview.refusal,
             "nodes": on_nodes,
             "built_in": built_in,
         }))?;
         return Ok(Exit::Ok);
     }
-    commands::print_refusal(account.refusal.as_ref());
+    commands::print_refusal(overview.refusal.as_ref());
     if let Some(deployed) = deployed {
         output::line(&Style::stdout().bold("deployed"));
         print_indented(&deployed);
         output::line("");
     }
-    print_jobs(&account, &jobs);
+    print_jobs(&overview, &jobs);
     on_nodes.retain(|it| listing.shows(Subject::Plugin(&it.plugin.name)));
     print_nodes(&on_nodes, now);
     output::line("");
@@ -136,7 +136,7 @@ pub(super) fn next_run(plugin: &ClusterPlugin, now: i64) -> String {
     }
 }
 
-fn print_jobs(account: &Account, jobs: &[JobHealth]) {
+fn print_jobs(overview: &Overview, jobs: &[JobHealth]) {
     if jobs.is_empty() {
         return;
     }
@@ -144,8 +144,8 @@ fn print_jobs(account: &Account, jobs: &[JobHealth]) {
     let columns = ["plugin", "health", "last success", "schedule", "next run"];
     let mut table = Table::new(&columns.map(|name| (name, Align::Left)));
     for job in jobs {
-        let (plugin, now) = (account.plugin(&job.plugin), account.now);
-        let schedule = match plugin.map(|plugin| account.run_limits(plugin)) {
+        let (plugin, now) = (overview.plugin(&job.plugin), overview.now);
+        let schedule = match plugin.map(|plugin| overview.run_limits(plugin)) {
             Some(limits) if !limits.is_empty() => format!("{}, {limits}", job.schedule),
             _ => job.schedule.clone(),
         };

@@ -2,7 +2,6 @@
 
 use std::cmp::Reverse;
 
-use aedile_log::internal::following;
 use aedile_ops::internal::{Subject, describe_counts};
 use aedile_ops::status::{ClusterStatus, NodeReport, NodeRole};
 use aedile_runtime::internal::HealthState;
@@ -18,6 +17,7 @@ use crate::output::table::{Align, Table};
 use crate::output::wrap::wrap;
 use crate::output::{self, format, progress};
 use crate::settings;
+use aedile_log::internal::following;
 
 /// Maximum width of the report, in columns. Longer text is wrapped, never truncated.
 const WIDTH: usize = 100;

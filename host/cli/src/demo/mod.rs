@@ -28,8 +28,8 @@ use crate::output::style::Style;
 use crate::output::{self, format};
 use crate::{settings, signals};
 use layout::Layout;
-use progress::Progress;
-use verdict::{Bound, Check, Verdict};
+use progress::DemoProgress;
+use verdict::{Bound, Check, DemoVerdict};
 
 /// Prefix of the keys that the demo's plugin deletes when they are old.
 const SESSIONS: &str = "demo/session/";
@@ -69,7 +69,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     layout
         .create()
         .with_context(|| format!("cannot set up the demo in {}", directory.root.display()))?;
-    let progress = Progress::new(clock.clone(), json);
+    let progress = DemoProgress::new(clock.clone(), json);
     let played = tokio::select! {
         played = script::play(&layout, clock, progress) => played,
         // Dropping the future kills the child processes.
@@ -80,7 +80,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
         return Err(error);
     }
     let judged = process::verdict(&layout, &directory.root).await?;
-    let verdict: Verdict =
+    let verdict: DemoVerdict =
         serde_json::from_slice(&judged).context("the verifier printed invalid JSON")?;
     if json {
         output::json(&verdict)?;
@@ -95,7 +95,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     Ok(Exit::Verdict)
 }
 
-fn print(verdict: &Verdict) {
+fn print(verdict: &DemoVerdict) {
     let style = Style::stdout();
     output::heading(
         &style.bold("Verification by a separate process, using only the database and the files"),

@@ -8,7 +8,7 @@ use aedile_state::State;
 
 use crate::commands::{SHARED_LEASE, node_status};
 use crate::demo::layout::Layout;
-use crate::demo::progress::{Progress, StatusLine};
+use crate::demo::progress::{DemoProgress, StatusLine};
 
 /// Polling interval while the driver waits.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -43,7 +43,7 @@ impl Lease {
 #[derive(Debug)]
 pub(crate) struct Monitor {
     /// Progress on the screen.
-    pub(crate) progress: Progress,
+    pub(crate) progress: DemoProgress,
     /// The clock for polling and timeouts.
     pub(crate) clock: SharedClock,
     log: Log,
@@ -56,7 +56,7 @@ impl Monitor {
     pub(crate) async fn open(
         layout: &Layout,
         clock: SharedClock,
-        progress: Progress,
+        progress: DemoProgress,
         ttl: Duration,
     ) -> anyhow::Result<Self> {
         let url = layout.meta_url().parse()?;

@@ -34,7 +34,7 @@ pub(crate) struct StatusLine {
 
 /// Prints the demo's progress.
 #[derive(Debug)]
-pub(crate) struct Progress {
+pub(crate) struct DemoProgress {
     clock: SharedClock,
     began: BootInstant,
     /// Whether it goes to standard error, because standard output is for JSON.
@@ -46,7 +46,7 @@ pub(crate) struct Progress {
     plain_at: Option<BootInstant>,
 }
 
-impl Progress {
+impl DemoProgress {
     /// Starts the elapsed-time counter.
     pub(crate) fn new(clock: SharedClock, to_stderr: bool) -> Self {
         let terminal = if to_stderr {

@@ -13,7 +13,7 @@ use crate::builtins;
 use crate::demo::layout::Layout;
 use crate::demo::monitor::{Monitor, POLL_INTERVAL};
 use crate::demo::process::{Node, Observer, Writer};
-use crate::demo::progress::Progress;
+use crate::demo::progress::DemoProgress;
 use crate::demo::records::{Action, ActionKind, Appender};
 use crate::demo::writer::{Request, Response};
 use crate::demo::{ABANDONED_TTL, SESSIONS};
@@ -45,7 +45,7 @@ rules = [{ prefix = \"demo/session/\", ttl = \"2s\" }]
 pub(crate) async fn play(
     layout: &Layout,
     clock: SharedClock,
-    progress: Progress,
+    progress: DemoProgress,
 ) -> anyhow::Result<()> {
     let ttl = LeaseOptions::default().ttl;
     let monitor = Monitor::open(layout, clock, progress, ttl).await?;

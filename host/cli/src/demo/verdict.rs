@@ -23,7 +23,7 @@ use crate::version;
 
 /// The verdict on a demo.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Verdict {
+pub(crate) struct DemoVerdict {
     /// Whether every check passed.
     pub(crate) held: bool,
     /// Version of the verifying binary.
@@ -128,7 +128,7 @@ pub(crate) async fn run(root: &Path, clock: SharedClock) -> anyhow::Result<Exit>
     checks.push(data::applied_once(&evidence));
     checks.extend(takeover::checks(&evidence));
     checks.extend(takeover::swaps(&evidence));
-    let verdict = Verdict {
+    let verdict = DemoVerdict {
         held: checks.iter().all(|check| check.held),
         version: version::NUMBER.to_owned(),
         guard: !version::WITHOUT_GUARD,

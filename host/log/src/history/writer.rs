@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::pruning::Pruning;
 use super::{DELETE_BATCH, HistoryStore, index};
-use crate::store::Store;
+use crate::store::SqlBackend;
 use crate::{Log, LogError, MetaUrl, RunRecord};
 
 /// The most rows that wait to be written.
@@ -51,7 +51,7 @@ impl HistoryWriter {
     /// Starts the task, which ends soon after `cancel`.
     pub(crate) fn start(
         url: &MetaUrl,
-        store: Arc<dyn Store>,
+        store: Arc<dyn SqlBackend>,
         clock: SharedClock,
         cancel: CancellationToken,
     ) -> (Self, JoinHandle<()>) {

@@ -4,12 +4,12 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use super::Reader;
 use crate::applier::Applier;
-use crate::store::Store;
+use crate::store::SqlBackend;
 use crate::view::View;
 use crate::{LogError, Verification, verification};
 
 /// Where the last read ended, and the connection that it used.
-pub(super) type Bookmark = Mutex<Option<(Applier, Weak<dyn Store>)>>;
+pub(super) type Bookmark = Mutex<Option<(Applier, Weak<dyn SqlBackend>)>>;
 
 /// Makes a reader keep its state between views.
 pub fn following(mut reader: Reader) -> Reader {
@@ -20,7 +20,7 @@ pub fn following(mut reader: Reader) -> Reader {
 impl Reader {
     pub(super) async fn load(
         &self,
-        store: Arc<dyn Store>,
+        store: Arc<dyn SqlBackend>,
     ) -> Result<(View, Option<Verification>), LogError> {
         let mut applier = match Box::pin(self.resume(&store)).await {
             Some(applier) => applier,
@@ -41,7 +41,7 @@ impl Reader {
 
     /// Continues the last read. `None` if that fails, as in a log that went back, or if a new
     /// reader could see something else.
-    async fn resume(&self, store: &Arc<dyn Store>) -> Option<Applier> {
+    async fn resume(&self, store: &Arc<dyn SqlBackend>) -> Option<Applier> {
         let bookmark = self.bookmark.as_ref()?;
         let (mut applier, source) = bookmark
             .lock()

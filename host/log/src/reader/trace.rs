@@ -4,7 +4,7 @@ use aedile_state::{Command, State};
 
 use super::{ATTEMPTS, Reader};
 use crate::proposer::is_nonce;
-use crate::store::Store;
+use crate::store::SqlBackend;
 use crate::{LogError, View};
 
 /// A command that changed the traced value.
@@ -66,7 +66,7 @@ impl Reader {
 }
 
 pub(crate) async fn follow<T: PartialEq + Clone>(
-    store: &dyn Store,
+    store: &dyn SqlBackend,
     empty: State,
     page: u32,
     select: &impl Fn(&State) -> T,

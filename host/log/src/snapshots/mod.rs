@@ -21,7 +21,7 @@ use self::policy::Limits;
 use self::writer::Writer;
 use crate::LogOptions;
 use crate::applier::Applier;
-use crate::store::Store;
+use crate::store::SqlBackend;
 use crate::view::View;
 
 pub(crate) use backlog::Backlog;
@@ -64,7 +64,7 @@ pub(crate) struct Snapshots {
 impl Snapshots {
     /// Starts the task. `own` receives the index of each snapshot that it stores.
     pub(crate) fn start(
-        store: Arc<dyn Store>,
+        store: Arc<dyn SqlBackend>,
         options: &LogOptions,
         clock: SharedClock,
         own: Arc<AtomicU64>,

@@ -68,15 +68,15 @@ pub(super) struct Facts<'a> {
     pub(super) tail: &'a [RowSize],
     /// The most rows that the tail retains.
     pub(super) tail_rows: u64,
-    /// The index of the last [`Step::Archive`] that was completed.
+    /// The index of the last [`SnapshotStep::Archive`] that was completed.
     pub(super) archived: u64,
-    /// For how long the answer has been [`Step::Defer`].
+    /// For how long the answer has been [`SnapshotStep::Defer`].
     pub(super) deferred_for: Duration,
 }
 
 /// What to do next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum SnapshotStep {
     /// The log is within its limits.
     Rest,
     /// A snapshot is due, but another client should write it.
@@ -89,8 +89,8 @@ pub(super) enum Step {
     Truncate(u64),
 }
 
-pub(super) fn decide(facts: &Facts<'_>) -> Step {
-    let snapshot = |index: u64| Step::Snapshot {
+pub(super) fn decide(facts: &Facts<'_>) -> SnapshotStep {
+    let snapshot = |index: u64| SnapshotStep::Snapshot {
         index,
         truncate: index.saturating_sub(facts.tail_rows),
     };
@@ -102,24 +102,24 @@ pub(super) fn decide(facts: &Facts<'_>) -> Step {
     };
     if exceeds_rows {
         return match facts.role {
-            SnapshotRole::Standby if facts.deferred_for < STANDBY_DELAY => Step::Defer,
+            SnapshotRole::Standby if facts.deferred_for < STANDBY_DELAY => SnapshotStep::Defer,
             _ => snapshot(facts.applied),
         };
     }
     if facts.limits != Limits::RowsAndBytes {
-        return Step::Rest;
+        return SnapshotStep::Rest;
     }
     let surplus = surplus(facts.tail);
     let by_rows = facts.stored.saturating_sub(facts.tail_rows);
     let deletable = by_rows.max(surplus.unwrap_or(0).min(facts.archived));
     if (facts.tail.last()).is_some_and(|oldest| oldest.index <= deletable) {
-        Step::Truncate(deletable)
+        SnapshotStep::Truncate(deletable)
     } else if facts.archived > facts.stored {
         snapshot(facts.archived)
     } else if facts.logged_bytes >= BYTE_LIMIT && outweighs_state {
-        Step::Archive(facts.applied)
+        SnapshotStep::Archive(facts.applied)
     } else {
-        surplus.map_or(Step::Rest, Step::Archive)
+        surplus.map_or(SnapshotStep::Rest, SnapshotStep::Archive)
     }
 }
 
@@ -156,16 +156,16 @@ mod tests {
         }
     }
 
-    fn snapshot(index: u64) -> Step {
+    fn snapshot(index: u64) -> SnapshotStep {
         let truncate = index - 1024;
-        Step::Snapshot { index, truncate }
+        SnapshotStep::Snapshot { index, truncate }
     }
 
     #[test]
     fn only_an_early_snapshot_waits_for_the_archive() {
-        assert_eq!(decide(&logged(7, MIB)), Step::Rest);
-        assert_eq!(decide(&logged(8, MIB)), Step::Archive(2008));
-        assert_eq!(decide(&logged(1023, MIB)), Step::Archive(3023));
+        assert_eq!(decide(&logged(7, MIB)), SnapshotStep::Rest);
+        assert_eq!(decide(&logged(8, MIB)), SnapshotStep::Archive(2008));
+        assert_eq!(decide(&logged(1023, MIB)), SnapshotStep::Archive(3023));
         assert_eq!(decide(&logged(1024, MIB)), snapshot(3024));
         let mut facts = logged(12, MIB);
         facts.archived = 2008;
@@ -176,7 +176,7 @@ mod tests {
     fn a_large_state_delays_snapshots_unless_the_interval_is_configured() {
         let mut facts = logged(5000, 100);
         facts.state_bytes = 10 * MIB;
-        assert_eq!(decide(&facts), Step::Rest);
+        assert_eq!(decide(&facts), SnapshotStep::Rest);
         facts.limits = Limits::Interval(5000);
         assert_eq!(decide(&facts), snapshot(7000));
     }
@@ -184,13 +184,13 @@ mod tests {
     #[test]
     fn the_tail_loses_only_rows_that_are_archived_or_beyond_the_row_limit() {
         for (rows, bytes, archived, expected) in [
-            (1024, 100, STORED, Step::Rest),
-            (1025, 100, 0, Step::Truncate(976)),
-            (1024, MIB, 0, Step::Archive(1992)),
-            (1024, MIB, 1500, Step::Truncate(1500)),
-            (1024, MIB, STORED, Step::Truncate(1992)),
-            (2, 20 * MIB, STORED, Step::Truncate(1999)),
-            (1, 20 * MIB, STORED, Step::Rest),
+            (1024, 100, STORED, SnapshotStep::Rest),
+            (1025, 100, 0, SnapshotStep::Truncate(976)),
+            (1024, MIB, 0, SnapshotStep::Archive(1992)),
+            (1024, MIB, 1500, SnapshotStep::Truncate(1500)),
+            (1024, MIB, STORED, SnapshotStep::Truncate(1992)),
+            (2, 20 * MIB, STORED, SnapshotStep::Truncate(1999)),
+            (1, 20 * MIB, STORED, SnapshotStep::Rest),
         ] {
             let indexes = (1..=STORED).rev().take(rows);
             let tail = Vec::from_iter(indexes.map(|index| RowSize { index, bytes }));

@@ -9,17 +9,17 @@ use std::time::Duration;
 use aedile_clock::{BootInstant, Mutant, SharedClock, mutant, watch};
 use aedile_state::internal::key_bytes;
 
-use super::policy::{Facts, Limits, Step, decide};
+use super::policy::{Facts, Limits, SnapshotStep, decide};
 use super::{ArchiveRequest, Offer, SnapshotControl, Source};
 use crate::LogError;
-use crate::store::{RowSize, Store};
+use crate::store::{RowSize, SqlBackend};
 use crate::view::View;
 
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
 
 pub(super) struct Writer {
-    pub(super) store: Arc<dyn Store>,
+    pub(super) store: Arc<dyn SqlBackend>,
     pub(super) clock: SharedClock,
     pub(super) control: SnapshotControl,
     pub(super) tail_rows: u64,
@@ -144,16 +144,18 @@ impl Writer {
             deferred_for: now.since(cycle.deferred_since.unwrap_or(now)),
         };
         match decide(&facts) {
-            Step::Rest => (*requested, *archived, cycle.deferred_since) = (None, None, None),
-            Step::Defer => {
+            SnapshotStep::Rest => {
+                (*requested, *archived, cycle.deferred_since) = (None, None, None)
+            }
+            SnapshotStep::Defer => {
                 (*requested, *archived) = (None, None);
                 cycle.deferred_since.get_or_insert(now);
             }
-            Step::Archive(index) => {
+            SnapshotStep::Archive(index) => {
                 let number = offer.number;
                 requested.get_or_insert((ArchiveRequest { index, number }, offer.view.clone()));
             }
-            Step::Snapshot { index, truncate } => {
+            SnapshotStep::Snapshot { index, truncate } => {
                 let view = match archived {
                     Some((_, view)) if view.index == index => view,
                     _ => &offer.view,
@@ -162,7 +164,7 @@ impl Writer {
                     .await?;
                 cycle.advance(view.index);
             }
-            Step::Truncate(index) => {
+            SnapshotStep::Truncate(index) => {
                 self.store.truncate(index).await?;
                 if let Some(tail) = &mut cycle.tail {
                     tail.retain(|row| row.index > index);

@@ -1,4 +1,4 @@
-//! The [`Store`] implementation shared by all SQL backends.
+//! The [`SqlBackend`] implementation shared by all SQL backends.
 //!
 //! Each statement is written once, with `$1`, `$2`, … placeholders. Differences between
 //! databases are in [`Dialect`].
@@ -13,7 +13,7 @@ use sqlx::{AssertSqlSafe, ColumnIndex, Database, Decode, Encode, Executor, Row a
 use super::pool::{Pool, run_idempotent, run_once};
 use super::statement::{self, EncodedStatement, Value};
 use super::{
-    Append, AppendError, Bounds, FETCH_BYTES, Fetch, Location, Position, Row, RowSize, Store,
+    Append, AppendError, Bounds, FETCH_BYTES, Fetch, Location, Position, Row, RowSize, SqlBackend,
     Timeouts, Tip, classify, fault, rows,
 };
 use crate::excerpt::Excerpt;
@@ -78,7 +78,7 @@ pub(super) trait Dialect: Send + Sync {
          ON CONFLICT (id) DO UPDATE SET applied_idx = excluded.applied_idx, \
          payload = excluded.payload WHERE excluded.applied_idx > meta_snapshot.applied_idx"];
 
-    /// As [`Store::location`].
+    /// As [`SqlBackend::location`].
     fn location(&self) -> &Location;
 
     /// The backend's connections.
@@ -106,13 +106,13 @@ pub(super) trait Dialect: Send + Sync {
         )
     }
 
-    /// As [`Store::columns`]; nothing if there is no such table.
+    /// As [`SqlBackend::columns`]; nothing if there is no such table.
     async fn columns(&self, table: &Table) -> Result<Vec<(String, String)>, LogError>;
 
-    /// As [`Store::writable`].
+    /// As [`SqlBackend::writable`].
     async fn writable(&self) -> Result<(), LogError>;
 
-    /// [`Store::append`] for [`Position::At`].
+    /// [`SqlBackend::append`] for [`Position::At`].
     async fn append_at(
         &self,
         first: u64,
@@ -120,7 +120,7 @@ pub(super) trait Dialect: Send + Sync {
         fence: Option<&Fence>,
     ) -> Result<Append, AppendError>;
 
-    /// [`Store::append`] for [`Position::End`].
+    /// [`SqlBackend::append`] for [`Position::End`].
     async fn append_at_end(
         &self,
         bounds: &Bounds,
@@ -138,7 +138,7 @@ pub(super) trait Dialect: Send + Sync {
         None
     }
 
-    /// As [`Store::is_stale`].
+    /// As [`SqlBackend::is_stale`].
     fn is_stale(&self) -> bool {
         false
     }
@@ -196,7 +196,7 @@ macro_rules! change {
 pub(super) use {change, fetch_rows};
 
 #[async_trait]
-impl<S> Store for S
+impl<S> SqlBackend for S
 where
     S: Dialect,
     for<'c> &'c mut <S::Driver as Database>::Connection: Executor<'c, Database = S::Driver>,
@@ -486,7 +486,7 @@ where
 
     async fn verification(&self) -> Result<Option<Verification>, LogError> {
         const SQL: &str = "SELECT dialect, idx, verified_ms FROM aedile_dialect WHERE id = 0";
-        if Store::columns(self, &AEDILE_DIALECT).await?.is_none() {
+        if SqlBackend::columns(self, &AEDILE_DIALECT).await?.is_none() {
             return Ok(None);
         }
         let found: Option<(String, i64, i64)> = fetch_rows!(self, small, SQL, &[])
@@ -507,7 +507,7 @@ where
     }
 
     async fn set_verification(&self, record: Option<Verification>) -> Result<(), LogError> {
-        let present = Store::columns(self, &AEDILE_DIALECT).await?.is_some();
+        let present = SqlBackend::columns(self, &AEDILE_DIALECT).await?.is_some();
         let Some(record) = record else {
             if present {
                 change!(

@@ -1,4 +1,4 @@
-//! Database backends, behind the [`Store`] trait.
+//! Database backends, behind the [`SqlBackend`] trait.
 
 mod common;
 mod fault;
@@ -187,7 +187,7 @@ impl From<LogError> for AppendError {
 
 /// A database that holds a log.
 #[async_trait]
-pub(crate) trait Store: Send + Sync {
+pub(crate) trait SqlBackend: Send + Sync {
     /// Where the database is.
     fn location(&self) -> Location {
         Location::default()
@@ -225,7 +225,7 @@ pub(crate) trait Store: Send + Sync {
         self.poll(from, Excerpt::Whole, limit).await
     }
 
-    /// Like [`Store::fetch`], with only an excerpt of the row at `from`.
+    /// Like [`SqlBackend::fetch`], with only an excerpt of the row at `from`.
     async fn poll(&self, from: u64, excerpt: Excerpt, limit: u32) -> Result<Fetch, LogError>;
 
     /// The sizes of the rows from `first` to `last` inclusive, newest first.
@@ -316,7 +316,8 @@ pub(crate) trait Store: Send + Sync {
     async fn close(&self);
 }
 
-type Connecting<'a> = Pin<Box<dyn Future<Output = Result<Arc<dyn Store>, LogError>> + Send + 'a>>;
+type Connecting<'a> =
+    Pin<Box<dyn Future<Output = Result<Arc<dyn SqlBackend>, LogError>> + Send + 'a>>;
 
 /// Connect to the database that a URL names. The future is boxed so that it is compiled once, and
 /// not again in each calling crate.
@@ -332,7 +333,7 @@ pub(crate) fn connect<'a>(
         if let Some(store) = simulated::routed(url, options, clock) {
             return Ok(store);
         }
-        let store: Arc<dyn Store> = match url.backend() {
+        let store: Arc<dyn SqlBackend> = match url.backend() {
             Backend::Sqlite => {
                 Arc::new(sqlite::Sqlite::connect(url, access, options, clock).await?)
             }

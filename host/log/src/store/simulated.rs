@@ -12,8 +12,8 @@ use aedile_clock::{SharedClock, UnixMillis};
 use async_trait::async_trait;
 
 use super::{
-    Append, AppendContext, AppendError, Bounds, Fetch, Location, Position, Row, RowSize, Store,
-    Timeouts, Tip,
+    Append, AppendContext, AppendError, Bounds, Fetch, Location, Position, Row, RowSize,
+    SqlBackend, Timeouts, Tip,
 };
 use crate::excerpt::Excerpt;
 use crate::health::{HealthRow, HealthStore};
@@ -227,7 +227,7 @@ pub(super) fn routed(
     url: &MetaUrl,
     options: &LogOptions,
     clock: &SharedClock,
-) -> Option<Arc<dyn Store>> {
+) -> Option<Arc<dyn SqlBackend>> {
     let database = DATABASES.with_borrow(|databases| databases.get(&url.expose()).cloned())?;
     Some(Simulated::connect(database, options, clock))
 }
@@ -321,7 +321,7 @@ impl Simulated {
         database: Arc<dyn Database>,
         options: &LogOptions,
         clock: &SharedClock,
-    ) -> Arc<dyn Store> {
+    ) -> Arc<dyn SqlBackend> {
         Arc::new(Self {
             database,
             timeouts: Timeouts::of(options),
@@ -406,7 +406,7 @@ impl Simulated {
 }
 
 #[async_trait]
-impl Store for Simulated {
+impl SqlBackend for Simulated {
     fn location(&self) -> Location {
         Location::at(vec![self.database.address()])
     }

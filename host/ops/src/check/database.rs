@@ -14,11 +14,12 @@ use aedile_sql::internal::login_warning;
 use aedile_state::internal::Mode;
 
 use super::{Findings, NodeSettings, health, latency, leader, privileges, schedules};
-use crate::in_force::{self, Nodes};
-use crate::listing::{Listing, Subject};
-use crate::own_schema::check_own_schema;
-use crate::status::picomq_leads;
-use crate::{ErrorKind, format, review};
+use crate::inspect::in_force::{self, Nodes};
+use crate::inspect::listing::{Listing, Subject};
+use crate::inspect::status::picomq_leads;
+use crate::node::review;
+use crate::standalone::own_schema::check_own_schema;
+use crate::{ErrorKind, format};
 
 pub(super) const TOPIC: &str = "database";
 pub(super) const LEASE: &str = "lease";

@@ -7,9 +7,12 @@ use aedile_runtime::internal::HealthState;
 use aedile_state::State;
 
 use super::{Findings, services};
-use crate::repeats::unsettled_warnings;
-use crate::standing::report::copy_warning;
-use crate::{describe, health, lost_commits, rollout};
+use crate::change::repeats::unsettled_warnings;
+use crate::change::rollout;
+use crate::describe;
+use crate::inspect::health;
+use crate::standalone::admission::report::copy_warning;
+use crate::standalone::lost_commits;
 
 pub(super) const TOPIC: &str = "jobs";
 /// How many jobs get a finding of their own.

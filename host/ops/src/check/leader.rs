@@ -7,7 +7,7 @@ use aedile_runtime::{LeaseStatus, Role};
 
 use super::Findings;
 use super::database::LEASE;
-use crate::rollout;
+use crate::change::rollout;
 
 /// Every node is ineligible for a moment while it starts.
 const START_MS: i64 = 5_000;

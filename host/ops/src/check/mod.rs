@@ -32,7 +32,7 @@ use utoipa::ToSchema;
 
 pub use storage::log_store_properties;
 
-use crate::listing::{Listing, Subject};
+use crate::inspect::listing::{Listing, Subject};
 use crate::{ErrorKind, describe};
 
 /// The settings that a node would start with.

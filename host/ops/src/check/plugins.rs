@@ -9,9 +9,9 @@ use aedile_runtime::source::SettingsFile;
 use aedile_runtime::{Builtin, PluginSettings, RuntimeOptions};
 
 use super::{Findings, schedules};
+use crate::change::validate::validate_config;
 use crate::error::Cause;
-use crate::listing::{Listing, Subject};
-use crate::validate::validate_config;
+use crate::inspect::listing::{Listing, Subject};
 use crate::{ErrorKind, format};
 
 const TOPIC: &str = "plugins";

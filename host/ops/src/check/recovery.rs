@@ -12,10 +12,11 @@ use aedile_state::internal::RestoreActivation::{OperatorConfirmation, PicomqStar
 use aedile_storage::{StorageError, Store};
 
 use super::{Findings, NodeSettings};
-use crate::in_force::{self, Nodes};
+use crate::change::rollout;
+use crate::inspect::in_force::{self, Nodes};
 use crate::recovery::reported_health;
 use crate::standalone::{self, StoreUse};
-use crate::{ErrorKind, format, rollout};
+use crate::{ErrorKind, format};
 
 pub(super) const BACKUP: &str = "backup";
 const UNDELETE: &str = "undelete";

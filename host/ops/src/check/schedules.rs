@@ -9,7 +9,7 @@ use aedile_runtime::{control, cron_warning};
 use aedile_state::State;
 
 use super::Findings;
-use crate::rollout;
+use crate::change::rollout;
 
 const TOPIC: &str = "schedules";
 

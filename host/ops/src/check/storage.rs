@@ -6,7 +6,9 @@ use aedile_state::State;
 use aedile_state::internal::Mode;
 
 use aedile_runtime::guard::{StoreVerdict, check_clock};
-use aedile_runtime::internal::{Head, Refusal, RefusalKind, Scrutiny, verify_objects_with_reader};
+use aedile_runtime::internal::{
+    CheckDepth, Head, Refusal, RefusalKind, verify_objects_with_reader,
+};
 use aedile_storage::{
     DeleteAccess, Found, KeyKind, Leftover, LeftoverKind, Location, StorageError, Store,
     StoreOptions, StoreProbe, StoreReport, Versioning, key_kind,
@@ -14,9 +16,10 @@ use aedile_storage::{
 
 use super::database::Database;
 use super::{Finding, Findings, NodeSettings, recovery};
-use crate::account::heartbeats;
-use crate::standing::report::of_running_nodes;
-use crate::{ErrorKind, standing};
+use crate::ErrorKind;
+use crate::inspect::overview::heartbeats;
+use crate::standalone::admission;
+use crate::standalone::admission::report::of_running_nodes;
 
 const TOPIC: &str = "storage";
 const MAX_CLOCK_OFFSET_MS: u64 = 60_000;
@@ -72,7 +75,7 @@ pub(super) async fn check(
         Database::Unreadable => return Ok(()),
     };
     // The later checks report a store or a database that fails.
-    let refusal = standing::refusal(reader, &view.state, &store, Scrutiny::Full).await;
+    let refusal = admission::refusal(reader, &view.state, &store, CheckDepth::Full).await;
     if let Ok(Some(refusal)) = refusal {
         // Their advice assumes that this is the cluster's database and store.
         refused(reader, &view.state, &store, &refusal, findings).await;

@@ -7,7 +7,7 @@ use aedile_state::internal::Mode;
 
 use super::database::TOPIC;
 use super::{Findings, NodeSettings};
-use crate::rollout;
+use crate::change::rollout;
 
 /// A database that does not answer is left to the other checks.
 pub(super) async fn check(

@@ -4,7 +4,7 @@ use aedile_runtime::guard::{ConfirmStore, StoreConfirmation, accept_clock, confi
 use aedile_runtime::internal::forget_addresses;
 
 use super::{Access, Controls};
-use crate::listing::Listing;
+use crate::inspect::listing::Listing;
 use crate::{Error, check};
 
 impl Controls<'_> {

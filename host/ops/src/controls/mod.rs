@@ -12,7 +12,7 @@ use aedile_runtime::parked::{self, Asked, ParkedList};
 
 pub use self::holds::{Held, Released};
 pub use self::leases::{Frozen, StepDown, SteppedDown, Unfrozen, find_lease};
-use crate::standing::notices::{Effect, log_notice};
+use crate::standalone::admission::notices::{Effect, log_notice};
 use crate::{Author, Cluster, Error};
 
 /// An operator's actions on holds, leases and parked objects. They have the same preconditions

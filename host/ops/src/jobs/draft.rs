@@ -10,18 +10,18 @@ use aedile_runtime::internal::{ListedService, check_storable, module_of, request
 
 use super::grants::{Decision, Request};
 use super::report::attribution;
-use super::{ApplyOptions, Entry, Job, JobOutcome, Kept, Mistake, timetable};
-use crate::decisions::{History, permissions};
-use crate::deploy::{SKIPPED_PREFLIGHT, Upload};
-use crate::module::{Location, Module};
-use crate::version_settings::VersionSettings;
+use super::{ApplyOptions, Job, JobEntry, JobOutcome, Kept, Mistake, timetable};
+use crate::change::decisions::{History, permissions};
+use crate::change::deploy::{SKIPPED_PREFLIGHT, Upload};
+use crate::change::module::{Location, Module};
+use crate::change::version_settings::VersionSettings;
+use crate::change::{older_nodes, rollout};
 use crate::{
     Author, Cluster, Edit, Editor, Error, FileSettings, Grants, Outcome, Report, describe,
-    older_nodes, rollout,
 };
 
 /// What remains to be done for a job.
-pub(super) enum Step {
+pub(super) enum JobStep {
     Deploy(Box<Upload>, Box<Report>),
     Edit(Box<Report>),
     /// Its revision is written, and the nodes can be waited for.
@@ -29,7 +29,7 @@ pub(super) enum Step {
     None,
 }
 
-impl Step {
+impl JobStep {
     /// No node applies a revision that a revocation has left without a grant.
     pub(super) fn awaiting(report: Report) -> Self {
         if missing_grants(&report.requested, &report.record).is_empty() {
@@ -40,7 +40,7 @@ impl Step {
     }
 }
 
-impl std::fmt::Debug for Step {
+impl std::fmt::Debug for JobStep {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Deploy(..) => "Deploy",
@@ -66,7 +66,7 @@ impl Fault {
         }
     }
 
-    pub(super) fn locate(self, entry: &Entry) -> Mistake {
+    pub(super) fn locate(self, entry: &JobEntry) -> Mistake {
         let message = match &self.error {
             // The mistake names its job.
             Error::Refused { source, .. } => describe(&**source),
@@ -102,7 +102,7 @@ pub(super) struct Drafter<'a> {
 }
 
 impl Drafter<'_> {
-    pub(super) async fn draft(&self, entry: &Entry, module: Arc<Module>) -> Result<Job, Fault> {
+    pub(super) async fn draft(&self, entry: &JobEntry, module: Arc<Module>) -> Result<Job, Fault> {
         let (cluster, name) = (self.cluster, entry.name.as_str());
         let defaults = cluster.builtin_defaults(name)?;
         let editor = cluster
@@ -170,7 +170,7 @@ impl Drafter<'_> {
             not_exercised: report.not_exercised.clone(),
             notes,
             rollout: None,
-            step: Step::None,
+            step: JobStep::None,
         };
         let runs_at_once = outcome == JobOutcome::Valid && !report.rests;
         let due = match runs_at_once {
@@ -185,7 +185,7 @@ impl Drafter<'_> {
                 job.outcome = JobOutcome::Valid;
                 job.changes.clone_from(&disable.live_changes);
                 let settings = disable.settings();
-                job.step = Step::Edit(Box::new(disable));
+                job.step = JobStep::Edit(Box::new(disable));
                 settings
             }
             (JobOutcome::Skipped, Some(live)) => live,
@@ -196,13 +196,13 @@ impl Drafter<'_> {
                     changes => changes.to_vec(),
                 };
                 let settings = report.settings();
-                job.step = Step::Deploy(Box::new(upload), Box::new(report));
+                job.step = JobStep::Deploy(Box::new(upload), Box::new(report));
                 settings
             }
             _ => {
                 let settings = report.settings();
                 report.revision = job.revision;
-                job.step = Step::awaiting(report);
+                job.step = JobStep::awaiting(report);
                 settings
             }
         };
@@ -212,7 +212,7 @@ impl Drafter<'_> {
 
     fn grants(
         &self,
-        entry: &Entry,
+        entry: &JobEntry,
         module: &Module,
         base: Option<&VersionSettings>,
         history: &History,
@@ -346,7 +346,7 @@ impl Drafter<'_> {
 
 /// Checks that the entry's name fits its module, and does not take over the user's own plugin.
 fn check_module(
-    entry: &Entry,
+    entry: &JobEntry,
     module: &Module,
     live: Option<&VersionSettings>,
 ) -> Result<(), Fault> {

@@ -15,8 +15,8 @@ use toml::{Table, Value};
 
 use super::Mistake;
 use super::lines::{KeyLines, LineIndex, decode};
-use crate::module::Location;
-use crate::settings::MIN_INTERVAL_MS;
+use crate::change::module::Location;
+use crate::change::settings::MIN_INTERVAL_MS;
 use crate::{ErrorKind, check_name};
 
 const JOB: &str = "job";
@@ -28,13 +28,13 @@ const MAX_JOBS: usize = 10_000;
 #[non_exhaustive]
 pub struct JobsFile {
     /// Its jobs, in order. No two have the same name.
-    pub entries: Vec<Entry>,
+    pub entries: Vec<JobEntry>,
 }
 
 /// One `[[job]]`.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Entry {
+pub struct JobEntry {
     /// The plugin's name.
     pub name: String,
     /// A path or an `oci://` reference; `None` for a built-in job.
@@ -66,7 +66,7 @@ impl JobsFile {
                 mistakes.push(mistake(line, name, message));
                 continue;
             }
-            match Entry::parse(&table, lines.clone()) {
+            match JobEntry::parse(&table, lines.clone()) {
                 Ok(entry) => entries.push(entry),
                 Err(error) => mistakes.push(mistake(lines.line(key_of(&error)), name, error)),
             }
@@ -148,7 +148,7 @@ fn hint(text: &str, offset: usize) -> &'static str {
     }
 }
 
-impl Entry {
+impl JobEntry {
     fn parse(table: &Table, lines: KeyLines) -> Result<Self, SettingsError> {
         check_keys(table, "", &[&OWN_KEYS[..], &SETTINGS_KEYS].concat())?;
         let name = text(table, "name")?.ok_or_else(|| invalid("name", "every job needs one"))?;
@@ -356,7 +356,7 @@ grants = [\"sql.query\"]
     #[test]
     fn a_message_about_the_configuration_gets_the_line_of_its_key() {
         let entries = JobsFile::parse(FILE.as_bytes()).expect("valid").entries;
-        let blamed = |entry: &Entry, text| entry.lines.blamed_by(text, &entry.settings.config);
+        let blamed = |entry: &JobEntry, text| entry.lines.blamed_by(text, &entry.settings.config);
         for (message, line) in [
             ("the database `app` is not listed", 6),
             ("`database` is empty, unlike `statements`", 6),

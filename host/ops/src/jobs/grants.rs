@@ -4,8 +4,8 @@ use aedile_engine::Grant;
 use aedile_runtime::control::{Action, DEFAULT_GRANTS};
 
 use super::Kept;
-use crate::decisions::{History, Lack};
-use crate::file_settings::needs_consent;
+use crate::change::decisions::{History, Lack};
+use crate::change::file_settings::needs_consent;
 
 /// What the decision depends on. Permissions are written as for `plugin grant`.
 #[derive(Debug)]

@@ -23,12 +23,13 @@ use aedile_runtime::internal::instance_of;
 use aedile_state::State;
 use serde::Serialize;
 
-use self::draft::{Drafter, Step};
-pub use self::file::{Entry, JobsFile};
+use self::draft::{Drafter, JobStep};
+pub use self::file::{JobEntry, JobsFile};
 pub use self::report::{Job, JobOutcome, Kept, Mistake};
-use crate::module::{Module, builtin_job};
-use crate::standing::notices::{Effect, log_notice};
-use crate::{Author, Cluster, Deploy, Error, ErrorKind, Grants, local, rollout};
+use crate::change::module::{Module, builtin_job};
+use crate::change::{local, rollout};
+use crate::standalone::admission::notices::{Effect, log_notice};
+use crate::{Author, Cluster, Deploy, Error, ErrorKind, Grants};
 
 /// What the operator has decided on the command line.
 #[derive(Clone, Debug, Default)]
@@ -50,7 +51,7 @@ pub struct Modules(BTreeMap<String, Arc<Module>>);
 
 impl Modules {
     /// Whether the module of this entry must still be read.
-    pub fn lacks(&self, entry: &Entry) -> bool {
+    pub fn lacks(&self, entry: &JobEntry) -> bool {
         entry.module.is_some() && !self.0.contains_key(&entry.module_key())
     }
 
@@ -58,13 +59,18 @@ impl Modules {
     ///
     /// # Errors
     /// The module or its signature is refused.
-    pub fn add(&mut self, cluster: &Cluster, entry: &Entry, mut read: Deploy) -> Result<(), Error> {
+    pub fn add(
+        &mut self,
+        cluster: &Cluster,
+        entry: &JobEntry,
+        mut read: Deploy,
+    ) -> Result<(), Error> {
         let module = Module::take(cluster, &mut read)?;
         self.0.insert(entry.module_key(), Arc::new(module));
         Ok(())
     }
 
-    fn of(&mut self, cluster: &Cluster, entry: &Entry) -> Result<Arc<Module>, Error> {
+    fn of(&mut self, cluster: &Cluster, entry: &JobEntry) -> Result<Arc<Module>, Error> {
         let key = entry.module_key();
         if let (None, false) = (&entry.module, self.0.contains_key(&key))
             && let Some(job) = builtin_job(&key)
@@ -247,7 +253,7 @@ impl JobsPlan {
         let waited = async {
             for job in &mut self.jobs {
                 let is_awaited = scope == WaitFor::All || job.outcome == JobOutcome::Written;
-                if let (Step::Await(report), Some(number), true) =
+                if let (JobStep::Await(report), Some(number), true) =
                     (&job.step, job.revision, is_awaited)
                 {
                     let change = (&**report, number);
@@ -267,10 +273,10 @@ async fn write(cluster: &Cluster, log: &Log, job: &mut Job, author: &Author) -> 
     let name = job.plugin.clone();
     let defaults = cluster.builtin_defaults(&name)?;
     let editor = cluster.editor(log, &name, author, defaults).await?;
-    let written = match std::mem::replace(&mut job.step, Step::None) {
-        Step::Deploy(upload, report) => upload.install(cluster, &editor, *report).await,
-        Step::Edit(report) => editor.write(*report).await,
-        Step::Await(_) | Step::None => return Ok(()),
+    let written = match std::mem::replace(&mut job.step, JobStep::None) {
+        JobStep::Deploy(upload, report) => upload.install(cluster, &editor, *report).await,
+        JobStep::Edit(report) => editor.write(*report).await,
+        JobStep::Await(_) | JobStep::None => return Ok(()),
     };
     job.note_write(written)
 }

@@ -4,8 +4,8 @@ use aedile_runtime::control::{Action, Revision};
 use aedile_runtime::plan::{NotExercised, TickReport};
 use serde::Serialize;
 
-use super::draft::Step;
-use crate::rollout::Rollout;
+use super::draft::JobStep;
+use crate::change::rollout::Rollout;
 use crate::{Difference, Error, ErrorKind, Outcome, Report};
 
 /// A fault of the file.
@@ -109,7 +109,7 @@ pub struct Job {
     #[serde(flatten)]
     pub rollout: Option<Rollout>,
     #[serde(skip)]
-    pub(super) step: Step,
+    pub(super) step: JobStep,
 }
 
 impl Job {
@@ -125,7 +125,7 @@ impl Job {
             _ => JobOutcome::Written,
         };
         self.revision = report.revision;
-        self.step = Step::awaiting(report);
+        self.step = JobStep::awaiting(report);
         Ok(())
     }
 }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use aedile_clock::UnixMillis;
 use aedile_log::NodeRecord;
 use aedile_runtime::internal::Heartbeat;
-use aedile_runtime::next_cron_runs;
 
-use crate::version_settings::VersionSettings;
+use crate::change::version_settings::VersionSettings;
+use aedile_runtime::next_cron_runs;
 
 const SHOWN_RUNS: usize = 3;
 

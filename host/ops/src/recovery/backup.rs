@@ -7,8 +7,8 @@ use aedile_log::internal::rows_of_reader;
 use aedile_log::{Reader, View};
 use aedile_runtime::RuntimeOptions;
 use aedile_runtime::internal::{
-    Addition, Chain, Head, RefusalKind, Scrutiny, Unusable, note_failure, raise_serial, standing,
-    verify_objects_with_reader, why_pending,
+    Addition, Chain, CheckDepth, Head, RefusalKind, Unusable, check_admission, note_failure,
+    raise_serial, verify_objects_with_reader, why_pending,
 };
 use aedile_state::Command;
 use aedile_state::internal::Mode;
@@ -41,7 +41,7 @@ async fn back_up(
 ) -> Result<BackupChain, Error> {
     progress.set("replaying the archive");
     // An outdated database is refused below, where that is also noted.
-    if let Some(refusal) = standing(reader, store, Scrutiny::Conclusive)
+    if let Some(refusal) = check_admission(reader, store, CheckDepth::Conclusive)
         .await?
         .refusal()
         && refusal.kind != RefusalKind::Outdated

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use aedile_log::internal::StoredLog;
-use aedile_runtime::internal::{self as archive, Chain, Step, generation, replay};
+use aedile_runtime::internal::{self as archive, Chain, ReplayStep, generation, replay};
 use aedile_state::internal::{contradiction, is_deleted};
 use aedile_state::{
     Action, Command, Dialect, Entry, ObjectId, ObjectKind, ObjectRef, State, Stream, StreamId,
@@ -141,21 +141,21 @@ pub(super) async fn read(
             .map_err(|error| Error::Backend(error.into()))?,
         None => State::in_dialect(dialect),
     };
-    history.follow(Step::Snapshot(&start, log.index, None));
-    history.follow(Step::Rows(&log.rows, None));
+    history.follow(ReplayStep::Snapshot(&start, log.index, None));
+    history.follow(ReplayStep::Rows(&log.rows, None));
     Ok((history.finish(dialect), warnings))
 }
 
 impl History {
-    fn follow(&mut self, step: Step<'_>) {
+    fn follow(&mut self, step: ReplayStep<'_>) {
         match step {
-            Step::Snapshot(state, index, time) => {
+            ReplayStep::Snapshot(state, index, time) => {
                 if time.is_some() || index < self.index {
                     self.time = time;
                 }
                 self.jump(state, index);
             }
-            Step::Rows(rows, time) => {
+            ReplayStep::Rows(rows, time) => {
                 for row in rows {
                     for entry in codec::decode_row(self.state.dialect(), row).unwrap_or_default() {
                         self.apply(&entry, time);

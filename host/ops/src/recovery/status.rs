@@ -6,7 +6,7 @@ use aedile_runtime::{PluginState, Role, Status};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::rollout;
+use crate::change::rollout;
 
 /// The name of the built-in plugin that writes the archive.
 pub const BACKUP_PLUGIN: &str = "backup";

@@ -14,10 +14,10 @@ use futures_util::future::try_join_all;
 use serde::Serialize;
 
 use super::{BATCH, Connections, file_error, list_files, verify_store};
+use crate::change::module_use::{self, Deletion};
 use crate::cluster::Mode;
-use crate::module_use::{self, Deletion};
-use crate::standing::check_deletion;
-use crate::standing::notices::{Effect, log_notice};
+use crate::standalone::admission::check_deletion;
+use crate::standalone::admission::notices::{Effect, log_notice};
 use crate::{Cluster, Error, check_name};
 
 /// Releases up to 0.1.2 reserve no module, so a new one may be about to be deployed.
@@ -152,7 +152,7 @@ async fn prune(
     let store = cluster.store()?;
     check_deletion(reader, &log.view().state, &store).await?;
     let view = log.view();
-    let history = crate::prune::plan(log, name, keep).await?;
+    let history = crate::change::prune::plan(log, name, keep).await?;
     let archived = in_backups(&store, reader, &view.state).await?;
     let used = in_use(&log.view().state, |key| !history.deletes(key));
     let now = log.database_now().await?.0;

@@ -7,10 +7,11 @@ use aedile_storage::{FileKey, Store};
 
 use super::modules::{self, Module};
 use super::{Connections, Removed, Selection, file_error};
+use crate::change::{local, rollout};
 use crate::cluster::Mode;
-use crate::standing::check_deletion;
-use crate::standing::notices::{Effect, log_notice};
-use crate::{Cluster, Error, check_name, local, rollout};
+use crate::standalone::admission::check_deletion;
+use crate::standalone::admission::notices::{Effect, log_notice};
+use crate::{Cluster, Error, check_name};
 
 /// What purging a plugin deletes.
 #[derive(Clone, Debug)]

@@ -3,7 +3,7 @@
 use aedile_lease::{Freezer, RESERVED};
 use aedile_log::{Reader, View, internal};
 use aedile_runtime::internal::{
-    Excluded, Lineage, PLUGIN_KEYS, Scrutiny, Standing, is_pending, standing,
+    Admission, CheckDepth, Excluded, Lineage, PLUGIN_KEYS, check_admission, is_pending,
 };
 use aedile_runtime::parked::ParkedList;
 use aedile_runtime::{LeaseStatus, hold};
@@ -13,9 +13,10 @@ use aedile_storage::internal::{CLUSTER_ID_KEY, OWN_PREFIX, PRESENCE_KEY, own_key
 use serde::Serialize;
 
 use super::{REQUEST_TIMEOUT, Removed, Selection};
-use crate::standing::check_deletion;
-use crate::standing::report::responsive_store;
-use crate::{Cluster, Error, format, rollout};
+use crate::change::rollout;
+use crate::standalone::admission::check_deletion;
+use crate::standalone::admission::report::responsive_store;
+use crate::{Cluster, Error, format};
 
 const CLUSTER_FILES: [&str; 2] = [PRESENCE_KEY, CLUSTER_ID_KEY];
 
@@ -154,8 +155,10 @@ impl Cluster {
         {
             return None;
         }
-        let standing = standing(reader, &store, Scrutiny::Conclusive).await.ok()?;
-        (standing == Standing::Active).then_some(store)
+        let admission = check_admission(reader, &store, CheckDepth::Conclusive)
+            .await
+            .ok()?;
+        (admission == Admission::Active).then_some(store)
     }
 }
 

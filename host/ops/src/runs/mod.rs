@@ -1,5 +1,6 @@
 //! Follows a plugin's run history, and runs a plugin on request.
 
+pub(crate) mod input;
 pub(crate) mod requested;
 pub(crate) mod retry;
 pub(crate) mod search;

@@ -14,8 +14,8 @@ use aedile_state::State;
 
 use super::POLL_INTERVAL;
 use super::retry::Retry;
-use crate::repeats::new_run_warning;
-use crate::standing::notices::{Effect, log_notice};
+use crate::change::repeats::new_run_warning;
+use crate::standalone::admission::notices::{Effect, log_notice};
 use crate::{Author, Cluster, Editor, Error, ErrorKind, check_name};
 
 /// How long a lookup waits for the end of the log.

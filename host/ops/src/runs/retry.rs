@@ -11,11 +11,12 @@ use aedile_runtime::internal::{
 };
 use aedile_state::State;
 
-use self::decide::{Decision, Entry, Evidence, decide};
+use self::decide::{Decision, Evidence, HistoryEntry, decide};
 use super::requested::CATCH_UP;
 use super::search::{RunSearch, latest_entries};
 use super::{RunQueue, is_id};
-use crate::{Editor, Error, older_nodes};
+use crate::change::older_nodes;
+use crate::{Editor, Error};
 
 /// The retry of a run, which has been found but not yet checked or queued.
 #[derive(Debug)]
@@ -47,7 +48,7 @@ impl Retry {
         let named = tables.find(state, wanted).await?;
         let (plugin, run_id) = identify(history, &unsettled, named.as_ref(), wanted).await?;
         let of_run = RunSearch::Named(run_id.clone());
-        let entries = Entry::all(of_run.read(history, None, usize::MAX).await?);
+        let entries = HistoryEntry::all(of_run.read(history, None, usize::MAX).await?);
         let served = entries
             .first()
             .and_then(|entry| entry.detail.requests.as_ref()?.first());
@@ -61,7 +62,7 @@ impl Retry {
         let latest = control::revision(state, &plugin, revision).and_then(Result::ok);
         let evidence = Evidence {
             continuation: continuation(state, &plugin, &run_id),
-            recent: Entry::all(latest_entries(history, &plugin, RECENT_ENTRIES).await?),
+            recent: HistoryEntry::all(latest_entries(history, &plugin, RECENT_ENTRIES).await?),
             revision_when_due: due.map(|due| revision_at(state, &plugin, due)),
             is_removed: latest.is_some_and(|latest| latest.record.removed),
             now: log.database_now().await?.0,
@@ -169,7 +170,7 @@ async fn identify(
         }
         None => RunSearch::of(wanted),
     };
-    let Some(entry) = Entry::all(search.read(history, None, 1).await?).pop() else {
+    let Some(entry) = HistoryEntry::all(search.read(history, None, 1).await?).pop() else {
         return Err(Error::UnknownRun {
             id: wanted.to_owned(),
         });

@@ -10,8 +10,9 @@ use aedile_runtime::{OrphanOptions, PluginState, Role};
 use aedile_state::State;
 
 use super::{Category, Usage};
+use crate::Cluster;
+use crate::change::rollout;
 use crate::format::duration_argument;
-use crate::{Cluster, rollout};
 
 /// Suggested if none is configured. It is long because a purge cannot be undone.
 const VERSION_GRACE: Duration = Duration::from_hours(365 * 24);

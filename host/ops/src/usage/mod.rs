@@ -19,7 +19,7 @@ pub use aedile_runtime::usage::{
 pub use price::Price;
 
 use self::advice::Advisor;
-use crate::listing::Listing;
+use crate::inspect::listing::Listing;
 use crate::{Cluster, Error};
 
 impl Cluster {

@@ -8,7 +8,7 @@ use aedile_storage::Store;
 
 use super::ArchiveError;
 use super::chain::Chain;
-use super::replay::{Step, replay};
+use super::replay::{ReplayStep, replay};
 use crate::backend::Catalog;
 use crate::control::PREFIX;
 
@@ -42,9 +42,9 @@ pub async fn archived_modules(
     let mut named = BTreeSet::new();
     let mut end = None;
     for chain in chains {
-        let mut observe = |step: Step<'_>| match step {
-            Step::Snapshot(state, ..) => named.extend(named_modules(state, |_| true)),
-            Step::Rows(rows, _) => named.extend(rows.iter().flat_map(|row| digests(row))),
+        let mut observe = |step: ReplayStep<'_>| match step {
+            ReplayStep::Snapshot(state, ..) => named.extend(named_modules(state, |_| true)),
+            ReplayStep::Rows(rows, _) => named.extend(rows.iter().flat_map(|row| digests(row))),
         };
         let replayed = replay(store, chain, None, &mut observe).await?;
         let index = replayed.and_then(|it| it.damage.map_or(Ok(it.history.index), Err));

@@ -43,7 +43,7 @@ pub enum Unusable {
 
 /// A checked step of a replay, with the time at which it was archived.
 #[derive(Debug)]
-pub enum Step<'a> {
+pub enum ReplayStep<'a> {
     /// A snapshot and its index.
     Snapshot(&'a State, u64, Option<i64>),
     /// The next rows.
@@ -58,7 +58,7 @@ pub async fn replay(
     store: &Store,
     chain: &Chain,
     dialect: Option<Dialect>,
-    observe: &mut (dyn FnMut(Step<'_>) + Send),
+    observe: &mut (dyn FnMut(ReplayStep<'_>) + Send),
 ) -> Result<Result<Replay, Unusable>, ArchiveError> {
     let Some(snapshot) = chain.snapshot() else {
         return Ok(Err(Unusable::Damaged(chain.gap().unwrap_or_default())));
@@ -71,7 +71,11 @@ pub async fn replay(
         Err(unusable) => return Ok(Err(unusable)),
     };
     let History { state, index, .. } = &replay.history;
-    observe(Step::Snapshot(state, *index, Some(replay.header.time)));
+    observe(ReplayStep::Snapshot(
+        state,
+        *index,
+        Some(replay.header.time),
+    ));
 
     let segments = &chain.files[1..];
     let reads = stream::iter(0..segments.len()).map(|at| read(store, &segments[at]));
@@ -184,7 +188,7 @@ impl Replay {
         &mut self,
         file: &File,
         decoded: Result<Decoded, Unusable>,
-        observe: &mut dyn FnMut(Step<'_>),
+        observe: &mut dyn FnMut(ReplayStep<'_>),
     ) -> Result<(), Unusable> {
         let damaged = |reason: &str| Unusable::Damaged(unusable(file, reason));
         let Some(known) = (self.history.index + 1).checked_sub(file.first) else {
@@ -203,7 +207,7 @@ impl Replay {
         if file::counters(&state) != header.counters {
             return Err(damaged("it does not continue the rows before it"));
         }
-        observe(Step::Rows(rows, Some(header.time)));
+        observe(ReplayStep::Rows(rows, Some(header.time)));
         self.history.state = state;
         self.history.index = header.last;
         self.written = file.written.unwrap_or(file.time);

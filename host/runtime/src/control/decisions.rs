@@ -51,7 +51,7 @@ pub fn carried_decisions(restored: &State, newest: &State) -> BTreeMap<String, O
     if mutant(Mutant::RestoresOldDecisions) {
         return changes;
     }
-    let prefixes = [TOKENS, super::hold::PREFIX].into_iter();
+    let prefixes = [TOKENS, super::picomq::hold::PREFIX].into_iter();
     for prefix in prefixes.chain(PLUGINS).chain(OTHERS) {
         for (key, _) in restored
             .kv_scan(prefix, None)

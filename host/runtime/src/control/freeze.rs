@@ -10,9 +10,9 @@ use aedile_lease::{Freezer, Frozen, LeaseError};
 use aedile_log::RunRecord;
 use aedile_state::State;
 
-use crate::control::compat::{LeasePolicy, picomq_lease};
-use crate::control::hold;
 use crate::control::lease_history::{outcome, record};
+use crate::control::picomq::compat::{LeasePolicy, picomq_lease};
+use crate::control::picomq::hold;
 use crate::model::status::LeaseStatus;
 
 /// Adapts `freezer` to the cluster. The result uses the dialect's lease row and, while a

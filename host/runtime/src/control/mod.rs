@@ -8,7 +8,7 @@
 //!
 //! # Keys below [`PREFIX`]
 //! - `<name>/rev/NNNNNNNNNN`: a [`Record`] as JSON, numbered consecutively from 1. It
-//!   contains the complete settings after the change.
+//!   contains the complete settings after the change, except the run limits, which are stored beside it.
 //! - `<name>/run/…`: a [`RunRequest`], which is deleted once its [`RequestedRun`] has ended.
 //!
 //! [`StepDown`] requests are stored below `aedile/lease/`.
@@ -22,13 +22,9 @@
 pub(crate) mod approval;
 mod change;
 pub(crate) mod cluster_plugins;
-pub mod compat;
 pub(crate) mod confirm;
 pub(crate) mod decisions;
-pub mod explain;
 mod freeze;
-pub(crate) mod health;
-pub mod hold;
 pub(crate) mod instance;
 pub(crate) mod job_health;
 pub(crate) mod key_subject;
@@ -37,8 +33,9 @@ pub(crate) mod listings;
 mod local;
 pub(crate) mod lost_commits;
 pub(crate) mod node_config;
-pub mod parked;
 pub(crate) mod pattern;
+pub(crate) mod picomq;
+pub(crate) mod probation;
 pub(crate) mod prune;
 pub(crate) mod read;
 mod record;
@@ -55,7 +52,6 @@ pub(crate) mod state_version;
 mod step_down;
 pub(crate) mod stop_file;
 pub(crate) mod unchanged;
-pub(crate) mod uncommitted;
 pub(crate) mod unsettled;
 pub(crate) mod versions;
 pub(crate) mod waiting;
@@ -69,10 +65,13 @@ pub use change::{
     prepare_rollback, unreadable,
 };
 pub use freeze::{freeze, freeze_scope, freezer_for, unfreeze};
-pub use health::is_healthy;
 pub(crate) use instance::is_plugin_name;
 pub use local::uses_local_settings;
 pub use node_config::NodeConfig;
+pub use picomq::uncommitted::Uncommitted;
+#[doc(inline)]
+pub use picomq::{compat, explain, hold, parked};
+pub use probation::is_healthy;
 pub use prune::Prune;
 pub(crate) use read::latest_number;
 pub use read::{Damage, Damaged, Revision, before, first_number, history, latest, names, revision};
@@ -85,7 +84,6 @@ pub use run_now::{RunRequest, ask_for_run, ask_for_tick, run_now, run_requests};
 pub use settings::{RecordError, check_lease, check_prefix, grant_command, missing_grants};
 pub(crate) use step_down::step_downs;
 pub use step_down::{COOL_DOWN, LONGEST_COOL_DOWN, StepDown, ask_to_step_down};
-pub use uncommitted::Uncommitted;
 pub use waiting::{WaitKind, WaitReason};
 pub use write::{ControlError, WriteOutcome, write};
 

@@ -11,7 +11,7 @@ use aedile_log::{Answer, Log};
 use aedile_state::{Command, State};
 use serde::Serialize;
 
-use super::health::{HEALTHY_PREFIX, Marker};
+use super::probation::{HEALTHY_PREFIX, Marker};
 use super::read::{PRUNED_PREFIX, first_number};
 use super::requested::finish::record_cancellations;
 use super::rollback::{is_automatic_rollback, rollback_target};

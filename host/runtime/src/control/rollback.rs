@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use aedile_clock::{Mutant, mutant};
 use aedile_state::State;
 
-use crate::control::health::{has_passed_probation, is_healthy, knows_state};
+use crate::control::probation::{has_passed_probation, is_healthy, knows_state};
 use crate::control::stand_in::{has_effects, reconfigures_effects};
 use crate::control::unchanged::{continued_revision, equivalent_revisions};
 use crate::control::versions::Versions;

@@ -9,16 +9,16 @@ use aedile_state::{Changes, Command, ObjectId, Operation, State};
 use tokio_util::task::TaskTracker;
 
 use super::append_budget::AppendBudgets;
-use super::composites::Delays;
-use super::delete::DeleteState;
-use super::holds::{HoldFilter, RetentionRules, unread_held_objects};
-use super::ledger::Ledger;
-use super::link_loader::LinkLoader;
+use super::picomq::composites::Delays;
+use super::picomq::delete::DeleteState;
+use super::picomq::holds::{HoldFilter, RetentionRules, unread_held_objects};
+use super::picomq::ledger::Ledger;
+use super::picomq::link_loader::LinkLoader;
 use super::{DeferredDeletes, StoreTrust, WITHOUT_GUARD, Window, term};
 use crate::backend::services::Services;
 use crate::backend::{Backend, BackendError};
-use crate::control::hold::Holds;
-use crate::control::parked::ParkedIndex;
+use crate::control::picomq::hold::Holds;
+use crate::control::picomq::parked::ParkedIndex;
 use crate::model::entropy::Entropy;
 
 /// Maximum attempts to catch up with newly created composites and holds.

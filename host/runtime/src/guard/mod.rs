@@ -6,33 +6,14 @@
 //! ([`verify_store`]). The lease is checked before every request.
 
 mod append_budget;
-mod backlinks;
 mod clock;
-pub(crate) mod composites;
 mod decision;
-pub(crate) mod delete;
 mod guards;
-pub(crate) mod holds;
-mod judge;
-#[cfg(test)]
-mod judge_tests;
 pub(crate) mod keys;
-mod ledger;
-pub(crate) mod leftover;
-mod link_loader;
-mod links;
-#[cfg(test)]
-mod links_tests;
-mod orphan;
-mod parking;
 mod permit;
-mod protection;
+pub(crate) mod picomq;
 pub(crate) mod store;
 mod term;
-#[cfg(test)]
-pub(crate) mod testing;
-pub mod usage;
-pub(crate) mod window;
 
 use std::collections::{HashMap, HashSet};
 
@@ -40,25 +21,27 @@ use aedile_state::ObjectId;
 use foldhash::fast::RandomState;
 
 pub use clock::{accept_clock, check_clock};
-pub(crate) use judge::{CleanVerdict, judge_clean};
-pub use judge::{Conflict, PartVerdict, Verdict, WITHOUT_GUARD, judge, judge_part};
-pub use links::{LinkIndex, LinkState};
-pub use orphan::{NotOrphan, known};
+pub(crate) use picomq::judge::{CleanVerdict, judge_clean};
+pub use picomq::judge::{Conflict, PartVerdict, Verdict, WITHOUT_GUARD, judge, judge_part};
+pub use picomq::links::{LinkIndex, LinkState};
+pub use picomq::orphan::{NotOrphan, known};
+#[doc(inline)]
+pub use picomq::usage;
 pub use store::{
     ConfirmStore, StoreConfirmation, StoreVerdict, confirm_store, verify_store,
     verify_store_with_reader,
 };
 
-pub(crate) use delete::deferred::{DeferReason, DeferredDeletes, RetryPolicy};
-pub(crate) use delete::{CallLimit, Deletion, NOT_SENT, Refusal};
 pub(crate) use guards::{Guards, Item, item};
 pub(crate) use keys::KeyRule;
-pub(crate) use link_loader::LinkPin;
-pub(crate) use parking::update_parked;
 pub(crate) use permit::Action;
-pub(crate) use protection::{Basis, Protection, Protections, Streams};
+pub(crate) use picomq::delete::deferred::{DeferReason, DeferredDeletes, RetryPolicy};
+pub(crate) use picomq::delete::{CallLimit, Deletion, NOT_SENT, Refusal};
+pub(crate) use picomq::link_loader::LinkPin;
+pub(crate) use picomq::parking::update_parked;
+pub(crate) use picomq::protection::{Basis, Protection, Protections, Streams};
+pub(crate) use picomq::window::{Window, window_cutoff};
 pub(crate) use store::StoreTrust;
-pub(crate) use window::{Window, window_cutoff};
 
 pub use crate::backend::ClockJump;
 pub use crate::model::orphan::OrphanOptions;

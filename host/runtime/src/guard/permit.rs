@@ -6,7 +6,7 @@ use aedile_state::{ObjectId, State};
 
 use super::Guards;
 use crate::backend::{Backend, BackendError};
-use crate::control::compat::require_confirmed;
+use crate::control::picomq::compat::require_confirmed;
 
 /// A kind of work that has preconditions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

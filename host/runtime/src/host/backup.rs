@@ -7,19 +7,14 @@ use aedile_engine::wit::Archive;
 use aedile_state::internal::Mode;
 
 use crate::backend::Backend;
-use crate::capability::backup::Backup;
 use crate::host::PluginHost;
+use crate::tasks::backup::Backup;
 
 impl<B: Backend> PluginHost<B> {
     pub(crate) async fn write_archive(&self, snapshot: bool) -> Reply<Archive> {
-        let capabilities = self.capabilities.clone();
+        let tasks = self.tasks.clone();
         let reply = self
-            .capability(async move {
-                Ok(capabilities
-                    .archive
-                    .write(&capabilities.guards, snapshot)
-                    .await?)
-            })
+            .tracked_reply(async move { Ok(tasks.archive.write(&tasks.guards, snapshot).await?) })
             .await?;
         if let Ok(Backup {
             failure: Some(reason),
@@ -47,13 +42,8 @@ impl<B: Backend> PluginHost<B> {
     }
 
     pub(crate) async fn prune_archive(&self, keep: Duration) -> Reply<u32> {
-        let capabilities = self.capabilities.clone();
-        self.capability(async move {
-            Ok(capabilities
-                .archive
-                .prune(&capabilities.guards, keep)
-                .await?)
-        })
-        .await
+        let tasks = self.tasks.clone();
+        self.tracked_reply(async move { Ok(tasks.archive.prune(&tasks.guards, keep).await?) })
+            .await
     }
 }

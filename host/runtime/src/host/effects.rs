@@ -9,24 +9,24 @@ use crate::backend::{Backend, BackendError};
 
 /// Why such a call failed.
 #[derive(Debug)]
-pub(crate) enum CapabilityError {
+pub(crate) enum CallFailure {
     Backend(BackendError),
     Call(CallError),
 }
 
-impl From<BackendError> for CapabilityError {
+impl From<BackendError> for CallFailure {
     fn from(error: BackendError) -> Self {
         Self::Backend(error)
     }
 }
 
-impl From<CallError> for CapabilityError {
+impl From<CallError> for CallFailure {
     fn from(error: CallError) -> Self {
         Self::Call(error)
     }
 }
 
-impl From<StorageError> for CapabilityError {
+impl From<StorageError> for CallFailure {
     fn from(error: StorageError) -> Self {
         let kind = match error {
             StorageError::Denied { .. } => ErrorKind::Denied,
@@ -38,15 +38,15 @@ impl From<StorageError> for CapabilityError {
 
 impl<B: Backend> PluginHost<B> {
     /// Runs a call as a task of the term.
-    pub(crate) async fn capability<T: Send + 'static>(
+    pub(crate) async fn tracked_reply<T: Send + 'static>(
         &self,
-        call: impl Future<Output = Result<T, CapabilityError>> + Send + 'static,
+        call: impl Future<Output = Result<T, CallFailure>> + Send + 'static,
     ) -> Reply<T> {
         let task = async {
             match call.await {
                 Ok(value) => Ok(Ok(value)),
-                Err(CapabilityError::Call(error)) => Ok(Err(error)),
-                Err(CapabilityError::Backend(error)) => Err(error),
+                Err(CallFailure::Call(error)) => Ok(Err(error)),
+                Err(CallFailure::Backend(error)) => Err(error),
             }
         };
         Ok(self

@@ -8,13 +8,13 @@ use aedile_state::State;
 
 use super::PluginHost;
 use crate::backend::{Backend, BackendError};
-use crate::capability::health::HealthCache;
 use crate::control::cluster_plugins::cluster_plugins;
 use crate::control::job_health::{HealthState, JobHealth};
 use crate::control::rollback::last_automatic_rollback;
 use crate::model::error::chain;
 use crate::model::lock;
 use crate::model::status::lease_statuses;
+use crate::tasks::health::HealthCache;
 
 impl<B: Backend> PluginHost<B> {
     /// A page of the jobs, by name. A dry run sees none.
@@ -23,7 +23,7 @@ impl<B: Backend> PluginHost<B> {
         after: Option<String>,
         limit: u32,
     ) -> Result<Vec<wit::JobHealth>, BackendError> {
-        let Some(cache) = &self.capabilities.health else {
+        let Some(cache) = &self.tasks.health else {
             return Ok(Vec::new());
         };
         let known = lock(&cache.last_answer).clone();

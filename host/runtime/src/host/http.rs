@@ -8,7 +8,7 @@ use aedile_engine::wit::{
 use aedile_engine::{Fatal, Reply};
 
 use super::PluginHost;
-use super::notes::{Entry, Impact};
+use super::notes::{CallRecord, Impact};
 use super::outside::{DryAnswer, Needs, Returned, Service};
 pub(super) use crate::backend::http::LastRedirect;
 use crate::backend::http::{CheckedRequest, HTTP_REQUEST, Handling, decode_scripted};
@@ -145,13 +145,13 @@ impl Service for Http {
         CallError::new(ErrorKind::Unavailable, reason)
     }
 
-    fn entries(&mut self, result: Option<&Returned<Self>>) -> impl Iterator<Item = Entry> {
+    fn entries(&mut self, result: Option<&Returned<Self>>) -> impl Iterator<Item = CallRecord> {
         let (answer, impact) = match result {
             Some(Ok(_)) => ("applied", Impact::Change),
             _ if self.is_accepted => ("unknown", Impact::Attempt),
             _ => ("rejected", Impact::Attempt),
         };
-        std::iter::once(Entry::new(HTTP_REQUEST, answer, impact))
+        std::iter::once(CallRecord::new(HTTP_REQUEST, answer, impact))
     }
 }
 

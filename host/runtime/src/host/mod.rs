@@ -7,22 +7,17 @@
 mod backup;
 mod bucket;
 mod commands;
-mod destructive;
 mod effects;
 mod health;
 mod http;
-mod leftovers;
 pub(crate) mod log_buffer;
 pub(crate) mod notes;
-mod orphans;
 mod outside;
-mod parts;
+mod picomq;
 mod quota;
 pub(crate) mod run;
 mod secrets;
 pub(crate) mod sql;
-mod storage;
-mod streams;
 mod view;
 
 use std::collections::BTreeMap;
@@ -48,21 +43,22 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use self::outside::Account;
+use self::picomq::destructive;
 use self::quota::KvQuota;
 use crate::backend::named_secrets::SecretValue;
 use crate::backend::{Backend, BackendError};
-use crate::capability::Capabilities;
 use crate::guard::{Guards, Item, KeyRule};
 use crate::host::notes::TickRecorder;
-use crate::host::streams::names::{self, StreamNames};
-use crate::host::streams::usage;
+use crate::host::picomq::streams::names::{self, StreamNames};
+use crate::host::picomq::streams::usage;
 use crate::model::settings::PluginSettings;
+use crate::tasks::TermTasks;
 
 /// The host for one tick of one plugin.
 #[derive(Debug)]
 pub(crate) struct PluginHost<B: Backend> {
     pub(crate) guards: Arc<Guards<B>>,
-    pub(crate) capabilities: Arc<Capabilities<B>>,
+    pub(crate) tasks: Arc<TermTasks<B>>,
     /// Name of the plugin.
     pub(crate) plugin: Arc<str>,
     /// The view of this tick.
@@ -113,18 +109,18 @@ pub(crate) struct PluginHost<B: Backend> {
 impl<B: Backend> PluginHost<B> {
     /// The host for a tick on `view` at database time `now`.
     pub(crate) fn new(
-        capabilities: &Arc<Capabilities<B>>,
+        tasks: &Arc<TermTasks<B>>,
         plugin: &str,
         settings: &PluginSettings,
         view: Arc<View>,
         now: i64,
     ) -> Self {
-        let (guards, name) = (capabilities.guards.clone(), Arc::<str>::from(plugin));
+        let (guards, name) = (tasks.guards.clone(), Arc::<str>::from(plugin));
         let notes = Arc::<TickRecorder>::default();
         Self {
             account: Arc::new(Account::new(guards.clone(), name.clone(), notes.clone())),
             guards,
-            capabilities: capabilities.clone(),
+            tasks: tasks.clone(),
             plugin: name,
             view,
             now,
@@ -562,7 +558,7 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
     }
 
     async fn bucket_put(&mut self, key: String, contents: Vec<u8>) -> Reply<()> {
-        self.capability(self.bucket().put(key, contents)).await
+        self.tracked_reply(self.bucket().put(key, contents)).await
     }
 
     async fn bucket_get(
@@ -571,7 +567,7 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
         offset: u64,
         length: u32,
     ) -> Reply<Option<Vec<u8>>> {
-        self.capability(self.bucket().get(key, offset, length))
+        self.tracked_reply(self.bucket().get(key, offset, length))
             .await
     }
 
@@ -581,16 +577,16 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
         after: Option<String>,
         limit: usize,
     ) -> Reply<Vec<BucketEntry>> {
-        self.capability(self.bucket().entries(prefix, after, limit))
+        self.tracked_reply(self.bucket().entries(prefix, after, limit))
             .await
     }
 
     async fn bucket_delete(&mut self, key: String) -> Reply<()> {
-        self.capability(self.bucket().delete(key)).await
+        self.tracked_reply(self.bucket().delete(key)).await
     }
 
     async fn bucket_copy(&mut self, source: String, target: String) -> Reply<()> {
-        self.capability(self.bucket().copy(source, target)).await
+        self.tracked_reply(self.bucket().copy(source, target)).await
     }
 
     async fn bucket_compose(
@@ -599,7 +595,7 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
         target: String,
         within: Duration,
     ) -> Reply<u64> {
-        self.capability(self.bucket().compose(sources, target, within))
+        self.tracked_reply(self.bucket().compose(sources, target, within))
             .await
     }
 
@@ -610,7 +606,7 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
         max_objects: u64,
         within: Duration,
     ) -> Reply<Copied> {
-        self.capability(self.bucket().copy_object(id, folder, max_objects, within))
+        self.tracked_reply(self.bucket().copy_object(id, folder, max_objects, within))
             .await
     }
 }

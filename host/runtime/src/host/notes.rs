@@ -40,13 +40,13 @@ pub(crate) enum Impact {
 
 /// One counted result of a call to an outside service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Entry {
+pub(crate) struct CallRecord {
     pub(super) command: &'static str,
     pub(super) answer: &'static str,
     pub(super) impact: Impact,
 }
 
-impl Entry {
+impl CallRecord {
     pub(super) fn new(command: &'static str, answer: &'static str, impact: Impact) -> Self {
         Self {
             command,
@@ -314,7 +314,7 @@ impl TickRecorder {
     }
 
     /// Records a result of a call to an outside service.
-    pub(crate) fn call(&self, entry: Entry) {
+    pub(crate) fn call(&self, entry: CallRecord) {
         let mut noted = self.noted();
         noted.count(entry.command, entry.answer, 1);
         match entry.impact {

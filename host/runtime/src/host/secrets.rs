@@ -5,7 +5,7 @@ use aedile_engine::{Fatal, Reply};
 use futures_util::future::join_all;
 
 use super::PluginHost;
-use super::notes::{Entry, Impact};
+use super::notes::{CallRecord, Impact};
 use super::outside::{DryAnswer, Needs, Returned, Service};
 use crate::backend::named_secrets::{ListedSecret, SecretValue, check_secret_name};
 use crate::backend::{Backend, Dry, Effect, Evidence, fingerprint};
@@ -127,10 +127,10 @@ impl Service for Secrets {
         CallError::new(ErrorKind::Unavailable, reason)
     }
 
-    fn entries(&mut self, result: Option<&Returned<Self>>) -> impl Iterator<Item = Entry> {
+    fn entries(&mut self, result: Option<&Returned<Self>>) -> impl Iterator<Item = CallRecord> {
         std::iter::once(match result {
-            Some(Ok(_)) => Entry::new(SECRET_READ, "applied", Impact::None),
-            _ => Entry::new(SECRET_READ, "rejected", Impact::Failure),
+            Some(Ok(_)) => CallRecord::new(SECRET_READ, "applied", Impact::None),
+            _ => CallRecord::new(SECRET_READ, "rejected", Impact::Failure),
         })
     }
 }

@@ -33,7 +33,7 @@ impl Delays {
 
 /// What the record knows about a composite besides its links.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Entry {
+pub(crate) struct CompositeEntry {
     /// Unknown if the composite was never seen live, until a part has been read.
     pub(crate) stream: Option<StreamId>,
     /// A database time at which it had already been destroyed.
@@ -43,7 +43,7 @@ pub(crate) struct Entry {
 /// What the record of composites says about an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Recorded {
-    PartOf(Entry),
+    PartOf(CompositeEntry),
     Absent,
     /// Nothing, but the record lost entries to damage at this database time.
     PossiblyLost(i64),
@@ -90,7 +90,7 @@ impl Unreferenced {
         };
         let time_in_trash = match (recorded, self.index) {
             (_, IndexEvidence::DeletedStream) => Some(age),
-            (Recorded::PartOf(Entry { stream: None, .. }), IndexEvidence::Pending) => None,
+            (Recorded::PartOf(CompositeEntry { stream: None, .. }), IndexEvidence::Pending) => None,
             (Recorded::PartOf(entry), _) => {
                 let stream = entry.stream.and_then(|id| state.stream(id));
                 stream.is_none().then_some(age)
@@ -125,7 +125,7 @@ mod tests {
             node: NodeId(1),
         });
         let part = |stream: Option<u64>, destroyed_ago: Option<i64>| {
-            Recorded::PartOf(Entry {
+            Recorded::PartOf(CompositeEntry {
                 stream: stream.map(StreamId),
                 destroyed: destroyed_ago.map(|ago| NOW - ago),
             })

@@ -7,18 +7,18 @@ use aedile_log::Log;
 use aedile_log::internal::reloads;
 use aedile_state::internal::Mode;
 
+use crate::admission::address::StoreKnowledge;
+use crate::admission::judge::AdmissionVerdict;
+use crate::admission::occupancy::Peer;
 use crate::model::heartbeat::PresenceReport;
 use crate::model::lock;
 use crate::model::refusal::{Refusal, RefusalKind};
-use crate::standing::address::StoreKnowledge;
-use crate::standing::judge::Verdict;
-use crate::standing::occupancy::Peer;
 
 /// The latest decision about this node.
 #[derive(Debug, Default)]
-pub(crate) struct Admission {
+pub(crate) struct AdmissionState {
     /// The verdict, and how often the log had been reloaded before it.
-    pub(super) decision: watch::Sender<Option<(Verdict, u64)>>,
+    pub(super) decision: watch::Sender<Option<(AdmissionVerdict, u64)>>,
     /// When the node was first allowed to lead, in Unix milliseconds.
     pub(super) since: Mutex<Option<i64>>,
     /// Why the last attempt to decide has failed.
@@ -31,13 +31,13 @@ pub(crate) struct Admission {
     pub(super) written: Mutex<Option<PresenceReport>>,
 }
 
-impl Admission {
+impl AdmissionState {
     /// Why a node is ineligible before a decision, which is part of a normal start.
     pub(crate) const COMPARING: &str = "comparing the database with the store";
 
-    pub(super) fn verdict(&self, log: &Log) -> Option<Verdict> {
+    pub(super) fn verdict(&self, log: &Log) -> Option<AdmissionVerdict> {
         if !Mode::of(&log.view().state).pairs_with_store() {
-            return Some(Verdict::Unverified);
+            return Some(AdmissionVerdict::Unverified);
         }
         let (verdict, reloaded) = self.decision.borrow().clone()?;
         (reloaded == reloads(log)).then_some(verdict)
@@ -52,7 +52,9 @@ impl Admission {
 
     pub(crate) fn refusal(&self, log: &Log) -> Option<Refusal> {
         match self.verdict(log)? {
-            Verdict::Doubtful(refusal) | Verdict::Refused(refusal) => Some(refusal),
+            AdmissionVerdict::Doubtful(refusal) | AdmissionVerdict::Refused(refusal) => {
+                Some(refusal)
+            }
             _ => None,
         }
     }
@@ -60,15 +62,19 @@ impl Admission {
     /// Whether the node holds back jobs with effects, because its database may be a copy.
     pub(super) fn may_have_copy(&self, log: &Log) -> bool {
         let knowledge = *self.knowledge.borrow();
-        self.verdict(log) == Some(Verdict::Unverified) && knowledge.suggests_copy(log)
+        self.verdict(log) == Some(AdmissionVerdict::Unverified) && knowledge.suggests_copy(log)
     }
 
     /// Whether the node may hold a lease.
     pub(crate) fn eligibility(&self, log: &Log) -> Result<(), String> {
         match self.verdict(log) {
-            Some(Verdict::Active(_) | Verdict::Unverified | Verdict::Rehearsal) => Ok(()),
-            Some(Verdict::Doubtful(it) | Verdict::Refused(it)) => Err(it.reason),
-            Some(Verdict::Plausible(_)) | None => {
+            Some(
+                AdmissionVerdict::Active(_)
+                | AdmissionVerdict::Unverified
+                | AdmissionVerdict::Rehearsal,
+            ) => Ok(()),
+            Some(AdmissionVerdict::Doubtful(it) | AdmissionVerdict::Refused(it)) => Err(it.reason),
+            Some(AdmissionVerdict::Plausible(_)) | None => {
                 let failure = lock(&self.failure).clone();
                 Err(failure.unwrap_or_else(|| Self::COMPARING.to_owned()))
             }

@@ -10,6 +10,13 @@ use aedile_state::internal::Mode;
 
 use super::context::NodeContext;
 use super::{lost_commits, presence};
+use crate::admission::address::{self, StoreKnowledge};
+use crate::admission::facts::{Asker, Continuity, Facts, NodeFacts};
+use crate::admission::id::{self, Pairing, claim_store};
+use crate::admission::judge::{AdmissionVerdict, Upkeep, judge};
+use crate::admission::occupancy::Occupancy;
+use crate::admission::presence::{EXPIRY, POLL, Phase};
+use crate::admission::survey::{ANSWER_LIMIT, Depth, Survey, WATCH};
 use crate::archive::serial::serial;
 use crate::backend::Tailed;
 use crate::model::error::{RuntimeError, chain};
@@ -17,13 +24,6 @@ use crate::model::lineage::Lineage;
 use crate::model::lock;
 use crate::model::refusal::{Refusal, RefusalKind};
 use crate::model::store_record::{self, Record};
-use crate::standing::address::{self, StoreKnowledge};
-use crate::standing::facts::{Asker, Continuity, Facts, NodeFacts};
-use crate::standing::id::{self, Pairing, claim_store};
-use crate::standing::judge::{Upkeep, Verdict, judge};
-use crate::standing::occupancy::Occupancy;
-use crate::standing::presence::{EXPIRY, POLL, Phase};
-use crate::standing::survey::{ANSWER_LIMIT, Depth, Survey, WATCH};
 
 /// How often the node checks its own memory for a reason to look again.
 const TRIGGER_POLL: Duration = Duration::from_millis(500);
@@ -123,12 +123,16 @@ pub(super) async fn first_decision(
     let deadline = deps.clock.boot() + wait.unwrap_or(Duration::MAX).min(EXPIRY + POLL);
     loop {
         match context.admission.verdict(&deps.log) {
-            Some(Verdict::Active(_) | Verdict::Unverified | Verdict::Rehearsal) => return Ok(None),
-            Some(Verdict::Refused(refusal)) => return Ok(Some(refusal)),
-            Some(Verdict::Doubtful(refusal)) if deps.clock.boot() >= deadline => {
+            Some(
+                AdmissionVerdict::Active(_)
+                | AdmissionVerdict::Unverified
+                | AdmissionVerdict::Rehearsal,
+            ) => return Ok(None),
+            Some(AdmissionVerdict::Refused(refusal)) => return Ok(Some(refusal)),
+            Some(AdmissionVerdict::Doubtful(refusal)) if deps.clock.boot() >= deadline => {
                 return Ok(Some(refusal));
             }
-            Some(Verdict::Plausible(_) | Verdict::Doubtful(_)) | None => {}
+            Some(AdmissionVerdict::Plausible(_) | AdmissionVerdict::Doubtful(_)) | None => {}
         }
         if deps
             .clock
@@ -176,10 +180,14 @@ impl Monitor<'_> {
         *lock(&admission.failure) = decided.as_ref().err().map(describe);
         let knowledge = *admission.knowledge.borrow();
         match decided {
-            Ok(Verdict::Unverified) if knowledge == StoreKnowledge::Unseen => WATCH,
-            Ok(Verdict::Active(_) | Verdict::Unverified | Verdict::Rehearsal) => POLL,
-            Ok(Verdict::Plausible(_) | Verdict::Doubtful(_)) => WATCH,
-            Ok(Verdict::Refused(_)) => REFUSED_POLL,
+            Ok(AdmissionVerdict::Unverified) if knowledge == StoreKnowledge::Unseen => WATCH,
+            Ok(
+                AdmissionVerdict::Active(_)
+                | AdmissionVerdict::Unverified
+                | AdmissionVerdict::Rehearsal,
+            ) => POLL,
+            Ok(AdmissionVerdict::Plausible(_) | AdmissionVerdict::Doubtful(_)) => WATCH,
+            Ok(AdmissionVerdict::Refused(_)) => REFUSED_POLL,
             Err(_) => {
                 presence::keep_while_disconnected(self.context).await;
                 WATCH
@@ -187,7 +195,7 @@ impl Monitor<'_> {
         }
     }
 
-    async fn decide(&mut self) -> Result<Verdict, LogError> {
+    async fn decide(&mut self) -> Result<AdmissionVerdict, LogError> {
         let context = self.context;
         let (admission, log) = (&context.admission, &context.deps.log);
         let premises = Premises::of(context);
@@ -199,23 +207,27 @@ impl Monitor<'_> {
             Depth::Replay
         };
         let Some(facts) = self.survey.look(self.asker(), depth).await? else {
-            return Ok(Verdict::Unverified);
+            return Ok(AdmissionVerdict::Unverified);
         };
         if reloads(log) != reloaded {
-            return Ok(Verdict::Unverified);
+            return Ok(AdmissionVerdict::Unverified);
         }
         let verdict = judge(&facts);
         let open_since = self.open_since.unwrap_or(context.deps.clock.boot());
         self.open_since = verdict.is_open().then_some(open_since);
         match &verdict {
-            Verdict::Active(upkeep) => {
+            AdmissionVerdict::Active(upkeep) => {
                 self.survey.save_note(log).await;
                 lost_commits::settle(context).await?;
                 lock(&admission.since).get_or_insert(context.deps.clock.unix().0);
                 self.keep_up(upkeep, &facts).await;
             }
-            Verdict::Unverified | Verdict::Rehearsal => lost_commits::settle(context).await?,
-            Verdict::Plausible(it) | Verdict::Doubtful(it) | Verdict::Refused(it) => {
+            AdmissionVerdict::Unverified | AdmissionVerdict::Rehearsal => {
+                lost_commits::settle(context).await?
+            }
+            AdmissionVerdict::Plausible(it)
+            | AdmissionVerdict::Doubtful(it)
+            | AdmissionVerdict::Refused(it) => {
                 match it.kind {
                     RefusalKind::Outdated => self.survey.save_note(log).await,
                     // From now on it waits like any node that starts on a copy.
@@ -224,7 +236,10 @@ impl Monitor<'_> {
                 }
             }
         }
-        let is_admitted = matches!(verdict, Verdict::Active(_) | Verdict::Unverified);
+        let is_admitted = matches!(
+            verdict,
+            AdmissionVerdict::Active(_) | AdmissionVerdict::Unverified
+        );
         if !is_admitted {
             self.compared = None;
         } else if facts.continuity == Continuity::Continues {
@@ -243,12 +258,12 @@ impl Monitor<'_> {
         };
         if knowledge != earlier {
             admission.knowledge.send_replace(knowledge);
-            context.plugins.health.notify_changed();
+            context.plugins.stats.notify_changed();
         }
         let decision = Some((verdict.clone(), reloaded));
         if *admission.decision.borrow() != decision {
             admission.decision.send_replace(decision);
-            context.plugins.health.notify_changed();
+            context.plugins.stats.notify_changed();
         }
         Ok(verdict)
     }

@@ -9,16 +9,14 @@ use aedile_log::Log;
 use aedile_storage::Store;
 use tokio_util::sync::CancellationToken;
 
-use super::admission::Admission;
+use super::admission::AdmissionState;
 use super::lease_state::LeaseState;
 use super::store_health::StoreHealth;
 use super::truncation::Unarchived;
 use crate::backend::services::Services;
 use crate::backend::{ClockGuard, Live, fence};
-use crate::capability::Capabilities;
-use crate::capability::health::HealthCache;
-use crate::control::hold::{self, LostHolds};
-use crate::control::parked::ParkedIndex;
+use crate::control::picomq::hold::{self, LostHolds};
+use crate::control::picomq::parked::ParkedIndex;
 use crate::control::stop_file::{self, StopList};
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust, Window};
 use crate::model::entropy::Entropy;
@@ -26,8 +24,10 @@ use crate::model::heartbeat::ArchiveHealth;
 use crate::model::options::RuntimeOptions;
 use crate::model::schedule::FailurePolicy;
 use crate::model::watchdog::Watchdog;
-use crate::scheduler::PluginHealthRegistry;
+use crate::scheduler::PluginStats;
 use crate::source::PluginSet;
+use crate::tasks::TermTasks;
+use crate::tasks::health::HealthCache;
 
 /// The options and adapters that a node starts with.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ pub(crate) struct Dependencies {
 pub(crate) struct Plugins {
     pub(crate) set: Arc<watch::Sender<Arc<PluginSet>>>,
     pub(crate) stops: Arc<watch::Sender<Arc<StopList>>>,
-    pub(crate) health: Arc<PluginHealthRegistry>,
+    pub(crate) stats: Arc<PluginStats>,
 }
 
 impl Plugins {
@@ -62,7 +62,7 @@ impl Plugins {
         Self {
             set: Arc::new(watch::Sender::new(Arc::new(set))),
             stops: Arc::new(watch::Sender::new(Arc::new(stops))),
-            health: Arc::new(PluginHealthRegistry::new(deps.clock.clone(), policy)),
+            stats: Arc::new(PluginStats::new(deps.clock.clone(), policy)),
         }
     }
 
@@ -93,7 +93,7 @@ pub(crate) struct NodeContext {
     pub(crate) leases: LeaseState,
     pub(crate) plugins: Plugins,
     pub(crate) job_health: Arc<HealthCache>,
-    pub(crate) admission: Admission,
+    pub(crate) admission: AdmissionState,
     pub(crate) store_health: StoreHealth,
     /// What the archive monitor has last found.
     pub(crate) observed_archive: Mutex<Option<ArchiveHealth>>,
@@ -127,7 +127,7 @@ impl NodeContext {
             started: deps.clock.unix(),
             deps,
             leases,
-            admission: Admission::default(),
+            admission: AdmissionState::default(),
             store_health: StoreHealth::default(),
             observed_archive: Mutex::default(),
             unarchived: Unarchived::default(),
@@ -156,13 +156,13 @@ impl NodeContext {
         !self.deps.options.min_age.is_zero() || hold::any(&self.deps.log.view().state)
     }
 
-    /// Builds the capabilities for a term. They send nothing once `hard` is cancelled.
-    pub(crate) fn capabilities(
+    /// Builds the tasks for a term. They send nothing once `hard` is cancelled.
+    pub(crate) fn tasks(
         &self,
         term: &Term,
         authority: Authority,
         hard: CancellationToken,
-    ) -> Arc<Capabilities<Live>> {
+    ) -> Arc<TermTasks<Live>> {
         let backend = Live {
             log: aedile_log::internal::for_term(&self.deps.log),
             store: self.deps.store.clone(),
@@ -185,9 +185,9 @@ impl NodeContext {
         let guards = guards
             .with_services(self.deps.services.clone())
             .with_window(Window::new(self.deps.options.min_age));
-        Arc::new(Capabilities {
+        Arc::new(TermTasks {
             health: Some(self.job_health.clone()),
-            ..Capabilities::new(guards, self.deps.options.orphans)
+            ..TermTasks::new(guards, self.deps.options.orphans)
         })
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aedile_lease::{Keeper, LeaseName, LeaseOptions};
 
-use crate::control::compat::{LeasePolicy, picomq_lease};
+use crate::control::picomq::compat::{LeasePolicy, picomq_lease};
 use crate::model::error::chain;
 use crate::model::status::lease_statuses;
 use crate::node::context::NodeContext;

@@ -98,7 +98,7 @@ impl HeartbeatWriter {
     /// Writes heartbeats until `stop`, then a final one. Runs as a separate task, so that a
     /// hung database cannot block the supervisor.
     pub(crate) async fn run(mut self, stop: CancellationToken) {
-        let mut changes = self.context.plugins.health.changes();
+        let mut changes = self.context.plugins.stats.changes();
         let mut leadership = self.context.leases.leadership.clone();
         while !stop.is_cancelled() {
             self.write_lease_history().await;
@@ -173,7 +173,7 @@ impl HeartbeatWriter {
         if now.since(self.reported_at) < MIN_INTERVAL {
             return true;
         }
-        let current = self.context.plugins.health.activities.report();
+        let current = self.context.plugins.stats.activities.report();
         if !self.is_new(&current) {
             return true;
         }
@@ -284,10 +284,10 @@ pub(super) fn compose(context: &NodeContext, status: Status) -> Heartbeat {
         archive: super::archive_health::of(context, &status),
         status,
         config: deps.services.node_config(&deps.options).report(),
-        activity: context.plugins.health.activities.report(),
+        activity: context.plugins.stats.activities.report(),
         permissions: permissions.collect(),
-        canary_errors: Some(context.plugins.health.canary_errors()),
-        waits: context.plugins.health.waits(),
+        canary_errors: Some(context.plugins.stats.canary_errors()),
+        waits: context.plugins.stats.waits(),
         may_have_copy: context.admission.may_have_copy(&deps.log),
         zone_rules: Some(zone_rules().to_owned()),
         standalone: Mode::of(&deps.log.view().state).is_reported_as_standalone(),
@@ -327,7 +327,7 @@ fn summarize(context: &NodeContext, status: &Status) -> Summary {
     });
     let named = status.named_leases.iter();
     let named = named.map(|lease| (lease.name.clone(), lease.role, lease.epoch));
-    let waits = context.plugins.health.waits().into_iter();
+    let waits = context.plugins.stats.waits().into_iter();
     Summary {
         waits: waits.map(|(plugin, wait)| (plugin, wait.cause)).collect(),
         may_have_copy: context.admission.may_have_copy(&context.deps.log),

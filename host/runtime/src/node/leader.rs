@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::control::SHARED_LEASE;
 use crate::control::lease_history::record;
-use crate::node::admission::Admission;
+use crate::node::admission::AdmissionState;
 use crate::node::context::NodeContext;
 use crate::node::election::Election;
 use crate::node::store_health::StoreAccess;
@@ -149,7 +149,7 @@ impl Leader {
             let lease = self.lease.as_deref().unwrap_or(SHARED_LEASE);
             match &eligible {
                 Err(reason)
-                    if reason == StoreAccess::VERIFYING || reason == Admission::COMPARING =>
+                    if reason == StoreAccess::VERIFYING || reason == AdmissionState::COMPARING =>
                 {
                     tracing::info!(lease, "{reason}");
                 }
@@ -161,7 +161,7 @@ impl Leader {
             }
             self.election.keeper.set_eligible(eligible.clone());
             self.eligible = Some(eligible);
-            self.context.plugins.health.notify_changed();
+            self.context.plugins.stats.notify_changed();
         }
     }
 
@@ -233,7 +233,7 @@ impl Leader {
         }
         let lease = self.lease.as_deref();
         let set = self.context.plugins.set.borrow().clone();
-        let mut led = self.context.plugins.health.lease_users(&set);
+        let mut led = self.context.plugins.stats.lease_users(&set);
         led.retain(|loaded| loaded.is_led_by(lease));
         if led.is_empty() {
             return Err("no plugin is enabled".to_owned());
@@ -248,7 +248,7 @@ impl Leader {
         }
         self.cool_down = None;
         // A leader that can do no work must not keep renewing the lease.
-        if self.leading.is_some() && self.context.plugins.health.all_quarantined(&set, lease) {
+        if self.leading.is_some() && self.context.plugins.stats.all_quarantined(&set, lease) {
             self.cool_down = Some(now + self.context.deps.options.quarantine);
             return Err("every plugin is quarantined; another node may try".to_owned());
         }
@@ -312,7 +312,7 @@ impl Leader {
         context.leases.history.enqueue(self.record(&term));
         let soft = CancellationToken::new();
         let hard = CancellationToken::new();
-        let capabilities = context.capabilities(&term, authority, hard.clone());
+        let tasks = context.tasks(&term, authority, hard.clone());
         // Forget deferred objects that other leaders have since cleaned.
         let view = context.deps.log.view();
         context
@@ -322,22 +322,20 @@ impl Leader {
             let left = view.state.marks_after(None).map(|(_, id, _)| id.0);
             context.deferred.give_up(left, context.deps.clock.boot());
         }
-        context
-            .leases
-            .begin_term(self.lease.clone(), capabilities.clone());
+        context.leases.begin_term(self.lease.clone(), tasks.clone());
         let set = context.plugins.set.borrow().clone();
         let (builtins, loader) = (set.builtins.clone(), set.loader.clone());
         drop(set);
         let leading = Arc::new(TermContext {
             lease: self.lease.clone(),
             clock: context.deps.clock.clone(),
-            guards: capabilities.guards.clone(),
-            capabilities,
+            guards: tasks.guards.clone(),
+            tasks,
             identity: Arc::new(LeaderIdentity {
                 node: context.deps.options.node.clone(),
                 epoch: term.epoch,
             }),
-            health: context.plugins.health.clone(),
+            stats: context.plugins.stats.clone(),
             job_health: context.job_health.clone(),
             watchdog: context.watchdog.clone(),
             wakeups: Arc::default(),
@@ -363,7 +361,7 @@ impl Leader {
             task,
             done,
         });
-        context.plugins.health.notify_changed();
+        context.plugins.stats.notify_changed();
     }
 
     fn record(&self, term: &Term) -> RunRecord {
@@ -413,7 +411,7 @@ impl Leader {
         self.context.leases.history.enqueue(end);
         self.last_term = Some(leading.term);
         self.context.leases.end_term(&self.lease);
-        self.context.plugins.health.notify_changed();
+        self.context.plugins.stats.notify_changed();
     }
 }
 

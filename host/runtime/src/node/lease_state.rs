@@ -9,10 +9,10 @@ use aedile_lease::{Keeper, Leadership};
 
 use super::lost_freeze::SeenFreeze;
 use crate::backend::Live;
-use crate::capability::Capabilities;
 use crate::control::lease_history::LeaseHistory;
 use crate::model::lock;
 use crate::model::status::{NamedLease, Role};
+use crate::tasks::TermTasks;
 
 /// Follows the name of a holder that is a PicoMQ node.
 pub(crate) const PICOMQ_HOLDER_HINT: &str =
@@ -29,8 +29,8 @@ pub(crate) struct LeaseState {
     holder: String,
     /// The holder name and leadership of each named lease.
     named: Mutex<BTreeMap<String, (String, watch::Receiver<Leadership>)>>,
-    /// The capabilities of the terms in progress.
-    active: Mutex<BTreeMap<Option<String>, Arc<Capabilities<Live>>>>,
+    /// The tasks of the terms in progress.
+    active: Mutex<BTreeMap<Option<String>, Arc<TermTasks<Live>>>>,
     term_count: AtomicU64,
 }
 
@@ -47,9 +47,9 @@ impl LeaseState {
         }
     }
 
-    pub(crate) fn begin_term(&self, lease: Option<String>, capabilities: Arc<Capabilities<Live>>) {
+    pub(crate) fn begin_term(&self, lease: Option<String>, tasks: Arc<TermTasks<Live>>) {
         self.term_count.fetch_add(1, Ordering::Relaxed);
-        lock(&self.active).insert(lease, capabilities);
+        lock(&self.active).insert(lease, tasks);
     }
 
     pub(crate) fn end_term(&self, lease: &Option<String>) {
@@ -61,19 +61,17 @@ impl LeaseState {
         self.term_count.load(Ordering::Relaxed)
     }
 
-    /// The capabilities of this lease's term, if the node holds it.
-    pub(crate) fn term(&self, lease: &Option<String>) -> Option<Arc<Capabilities<Live>>> {
+    /// The tasks of this lease's term, if the node holds it.
+    pub(crate) fn term(&self, lease: &Option<String>) -> Option<Arc<TermTasks<Live>>> {
         lock(&self.active).get(lease).cloned()
     }
 
     /// The first result of `query` among the terms in progress, starting with the shared lease.
     pub(crate) fn find_in_terms<T>(
         &self,
-        query: impl Fn(&Capabilities<Live>) -> Option<T>,
+        query: impl Fn(&TermTasks<Live>) -> Option<T>,
     ) -> Option<T> {
-        lock(&self.active)
-            .values()
-            .find_map(|capabilities| query(capabilities))
+        lock(&self.active).values().find_map(|tasks| query(tasks))
     }
 
     pub(crate) fn add_named(&self, lease: &str, keeper: &Keeper) {

@@ -10,13 +10,13 @@ use aedile_state::{Command, Entry, State, codec};
 
 use super::context::NodeContext;
 use super::lost_freeze;
+use crate::admission::lost_commits::{Decision, Former, consequences, lost_successes};
 use crate::control::approval::requested_grants;
 use crate::control::lost_commits::{LossRecord, WAIT_REASON};
 use crate::control::requested::finish::KeyWriter as _;
 use crate::control::rollback::AUTOMATIC_AUTHOR;
 use crate::control::write::{WriteOptions, write_revision};
 use crate::control::{self, Action, ControlError, ModuleRef, Record, WriteOutcome};
-use crate::standing::lost_commits::{Decision, Former, consequences, lost_successes};
 
 /// How many actions a loss's record names, and how many the reason of a wait does.
 const MAX_RECORDED: usize = 20;

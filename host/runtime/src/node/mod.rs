@@ -15,7 +15,7 @@ mod lost_commits;
 mod lost_freeze;
 mod named_leases;
 pub(crate) mod observer;
-mod pass;
+pub(crate) mod pass;
 mod presence;
 mod row_name;
 pub(crate) mod runtime;

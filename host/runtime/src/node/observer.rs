@@ -10,9 +10,9 @@ use aedile_lease::{Freezer, Leadership};
 use aedile_log::{Log, RunRecord};
 use aedile_state::ObjectId;
 
-use crate::control::compat::DialectStatus;
-use crate::control::hold::Target;
 use crate::control::job_health::roster::KnownFacts;
+use crate::control::picomq::compat::DialectStatus;
+use crate::control::picomq::hold::Target;
 use crate::control::{self, Record};
 use crate::model::activity::Running;
 use crate::model::heartbeat::{ArchiveHealth, Heartbeat};
@@ -107,18 +107,12 @@ impl Observer {
     /// This process's recent runs, newest first, including those not yet written to the
     /// database.
     pub fn runs(&self) -> Vec<Arc<RunRecord>> {
-        self.context.plugins.health.runs()
+        self.context.plugins.stats.runs()
     }
 
     /// The runs in progress on this node.
     pub fn running(&self) -> Vec<Running> {
-        let all = self
-            .context
-            .plugins
-            .health
-            .activities
-            .report()
-            .into_values();
+        let all = self.context.plugins.stats.activities.report().into_values();
         all.filter_map(|activity| activity.running).collect()
     }
 

@@ -9,7 +9,6 @@ use aedile_lease::{Authority, Keeper, Leadership, Term};
 use tokio_util::sync::CancellationToken;
 
 use crate::backend::{BackendError, Live};
-use crate::capability::Capabilities;
 use crate::control::lease_history::{add_problems, record};
 use crate::control::requested::queue::runnable_runs;
 use crate::guard::update_parked;
@@ -21,6 +20,7 @@ use crate::node::election::Election;
 use crate::node::lease_state::{PICOMQ_HOLDER_HINT, frozen_message};
 use crate::node::{admission_monitor, presence, truncation};
 use crate::scheduler::{Leader, LeaderIdentity, Pass, left_over};
+use crate::tasks::TermTasks;
 
 /// Runs the pass once the node is admitted, and for as long as it stays so.
 pub(crate) async fn run(
@@ -106,9 +106,9 @@ async fn run_admitted(
     let term = held.term.clone();
     let new_record = || record(None, node, &term.holder, term.epoch, clock.unix());
     context.leases.history.enqueue(new_record());
-    let work = Box::pin(lead(context, &held.capabilities, &held.term, stop));
+    let work = Box::pin(lead(context, &held.tasks, &held.term, stop));
     let work = async {
-        let outcome = truncation::during_pass(context, &held.capabilities, stop, work).await;
+        let outcome = truncation::during_pass(context, &held.tasks, stop, work).await;
         context.job_health.flush().await;
         outcome
     };
@@ -117,10 +117,10 @@ async fn run_admitted(
         outcome = work => outcome,
         never = context.job_health.sync() => match never {},
     };
-    if let Err(BackendError::Unavailable(reason)) = held.capabilities.guards.record_fork().await {
+    if let Err(BackendError::Unavailable(reason)) = held.tasks.guards.record_fork().await {
         tracing::warn!(%reason, "failed to note the fork in the database");
     }
-    let reclaimed = held.capabilities.guards.ledger.take_report();
+    let reclaimed = held.tasks.guards.ledger.take_report();
     election.update_reservation(context);
     held.end(keeper).await;
     let mut end = new_record();
@@ -155,10 +155,10 @@ fn check_selection(context: &NodeContext) -> Result<(), RuntimeError> {
     }
 }
 
-/// An acquired term and its capabilities.
+/// An acquired term and its tasks.
 #[derive(Debug)]
 pub(crate) struct AcquiredTerm {
-    pub(crate) capabilities: Arc<Capabilities<Live>>,
+    pub(crate) tasks: Arc<TermTasks<Live>>,
     term: Term,
     /// Nothing is sent once it is cancelled.
     hard: CancellationToken,
@@ -184,19 +184,15 @@ impl AcquiredTerm {
         let (term, authority) = acquire(context, wait, stop).await?;
         // Once asked to stop, the pass sends no further requests.
         let hard = stop.child_token();
-        let capabilities = context.capabilities(&term, authority, hard.clone());
-        Ok(Self {
-            capabilities,
-            term,
-            hard,
-        })
+        let tasks = context.tasks(&term, authority, hard.clone());
+        Ok(Self { tasks, term, hard })
     }
 
     /// Stop, join what is in flight, then release.
     pub(crate) async fn end(self, keeper: &Keeper) {
         self.hard.cancel();
-        self.capabilities.guards.in_flight.close();
-        self.capabilities.guards.in_flight.wait().await;
+        self.tasks.guards.in_flight.close();
+        self.tasks.guards.in_flight.wait().await;
         keeper.release(&self.term).await;
     }
 }
@@ -252,11 +248,11 @@ async fn acquire(
 
 async fn lead(
     context: &Arc<NodeContext>,
-    capabilities: &Arc<Capabilities<Live>>,
+    tasks: &Arc<TermTasks<Live>>,
     term: &Term,
     stop: &CancellationToken,
 ) -> Result<Outcome, RuntimeError> {
-    let guards = &capabilities.guards;
+    let guards = &tasks.guards;
     let only = &context.deps.services.only_plugins;
     let set = context.plugins.for_single_pass(only);
     let all = context.plugins.set.borrow().clone();
@@ -311,9 +307,9 @@ async fn lead(
         }
     };
     let leader = Leader {
-        capabilities: capabilities.clone(),
+        tasks: tasks.clone(),
         identity,
-        health: context.plugins.health.clone(),
+        stats: context.plugins.stats.clone(),
         job_health: context.job_health.clone(),
         lease: None,
         stop: stop.clone(),
@@ -354,14 +350,14 @@ async fn lead(
                 .iter()
                 .map(|problem| (problem.origin.clone(), problem.text.clone())),
         )
-        .chain(capabilities.orphans.blocked().map(|reason| {
+        .chain(tasks.orphans.blocked().map(|reason| {
             (
                 set.responsible_for("storage.find-orphans"),
                 format!("orphan deletion is blocked: {reason}"),
             )
         }))
         .chain(
-            capabilities
+            tasks
                 .parts
                 .blocked()
                 .map(|text| (set.responsible_for("storage.reclaim-parts"), text)),

@@ -6,16 +6,16 @@ use aedile_log::internal::addresses_of_log;
 use aedile_storage::StorageError;
 
 use super::context::NodeContext;
+use crate::admission::facts::Facts;
+use crate::admission::id::StoreId;
+use crate::admission::judge::AdmissionVerdict;
+use crate::admission::occupancy::{Database as _, Peer};
+use crate::admission::presence::{LeaseProgress, Phase, Presence, REFRESH};
+use crate::admission::survey::ANSWER_LIMIT;
 use crate::backend::Tailed;
 use crate::model::heartbeat::PresenceReport;
 use crate::model::status::Role;
 use crate::model::{elapsed, lock};
-use crate::standing::facts::Facts;
-use crate::standing::id::StoreId;
-use crate::standing::judge::Verdict;
-use crate::standing::occupancy::{Database as _, Peer};
-use crate::standing::presence::{LeaseProgress, Phase, Presence, REFRESH};
-use crate::standing::survey::ANSWER_LIMIT;
 
 /// How long the database, and then the store, may delay a stop.
 const RELEASE_LIMIT: Duration = Duration::from_secs(2);
@@ -106,7 +106,7 @@ pub(super) async fn release(context: &NodeContext) {
 
 fn is_writer(context: &NodeContext) -> bool {
     let verdict = context.admission.verdict(&context.deps.log);
-    context.deps.options.contends && matches!(verdict, Some(Verdict::Active(_)))
+    context.deps.options.contends && matches!(verdict, Some(AdmissionVerdict::Active(_)))
 }
 
 /// The file, if this database's nodes have written it and this node may replace it.

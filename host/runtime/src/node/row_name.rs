@@ -9,11 +9,11 @@ use aedile_clock::BootInstant;
 use aedile_log::LogError;
 use aedile_state::internal::Mode;
 
+use crate::admission::occupancy::Peer;
 use crate::model::heartbeat::Heartbeat;
 use crate::model::status::{LeaseStatus, Role, Status};
 use crate::node::archive_monitor::absent_since;
 use crate::node::context::NodeContext;
-use crate::standing::occupancy::Peer;
 
 /// The characters of the holder name that make a suffix.
 const SUFFIX_LENGTH: usize = 4;

@@ -8,8 +8,8 @@ use aedile_log::{LogHealth, View};
 use aedile_state::{ObjectId, Operation};
 
 use super::context::NodeContext;
-use crate::control::hold::Holds;
-use crate::control::parked::is_conflict;
+use crate::control::picomq::hold::Holds;
+use crate::control::picomq::parked::is_conflict;
 use crate::control::stop_file::StopList;
 use crate::guard::{DeferReason, window_cutoff};
 use crate::model::report::left;
@@ -77,7 +77,7 @@ impl<'a> StatusBuilder<'a> {
         if status.role == Role::Holder {
             led.insert(None);
         }
-        status.plugins = plugins.health.status(&set, &led, &stops);
+        status.plugins = plugins.stats.status(&set, &led, &stops);
         status.stop_file = self.stop_file(&stops, &set);
         status.store_suspect = self.context.store_suspect();
         status.store_notes = deps.store.notes();

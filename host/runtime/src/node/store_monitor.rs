@@ -10,7 +10,7 @@ use aedile_log::LogError;
 
 use crate::archive::head::Head;
 use crate::backend::Tailed;
-use crate::control::compat::picomq_lease;
+use crate::control::picomq::compat::picomq_lease;
 use crate::guard::StoreVerdict;
 use crate::guard::store::verify_objects;
 use crate::model::error::RuntimeError;
@@ -73,7 +73,7 @@ pub(crate) async fn follow(context: &NodeContext, takes_over: bool) -> Infallibl
                 tracing::warn!(%reason, "this node cannot use the store");
             }
             access.send_replace(next);
-            context.plugins.health.notify_changed();
+            context.plugins.stats.notify_changed();
         }
         context.deps.clock.sleep(POLL).await;
     }

@@ -56,7 +56,7 @@ impl Supervisor {
         let clock = self.context.deps.clock.clone();
         let mut leadership = self.leader.leadership();
         let mut health = self.context.deps.log.health();
-        let mut changes = self.context.plugins.health.changes();
+        let mut changes = self.context.plugins.stats.changes();
         let mut set = self.context.plugins.set.subscribe();
         let mut admission = self.context.admission.decision.subscribe();
         let mut stops = self.context.plugins.stops.subscribe();
@@ -87,7 +87,7 @@ impl Supervisor {
         }));
         self.context
             .plugins
-            .health
+            .stats
             .install(&set.borrow_and_update().clone());
         self.join_log(&stop).await;
         loop {
@@ -115,10 +115,10 @@ impl Supervisor {
                 () = admission.another() => {}
                 () = set.another() => {
                     let set = set.borrow_and_update().clone();
-                    self.context.plugins.health.install(&set);
+                    self.context.plugins.stats.install(&set);
                 }
                 () = changed => {}
-                () = stops.another() => self.context.plugins.health.notify_changed(),
+                () = stops.another() => self.context.plugins.stats.notify_changed(),
                 () = self.leader.ended() => {}
                 () = clock.sleep(POLL_INTERVAL) => {}
             }

@@ -15,10 +15,10 @@ use super::archive_health::Writer;
 use super::context::NodeContext;
 use super::status::StatusBuilder;
 use crate::backend::{Backend as _, BackendError, Live};
-use crate::capability::Capabilities;
 use crate::model::lock;
 use crate::scheduler::backups::writes_backups;
 use crate::source::PluginSet;
+use crate::tasks::TermTasks;
 
 /// How often a standby looks whether it has become the writer.
 const ROLE_POLL: Duration = Duration::from_secs(1);
@@ -83,7 +83,7 @@ pub(super) async fn follow(context: &NodeContext) -> Infallible {
 /// Makes a single pass the writer during its `work`, and then brings the log within its limits.
 pub(super) async fn during_pass<T>(
     context: &NodeContext,
-    term: &Capabilities<Live>,
+    term: &TermTasks<Live>,
     stop: &CancellationToken,
     work: impl Future<Output = T>,
 ) -> T {
@@ -99,7 +99,7 @@ pub(super) async fn during_pass<T>(
     outcome
 }
 
-async fn last_steps(context: &NodeContext, term: &Capabilities<Live>) -> Result<(), BackendError> {
+async fn last_steps(context: &NodeContext, term: &TermTasks<Live>) -> Result<(), BackendError> {
     control(context).set_role(SnapshotRole::Writer);
     for _ in 0..LAST_STEPS {
         // The log client takes one step for each poll.
@@ -123,7 +123,7 @@ fn backup_lease(set: &PluginSet) -> Option<String> {
     first.settings.lease.clone()
 }
 
-async fn serve(context: &NodeContext, term: &Capabilities<Live>) -> Infallible {
+async fn serve(context: &NodeContext, term: &TermTasks<Live>) -> Infallible {
     control(context).set_role(SnapshotRole::Writer);
     loop {
         let request = control(context).next_request().await;
@@ -136,7 +136,7 @@ async fn serve(context: &NodeContext, term: &Capabilities<Live>) -> Infallible {
 /// Completes a request, or notes why that is impossible.
 async fn archive(
     context: &NodeContext,
-    term: &Capabilities<Live>,
+    term: &TermTasks<Live>,
     request: ArchiveRequest,
 ) -> Result<(), BackendError> {
     let writer = Writer::of(context, &StatusBuilder::new(context).build());

@@ -15,7 +15,6 @@ use super::{
 };
 use crate::backend::services::Services;
 use crate::backend::{Backend as _, ClockGuard, DatabaseTime, Dry, Effects};
-use crate::capability::Capabilities;
 use crate::control::listings::ListedService;
 use crate::control::stop_file;
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust, Window};
@@ -25,6 +24,7 @@ use crate::model::options::RuntimeOptions;
 use crate::model::reclaimed::{Reclaimed, WithReclaimed};
 use crate::scheduler::{LeaderIdentity, PluginPass, TickResult, Ticker, drain, left_over, tick};
 use crate::source::{DeploySource, LoadedPlugin, Sources, load_timeout};
+use crate::tasks::TermTasks;
 
 /// The adapters of a dry run, which only reads from them.
 #[derive(Debug)]
@@ -143,7 +143,7 @@ fn dry_run<'a>(
         )
         .await?;
         let origin = DeploySource {
-            state: &run.capabilities.guards.backend.latest().state,
+            state: &run.tasks.guards.backend.latest().state,
             store,
             standby: &services.standby,
             builtin_run_limits: &services.builtin_run_limits,
@@ -154,7 +154,7 @@ fn dry_run<'a>(
         // A live pass on this node would skip these too.
         let stops = stop_file::read(options.stop_file.as_deref());
         set.plugins.retain(|name, _| !stops.stops(name));
-        let guards = run.capabilities.guards.clone();
+        let guards = run.tasks.guards.clone();
         let result = drain(&guards, &set, &mut run)
             .await
             .map_err(|_| RuntimeError::LeaseLost)?;
@@ -189,7 +189,7 @@ fn control() -> Control {
 
 /// A dry run on the current state.
 pub(super) struct DryRun {
-    capabilities: Arc<Capabilities<Dry>>,
+    tasks: Arc<TermTasks<Dry>>,
     identity: LeaderIdentity,
     index: u64,
     now: i64,
@@ -212,8 +212,8 @@ pub(super) fn report_of(loaded: &LoadedPlugin, ticked: &TickResult) -> TickRepor
 
 impl Ticker for DryRun {
     async fn tick(&mut self, loaded: &LoadedPlugin) -> TickResult {
-        let (capabilities, identity) = (&self.capabilities, &self.identity);
-        let ticked = tick(capabilities, loaded, identity, control(), |_| Ok(())).await;
+        let (tasks, identity) = (&self.tasks, &self.identity);
+        let ticked = tick(tasks, loaded, identity, control(), |_| Ok(())).await;
         let first = self.reports.entry(loaded.name().to_owned());
         first.or_insert_with(|| report_of(loaded, &ticked));
         ticked
@@ -253,7 +253,7 @@ impl DryRun {
             epoch: 0,
         };
         Ok(Self {
-            capabilities: Arc::new(Capabilities::new(guards, options.orphans)),
+            tasks: Arc::new(TermTasks::new(guards, options.orphans)),
             identity,
             index,
             now: now.0,
@@ -265,14 +265,14 @@ impl DryRun {
     /// What the operator should know of a plugin's calls so far.
     pub(super) fn take_remarks(&self, plugin: &str) -> Vec<String> {
         let mut remarks = Vec::new();
-        let backend = &self.capabilities.guards.backend;
+        let backend = &self.tasks.guards.backend;
         backend.note_answers(plugin, |answers| remarks.append(&mut answers.remarks));
         remarks
     }
 
     pub(super) fn end(self, result: &[PluginPass]) -> (Plan, Vec<NotExercised>) {
         let mut gaps = Vec::new();
-        let guards = &self.capabilities.guards;
+        let guards = &self.tasks.guards;
         let end = guards.backend.latest();
         let left = left_over(guards, &end.state, self.until);
         let mut noted = guards.backend.take_effects();
@@ -292,7 +292,7 @@ impl DryRun {
             refused: left.refused,
             held: left.held,
             store_suspect: guards.store_problem(&end.state),
-            orphans: orphans(&self.capabilities),
+            orphans: orphans(&self.tasks),
             plugins,
             problems: Vec::new(),
             totals: PlanTotals::default(),
@@ -328,10 +328,10 @@ fn planned_ticks(
 }
 
 /// The orphans that the last sweep left, and why.
-fn orphans(capabilities: &Capabilities<Dry>) -> Option<PlannedOrphans> {
-    let guards = &capabilities.guards;
-    let found = capabilities.orphans.found()?;
-    let grace = capabilities.orphans.delay(guards);
+fn orphans(tasks: &TermTasks<Dry>) -> Option<PlannedOrphans> {
+    let guards = &tasks.guards;
+    let found = tasks.orphans.found()?;
+    let grace = tasks.orphans.delay(guards);
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let reason = |counted: Duration| match &found.held {
         Some(_) if !guards.backend.latest().state.is_dialect_confirmed() => {
@@ -345,7 +345,7 @@ fn orphans(capabilities: &Capabilities<Dry>) -> Option<PlannedOrphans> {
         ),
         None => "the plugin did not request its deletion".to_owned(),
     };
-    let orphans = capabilities
+    let orphans = tasks
         .orphans
         .left()
         .into_iter()
@@ -355,7 +355,7 @@ fn orphans(capabilities: &Capabilities<Dry>) -> Option<PlannedOrphans> {
             bytes: orphan.size,
             first_seen: orphan.age.first_seen,
             age_ms: millis(orphan.age.counted),
-            reason: capabilities
+            reason: tasks
                 .orphans
                 .spared(orphan.id)
                 .unwrap_or_else(|| reason(orphan.age.counted)),

@@ -33,10 +33,10 @@ pub(super) struct BackoffWatch {
 impl BackoffWatch {
     pub(super) fn new(term: Arc<TermContext>, plugin: String) -> Self {
         let watch = Self { term, plugin };
-        let (health, plugin) = (&watch.term.health, &watch.plugin);
-        if (health.backoff(plugin)).is_some_and(|backoff| backoff.follows != watch.last_ended_run())
+        let (stats, plugin) = (&watch.term.stats, &watch.plugin);
+        if (stats.backoff(plugin)).is_some_and(|backoff| backoff.follows != watch.last_ended_run())
         {
-            health.run_ended(plugin);
+            stats.run_ended(plugin);
         }
         watch
     }
@@ -44,31 +44,31 @@ impl BackoffWatch {
     /// The end of the backoff, if there is one.
     pub(super) fn end(&self) -> Option<BootInstant> {
         self.check();
-        Some(self.term.health.backoff(&self.plugin)?.until)
+        Some(self.term.stats.backoff(&self.plugin)?.until)
     }
 
     /// Ends the backoff if the stored state has changed.
     pub(super) fn check(&self) {
-        let backoff = self.term.health.backoff(&self.plugin);
+        let backoff = self.term.stats.backoff(&self.plugin);
         if let Some(before) = backoff.and_then(|backoff| backoff.stored_state)
             && before != self.stored_state()
         {
-            self.term.health.end_backoff(&self.plugin);
+            self.term.stats.end_backoff(&self.plugin);
         }
     }
 
     /// Notes the state that a tick has left, because the plugin's own writes are no repair. Returns
     /// the end of the backoff.
     pub(super) fn ticked(&self, ticked: &TickResult) -> Option<BootInstant> {
-        let health = &self.term.health;
-        let backoff = health.backoff(&self.plugin)?;
+        let stats = &self.term.stats;
+        let backoff = stats.backoff(&self.plugin)?;
         let follows = self.last_ended_run();
-        health.change_backoff(&self.plugin, |backoff| backoff.follows = follows);
+        stats.change_backoff(&self.plugin, |backoff| backoff.follows = follows);
         let needs_operator =
             ticked.trigger == Some(RunTrigger::Schedule) && ticked.status() == TickStatus::Failed;
         if needs_operator || backoff.stored_state.is_some() {
             let stored_state = Some(self.stored_state());
-            health.change_backoff(&self.plugin, |backoff| backoff.stored_state = stored_state);
+            stats.change_backoff(&self.plugin, |backoff| backoff.stored_state = stored_state);
         }
         Some(backoff.until)
     }

@@ -81,7 +81,7 @@ pub(super) async fn before_stop(term: &TermContext, set: &PluginSet) {
     if !is_writer || !term.is_stopping.load(Ordering::Relaxed) {
         return;
     }
-    let writing = Box::pin(term.capabilities.archive.write(&term.guards, false));
+    let writing = Box::pin(term.tasks.archive.write(&term.guards, false));
     let problem = match term.clock.timeout(STOP_LIMIT, writing).await {
         Ok(Ok(backup)) => backup.archive.problem,
         Ok(Err(BackendError::Unavailable(reason))) => Some(reason),

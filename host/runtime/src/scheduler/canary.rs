@@ -13,15 +13,15 @@ use aedile_engine::{Control, Grant};
 use aedile_log::View;
 use aedile_state::Command;
 
-use super::{LeaderIdentity, PluginHealthRegistry, tick_on};
+use super::{LeaderIdentity, PluginStats, tick_on};
 use crate::backend::{Answers, Backend as _, BackendError, Dry, Effects, Live, fingerprint};
-use crate::capability::Capabilities;
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy};
 use crate::host::run::CurrentRun;
 use crate::model::not_exercised::{DataSource, NotExercised};
 use crate::model::schedule::Failure;
 use crate::model::tick::TickOutcome;
 use crate::source::{Canary, LoadedPlugin};
+use crate::tasks::TermTasks;
 
 /// Maximum number of differences listed in a summary.
 const MAX_LISTED: usize = 3;
@@ -32,7 +32,7 @@ const MAX_RETRIES: u32 = 5;
 
 /// A canary's progress on this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Progress {
+pub(crate) struct CanaryProgress {
     revision: u64,
     of: u32,
     done: u32,
@@ -54,7 +54,7 @@ pub(crate) struct Progress {
 
 /// The result of one canary tick.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(crate) enum CanaryStep {
     /// More ticks are required.
     Continue {
         /// How the canary's plan differed, if it did.
@@ -80,7 +80,7 @@ pub(crate) enum Step {
     Interrupted,
 }
 
-impl Progress {
+impl CanaryProgress {
     /// Resets the progress if the canary has changed.
     pub(crate) fn track(&mut self, canary: Option<&Canary>) {
         let revision = canary.map_or(0, |canary| canary.revision);
@@ -108,13 +108,13 @@ impl Progress {
     }
 
     /// Records a failure. It stays in the status if the canary cannot be rolled back.
-    fn failed(&mut self, error: String) -> Step {
+    fn failed(&mut self, error: String) -> CanaryStep {
         self.obstacle = Some(format!("canary failed: {error}"));
-        Step::Failed(error)
+        CanaryStep::Failed(error)
     }
 
     /// Records a retry that the current version did not need.
-    fn retried(&mut self, reason: &str, after: Duration) -> Step {
+    fn retried(&mut self, reason: &str, after: Duration) -> CanaryStep {
         self.retries = self.retries.saturating_add(1);
         if self.retries >= MAX_RETRIES {
             return self.failed(format!(
@@ -125,19 +125,19 @@ impl Progress {
     }
 
     /// Records a retry that does not count against the canary.
-    fn postponed(&mut self, reason: &str, after: Duration) -> Step {
+    fn postponed(&mut self, reason: &str, after: Duration) -> CanaryStep {
         self.retries = 0;
         self.inconclusive(reason, after)
     }
 
-    fn inconclusive(&mut self, reason: &str, after: Duration) -> Step {
+    fn inconclusive(&mut self, reason: &str, after: Duration) -> CanaryStep {
         let text = format!("canary tick will be retried: {reason}");
         let news = self
             .obstacle
             .replace(text.clone())
             .is_none()
             .then_some(text);
-        Step::Inconclusive { news, after }
+        CanaryStep::Inconclusive { news, after }
     }
 
     /// Adds the answers of a tick that counts.
@@ -166,7 +166,7 @@ impl Progress {
     }
 
     /// Records one comparison.
-    fn compared(&mut self, difference: Option<String>) -> Step {
+    fn compared(&mut self, difference: Option<String>) -> CanaryStep {
         self.retries = 0;
         self.obstacle = None;
         self.done = self.done.saturating_add(1);
@@ -175,7 +175,7 @@ impl Progress {
             self.last.clone_from(&difference);
         }
         if self.done < self.of {
-            return Step::Continue { difference };
+            return CanaryStep::Continue { difference };
         }
         let mut ticks = match self.done {
             1 => "1 canary tick".to_owned(),
@@ -194,7 +194,7 @@ impl Progress {
             }
             (None, _) => format!("{ticks}, no differences"),
         };
-        Step::Passed { summary, gaps }
+        CanaryStep::Passed { summary, gaps }
     }
 }
 
@@ -284,34 +284,34 @@ pub(crate) struct Mirror {
 
 /// Makes a dry run of both versions on one view and compares the plans.
 pub(crate) async fn step(
-    capabilities: &Arc<Capabilities<Live>>,
+    tasks: &Arc<TermTasks<Live>>,
     loaded: &LoadedPlugin,
     (canary, Mirror { input, run }): (&Canary, Mirror),
     identity: &LeaderIdentity,
     control: impl Fn() -> Control,
-    health: &PluginHealthRegistry,
-) -> Step {
-    let backend = &capabilities.guards.backend;
+    stats: &PluginStats,
+) -> CanaryStep {
+    let backend = &tasks.guards.backend;
     let pinned = async { Ok::<_, BackendError>((backend.fresh().await?, backend.now().await?)) };
-    let update = |change: &dyn Fn(&mut Progress) -> Step| {
+    let update = |change: &dyn Fn(&mut CanaryProgress) -> CanaryStep| {
         // The canary may have been replaced during its tick.
-        let step = health.canary(loaded.name(), |progress| {
+        let step = stats.canary(loaded.name(), |progress| {
             (progress.revision == canary.revision).then(|| change(progress))
         });
-        step.flatten().unwrap_or(Step::Interrupted)
+        step.flatten().unwrap_or(CanaryStep::Interrupted)
     };
     let (view, now) = match pinned.await {
         Ok(pinned) => pinned,
-        Err(BackendError::LeaseLost) => return Step::Interrupted,
+        Err(BackendError::LeaseLost) => return CanaryStep::Interrupted,
         Err(BackendError::Unavailable(reason)) => {
             return update(&|progress| progress.postponed(&reason, Duration::ZERO));
         }
     };
     let seed = crate::model::entropy::tick_seed(loaded.plugin.digest(), view.index);
-    let retried_input = health.canary(loaded.name(), |progress| progress.retried_input.take());
+    let retried_input = stats.canary(loaded.name(), |progress| progress.retried_input.take());
     let input = input.or(retried_input.flatten());
     let plan = async |loaded: &LoadedPlugin| {
-        let scratch = scratch(capabilities, &view, now);
+        let scratch = scratch(tasks, &view, now);
         let pinned = (scratch.guards.backend.latest(), seed);
         let ticked = tick_on(&scratch, loaded, identity, control(), pinned, |mut host| {
             host.input = input.clone().filter(|_| !mutant(Mutant::CanaryLacksInput));
@@ -328,7 +328,7 @@ pub(crate) async fn step(
     };
     let new = plan(&canary.loaded).await;
     if new.end.lost {
-        return Step::Interrupted;
+        return CanaryStep::Interrupted;
     }
     if let (Some(reason), 0) = (&new.answers.outage, new.answers.records) {
         return update(&|progress| progress.postponed(reason, Duration::ZERO));
@@ -339,7 +339,7 @@ pub(crate) async fn step(
         Some(plan(loaded).await)
     };
     if live.as_ref().is_some_and(|live| live.end.lost) {
-        return Step::Interrupted;
+        return CanaryStep::Interrupted;
     }
     let text = &new.end.text;
     update(
@@ -351,7 +351,7 @@ pub(crate) async fn step(
                 let old = live.as_ref().map_or(&none, |live| &live.actions);
                 progress.compared(Actions::difference(old, &new.actions))
             }
-            Assessment::BadInput => Step::Continue { difference: None },
+            Assessment::BadInput => CanaryStep::Continue { difference: None },
             Assessment::Fails if new.answers.excuse_failure() && !new.end.exceeded_limit() => {
                 progress.failed(format!(
                     "{text} (on invented answers, which the live version handles)"
@@ -414,8 +414,8 @@ fn assess(new: &DryTick, live: Option<&DryTick>, input: Option<&str>) -> Assessm
     }
 }
 
-/// Capabilities for a dry run on `view`, configured like those of the term.
-fn scratch(live: &Capabilities<Live>, view: &Arc<View>, now: UnixMillis) -> Arc<Capabilities<Dry>> {
+/// TermTasks for a dry run on `view`, configured like those of the term.
+fn scratch(live: &TermTasks<Live>, view: &Arc<View>, now: UnixMillis) -> Arc<TermTasks<Dry>> {
     let guards = &live.guards;
     let backend = &guards.backend;
     let dry = Dry::new(
@@ -433,7 +433,7 @@ fn scratch(live: &Capabilities<Live>, view: &Arc<View>, now: UnixMillis) -> Arc<
     )
     .with_services(guards.services.clone())
     .with_window(guards.window.snapshot());
-    Arc::new(Capabilities::new(guards, live.orphans.options()))
+    Arc::new(TermTasks::new(guards, live.orphans.options()))
 }
 
 #[cfg(test)]
@@ -569,14 +569,14 @@ mod tests {
 
     #[test]
     fn the_last_tick_decides_and_sums_up() {
-        let mut progress = Progress {
+        let mut progress = CanaryProgress {
             of: 3,
-            ..Progress::default()
+            ..CanaryProgress::default()
         };
         let on = progress.compared(None);
-        assert_eq!(on, Step::Continue { difference: None });
+        assert_eq!(on, CanaryStep::Continue { difference: None });
         let _ = progress.compared(Some("1 more (x)".to_owned()));
-        let Step::Passed { summary, .. } = progress.compared(None) else {
+        let CanaryStep::Passed { summary, .. } = progress.compared(None) else {
             panic!("it was the last");
         };
         assert_eq!(

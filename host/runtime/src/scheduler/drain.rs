@@ -1,7 +1,6 @@
 //! Ticks every plugin until no work remains, trying each object once. Live passes and dry
 //! runs share this loop.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aedile_engine::Grant;
@@ -14,6 +13,7 @@ use crate::guard::{DeferReason, Guards};
 use crate::model::report::{LeftObject, left};
 use crate::model::timetable::Timetable;
 use crate::source::{LoadedPlugin, PluginSet};
+use std::collections::BTreeSet;
 
 /// A pass gives up on a plugin after this many ticks.
 const MAX_TICKS: u64 = 100_000;

@@ -6,15 +6,15 @@ use aedile_clock::{BootInstant, SharedClock, UnixMillis};
 
 use super::status::{Settlement, TickStatus, Work};
 use super::{Leader, TickResult};
-use crate::capability::health::LedJob;
 use crate::control::job_health::ALERT_DELAY;
-use crate::control::job_health::facts::{Attempt, Event, RunResult, Sequel, Tick};
+use crate::control::job_health::facts::{AfterTick, Attempt, Event, RunResult, Tick};
 use crate::model::elapsed;
 use crate::model::outcome::RunOutcome;
 use crate::model::timetable::Timetable;
 use crate::model::trigger::{Items, RunTrigger};
 use crate::model::wait::Wait;
 use crate::source::LoadedPlugin;
+use crate::tasks::health::LedJob;
 
 /// Reports on one job during one term.
 #[derive(Clone, Debug)]
@@ -26,7 +26,7 @@ pub(super) struct HealthReporter {
 
 impl HealthReporter {
     pub(super) fn new(leader: &Leader, plugin: &str) -> Self {
-        let backend = &leader.capabilities.guards.backend;
+        let backend = &leader.tasks.guards.backend;
         Self {
             job: Arc::new(leader.job_health.lead(plugin, backend.authority.clone())),
             node: leader.identity.node.clone(),
@@ -83,23 +83,23 @@ impl HealthReporter {
         else {
             return;
         };
-        let sequel = if ends_run {
+        let after_tick = if ends_run {
             self.after_run(loaded)
         } else {
-            Sequel::SameRun
+            AfterTick::SameRun
         };
         let was_failing = self.job.is_failing();
         self.job.note(Event::Ticked(Tick {
             attempt: self.attempt(loaded, result, ticked.end.text.clone()),
             run: ticked.run.as_ref().map(|run| run.id.clone()),
             items: ticked.items(),
-            sequel,
+            after_tick,
         }));
         if ends_run && ticked.trigger == Some(RunTrigger::Request) {
             self.job.save_soon();
         }
         // Once the log has the run's end, no successor of a crashed leader would learn its result.
-        if sequel == Sequel::Nothing && self.job.is_failing() != was_failing {
+        if after_tick == AfterTick::Nothing && self.job.is_failing() != was_failing {
             self.flush().await;
         }
     }
@@ -123,7 +123,7 @@ impl HealthReporter {
             attempt,
             run,
             items: Items::default(),
-            sequel: Sequel::Nothing,
+            after_tick: AfterTick::Nothing,
         }));
         self.flush().await;
     }
@@ -151,15 +151,15 @@ impl HealthReporter {
         }
     }
 
-    fn after_run(&self, loaded: &LoadedPlugin) -> Sequel {
+    fn after_run(&self, loaded: &LoadedPlugin) -> AfterTick {
         let now = self.job.cache.now();
         let wait = match &loaded.timetable {
             Timetable::Cron(cron) => cron.after(UnixMillis(now)).map(|next| elapsed(now, next.0)),
             other => other.interval(),
         };
         match wait {
-            Some(wait) if wait <= ALERT_DELAY => Sequel::AnotherRunSoon,
-            _ => Sequel::Nothing,
+            Some(wait) if wait <= ALERT_DELAY => AfterTick::AnotherRunSoon,
+            _ => AfterTick::Nothing,
         }
     }
 }

@@ -11,16 +11,16 @@ mod canary;
 mod cron;
 mod custom_metrics;
 mod drain;
-mod health;
 mod health_report;
-#[cfg(test)]
-mod health_tests;
 mod housekeeping;
 pub(crate) mod last_run;
 mod metrics;
 mod open_run;
 mod ownership;
 mod pass;
+mod plugin_stats;
+#[cfg(test)]
+mod plugin_stats_tests;
 mod plugin_task;
 pub(crate) mod policy;
 mod probation;
@@ -40,8 +40,8 @@ mod waiting;
 mod wakeups;
 
 pub(crate) use drain::{PluginPass, Ticker, drain, left_over};
-pub(crate) use health::PluginHealthRegistry;
 pub(crate) use pass::Pass;
+pub(crate) use plugin_stats::PluginStats;
 pub(crate) use runner::Leader;
 pub(crate) use term::{TermContext, run_term};
 pub(crate) use tick::{LeaderIdentity, TickResult, tick, tick_on};

@@ -1,6 +1,6 @@
 //! The live ticks of a single pass: the requested runs, then every plugin until it is idle.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use aedile_engine::Control;
@@ -15,6 +15,7 @@ use crate::backend::BackendError;
 use crate::control::requested::queue::runnable_runs;
 use crate::model::trigger::{Items, RunTrigger};
 use crate::source::{LoadedPlugin, PluginSet};
+use std::collections::BTreeSet;
 
 /// How long a tick waits for the holder of the plugin's previous lease.
 const OWNERSHIP_WAIT: Duration = Duration::from_secs(30);
@@ -50,7 +51,7 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
 
     /// Serves each plugin's queue until it is empty, or until its next run must wait for a retry.
     pub(crate) async fn serve_requests(&mut self) -> Result<(), BackendError> {
-        let guards = self.leader.capabilities.guards.clone();
+        let guards = self.leader.tasks.guards.clone();
         for (name, loaded) in &self.set.plugins {
             let waiting = || runnable_runs(&guards.backend.log.view().state, name);
             if !loaded.settings.enabled || waiting() == 0 {
@@ -74,7 +75,7 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
         let (name, set) = (loaded.name(), self.set);
         let last_tick = self.ticks + MAX_UNSEEN_TICKS;
         while self.ticks < last_tick {
-            self.leader.capabilities.guards.authority()?;
+            self.leader.tasks.guards.authority()?;
             let runner = self.runner(name);
             if let Queue::Empty | Queue::Delayed(_) = runner.queue(loaded, set).await {
                 break;
@@ -97,7 +98,7 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
 
     /// Ticks every plugin until nothing is left to do.
     pub(crate) async fn drain(&mut self) -> Result<(), BackendError> {
-        let guards = self.leader.capabilities.guards.clone();
+        let guards = self.leader.tasks.guards.clone();
         let drained = drain(&guards, self.set, self).await;
         for runner in self.runners.values_mut() {
             runner.interrupt().await;

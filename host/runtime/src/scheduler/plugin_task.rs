@@ -85,7 +85,7 @@ pub(super) async fn run_plugin(
         views: backend.log.views(),
         schedule: RecordedSchedule::new(
             term.guards.clone(),
-            term.health.max_delay(),
+            term.stats.max_delay(),
             runner.health.clone(),
         ),
         runner,
@@ -100,7 +100,7 @@ pub(super) async fn run_plugin(
     };
     watched.run(task.run(&watched)).await;
     if task.runner.waiting.take().is_some() {
-        term.health.set_wait(&task.name, None);
+        term.stats.set_wait(&task.name, None);
     }
     // The job's next leader starts from what is stored.
     if backend.authority().is_some() {
@@ -204,7 +204,7 @@ impl PluginTask {
 
     fn report_next_run(&self, policy: &Policy, inputs: &Inputs) {
         let next_run = policy.next_run(inputs.backoff);
-        self.term.health.set_next_run(&self.name, next_run);
+        self.term.stats.set_next_run(&self.name, next_run);
         if self.stops.borrow().stops(&self.name) {
             self.runner.health.planned(None);
         } else if !inputs.stopped && policy.knows_next_run() {
@@ -221,13 +221,13 @@ impl PluginTask {
         let term = &self.term;
         // The health record must describe this version before its first tick.
         let newest = self.set.borrow().plugins.get(&self.name).cloned();
-        term.health.install_one(newest.as_deref().unwrap_or(loaded));
+        term.stats.install_one(newest.as_deref().unwrap_or(loaded));
         let state = &term.backend().latest().state;
         let continues = |earlier: Option<u64>| {
             equivalent_revisions(state, &self.name, loaded.revision.unwrap_or(0))
                 .any(|number| number == earlier.unwrap_or(0))
         };
-        term.health.adopt(loaded, continues);
+        term.stats.adopt(loaded, continues);
         self.runner.health.loaded(loaded);
         warn_of_damage(&term.guards, &self.name);
         let versions = match loaded.canary {
@@ -269,7 +269,7 @@ impl PluginTask {
             && loaded.manifest().grants.iter().any(Grant::destructive)
         {
             policy.set_due(Due::At(self.term.clock.boot()));
-            self.term.health.end_backoff(&self.name);
+            self.term.stats.end_backoff(&self.name);
             self.schedule.end_delay();
         }
     }
@@ -298,7 +298,7 @@ impl PluginTask {
             return;
         };
         let (plugin, reason, health) = (&self.name, ending.reason(), &self.runner.health);
-        let error = self.term.health.run_ended(plugin);
+        let error = self.term.stats.run_ended(plugin);
         let run_id = &run.identity.id;
         let cause = match (ending, error.or_else(|| health.last_error(Some(run_id)))) {
             _ if let Some(Waiting { wait, .. }) = &self.runner.waiting
@@ -401,9 +401,9 @@ impl PluginTask {
         self.backoff.check();
         let began = term.clock.boot();
         self.schedule.open_due_run(loaded, began);
-        term.health.began(loaded);
+        term.stats.began(loaded);
         if trigger == Trigger::Schedule && !self.schedule.begin_attempt(loaded).await {
-            term.health.not_begun(&self.name);
+            term.stats.not_begun(&self.name);
             return Some(());
         }
         let halt = CancellationToken::new();
@@ -422,7 +422,7 @@ impl PluginTask {
             took_us = ticked.took.as_micros() as u64,
             "tick finished"
         );
-        term.health.ended(loaded, &ticked, &term.guards.entropy);
+        term.stats.ended(loaded, &ticked, &term.guards.entropy);
         let tick = Ticked {
             trigger: match trigger {
                 Trigger::Request if self.schedule.is_other_run(&ticked) => {
@@ -436,7 +436,7 @@ impl PluginTask {
         };
         let change = policy.ticked(&tick, term.clock.boot());
         let next_run = policy.next_run(self.backoff.ticked(&ticked));
-        term.health.set_next_run(&self.name, next_run);
+        term.stats.set_next_run(&self.name, next_run);
         self.schedule.ticked(loaded, &ticked, change).await;
         if trigger == Trigger::Schedule && policy.stalls() == MAX_PAUSE_DOUBLINGS {
             let plugin = &self.name;

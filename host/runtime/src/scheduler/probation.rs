@@ -9,7 +9,7 @@ use aedile_log::Answer;
 
 use super::{TickResult, last_run};
 use crate::backend::{Backend, BackendError};
-use crate::control::health::Marker;
+use crate::control::probation::Marker;
 use crate::guard::Guards;
 use crate::model::schedule::Failure;
 use crate::model::trigger::Items;
@@ -17,7 +17,7 @@ use crate::source::LoadedPlugin;
 
 /// The state of a revision's probation after a tick.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum ProbationVerdict {
     Undecided,
     /// The tick ended normally, but completed no work.
     Idle,
@@ -43,37 +43,37 @@ impl Probation {
     }
 
     /// Records a tick. The revision is bad once it fails `after` times in a row on probation.
-    pub(crate) fn judge(&mut self, ticked: &TickResult, after: u32) -> Verdict {
+    pub(crate) fn judge(&mut self, ticked: &TickResult, after: u32) -> ProbationVerdict {
         let mut items = std::mem::take(&mut self.items);
         items.add(ticked.items());
         if ticked.more {
             self.items = items;
         }
         match ticked.end.failure {
-            None if ticked.end.is_inconclusive() => Verdict::Undecided,
+            None if ticked.end.is_inconclusive() => ProbationVerdict::Undecided,
             // As with `retry`, the cause is more often a service than the version.
             None if items.all_failed() => {
                 self.failures = 0;
-                Verdict::Undecided
+                ProbationVerdict::Undecided
             }
             None if !ticked.did_work() || ticked.items().all_failed() => {
                 self.failures = 0;
-                Verdict::Idle
+                ProbationVerdict::Idle
             }
             None => {
                 self.good = true;
-                Verdict::Healthy
+                ProbationVerdict::Healthy
             }
             // A store that throttles is not the version's fault.
-            Some(Failure::Retry(_)) => Verdict::Undecided,
-            Some(_) if ticked.rejects_input() => Verdict::Undecided,
+            Some(Failure::Retry(_)) => ProbationVerdict::Undecided,
+            Some(_) if ticked.rejects_input() => ProbationVerdict::Undecided,
             Some(Failure::Reject | Failure::Fault) => {
                 self.failures = self.failures.saturating_add(1);
                 let never_rolls_back = after == 0 || mutant(Mutant::KeepsBadRevisions);
                 if self.good || never_rolls_back || self.failures < after {
-                    return Verdict::Undecided;
+                    return ProbationVerdict::Undecided;
                 }
-                Verdict::Failed(ticked.end.text.clone())
+                ProbationVerdict::Failed(ticked.end.text.clone())
             }
         }
     }
@@ -83,14 +83,14 @@ impl Probation {
 pub(crate) async fn mark_healthy<B: Backend>(
     guards: &Guards<B>,
     loaded: &LoadedPlugin,
-    verdict: Verdict,
+    verdict: ProbationVerdict,
 ) {
     let Some(number) = loaded.revision else {
         return;
     };
     let name = loaded.name();
     let marker = Marker {
-        idle: verdict != Verdict::Healthy,
+        idle: verdict != ProbationVerdict::Healthy,
         state_version: loaded.plugin.state_version(),
     };
     let state = &guards.backend.latest().state;
@@ -134,21 +134,27 @@ mod tests {
         let bad = tick(Some(Failure::Fault), false);
         let throttled = tick(Some(Failure::Retry(std::time::Duration::ZERO)), false);
         let mut probation = Probation::default();
-        assert_eq!(probation.judge(&bad, 3), Verdict::Undecided);
-        assert_eq!(probation.judge(&idle, 3), Verdict::Idle);
-        assert_eq!(probation.judge(&bad, 3), Verdict::Undecided);
-        assert_eq!(probation.judge(&throttled, 3), Verdict::Undecided);
-        assert_eq!(probation.judge(&tick(None, true), 3), Verdict::Undecided);
-        assert_eq!(probation.judge(&bad, 3), Verdict::Undecided);
-        assert_eq!(probation.judge(&bad, 3), Verdict::Failed("why".to_owned()));
+        assert_eq!(probation.judge(&bad, 3), ProbationVerdict::Undecided);
+        assert_eq!(probation.judge(&idle, 3), ProbationVerdict::Idle);
+        assert_eq!(probation.judge(&bad, 3), ProbationVerdict::Undecided);
+        assert_eq!(probation.judge(&throttled, 3), ProbationVerdict::Undecided);
+        assert_eq!(
+            probation.judge(&tick(None, true), 3),
+            ProbationVerdict::Undecided
+        );
+        assert_eq!(probation.judge(&bad, 3), ProbationVerdict::Undecided);
+        assert_eq!(
+            probation.judge(&bad, 3),
+            ProbationVerdict::Failed("why".to_owned())
+        );
         let mut probation = Probation::default();
-        assert_eq!(probation.judge(&good, 3), Verdict::Healthy);
+        assert_eq!(probation.judge(&good, 3), ProbationVerdict::Healthy);
         for _ in 0..10 {
-            assert_eq!(probation.judge(&bad, 3), Verdict::Undecided);
+            assert_eq!(probation.judge(&bad, 3), ProbationVerdict::Undecided);
         }
         let mut never = Probation::default();
         for _ in 0..10 {
-            assert_eq!(never.judge(&bad, 0), Verdict::Undecided);
+            assert_eq!(never.judge(&bad, 0), ProbationVerdict::Undecided);
         }
     }
 }

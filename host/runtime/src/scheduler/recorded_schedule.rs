@@ -12,7 +12,7 @@ use aedile_clock::{BootInstant, UnixMillis};
 use super::health_report::HealthReporter;
 use super::open_run::{self, OpenRun, later};
 use super::policy::Due;
-use super::probation::{self, Verdict};
+use super::probation::{self, ProbationVerdict};
 use super::unsaved::Unsaved;
 use super::{cron, last_run};
 use crate::backend::{Backend as _, BackendError, Live};
@@ -154,7 +154,7 @@ impl RecordedSchedule {
             is_healthy(&self.guards.backend.latest().state, loaded.name(), number)
         });
         if loaded.run_limits.is_empty() && (has_succeeded || self.health.has_no_failure().await) {
-            probation::mark_healthy(&self.guards, loaded, Verdict::Idle).await;
+            probation::mark_healthy(&self.guards, loaded, ProbationVerdict::Idle).await;
         }
         let now = self.read_clock().await?;
         Some(self.interval_end(loaded, last, now).unwrap_or(self.boot()))

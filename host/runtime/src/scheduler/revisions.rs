@@ -65,7 +65,7 @@ impl RevisionWriter<'_> {
                 error = why,
                 "new revision is failing, and {advice}"
             );
-            return self.term.health.advise(plugin, &advice);
+            return self.term.stats.advise(plugin, &advice);
         }
         let options = WriteOptions {
             run_limits: Some(limits_after_rollback(&view.state, plugin, &bad, &target)),

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
-use super::canary::{self, Mirror, Step};
+use super::canary::{self, CanaryStep, Mirror};
 use super::policy::CanaryStatus;
-use super::probation::{self, Verdict};
+use super::probation::{self, ProbationVerdict};
 use super::revisions::RevisionWriter;
 use super::runs::RunRecorder;
 use super::status::TickStatus;
 use super::{TermContext, TickResult};
 use crate::backend::Backend as _;
-use crate::control::health::has_passed_probation;
+use crate::control::probation::has_passed_probation;
 use crate::model::outcome::RunOutcome;
 use crate::model::trigger::RunTrigger;
 use crate::source::LoadedPlugin;
@@ -33,18 +33,20 @@ pub(super) async fn canary_tick(
     };
     let halt = CancellationToken::new();
     let step = canary::step(
-        &term.capabilities,
+        &term.tasks,
         loaded,
         (canary, mirror),
         &term.identity,
         || term.control(stop, &halt),
-        &term.health,
+        &term.stats,
     )
     .await;
     let status = match step {
-        Step::Inconclusive { after, .. } => CanaryStatus::Retry(after),
-        Step::Failed(_) => CanaryStatus::Failed,
-        Step::Continue { .. } | Step::Passed { .. } | Step::Interrupted => CanaryStatus::Ended,
+        CanaryStep::Inconclusive { after, .. } => CanaryStatus::Retry(after),
+        CanaryStep::Failed(_) => CanaryStatus::Failed,
+        CanaryStep::Continue { .. } | CanaryStep::Passed { .. } | CanaryStep::Interrupted => {
+            CanaryStatus::Ended
+        }
     };
     let writer = RevisionWriter {
         term,
@@ -52,19 +54,19 @@ pub(super) async fn canary_tick(
         stop,
     };
     match step {
-        Step::Interrupted => {}
-        Step::Inconclusive { news, .. } | Step::Continue { difference: news } => {
+        CanaryStep::Interrupted => {}
+        CanaryStep::Inconclusive { news, .. } | CanaryStep::Continue { difference: news } => {
             if let Some(news) = news {
                 history.canary(canary, RunOutcome::Canary, news, &[]).await;
             }
         }
-        Step::Passed { summary, gaps } => {
+        CanaryStep::Passed { summary, gaps } => {
             history
                 .canary(canary, RunOutcome::Promoted, summary.clone(), &gaps)
                 .await;
             writer.promote(canary.revision, &summary, &gaps).await;
         }
-        Step::Failed(error) => {
+        CanaryStep::Failed(error) => {
             history
                 .canary(canary, RunOutcome::CanaryFailed, error.clone(), &[])
                 .await;
@@ -88,11 +90,11 @@ pub(super) async fn judge(
     };
     let name = loaded.name();
     let is_on_probation = || !has_passed_probation(&term.backend().latest().state, name, revision);
-    match term.health.judge(loaded, ticked, term.roll_back_after) {
-        verdict @ (Verdict::Idle | Verdict::Healthy) => {
+    match term.stats.judge(loaded, ticked, term.roll_back_after) {
+        verdict @ (ProbationVerdict::Idle | ProbationVerdict::Healthy) => {
             probation::mark_healthy(&term.guards, loaded, verdict).await;
         }
-        Verdict::Failed(error) if is_on_probation() => {
+        ProbationVerdict::Failed(error) if is_on_probation() => {
             let writer = RevisionWriter {
                 term,
                 running: loaded,
@@ -100,13 +102,13 @@ pub(super) async fn judge(
             };
             writer.roll_back(revision, &error).await;
         }
-        Verdict::Undecided
+        ProbationVerdict::Undecided
             if ticked.trigger == Some(RunTrigger::Schedule)
                 && ticked.status() == TickStatus::Failed
                 && is_on_probation() =>
         {
-            (term.health).shorten_backoff(name, PROBATION_BACKOFF, term.roll_back_after);
+            (term.stats).shorten_backoff(name, PROBATION_BACKOFF, term.roll_back_after);
         }
-        Verdict::Failed(_) | Verdict::Undecided => {}
+        ProbationVerdict::Failed(_) | ProbationVerdict::Undecided => {}
     }
 }

@@ -20,10 +20,8 @@ use super::policy::{Queue, Trigger};
 use super::requests::{QueueOwner, Requests};
 use super::runs::RunRecorder;
 use super::waiting::Waiting;
-use super::{LeaderIdentity, PluginHealthRegistry, TickResult, tick};
+use super::{LeaderIdentity, PluginStats, TickResult, tick};
 use crate::backend::{BackendError, Live};
-use crate::capability::Capabilities;
-use crate::capability::health::HealthCache;
 use crate::control::RequestedRun;
 use crate::host::PluginHost;
 use crate::host::run::{CurrentRun, IdUse, RetryGuard};
@@ -35,13 +33,15 @@ use crate::model::tick::TickOutcome;
 use crate::model::trigger::RunTrigger;
 use crate::model::wait::{Wait, WaitCause};
 use crate::source::{LoadedPlugin, PluginSet};
+use crate::tasks::TermTasks;
+use crate::tasks::health::HealthCache;
 
 /// What the runners of one term share.
 #[derive(Clone, Debug)]
 pub(crate) struct Leader {
-    pub(crate) capabilities: Arc<Capabilities<Live>>,
+    pub(crate) tasks: Arc<TermTasks<Live>>,
     pub(crate) identity: Arc<LeaderIdentity>,
-    pub(crate) health: Arc<PluginHealthRegistry>,
+    pub(crate) stats: Arc<PluginStats>,
     pub(crate) job_health: Arc<HealthCache>,
     /// The named lease; `None` for the shared lease.
     pub(crate) lease: Option<String>,
@@ -51,7 +51,7 @@ pub(crate) struct Leader {
 
 impl Leader {
     pub(super) fn queue_owner(&self) -> QueueOwner {
-        let guards = &self.capabilities.guards;
+        let guards = &self.tasks.guards;
         QueueOwner {
             guards: guards.clone(),
             clock: guards.backend.clock.clone(),
@@ -79,15 +79,15 @@ pub(super) struct Runner {
 
 impl Runner {
     pub(super) fn new(leader: &Leader, plugin: &str) -> Self {
-        let backend = &leader.capabilities.guards.backend;
+        let backend = &leader.tasks.guards.backend;
         Self {
             runs: RunRecorder::new(
                 backend.log.clone(),
                 backend.clock.clone(),
                 leader.identity.clone(),
-                leader.health.clone(),
+                leader.stats.clone(),
             ),
-            tracker: (leader.health.activities).track(plugin, &leader.identity.node),
+            tracker: (leader.stats.activities).track(plugin, &leader.identity.node),
             requests: Requests::new(leader.queue_owner(), plugin.to_owned()),
             health: HealthReporter::new(leader, plugin),
             leader: leader.clone(),
@@ -120,7 +120,7 @@ impl Runner {
 
     /// The run of the next tick.
     fn identity(&mut self, scheduled: Option<&RunIdentity>) -> RunIdentity {
-        let clock = &self.leader.capabilities.guards.backend.clock;
+        let clock = &self.leader.tasks.guards.backend.clock;
         let known = self
             .requests
             .identity(scheduled)
@@ -169,7 +169,7 @@ impl Runner {
     }
 
     async fn recent_entries(&self) -> Result<Vec<RunRecord>, BackendError> {
-        let records = self.leader.capabilities.guards.backend.log.records();
+        let records = self.leader.tasks.guards.backend.log.records();
         let of_plugin = RowKind::Runs(Some(&self.plugin)).all();
         let entries = RunHistory::Records(&records).newest(of_plugin, RECENT_ENTRIES);
         entries.await.map_err(|error| {
@@ -197,7 +197,7 @@ impl Runner {
         let mut earlier = self.waiting.take();
         let leader = &self.leader;
         let (requests, tracker) = (&self.requests, &self.tracker);
-        let guards = &leader.capabilities.guards;
+        let guards = &leader.tasks.guards;
         let is_held =
             guards.trust.knowledge().suggests_copy(&guards.backend.log) && loaded.has_effects();
         let awaited = earlier
@@ -238,7 +238,7 @@ impl Runner {
             TickResult::not_started(guards.backend.clock.unix(), error)
         } else {
             let ticking = pin!(tick(
-                &leader.capabilities,
+                &leader.tasks,
                 loaded,
                 &leader.identity,
                 control,
@@ -247,7 +247,7 @@ impl Runner {
             let ticking = pin!(self.runs.during(ticking));
             let end_wait = || {
                 if earlier.is_some() {
-                    leader.health.set_wait(loaded.name(), None);
+                    leader.stats.set_wait(loaded.name(), None);
                 }
             };
             let health = counts.then_some(&self.health);
@@ -264,7 +264,7 @@ impl Runner {
         if let Some(wait) = &ticked.end.wait {
             let waiting = Waiting::new(wait.clone(), earlier.as_ref(), turn, guards.boot());
             self.waiting = Some(waiting);
-            leader.health.set_wait(loaded.name(), Some(wait.clone()));
+            leader.stats.set_wait(loaded.name(), Some(wait.clone()));
             self.health.waiting(Some(wait).filter(|_| counts));
         } else if counts {
             drop(turn);
@@ -276,7 +276,7 @@ impl Runner {
     /// Ends the wait, and gives up its place in the queue, because no run is due any more.
     pub(super) fn stop_waiting(&mut self) {
         if self.waiting.take().is_some() {
-            self.leader.health.set_wait(&self.plugin, None);
+            self.leader.stats.set_wait(&self.plugin, None);
         }
         // An earlier leader may have stored one.
         self.health.waiting(None);

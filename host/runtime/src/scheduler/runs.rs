@@ -13,7 +13,7 @@ use aedile_log::internal::record_runs;
 use aedile_log::{Log, RunRecord};
 
 use super::open_run::OpenRun;
-use super::{LeaderIdentity, PluginHealthRegistry, TickResult};
+use super::{LeaderIdentity, PluginStats, TickResult};
 use crate::control::RequestedRun;
 use crate::host::notes::TickRecord;
 use crate::model::error::chain;
@@ -94,7 +94,7 @@ pub(super) struct RunRecorder {
     log: Log,
     clock: SharedClock,
     identity: Arc<LeaderIdentity>,
-    health: Arc<PluginHealthRegistry>,
+    stats: Arc<PluginStats>,
     /// The unwritten ticks, and the record of the last of them.
     streak: Option<(Streak, RunRecord)>,
 }
@@ -104,13 +104,13 @@ impl RunRecorder {
         log: Log,
         clock: SharedClock,
         identity: Arc<LeaderIdentity>,
-        health: Arc<PluginHealthRegistry>,
+        stats: Arc<PluginStats>,
     ) -> Self {
         Self {
             log,
             clock,
             identity,
-            health,
+            stats,
             streak: None,
         }
     }
@@ -294,7 +294,7 @@ impl RunRecorder {
     }
 
     async fn write(&self, record: RunRecord) {
-        self.health.record_run(record.clone());
+        self.stats.record_run(record.clone());
         let plugin = record.plugin.clone();
         let write = record_runs(&self.log, vec![record]);
         if let Ok(Err(error)) = self.clock.timeout(WRITE_WAIT, write).await {

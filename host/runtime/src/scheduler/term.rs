@@ -14,15 +14,15 @@ use tokio_util::sync::CancellationToken;
 use super::plugin_task::run_plugin;
 use super::requests::QueueOwner;
 use super::wakeups::Wakeups;
-use super::{Leader, LeaderIdentity, PluginHealthRegistry, backups, housekeeping, ownership};
+use super::{Leader, LeaderIdentity, PluginStats, backups, housekeeping, ownership};
 use crate::backend::{Backend as _, BackendError, Live};
-use crate::capability::Capabilities;
-use crate::capability::health::HealthCache;
 use crate::control::StepDown;
 use crate::control::stop_file::StopList;
 use crate::guard::Guards;
 use crate::model::watchdog::Watchdog;
 use crate::source::PluginSet;
+use crate::tasks::TermTasks;
+use crate::tasks::health::HealthCache;
 
 /// How long a tick may continue after it is asked to stop.
 pub(super) const GRACE: Duration = Duration::from_secs(2);
@@ -36,9 +36,9 @@ pub(crate) struct TermContext {
     pub(crate) lease: Option<String>,
     pub(crate) clock: SharedClock,
     pub(crate) guards: Arc<Guards<Live>>,
-    pub(crate) capabilities: Arc<Capabilities<Live>>,
+    pub(crate) tasks: Arc<TermTasks<Live>>,
     pub(crate) identity: Arc<LeaderIdentity>,
-    pub(crate) health: Arc<PluginHealthRegistry>,
+    pub(crate) stats: Arc<PluginStats>,
     pub(crate) job_health: Arc<HealthCache>,
     pub(crate) watchdog: Arc<Watchdog>,
     pub(crate) wakeups: Arc<Wakeups>,
@@ -68,9 +68,9 @@ impl TermContext {
 
     pub(super) fn leader(&self) -> Leader {
         Leader {
-            capabilities: self.capabilities.clone(),
+            tasks: self.tasks.clone(),
             identity: self.identity.clone(),
-            health: self.health.clone(),
+            stats: self.stats.clone(),
             job_health: self.job_health.clone(),
             lease: self.lease.clone(),
             stop: self.soft.clone(),
@@ -107,7 +107,7 @@ pub(crate) async fn run_term(term: Arc<TermContext>, mut set: watch::Receiver<Ar
     term.guards.in_flight.close();
     term.guards.in_flight.wait().await;
     housekeeping::log_reclaimed(&term.guards);
-    term.health.term_ended(&set.borrow(), term.lease.as_deref());
+    term.stats.term_ended(&set.borrow(), term.lease.as_deref());
 }
 
 /// Waits for the view to catch up with the log, which must precede the first tick. Returns

@@ -14,8 +14,6 @@ use tracing::{Instrument as _, Span};
 
 use super::status::{TickStatus, Work};
 use crate::backend::{Backend, BackendError};
-use crate::capability::Capabilities;
-use crate::capability::files::file_bytes;
 use crate::control::rollback::is_withdrawn;
 use crate::control::state_version;
 use crate::guard::Guards;
@@ -30,6 +28,8 @@ use crate::model::schedule::Failure;
 use crate::model::tick::{TickOutcome, describe};
 use crate::model::trigger::{Items, RunTrigger};
 use crate::source::LoadedPlugin;
+use crate::tasks::TermTasks;
+use crate::tasks::files::file_bytes;
 
 /// The node and epoch of the current term.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -203,7 +203,7 @@ impl TickResult {
 /// Runs one traced tick on a view that has caught up with the log. `prepare` can adjust its host,
 /// or keep it from starting.
 pub(crate) async fn tick<B: Backend + std::fmt::Debug>(
-    capabilities: &Arc<Capabilities<B>>,
+    tasks: &Arc<TermTasks<B>>,
     loaded: &LoadedPlugin,
     identity: &LeaderIdentity,
     control: Control,
@@ -224,7 +224,7 @@ pub(crate) async fn tick<B: Backend + std::fmt::Debug>(
         storage_operations = Empty,
         otel.status_code = Empty,
     );
-    let guards = &capabilities.guards;
+    let guards = &tasks.guards;
     let clock = guards.backend.clock();
     let (began, started) = (clock.boot(), clock.unix());
     let view = async {
@@ -239,7 +239,7 @@ pub(crate) async fn tick<B: Backend + std::fmt::Debug>(
                 prepare(&mut host)?;
                 Ok(Box::new(host) as Box<dyn Host>)
             };
-            tick_on(capabilities, loaded, identity, control, (view, seed), wrap)
+            tick_on(tasks, loaded, identity, control, (view, seed), wrap)
                 .instrument(span.clone())
                 .await
         }
@@ -254,14 +254,14 @@ pub(crate) async fn tick<B: Backend + std::fmt::Debug>(
 
 /// Runs one tick on a view, with this seed. `wrap` can intercept its host calls.
 pub(crate) async fn tick_on<B: Backend + std::fmt::Debug>(
-    capabilities: &Arc<Capabilities<B>>,
+    tasks: &Arc<TermTasks<B>>,
     loaded: &LoadedPlugin,
     identity: &LeaderIdentity,
     control: Control,
     (view, seed): (Arc<View>, u64),
     wrap: impl FnOnce(PluginHost<B>) -> Result<Box<dyn Host>, BackendError>,
 ) -> TickResult {
-    let guards = &capabilities.guards;
+    let guards = &tasks.guards;
     let clock = guards.backend.clock().clone();
     let began = clock.boot();
     let started = clock.unix();
@@ -298,7 +298,7 @@ pub(crate) async fn tick_on<B: Backend + std::fmt::Debug>(
         config: loaded.config.clone(),
         seed,
     };
-    let mut host = PluginHost::new(capabilities, name, &loaded.settings, view, now.0);
+    let mut host = PluginHost::new(tasks, name, &loaded.settings, view, now.0);
     let stop = control.stop.clone();
     host.stop = stop.clone();
     host.file_bytes = file_bytes(guards.services.file_bytes, &loaded.manifest().grants);

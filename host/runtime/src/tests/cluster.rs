@@ -253,7 +253,7 @@ impl Cluster {
     }
 }
 
-pub(crate) use crate::guard::testing::composite_bytes as composite;
+pub(crate) use crate::guard::picomq::testing::composite_bytes as composite;
 
 /// A plugin that wants to read the state and to put and delete keys.
 pub(crate) async fn kv_ttl() -> Arc<LoadedPlugin> {

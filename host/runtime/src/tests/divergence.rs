@@ -3,7 +3,7 @@
 use aedile_log::clear_divergence;
 
 use super::cluster::Cluster;
-use crate::guard::testing::World;
+use crate::guard::picomq::testing::World;
 use crate::{Role, Runtime};
 
 /// A cluster with something to clean, and a node that leads it.

@@ -3,7 +3,7 @@
 use aedile_state::Command;
 
 use super::cluster::Cluster;
-use crate::guard::testing::World;
+use crate::guard::picomq::testing::World;
 use crate::{Role, Runtime};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,7 +3,7 @@
 use aedile_state::{ObjectId, Operation};
 
 use super::cluster::{Cluster, SCRUB};
-use crate::guard::testing::World;
+use crate::guard::picomq::testing::World;
 use crate::{Builtin, PluginSettings, Role, Runtime, RuntimeError};
 
 /// Takes the lease away within the statement that acquires it. The statement still returns

@@ -5,11 +5,11 @@ use std::time::Duration;
 use aedile_state::{Command, ObjectId, State};
 use proptest::prelude::*;
 
-use crate::capability::orphans::ages;
-use crate::capability::orphans::inspection::Inspection;
 use crate::control;
-use crate::control::hold;
+use crate::control::picomq::hold;
 use crate::guard::window_cutoff;
+use crate::tasks::picomq::orphans::ages;
+use crate::tasks::picomq::orphans::inspection::Inspection;
 
 fn number() -> impl Strategy<Value = i64> {
     prop_oneof![

@@ -5,7 +5,7 @@ use aedile_log::Reader;
 use aedile_state::Command;
 
 use super::cluster::{Cluster, KV_TTL};
-use crate::guard::testing::World;
+use crate::guard::picomq::testing::World;
 use crate::{
     NamedLease, Role, Runtime, RuntimeHandle, RuntimeOptions, Status, TermStatus, control,
 };

@@ -13,15 +13,15 @@ use tokio_util::sync::CancellationToken;
 
 use super::cluster::{Cluster, LONG, composite};
 use crate::backend::Live;
-use crate::capability::orphans::OrphanSweeper;
-use crate::control::hold::{self, Target};
-use crate::guard::testing::World;
+use crate::control::picomq::hold::{self, Target};
+use crate::guard::picomq::testing::World;
 use crate::guard::{
     CallLimit, DeferredDeletes, Deletion, Guards, Item, OrphanOptions, Refusal, RetryPolicy,
     StoreTrust,
 };
 use crate::model::entropy::Entropy;
 use crate::source::PluginSet;
+use crate::tasks::picomq::orphans::OrphanSweeper;
 
 /// Requests in flight. Each deletes one object.
 const IN_FLIGHT: usize = 3;

@@ -10,14 +10,14 @@ use aedile_storage::DeleteOutcome;
 
 use super::cluster::Cluster;
 use crate::backend::{Backend as _, BackendError, Dry};
-use crate::capability::Capabilities;
-use crate::capability::orphans::OrphanSweeper;
-use crate::guard::testing::{NOW, World};
+use crate::guard::picomq::testing::{NOW, World};
 use crate::guard::{
     CallLimit, ConfirmStore, DeferredDeletes, Deletion, Guards, Refusal, RetryPolicy, StoreTrust,
     confirm_store, verify_store_with_reader,
 };
 use crate::model::entropy::Entropy;
+use crate::tasks::TermTasks;
+use crate::tasks::picomq::orphans::OrphanSweeper;
 use crate::{OrphanOptions, Outcome, RuntimeError, RuntimeOptions, StoreVerdict, verify_store};
 
 /// A cluster whose store holds its live and marked objects.
@@ -321,7 +321,7 @@ async fn what_picomq_uploads_or_deletes_after_the_view_is_not_evidence() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scrub_in_a_plan_reports_only_objects_that_are_still_live() {
     let mut env = TestEnvironment::new(30, 1).await;
-    let capabilities = Arc::new(Capabilities::new(
+    let tasks = Arc::new(TermTasks::new(
         env.guards().await.0,
         OrphanOptions::default(),
     ));
@@ -338,19 +338,12 @@ async fn scrub_in_a_plan_reports_only_objects_that_are_still_live() {
             authority: Arc::new(|| true),
             stop: Default::default(),
         };
-        crate::scheduler::tick(&capabilities, &scrub, &identity, control, |_| Ok(())).await
+        crate::scheduler::tick(&tasks, &scrub, &identity, control, |_| Ok(())).await
     };
     assert!(tick().await.more);
     assert_eq!(
         tick().await.end.text,
         "live objects are damaged: 0 (4 bytes) is missing"
     );
-    assert!(
-        capabilities
-            .guards
-            .backend
-            .latest()
-            .state
-            .is_live(destroyed[0])
-    );
+    assert!(tasks.guards.backend.latest().state.is_live(destroyed[0]));
 }

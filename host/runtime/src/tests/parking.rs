@@ -5,8 +5,8 @@ use std::time::Duration;
 use aedile_state::{Command, ObjectId, Operation};
 
 use super::cluster::Cluster;
-use crate::control::parked::{Asked, PREFIX, Parked, Request};
-use crate::guard::testing::World;
+use crate::control::picomq::parked::{Asked, PREFIX, Parked, Request};
+use crate::guard::picomq::testing::World;
 use crate::{Retries, Runtime, RuntimeHandle, RuntimeOptions};
 
 /// A backoff schedule that is short enough for a test.

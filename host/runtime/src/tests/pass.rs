@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 use super::cluster::Cluster;
 use crate::Outcome;
-use crate::guard::testing::{EPOCH, NODE, World, composite_bytes as composite};
+use crate::guard::picomq::testing::{EPOCH, NODE, World, composite_bytes as composite};
 
 const PAST: i64 = 1_600_000_000_000;
 

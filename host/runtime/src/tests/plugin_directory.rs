@@ -6,7 +6,7 @@ use std::time::Duration;
 use aedile_state::Command;
 
 use super::cluster::{CLEANER, Cluster, KV_TTL, KV_TTL_NEXT, LONG};
-use crate::guard::testing::World;
+use crate::guard::picomq::testing::World;
 use crate::{PluginState, Runtime, RuntimeHandle, Status};
 
 const SETTINGS: &str = r#"

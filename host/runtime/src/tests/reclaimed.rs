@@ -5,7 +5,7 @@ use std::time::Duration;
 use aedile_state::{Command, Operation};
 
 use super::cluster::Cluster;
-use crate::guard::testing::{NOW, World, composite_bytes};
+use crate::guard::picomq::testing::{NOW, World, composite_bytes};
 use crate::{Builtin, PluginSettings, ReclaimedTotals};
 
 /// The stored bytes, objects and unknown sizes.

@@ -2,7 +2,7 @@
 
 use super::cluster::Cluster;
 use crate::control::{self, Action, ModuleRef, Record};
-use crate::guard::testing::World;
+use crate::guard::picomq::testing::World;
 
 #[tokio::test]
 async fn a_revision_that_could_not_be_read_back_is_not_written() {

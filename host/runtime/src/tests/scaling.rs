@@ -13,12 +13,12 @@ use tokio_util::sync::CancellationToken;
 use super::cluster::{Cluster, LONG};
 use crate::PluginSettings;
 use crate::backend::Live;
-use crate::capability::Capabilities;
-use crate::guard::testing::{EPOCH, NODE, World};
+use crate::guard::picomq::testing::{EPOCH, NODE, World};
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust};
 use crate::model::entropy::Entropy;
 use crate::scheduler::{LeaderIdentity, tick};
 use crate::source::{GrantSource, PluginSet, load};
+use crate::tasks::TermTasks;
 
 /// The instructions of one tick of `retention` with a rule for each stream.
 async fn retention_fuel(engine: &Engine, streams: usize) -> u64 {
@@ -66,12 +66,12 @@ async fn retention_fuel(engine: &Engine, streams: usize) -> u64 {
     let deferred = Arc::new(DeferredDeletes::new(RetryPolicy::Once));
     let entropy = Arc::new(Entropy::new(Some(1)));
     let guards = Guards::new(live, deferred, StoreTrust::new(false), entropy);
-    let capabilities = Arc::new(Capabilities::new(guards, Default::default()));
+    let tasks = Arc::new(TermTasks::new(guards, Default::default()));
     let node = "a".to_owned();
     let authority = Arc::new(|| true);
     let identity = LeaderIdentity { node, epoch: 1 };
     let ticked = tick(
-        &capabilities,
+        &tasks,
         &loaded,
         &identity,
         Control { authority, stop },

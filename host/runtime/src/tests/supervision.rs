@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::cluster::{Cluster, KV_TTL, LONG};
 use crate::backend::Live;
-use crate::guard::testing::World;
+use crate::guard::picomq::testing::World;
 use crate::guard::{CallLimit, DeferredDeletes, Guards, RetryPolicy, StoreTrust};
 use crate::model::entropy::Entropy;
 use crate::source::PluginSet;

@@ -237,7 +237,7 @@ mod tests {
     use aedile_state::{Command, ObjectId, Operation};
 
     use super::*;
-    use crate::guard::testing;
+    use crate::guard::picomq::testing;
 
     fn world(state: State) -> World {
         World {

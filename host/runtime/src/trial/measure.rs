@@ -231,11 +231,11 @@ async fn once(runner: &Runner<'_>, quiet: bool) -> (TickResult, Boundary, Answer
         false => Journal::default(),
     };
     let journal = Arc::new(Mutex::new(journal));
-    let capabilities = runner.holder(runner.start());
-    let view = capabilities.guards.backend.latest();
-    let ticked = runner.tick(&capabilities, &journal, view).await;
+    let tasks = runner.holder(runner.start());
+    let view = tasks.guards.backend.latest();
+    let ticked = runner.tick(&tasks, &journal, view).await;
     let boundary = lock(&journal).boundary.clone();
-    let mut answers = capabilities.guards.backend.take_effects().answers;
+    let mut answers = tasks.guards.backend.take_effects().answers;
     let answers = answers.remove(runner.loaded.name()).unwrap_or_default();
     (ticked, boundary, answers)
 }

@@ -21,7 +21,6 @@ use crate::backend::http::Responses;
 use crate::backend::named_secrets::TestSecrets;
 use crate::backend::services::Services;
 use crate::backend::{Backend as _, Dry, World};
-use crate::capability::Capabilities;
 use crate::control::check_input;
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust};
 use crate::host::sql::tally::STATEMENT;
@@ -29,6 +28,7 @@ use crate::model::entropy::{Entropy, tick_seed};
 use crate::scheduler::status::{TickStatus, Work};
 use crate::scheduler::{LeaderIdentity, TickResult, left_over, tick_on};
 use crate::source::{GrantSource, LoadedPlugin, load};
+use crate::tasks::TermTasks;
 
 /// Maximum ticks per run.
 const TICKS: usize = 10_000;
@@ -62,7 +62,7 @@ struct RunResult {
     rest: Vec<World>,
     ticks: Vec<TickResult>,
     journal: SharedJournal,
-    capabilities: Arc<Capabilities<Dry>>,
+    tasks: Arc<TermTasks<Dry>>,
     /// Why the run did not converge.
     failure: Option<String>,
 }
@@ -146,8 +146,8 @@ impl<'a> Runner<'a> {
         self
     }
 
-    /// Creates the capabilities of a new leader, with empty caches.
-    pub(super) fn holder(&self, world: World) -> Arc<Capabilities<Dry>> {
+    /// Creates the tasks of a new leader, with empty caches.
+    pub(super) fn holder(&self, world: World) -> Arc<TermTasks<Dry>> {
         let environment = self.environment;
         let backend = Dry::of(
             world,
@@ -168,7 +168,7 @@ impl<'a> Runner<'a> {
             Arc::new(Entropy::new(Some(1))),
         );
         let services = self.services.clone().assuming_configured();
-        Arc::new(Capabilities::new(
+        Arc::new(TermTasks::new(
             guards.with_services(services),
             environment.orphans,
         ))
@@ -206,7 +206,7 @@ impl<'a> Runner<'a> {
     /// One tick of a holder on a view.
     pub(super) async fn tick(
         &self,
-        capabilities: &Arc<Capabilities<Dry>>,
+        tasks: &Arc<TermTasks<Dry>>,
         journal: &SharedJournal,
         view: Arc<View>,
     ) -> TickResult {
@@ -217,7 +217,7 @@ impl<'a> Runner<'a> {
         let journal = journal.clone();
         let seed = tick_seed(self.loaded.plugin.digest(), view.index);
         tick_on(
-            capabilities,
+            tasks,
             &self.loaded,
             &self.identity,
             control,
@@ -243,7 +243,7 @@ impl<'a> Runner<'a> {
             rest: Vec::new(),
             ticks: Vec::new(),
             journal: Arc::new(Mutex::new(journal)),
-            capabilities: self.holder(self.start()),
+            tasks: self.holder(self.start()),
             failure: None,
         };
         if let Some(scratch) = &self.scratch
@@ -264,23 +264,21 @@ impl<'a> Runner<'a> {
         while ended.ticks.len() < TICKS {
             let number = ended.ticks.len();
             lock(&ended.journal).tick = number + 1;
-            let backend = &ended.capabilities.guards.backend;
+            let backend = &ended.tasks.guards.backend;
             let (view, responses) =
                 backend.with_world(|world| (world.view.clone(), world.responses.clone()));
             // A tick that is repeated gets the same responses again.
-            let repeating = |before: &Capabilities<Dry>| {
+            let repeating = |before: &TermTasks<Dry>| {
                 let mut world = before.guards.backend.world();
                 if let (Some(current), Some(earlier)) = (&mut world.responses, &responses) {
                     current.rewind(earlier);
                 }
                 self.holder(world)
             };
-            let mut ticked = self
-                .tick(&ended.capabilities, &ended.journal, view.clone())
-                .await;
+            let mut ticked = self.tick(&ended.tasks, &ended.journal, view.clone()).await;
             if fault == Fault::Double || fault == Fault::DoubleOne(number) {
-                ended.capabilities = repeating(&ended.capabilities);
-                let twin = self.tick(&ended.capabilities, &ended.journal, view).await;
+                ended.tasks = repeating(&ended.tasks);
+                let twin = self.tick(&ended.tasks, &ended.journal, view).await;
                 // It is right for the slower of two leaders to give way.
                 if !matches!(twin.status(), TickStatus::Retry(_)) {
                     ticked = twin;
@@ -291,18 +289,18 @@ impl<'a> Runner<'a> {
                 // Continue as a new leader. This applies after a lost response too, since
                 // the old leader may have deferred an object.
                 disturbed = true;
-                ended.capabilities = repeating(&ended.capabilities);
+                ended.tasks = repeating(&ended.tasks);
                 continue;
             }
             if let TickStatus::Retry(_) = ticked.status() {
-                let world = ended.capabilities.guards.backend.world();
+                let world = ended.tasks.guards.backend.world();
                 if consumed(&world) > responses.as_ref().map(Responses::consumed) {
                     // The script has other responses for the next attempt.
                     continue;
                 }
                 if fault != Fault::Nothing && retries < RETRIES {
                     retries += 1;
-                    ended.capabilities = self.holder(world);
+                    ended.tasks = self.holder(world);
                     continue;
                 }
             }
@@ -314,7 +312,7 @@ impl<'a> Runner<'a> {
             if ticked.status() == TickStatus::More(Work::Seen) {
                 continue;
             }
-            let world = ended.capabilities.guards.backend.world();
+            let world = ended.tasks.guards.backend.world();
             let is_same = |past: &World| {
                 consumed(past) == consumed(&world) && difference(past, &world).is_none()
             };
@@ -365,7 +363,7 @@ impl<'a> Runner<'a> {
     /// Finds what the ticks change again if their leader has saved none of its progress.
     async fn repeat(&self) -> Repeat {
         let repeated = self.converge(Fault::Repeat).await;
-        let mut calls = repeated.capabilities.guards.backend.take_effects().commands;
+        let mut calls = repeated.tasks.guards.backend.take_effects().commands;
         let mut seen = HashSet::new();
         calls.retain(|call| call.command == STATEMENT && seen.insert(call.detail.clone()));
         Repeat {
@@ -412,7 +410,7 @@ impl<'a> Runner<'a> {
 
     /// Reports the baseline run.
     fn report(&self, baseline: &RunResult) -> TestReport {
-        let guards = &baseline.capabilities.guards;
+        let guards = &baseline.tasks.guards;
         let mut noted = guards.backend.take_effects();
         let state = guards.backend.latest().state.clone();
         let left = left_over(guards, &state, self.start.view.state.next_mark_seq());

@@ -1,7 +1,7 @@
 //! `aedile plugin show` and `history`, and the deployed part of `list`.
 
 use aedile_log::NodeRecord;
-use aedile_ops::internal::{Account, Candidate, Listing, PluginVersions, Subject};
+use aedile_ops::internal::{Candidate, Listing, Overview, PluginVersions, Subject};
 use aedile_ops::{Cluster, format, rollout};
 use aedile_runtime::control::{self, Damaged, ModuleRef, Record, Revision};
 use aedile_runtime::internal::{Heartbeat, state_version};
@@ -23,9 +23,9 @@ use crate::settings;
 /// Show one plugin.
 pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
     let name = name(leaf)?;
-    let account = commands::read_account(config).await?;
-    let (view, now) = (&account.view, account.now);
-    let in_cluster = account.plugin(name);
+    let overview = commands::read_overview(config).await?;
+    let (view, now) = (&overview.view, overview.now);
+    let in_cluster = overview.plugin(name);
     let on_probation = in_cluster.is_some_and(|it| it.is_on_probation(&view.state));
     let state_version = state_version(&view.state, name);
     let newest = control::latest(&view.state, name);
@@ -36,7 +36,7 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
         .map(|record| (record, cluster.configured_run_limits(name)));
     let PluginVersions {
         live, candidate, ..
-    } = account.versions(name, builtin);
+    } = overview.versions(name, builtin);
     let shown = match (&live, &candidate) {
         (Some(live), Some(_)) => (live.revision > 0).then(|| {
             let (number, record) = (live.revision, live.record.clone());
@@ -46,13 +46,13 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
     };
     let local = matches!(&shown, Some(Ok(revision))
         if control::uses_local_settings(&view.state, name, revision.number));
-    let on_nodes: Vec<(&NodeRecord, PluginStatus)> = rollout::live(&account.nodes, now)
+    let on_nodes: Vec<(&NodeRecord, PluginStatus)> = rollout::live(&overview.nodes, now)
         .filter_map(|record| Some((record, Heartbeat::of(record).plugin(name)?.clone())))
         .collect();
     if newest.is_none()
         && defaults.is_none()
         && on_nodes.is_empty()
-        && account.health(name).is_none()
+        && overview.health(name).is_none()
     {
         return Err(refused(format!(
             "there is no plugin `{name}`; `aedile plugin list` shows the available plugins"
@@ -73,13 +73,13 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
             "local_settings": local,
             "nodes": on_nodes,
             "cluster": in_cluster,
-            "health": account.health(name),
+            "health": overview.health(name),
             "on_probation": on_probation,
             "state_version": state_version,
-            "refusal": account.refusal,
+            "refusal": overview.refusal,
         }))?;
     } else {
-        commands::print_refusal(account.refusal.as_ref());
+        commands::print_refusal(overview.refusal.as_ref());
         let run_limits = match (&live, &candidate) {
             (Some(live), _) => live.run_limits,
             (None, Some(candidate)) => candidate.run_limits,
@@ -96,7 +96,7 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
         if state_version > 0 {
             output::line(&format!("state     version {state_version}"));
         }
-        if let Some(job) = account.health(name) {
+        if let Some(job) = overview.health(name) {
             commands::health::print_fields(job, now);
         }
         if let Some(plugin) = in_cluster.filter(|plugin| plugin.leads) {
@@ -444,11 +444,11 @@ fn desired_state(latest: &Record, versions: &PluginVersions) -> String {
 
 /// The newest revision of every plugin that has one: a table of those listed, and all as JSON.
 pub(crate) fn deployed(
-    account: &Account,
+    overview: &Overview,
     cluster: &Cluster,
     listing: &Listing,
 ) -> (Option<Table>, Value) {
-    let (state, now) = (&account.view.state, account.now);
+    let (state, now) = (&overview.view.state, overview.now);
     let mut all: Vec<(String, Result<Revision, Damaged>, PluginVersions)> = control::names(state)
         .into_iter()
         .filter_map(|name| {
@@ -457,7 +457,7 @@ pub(crate) fn deployed(
             let builtin = builtin
                 .as_ref()
                 .map(|record| (record, cluster.configured_run_limits(&name)));
-            let versions = account.versions(&name, builtin);
+            let versions = overview.versions(&name, builtin);
             Some((name, newest, versions))
         })
         .collect();

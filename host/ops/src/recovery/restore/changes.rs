@@ -13,7 +13,7 @@ use super::plugins::{self, PluginChange};
 use super::report::RestoredStream;
 use super::revived::Revived;
 use super::sources::{SetAside, Sources};
-use crate::in_force;
+use crate::inspect::in_force;
 use crate::recovery::offsets;
 
 /// The grants with which a plugin can repeat what `--at` undoes.

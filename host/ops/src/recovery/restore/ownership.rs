@@ -1,6 +1,6 @@
 //! Keeps a restore from mixing two standalone clusters, or two databases of one.
 
-use aedile_runtime::internal::{Refusal, RefusalKind, Scrutiny, is_store_in_use, running_rival};
+use aedile_runtime::internal::{CheckDepth, Refusal, RefusalKind, is_store_in_use, running_rival};
 use aedile_state::State;
 use aedile_state::internal::{Mode, STANDALONE_KEY};
 use aedile_storage::Store;
@@ -8,7 +8,8 @@ use aedile_storage::Store;
 use super::base::Origin;
 use super::report::{Base, Restore, RestoreOutcome, RestoreReport};
 use super::running::Database;
-use crate::{Error, standing};
+use crate::Error;
+use crate::standalone::admission;
 
 const IN_USE: &str = "a node is using this store, or has just crashed, and the backups may lack its \
     last changes. To move a running cluster, stop its nodes, run `aedile backup now` on its database, \
@@ -53,11 +54,11 @@ impl Ownership {
             return ownership;
         }
         if let Some(Database { reader, view, .. }) = database {
-            let scrutiny = match request.write {
-                true => Scrutiny::Conclusive,
-                false => Scrutiny::Full,
+            let depth = match request.write {
+                true => CheckDepth::Conclusive,
+                false => CheckDepth::Full,
             };
-            let refusal = standing::refusal(reader, &view.state, store, scrutiny).await;
+            let refusal = admission::refusal(reader, &view.state, store, depth).await;
             ownership.refusal = refusal.unwrap_or_default();
             // An old dump may be restored, unless its successor is running.
             let kind = ownership.refusal.as_ref().map(|it| it.kind);

@@ -8,8 +8,8 @@ use aedile_state::State;
 use serde::Serialize;
 
 use crate::Difference;
-use crate::difference::differences;
-use crate::version_settings::VersionSettings;
+use crate::change::difference::differences;
+use crate::change::version_settings::VersionSettings;
 
 /// A plugin whose deployment differs between the current state and the restored one.
 #[derive(Debug, PartialEq, Eq, Serialize)]

@@ -13,12 +13,12 @@ pub(super) const STILL_OPEN: &str = "it has not ended; an enabled job continues 
 
 /// An entry of the history, with its detail parsed.
 #[derive(Clone, Debug)]
-pub(super) struct Entry {
+pub(super) struct HistoryEntry {
     pub(super) record: RunRecord,
     pub(super) detail: RunDetail,
 }
 
-impl Entry {
+impl HistoryEntry {
     pub(super) fn all(records: impl IntoIterator<Item = RunRecord>) -> Vec<Self> {
         let parse = |record| Self {
             detail: RunDetail::of(&record),
@@ -40,11 +40,11 @@ pub(super) struct Evidence {
     pub(super) continuation: Option<RunOrigin>,
     pub(super) unsettled: Option<UnsettledRun>,
     /// Its entries in the history, newest first.
-    pub(super) entries: Vec<Entry>,
+    pub(super) entries: Vec<HistoryEntry>,
     /// The request that the newest of them has served.
     pub(super) request: Option<RequestedRun>,
     /// The job's latest entries, newest first.
-    pub(super) recent: Vec<Entry>,
+    pub(super) recent: Vec<HistoryEntry>,
     /// The job's latest revision.
     pub(super) revision: u64,
     /// Its revision when the unsettled run was requested or became due; zero if that is not kept.
@@ -59,7 +59,7 @@ impl Evidence {
     }
 
     /// Whether an entry began after the run had first ended.
-    fn is_later(&self, entry: &Entry) -> bool {
+    fn is_later(&self, entry: &HistoryEntry) -> bool {
         let ended = self.entries.last().map(|entry| entry.record.ended.0);
         let ended = ended.or(self.unsettled.as_ref().map(|run| run.since));
         Some(entry.record.started.0) >= ended
@@ -93,7 +93,7 @@ impl Evidence {
     }
 
     /// The newest entry of a later run that has succeeded or may have committed.
-    fn later_run(&self) -> Option<&Entry> {
+    fn later_run(&self) -> Option<&HistoryEntry> {
         self.recent.iter().find(|entry| {
             let run_id = entry.detail.run_id.as_ref();
             let is_other = run_id.is_some_and(|id| *id != self.run_id);
@@ -163,7 +163,7 @@ pub(super) fn decide(evidence: &Evidence) -> Result<Decision, String> {
 }
 
 /// Judges a run without a request by its `last` entry.
-fn check_failed(last: Option<&Entry>, is_keyed: bool) -> Result<(), &'static str> {
+fn check_failed(last: Option<&HistoryEntry>, is_keyed: bool) -> Result<(), &'static str> {
     let last = last.ok_or("the history no longer has it")?;
     let (outcome, trigger) = (last.outcome(), RunTrigger::of(&last.record));
     // A run that has read its id is recorded for as long as it is open.
@@ -255,7 +255,7 @@ mod tests {
             .map(|outcome| entry(outcome, 10, detail.clone()));
         Evidence {
             run_id: "a".to_owned(),
-            entries: Entry::all(entries),
+            entries: HistoryEntry::all(entries),
             revision: 1,
             now: 20,
             ..Evidence::default()
@@ -299,8 +299,8 @@ mod tests {
         for (revision, is_keyed) in [(1, true), (2, false)] {
             let evidence = Evidence {
                 unsettled: serde_json::from_value(unsettled.clone()).unwrap(),
-                entries: Entry::all([entry("reject", 10, denied.clone())]),
-                recent: Entry::all([entry("done", 1, keyed.clone())]),
+                entries: HistoryEntry::all([entry("reject", 10, denied.clone())]),
+                recent: HistoryEntry::all([entry("done", 1, keyed.clone())]),
                 revision: 2,
                 revision_when_due: Some(revision),
                 ..Evidence::default()
@@ -335,7 +335,7 @@ mod tests {
             }),
             None
         );
-        let recent = Entry::all([entry("done", 15, json!({"run_id": "b"}))]);
+        let recent = HistoryEntry::all([entry("done", 15, json!({"run_id": "b"}))]);
         assert_eq!(
             warnings(&Evidence {
                 revision: 2,

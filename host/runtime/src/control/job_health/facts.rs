@@ -85,7 +85,7 @@ pub(super) struct Waiting {
 
 /// What follows a tick.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Sequel {
+pub(crate) enum AfterTick {
     /// Its run continues.
     SameRun,
     /// Its run has ended, and the next is due within [`ALERT_DELAY`].
@@ -101,7 +101,7 @@ pub(crate) struct Tick {
     pub(crate) attempt: Attempt,
     pub(crate) run: Option<String>,
     pub(crate) items: Items,
-    pub(crate) sequel: Sequel,
+    pub(crate) after_tick: AfterTick,
 }
 
 /// Something that the leader of a job has seen.
@@ -259,15 +259,15 @@ impl Facts {
 
     fn ticked(&mut self, tick: Tick, now: i64) -> Urgency {
         let before = self.verdict();
-        let sequel = tick.sequel;
+        let after_tick = tick.after_tick;
         let (attempt, failure) = self.extend_run(tick);
         match failure {
-            Some(reason) => self.fail(reason, sequel, now),
+            Some(reason) => self.fail(reason, after_tick, now),
             None => self.succeed(now),
         }
         self.last_attempt = Some(attempt);
         (self.active_at, self.waiting) = (Some(now), None);
-        match self.verdict() != before || sequel == Sequel::Nothing {
+        match self.verdict() != before || after_tick == AfterTick::Nothing {
             true => Urgency::Immediate,
             false => Urgency::Periodic,
         }
@@ -285,7 +285,7 @@ impl Facts {
             mut attempt,
             run,
             items,
-            sequel,
+            after_tick,
         } = tick;
         let earlier = self.recent.pop_if(|_| run.is_some() && run == self.run);
         if earlier.is_none() {
@@ -303,7 +303,7 @@ impl Facts {
             attempt.summary = previous.summary;
         }
         // A backlog may never end, so its early items cannot vouch for the later ones.
-        let counted = if sequel == Sequel::SameRun {
+        let counted = if after_tick == AfterTick::SameRun {
             items
         } else {
             self.items
@@ -324,13 +324,13 @@ impl Facts {
         (attempt, failure)
     }
 
-    fn fail(&mut self, reason: String, sequel: Sequel, now: i64) {
+    fn fail(&mut self, reason: String, after_tick: AfterTick, now: i64) {
         let earlier = self.failure.take();
         self.failure = Some(Failure {
             since: earlier
                 .as_ref()
                 .map_or(now, |failure| failure.since.min(now)),
-            is_permanent: sequel == Sequel::Nothing
+            is_permanent: after_tick == AfterTick::Nothing
                 || earlier.is_some_and(|failure| failure.is_permanent),
             reason,
         });

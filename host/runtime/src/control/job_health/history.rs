@@ -7,7 +7,7 @@ use aedile_log::RunRecord;
 use aedile_state::State;
 
 use super::GRACE;
-use super::facts::{Attempt, Event, Facts, RunResult, Sequel, Tick};
+use super::facts::{AfterTick, Attempt, Event, Facts, RunResult, Tick};
 use crate::control::latest;
 use crate::control::read::is_removed_since;
 use crate::model::elapsed;
@@ -88,10 +88,10 @@ fn tick(run: &RunRecord) -> Option<Tick> {
         },
         run: detail.run_id,
         items: Items::of(run),
-        sequel: if RunOutcome::parse(&run.outcome).needs_operator() {
-            Sequel::Nothing
+        after_tick: if RunOutcome::parse(&run.outcome).needs_operator() {
+            AfterTick::Nothing
         } else {
-            Sequel::AnotherRunSoon
+            AfterTick::AnotherRunSoon
         },
     })
 }

@@ -11,7 +11,7 @@ use aedile_state::State;
 use serde::Deserialize as _;
 
 use super::due::{last_recorded_run, next_cron_time};
-use super::facts::{Attempt, Event, Facts, RunResult, Sequel, Tick};
+use super::facts::{AfterTick, Attempt, Event, Facts, RunResult, Tick};
 use super::{Job, JobHealth, assess};
 use crate::control::cluster_plugins::ClusterPlugin;
 use crate::control::lost_commits::current_wait;
@@ -21,7 +21,8 @@ use crate::control::{self, Schedule, WaitKind};
 use crate::model::heartbeat::Heartbeat;
 use crate::model::report::Problem;
 use crate::model::status::{PluginState, PluginStatus};
-use crate::model::timetable::{ON_DEMAND, describe_cron};
+use crate::model::timetable::ON_DEMAND;
+use crate::model::timetable::describe_cron;
 use crate::model::trigger::Items;
 
 /// The facts of all jobs, as far as a node or a command has them.
@@ -255,15 +256,15 @@ impl Facts {
                 node: leader.node.clone(),
                 revision: status.revision,
             };
-            let sequel = match status.state {
-                PluginState::Quarantined => Sequel::Nothing,
-                _ => Sequel::SameRun,
+            let after_tick = match status.state {
+                PluginState::Quarantined => AfterTick::Nothing,
+                _ => AfterTick::SameRun,
             };
             let tick = Tick {
                 attempt,
                 run: None,
                 items: Items::default(),
-                sequel,
+                after_tick,
             };
             self.apply(
                 Event::Ticked(tick),

@@ -3,13 +3,13 @@ use aedile_log::RunRecord;
 use aedile_state::State;
 
 use super::HealthState::{Failing, Late, New, Off, Ok};
-use super::facts::{Event, RECENT_RUNS, Sequel, Tick, Urgency};
+use super::facts::{AfterTick, Event, RECENT_RUNS, Tick, Urgency};
 use super::*;
 use crate::model::trigger::Items;
 
 const MINUTE: i64 = 60_000;
 
-fn tick(run: &str, outcome: &str, [done, failed]: [u64; 2], sequel: Sequel) -> Event {
+fn tick(run: &str, outcome: &str, [done, failed]: [u64; 2], after_tick: AfterTick) -> Event {
     let result = RunResult::of_outcome(outcome, 0, 10).expect("an attempt");
     let attempt = Attempt {
         result,
@@ -19,16 +19,16 @@ fn tick(run: &str, outcome: &str, [done, failed]: [u64; 2], sequel: Sequel) -> E
         attempt,
         run: Some(run.to_owned()),
         items: Items { done, failed },
-        sequel,
+        after_tick,
     })
 }
 
 fn success(run: &str) -> Event {
-    tick(run, "done", [0, 0], Sequel::AnotherRunSoon)
+    tick(run, "done", [0, 0], AfterTick::AnotherRunSoon)
 }
 
 fn retry(run: &str) -> Event {
-    tick(run, "retry", [0, 0], Sequel::SameRun)
+    tick(run, "retry", [0, 0], AfterTick::SameRun)
 }
 
 /// The state and whether it alerts, as another node would find them.
@@ -55,7 +55,7 @@ fn a_failure_alerts_after_five_minutes_or_once_it_is_permanent() {
         ((Ok, false), &None)
     );
 
-    facts.apply(tick("b", "failed", [0, 0], Sequel::Nothing), 6 * MINUTE);
+    facts.apply(tick("b", "failed", [0, 0], AfterTick::Nothing), 6 * MINUTE);
     facts.apply(retry("c"), 6 * MINUTE + 1);
     assert_eq!(at(&facts, 6 * MINUTE + 1), (Failing, true));
     let off = assess(
@@ -89,8 +89,8 @@ fn a_run_fails_if_no_item_of_any_of_its_ticks_was_done() {
         ([1, 0], [0, 3], Ok),
     ] {
         let mut facts = Facts::default();
-        facts.apply(tick("a", "more", first, Sequel::SameRun), 0);
-        facts.apply(tick("a", "done", last, Sequel::Nothing), 1);
+        facts.apply(tick("a", "more", first, AfterTick::SameRun), 0);
+        facts.apply(tick("a", "done", last, AfterTick::Nothing), 1);
         assert_eq!(at(&facts, 1).0, expected, "{first:?} {last:?}");
         assert_eq!(
             (&*facts.recent[0].outcome, facts.recent[0].took_ms),

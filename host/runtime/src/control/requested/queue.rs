@@ -97,7 +97,7 @@ struct Interruption {
 /// What leaders have done with a request.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Progress {
+pub(crate) struct RequestProgress {
     pub(crate) attempts: u32,
     /// The attempts since a tick last succeeded, including the current one.
     pub(crate) unsuccessful: u32,
@@ -116,7 +116,7 @@ pub(crate) struct Progress {
     pub(crate) restored: bool,
 }
 
-impl Progress {
+impl RequestProgress {
     fn read(state: &State, id: &str) -> Self {
         let value = state.kv_get(&format!("{PROGRESS}{id}"));
         value
@@ -152,7 +152,7 @@ pub(crate) struct Pending {
     pub(crate) id: String,
     pub(crate) plugin: String,
     pub(crate) stored: StoredRequest,
-    pub(crate) progress: Progress,
+    pub(crate) progress: RequestProgress,
     /// Whether its value cannot be read. It must not run, because it may have had an input.
     pub(crate) is_damaged: bool,
     /// Whether it waits for an operator after a restore.
@@ -186,7 +186,7 @@ fn is_suspended(state: &State, id: &str) -> bool {
 /// Whether a request comes from a backup, so that the history may have an earlier outcome for it.
 /// A restore by Aedile 0.1.3 records only the suspension.
 pub(super) fn was_restored(state: &State, id: &str) -> bool {
-    Progress::read(state, id).restored || is_suspended(state, id)
+    RequestProgress::read(state, id).restored || is_suspended(state, id)
 }
 
 /// The plugins that have any key of a request.
@@ -279,7 +279,10 @@ impl Pending {
             is_damaged: stored.is_err(),
             ..Self::new(plugin, key.to_owned(), stored.unwrap_or_default())
         };
-        let initial = std::mem::replace(&mut request.progress, Progress::read(state, &request.id));
+        let initial = std::mem::replace(
+            &mut request.progress,
+            RequestProgress::read(state, &request.id),
+        );
         request.progress.run = initial.run.or(request.progress.run);
         request.progress.may_have_committed |= initial.may_have_committed;
         request.is_suspended = is_suspended(state, &request.id);
@@ -294,13 +297,13 @@ impl Pending {
 
     pub(crate) fn new(plugin: &str, key: String, stored: StoredRequest) -> Self {
         let retry = stored.retry.as_ref();
-        let progress = Progress {
+        let progress = RequestProgress {
             run: retry.map(|run| RunIdentity {
                 id: run.id.clone(),
                 scheduled_at: run.scheduled_at,
             }),
             may_have_committed: retry.is_some_and(|run| run.may_have_committed),
-            ..Progress::default()
+            ..RequestProgress::default()
         };
         Self {
             id: id(plugin, &key),

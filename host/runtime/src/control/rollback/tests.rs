@@ -1,7 +1,7 @@
 use aedile_state::Command;
 
 use super::*;
-use crate::control::health::healthy_key;
+use crate::control::probation::healthy_key;
 use crate::control::{StoredModule, revision_key};
 
 /// The grant that the built-in module requests.

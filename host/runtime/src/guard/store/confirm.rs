@@ -11,6 +11,8 @@ use serde::Serialize;
 
 use super::evidence::storage_error;
 use super::verdict::{Evidence, Finding, sizes_contradict};
+use crate::admission::confirm::{renew_id, review};
+use crate::admission::id;
 use crate::archive::chain::Chain;
 use crate::archive::head::Head;
 use crate::archive::{ArchiveError, fork_record};
@@ -19,8 +21,6 @@ use crate::guard::decision::record_decision;
 use crate::model::error::RuntimeError;
 use crate::model::lineage::{Abandoned, Lineage, REHEARSAL, STALE_RESTORE, is_pending};
 use crate::model::store_record::{Confirmation, Record};
-use crate::standing::confirm::{renew_id, review};
-use crate::standing::id;
 
 /// Keys listed per request.
 const PAGE: usize = 1000;

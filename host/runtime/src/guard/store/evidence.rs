@@ -8,12 +8,12 @@ use aedile_storage::TRIAL_IDS;
 use aedile_storage::{Composite, StorageError, Store, Stored};
 
 use super::verdict::{Evidence, Finding, OLDEST, Recorded, judge_store};
+use crate::admission::id::{Pairing, StoreId};
 use crate::backend::{Catalog, stored_size};
 use crate::guard::READ_CONCURRENCY;
 use crate::model::error::RuntimeError;
 use crate::model::lineage::{is_pending, why_pending};
 use crate::model::store_record::{Confirmation, Record};
-use crate::standing::id::{Pairing, StoreId};
 
 /// Objects sampled across the catalog, or across the destroyed queue.
 const SAMPLE: usize = 16;

@@ -30,12 +30,12 @@ pub(crate) use trust::StoreTrust;
 
 use self::evidence::Inspector;
 use self::verdict::{Evidence, Finding, judge_store};
+use crate::admission::admission_of;
+use crate::admission::occupancy::Database;
 use crate::archive::head::Head;
 use crate::backend::{Catalog, Tailed};
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
-use crate::standing::occupancy::Database;
-use crate::standing::standing_of;
 
 /// Whether a store belongs to a database. Each text names the evidence.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -163,9 +163,9 @@ async fn with_archive(
 ) -> Result<Evidence, RuntimeError> {
     let mut evidence = gather(catalog, view, store, attested).await?;
     if Mode::of(&view.state).pairs_with_store() && evidence.pending.is_none() {
-        let standing = standing_of(catalog, store).await;
-        let standing = standing.map_err(RuntimeError::Log)?;
-        evidence.mismatch = standing.refusal().map(ToString::to_string);
+        let admission = admission_of(catalog, store).await;
+        let admission = admission.map_err(RuntimeError::Log)?;
+        evidence.mismatch = admission.refusal().map(ToString::to_string);
         return Ok(evidence);
     }
     // An archive that cannot be read is no evidence against the database, but its own notes are.

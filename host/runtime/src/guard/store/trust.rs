@@ -1,6 +1,5 @@
 //! Applies the store verdict to the deletes of one term.
 
-use std::collections::HashSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -13,13 +12,14 @@ use super::StoreVerdict;
 use super::continuity::Continuity;
 use super::evidence::{Inspector, deletable};
 use super::verdict::{Evidence, Finding, judge_store};
+use crate::admission::address::StoreKnowledge;
 use crate::archive::ArchiveError;
 use crate::backend::{Backend, BackendError};
 use crate::guard::term;
 use crate::model::error::chain;
 use crate::model::lock;
 use crate::model::store_record::Record;
-use crate::standing::address::StoreKnowledge;
+use std::collections::HashSet;
 
 /// How long a verdict is used before the store is inspected again.
 const VALIDITY: Duration = Duration::from_secs(30);

@@ -16,18 +16,18 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 
 use crate::backend::{Backend, BackendError, Effect, Mode, Simulated};
-use crate::capability::Capabilities;
 use crate::guard::Guards;
 use crate::host::PluginHost;
-use crate::host::effects::CapabilityError;
+use crate::host::effects::CallFailure;
 use crate::host::notes::TickRecorder;
+use crate::tasks::TermTasks;
 
 /// How many files are looked up at once.
 const LOOKUPS: usize = 32;
 
-type Result<T> = std::result::Result<T, CapabilityError>;
+type Result<T> = std::result::Result<T, CallFailure>;
 
-impl From<FileError> for CapabilityError {
+impl From<FileError> for CallFailure {
     fn from(error: FileError) -> Self {
         let kind = match error {
             FileError::Storage(error) => return error.into(),
@@ -47,7 +47,7 @@ fn fail<T>(kind: ErrorKind, message: String) -> Result<T> {
 /// One plugin's files, for the duration of a call.
 pub(crate) struct Bucket<B> {
     guards: Arc<Guards<B>>,
-    capabilities: Arc<Capabilities<B>>,
+    tasks: Arc<TermTasks<B>>,
     plugin: Arc<str>,
     /// The total size that the files may have.
     quota: Option<u64>,
@@ -61,7 +61,7 @@ impl<B: Backend> PluginHost<B> {
     pub(crate) fn bucket(&self) -> Bucket<B> {
         Bucket {
             guards: self.guards.clone(),
-            capabilities: self.capabilities.clone(),
+            tasks: self.tasks.clone(),
             plugin: self.plugin.clone(),
             quota: self.file_bytes,
             view: self.view.clone(),
@@ -385,7 +385,7 @@ impl<B: Backend> Bucket<B> {
     }
 
     /// Sends a request if the lease is held, and cancels it when the term ends.
-    async fn request<T, E: Into<CapabilityError>>(
+    async fn request<T, E: Into<CallFailure>>(
         &self,
         request: impl Future<Output = std::result::Result<T, E>>,
     ) -> Result<T> {

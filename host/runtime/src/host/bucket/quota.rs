@@ -16,7 +16,7 @@ impl<B: Backend> Bucket<B> {
         let Some(quota) = self.quota else {
             return Ok(());
         };
-        let totals = &self.capabilities.file_totals.0;
+        let totals = &self.tasks.file_totals.0;
         let bound = lock(totals).get(&self.plugin).copied();
         let total = match bound.map(|bound| bound.saturating_add(size)) {
             Some(total) if total <= quota => total,

@@ -12,7 +12,7 @@ use tokio_util::task::TaskTracker;
 use super::waits::Waits;
 use crate::backend::Backend;
 use crate::guard::Guards;
-use crate::host::notes::{Entry, Impact, TickRecorder};
+use crate::host::notes::{CallRecord, Impact, TickRecorder};
 use crate::model::lock;
 use crate::model::tick::{TickOutcome, describe};
 use crate::model::wait::Wait;
@@ -54,7 +54,7 @@ impl<B: Backend> Account<B> {
     }
 
     /// Counts calls in the run history and the metrics.
-    pub(crate) fn add(&self, entries: impl Iterator<Item = Entry>) {
+    pub(crate) fn add(&self, entries: impl Iterator<Item = CallRecord>) {
         let mut unpublished = lock(&self.unpublished);
         let mut is_due = self.guards.boot() >= unpublished.due;
         for entry in entries {

@@ -1,7 +1,7 @@
 //! The one path of a call to an outside service: access, dry runs, the lease and accounting.
 //!
 //! A service supplies only what differs. Higher layers see an [`Effect`], its [`Evidence`] and an
-//! [`Entry`], and know no service by name.
+//! [`CallRecord`], and know no service by name.
 
 mod account;
 mod waits;
@@ -11,7 +11,7 @@ use aedile_engine::wit::HostError;
 
 pub(crate) use self::account::Account;
 use super::PluginHost;
-use super::notes::Entry;
+use super::notes::CallRecord;
 use crate::backend::{Backend, BackendError, Dry, Effect, Evidence};
 use crate::model::wait::{Wait, WaitCause};
 
@@ -79,7 +79,7 @@ pub(super) trait Service {
     }
 
     /// What to count for the last call. An abandoned one has no result.
-    fn entries(&mut self, result: Option<&Returned<Self>>) -> impl Iterator<Item = Entry>;
+    fn entries(&mut self, result: Option<&Returned<Self>>) -> impl Iterator<Item = CallRecord>;
 }
 
 impl<B: Backend> PluginHost<B> {

@@ -5,7 +5,7 @@ use aedile_engine::wit::{SqlError, SqlErrorKind};
 use aedile_engine::{Fatal, SqlCall};
 
 use super::open::Mode;
-use super::tally::{STATEMENT, Step, TRANSACTION};
+use super::tally::{CallKind, STATEMENT, TRANSACTION};
 use super::{Checked, Response, Sql};
 use crate::backend::{Backend, Dry, Effect, Evidence, fingerprint};
 use crate::host::PluginHost;
@@ -19,13 +19,13 @@ const SHOWN_CHARS: usize = 100;
 const MAX_SKIPPED: usize = 1000;
 
 impl Sql {
-    pub(super) async fn rehearse<B: Backend>(
+    pub(super) async fn dry_run<B: Backend>(
         &mut self,
         host: &PluginHost<B>,
         dry: &Dry,
         request: Checked,
     ) -> Result<DryAnswer<Returned<Self>>, Fatal> {
-        let (position, step) = (request.position, Step::of(&request.call));
+        let (position, step) = (request.position, CallKind::of(&request.call));
         let open = &self.databases[position];
         let (mode, name) = (open.mode, open.name.escape_debug().to_string());
         let text = text(&request.call);
@@ -45,7 +45,7 @@ impl Sql {
                 _ if mode == Mode::Executes => Evidence::None,
                 (Err(error), _) => judge(error, &name),
                 // A live `begin` can have the same result, so it excuses no failure.
-                (Ok(_), Step::Begin | Step::Rollback) => Evidence::None,
+                (Ok(_), CallKind::Begin | CallKind::Rollback) => Evidence::None,
                 (Ok((_, Origin::Real)), _) => Evidence::Real,
                 (Ok(_), _) => {
                     let is_skipped = mode == Mode::Prepares && step.is_statement();
@@ -73,10 +73,10 @@ impl Sql {
             Ok(_) => {}
             Err(_) => detail += " (failed)",
         }
-        let is_shown = !matches!(step, Step::Dialect | Step::Query)
+        let is_shown = !matches!(step, CallKind::Dialect | CallKind::Query)
             || matches!(evidence, Evidence::Invented(..) | Evidence::Outage(_));
         let command = match step {
-            Step::Begin | Step::Commit | Step::Rollback => TRANSACTION,
+            CallKind::Begin | CallKind::Commit | CallKind::Rollback => TRANSACTION,
             _ => STATEMENT,
         };
         let effect = is_shown.then(|| Effect::new(command, detail).content(content.as_bytes()));

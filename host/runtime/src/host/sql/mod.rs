@@ -16,9 +16,9 @@ use aedile_engine::{Fatal, SqlCall, SqlReply, SqlRequest};
 use tokio::runtime::Handle;
 
 use self::open::OpenDatabase;
-use self::tally::Step;
+use self::tally::CallKind;
 use super::PluginHost;
-use super::notes::Entry;
+use super::notes::CallRecord;
 use super::outside::{Account, DryAnswer, Needs, Returned, Service};
 use crate::backend::{Backend, Dry};
 use crate::model::lock;
@@ -38,7 +38,7 @@ enum Response {
 struct Current {
     /// The position of its database, unless that is unlisted.
     position: Option<usize>,
-    step: Step,
+    step: CallKind,
     budget: Budget,
 }
 
@@ -202,7 +202,7 @@ impl Service for Sql {
             max_bytes,
             ..
         } = request;
-        let (step, budget) = (Step::of(&call), Budget::new(within, max_bytes));
+        let (step, budget) = (CallKind::of(&call), Budget::new(within, max_bytes));
         let current = self.current.insert(Current {
             position: None,
             step,
@@ -224,10 +224,12 @@ impl Service for Sql {
     }
 
     fn needs(request: &Checked) -> Needs {
-        match Step::of(&request.call) {
-            Step::Begin | Step::Commit | Step::Autocommit => Needs::CurrentMetadata,
+        match CallKind::of(&request.call) {
+            CallKind::Begin | CallKind::Commit | CallKind::Autocommit => Needs::CurrentMetadata,
             // These make nothing durable.
-            Step::Dialect | Step::Query | Step::Execute | Step::Rollback => Needs::Lease,
+            CallKind::Dialect | CallKind::Query | CallKind::Execute | CallKind::Rollback => {
+                Needs::Lease
+            }
         }
     }
 
@@ -246,7 +248,7 @@ impl Service for Sql {
         dry: &Dry,
         request: Checked,
     ) -> Result<DryAnswer<Returned<Self>>, Fatal> {
-        self.rehearse(host, dry, request).await
+        self.dry_run(host, dry, request).await
     }
 
     async fn refuse(&mut self, reason: String) -> SqlError {
@@ -259,7 +261,7 @@ impl Service for Sql {
         {
             let session = &mut self.databases[position].session;
             session.fail(&error, budget).await;
-            if step == Step::Commit {
+            if step == CallKind::Commit {
                 // A commit ends its transaction in any case, and a rollback cannot fail.
                 let _ = session.call(Call::Rollback, budget).await;
             }
@@ -273,7 +275,7 @@ impl Service for Sql {
         host.guards.backend.clock().sleep(STOP_GRACE).await;
     }
 
-    fn entries(&mut self, result: Option<&Returned<Self>>) -> impl Iterator<Item = Entry> {
+    fn entries(&mut self, result: Option<&Returned<Self>>) -> impl Iterator<Item = CallRecord> {
         let entries = self.current.take().map(|current| match current.position {
             Some(position) => self.databases[position].tally.count(current.step, result),
             None => tally::Tally::default().count(current.step, result),

@@ -5,7 +5,7 @@ use aedile_engine::SqlCall;
 use aedile_engine::wit::{SqlError, SqlErrorKind};
 
 use super::Response;
-use crate::host::notes::{Entry, Impact};
+use crate::host::notes::{CallRecord, Impact};
 
 /// The name of a statement in plans, metrics and the run history.
 pub(crate) const STATEMENT: &str = "SqlStatement";
@@ -14,7 +14,7 @@ pub(super) const TRANSACTION: &str = "SqlTransaction";
 
 /// A call without its arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum CallKind {
     Dialect,
     Query,
     Begin,
@@ -24,7 +24,7 @@ pub(super) enum Step {
     Autocommit,
 }
 
-impl Step {
+impl CallKind {
     pub(super) fn of(call: &SqlCall) -> Self {
         match call {
             SqlCall::Query(..) => Self::Query,
@@ -54,20 +54,20 @@ impl Tally {
     /// call has no result.
     pub(super) fn count(
         &mut self,
-        step: Step,
+        step: CallKind,
         result: Option<&Result<Response, SqlError>>,
-    ) -> [Option<Entry>; 2] {
-        self.is_undecided |= step == Step::Begin;
+    ) -> [Option<CallRecord>; 2] {
+        self.is_undecided |= step == CallKind::Begin;
         let (answer, impact) = match (step, result) {
-            (Step::Dialect, _) | (_, Some(Ok(Response::Dialect(_)))) => return [None, None],
+            (CallKind::Dialect, _) | (_, Some(Ok(Response::Dialect(_)))) => return [None, None],
             (_, Some(Ok(Response::Session(reply)))) => match reply {
                 Reply::Started => return [None, None],
                 Reply::Rows(rows) => {
                     let impact = match step {
-                        Step::Autocommit => Impact::Commit { rows: rows.changed },
+                        CallKind::Autocommit => Impact::Commit { rows: rows.changed },
                         _ => Impact::None,
                     };
-                    return [Some(Entry::new(STATEMENT, "applied", impact)), None];
+                    return [Some(CallRecord::new(STATEMENT, "applied", impact)), None];
                 }
                 Reply::Committed { changed } => ("applied", Impact::Commit { rows: *changed }),
                 Reply::Redundant(_) => ("redundant", Impact::None),
@@ -80,10 +80,10 @@ impl Tally {
                     ..
                 })),
             )
-            | (Step::Commit | Step::Autocommit, None) => ("unknown", Impact::UnknownCommit),
+            | (CallKind::Commit | CallKind::Autocommit, None) => ("unknown", Impact::UnknownCommit),
             (_, Some(Err(_)) | None) => ("rejected", Impact::Failure),
         };
-        let statement = Entry::new(STATEMENT, answer, impact);
+        let statement = CallRecord::new(STATEMENT, answer, impact);
         [
             step.is_statement().then_some(statement),
             self.decide(answer, impact),
@@ -91,12 +91,16 @@ impl Tally {
     }
 
     /// The entry of a transaction that the end of its tick rolls back, if there is one.
-    pub(super) fn abort(&mut self) -> Option<Entry> {
+    pub(super) fn abort(&mut self) -> Option<CallRecord> {
         self.decide("rejected", Impact::Failure)
     }
 
-    fn decide(&mut self, answer: &'static str, impact: Impact) -> Option<Entry> {
-        std::mem::take(&mut self.is_undecided).then_some(Entry::new(TRANSACTION, answer, impact))
+    fn decide(&mut self, answer: &'static str, impact: Impact) -> Option<CallRecord> {
+        std::mem::take(&mut self.is_undecided).then_some(CallRecord::new(
+            TRANSACTION,
+            answer,
+            impact,
+        ))
     }
 }
 
@@ -108,13 +112,20 @@ mod tests {
     fn only_a_commit_can_leave_a_transaction_unknown() {
         let error = |kind| Some(Err(SqlError::new(kind, "")));
         for (step, result, expected) in [
-            (Step::Commit, None, "unknown"),
-            (Step::Commit, error(SqlErrorKind::OutcomeUnknown), "unknown"),
-            (Step::Commit, error(SqlErrorKind::Conflict), "rejected"),
-            (Step::Execute, None, "rejected"),
+            (CallKind::Commit, None, "unknown"),
+            (
+                CallKind::Commit,
+                error(SqlErrorKind::OutcomeUnknown),
+                "unknown",
+            ),
+            (CallKind::Commit, error(SqlErrorKind::Conflict), "rejected"),
+            (CallKind::Execute, None, "rejected"),
         ] {
             let mut tally = Tally::default();
-            tally.count(Step::Begin, Some(&Ok(Response::Session(Reply::Started))));
+            tally.count(
+                CallKind::Begin,
+                Some(&Ok(Response::Session(Reply::Started))),
+            );
             let [_, transaction] = tally.count(step, result.as_ref());
             assert_eq!(transaction.map(|entry| entry.answer), Some(expected));
             assert_eq!(tally.abort(), None);

@@ -1,17 +1,17 @@
 //! When a plugin is due: at an interval, by a cron expression, or when asked.
 
 mod cron;
-mod doubts;
 mod fields;
 mod released_zones;
+mod warnings;
 mod zones;
 
 use std::time::Duration;
 
 pub(crate) use cron::Cron;
 pub use cron::{check_cron, cron_local_time, cron_zone, describe_cron, next_cron_runs};
-pub use doubts::cron_warning;
 pub(crate) use released_zones::RELEASED_ZONE_RULES;
+pub use warnings::cron_warning;
 pub use zones::zone_rules;
 
 use crate::model::entropy::Entropy;

@@ -60,7 +60,7 @@ impl Ticks {
     }
 
     fn guards(&self) -> &Arc<Guards<Live>> {
-        &self.held.capabilities.guards
+        &self.held.tasks.guards
     }
 
     /// The host of one tick of this plugin, on a view that has caught up with the
@@ -73,7 +73,7 @@ impl Ticks {
         let pinned = async { Ok((backend.fresh().await?, backend.now().await?.0)) };
         let (view, now) = pinned.await.map_err(runtime_error)?;
         let host = PluginHost::new(
-            &self.held.capabilities,
+            &self.held.tasks,
             plugin,
             &PluginSettings::default(),
             view,

@@ -16,8 +16,9 @@ use futures_util::future::{BoxFuture, LocalBoxFuture};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+use crate::admission::lost_commits::lacks_decisions;
 use crate::backend::services::Services;
-use crate::control::compat::LeasePolicy;
+use crate::control::picomq::compat::LeasePolicy;
 use crate::control::stop_file;
 use crate::guard::RetryPolicy;
 use crate::model::entropy::Entropy;
@@ -34,7 +35,6 @@ use crate::node::observer::Observer;
 use crate::node::status::StatusBuilder;
 use crate::node::supervisor::Supervisor;
 use crate::source::{DeploySource, PluginSet, Sources, load_timeout};
-use crate::standing::lost_commits::lacks_decisions;
 
 /// The adapters that the runtime uses. It takes ownership and closes them when it stops.
 #[derive(Debug)]

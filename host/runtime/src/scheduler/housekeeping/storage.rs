@@ -30,7 +30,7 @@ pub(super) async fn run(term: &TermContext, set: &watch::Receiver<Arc<PluginSet>
         if term.clock.boot() >= next_report && log_reclaimed(guards) {
             next_report = term.clock.boot() + REPORT_INTERVAL;
         }
-        term.capabilities.orphans.abandon_if_idle(term.clock.boot());
+        term.tasks.orphans.abandon_if_idle(term.clock.boot());
         let turn = leases_before(lease, &set.borrow());
         let mut updated = guards.refresh_retention(turn).await;
         if lease.is_none() {

@@ -8,7 +8,7 @@ use aedile_state::State;
 
 use super::Deployed;
 use super::fetch::Job;
-use super::select::{Base, Choice, Entry, LoadState, choose, versions};
+use super::select::{Base, Choice, LoadState, RevisionEntry, choose, versions};
 use crate::control::rollback::AUTOMATIC_AUTHOR;
 use crate::control::stand_in::NO_STAND_IN;
 use crate::control::versions::{Versions, recent};
@@ -40,7 +40,7 @@ pub(super) struct Deployment {
     /// Number of the newest revision.
     pub(super) head: u64,
     /// The newest first.
-    entries: Vec<Entry>,
+    entries: Vec<RevisionEntry>,
     versions: Versions,
     chosen: Option<Chosen>,
     /// Whether a load must end before it is known which version runs.
@@ -73,11 +73,11 @@ impl Deployment {
         let entries = recent(state, name, DEPTH).into_iter().map(|recent| {
             let number = recent.number;
             let record = recent.record.map_err(|damaged| damaged.to_string());
-            let is_same = |entry: &&Entry| entry.number == number && entry.record == record;
+            let is_same = |entry: &&RevisionEntry| entry.number == number && entry.record == record;
             if let Some(entry) = known.iter().find(is_same) {
                 return entry.clone();
             }
-            Entry {
+            RevisionEntry {
                 number,
                 record,
                 local: control::uses_local_settings(state, name, number),
@@ -167,7 +167,7 @@ impl Deployment {
     /// The digest of the module whose retry is due, if any.
     pub(super) fn due_module(&self, now: BootInstant) -> Option<String> {
         let due = self.retry_at.filter(|&time| time <= now)?;
-        let is_due = |entry: &&Entry| match &entry.load_state {
+        let is_due = |entry: &&RevisionEntry| match &entry.load_state {
             LoadState::Failed(failed) => failed.retry_at == due,
             _ => false,
         };
@@ -257,7 +257,7 @@ impl Deployment {
             loaded.canary = canary.map(|canary| {
                 Arc::new(Canary {
                     revision: canary.revision.unwrap_or(self.head),
-                    ticks: self.entries.first().map_or(0, Entry::canary),
+                    ticks: self.entries.first().map_or(0, RevisionEntry::canary),
                     loaded: canary,
                 })
             });
@@ -314,7 +314,7 @@ impl Deployment {
         }
     }
 
-    fn entry(&mut self, number: u64) -> Option<&mut Entry> {
+    fn entry(&mut self, number: u64) -> Option<&mut RevisionEntry> {
         self.entries.iter_mut().find(|entry| entry.number == number)
     }
 
@@ -365,7 +365,7 @@ impl Deployment {
         }
     }
 
-    fn state_of(&self, name: &str, entry: &Entry) -> WantedState {
+    fn state_of(&self, name: &str, entry: &RevisionEntry) -> WantedState {
         let mut state = wanted(name, entry);
         if let WantedState::Refused { reason } | WantedState::Retrying { reason, .. } = &mut state
             && self.irreplaceable == Some(entry.number)
@@ -375,7 +375,7 @@ impl Deployment {
         state
     }
 
-    fn is_ready_candidate(&self, newest: &Entry) -> bool {
+    fn is_ready_candidate(&self, newest: &RevisionEntry) -> bool {
         self.versions.candidate.is_some()
             && matches!(
                 newest.load_state,
@@ -413,7 +413,7 @@ impl Deployment {
         entries.find_map(|entry| self.problem_of(name, entry))
     }
 
-    fn problem_of(&self, name: &str, entry: &Entry) -> Option<Problem> {
+    fn problem_of(&self, name: &str, entry: &RevisionEntry) -> Option<Problem> {
         let text = match self.state_of(name, entry) {
             WantedState::Refused { reason } | WantedState::Retrying { reason, .. } => reason,
             WantedState::NeedsApproval { missing, command } => format!(
@@ -434,7 +434,7 @@ impl Deployment {
     }
 }
 
-fn wanted(name: &str, newest: &Entry) -> WantedState {
+fn wanted(name: &str, newest: &RevisionEntry) -> WantedState {
     match &newest.record {
         Err(reason) => {
             return WantedState::Refused {

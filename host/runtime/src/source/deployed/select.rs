@@ -41,7 +41,7 @@ pub(super) struct Failed {
 
 /// A revision's record, or the reason it is unreadable, and its load state.
 #[derive(Clone, Debug)]
-pub(super) struct Entry {
+pub(super) struct RevisionEntry {
     pub(super) number: u64,
     pub(super) record: Result<Record, String>,
     /// Whether the revision leaves the settings to this node's configuration.
@@ -51,7 +51,7 @@ pub(super) struct Entry {
     pub(super) load_state: LoadState,
 }
 
-impl Entry {
+impl RevisionEntry {
     fn behaviour<'a>(&'a self, builtin: Option<&'a LoadedPlugin>) -> Option<Behaviour<'a>> {
         match builtin {
             Some(builtin) if self.local => Some(builtin.behaviour()),
@@ -112,7 +112,7 @@ pub(super) struct Choice {
 }
 
 /// The versions that these entries, newest first, stand for.
-pub(super) fn versions(entries: &[Entry]) -> Versions {
+pub(super) fn versions(entries: &[RevisionEntry]) -> Versions {
     let listed = entries.iter().map(|entry| Listed {
         number: entry.number,
         record: entry.record.as_ref().ok(),
@@ -125,7 +125,7 @@ pub(super) fn versions(entries: &[Entry]) -> Versions {
 ///
 /// `builtin` is the built-in plugin of this name, if any.
 pub(super) fn choose(
-    entries: &[Entry],
+    entries: &[RevisionEntry],
     versions: &Versions,
     now: BootInstant,
     builtin: Option<&LoadedPlugin>,
@@ -194,7 +194,7 @@ impl Choice {
     fn admits(
         &self,
         version: Behaviour<'_>,
-        entries: &[Entry],
+        entries: &[RevisionEntry],
         builtin: Option<&LoadedPlugin>,
     ) -> bool {
         let in_force = self
@@ -207,7 +207,7 @@ impl Choice {
     pub(super) fn keeps(
         &self,
         running: &LoadedPlugin,
-        entries: &[Entry],
+        entries: &[RevisionEntry],
         builtin: Option<&LoadedPlugin>,
     ) -> bool {
         let is_swap = |index: usize| entries[index].is_loading();

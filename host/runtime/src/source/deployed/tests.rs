@@ -5,7 +5,7 @@ use std::sync::Arc;
 use aedile_clock::BootInstant;
 use aedile_engine::Grant;
 
-use super::select::{Base, Choice, Entry, Failed, LoadState, choose, versions};
+use super::select::{Base, Choice, Failed, LoadState, RevisionEntry, choose, versions};
 use crate::control::{Action, ModuleRef, Record, StoredModule};
 use crate::source::LoadedPlugin;
 use crate::tests::cluster::kv_ttl;
@@ -19,7 +19,7 @@ fn later(seconds: u64) -> BootInstant {
 struct Rules {
     loaded: Arc<LoadedPlugin>,
     /// The newest first.
-    entries: Vec<Entry>,
+    entries: Vec<RevisionEntry>,
 }
 
 impl Rules {
@@ -45,7 +45,7 @@ impl Rules {
         let mut record = Record::new(Action::Deploy, module, "1.0.0".to_owned());
         record.grants = self.wants().iter().map(ToString::to_string).collect();
         change(&mut record);
-        let entry = Entry {
+        let entry = RevisionEntry {
             number: self.entries.first().map_or(0, |newest| newest.number) + 1,
             record: Ok(record),
             local: false,

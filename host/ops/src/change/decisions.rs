@@ -1,0 +1,293 @@
+//! Decides from a job's history what a file or a preflight may not undo. It has no clock or I/O.
+
+use aedile_runtime::control::{self, Action, Record, Revision};
+use aedile_state::State;
+
+use crate::change::revoke::KEY_PREFIX;
+use crate::change::version_settings::VersionSettings;
+
+/// The revisions of a job's current deployment, newest first.
+#[derive(Debug)]
+pub(crate) struct History {
+    revisions: Vec<(Revision, VersionSettings)>,
+    /// Whether earlier ones are pruned or unreadable.
+    is_incomplete: bool,
+}
+
+/// What the history says of a permission that a job lacks.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Lack<'a> {
+    NotRevoked,
+    Revoked(&'a Revision),
+    /// The history may have lost its revocation.
+    Unknown,
+}
+
+/// A record's permissions, written as for `plugin grant`.
+pub(crate) fn permissions(grants: &[String], kv_prefixes: &[String]) -> Vec<String> {
+    let prefixes = kv_prefixes
+        .iter()
+        .map(|prefix| format!("{KEY_PREFIX}{prefix}"));
+    grants.iter().cloned().chain(prefixes).collect()
+}
+
+fn holds(record: &Record, permission: &str) -> bool {
+    match permission.strip_prefix(KEY_PREFIX) {
+        Some(prefix) => record.kv_prefixes.iter().any(|own| own == prefix),
+        None => record.grants.iter().any(|own| own == permission),
+    }
+}
+
+impl History {
+    pub(crate) fn read(state: &State, name: &str) -> Self {
+        Self::before(Action::Deploy, state, name)
+    }
+
+    /// The history that a change continues. Only a rollback continues that of a removed job.
+    pub(crate) fn before(next: Action, state: &State, name: &str) -> Self {
+        let stored = control::history(state, name).into_iter().rev();
+        let stored = stored.skip_while(|revision| {
+            next == Action::Rollback && revision.as_ref().is_ok_and(|last| last.record.removed)
+        });
+        let revisions = stored.map(|revision| {
+            let revision = revision.ok()?;
+            Some((
+                revision.clone(),
+                VersionSettings::of(state, name, revision, None),
+            ))
+        });
+        Self::new(revisions, control::first_number(state, name))
+    }
+
+    /// `None` stands for an unreadable revision, and `first` is the oldest one's number.
+    fn new(stored: impl Iterator<Item = Option<(Revision, VersionSettings)>>, first: u64) -> Self {
+        let mut history = Self {
+            revisions: Vec::new(),
+            is_incomplete: false,
+        };
+        let mut later = None;
+        for entry in stored {
+            let Some((revision, settings)) = entry else {
+                history.is_incomplete = true;
+                continue;
+            };
+            let is_restored = later.replace(revision.record.action) == Some(Action::Rollback);
+            match (revision.record.removed, is_restored) {
+                (true, false) => return history,
+                (true, true) => {}
+                (false, _) => history.revisions.push((revision, settings)),
+            }
+        }
+        history.is_incomplete |= first > 1;
+        history
+    }
+
+    /// Each revision with the one before it, if that is known.
+    fn steps(
+        &self,
+    ) -> impl Iterator<Item = (&Revision, &VersionSettings, Option<&VersionSettings>)> {
+        let earlier = self
+            .revisions
+            .iter()
+            .skip(1)
+            .map(|(_, settings)| Some(settings));
+        let steps = self.revisions.iter().zip(earlier.chain([None]));
+        steps.map(|((revision, after), before)| (revision, after, before))
+    }
+
+    /// The steps since the last deploy that went live, which is a later decision than those before it.
+    fn steps_since_deploy(
+        &self,
+    ) -> impl Iterator<Item = (&Revision, &VersionSettings, Option<&VersionSettings>)> {
+        let goes_live = |record: &Record| match record.action {
+            Action::Deploy | Action::Import | Action::Reset => record.canary == 0,
+            action => action == Action::Promote,
+        };
+        self.steps()
+            .take_while(move |(revision, ..)| !goes_live(&revision.record))
+    }
+
+    pub(crate) fn lack(&self, permission: &str) -> Lack<'_> {
+        let takes = |(_, after, before): &(_, &VersionSettings, Option<&VersionSettings>)| {
+            !holds(&after.record, permission)
+                && before.is_some_and(|it| holds(&it.record, permission))
+        };
+        match self.steps().find(takes) {
+            Some((revision, ..)) if revision.record.action == Action::Revoke => {
+                Lack::Revoked(revision)
+            }
+            None if self.is_incomplete => Lack::Unknown,
+            // A rollback drops the permissions that came with the version which it gives up.
+            Some(_) | None => Lack::NotRevoked,
+        }
+    }
+
+    /// The revision that disabled the job.
+    pub(crate) fn disabling(&self) -> Option<&Revision> {
+        let disabled = self.revisions.iter().map(|(revision, _)| revision);
+        let oldest = disabled.take_while(|it| !it.record.enabled).last()?;
+        (oldest.record.action == Action::Disable || !self.is_incomplete).then_some(oldest)
+    }
+
+    /// The latest `set` since the last deploy.
+    pub(crate) fn last_set(&self) -> Option<&Revision> {
+        let mut revisions = self.steps_since_deploy().map(|(revision, ..)| revision);
+        revisions.find(|revision| revision.record.action == Action::Set)
+    }
+
+    /// The latest rollback of a live version since the last deploy.
+    pub(crate) fn last_rollback(&self) -> Option<&Revision> {
+        let steps = self.steps_since_deploy();
+        let of_live = steps.filter(|(.., before)| before.is_none_or(|it| it.record.canary == 0));
+        let mut revisions = of_live.map(|(revision, ..)| revision);
+        revisions.find(|revision| revision.record.action == Action::Rollback)
+    }
+
+    /// Whether no earlier revision is known.
+    pub(crate) fn begins_with(&self, revision: &Revision) -> bool {
+        let oldest = self.revisions.last();
+        oldest.is_some_and(|(oldest, _)| oldest.number == revision.number)
+    }
+
+    /// The rollback that replacing `live` with `next` would undo.
+    ///
+    /// It would if `next` brings back every part of the module and the configuration that the rollback
+    /// changed or, if it changed neither, every other setting. A fix differs in at least one of them.
+    pub(crate) fn undone_rollback(
+        &self,
+        live: &VersionSettings,
+        next: &VersionSettings,
+    ) -> Option<&Revision> {
+        let pending = changed_keys(live, next);
+        let is_undone = |after: &VersionSettings, before: Option<&VersionSettings>| {
+            let Some(before) = before else {
+                // What it gave up has been pruned.
+                return !pending.is_empty();
+            };
+            let mut undone = changed_keys(before, after);
+            if undone.iter().any(|key| is_behaviour(key)) {
+                undone.retain(|key| is_behaviour(key));
+            }
+            let differing = changed_keys(before, next);
+            undone.iter().any(|key| pending.contains(key))
+                && !undone.iter().any(|key| differing.contains(key))
+        };
+        let mut steps = self.steps_since_deploy();
+        let found = steps.find(|(revision, after, before)| {
+            revision.record.action == Action::Rollback && is_undone(after, *before)
+        });
+        found.map(|(revision, ..)| revision)
+    }
+}
+
+fn is_behaviour(key: &str) -> bool {
+    key == "module.digest" || key.starts_with("config.")
+}
+
+/// The settings that differ, among those that an entry replaces.
+fn changed_keys(one: &VersionSettings, other: &VersionSettings) -> Vec<String> {
+    let is_replaced = |key: &String| {
+        let table = key.split('.').next().unwrap_or_default();
+        is_behaviour(key) || matches!(table, "schedule" | "limits" | "lease" | "fenced")
+    };
+    let differences = other.differences_from(Some(one)).into_iter();
+    differences.map(|it| it.key).filter(is_replaced).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use aedile_runtime::control::ModuleRef;
+
+    use super::*;
+
+    /// A word is an action, a colon, a TTL and an interval of one digit each, and marks: `g` for a
+    /// grant, `d` for disabled and `c` for a canary.
+    fn settings(word: &str) -> VersionSettings {
+        let (action, rest) = word.split_once(':').unwrap_or(("deploy", word));
+        let action = serde_json::from_value(action.into()).expect("an action");
+        let mut record = Record::new(action, ModuleRef::Embedded, String::new());
+        record.config.insert("ttl".to_owned(), rest[..1].into());
+        record.schedule.interval_ms = rest[1..2].parse().ok();
+        record
+            .grants
+            .extend(rest.contains('g').then(|| "http.send".to_owned()));
+        record.enabled = !rest.contains('d');
+        record.canary = rest.contains('c').into();
+        record.removed = action == Action::Remove;
+        record.into()
+    }
+
+    /// The oldest revision comes first, and has the number `first`.
+    fn history(words: &str, first: u64) -> History {
+        let revisions = words.split(' ').zip(first..).map(|(word, number)| {
+            let settings = settings(word);
+            let record = settings.record.clone();
+            Some((Revision { number, record }, settings))
+        });
+        History::new(Vec::from_iter(revisions).into_iter().rev(), first)
+    }
+
+    #[test]
+    fn a_rollback_holds_until_the_entry_changes_what_it_undid() {
+        for (words, next, expected) in [
+            ("11 21 rollback:11", "21", Some(3)),
+            ("11 21 rollback:11", "22", Some(3)),
+            ("11 22 rollback:11", "23", Some(3)),
+            ("11 22 rollback:11", "32", None),
+            ("11 22 rollback:11", "12", None),
+            ("11 12 rollback:11", "12", Some(3)),
+            ("11 12 rollback:11", "13", None),
+            (
+                "11 21 rollback:11 disable:11d enable:11 set:13",
+                "21",
+                Some(3),
+            ),
+            ("11 21 31 rollback:21 rollback:11", "31", Some(4)),
+            ("11 21 rollback:11 rollback:21", "22", None),
+            ("11 21 rollback:11 31", "21", None),
+            ("11 21 rollback:11 31c rollback:11", "21", Some(3)),
+            ("11 21 rollback:11 31c promote:31", "21", None),
+            ("11 21 rollback:11 remove:11", "21", None),
+            ("11 21 remove:21 rollback:11", "21", Some(4)),
+            ("11 set:21 rollback:11", "12", None),
+            ("rollback:11", "11", None),
+            ("rollback:11", "31", Some(1)),
+        ] {
+            let live = settings(words.rsplit(' ').next().expect("a word"));
+            let history = history(words, 1);
+            let undone = history.undone_rollback(&live, &settings(next));
+            assert_eq!(undone.map(|it| it.number), expected, "{words}, then {next}");
+        }
+    }
+
+    #[test]
+    fn a_revocation_lasts_until_a_removal_and_is_assumed_of_a_pruned_history() {
+        for (words, first, expected) in [
+            ("11", 1, Ok(None)),
+            ("11g revoke:11", 1, Ok(Some(2))),
+            ("11g revoke:11 21 rollback:11", 1, Ok(Some(2))),
+            ("11g revoke:11 grant:11g revoke:11", 1, Ok(Some(4))),
+            ("11 21g rollback:11 revoke:11", 1, Ok(None)),
+            ("11g revoke:11 remove:11", 1, Ok(None)),
+            ("11g revoke:11 remove:11 rollback:11", 1, Ok(Some(2))),
+            ("revoke:11 21", 5, Err(())),
+            ("11g revoke:11", 5, Ok(Some(6))),
+            ("remove:11 21", 5, Ok(None)),
+        ] {
+            let found = match history(words, first).lack("http.send") {
+                Lack::NotRevoked => Ok(None),
+                Lack::Revoked(revision) => Ok(Some(revision.number)),
+                Lack::Unknown => Err(()),
+            };
+            assert_eq!(found, expected, "{words}");
+        }
+    }
+
+    #[test]
+    fn a_disable_is_attributed_to_its_own_revision() {
+        let disabling = |words, first| history(words, first).disabling().map(|it| it.number);
+        assert_eq!(disabling("11 disable:11d 21d", 1), Some(2));
+        assert_eq!(disabling("21d", 3), None);
+        assert_eq!(disabling("11d enable:11", 1), None);
+    }
+}

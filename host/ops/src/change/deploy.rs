@@ -1,0 +1,534 @@
+//! Validates and stores a new module. An import is a deploy whose settings come from a bundle.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use aedile_engine::{EngineOptions, Grant};
+use aedile_runtime::control::{self, Action, ModuleRef, Record, grant_command, missing_grants};
+use aedile_runtime::internal::{
+    Lineage, ListedService, Preflight, REHEARSAL, Unlisted, instance_name, instance_of,
+    preflight_with, state_version, waiting_runs,
+};
+use aedile_runtime::{
+    Candidate, PlanParts, PreflightError, RunLimits, RuntimeOptions, Services, cron_warning,
+};
+use aedile_storage::Store;
+use aedile_supply::{Bundle, SupplyError, check_signature_text, sha256_hex};
+
+use crate::change::decisions::{History, Lack};
+use crate::change::file_settings::{self, FileSettings};
+use crate::change::module::{Location, Module, origin};
+use crate::change::module_use::await_deletions;
+use crate::change::report::{VersionRole, added_destructive};
+use crate::change::validate::{check_manifest, revalidate};
+use crate::change::version_settings::VersionSettings;
+use crate::change::{local, rollout};
+use crate::standalone::admission::check_upload;
+use crate::{Cluster, Deploy, Editor, Error, Grants, Import, Outcome, Report};
+
+/// The result of a preflight that has found no mistake.
+pub(crate) enum Tried {
+    Passed(Box<Preflight>),
+    /// The tick needs these grants, and did not run.
+    Revoked(Vec<Grant>),
+}
+
+impl Tried {
+    pub(crate) fn add_to(self, report: &mut Report) {
+        match self {
+            Self::Passed(passed) => report.set_first_tick(*passed),
+            Self::Revoked(grants) => report.notes.push(format!(
+                "the first tick was not checked, because a revocation binds the preflight too: {}",
+                grant_command(&report.plugin, &grants)
+            )),
+        }
+    }
+}
+
+/// The field of an exported record that has an instance's suffix.
+pub(crate) const EXPORTED_INSTANCE: &str = "instance";
+/// The field of an exported record that has its run limits. Releases up to 0.1.3 ignore it.
+pub(crate) const EXPORTED_RUN_LIMITS: &str = "run_limits";
+
+/// The note of a deploy with `--force`.
+pub(crate) const SKIPPED_PREFLIGHT: &str = "--force has skipped the dry run of the first tick";
+
+/// A checked module, with the name and the settings to deploy it under.
+pub(crate) struct Upload {
+    name: String,
+    module: Arc<Module>,
+    /// The rest of the request.
+    request: Deploy,
+    /// The settings of a job in a jobs file, whose permissions are in `request`.
+    entry: Option<FileSettings>,
+    imported: Option<Record>,
+    /// `None` unless a bundle has them.
+    imported_run_limits: Option<RunLimits>,
+    store: Store,
+}
+
+impl Upload {
+    pub(crate) fn deploy(cluster: &Cluster, request: Deploy) -> Result<Self, Error> {
+        if let Some(signature) = &request.signature {
+            check_signature_text(signature, "the signature")?;
+        }
+        if request.location == Location::Binary && request.instance.is_none() {
+            return Err(Error::Invalid(format!(
+                "{} runs only as an instance; add --instance NAME",
+                request.source
+            )));
+        }
+        Self::new(cluster, request, None)
+    }
+
+    pub(crate) fn import(cluster: &Cluster, request: Import) -> Result<Self, Error> {
+        let path = Path::new(origin(&request.source));
+        let limit = EngineOptions::default().module_bytes as u64;
+        let bundle = Bundle::read_from(&request.bundle[..], path, limit)?;
+        let bad = |reason| SupplyError::BadBundle {
+            path: path.to_owned(),
+            reason,
+        };
+        let exported = bundle.record[EXPORTED_INSTANCE].as_str().map(str::to_owned);
+        let run_limits: Option<RunLimits> =
+            serde_json::from_value(bundle.record[EXPORTED_RUN_LIMITS].clone())
+                .map_err(|error| bad(format!("record.json has invalid run limits: {error}")))?;
+        let record: Record = serde_json::from_value(bundle.record)
+            .map_err(|error| bad(format!("record.json is not a plugin revision: {error}")))?;
+        run_limits
+            .unwrap_or_default()
+            .check(&record.schedule.settings())
+            .map_err(|error| bad(format!("record.json: {error}")))?;
+        let digest = sha256_hex(&bundle.module);
+        let named = record.module.digest().unwrap_or("a built-in module");
+        if named != digest {
+            let reason = format!("record.json refers to {named}, but the module is {digest}");
+            return Err(bad(reason).into());
+        }
+        let mut deploy = Deploy::new(bundle.module, request.source);
+        deploy.signature = bundle.signature;
+        deploy.grants = request.grants;
+        deploy.instance = request.instance.or(exported);
+        deploy.force = request.force;
+        Ok(Self {
+            imported_run_limits: run_limits,
+            ..Self::new(cluster, deploy, Some(record))?
+        })
+    }
+
+    fn new(
+        cluster: &Cluster,
+        mut request: Deploy,
+        imported: Option<Record>,
+    ) -> Result<Self, Error> {
+        let module = Arc::new(Module::take(cluster, &mut request)?);
+        let name = match &request.instance {
+            Some(instance) => {
+                instance_name(module.name(), instance).map_err(Error::setting("instance"))?
+            }
+            None => module.name().to_owned(),
+        };
+        Ok(Self {
+            request,
+            imported,
+            ..Self::of(cluster, name, module)?
+        })
+    }
+
+    fn of(cluster: &Cluster, name: String, module: Arc<Module>) -> Result<Self, Error> {
+        Ok(Self {
+            name,
+            module,
+            request: Deploy::default(),
+            entry: None,
+            imported: None,
+            imported_run_limits: None,
+            store: cluster.store()?,
+        })
+    }
+
+    /// A job of a jobs file. `name` must fit the module.
+    pub(crate) fn entry(
+        cluster: &Cluster,
+        name: &str,
+        module: Arc<Module>,
+        settings: FileSettings,
+    ) -> Result<Self, Error> {
+        Ok(Self {
+            entry: Some(settings),
+            ..Self::of(cluster, name.to_owned(), module)?
+        })
+    }
+
+    /// Sets the permissions that the deploy adds.
+    pub(crate) fn grant(&mut self, grants: Grants) {
+        self.request.grants = grants;
+    }
+
+    /// A module that an earlier revision ran.
+    pub(crate) async fn restore(
+        cluster: &Cluster,
+        name: &str,
+        module: &ModuleRef,
+    ) -> Result<Self, Error> {
+        let mut request = Deploy::new([], format!("`{name}`"));
+        request.instance = instance_of(name).map(str::to_owned);
+        match module {
+            ModuleRef::Stored(stored) => {
+                request.module = cluster.fetch(stored).await?;
+                request.signature.clone_from(&stored.signature);
+            }
+            ModuleRef::Embedded => {
+                let unknown = || Error::Invalid(format!("`{name}` is not built into this binary"));
+                request.module = cluster.builtin_module(name).ok_or_else(unknown)?.to_vec();
+                request.location = Location::Binary;
+            }
+        }
+        Self::new(cluster, request, None)
+    }
+
+    /// The grants that the manifest requests.
+    pub(crate) fn requested(&self) -> &[Grant] {
+        &self.module.inspection.manifest.grants
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Drafts the revision and runs every check that is possible without writing.
+    pub(crate) async fn draft(
+        &self,
+        cluster: &Cluster,
+        editor: &Editor<'_>,
+    ) -> Result<Report, Error> {
+        rollout::check_name_is_free(cluster, self.name()).await?;
+        let mut report = self.outline(editor)?;
+        if self.request.force {
+            self.validate(cluster, &report.record).await?;
+            report.notes.push(SKIPPED_PREFLIGHT.to_owned());
+        } else {
+            self.preflight(cluster, editor, &report.record)
+                .await?
+                .add_to(&mut report);
+        }
+        // Changes need no privilege on the heartbeats.
+        let services = ListedService::needed_by(self.requested());
+        if !services.is_empty() {
+            let nodes = local::live_nodes(editor.log).await.unwrap_or_default();
+            let warnings = services
+                .iter()
+                .filter_map(|it| it.warning(self.name(), &nodes));
+            report.notes.extend(warnings);
+        }
+        Ok(report)
+    }
+
+    /// The settings that the deploy starts from; `None` for a new plugin.
+    pub(crate) fn base(&self, editor: &Editor<'_>) -> Result<Option<VersionSettings>, Error> {
+        let current = editor.current()?;
+        let role = self
+            .request
+            .canary
+            .map_or(VersionRole::Live, |_| VersionRole::Candidate);
+        let latest = current
+            .record
+            .map(|record| editor.settings(current.previous, record));
+        Ok(editor.base(self.module.digest(), role).or(latest))
+    }
+
+    /// Drafts the revision without running the module.
+    pub(crate) fn outline(&self, editor: &Editor<'_>) -> Result<Report, Error> {
+        let (name, requested) = (self.name(), self.requested());
+        let current = editor.current()?;
+        let latest = current
+            .record
+            .map(|record| editor.settings(current.previous, record));
+        let base = self.base(editor)?;
+        let before = base.as_ref().map(|base| &base.record);
+        let file = self.request.settings_file.as_ref();
+        let file = file.filter(|file| file.applies(editor, before));
+        let next = self.settings(editor, base.as_ref(), file)?;
+        let previous = latest.filter(|_| current.previous > 0);
+        let mut report = Report::draft(name, current.previous, previous, next);
+        let cron = match &self.imported {
+            Some(imported) => &imported.schedule.cron,
+            None => &self.request.settings.cron,
+        };
+        report.notes.extend(cron.as_deref().and_then(cron_warning));
+        let missing = control::missing_grants(requested, &report.record);
+        report.needs_approval = Some(missing.iter().map(ToString::to_string).collect());
+        report.settings_file = file.map(|file| file.path.display().to_string());
+        report.waiting_runs = Some(waiting_runs(&editor.log.view().state, name) as u64);
+        report.requested = requested.to_vec();
+        report.default_interval = Some(self.module.inspection.manifest.schedule.interval);
+        report.destructive = added_destructive(before, &report.record);
+        report.destructive.retain(|grant| requested.contains(grant));
+        let stored = state_version(&editor.log.view().state, name);
+        let version = self.module.engine.state_version(&self.module.bytes)?;
+        if version < stored {
+            report.notes.push(format!(
+                "the stored state has version {stored}, but the module knows only {version}, so its \
+                 ticks fail until you convert the state and run `aedile plugin keys set-version`"
+            ));
+        }
+        if version > stored && before.is_some() {
+            report.notes.push(format!(
+                "its first live tick raises the state version from {stored} to {version}; after \
+                 that, no rollback starts an older module until you convert the state"
+            ));
+        }
+        if let Some(imported) = &self.imported {
+            report
+                .notes
+                .push(format!("signature {}", self.module.verdict));
+            let mut withheld = imported.grants.clone();
+            withheld.retain(|grant| !report.record.grants.contains(grant));
+            if !withheld.is_empty() {
+                let note = format!("destructive grants not imported: {}", withheld.join(", "));
+                report.notes.push(note);
+            }
+        }
+        Ok(report)
+    }
+
+    fn settings(
+        &self,
+        editor: &Editor<'_>,
+        base: Option<&VersionSettings>,
+        file: Option<&FileSettings>,
+    ) -> Result<VersionSettings, Error> {
+        let before = base.map(|base| &base.record);
+        let request = &self.request;
+        let fresh = || Record::new(Action::Deploy, ModuleRef::Embedded, String::new());
+        let mut record = match self.imported.clone() {
+            Some(imported) => editor.attribute(adopt(imported, before), Action::Import),
+            None => editor.attribute(before.cloned().unwrap_or_else(fresh), Action::Deploy),
+        };
+        record.of = None;
+        // Redeploying the same module unsigned keeps its known signature and source.
+        let reference = self.module.reference();
+        let is_signed = matches!(&reference, ModuleRef::Stored(it) if it.signature.is_some());
+        let same = before.is_some_and(|it| it.module.digest() == reference.digest()) && !is_signed;
+        if !same || self.imported.is_some() {
+            record.module = reference;
+            record
+                .version
+                .clone_from(&self.module.inspection.manifest.version);
+        }
+        request.grants.add_to(&mut record)?;
+        let inherited = base.map(|base| base.run_limits);
+        let run_limits = self
+            .imported_run_limits
+            .or(inherited)
+            .unwrap_or_else(|| self.module.location.default_run_limits(self.name()));
+        let mut next = VersionSettings { record, run_limits };
+        if let Some(file) = file {
+            file.apply(self.name(), &mut next)?;
+        }
+        if let Some(entry) = &self.entry {
+            entry
+                .replace_settings(self.name(), &mut next)
+                .map_err(Error::setting("lease"))?;
+        }
+        request.settings.apply(self.name(), &mut next)?;
+        if self.imported.is_none() {
+            next.record.canary =
+                canary(request.canary, base, &next).map_err(Error::setting("canary"))?;
+        }
+        let overridden = request.settings != crate::Settings::default();
+        file_settings::mark(&mut next.record, file.is_some() && !overridden);
+        Ok(next)
+    }
+
+    /// Has the module validate a record, without a tick.
+    pub(crate) async fn validate(&self, cluster: &Cluster, record: &Record) -> Result<(), Error> {
+        let Module { engine, bytes, .. } = &*self.module;
+        Box::pin(revalidate(
+            cluster,
+            engine,
+            &self.name,
+            bytes.clone(),
+            record,
+        ))
+        .await
+    }
+
+    /// Runs the first tick, unless it would get a grant that was revoked. Its reads are real.
+    pub(crate) async fn preflight(
+        &self,
+        cluster: &Cluster,
+        editor: &Editor<'_>,
+        record: &Record,
+    ) -> Result<Tried, Error> {
+        let mut revoked = missing_grants(self.requested(), record);
+        if !revoked.is_empty() {
+            let history = History::before(record.action, &editor.log.view().state, &self.name);
+            revoked.retain(|grant| history.lack(&grant.to_string()) != Lack::NotRevoked);
+        }
+        if revoked.is_empty() {
+            let passed = self.first_tick(cluster, record).await?;
+            return Ok(Tried::Passed(Box::new(passed)));
+        }
+        self.validate(cluster, record).await?;
+        Ok(Tried::Revoked(revoked))
+    }
+
+    /// Runs the first tick with every grant that the module requests.
+    pub(crate) async fn first_tick(
+        &self,
+        cluster: &Cluster,
+        record: &Record,
+    ) -> Result<Preflight, Error> {
+        let (inspection, workers) = (&self.module.inspection, cluster.clock.workers());
+        let candidate = Candidate {
+            bytes: self.module.bytes.clone(),
+            settings: check_manifest(&self.name, inspection, record, workers).await?,
+        };
+        let options = RuntimeOptions {
+            orphans: cluster.orphans,
+            ..RuntimeOptions::default()
+        };
+        let parts = PlanParts {
+            clock: cluster.clock.clone(),
+            engine: self.module.engine.clone(),
+            reader: cluster.reader().await?,
+            store: self.store.clone(),
+        };
+        let mut services = Services::default();
+        services.picomq.clone_from(&cluster.picomq);
+        services.databases.clone_from(&cluster.databases);
+        services.http.clone_from(&cluster.http);
+        services.secrets.clone_from(&cluster.secrets);
+        let unlisted = match self.entry {
+            Some(_) => Unlisted::Refused,
+            None => Unlisted::Invented,
+        };
+        let plan = preflight_with(
+            candidate,
+            Some(&self.name),
+            &options,
+            parts,
+            services,
+            unlisted,
+        )
+        .await;
+        plan.map_err(|error| match error {
+            PreflightError::Runtime(error) => error.into(),
+            error => Error::refused(&format!("`{}`", self.name()))(error),
+        })
+    }
+
+    /// Checks that the module could be stored.
+    pub(crate) async fn check_store(
+        &self,
+        cluster: &Cluster,
+        editor: &Editor<'_>,
+    ) -> Result<(), Error> {
+        if self.module.location == Location::Binary {
+            return Ok(());
+        }
+        if Lineage::of(&editor.log.view().state).rehearsal {
+            return Err(Error::Unsafe(format!("no module was stored: {REHEARSAL}")));
+        }
+        self.store.check().await?;
+        if self.module.upload_checked.get().is_none() {
+            check_upload(cluster, &editor.log.view().state, &self.store).await?;
+            self.module.upload_checked.get_or_init(|| ());
+        }
+        Ok(())
+    }
+
+    /// Stores the module and then writes its draft, so that no revision names a missing module.
+    pub(crate) async fn install(
+        self,
+        cluster: &Cluster,
+        editor: &Editor<'_>,
+        mut report: Report,
+    ) -> Result<Report, Error> {
+        let Some(digest) = self.module.digest() else {
+            return editor.write(report).await;
+        };
+        self.check_store(cluster, editor).await?;
+        let reservation = editor.reserve(&report).await?;
+        await_deletions(editor.log, &cluster.clock, digest).await?;
+        let bytes = bytes::Bytes::from_owner(self.module.bytes.clone());
+        let stored = self.store.put_module(bytes).await?;
+        tracing::debug!(digest = %stored.digest, written = stored.written, "module stored");
+        if report.outcome == Outcome::Unchanged
+            && (stored.written || rollout::awaits_module(editor.log, editor.name).await)
+        {
+            report.reloads = true;
+            report
+                .notes
+                .push("the module is in the store again, and the nodes reload it".to_owned());
+        }
+        let result = editor.write(report).await;
+        if let Some(reservation) = reservation {
+            reservation.release(editor.log).await;
+        }
+        result
+    }
+}
+
+/// The new revision's canary ticks. `next` still has the count of `before`.
+fn canary(
+    ticks: Option<u32>,
+    before: Option<&VersionSettings>,
+    next: &VersionSettings,
+) -> Result<u32, String> {
+    match (ticks, before) {
+        (Some(0 | 10_001..), _) => Err("must be from 1 to 10000 ticks".to_owned()),
+        (Some(_), None) => Err("a first deploy cannot be a canary; omit this setting".to_owned()),
+        // The module is already running, or is already the canary.
+        (_, Some(before)) if next.same_setting(before) => Ok(before.record.canary),
+        (None, Some(before)) if next.record.module == before.record.module => {
+            Ok(before.record.canary)
+        }
+        _ => Ok(ticks.unwrap_or(0)),
+    }
+}
+
+/// Adopts another cluster's record, except for what this cluster's operators must decide:
+/// destructive grants, the lease, and whether the plugin is enabled.
+fn adopt(mut record: Record, before: Option<&Record>) -> Record {
+    record.grants.retain(|name| {
+        name.parse().is_ok_and(|grant: Grant| !grant.destructive())
+            || before.is_some_and(|before| before.grants.contains(name))
+    });
+    record.canary = 0;
+    record.removed = false;
+    record.enabled = before.is_none_or(|before| before.enabled);
+    record.lease = before.and_then(|before| before.lease.clone());
+    record
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn record(grants: &[&str]) -> Record {
+        let mut record = Record::new(Action::Deploy, ModuleRef::Embedded, String::new());
+        record.grants = grants.iter().map(|&grant| grant.to_owned()).collect();
+        record
+    }
+
+    #[test]
+    fn import_drops_destructive_grants_unless_already_granted() {
+        let grants = ["state", "commands.put-kv", "commands.trim-stream", "bogus"];
+        assert_eq!(adopt(record(&grants), None).grants, grants[..2]);
+        let before = record(&["commands.trim-stream"]);
+        assert_eq!(adopt(record(&grants), Some(&before)).grants, grants[..3]);
+    }
+
+    #[test]
+    fn import_keeps_the_local_enabled_state() {
+        let mut stopped = record(&[]);
+        stopped.enabled = false;
+        stopped.canary = 7;
+        stopped.removed = true;
+        let first = adopt(stopped.clone(), None);
+        assert!(first.enabled && first.canary == 0 && !first.removed);
+        assert!(!adopt(record(&[]), Some(&stopped)).enabled);
+    }
+}

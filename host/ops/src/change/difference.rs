@@ -1,0 +1,105 @@
+//! Compares the settings of two revisions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+use serde_json::{Value, json};
+use utoipa::ToSchema;
+
+use crate::change::version_settings::VersionSettings;
+
+/// Fields that describe the change rather than the settings.
+const AUDIT_FIELDS: [&str; 5] = ["action", "who", "why", "at_ms", "of"];
+
+/// A setting that differs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct Difference {
+    /// Its path, such as `config.rules`. A list is one value.
+    pub key: String,
+    /// The earlier value; null if it was unset.
+    pub before: Value,
+    /// The later value; null if it is unset.
+    pub after: Value,
+}
+
+impl VersionSettings {
+    /// Every setting that differs, in the order of their paths.
+    pub fn differences_from(&self, before: Option<&Self>) -> Vec<Difference> {
+        differences(before, Some(self))
+    }
+}
+
+/// The same for two versions, of which either may be absent.
+pub(crate) fn differences(
+    before: Option<&VersionSettings>,
+    after: Option<&VersionSettings>,
+) -> Vec<Difference> {
+    let before = before.map(settings).unwrap_or_default();
+    let after = after.map(settings).unwrap_or_default();
+    let keys: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
+    let differences = keys.into_iter().map(|key| Difference {
+        key: key.clone(),
+        before: before.get(key).cloned().unwrap_or_default(),
+        after: after.get(key).cloned().unwrap_or_default(),
+    });
+    differences.filter(|it| it.before != it.after).collect()
+}
+
+/// A version's settings by path.
+fn settings(VersionSettings { record, run_limits }: &VersionSettings) -> BTreeMap<String, Value> {
+    let mut map = BTreeMap::new();
+    if let Ok(Value::Object(fields)) = serde_json::to_value(record) {
+        for (key, value) in fields {
+            if !AUDIT_FIELDS.contains(&key.as_str()) {
+                flatten(key, value, &mut map);
+            }
+        }
+    }
+    flatten("schedule".to_owned(), json!(run_limits), &mut map);
+    map
+}
+
+fn flatten(path: String, value: Value, map: &mut BTreeMap<String, Value>) {
+    match value {
+        Value::Object(fields) => {
+            for (key, value) in fields {
+                flatten(format!("{path}.{key}"), value, map);
+            }
+        }
+        Value::Null => {}
+        other => {
+            map.insert(path, other);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use aedile_runtime::control::{Action, ModuleRef, Record};
+
+    use super::*;
+
+    fn differences(before: Option<&Record>, after: &Record) -> Vec<Difference> {
+        let before = before.cloned().map(VersionSettings::from);
+        VersionSettings::from(after.clone()).differences_from(before.as_ref())
+    }
+
+    #[test]
+    fn only_changed_settings_are_listed() {
+        let one = Record::new(Action::Deploy, ModuleRef::Embedded, "1.0.0".to_owned());
+        let mut other = one.clone().by(Action::Set, "bob", "why");
+        assert_eq!(differences(Some(&one), &other), []);
+        other
+            .config
+            .insert("rules".to_owned(), json!({"deep": [1]}));
+        other.limits.memory = Some(5);
+        other.grants.push("storage.head".to_owned());
+        let keys = differences(Some(&one), &other).into_iter().map(|it| it.key);
+        assert_eq!(
+            Vec::from_iter(keys),
+            ["config.rules.deep", "grants", "limits.memory"]
+        );
+        assert!(differences(None, &one).iter().all(|it| it.before.is_null()));
+    }
+}

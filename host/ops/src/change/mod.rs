@@ -1,0 +1,240 @@
+//! One change to a plugin, from its draft to its revision.
+
+pub(crate) mod commit;
+pub(crate) mod decisions;
+pub(crate) mod deploy;
+pub(crate) mod difference;
+pub(crate) mod edit;
+pub(crate) mod file_settings;
+pub(crate) mod local;
+pub(crate) mod module;
+pub(crate) mod module_use;
+pub(crate) mod older_nodes;
+pub(crate) mod preview;
+pub(crate) mod prune;
+pub(crate) mod repeats;
+pub(crate) mod report;
+pub(crate) mod request;
+pub(crate) mod revoke;
+pub(crate) mod rollback;
+pub mod rollout;
+pub mod schema;
+pub(crate) mod set;
+pub(crate) mod settings;
+pub(crate) mod unconfigured;
+pub(crate) mod validate;
+pub(crate) mod version_settings;
+
+use aedile_log::Log;
+use aedile_runtime::control::Record;
+
+use crate::change::deploy::Upload;
+use crate::inspect::listing::Listing;
+use crate::standalone::admission::notices::{Effect, notice};
+use crate::{Author, Change, Cluster, Edit, Editor, Error, Report, Settings, check_name};
+
+/// A change after the checks that need no database.
+enum Step {
+    Install(Box<Upload>),
+    Set(Settings),
+    Reset,
+    Edit(Edit),
+}
+
+impl Step {
+    fn install(upload: Upload) -> (String, Self) {
+        (upload.name().to_owned(), Self::Install(Box::new(upload)))
+    }
+
+    fn is_rollback(&self) -> bool {
+        matches!(self, Self::Edit(Edit::Rollback(_) | Edit::ForceRollback(_)))
+    }
+
+    /// Whether it has a preflight that can refuse it, and that `--force` skips.
+    fn has_own_preflight(&self) -> bool {
+        matches!(self, Self::Install(_)) || self.is_rollback()
+    }
+
+    async fn draft(&self, cluster: &Cluster, editor: &Editor<'_>) -> Result<Report, Error> {
+        let mut report = match self {
+            Self::Install(upload) => upload.draft(cluster, editor).await?,
+            Self::Set(settings) => Box::pin(cluster.draft_settings(editor, settings)).await?,
+            Self::Reset => cluster.draft_reset(editor)?,
+            Self::Edit(Edit::Rollback(to)) if cluster.storage.is_some() => {
+                Box::pin(rollback::with_preflight(cluster, editor, *to)).await?
+            }
+            Self::Edit(edit) => editor.draft_edit(edit)?,
+        };
+        // A built-in plugin's first revision would displace a file that uses its name.
+        let mut builtins = cluster.builtins.iter();
+        let disabled =
+            builtins.any(|builtin| builtin.name == editor.name && !builtin.settings.enabled);
+        if disabled && report.follows == Some(0) {
+            rollout::check_name_is_free(cluster, editor.name).await?;
+        }
+        editor.describe(&mut report).await;
+        report.listing = Listing::of(&editor.log.view().state);
+        if let Some(record) = editor.reconfigured(&report) {
+            report.needs_preview = true;
+            if !self.has_own_preflight() {
+                preview::add(cluster, &record, &mut report).await;
+            }
+        }
+        Ok(report)
+    }
+}
+
+/// A change that is checked, but not written. It follows the revision that it was drafted on, so
+/// it is written as it was shown, or not at all.
+#[non_exhaustive]
+pub struct Draft<'a> {
+    cluster: &'a Cluster,
+    author: &'a Author,
+    step: Step,
+    report: Report,
+    /// `None` after [`Self::disconnect`].
+    log: Option<Log>,
+}
+
+impl<'a> Draft<'a> {
+    /// Validates a change, and runs its preflight if it has one.
+    ///
+    /// # Errors
+    /// As for [`Cluster::apply`].
+    pub async fn new(
+        cluster: &'a Cluster,
+        change: Change,
+        author: &'a Author,
+    ) -> Result<Self, Error> {
+        let (name, step) = match change {
+            Change::Deploy(request) => Step::install(Upload::deploy(cluster, request)?),
+            Change::Import(request) => Step::install(Upload::import(cluster, request)?),
+            Change::Set(name, settings) => (name, Step::Set(settings)),
+            Change::Reset(name) => (name, Step::Reset),
+            Change::Edit(name, edit) => (name, Step::Edit(edit)),
+        };
+        let defaults = defaults(cluster, check_name(&name)?, &step)?;
+        let log = cluster.open_log().await?;
+        let drafted = async {
+            let editor = cluster.editor(&log, &name, author, defaults).await?;
+            step.draft(cluster, &editor).await
+        };
+        match drafted.await {
+            Ok(report) => Ok(Self {
+                cluster,
+                author,
+                step,
+                report,
+                log: Some(log),
+            }),
+            Err(error) => {
+                log.close().await;
+                Err(error)
+            }
+        }
+    }
+
+    /// What to show before the write, if a plugin with effects gets another configuration.
+    pub fn preview(&self) -> Option<&Report> {
+        self.report.needs_preview.then_some(&self.report)
+    }
+
+    /// The warning that the change makes a job with effects run again early, which is among the notes.
+    pub fn early_run(&self) -> Option<&str> {
+        self.report.early_run.as_deref()
+    }
+
+    /// Whether an operator who can be asked must agree to the preview.
+    pub fn needs_consent(&self) -> bool {
+        let asks = matches!(self.step, Step::Set(_)) || self.step.is_rollback();
+        asks && self.report.needs_preview
+    }
+
+    /// Closes the connections, for a draft that is given up or waits for a person.
+    pub async fn disconnect(&mut self) {
+        if let Some(log) = self.log.take() {
+            log.close().await;
+        }
+    }
+
+    async fn take_log(&mut self) -> Result<Log, Error> {
+        match self.log.take() {
+            Some(log) => Ok(log),
+            None => Ok(self.cluster.open_log().await?),
+        }
+    }
+
+    /// Reports the change's effect without writing it.
+    ///
+    /// # Errors
+    /// The database fails.
+    pub async fn dry_run(mut self) -> Result<Report, Error> {
+        let log = self.take_log().await?;
+        let mut report = self.report;
+        if let Step::Install(_) = self.step {
+            let notes = older_nodes::notes(&log, &report).await;
+            report.notes.extend(notes);
+        } else {
+            report.follows = None;
+        }
+        finish(self.cluster, log, Ok(report)).await
+    }
+
+    /// Writes the change.
+    ///
+    /// # Errors
+    /// The plugin has changed since the draft, or the database or the store fails.
+    pub async fn write(mut self) -> Result<Report, Error> {
+        let log = self.take_log().await?;
+        let (cluster, name) = (self.cluster, self.report.plugin.clone());
+        let written = async {
+            // The draft already has the settings of a built-in plugin.
+            let editor = Editor::new(&log, &name, self.author, None)?;
+            match self.step {
+                Step::Install(upload) => {
+                    Box::pin(upload.install(cluster, &editor, self.report)).await
+                }
+                _ => Box::pin(editor.write(self.report)).await,
+            }
+        };
+        let written = written.await;
+        finish(cluster, log, written).await
+    }
+}
+
+impl std::fmt::Debug for Draft<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Draft").field(&self.report).finish()
+    }
+}
+
+/// The settings that a built-in plugin's first revision starts from.
+fn defaults(cluster: &Cluster, name: &str, step: &Step) -> Result<Option<Record>, Error> {
+    match (cluster.builtin_defaults(name)?, step) {
+        (None, Step::Set(settings)) if settings.config.is_some() => {
+            unconfigured::defaults(cluster, name)
+        }
+        (defaults, _) => Ok(defaults),
+    }
+}
+
+/// Adds the notice about a standalone database to a result, and closes the log.
+async fn finish(
+    cluster: &Cluster,
+    log: Log,
+    mut result: Result<Report, Error>,
+) -> Result<Report, Error> {
+    let report = match &mut result {
+        Ok(report) => Some(report),
+        Err(Error::StillGranted(report)) => Some(&mut **report),
+        Err(_) => None,
+    };
+    if let Some(report) = report {
+        let notice = Box::pin(notice(cluster, &log, Effect::of(report.outcome))).await;
+        report
+            .notes
+            .extend(notice.map(|text| format!("warning: {text}")));
+    }
+    log.close().await;
+    result
+}

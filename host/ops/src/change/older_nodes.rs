@@ -1,0 +1,103 @@
+//! Names the live nodes whose release does not honour all of a change.
+
+use aedile_engine::Grant;
+use aedile_log::{Log, NodeRecord};
+use aedile_runtime::control::Action;
+use aedile_runtime::internal::{ListedService, instance_of, predates};
+
+use crate::Report;
+use crate::change::local;
+
+type Release = [u64; 3];
+
+/// The first release whose nodes know the rules for a live version beside a candidate.
+const CANDIDATE_RULES: Release = [0, 1, 3];
+/// The first release whose nodes obey run limits, keep a configuration, and fence a change of lease.
+const JOB_RULES: Release = [0, 1, 4];
+/// The first release with the interface `sql`.
+const SQL: Release = [0, 1, 4];
+/// The first release with the interfaces `secrets` and `health`.
+const SECRETS: Release = [0, 1, 4];
+/// The first release whose nodes serve a retry.
+const RETRIES: Release = [0, 1, 5];
+
+/// One note for each such node and each part that it does not honour.
+pub(crate) async fn notes(log: &Log, report: &Report) -> Vec<String> {
+    describe(log, &gaps(report)).await
+}
+
+/// One note for each node that does not know retries.
+pub(crate) async fn retry_notes(log: &Log) -> Vec<String> {
+    describe(log, &[(RETRIES, "leaves a retry waiting while it leads")]).await
+}
+
+async fn describe(log: &Log, gaps: &[(Release, &str)]) -> Vec<String> {
+    let mut notes = Vec::new();
+    if gaps.is_empty() {
+        return notes;
+    }
+    // Changes need no privilege on the heartbeats.
+    for record in local::live_nodes(log).await.unwrap_or_default() {
+        let NodeRecord { node, version, .. } = &record;
+        for (_, gap) in gaps
+            .iter()
+            .filter(|(release, _)| predates(&record, *release))
+        {
+            notes.push(format!(
+                "node {node} runs Aedile {version}, which {gap}; upgrade it"
+            ));
+        }
+    }
+    notes
+}
+
+/// What older nodes do instead, each with the first release that does not.
+fn gaps(report: &Report) -> Vec<(Release, &'static str)> {
+    let mut gaps = Vec::from_iter(gap_in_candidate_rules(report).map(|gap| (CANDIDATE_RULES, gap)));
+    if !report.run_limits.is_empty() && report.record.action != Action::Disable {
+        gaps.push((
+            JOB_RULES,
+            "ignores `attempts` and `deadline` while it leads",
+        ));
+    }
+    if report.reconfigures_effects {
+        gaps.push((
+            JOB_RULES,
+            "can bring back the earlier configuration if the new version fails or does not load",
+        ));
+    }
+    if ListedService::needed_by(&report.requested).contains(&ListedService::Sql) {
+        gaps.push((SQL, "cannot load a module that imports `sql`"));
+    }
+    let requests = |grant| report.requested.contains(&grant);
+    if requests(Grant::SECRETS_GET) || requests(Grant::HEALTH_JOBS) {
+        gaps.push((
+            SECRETS,
+            "cannot load a module that imports `secrets` or `health`",
+        ));
+    }
+    if report.changes_lease {
+        gaps.push((JOB_RULES, "does not fence its last tick under the old lease, so that tick can overwrite newer keys"));
+    }
+    gaps
+}
+
+/// The part of a change that nodes up to 0.1.2 do not honour.
+fn gap_in_candidate_rules(report: &Report) -> Option<&'static str> {
+    let reads_input = || report.requested.contains(&Grant::RUN_INPUT);
+    Some(match report.record.action {
+        _ if instance_of(&report.plugin).is_some() && !report.record.removed => {
+            "does not know instances, so this one does not run while that node leads"
+        }
+        Action::Revoke => {
+            "can fall back to an earlier revision that still has a revoked prefix, and does not \
+             report a tick in progress to --wait"
+        }
+        Action::Remove => "does not report a tick in progress to --wait",
+        _ if report.live_revision.is_some() => {
+            "undoes this change if it rolls the candidate back before the live version has had a tick"
+        }
+        Action::Deploy if report.record.canary > 0 && reads_input() => "gives a canary no input",
+        _ => return None,
+    })
+}

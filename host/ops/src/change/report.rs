@@ -1,0 +1,300 @@
+//! The result of a change.
+
+use aedile_engine::Grant;
+use aedile_runtime::control::{ModuleRef, Record};
+use aedile_runtime::internal::{PREPARED_WRITES, Preflight, instance_of};
+use aedile_runtime::plan::{DataSource, NotExercised, TickReport};
+use aedile_runtime::{Plan, RunLimits};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::Difference;
+use crate::change::version_settings::VersionSettings;
+use crate::inspect::listing::Listing;
+
+/// `written`: a revision was added. `unchanged`: the plugin already has these settings.
+/// `fits`: a dry run found no problem.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Outcome {
+    /// A revision was added.
+    Written,
+    /// The plugin already has these settings.
+    Unchanged,
+    /// A dry run found no problem.
+    #[serde(rename = "fits")]
+    Valid,
+}
+
+impl Outcome {
+    /// The outcome of a draft that replaces `previous` with `next`.
+    pub(crate) fn of_draft(previous: Option<&VersionSettings>, next: &VersionSettings) -> Self {
+        match previous {
+            Some(previous) if previous.same_setting(next) => Self::Unchanged,
+            _ => Self::Valid,
+        }
+    }
+}
+
+/// One of the two versions that a plugin can have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum VersionRole {
+    /// The version that ticks.
+    Live,
+    /// A canary, or a new module that waits for a grant.
+    Candidate,
+}
+
+/// A version that refused settings which the other accepted. A candidate that does is withdrawn.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct Refusal {
+    /// The version that refused them.
+    #[schema(inline)]
+    pub version: VersionRole,
+    /// Its reason.
+    pub reason: String,
+}
+
+/// The result of a change to a plugin, or of its dry run.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = Changed)]
+#[non_exhaustive]
+pub struct Report {
+    /// Whether anything was written.
+    #[schema(inline)]
+    pub outcome: Outcome,
+    /// The plugin's name.
+    pub plugin: String,
+    /// The latest revision after the change, or 0 if none exists. Absent in a dry run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub revision: Option<u64>,
+    /// The complete settings of that revision, which is the candidate if there is one.
+    pub record: Record,
+    /// The `attempts` and `deadline` of its schedule.
+    #[serde(skip_serializing_if = "RunLimits::is_empty")]
+    pub run_limits: RunLimits,
+    /// The revision that the change wrote for the live version, beside the candidate's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub live_revision: Option<u64>,
+    /// What the change alters for the live version.
+    #[schema(inline)]
+    pub live_changes: Vec<Difference>,
+    /// Set: the version that refused the settings, if only one did.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(inline, nullable = false)]
+    pub refused_by: Option<Refusal>,
+    /// Revoke: the remaining grants that cover a revoked prefix, or differ from it only by a slash.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub still_granted: Vec<String>,
+    /// Deploy and import: requested grants that are missing. The module waits for them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub needs_approval: Option<Vec<String>>,
+    /// Dry run of a deploy: the revision that the new one would follow.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub follows: Option<u64>,
+    /// Dry run: the settings before the change, or null for a first deploy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Record>)]
+    pub previous: Option<Option<Record>>,
+    /// Dry run: the run limits before the change.
+    #[serde(skip_serializing_if = "RunLimits::is_empty")]
+    pub previous_run_limits: RunLimits,
+    /// Dry run of a change that has a preflight: what the first tick would do.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub first_tick: Option<Plan>,
+    /// What that tick says. A written change has it if it reconfigures a plugin that can delete or send.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(inline, nullable = false)]
+    pub preflight: Option<TickReport>,
+    /// What the preflight could not exercise.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(inline)]
+    pub not_exercised: Vec<NotExercised>,
+    /// Deploy and import: the unfinished requested runs, which the new module will serve.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub waiting_runs: Option<u64>,
+    /// Deploy and import: the grants that the module's manifest requests.
+    #[serde(skip)]
+    pub requested: Vec<Grant>,
+    /// Destructive grants that this change adds.
+    #[serde(skip)]
+    pub destructive: Vec<Grant>,
+    /// Deploy: the settings file that was applied.
+    #[serde(skip)]
+    pub settings_file: Option<String>,
+    /// Further remarks for the operator.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
+    /// Whether the plugin had a live version before the change.
+    #[serde(skip)]
+    pub had_live_version: bool,
+    /// What the text of a dry run shows. Not a stable interface.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub listing: Listing,
+    /// Whether it revokes a grant that the live version needs.
+    #[serde(skip)]
+    pub(crate) stops_plugin: bool,
+    /// Whether it moves the plugin to another lease, at the latest when its canary is promoted.
+    #[serde(skip)]
+    pub(crate) changes_lease: bool,
+    /// Whether the plugin can delete or send, and `record` has another configuration than the live version.
+    #[serde(skip)]
+    pub(crate) reconfigures_effects: bool,
+    /// Whether it must show what a new configuration would delete or send.
+    #[serde(skip)]
+    pub(crate) needs_preview: bool,
+    /// Whether the plugin's last run has failed, so that the change does not make its interval due.
+    #[serde(skip)]
+    pub(crate) rests: bool,
+    /// Deploy: the interval in the module's manifest.
+    #[serde(skip)]
+    pub(crate) default_interval: Option<std::time::Duration>,
+    /// The note that the change makes a job with effects run again before its interval has passed.
+    #[serde(skip)]
+    pub(crate) early_run: Option<String>,
+    /// Whether the plugin had a candidate before the change.
+    #[serde(skip)]
+    pub(crate) had_candidate: bool,
+    /// The live version's revision, if `record` is its candidate.
+    #[serde(skip)]
+    pub(crate) live_beside_candidate: Option<u64>,
+    /// The changed live version, if `record` is its candidate.
+    #[serde(skip)]
+    pub(crate) live_draft: Option<VersionSettings>,
+    /// Whether the nodes must load the module again, although no setting has changed.
+    #[serde(skip)]
+    pub(crate) reloads: bool,
+}
+
+impl Report {
+    /// Dry run: the settings that differ from [`Self::previous`], including the run limits.
+    pub fn differences(&self) -> Option<Vec<Difference>> {
+        let before = self.previous_settings();
+        self.previous
+            .is_some()
+            .then(|| self.settings().differences_from(before.as_ref()))
+    }
+
+    /// Whether the change leaves the live version as it is, and starts no candidate: a withdrawal.
+    pub(crate) fn only_withdraws(&self) -> bool {
+        self.had_candidate
+            && self.had_live_version
+            && self.live_changes.is_empty()
+            && self.live_beside_candidate.is_none()
+            && !self.reloads
+    }
+
+    /// The settings after the change.
+    pub(crate) fn settings(&self) -> VersionSettings {
+        VersionSettings {
+            record: self.record.clone(),
+            run_limits: self.run_limits,
+        }
+    }
+
+    /// The settings that a draft replaces.
+    pub(crate) fn previous_settings(&self) -> Option<VersionSettings> {
+        Some(VersionSettings {
+            record: self.previous.clone()??,
+            run_limits: self.previous_run_limits,
+        })
+    }
+
+    /// Adds the result of a preflight.
+    pub(crate) fn set_first_tick(&mut self, passed: Preflight) {
+        let notable = passed.not_exercised.iter().filter(|gap| gap.is_notable());
+        let is_builtin_job =
+            self.record.module == ModuleRef::Embedded && instance_of(&self.plugin).is_some();
+        // The operator of a built-in job needs to know what was not checked, not which code.
+        let note = |gap: &NotExercised| match (&gap.failure, gap.reason.as_str()) {
+            // A correct plugin fails on an empty response, so its error would be a false alarm.
+            (Some(_), reason) if !is_builtin_job && gap.source == DataSource::Http => {
+                Some(format!(
+                    "the preflight did not finish, which is normal for a plugin that reads HTTP \
+                 responses: {reason}; --json shows the error as `not_exercised`"
+                ))
+            }
+            _ if !is_builtin_job => Some(format!("in the preflight, {gap}")),
+            (None, PREPARED_WRITES) => None,
+            (None, reason) => Some(format!("warning: the job was not checked: {reason}")),
+            (Some(failure), reason) => Some(format!(
+                "warning: the job was not checked: {reason} ({failure})"
+            )),
+        };
+        self.notes.extend(notable.filter_map(note));
+        self.notes.extend(passed.remarks);
+        self.not_exercised = passed.not_exercised;
+        self.first_tick = Some(passed.plan);
+        self.preflight = Some(passed.report);
+    }
+
+    /// A change that has not been written yet.
+    pub(crate) fn draft(
+        plugin: &str,
+        follows: u64,
+        previous: Option<VersionSettings>,
+        next: VersionSettings,
+    ) -> Self {
+        Self {
+            outcome: Outcome::of_draft(previous.as_ref(), &next),
+            plugin: plugin.to_owned(),
+            revision: None,
+            record: next.record,
+            run_limits: next.run_limits,
+            live_revision: None,
+            live_changes: Vec::new(),
+            refused_by: None,
+            still_granted: Vec::new(),
+            had_live_version: false,
+            live_draft: None,
+            reloads: false,
+            listing: Listing::default(),
+            stops_plugin: false,
+            changes_lease: false,
+            reconfigures_effects: false,
+            needs_preview: false,
+            rests: false,
+            had_candidate: false,
+            live_beside_candidate: None,
+            needs_approval: None,
+            follows: Some(follows),
+            previous_run_limits: previous
+                .as_ref()
+                .map(|previous| previous.run_limits)
+                .unwrap_or_default(),
+            previous: Some(previous.map(|previous| previous.record)),
+            first_tick: None,
+            preflight: None,
+            not_exercised: Vec::new(),
+            waiting_runs: None,
+            requested: Vec::new(),
+            destructive: Vec::new(),
+            settings_file: None,
+            default_interval: None,
+            early_run: None,
+            notes: Vec::new(),
+        }
+    }
+}
+
+/// The destructive grants that `record` has and `previous` lacks.
+pub(crate) fn added_destructive(previous: Option<&Record>, record: &Record) -> Vec<Grant> {
+    let names = record.grants.iter();
+    names
+        .filter(|name| previous.is_none_or(|old| !old.grants.contains(name)))
+        .filter_map(|name| name.parse().ok())
+        .filter(Grant::destructive)
+        .collect()
+}

@@ -1,0 +1,664 @@
+//! Tracks a revision's progress on the live nodes.
+//!
+//! A node of another version that does not report a readable state counts as still waiting.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use aedile_clock::BootInstant;
+use aedile_log::internal::{HealthRows, HealthTable};
+use aedile_log::{Log, NodeRecord};
+use aedile_runtime::control::{self, Action, Record, Revision};
+use aedile_runtime::internal::{
+    Heartbeat, KnownFacts, NO_STAND_IN, Versions, not_exercised_by_canary, withheld_rollback,
+};
+use aedile_runtime::plan::NotExercised;
+use aedile_runtime::status::is_gone;
+use aedile_runtime::{PluginState, PluginStatus, Role, WantedState};
+use aedile_state::State;
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::{Cluster, Error, Outcome, Report, VersionRole};
+
+/// A wait polls after a twentieth of the time that it has lasted, within these limits.
+const MIN_POLL: Duration = Duration::from_millis(50);
+const MAX_POLL: Duration = Duration::from_secs(1);
+/// A wait names a node whose heartbeat is this late.
+const OVERDUE_MS: u64 = 5_000;
+pub(crate) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A revision's state on a node, with an explanation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "state", content = "detail", rename_all = "kebab-case")]
+pub enum Progress {
+    /// The node has applied the revision or a later one.
+    Done(String),
+    /// The node may still apply the revision.
+    Waiting(String),
+    /// The node will not apply the revision until an operator acts.
+    Refused(String),
+}
+
+/// One node's progress.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct NodeProgress {
+    /// The node's name.
+    pub node: String,
+    /// The revision's state on that node.
+    #[serde(flatten)]
+    pub progress: Progress,
+}
+
+/// What a revision's first ticks have shown.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "state", content = "detail", rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Verdict {
+    /// The revision has had a successful tick, or it disables or removes the plugin.
+    Accepted,
+    /// It has neither succeeded nor failed yet.
+    Undecided,
+    /// Its ticks fail with this error, but it has not been rolled back.
+    Failing(String),
+    /// It was rolled back for this reason.
+    RolledBack(String),
+    /// Another change replaced it before it was decided.
+    Superseded,
+}
+
+/// The result of waiting for a change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[must_use = "the change may have been refused or rolled back"]
+#[non_exhaustive]
+pub struct Rollout {
+    /// The last state of each live node. After a rollback, each is [`Progress::Refused`].
+    pub nodes: Vec<NodeProgress>,
+    /// What the revision's first ticks have shown.
+    pub verdict: Verdict,
+    /// What its canary could not exercise before it was promoted.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub not_exercised: Vec<NotExercised>,
+}
+
+impl Rollout {
+    /// Whether all live nodes applied the change, and it is neither failing nor rolled back.
+    pub fn succeeded(&self) -> bool {
+        let done = |node: &NodeProgress| matches!(node.progress, Progress::Done(_));
+        self.nodes.iter().all(done)
+            && !matches!(self.verdict, Verdict::Failing(_) | Verdict::RolledBack(_))
+    }
+}
+
+/// Finds a plugin in a node's status, as the node wrote it.
+pub fn plugin<'a>(status: &'a Value, name: &str) -> Option<&'a Value> {
+    let mut plugins = status["plugins"].as_array()?.iter();
+    plugins.find(|plugin| plugin["name"] == name)
+}
+
+/// A plugin's status on a node that has a version of it loaded.
+pub(crate) fn loaded(node: &NodeRecord, name: &str) -> Option<PluginStatus> {
+    Heartbeat::of(node)
+        .plugin(name)
+        .filter(|plugin| plugin.state != PluginState::Absent)
+        .cloned()
+}
+
+/// The nodes that are running at `now`, according to their heartbeats.
+pub fn live(nodes: &[NodeRecord], now: i64) -> impl Iterator<Item = &NodeRecord> {
+    nodes.iter().filter(move |record| {
+        !is_gone(record, now) && Heartbeat::of(record).status.role != Role::Stopped
+    })
+}
+
+/// Whether a node has missed a heartbeat at `now`.
+fn is_overdue(node: &NodeRecord, now: i64) -> bool {
+    let interval = Heartbeat::of(node).status.heartbeat_ms;
+    let silence = u64::try_from(now.saturating_sub(node.seen.0)).unwrap_or(0);
+    interval != 0 && silence > interval.saturating_add(OVERDUE_MS)
+}
+
+/// Refuses a name that a file in a live node's plugin directory uses.
+pub(crate) async fn check_name_is_free(cluster: &Cluster, name: &str) -> Result<(), Error> {
+    let reader = cluster.reader().await?;
+    let now = reader.database_now().await;
+    let nodes = reader.nodes().await;
+    reader.close().await;
+    for heartbeat in live(&nodes?, now?.0).map(Heartbeat::of) {
+        let node = &heartbeat.status.node;
+        let problems = heartbeat.status.problems.iter();
+        let failed = problems.filter(|problem| problem.plugin.as_deref() == Some(name));
+        let file = heartbeat
+            .plugin(name)
+            .map(|plugin| &plugin.origin)
+            .into_iter()
+            .chain(failed.map(|problem| &problem.origin))
+            .find(|origin| origin.ends_with(".wasm"));
+        if let Some(file) = file {
+            return Err(Error::Invalid(format!(
+                "the name `{name}` is taken by {file} in the plugin directory of node {node}. \
+                 Remove that file, or change the name in the module's manifest; nothing was written"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Whether a live node has failed to load a plugin's latest revision. It may not try again soon.
+pub(crate) async fn awaits_module(log: &Log, name: &str) -> bool {
+    let nodes = crate::change::local::live_nodes(log)
+        .await
+        .unwrap_or_default();
+    nodes.iter().map(Heartbeat::of).any(|heartbeat| {
+        let wanted = heartbeat
+            .plugin(name)
+            .and_then(|plugin| plugin.wanted.as_ref());
+        wanted.is_some_and(|it| {
+            matches!(
+                it.state,
+                WantedState::Refused { .. } | WantedState::Retrying { .. }
+            )
+        })
+    })
+}
+
+/// What must be true on a node for a change to be in effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Goal {
+    /// It has loaded the latest revision.
+    Loads,
+    /// Whatever becomes of the candidate, no version before this revision ticks.
+    ReplacesLive(u64),
+    /// No earlier revision ticks with its old rights. The plugin need not run.
+    Restricts,
+    /// Some version runs, even if a candidate waits for a grant.
+    Starts,
+    /// The live version runs, whatever becomes of its candidate.
+    StartsLive,
+    /// The deployment is gone since this time.
+    Removes(i64),
+}
+
+impl Goal {
+    fn of(report: &Report) -> Self {
+        let record = &report.record;
+        match report.live_revision {
+            _ if record.removed => Self::Removes(record.at_ms),
+            Some(live) => Self::ReplacesLive(live),
+            None if matches!(record.action, Action::Revoke | Action::Disable) => Self::Restricts,
+            None if record.action == Action::Enable => match Subject::of(report) {
+                Subject::Live(_) => Self::StartsLive,
+                Subject::Latest => Self::Starts,
+            },
+            None => match Subject::of(report) {
+                Subject::Live(live) if record.action == Action::Set => Self::ReplacesLive(live),
+                _ => Self::Loads,
+            },
+        }
+    }
+}
+
+/// The version whose ticks give the verdict on a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Subject {
+    /// The latest revision, even if that is a candidate.
+    Latest,
+    /// This revision, which is live beside a candidate that the change is not about.
+    Live(u64),
+}
+
+impl Subject {
+    fn of(report: &Report) -> Self {
+        let refused_by = report.refused_by.as_ref().map(|refusal| refusal.version);
+        let is_about_candidate = match report.record.action {
+            Action::Enable | Action::Disable | Action::Revoke => false,
+            Action::Set | Action::Grant => {
+                report.outcome == Outcome::Written || refused_by == Some(VersionRole::Live)
+            }
+            _ => true,
+        };
+        let unchanged_live = report.live_beside_candidate.filter(|_| !is_about_candidate);
+        report
+            .live_revision
+            .or(unchanged_live)
+            .map_or(Self::Latest, Self::Live)
+    }
+}
+
+/// The progress of revision `number` on a node that last reported at `seen`.
+fn progress(plugin: Option<&PluginStatus>, seen: i64, number: u64, goal: Goal) -> Progress {
+    let done = |text: &str| Progress::Done(text.to_owned());
+    let Some((plugin, wanted)) = plugin.and_then(|plugin| Some((plugin, plugin.wanted.as_ref()?)))
+    else {
+        return match (goal, plugin) {
+            (Goal::Removes(_), Some(plugin)) if plugin.revision.is_some() => {
+                Progress::Waiting("still has the plugin".to_owned())
+            }
+            // An earlier heartbeat may precede the deploy too.
+            (Goal::Removes(at), _) if seen >= at => done("gone"),
+            _ => Progress::Waiting("has not reported the revision yet".to_owned()),
+        };
+    };
+    let latest = wanted.number;
+    let pending = || Progress::Waiting(wanted.state.as_str().to_owned());
+    let is_stopped = matches!(plugin.state, PluginState::Absent | PluginState::Disabled);
+    let runs_before = |number| !is_stopped && plugin.revision < Some(number);
+    if latest < number {
+        return Progress::Waiting(format!("at revision {latest}"));
+    }
+    if let Goal::ReplacesLive(live) = goal {
+        if runs_before(live) {
+            return Progress::Waiting("still runs the live version's earlier settings".to_owned());
+        }
+        return done("has applied it to the live version");
+    }
+    if latest > number {
+        let is_switching = matches!(
+            wanted.state,
+            WantedState::Fetching | WantedState::Compiling | WantedState::Swapping
+        );
+        if is_switching && runs_before(number) {
+            return pending();
+        }
+        return Progress::Done(format!("already at revision {latest}"));
+    }
+    match &wanted.state {
+        WantedState::Running if plugin.state == PluginState::Disabled => done("disabled"),
+        WantedState::Running => done("runs it"),
+        WantedState::Canary { .. } => done("runs it as a canary"),
+        state if goal == Goal::Restricts && cannot_load(state) => {
+            done("runs nothing that the change forbids")
+        }
+        WantedState::NeedsApproval { .. } if goal == Goal::Starts && !is_stopped => {
+            done("runs the live version")
+        }
+        state if goal == Goal::StartsLive && cannot_load(state) && !is_stopped => {
+            done("runs the live version")
+        }
+        WantedState::NeedsApproval { command, .. } => {
+            Progress::Refused(format!("needs approval: {command}"))
+        }
+        WantedState::Refused { reason } => Progress::Refused(reason.clone()),
+        WantedState::Retrying { reason, .. } => Progress::Waiting(reason.clone()),
+        _ => pending(),
+    }
+}
+
+fn cannot_load(state: &WantedState) -> bool {
+    matches!(
+        state,
+        WantedState::NeedsApproval { .. }
+            | WantedState::Refused { .. }
+            | WantedState::Retrying { .. }
+    )
+}
+
+/// What later revisions have made of a change.
+#[derive(Clone, Debug)]
+struct Course {
+    verdict: Verdict,
+    /// The revision that carries it: its own, or its promotion.
+    carrier: u64,
+    /// Whether it deployed a module that no version has any longer, so that no node will load it.
+    is_obsolete: bool,
+    /// How to roll it back, if the leader will not.
+    manual_rollback: Option<String>,
+    /// How to try the job again, if the command has changed nothing and so started no tick.
+    remedy: Option<String>,
+}
+
+impl Course {
+    /// The revision whose ticks give the verdict.
+    fn subject(&self, report: &Report) -> u64 {
+        match Subject::of(report) {
+            Subject::Live(live) => live,
+            Subject::Latest => self.carrier,
+        }
+    }
+}
+
+/// Follows a change, which ended in revision `written`, through the later revisions.
+fn follow(state: &State, report: &Report, written: u64) -> Course {
+    let name = &report.plugin;
+    let first = match Subject::of(report) {
+        Subject::Live(live) => live,
+        Subject::Latest => written,
+    };
+    let mut course = Course {
+        verdict: Verdict::Undecided,
+        carrier: written,
+        is_obsolete: false,
+        manual_rollback: None,
+        remedy: (report.outcome != Outcome::Written)
+            .then(|| crate::change::repeats::remedy(state, name)),
+    };
+    let mut superseded = false;
+    let start = control::first_number(state, name).max(written + 1);
+    let later = (start..).map_while(|number| control::revision(state, name, number));
+    for Revision { number, record } in later.flatten() {
+        match record.action {
+            Action::Promote if number == course.carrier + 1 => course.carrier = number,
+            Action::Rollback if record.of < Some(first) && undoes(&record, &report.record) => {
+                let separator = if record.why.is_empty() { "" } else { ": " };
+                let Record { who, why, .. } = record;
+                let reason = format!("revision {first} was rolled back by {who}{separator}{why}");
+                course.verdict = Verdict::RolledBack(reason);
+                return course;
+            }
+            _ => superseded = true,
+        }
+    }
+    let ticks = report.record.enabled && !report.record.removed && !report.stops_plugin;
+    // A built-in module without a revision has no probation.
+    let is_healthy = |number| number == 0 || control::is_healthy(state, name, number);
+    if !ticks || is_healthy(first) || is_healthy(course.carrier) {
+        course.verdict = Verdict::Accepted;
+    } else if superseded {
+        course.verdict = Verdict::Superseded;
+        let Versions {
+            live, candidate, ..
+        } = Versions::of(state, name, None);
+        let digest = report.record.module.digest();
+        let mut versions = live.iter().chain(&candidate);
+        course.is_obsolete = matches!(report.record.action, Action::Deploy | Action::Import)
+            && versions.all(|version| version.record.module.digest() != digest);
+    } else {
+        course.manual_rollback = withheld_rollback(state, name);
+    }
+    course
+}
+
+/// Whether a rollback to an earlier revision undoes a change. Some changes outlast it.
+fn undoes(rollback: &Record, change: &Record) -> bool {
+    match change.action {
+        Action::Revoke => false,
+        Action::Disable | Action::Enable => rollback.enabled != change.enabled,
+        _ => true,
+    }
+}
+
+/// The error of the changed version in a node's plugin status.
+fn failure<'a>(node: &Heartbeat, plugin: &'a PluginStatus, subject: Subject) -> Option<&'a str> {
+    let error = plugin.error.as_deref()?;
+    let is_canary_error = node.canary_error(plugin) == Some(error);
+    let concerns_change = match (&plugin.wanted.as_ref()?.state, subject) {
+        (_, Subject::Live(_)) => !is_canary_error,
+        (WantedState::Running, _) => true,
+        (WantedState::Canary { .. }, _) => is_canary_error,
+        _ => false,
+    };
+    concerns_change.then_some(error)
+}
+
+/// The text of a `failing` verdict, with what the operator can do.
+fn explain_failure(report: &Report, course: &Course, node: &str, error: &str) -> String {
+    let number = course.subject(report);
+    let mut text = format!("revision {number} fails on {node}: {error}");
+    // The node adds this advice itself once the failures reach its limit.
+    if let Some(advice) = &course.manual_rollback
+        && !error.contains(advice)
+    {
+        text = format!("{text}; {advice}");
+    }
+    match &course.remedy {
+        Some(remedy) => {
+            format!("{text}. This command changed nothing and started no tick; {remedy}")
+        }
+        None => text,
+    }
+}
+
+/// Why a node runs no version, if that is because it cannot load the live one.
+fn why_stopped<'a>(node: &'a Heartbeat, name: &str) -> Option<&'a str> {
+    let problems = node.status.problems.iter();
+    problems
+        .filter(|problem| problem.plugin.as_deref() == Some(name))
+        .map(|problem| problem.text.as_str())
+        .find(|text| text.ends_with(NO_STAND_IN))
+}
+
+/// Adds why a node runs no job. With the wrong store, that is also why it lacks a module.
+fn with_refusal(progress: Progress, node: &Heartbeat) -> Progress {
+    let Some(refusal) = &node.refusal else {
+        return progress;
+    };
+    match progress {
+        Progress::Done(_) => Progress::Done(format!("has it, but runs no job: {refusal}")),
+        Progress::Waiting(text) => Progress::Waiting(format!("{text}; {refusal}")),
+        Progress::Refused(text) => Progress::Refused(format!("{text}; {refusal}")),
+    }
+}
+
+/// Whether a node will tick the subject of a change before `deadline`, in Unix milliseconds.
+fn ticks_before(plugin: &PluginStatus, report: &Report, deadline: i64) -> bool {
+    let wanted = plugin.wanted.as_ref().map(|wanted| &wanted.state);
+    let becomes_due = plugin.schedule.starts_with("every") && !report.rests;
+    let starts_at_once = match (wanted, Subject::of(report)) {
+        (_, Subject::Live(_)) if plugin.state == PluginState::Absent => return false,
+        (_, Subject::Live(_)) => becomes_due && !report.live_changes.is_empty(),
+        (Some(WantedState::Canary { done, .. }), _) => *done == 0,
+        (Some(state), _) if cannot_load(state) => return false,
+        _ => becomes_due,
+    };
+    match plugin.state {
+        PluginState::Running
+        | PluginState::Backoff
+        | PluginState::Quarantined
+        | PluginState::Absent => true,
+        PluginState::Waiting => starts_at_once || plugin.next.is_some_and(|next| next <= deadline),
+        _ => false,
+    }
+}
+
+/// The state of a rollout, and whether waiting until `deadline` could change it.
+fn assess(
+    course: &Course,
+    report: &Report,
+    records: &[NodeRecord],
+    facts: &KnownFacts,
+    deadline: i64,
+) -> (Rollout, bool) {
+    let (mut verdict, number, goal) = (course.verdict.clone(), course.carrier, Goal::of(report));
+    let mut nodes = Vec::new();
+    let mut pending = false;
+    let needs_live_version = report.record.enabled && report.record.action != Action::Revoke;
+    // No heartbeat has failed items, or the error of a former leader.
+    let stored_failure = facts.failure(&report.plugin).filter(|(attempt, _)| {
+        attempt.revision == Some(course.subject(report)) && !report.only_withdraws()
+    });
+    for record in records {
+        let heartbeat = Heartbeat::of(record);
+        let node = &heartbeat.status.node;
+        let plugin = heartbeat.plugin(&report.plugin);
+        let progress = match &verdict {
+            Verdict::RolledBack(reason) => Progress::Refused(reason.clone()),
+            _ if course.is_obsolete => Progress::Done("need not load it".to_owned()),
+            _ => match (
+                progress(plugin, record.seen.0, number, goal),
+                why_stopped(&heartbeat, &report.plugin),
+            ) {
+                (Progress::Done(_), Some(reason)) if needs_live_version => {
+                    Progress::Waiting(reason.to_owned())
+                }
+                (progress, _) => progress,
+            },
+        };
+        let progress = with_refusal(progress, &heartbeat);
+        match (&progress, &verdict, plugin) {
+            (Progress::Waiting(_), ..) => pending = true,
+            (Progress::Done(_), Verdict::Undecided, Some(plugin)) if !report.only_withdraws() => {
+                if let Some(error) = failure(&heartbeat, plugin, Subject::of(report)) {
+                    verdict = Verdict::Failing(explain_failure(report, course, node, error));
+                    // A new revision may yet be rolled back. An old failure lasts until the next tick.
+                    pending |= report.outcome == Outcome::Written
+                        || plugin.next.is_none_or(|next| next <= deadline);
+                } else if stored_failure.is_some() {
+                    pending |= plugin.next.is_some_and(|next| next <= deadline);
+                } else {
+                    pending |= ticks_before(plugin, report, deadline);
+                }
+            }
+            _ => {}
+        }
+        let node = node.clone();
+        nodes.push(NodeProgress { node, progress });
+    }
+    if let Some((attempt, error)) = stored_failure.filter(|_| verdict == Verdict::Undecided) {
+        verdict = Verdict::Failing(explain_failure(report, course, &attempt.node, error));
+    }
+    (
+        Rollout {
+            nodes,
+            verdict,
+            not_exercised: Vec::new(),
+        },
+        pending,
+    )
+}
+
+/// Waits up to `timeout` for every live node to apply or refuse a change, and for its first
+/// successful tick or its rollback. Does not wait for a tick that is not due in that time.
+///
+/// # Errors
+/// The database cannot be read. The change stays in effect.
+pub async fn wait(cluster: &Cluster, report: &Report, timeout: Duration) -> Result<Rollout, Error> {
+    let Some(number @ 1..) = report.revision else {
+        let nodes = Vec::new();
+        let verdict = Verdict::Undecided;
+        return Ok(Rollout {
+            nodes,
+            verdict,
+            not_exercised: Vec::new(),
+        });
+    };
+    let started = cluster.clock.boot();
+    let log = cluster.open_log().await?;
+    let rollout = wait_since(cluster, &log, (report, number), started, timeout).await;
+    log.close().await;
+    rollout
+}
+
+/// [`wait`] for the revision `number` of a change, until `timeout` after `started`.
+pub(crate) async fn wait_since(
+    cluster: &Cluster,
+    log: &Log,
+    (report, number): (&Report, u64),
+    started: BootInstant,
+    timeout: Duration,
+) -> Result<Rollout, Error> {
+    let left = timeout.saturating_sub(cluster.clock.boot().since(started));
+    let millis = i64::try_from(left.as_millis()).unwrap_or(i64::MAX);
+    let deadline = log.database_now().await?.0.saturating_add(millis);
+    let mut reported = HashSet::new();
+    let mut health = HealthTable::new(log.clone());
+    loop {
+        let now = log.database_now().await?.0;
+        // Heartbeats are read first, so the view has every revision that they mention.
+        let nodes: Vec<_> = live(&log.records().nodes().await?, now).cloned().collect();
+        let view = crate::standalone::lost_commits::view_with_change(log, report, number).await?;
+        let course = follow(&view.state, report, number);
+        let carrier = course.carrier;
+        let rows = match course.verdict {
+            // Without access to the table, the heartbeats decide.
+            Verdict::Undecided => health.read(HealthRows::Of(&report.plugin)).await.ok(),
+            _ => None,
+        };
+        let facts = KnownFacts::stored(rows);
+        let (mut rollout, pending) = assess(&course, report, &nodes, &facts, deadline);
+        let waited = cluster.clock.boot().since(started);
+        if !pending || waited >= timeout {
+            let state = &log.view().state;
+            rollout.not_exercised = not_exercised_by_canary(state, &report.plugin, carrier);
+            if !rollout.not_exercised.is_empty()
+                && let Some(Ok(promotion)) = control::revision(state, &report.plugin, carrier)
+            {
+                tracing::warn!("promoted after {}", promotion.record.why);
+            }
+            return Ok(rollout);
+        }
+        for (record, NodeProgress { node, progress }) in nodes.iter().zip(rollout.nodes) {
+            if matches!(progress, Progress::Waiting(_))
+                && is_overdue(record, now)
+                && reported.insert(node.clone())
+            {
+                tracing::warn!(
+                    "node {node} has missed a heartbeat; waiting until it reports or has missed three"
+                );
+            }
+        }
+        cluster
+            .clock
+            .sleep((waited / 20).clamp(MIN_POLL, MAX_POLL))
+            .await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn status(mut wanted: Value) -> PluginStatus {
+        wanted["digest"] = "".into();
+        wanted["version"] = "".into();
+        PluginStatus {
+            revision: Some(2),
+            wanted: serde_json::from_value(wanted).ok(),
+            ..PluginStatus::default()
+        }
+    }
+
+    #[test]
+    fn a_revision_is_done_only_once_the_node_reports_it() {
+        let of = |wanted: Value| progress(Some(&status(wanted)), 0, 3, Goal::Loads);
+        assert!(matches!(of(Value::Null), Progress::Waiting(_)));
+        assert!(matches!(
+            of(json!({"number": 2, "state": "running"})),
+            Progress::Waiting(_)
+        ));
+        assert!(matches!(
+            of(json!({"number": 3, "state": "fetching"})),
+            Progress::Waiting(_)
+        ));
+        assert!(matches!(
+            of(json!({"number": 3, "state": "later-word"})),
+            Progress::Waiting(_)
+        ));
+        assert!(matches!(
+            of(json!({"number": 3, "state": "running"})),
+            Progress::Done(_)
+        ));
+        assert!(matches!(
+            of(json!({"number": 4, "state": "refused", "reason": ""})),
+            Progress::Done(_)
+        ));
+        let lacking = json!({"number": 3, "state": "needs-approval", "missing": [], "command": "aedile plugin grant"});
+        assert_eq!(
+            of(lacking),
+            Progress::Refused("needs approval: aedile plugin grant".to_owned())
+        );
+        let refused = json!({"number": 3, "state": "refused", "reason": "a flipped byte"});
+        assert_eq!(of(refused), Progress::Refused("a flipped byte".to_owned()));
+        assert!(matches!(
+            progress(None, 0, 3, Goal::Loads),
+            Progress::Waiting(_)
+        ));
+    }
+
+    #[test]
+    fn a_removal_is_done_once_the_node_drops_the_plugin() {
+        assert!(matches!(
+            progress(Some(&status(Value::Null)), 9, 3, Goal::Removes(5)),
+            Progress::Waiting(_)
+        ));
+        assert!(matches!(
+            progress(None, 9, 3, Goal::Removes(5)),
+            Progress::Done(_)
+        ));
+        assert!(matches!(
+            progress(None, 4, 3, Goal::Removes(5)),
+            Progress::Waiting(_)
+        ));
+    }
+}

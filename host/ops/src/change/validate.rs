@@ -1,0 +1,91 @@
+//! Checks a plugin's settings against its module.
+
+use std::sync::Arc;
+
+use aedile_clock::Workers;
+use aedile_engine::{Engine, Inspection, Plugin, TickEnd};
+use aedile_runtime::PluginSettings;
+use aedile_runtime::control::Record;
+use aedile_runtime::internal::check_declared_lease;
+
+use crate::change::schema;
+use crate::{Cluster, Error, format};
+
+/// Checks a record against the module's initial memory and configuration schema.
+pub(crate) async fn check_manifest(
+    plugin: &str,
+    module: &Inspection,
+    record: &Record,
+    workers: Workers,
+) -> Result<PluginSettings, Error> {
+    let name = format!("`{plugin}`");
+    let settings = record.settings().map_err(Error::refused(&name))?;
+    let needed = module.minimum_memory;
+    let limit = settings.limits.memory as u64;
+    if needed > limit {
+        return Err(Error::refused(&name)(format!(
+            "the module needs {} of initial memory, but its limit is {}; raise the limit with \
+             --limit memory={}MiB, or build the module with a smaller stack",
+            format::bytes(needed),
+            format::bytes(limit),
+            needed.div_ceil(1 << 20)
+        )));
+    }
+    if let Some(schema) = module.manifest.config_schema.clone() {
+        let config = record.config.clone();
+        workers
+            .run(move || schema::check(&schema, &config))
+            .await
+            .map_err(|error| Error::Backend(error.into()))?
+            .map_err(Error::refused(&name))?;
+    }
+    Ok(settings)
+}
+
+/// Checks new settings against a module, without a tick.
+pub(crate) async fn revalidate(
+    cluster: &Cluster,
+    engine: &Engine,
+    plugin: &str,
+    module: Arc<[u8]>,
+    record: &Record,
+) -> Result<(), Error> {
+    let inspection = engine.inspect(&module)?;
+    let settings = check_manifest(plugin, &inspection, record, cluster.clock.workers()).await?;
+    let grants = inspection.manifest.grants.into_iter().collect();
+    let valid = ask_plugin(&engine.load(module, &grants).await?, &settings).await;
+    valid.map_err(Error::refused(&format!("`{plugin}`")))
+}
+
+/// Why a plugin has not accepted its settings.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NotAccepted {
+    #[error("{0}")]
+    Lease(String),
+    #[error("the plugin rejected its configuration: {0}")]
+    Rejected(String),
+    #[error("configuration validation failed: {0:?}")]
+    Unanswered(TickEnd),
+}
+
+/// Checks the lease, and asks the plugin to validate its configuration.
+pub(crate) async fn validate_config(
+    plugin: &Plugin,
+    settings: &PluginSettings,
+) -> Result<(), String> {
+    ask_plugin(plugin, settings)
+        .await
+        .map_err(|error| error.to_string())
+}
+
+async fn ask_plugin(plugin: &Plugin, settings: &PluginSettings) -> Result<(), NotAccepted> {
+    if settings.lease.is_some() {
+        check_declared_lease(&plugin.manifest().name, plugin.declarations())
+            .map_err(NotAccepted::Lease)?;
+    }
+    let config = settings.config.to_string();
+    match plugin.validate_config(&config, &settings.limits).await {
+        Ok(valid) => valid.map_err(NotAccepted::Rejected),
+        Err(end) => Err(NotAccepted::Unanswered(end)),
+    }
+}

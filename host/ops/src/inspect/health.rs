@@ -1,0 +1,91 @@
+//! The jobs' health, for summaries and lists.
+
+use aedile_log::internal::health_rows;
+use aedile_log::{LogError, NodeRecord, Reader};
+use aedile_runtime::LeaseStatus;
+use aedile_runtime::internal::{HealthState, JobHealth, KnownFacts, cluster_plugins};
+use aedile_state::State;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::inspect::listing::{Listing, Subject};
+
+/// The number of jobs in each state.
+#[derive(Clone, Copy, Debug, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct HealthCounts {
+    failing: usize,
+    late: usize,
+    ok: usize,
+    new: usize,
+    off: usize,
+}
+
+impl HealthCounts {
+    /// Counts these jobs.
+    pub fn of(jobs: &[JobHealth]) -> Self {
+        let [failing, late, ok, new, off] = HealthState::ALL.map(|state| count(jobs, state));
+        Self {
+            failing,
+            late,
+            ok,
+            new,
+            off,
+        }
+    }
+}
+
+fn count(jobs: &[JobHealth], state: HealthState) -> usize {
+    jobs.iter().filter(|job| job.state == state).count()
+}
+
+/// The counts in words, such as `1 failing, 12 ok`.
+pub fn describe_counts(jobs: &[JobHealth]) -> String {
+    let counts = HealthState::ALL
+        .into_iter()
+        .map(|state| (count(jobs, state), state.as_str()));
+    let present = counts.filter(|(count, _)| *count > 0);
+    Vec::from_iter(present.map(|(count, state)| format!("{count} {state}"))).join(", ")
+}
+
+/// Puts the failing jobs first and the late ones next, and leaves out the built-in plugins that a
+/// standalone cluster has no use for.
+pub fn listed_jobs(state: &State, mut jobs: Vec<JobHealth>) -> Vec<JobHealth> {
+    let listing = Listing::of(state).with_jobs(&jobs);
+    jobs.retain(|job| listing.shows(Subject::Plugin(&job.plugin)));
+    jobs.sort_by_key(|job| {
+        (
+            job.state != HealthState::Failing,
+            job.state != HealthState::Late,
+        )
+    });
+    jobs
+}
+
+/// Reads the stored facts. A login without access to their table gets what the heartbeats show.
+pub(crate) async fn stored_facts(reader: &Reader) -> Result<KnownFacts, LogError> {
+    match health_rows(reader).await {
+        Ok(rows) => Ok(KnownFacts::stored(rows)),
+        Err(error) => {
+            // An outage fails this too.
+            reader.database_now().await?;
+            tracing::warn!(%error, "cannot read aedile_health; the jobs' health is estimated");
+            Ok(KnownFacts::stored(None))
+        }
+    }
+}
+
+/// The [listed](listed_jobs) jobs, given the heartbeats and leases at `now`.
+pub(crate) async fn read(
+    reader: &Reader,
+    state: &State,
+    nodes: &[NodeRecord],
+    leases: &[LeaseStatus],
+    now: i64,
+) -> Result<Vec<JobHealth>, LogError> {
+    let plugins = cluster_plugins(None, nodes, leases, now);
+    let jobs = stored_facts(reader)
+        .await?
+        .assess(state, nodes, &plugins, now);
+    Ok(listed_jobs(state, jobs))
+}

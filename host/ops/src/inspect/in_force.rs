@@ -1,0 +1,284 @@
+//! Finds the settings that are in force on a cluster, and where they disagree.
+//!
+//! The leader's configuration decides, except where a revision overrides a built-in plugin's.
+
+use std::collections::BTreeMap;
+
+use aedile_engine::value;
+use aedile_log::{NodeRecord, Reader};
+use aedile_runtime::control::{self, NodeConfig, Record, Revision};
+use aedile_runtime::internal::Heartbeat;
+use aedile_runtime::{Builtin, PluginSettings, Role};
+use aedile_state::State;
+
+use crate::change::rollout;
+use crate::{Error, format};
+
+/// Settings that protect data only if every node that can lead has the same value.
+const SHARED: [&str; 5] = [
+    "min-age",
+    "orphan-grace",
+    "upload-grace",
+    "version-grace",
+    "wal-version-grace",
+];
+
+/// The running nodes of a cluster, with their configurations.
+#[derive(Debug, Default)]
+pub struct Nodes(Vec<(NodeRecord, NodeConfig)>);
+
+/// What a command takes from the cluster instead of its own configuration.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Adopted {
+    /// Values by the name of their flag.
+    pub values: BTreeMap<String, String>,
+    /// The settings of built-in plugins.
+    pub plugins: BTreeMap<String, PluginSettings>,
+    /// Whose settings the command then uses, one sentence each.
+    pub notes: Vec<String>,
+}
+
+impl Nodes {
+    /// Keeps the nodes that are running at `now`.
+    pub fn new(nodes: &[NodeRecord], now: i64) -> Self {
+        let live = rollout::live(nodes, now);
+        Self(
+            live.map(|node| (node.clone(), NodeConfig::reported(node)))
+                .collect(),
+        )
+    }
+
+    /// Reads the heartbeats.
+    ///
+    /// # Errors
+    /// The database fails.
+    pub async fn read(reader: &Reader) -> Result<Self, Error> {
+        let now = reader.database_now().await?.0;
+        Ok(Self::new(&reader.nodes().await?, now))
+    }
+
+    fn contenders(&self) -> impl Iterator<Item = &(NodeRecord, NodeConfig)> {
+        self.0.iter().filter(|(_, config)| config.contends)
+    }
+
+    /// The leader, or else a node that can become it. A crashed leader looks live until its
+    /// heartbeat expires, so the highest epoch wins.
+    pub(crate) fn leader(&self) -> Option<&(NodeRecord, NodeConfig)> {
+        self.contenders().max_by_key(|(node, _)| {
+            let status = Heartbeat::of(node).status;
+            (status.role == Role::Holder, status.epoch)
+        })
+    }
+
+    /// Completes a command's `own` configuration from the leader's. The command keeps the values
+    /// and plugins for which `is_own` holds, because the operator gave them.
+    pub fn adopt(&self, own: &NodeConfig, is_own: impl Fn(&str) -> bool) -> Adopted {
+        let mut adopted = Adopted::default();
+        let Some((NodeRecord { node, .. }, theirs)) = self.leader() else {
+            let note = "no node is running, so this command uses its own configuration";
+            adopted.notes.push(note.to_owned());
+            return adopted;
+        };
+        let mut exceptions = Vec::new();
+        let their_settings = theirs.settings();
+        for (name, value) in &own.settings() {
+            match their_settings.get(name) {
+                Some(other) if other == value => {}
+                Some(Some(other)) if !is_own(name) => {
+                    adopted.values.insert(name.clone(), other.clone());
+                }
+                Some(other) => exceptions.push(format!(
+                    "--{name} ({} here, {} there)",
+                    shown(value),
+                    shown(other)
+                )),
+                None => exceptions.push(format!("--{name} (not reported)")),
+            }
+        }
+        if !own.plugins.is_empty() {
+            for plugin in aedile_builtins::PLUGINS.iter() {
+                let name = plugin.name;
+                let ours = own.plugins.get(name);
+                let other = theirs.plugins.get(name);
+                match other.and_then(|record| record.as_ref()?.settings().ok()) {
+                    _ if ours == other => {}
+                    Some(settings) if !is_own(name) => {
+                        adopted.plugins.insert(name.to_owned(), settings);
+                    }
+                    _ => exceptions.push(format!("[plugins.{name}]")),
+                }
+            }
+        }
+        let mut note = format!("as on node {node}");
+        if !exceptions.is_empty() {
+            let exceptions = exceptions.join(", ");
+            note = format!("{note}, except that this command uses its own {exceptions}");
+        }
+        adopted.notes.push(note);
+        adopted
+    }
+
+    /// Describes the values that the leader runs with, and how `own` differs.
+    pub(crate) fn describe(&self, own: &NodeConfig) -> String {
+        let leader = self.leader();
+        let values = leader.map_or(own, |(_, config)| config).settings();
+        let values: Vec<_> = SHARED
+            .iter()
+            .filter_map(|&name| Some(format!("--{name} {}", shown(values.get(name)?))))
+            .collect();
+        let values = values.join(", ");
+        match leader {
+            Some((node, _)) => format!("in force on node {}: {values}", node.node),
+            None => format!("no node is running; this command's own are {values}"),
+        }
+    }
+
+    /// Warns about each difference between the nodes that changes what a leader does.
+    pub(crate) fn differences(&self) -> Vec<String> {
+        let versions = self.0.iter().map(|(node, _)| (node, node.version.clone()));
+        let mut warnings = Vec::from_iter(groups(versions).map(|groups| {
+            format!(
+                "nodes differ in version: {groups}; finish the upgrade before you use new features"
+            )
+        }));
+        for name in SHARED {
+            let values = self
+                .contenders()
+                .filter_map(|(node, config)| Some((node, shown(config.settings().get(name)?))));
+            warnings.extend(groups(values).map(|groups| {
+                format!("nodes differ in --{name}: {groups}; each leader uses its own value")
+            }));
+        }
+        warnings
+    }
+
+    /// Warns about each node's plugin settings that a revision overrides.
+    pub(crate) fn overrides(&self, state: &State) -> Vec<String> {
+        let of_node = |(node, config): &(NodeRecord, NodeConfig)| {
+            overrides(
+                state,
+                config,
+                &format!("the configuration of node {}", node.node),
+            )
+        };
+        self.0.iter().flat_map(of_node).collect()
+    }
+}
+
+/// Lists the nodes by value, unless they all have the same.
+fn groups<'a>(values: impl Iterator<Item = (&'a NodeRecord, String)>) -> Option<String> {
+    let mut groups: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for (node, value) in values {
+        groups.entry(value).or_default().push(&node.node);
+    }
+    let described: Vec<_> = groups
+        .iter()
+        .map(|(value, nodes)| format!("{value} on {}", nodes.join(" and ")))
+        .collect();
+    (described.len() > 1).then(|| described.join(", "))
+}
+
+fn shown(value: &Option<String>) -> String {
+    let text = value.as_deref().unwrap_or("unset");
+    match value::duration(text) {
+        Ok(duration) if text.ends_with("ms") => format::duration_argument(duration),
+        _ => text.to_owned(),
+    }
+}
+
+/// The revision of a plugin's live version.
+fn revision(state: &State, name: &str) -> Option<Revision> {
+    aedile_runtime::internal::Versions::of(state, name, None).live
+}
+
+/// Warns about each setting in `config` that a revision replaces with another value.
+pub(crate) fn overrides(state: &State, config: &NodeConfig, whose: &str) -> Vec<String> {
+    let warning = |(name, configured): (&String, &Option<Record>)| {
+        let (configured, Revision { number, record }) =
+            (configured.as_ref()?, revision(state, name)?);
+        let mut unset = control::builtin_record(PluginSettings::default(), Vec::new());
+        unset.enabled = aedile_builtins::find(name).is_none_or(|it| it.enabled_by_default());
+        let mut keys = differing(configured, &record);
+        keys.retain(|key| differing(configured, &unset).contains(key));
+        let is_replaced = |limits| control::run_limits(state, name, number) != limits;
+        if config
+            .run_limits
+            .get(name)
+            .copied()
+            .is_some_and(is_replaced)
+            && !keys.contains(&"schedule")
+        {
+            keys.push("schedule");
+        }
+        if control::uses_local_settings(state, name, number) {
+            keys.retain(|&key| key == "enabled");
+        }
+        (!keys.is_empty()).then(|| {
+            format!(
+                "revision {number} of {name} overrides `{}` under [plugins.{name}] in {whose}; see \
+                 `aedile plugin show {name}`, or return to the configuration with `aedile plugin \
+                 remove {name}`",
+                keys.join("`, `")
+            )
+        })
+    };
+    config.plugins.iter().filter_map(warning).collect()
+}
+
+/// The keys of a settings file in which two records differ.
+fn differing(one: &Record, other: &Record) -> Vec<&'static str> {
+    let keys = [
+        ("enabled", one.enabled != other.enabled),
+        ("config", one.config != other.config),
+        ("schedule", one.schedule != other.schedule),
+        ("limits", one.limits != other.limits),
+        ("lease", one.lease != other.lease),
+        ("fenced", one.fenced != other.fenced),
+        ("kv-prefixes", one.kv_prefixes != other.kv_prefixes),
+    ];
+    let differing = keys.into_iter().filter(|&(_, differs)| differs);
+    differing.map(|(key, _)| key).collect()
+}
+
+/// The built-in plugins as a node with these would run them, after the revisions in `state`.
+pub(crate) fn builtins(configured: &[Builtin], standby: &[Builtin], state: &State) -> Vec<Builtin> {
+    let is_loaded = |name: &str| configured.iter().any(|builtin| builtin.name == name);
+    let in_force = |builtin: &Builtin| {
+        let loaded = is_loaded(&builtin.name);
+        let mut builtin = builtin.clone();
+        match revision(state, &builtin.name) {
+            None => return loaded.then_some(builtin),
+            Some(found) if control::uses_local_settings(state, &builtin.name, found.number) => {
+                builtin.settings.enabled = loaded && found.record.enabled;
+            }
+            // A deployed module can give its configuration any meaning.
+            Some(found) if found.record.module.digest().is_some() => return None,
+            Some(found) => builtin.settings = found.record.settings().ok()?,
+        }
+        Some(builtin)
+    };
+    let unloaded = standby.iter().filter(|builtin| !is_loaded(&builtin.name));
+    configured
+        .iter()
+        .chain(unloaded)
+        .filter_map(in_force)
+        .collect()
+}
+
+/// Describes an enabled built-in plugin of [`builtins`], and where its settings come from.
+pub(crate) fn describe_builtin(builtin: &Builtin, state: &State) -> String {
+    let name = &builtin.name;
+    let config = &builtin.settings.config;
+    let source = match revision(state, name).map(|found| found.number) {
+        None => "is enabled and configured by this command's own configuration".to_owned(),
+        Some(number) if control::uses_local_settings(state, name, number) => format!(
+            "is enabled by revision {number}, and configured by this command's own configuration"
+        ),
+        Some(number) => format!("is enabled and configured by revision {number}"),
+    };
+    match config.as_object().filter(|values| !values.is_empty()) {
+        Some(_) => format!("{name} {source}: {config}"),
+        None => format!("{name} {source}"),
+    }
+}

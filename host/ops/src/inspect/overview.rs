@@ -1,0 +1,317 @@
+//! One overview of the cluster's nodes and plugins, for text, JSON and the dashboard.
+
+use aedile_log::{LogError, NodeRecord, Reader, View};
+use aedile_runtime::control::{self, Record, Revision, SHARED_LEASE};
+use aedile_runtime::internal::{
+    ClusterPlugin, Heartbeat, JobHealth, Refusal, Versions, cluster_plugins, configured_run_limits,
+};
+use aedile_runtime::{LeaseStatus, Role, RunLimits, Status, WantedState};
+use aedile_state::State;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::Cluster;
+use crate::change::difference::Difference;
+use crate::change::version_settings::VersionSettings;
+use crate::inspect::health::stored_facts;
+use crate::inspect::listing::Listing;
+use crate::standalone::admission::report::known_refusal;
+
+/// What the database says about the nodes and their plugins.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Overview {
+    /// The database's time in Unix milliseconds.
+    pub now: i64,
+    /// The replicated state.
+    pub view: View,
+    /// The heartbeats.
+    pub nodes: Vec<NodeRecord>,
+    /// Each plugin's status on the holder of its lease.
+    pub plugins: Vec<ClusterPlugin>,
+    /// Each job's health, by name.
+    pub jobs: Vec<JobHealth>,
+    /// Why a standalone database runs no job.
+    pub refusal: Option<Refusal>,
+}
+
+impl Overview {
+    /// Reads it. The cluster's store is asked only briefly, and only about a standalone database.
+    ///
+    /// # Errors
+    /// The database fails or its log is unreadable.
+    pub async fn read(reader: &Reader, cluster: &Cluster) -> Result<Self, LogError> {
+        let (nodes, leases, now) = heartbeats(reader).await?;
+        let facts = stored_facts(reader).await?;
+        // Read last, so that it has every revision that a heartbeat mentions.
+        let view = reader.view().await?;
+        let plugins = cluster_plugins(None, &nodes, &leases, now);
+        let jobs = facts.assess(&view.state, &nodes, &plugins, now);
+        let refusal =
+            known_refusal(reader, &view.state, (&nodes, &leases, now), Some(cluster)).await;
+        Ok(Self {
+            now,
+            view,
+            nodes,
+            plugins,
+            jobs,
+            refusal,
+        })
+    }
+
+    /// A plugin's status, if a running node has it.
+    pub fn plugin(&self, name: &str) -> Option<&ClusterPlugin> {
+        self.plugins
+            .iter()
+            .find(|plugin| plugin.status.name == name)
+    }
+
+    /// A job's health, unless it has been removed.
+    pub fn health(&self, name: &str) -> Option<&JobHealth> {
+        self.jobs.iter().find(|job| job.plugin == name)
+    }
+
+    /// The run limits of a running plugin. Nodes do not report those of a plugin file.
+    pub fn run_limits(&self, plugin: &ClusterPlugin) -> RunLimits {
+        let (state, name) = (&self.view.state, &plugin.status.name);
+        match plugin.status.revision {
+            Some(number) if !control::uses_local_settings(state, name, number) => {
+                control::run_limits(state, name, number)
+            }
+            _ => {
+                let node = self.nodes.iter().find(|node| node.node == plugin.node);
+                node.map(|node| configured_run_limits(&Heartbeat::of(node), name))
+                    .unwrap_or_default()
+            }
+        }
+    }
+
+    /// What a summary for people shows.
+    pub fn listing(&self) -> Listing {
+        Listing::of(&self.view.state)
+            .with_nodes(&self.nodes)
+            .with_jobs(&self.jobs)
+    }
+
+    /// A plugin's versions. `builtin` has the local settings of a built-in plugin.
+    pub fn versions(&self, name: &str, builtin: Option<(&Record, RunLimits)>) -> PluginVersions {
+        PluginVersions::of(&self.view.state, name, builtin, self.plugin(name))
+    }
+}
+
+/// The heartbeats, the leases and the database's time. The leases are read later, so that they
+/// reveal an outdated role.
+pub(crate) async fn heartbeats(
+    reader: &Reader,
+) -> Result<(Vec<NodeRecord>, Vec<LeaseStatus>, i64), LogError> {
+    let nodes = reader.nodes().await?;
+    let now = reader.database_now().await?.0;
+    let rows = reader.lease_rows().await?.into_iter();
+    Ok((
+        nodes,
+        rows.map(|row| LeaseStatus::new(row, now)).collect(),
+        now,
+    ))
+}
+
+/// A node's role, as far as the leases and the age of its heartbeat confirm it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum NodeRole {
+    /// It has not read the lease yet.
+    Starting,
+    /// It does not contend for the lease.
+    Ineligible,
+    /// It contends for the lease.
+    Follower,
+    /// It holds the lease.
+    Holder,
+    /// It held the lease when it last reported, and has lost it since.
+    FormerHolder,
+    /// It cannot reach the database.
+    Unreachable,
+    /// Its database refuses writes.
+    WrongRole,
+    /// It has stopped.
+    Stopped,
+    /// It has stopped reporting.
+    Gone,
+    /// Another version wrote its status in an unknown format.
+    Unknown,
+}
+
+impl NodeRole {
+    /// The role of a node that last reported `status`. Takes out of that status the leases that
+    /// the node no longer holds, because a crashed node cannot.
+    pub(crate) fn settle(status: Option<&mut Status>, gone: bool, leases: &[LeaseStatus]) -> Self {
+        let Some(status) = status else {
+            return if gone { Self::Gone } else { Self::Unknown };
+        };
+        let has_lost = |role: Role, lease: &str, holder: &String| {
+            let confirms =
+                |row: &LeaseStatus| row.name == lease && row.holder.as_ref() == Some(holder);
+            role == Role::Holder && !leases.iter().any(confirms)
+        };
+        for named in &mut status.named_leases {
+            if has_lost(named.role, &named.name, &named.holder) {
+                (named.role, named.authority_ms) = (Role::Follower, None);
+            }
+        }
+        let is_former = has_lost(status.role, SHARED_LEASE, &status.holder);
+        if is_former {
+            (status.role, status.authority_ms) = (Role::Follower, None);
+        }
+        match status.role {
+            Role::Stopped => Self::Stopped,
+            _ if gone => Self::Gone,
+            _ if is_former => Self::FormerHolder,
+            Role::Starting => Self::Starting,
+            Role::Ineligible => Self::Ineligible,
+            Role::Follower => Self::Follower,
+            Role::Holder => Self::Holder,
+            Role::Unreachable => Self::Unreachable,
+            Role::WrongRole => Self::WrongRole,
+        }
+    }
+}
+
+/// A plugin's live version, and the candidate that is to replace it.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct PluginVersions {
+    /// The version that ticks; `None` for a removed plugin or a plugin file.
+    pub live: Option<Version>,
+    /// The candidate, if there is one.
+    pub candidate: Option<Candidate>,
+}
+
+/// A module with its settings.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct Version {
+    /// Its revision; 0 for a built-in plugin that follows each node's configuration.
+    pub revision: u64,
+    /// Its settings, without what has been revoked since.
+    pub record: Record,
+    /// The `attempts` and `deadline` of its schedule.
+    pub run_limits: RunLimits,
+}
+
+/// A version that is not live yet.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct Candidate {
+    /// Its revision.
+    pub revision: u64,
+    /// Its settings.
+    pub record: Record,
+    /// The `attempts` and `deadline` of its schedule.
+    pub run_limits: RunLimits,
+    /// Its progress; null if it is no canary, but waits for a grant.
+    #[schema(required, inline)]
+    pub canary: Option<CanaryProgress>,
+    /// Why it does not advance, if the leader says.
+    #[schema(required)]
+    pub obstacle: Option<String>,
+    /// What it would change for the live version.
+    #[schema(inline)]
+    pub differences: Vec<Difference>,
+}
+
+/// The dry runs of a canary under the current leader.
+#[derive(Clone, Debug, Default, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct CanaryProgress {
+    /// Those that are done.
+    pub done: u32,
+    /// Those that it needs.
+    pub of: u32,
+    /// Those whose result differed from the live version's.
+    pub differing: u32,
+    /// How the last of those differed.
+    #[schema(required)]
+    pub last: Option<String>,
+}
+
+impl PluginVersions {
+    /// `builtin` has the local settings of a built-in plugin, and `reported` its leader's status.
+    pub fn of(
+        state: &State,
+        name: &str,
+        builtin: Option<(&Record, RunLimits)>,
+        reported: Option<&ClusterPlugin>,
+    ) -> Self {
+        let (builtin, configured) = builtin.unzip();
+        let Versions {
+            live, candidate, ..
+        } = Versions::of(state, name, builtin);
+        let settings =
+            |revision: &Revision| VersionSettings::of(state, name, revision.clone(), configured);
+        let live_settings = live.as_ref().map(settings);
+        Self {
+            candidate: candidate.map(|candidate| {
+                Candidate::new(
+                    candidate.number,
+                    settings(&candidate),
+                    live_settings.as_ref(),
+                    reported,
+                )
+            }),
+            live: live.zip(live_settings).map(|(live, settings)| Version {
+                revision: live.number,
+                record: settings.record,
+                run_limits: settings.run_limits,
+            }),
+        }
+    }
+}
+
+impl Candidate {
+    fn new(
+        number: u64,
+        settings: VersionSettings,
+        live: Option<&VersionSettings>,
+        reported: Option<&ClusterPlugin>,
+    ) -> Self {
+        let VersionSettings { record, run_limits } = settings;
+        let promoted = VersionSettings {
+            record: record.promoted(),
+            run_limits,
+        };
+        let mut progress = CanaryProgress {
+            of: record.canary,
+            ..CanaryProgress::default()
+        };
+        let wanted = reported.and_then(|plugin| plugin.status.wanted.as_ref());
+        let obstacle = match wanted
+            .filter(|it| it.number == number)
+            .map(|it| it.state.clone())
+        {
+            Some(WantedState::Canary {
+                done,
+                differing,
+                last,
+                ..
+            }) => {
+                (progress.done, progress.differing, progress.last) = (done, differing, last);
+                reported.and_then(|plugin| plugin.canary_error.clone())
+            }
+            Some(WantedState::NeedsApproval { command, .. }) => {
+                Some(format!("it needs approval: {command}"))
+            }
+            Some(WantedState::Refused { reason } | WantedState::Retrying { reason, .. }) => {
+                Some(reason)
+            }
+            _ => None,
+        };
+        Self {
+            revision: number,
+            canary: (record.canary > 0).then_some(progress),
+            obstacle,
+            differences: promoted.differences_from(live),
+            run_limits,
+            record,
+        }
+    }
+}

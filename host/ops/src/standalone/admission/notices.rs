@@ -1,0 +1,120 @@
+//! Tells an operator that a change to a standalone database has no effect yet, or no backup.
+
+use aedile_log::Log;
+use aedile_runtime::internal::{
+    BACKUP_GRANT, ClusterPlugin, Refusal, RefusalKind, cluster_plugins, is_pending,
+};
+use aedile_runtime::{PluginState, control};
+use aedile_state::State;
+use aedile_state::internal::Mode;
+
+use super::report::known_refusal;
+use crate::inspect::overview::heartbeats;
+use crate::recovery::BACKUP_PLUGIN;
+use crate::{Cluster, Outcome};
+
+const NEEDS_BACKUP: &str = "no node is taking backups, so a restore would lack this change; after \
+    your last change, run `aedile backup now`";
+const FORKS: &str = "A restore undoes this change, and may now ask for --chain";
+
+/// What a command has done to the database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// It has written something that a backup would hold.
+    Changed,
+    /// It has not.
+    Unchanged,
+}
+
+impl Effect {
+    /// The effect of a change to a plugin or a key.
+    pub fn of(outcome: Outcome) -> Self {
+        match outcome {
+            Outcome::Written => Self::Changed,
+            _ => Self::Unchanged,
+        }
+    }
+
+    /// The effect of requesting a run. A requested backup needs no other.
+    pub fn of_request(plugin: &str) -> Self {
+        match plugin {
+            BACKUP_PLUGIN => Self::Unchanged,
+            _ => Self::Changed,
+        }
+    }
+
+    /// The effect of a command that found the log at row `index`.
+    pub(crate) fn since(index: u64, log: &Log) -> Self {
+        match log.view().index > index {
+            true => Self::Changed,
+            false => Self::Unchanged,
+        }
+    }
+}
+
+/// What to add to a command's result. `plugins` are those of the running nodes, if they are known.
+pub fn change_notice(
+    effect: Effect,
+    state: &State,
+    refusal: Option<&Refusal>,
+    plugins: Option<&[ClusterPlugin]>,
+) -> Option<String> {
+    if !Mode::of(state).pairs_with_store() || is_pending(state) {
+        return None;
+    }
+    match (refusal, effect) {
+        (Some(refusal), Effect::Changed) if refusal.kind == RefusalKind::Outdated => {
+            Some(format!("{refusal}. {FORKS}"))
+        }
+        (Some(refusal), _) => Some(refusal.to_string()),
+        (None, Effect::Changed) => {
+            let is_covered = plugins?.iter().any(|it| takes_backups(state, it));
+            (!is_covered).then(|| NEEDS_BACKUP.to_owned())
+        }
+        (None, Effect::Unchanged) => None,
+    }
+}
+
+/// Whether a plugin takes backups without a request. Its status may predate the command's revision.
+fn takes_backups(state: &State, plugin: &ClusterPlugin) -> bool {
+    let status = &plugin.status;
+    let is_halted = matches!(
+        status.state,
+        PluginState::Stopped | PluginState::Quarantined
+    );
+    let is_scheduled = match control::latest(state, &status.name) {
+        Some(Ok(latest)) if !latest.record.removed => {
+            let record = latest.record;
+            let may_write = record.grants.iter().any(|grant| grant == BACKUP_GRANT);
+            may_write && record.enabled && !record.schedule.on_demand
+        }
+        _ => status.name == BACKUP_PLUGIN && plugin.waits_for.is_none(),
+    };
+    plugin.leads && is_scheduled && !is_halted
+}
+
+/// The [`change_notice`] for a command that has used `log`. It has done its work, so nothing fails.
+pub(crate) async fn notice(cluster: &Cluster, log: &Log, effect: Effect) -> Option<String> {
+    let view = log.view();
+    let state = &view.state;
+    if !Mode::of(state).pairs_with_store() {
+        return None;
+    }
+    let reader = cluster.following_reader().await.ok()?;
+    // Changes need no privilege on the heartbeats.
+    let reported = heartbeats(&reader).await.ok();
+    let plugins = reported
+        .as_ref()
+        .map(|(nodes, leases, now)| cluster_plugins(None, nodes, leases, *now));
+    let (nodes, leases, now) = reported.unwrap_or_default();
+    let refusal = known_refusal(&reader, state, (&nodes, &leases, now), Some(cluster)).await;
+    reader.close().await;
+    change_notice(effect, state, refusal.as_ref(), plugins.as_deref())
+}
+
+/// Logs the [`change_notice`] for a command whose result has no notes.
+pub async fn log_notice(cluster: &Cluster, log: &Log, effect: Effect) {
+    if let Some(notice) = Box::pin(notice(cluster, log, effect)).await {
+        tracing::warn!("{notice}");
+    }
+}

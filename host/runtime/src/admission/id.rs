@@ -1,0 +1,219 @@
+//! The id by which a standalone database and its store name each other.
+//!
+//! The store's file is always written first. So a database that has the id proves that its store has one.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::time::Duration;
+
+use aedile_log::Log;
+use aedile_state::internal::STANDALONE_KEY;
+use aedile_state::{Command, State};
+use aedile_storage::internal::{CLUSTER_ID_KEY, clock, read_cluster_file, write_cluster_file};
+use aedile_storage::{StorageError, Store};
+use serde::{Deserialize, Serialize};
+
+use crate::model::cluster_id;
+use crate::model::entropy::nonce;
+use crate::model::error::RuntimeError;
+use crate::model::refusal::Refusal;
+use crate::model::store_record::Record;
+use aedile_log::Answer;
+
+/// The database's copy of the id. In the control range, which no plugin can write.
+pub(crate) const KEY: &str = "aedile/store-id";
+/// Says that the store has refused the id, which explains why it has no backups either.
+pub(crate) const READ_ONLY_KEY: &str = "aedile/store-read-only";
+/// The keys that relate a database to its archive.
+const ARCHIVE_KEYS: &str = "aedile/backup/";
+
+/// Names a cluster, and the database and the store that were last confirmed for it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StoreId {
+    pub(super) cluster: String,
+    /// The number of confirmations.
+    pub(super) epoch: u64,
+    /// Tells concurrent confirmations apart.
+    pub(super) token: String,
+}
+
+/// How a store's id relates to a database.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Pairing {
+    /// The id cannot be read.
+    #[default]
+    Unknown,
+    /// Neither has the id yet.
+    Unassigned,
+    /// Only the store has it so far.
+    Unnoted,
+    Paired,
+    /// Only the database has it.
+    Missing,
+    Foreign,
+    /// The database has since been confirmed with another copy of the store.
+    StoreReplaced,
+    /// The store has since been confirmed with another database.
+    DatabaseReplaced,
+}
+
+pub(super) fn cluster_of(state: &State) -> String {
+    String::from_utf8_lossy(state.kv_get(STANDALONE_KEY).unwrap_or_default()).into_owned()
+}
+
+impl StoreId {
+    fn noted(state: &State) -> Option<Self> {
+        serde_json::from_slice(state.kv_get(KEY)?).ok()
+    }
+
+    /// The id that the database's store should have. The first is the same on every node, so that
+    /// several may assign it at once.
+    pub(crate) fn expected(state: &State) -> Self {
+        Self::noted(state).unwrap_or_else(|| Self {
+            cluster: cluster_of(state),
+            epoch: 0,
+            token: cluster_of(state),
+        })
+    }
+
+    /// A damaged file counts as absent.
+    pub(crate) async fn read(store: &Store) -> Result<Option<Self>, StorageError> {
+        let bytes = read_cluster_file(store, CLUSTER_ID_KEY).await?;
+        Ok(bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
+    }
+
+    pub(super) async fn write(&self, store: &Store) -> Result<(), StorageError> {
+        write_cluster_file(store, CLUSTER_ID_KEY, self.encode().into()).await
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        // Strings and numbers always serialize.
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+}
+
+impl Pairing {
+    /// `state` must have been read before the store.
+    pub(crate) fn of(state: &State, stored: Option<&StoreId>) -> Self {
+        let expected = StoreId::expected(state);
+        let is_noted = state.kv_get(KEY).is_some();
+        match stored {
+            None if is_noted => Self::Missing,
+            None => Self::Unassigned,
+            Some(id) if id.cluster != expected.cluster => Self::Foreign,
+            Some(id) if id.epoch < expected.epoch => Self::StoreReplaced,
+            Some(id) if *id != expected => Self::DatabaseReplaced,
+            Some(_) if is_noted => Self::Paired,
+            Some(_) => Self::Unnoted,
+        }
+    }
+
+    /// Whether the store has the expected id.
+    pub(crate) fn matches(self) -> bool {
+        matches!(self, Self::Paired | Self::Unnoted)
+    }
+
+    /// What the ids alone say against the pair.
+    pub(crate) fn refusal(self) -> Option<Refusal> {
+        match self {
+            Self::Unknown | Self::Unassigned | Self::Unnoted | Self::Paired => None,
+            Self::Missing => Some(Refusal::unmarked_store()),
+            Self::Foreign => Some(Refusal::foreign_store()),
+            Self::StoreReplaced => Some(Refusal::replaced_store()),
+            Self::DatabaseReplaced => Some(Refusal::superseded()),
+        }
+    }
+}
+
+/// Whether `store` is a copy of a directory that is still at a recorded address. A second mount of that
+/// directory is not, and one that does not answer is no evidence.
+pub(super) async fn has_original(store: &Store, state: &State) -> bool {
+    const LIMIT: Duration = Duration::from_secs(5);
+    let locations = Record::read(state).unwrap_or_default().locations;
+    let own = store.uri().directory().map(|it| it.join(CLUSTER_ID_KEY));
+    let id = StoreId::expected(state).encode();
+    let search = move || {
+        let inode = |path: &Path| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
+        let own = own.as_deref().and_then(inode);
+        let directories = locations.iter().filter_map(|it| it.strip_prefix("file://"));
+        let mut files = directories.map(|it| Path::new(it).join(CLUSTER_ID_KEY));
+        files.any(|file| inode(&file) != own && fs::read(&file).is_ok_and(|it| it == id))
+    };
+    let clock = clock(store);
+    matches!(
+        clock.timeout(LIMIT, clock.workers().run(search)).await,
+        Ok(Ok(true))
+    )
+}
+
+/// Writes keys in one row. A key that has its value already is no failure.
+pub(crate) async fn record(log: &Log, commands: Vec<Command>) -> Result<(), RuntimeError> {
+    let answers = log.propose(commands).await.map_err(RuntimeError::Log)?;
+    let is_stored = |it: &Answer| matches!(it, Answer::Applied(_) | Answer::Redundant(_));
+    if answers.iter().all(is_stored) {
+        return Ok(());
+    }
+    let reason = "the write was not acknowledged; try again";
+    Err(RuntimeError::NotRecorded(reason.to_owned()))
+}
+
+pub(super) fn random_token(store: &Store) -> String {
+    format!("{:016x}", nonce(clock(store)))
+}
+
+/// Writes the cluster's id to a store that is known to be its own, and notes that in the database.
+///
+/// # Errors
+/// The store or the database fails.
+pub async fn claim_store(log: &Log, store: &Store) -> Result<(), RuntimeError> {
+    let view = log.view();
+    let id = StoreId::expected(&view.state);
+    let written = match StoreId::read(store).await {
+        Ok(None) => id.write(store).await,
+        Ok(Some(stored)) if stored == id => Ok(()),
+        Ok(Some(_)) => return Err(RuntimeError::Storage("it has another id".to_owned())),
+        Err(error) => Err(error),
+    };
+    let note = match &written {
+        Ok(()) => Some((KEY, id.encode())),
+        Err(error) if error.is_temporary() => None,
+        Err(_) => Some((READ_ONLY_KEY, Vec::new())),
+    };
+    if let Some((key, value)) = note.filter(|(key, _)| view.state.kv_get(key).is_none()) {
+        // It must not replace the id of a concurrent confirmation.
+        let key = key.to_owned();
+        record(log, vec![Command::PutKvIfAbsent { key, value }]).await?;
+    }
+    written.map_err(|error| RuntimeError::Storage(error.to_string()))
+}
+
+/// Makes a copy of a database a cluster of its own with `store`, which must be no other cluster's.
+///
+/// # Errors
+/// The store or the database fails.
+pub async fn assign_new_id(log: &Log, store: &Store) -> Result<(), RuntimeError> {
+    let location = store.identity().await;
+    let location = location.map_err(|error| RuntimeError::Storage(error.to_string()))?;
+    let view = log.view();
+    let inherited = view.state.kv_scan(ARCHIVE_KEYS, None).map(|(key, _)| key);
+    let inherited = inherited.chain([KEY, READ_ONLY_KEY, cluster_id::KEY]);
+    let mut commands: Vec<Command> = inherited
+        .filter(|key| view.state.kv_get(key).is_some())
+        .map(str::to_owned)
+        .map(|key| Command::DeleteKv { key })
+        .collect();
+    commands.push(Command::PutKv {
+        key: STANDALONE_KEY.to_owned(),
+        value: random_token(store).into(),
+    });
+    let address = Record {
+        locations: vec![location],
+        confirmation: None,
+    };
+    commands.push(address.replace());
+    record(log, commands).await?;
+    let written = StoreId::expected(&log.view().state).write(store).await;
+    written.map_err(|error| RuntimeError::Storage(error.to_string()))?;
+    claim_store(log, store).await
+}

@@ -1,0 +1,84 @@
+//! Parks objects that exhausted their retries, and applies operator requests.
+
+use std::collections::HashSet;
+
+use aedile_log::Answer;
+
+use crate::backend::{Backend, BackendError};
+use crate::control::picomq::parked::{Edit, ParkedObject, edit};
+use crate::guard::Guards;
+
+/// The proposer shown in a dry run.
+const PROPOSER: &str = "aedile";
+
+/// Updates the parked records. Does not access the database if nothing needs to change.
+pub(crate) async fn update_parked<B: Backend>(guards: &Guards<B>) -> Result<(), BackendError> {
+    let now = guards.backend.clock().boot();
+    let due = guards.deferred.due(now);
+    let view = guards.backend.latest();
+    let planned = edit(&view.state, &guards.parked.of(&view.state).all, &due);
+    if planned.commands.is_empty() {
+        settle(guards, &due, &planned);
+        return Ok(());
+    }
+    guards.authority()?;
+    let since = guards.backend.now().await?.0;
+    let due: Vec<ParkedObject> = due
+        .into_iter()
+        .map(|object| ParkedObject { since, ..object })
+        .collect();
+    // Recompute the update from a fresh view before writing.
+    let view = guards.backend.fresh().await?;
+    let parked = guards.parked.of(&view.state);
+    let edit = edit(&view.state, &parked.all, &due);
+    if edit.commands.is_empty() {
+        settle(guards, &due, &edit);
+        return Ok(());
+    }
+    let answers = guards.propose(PROPOSER, edit.commands.clone()).await?;
+    if answers.contains(&Answer::Unknown) {
+        return Err(BackendError::Unavailable(
+            "the update of parked objects was not acknowledged and will be retried".to_owned(),
+        ));
+    }
+    for (ids, what) in [
+        (
+            &edit.parked,
+            "objects parked; fix the cause, then run `aedile parked retry`",
+        ),
+        (
+            &edit.retried,
+            "retrying parked objects at an operator's request",
+        ),
+        (
+            &edit.forgotten,
+            "objects forgotten at an operator's request: marks removed, data kept",
+        ),
+    ] {
+        if let Some(first) = ids.first() {
+            tracing::warn!(objects = ids.len(), first, "{what}");
+        }
+    }
+    if !edit.no_room.is_empty() {
+        tracing::warn!(
+            objects = edit.no_room.len(),
+            "the parked list is full; retrying these objects hourly"
+        );
+    }
+    settle(guards, &due, &edit);
+    let released = edit.retried.iter().chain(&edit.forgotten);
+    guards.deferred.forget(released.copied());
+    Ok(())
+}
+
+/// Drops the deferrals of objects that are parked or unmarked, and reschedules those that
+/// did not fit.
+fn settle<B: Backend>(guards: &Guards<B>, due: &[ParkedObject], edit: &Edit) {
+    let now = guards.backend.clock().boot();
+    guards.deferred.reschedule(&edit.no_room, now);
+    let no_room: HashSet<u64> = edit.no_room.iter().copied().collect();
+    let ids = due.iter().map(|object| object.id);
+    guards
+        .deferred
+        .forget(ids.filter(|id| !no_room.contains(id)));
+}

@@ -1,0 +1,103 @@
+//! Ticks that end after the next revision was installed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aedile_clock::SystemClock;
+
+use super::probation::ProbationVerdict;
+use super::{PluginStats, TickResult};
+use crate::control::stop_file::StopList;
+use crate::model::entropy::Entropy;
+use crate::model::schedule::{Failure, FailurePolicy};
+use crate::model::status::PluginState;
+use crate::model::trigger::RunTrigger;
+use crate::source::{LoadedPlugin, PluginSet};
+use crate::tests::cluster::kv_ttl;
+
+fn set(loaded: &Arc<LoadedPlugin>) -> PluginSet {
+    PluginSet {
+        plugins: [(loaded.name().to_owned(), loaded.clone())].into(),
+        ..PluginSet::default()
+    }
+}
+
+/// Two revisions with different configurations, and a registry in which the second was
+/// installed during a tick of the first.
+async fn overtaken() -> (PluginStats, [Arc<LoadedPlugin>; 2]) {
+    let mut loaded = LoadedPlugin::clone(&*kv_ttl().await);
+    loaded.revision = Some(1);
+    let one = Arc::new(loaded.clone());
+    loaded.revision = Some(2);
+    loaded.settings.config["changed"] = true.into();
+    loaded.config = loaded.settings.config.to_string();
+    let two = Arc::new(loaded);
+    let policy = FailurePolicy {
+        failures: 1,
+        quarantine: Duration::from_secs(60),
+        reject_wait: Duration::from_secs(60),
+    };
+    let stats = PluginStats::new(Arc::new(SystemClock), policy);
+    stats.install(&set(&one));
+    stats.began(&one);
+    stats.install(&set(&two));
+    (stats, [one, two])
+}
+
+fn entropy() -> Entropy {
+    Entropy::new(Some(1))
+}
+
+#[tokio::test]
+async fn a_superseded_success_does_not_count_for_the_next_revision() {
+    let (stats, [one, two]) = overtaken().await;
+    let good = TickResult::for_test("", None, false);
+    stats.ended(&one, &good, &entropy());
+    assert_eq!(stats.judge(&one, &good, 2), ProbationVerdict::Idle);
+    let bad = TickResult::for_test("why", Some(Failure::Fault), false);
+    assert_eq!(stats.judge(&two, &bad, 2), ProbationVerdict::Undecided);
+    assert_eq!(
+        stats.judge(&two, &bad, 2),
+        ProbationVerdict::Failed("why".to_owned()),
+        "it never ticked well"
+    );
+}
+
+#[tokio::test]
+async fn a_superseded_failure_does_not_count_against_the_next_revision() {
+    let (stats, [one, two]) = overtaken().await;
+    let mut bad = TickResult::for_test("why", Some(Failure::Fault), false);
+    bad.trigger = Some(RunTrigger::Schedule);
+    stats.ended(&one, &bad, &entropy());
+    assert_eq!(
+        stats.judge(&one, &bad, 1),
+        ProbationVerdict::Undecided,
+        "it is gone"
+    );
+    assert_eq!(stats.backoff(two.name()), None);
+    let status = stats.status(&set(&two), &[None].into(), &StopList::default());
+    assert_eq!(status[0].state, PluginState::Waiting, "{status:?}");
+    assert_eq!(status[0].failures, 0);
+    // The second revision's own failures do count.
+    stats.ended(&two, &bad, &entropy());
+    assert_eq!(
+        stats.judge(&two, &bad, 1),
+        ProbationVerdict::Failed("why".to_owned())
+    );
+    assert!(stats.backoff(two.name()).is_some());
+}
+
+#[tokio::test]
+async fn a_tick_keeps_its_lease_through_a_move_but_not_a_disable() {
+    let (stats, [one, two]) = overtaken().await;
+    let mut moved = LoadedPlugin::clone(&two);
+    moved.settings.lease = Some("sweeps".to_owned());
+    let needs_old_lease = |next: &LoadedPlugin| {
+        let users = stats.lease_users(&set(&Arc::new(next.clone())));
+        users.iter().any(|loaded| loaded.is_led_by(None))
+    };
+    assert!(needs_old_lease(&moved));
+    assert!(!needs_old_lease(&moved.disabled()));
+    stats.ended(&one, &TickResult::for_test("", None, false), &entropy());
+    assert!(!needs_old_lease(&moved));
+}

@@ -1,0 +1,42 @@
+//! Work that spans several host calls, and the state that it keeps during a term.
+//!
+//! A task acts only through the guards, which know nothing of it. `host` exposes it to plugins.
+
+pub(crate) mod backup;
+pub(crate) mod files;
+pub(crate) mod health;
+pub(crate) mod picomq;
+
+use std::sync::Arc;
+
+use self::backup::ArchiveWriter;
+use self::files::FileTotals;
+use self::health::HealthCache;
+use self::picomq::orphans::OrphanSweeper;
+use self::picomq::parts::LeakedParts;
+use crate::guard::{Guards, OrphanOptions};
+
+/// The guards of one term or dry run, and the state of its tasks.
+#[derive(Debug)]
+pub(crate) struct TermTasks<B> {
+    pub(crate) guards: Arc<Guards<B>>,
+    pub(crate) orphans: OrphanSweeper,
+    pub(crate) parts: LeakedParts,
+    pub(crate) archive: ArchiveWriter,
+    pub(crate) file_totals: FileTotals,
+    /// `None` in a dry run.
+    pub(crate) health: Option<Arc<HealthCache>>,
+}
+
+impl<B> TermTasks<B> {
+    pub(crate) fn new(guards: Guards<B>, orphans: OrphanOptions) -> Self {
+        Self {
+            guards: Arc::new(guards),
+            orphans: OrphanSweeper::new(orphans),
+            parts: LeakedParts::default(),
+            archive: ArchiveWriter::default(),
+            file_totals: FileTotals::default(),
+            health: None,
+        }
+    }
+}
