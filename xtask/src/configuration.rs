@@ -128,7 +128,7 @@ fn row(page: &mut String, setting: &Setting) {
     if !setting.in_file {
         cells.insert(1, commands(setting));
     }
-    let cells = Vec::from_iter(cells.iter().map(|cell| cell.replace('|', "\\|")));
+    let cells: Vec<_> = cells.iter().map(|cell| cell.replace('|', "\\|")).collect();
     let _ = writeln!(page, "| {} |", cells.join(" | "));
 }
 

@@ -119,7 +119,7 @@ impl Page<'_> {
         if types.is_empty() {
             return;
         }
-        let names = Vec::from_iter(types.into_iter().map(|ty| self.ty(&name, ty)));
+        let names: Vec<_> = types.into_iter().map(|ty| self.ty(&name, ty)).collect();
         let declares = |path: &String| text(path).contains(&format!("interface {name} {{"));
         let path = files("wit").into_iter().find(declares).expect("its file");
         let _ = writeln!(self.text, "[Types](../../{path}): {}.", names.join(", "));
@@ -156,9 +156,21 @@ impl Page<'_> {
     fn ty(&mut self, interface: &str, ty: &TypeDef) -> String {
         let name = ty.name.as_ref().expect("a name");
         let parts: Vec<_> = match &ty.kind {
-            TypeDefKind::Record(of) => of.fields.iter().map(|it| (&it.name, &it.docs)).collect(),
-            TypeDefKind::Variant(of) => of.cases.iter().map(|it| (&it.name, &it.docs)).collect(),
-            TypeDefKind::Enum(of) => of.cases.iter().map(|it| (&it.name, &it.docs)).collect(),
+            TypeDefKind::Record(of) => of
+                .fields
+                .iter()
+                .map(|field| (&field.name, &field.docs))
+                .collect(),
+            TypeDefKind::Variant(of) => of
+                .cases
+                .iter()
+                .map(|case| (&case.name, &case.docs))
+                .collect(),
+            TypeDefKind::Enum(of) => of
+                .cases
+                .iter()
+                .map(|case| (&case.name, &case.docs))
+                .collect(),
             TypeDefKind::Type(_) => Vec::new(),
             other => panic!("{interface}.{name}: cannot render a {}", other.as_str()),
         };

@@ -34,7 +34,7 @@ fn interfaces() -> BTreeSet<&'static str> {
 }
 
 fn lines<T>(items: impl IntoIterator<Item = T>, line: impl Fn(T) -> String) -> String {
-    Vec::from_iter(items.into_iter().map(line)).join("\n")
+    items.into_iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
 fn js_grants() -> String {

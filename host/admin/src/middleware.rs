@@ -71,9 +71,10 @@ async fn run_limited(app: &Arc<AppState>, request: Request, next: Next) -> Respo
     };
     let response = async {
         // Acquired before the body is read, so queued requests do not buffer their modules.
-        let _permit = match task {
-            true => app.program.acquire().await.ok(),
-            false => None,
+        let _permit = if task {
+            app.program.acquire().await.ok()
+        } else {
+            None
         };
         next.run(request).await
     };

@@ -110,7 +110,10 @@ pub(crate) async fn follow_database(app: Arc<AppState>) {
 /// The epochs and revisions that a node knows. A change outdates the cached heartbeats.
 fn epochs_and_revisions(status: &Status) -> Vec<u64> {
     let epochs = status.named_leases.iter().map(|lease| lease.epoch);
-    let wanted = status.plugins.iter().filter_map(|it| it.wanted.as_ref());
+    let wanted = status
+        .plugins
+        .iter()
+        .filter_map(|plugin| plugin.wanted.as_ref());
     let revisions = wanted.map(|wanted| wanted.number);
     epochs.chain([status.epoch]).chain(revisions).collect()
 }

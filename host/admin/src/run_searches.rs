@@ -150,7 +150,12 @@ impl RunSearches {
             .read(RunHistory::Records(&records), after, limit)
             .await?;
         known.retain(|run| Some(run.id) <= after);
-        let runs = Vec::from_iter(new.into_iter().map(Arc::new).chain(known).take(limit));
+        let runs: Vec<_> = new
+            .into_iter()
+            .map(Arc::new)
+            .chain(known)
+            .take(limit)
+            .collect();
         let mut answers = self.answers();
         answers.retain(|answer| !answer.is_for(search, limit));
         answers.truncate(ANSWERS - 1);

@@ -39,7 +39,10 @@ pub fn configured(mut configure: impl FnMut(&str, &mut PluginSettings)) -> Vec<B
 /// Returns the plugins that [need configuration](crate::Plugin::needs_config), and the modules of
 /// the built-in jobs. Pass them as `Services::standby` to let operators start them by command.
 pub fn standby() -> Vec<Builtin> {
-    let unloaded = PLUGINS.iter().chain(JOBS).filter(|it| it.needs_config());
+    let unloaded = PLUGINS
+        .iter()
+        .chain(JOBS)
+        .filter(|builtin| builtin.needs_config());
     let builtins = unloaded.map(|plugin| Builtin {
         name: plugin.name.to_owned(),
         bytes: plugin.bytes.into(),

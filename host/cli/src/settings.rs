@@ -66,7 +66,11 @@ pub mod internal {
     pub fn commands_with(setting: &super::Setting) -> Vec<String> {
         let root = crate::args::public();
         let mut commands = crate::args::descendants(&root);
-        commands.retain(|(_, it)| it.get_arguments().any(|arg| arg.get_id() == setting.name));
+        commands.retain(|(_, command)| {
+            command
+                .get_arguments()
+                .any(|arg| arg.get_id() == setting.name)
+        });
         commands.into_iter().map(|(path, _)| path).collect()
     }
 }

@@ -55,9 +55,12 @@ impl Background {
         let Some(runtime) = &self.0 else {
             return Ok(tick.await);
         };
-        let short = poll_fn(|context| match is_long() {
-            true => Poll::Ready(None),
-            false => tick.as_mut().poll(context).map(Some),
+        let short = poll_fn(|context| {
+            if is_long() {
+                Poll::Ready(None)
+            } else {
+                tick.as_mut().poll(context).map(Some)
+            }
         });
         if let Some(ended) = short.await {
             return Ok(ended);

@@ -84,7 +84,10 @@ mod tests {
     use super::*;
 
     fn numbered(count: usize, separator: &str) -> String {
-        Vec::from_iter((0..count).map(|number| format!("item{number}"))).join(separator)
+        (0..count)
+            .map(|number| format!("item{number}"))
+            .collect::<Vec<_>>()
+            .join(separator)
     }
 
     #[test]

@@ -200,11 +200,15 @@ impl Appender {
             let waiters = |rows: Vec<Draft>| rows.into_iter().flat_map(|row| row.waiters);
             match failure {
                 Failure::EpochTaken => outdated = rows,
-                Failure::FencedOut(reason) => waiters(rows).for_each(|it| it.fenced_out(&reason)),
+                Failure::FencedOut(reason) => {
+                    waiters(rows).for_each(|waiter| waiter.fenced_out(&reason))
+                }
                 Failure::GaveUp(_) if flight.lost_after.is_some() => {
                     waiters(rows).for_each(Waiter::unknown);
                 }
-                Failure::GaveUp(reason) => waiters(rows).for_each(|it| it.not_appended(&reason)),
+                Failure::GaveUp(reason) => {
+                    waiters(rows).for_each(|waiter| waiter.not_appended(&reason))
+                }
             }
         }
         self.wake_tailer.notify_one();

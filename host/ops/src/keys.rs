@@ -105,7 +105,7 @@ impl<'a> Keys<'a> {
             || state_version(self.state, name) > 0
             || nodes
                 .iter()
-                .any(|it| Heartbeat::of(it).plugin(name).is_some());
+                .any(|node| Heartbeat::of(node).plugin(name).is_some());
         if exists {
             return Ok(());
         }
@@ -174,7 +174,7 @@ impl<'a> Keys<'a> {
             Some(live) => live.record.limits.kv_bytes,
             None => nodes
                 .iter()
-                .find_map(|it| rollout::loaded(it, self.plugin)?.limits.kv_bytes),
+                .find_map(|node| rollout::loaded(node, self.plugin)?.limits.kv_bytes),
         };
         let limit = limit.unwrap_or(aedile_engine::Limits::default().kv_bytes);
         let others = self

@@ -86,7 +86,10 @@ impl Server {
             return Self::Local(format!("[{}]", canonical(socket)));
         }
         let host = host.trim_matches(['[', ']', '.']).to_ascii_lowercase();
-        let address = host.parse::<IpAddr>().ok().map(|it| it.to_canonical());
+        let address = host
+            .parse::<IpAddr>()
+            .ok()
+            .map(|address| address.to_canonical());
         let host = match address {
             Some(IpAddr::V4(address)) => address.to_string(),
             Some(IpAddr::V6(address)) => format!("[{address}]"),
@@ -94,7 +97,9 @@ impl Server {
         };
         if ["localhost", "127.0.0.1", "[::1]", "0.0.0.0", "[::]"].contains(&host.as_str()) {
             Self::Local("localhost".to_owned())
-        } else if address.is_some_and(|it| it.is_loopback()) || host.ends_with(".localhost") {
+        } else if address.is_some_and(|address| address.is_loopback())
+            || host.ends_with(".localhost")
+        {
             Self::Local(host)
         } else {
             Self::Remote(host)

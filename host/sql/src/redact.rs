@@ -37,7 +37,7 @@ pub fn mariadb_message(number: u16, message: &str) -> String {
         return message.to_owned();
     };
     let endings = ["' for key ", "' for column ", "' for function "];
-    let end = endings.iter().filter_map(|it| rest.rfind(it)).max();
+    let end = endings.iter().filter_map(|ending| rest.rfind(ending)).max();
     let after = end.map_or("'", |end| &rest[end..]);
     format!("{before}'{HIDDEN}{after}")
 }
@@ -69,7 +69,10 @@ fn without_rows(message: &str) -> String {
         runs.any(|digits| digits.len() >= ROW_DIGITS)
     };
     let words = message.split(' ');
-    Vec::from_iter(words.map(|word| if has_row(word) { HIDDEN } else { word })).join(" ")
+    words
+        .map(|word| if has_row(word) { HIDDEN } else { word })
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 #[cfg(test)]

@@ -184,9 +184,10 @@ pub async fn layout(store: &Store, source: &Source) -> Result<Layout, StorageErr
         .chunks_exact(ENTRY as usize)
         .map(|entry| index_entry(entry, position));
     let invalid = || Layout::Invalid("an entry of its index is out of range".to_owned());
-    let layout = match is_filler(footer) {
-        true => Layout::Filler,
-        false => Layout::Blocks,
+    let layout = if is_filler(footer) {
+        Layout::Filler
+    } else {
+        Layout::Blocks
     };
     Ok(entries.collect::<Option<_>>().map_or_else(invalid, layout))
 }

@@ -415,7 +415,7 @@ impl Store {
         let is_file = |stored: &Stored| {
             [ARCHIVE_PREFIX, FILES_PREFIX]
                 .iter()
-                .any(|it| stored.key.starts_with(it))
+                .any(|prefix| stored.key.starts_with(prefix))
         };
         let mut found = Vec::new();
         let ordered = match self.backend() {

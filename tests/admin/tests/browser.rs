@@ -30,10 +30,12 @@ fn chromium() -> PathBuf {
             ["chromium", "chromium-browser", "google-chrome"].map(|name| dir.join(name))
         })
         .find(|path| path.is_file())
-        .unwrap_or_else(|| panic!("no chromium on PATH: run `.ci/setup test`, or set {VARIABLE}"))
+        .unwrap_or_else(|| {
+            panic!("no chromium on PATH: run `.ci/setup deployment`, or set {VARIABLE}")
+        })
 }
 
-/// Playwright, as `.ci/setup test` installs it.
+/// Playwright, as `.ci/setup deployment` installs it.
 fn playwright() -> PathBuf {
     let path = root().join("target/toolchains/browser/node_modules/playwright-core/index.mjs");
     assert!(
@@ -258,7 +260,9 @@ async fn deploy_trial(operator: &Operator, version: &str, title: &str, canary: u
 /// Leaves more than a page of requests waiting.
 async fn request_idle_runs(operator: &Operator) {
     let module = Module::noter("idle", "1.0.0", "k", "v");
-    operator.deploy(&module, |it| it.enabled = false).await;
+    operator
+        .deploy(&module, |record| record.enabled = false)
+        .await;
     let log = operator.log();
     let now = log.database_now().await.unwrap().0;
     let requests = (0..23).map(|nonce| run_now("idle", "<b>ann</b>", now, nonce));

@@ -29,7 +29,13 @@ async fn errors_shorten_long_paths_queries_and_bodies() {
     for (route, operations) in Contract::get().document()["paths"].as_object().unwrap() {
         let path = |value: &str| {
             let segments = route.split('/');
-            let filled = segments.map(|it| if it.starts_with('{') { value } else { it });
+            let filled = segments.map(|segment| {
+                if segment.starts_with('{') {
+                    value
+                } else {
+                    segment
+                }
+            });
             Vec::from_iter(filled).join("/")
         };
         let has_parameter = route.contains('{');

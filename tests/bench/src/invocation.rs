@@ -72,8 +72,8 @@ mod tests {
     use super::*;
 
     fn with(name: &str, variable: &str, value: &str) -> anyhow::Result<String> {
-        command(name, Scale::Full, |it| {
-            (it == variable).then(|| value.to_owned())
+        command(name, Scale::Full, |asked| {
+            (asked == variable).then(|| value.to_owned())
         })
     }
 

@@ -75,7 +75,7 @@ pub(crate) async fn sweep(
             let outcomes = answer(host.delete_orphan(sweep.ripe).await)?;
             let gone = outcomes
                 .iter()
-                .filter(|it| matches!(it, DeleteOutcome::Deleted));
+                .filter(|outcome| matches!(outcome, DeleteOutcome::Deleted));
             deleted += gone.count() as u64;
         } else if sweep.complete {
             let expected = if deletes { sweep.candidates } else { 0 };

@@ -126,7 +126,9 @@ impl Inner {
         if request.is_delete() {
             self.delete(&request)
         } else if request.field("list-type").is_some()
-            && request.field("prefix").is_none_or(|it| it.is_empty())
+            && request
+                .field("prefix")
+                .is_none_or(|listed| listed.is_empty())
         {
             self.list_all(&request)
         } else if is_data && request.method != "PUT" {

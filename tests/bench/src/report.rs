@@ -232,8 +232,13 @@ mod tests {
             let published = aedile_tests_support::tools::text(bench.page());
             let page = Page::parse(&published);
             assert!(page.sections.contains_key(bench.name), "{}", bench.name);
-            let own = crate::ALL.iter().filter(|it| it.page() == bench.page());
-            assert_eq!(page.text(&Vec::from_iter(own.map(|it| it.name))), published);
+            let own = crate::ALL
+                .iter()
+                .filter(|other| other.page() == bench.page());
+            assert_eq!(
+                page.text(&own.map(|other| other.name).collect::<Vec<_>>()),
+                published
+            );
         }
     }
 

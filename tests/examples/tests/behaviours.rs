@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 /// The grants and key prefixes that the table assumes.
 fn settings(table: &Value, module: &[u8]) -> String {
     let requested = engine().inspect(module).unwrap().manifest.grants;
-    let mut grants = Vec::from_iter(requested.iter().map(ToString::to_string));
+    let mut grants: Vec<_> = requested.iter().map(ToString::to_string).collect();
     grants.retain(|grant| grant != "records.append");
     for prefix in table["append-prefixes"].as_array().unwrap() {
         grants.push(format!("records.append:{}", prefix.as_str().unwrap()));
@@ -43,7 +43,7 @@ async fn the_real_host_follows_the_table() {
         let settings = format!("{settings}config.case = {index}\n");
         fs::write(path("behaviours.toml"), settings).unwrap();
         let lines = case["records"].as_array().into_iter().flatten();
-        let lines = Vec::from_iter(lines.map(Value::to_string));
+        let lines: Vec<_> = lines.map(Value::to_string).collect();
         fs::write(&records, lines.join("\n")).unwrap();
         let mut args = vec!["plugin", "test", &module, "--json", "--attacks", "0"];
         args.extend(["--records", &records, "--cache-dir", &cache]);

@@ -394,6 +394,8 @@ async fn a_running_tick_and_all_its_lines_can_be_followed() {
     });
     assert_eq!(
         Vec::from_iter(lines),
-        Vec::from_iter((0..50).map(|line| format!("line {line}")))
+        (0..50)
+            .map(|line| format!("line {line}"))
+            .collect::<Vec<_>>()
     );
 }

@@ -315,7 +315,7 @@ async fn stream_export() {
 
     let folder = pico.dir().join("objects/aedile/data/stream-export");
     assert_eq!(
-        Vec::from_iter(inspect::files(&folder).into_keys()),
+        inspect::files(&folder).into_keys().collect::<Vec<_>>(),
         ["streams/orders/0-3.jsonl"]
     );
     let text = fs::read_to_string(folder.join("streams/orders/0-3.jsonl")).unwrap();

@@ -57,7 +57,7 @@ impl Services {
     fn node_settings(&self) -> String {
         let key = self.key.path().display();
         let mut listed =
-            ["SECRET", "A", "B", "DOWN"].map(|it| format!("libraries={}", self.origin(it)));
+            ["SECRET", "A", "B", "DOWN"].map(|name| format!("libraries={}", self.origin(name)));
         listed[0] += &format!(" X-Key=file:{key}");
         format!("http-allow = {listed:?}\n[secrets.key]\nfile = '{key}'\nplugins = ['libraries']")
     }

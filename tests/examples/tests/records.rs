@@ -49,7 +49,7 @@ impl Cluster {
 
     /// Returns the exit code and all output.
     fn aedile(&self, line: &str) -> String {
-        let arguments = Vec::from_iter(line.split_whitespace());
+        let arguments: Vec<_> = line.split_whitespace().collect();
         let output = binary::run_with(&arguments, &self.variables());
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         format!("exit {}\n{text}", output.status.code().unwrap())
@@ -127,7 +127,13 @@ async fn an_append_is_limited_by_its_offset_size_and_prefix() {
         "exit 0",
     );
     assert_contains(&cluster.call(&json!({"append": [1, 1, 5, 4]})), "Denied");
-    let lengths = Vec::from_iter(cluster.server.contents().streams.values().map(Vec::len));
+    let lengths: Vec<_> = cluster
+        .server
+        .contents()
+        .streams
+        .values()
+        .map(Vec::len)
+        .collect();
     assert_eq!(lengths, [0, 3, 4, 3]);
 }
 

@@ -119,7 +119,9 @@ async fn the_row_archive_moves_old_rows_to_files() {
         ("sqlite", Kind::Sqlite, "text"),
     ] {
         let database = Database::create(kind).await.unwrap();
-        let old = Vec::from_iter((1..=25).map(|id| format!("({id}, '2001-01-01 00:00:00')")));
+        let old: Vec<_> = (1..=25)
+            .map(|id| format!("({id}, '2001-01-01 00:00:00')"))
+            .collect();
         let statements = format!(
             "CREATE TABLE {name} (id bigint PRIMARY KEY, at {time});
              INSERT INTO {name} VALUES {}, (26, CURRENT_TIMESTAMP), (27, NULL)",

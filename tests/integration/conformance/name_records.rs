@@ -58,9 +58,10 @@ fn look_up(state: &State, name: &str) -> (u128, String) {
             ("sealed", 1),
             ("sealed by", 1),
         ]);
-        match dialect.has_retention() {
-            true => fields.unset(&[("retention time", 9), ("retention size", 9)]),
-            false => fields.unset(&[("schema", 1), ("validation", 1)]),
+        if dialect.has_retention() {
+            fields.unset(&[("retention time", 9), ("retention size", 9)])
+        } else {
+            fields.unset(&[("schema", 1), ("validation", 1)])
         }
         assert_eq!(get(&format!("topic-id/{id:032x}")), dotted.as_bytes());
         key = format!("log/partition/{id:032x}/0");

@@ -31,10 +31,11 @@ struct Case {
 impl Case {
     /// A keeper whose thread can be held. Its connection has a name of its own.
     fn new(url: &str, lease: String) -> Self {
-        let own = match url.starts_with("postgres") {
-            true if url.contains('?') => format!("{url}&application_name={lease}"),
-            true => format!("{url}?application_name={lease}"),
-            false => url.to_owned(),
+        let own = if url.starts_with("postgres") {
+            let separator = if url.contains('?') { '&' } else { '?' };
+            format!("{url}{separator}application_name={lease}")
+        } else {
+            url.to_owned()
         };
         let held = Held::default();
         let node = Node::idle_by(named(&own, "dropped", &lease), Arc::new(held.clone()));

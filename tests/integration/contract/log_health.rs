@@ -28,7 +28,7 @@ async fn a_late_write_or_delete_spares_a_newer_row(kind: Kind) {
     assert_eq!(health_rows(&reader).await.unwrap(), None);
 
     table
-        .write(&Vec::from_iter((0..150).map(|job| row(job, 5))))
+        .write(&(0..150).map(|job| row(job, 5)).collect::<Vec<_>>())
         .await
         .unwrap();
     table.write(&[row(1, 4), row(2, 6)]).await.unwrap();

@@ -210,16 +210,14 @@ async fn a_batch_keeps_its_order_and_its_text(kind: Kind) {
     let (database, _) = empty(kind).await;
     let log = client(&database.url()).await;
     let texts = ["", "NULL", " {a,\"b\"} ", "\\", "it's $1 ?\n\u{1f642}"];
-    let written =
-        Vec::from_iter(
-            (-5..300)
-                .zip(texts.iter().cycle())
-                .map(|(number, text)| RunRecord {
-                    summary: (*text).to_owned(),
-                    detail: json!({"text": text}),
-                    ..run("job", number)
-                }),
-        );
+    let written: Vec<_> = (-5..300)
+        .zip(texts.iter().cycle())
+        .map(|(number, text)| RunRecord {
+            summary: (*text).to_owned(),
+            detail: json!({"text": text}),
+            ..run("job", number)
+        })
+        .collect();
     record_runs(&log, written.clone()).await.unwrap();
     let read = log
         .records()
@@ -229,7 +227,8 @@ async fn a_batch_keeps_its_order_and_its_text(kind: Kind) {
         .into_iter()
         .rev();
     assert_eq!(
-        Vec::from_iter(read.map(|run| RunRecord { id: 0, ..run })),
+        read.map(|run| RunRecord { id: 0, ..run })
+            .collect::<Vec<_>>(),
         written
     );
     let with_nul = RunRecord {
@@ -264,7 +263,7 @@ async fn a_rejected_row_fails_alone(kind: Kind) {
     let log = client(&database.url()).await;
     let results = join_all((0..4).map(|number| record_runs(&log, vec![run("job", number)]))).await;
     assert_eq!(
-        Vec::from_iter(results.iter().map(Result::is_ok)),
+        results.iter().map(Result::is_ok).collect::<Vec<_>>(),
         [true, true, false, true]
     );
     assert_eq!(numbers(&log.records().runs(9).await.unwrap()), [3, 1, 0]);

@@ -44,7 +44,7 @@ impl Site {
             ("AEDILE_STORAGE", &*storage),
         ];
         let output = binary::run_with(
-            &Vec::from_iter(command.split(' ')),
+            &command.split(' ').collect::<Vec<_>>(),
             &[&own[..], more].concat(),
         );
         assert_eq!(output.status.code(), Some(code), "{command}: {output:?}");

@@ -126,7 +126,10 @@ async fn a_deploy_names_the_nodes_that_cannot_serve_the_plugin() {
     let closed = Port::reserve().unwrap();
     let url = format!("postgres://jobs:{PASSWORD}@{}/app", closed.address());
     let origin = format!("job=http://{}", closed.address());
-    let many = Vec::from_iter((0..500).map(|number| format!("other-{number}"))).join(",");
+    let many = (0..500)
+        .map(|number| format!("other-{number}"))
+        .collect::<Vec<_>>()
+        .join(",");
     let allow = ("AEDILE_HTTP_ALLOW", origin.as_str());
     let nodes = [
         node(&cli.env, "bare", &[]).await,
@@ -162,7 +165,11 @@ async fn a_deploy_names_the_nodes_that_cannot_serve_the_plugin() {
         let report = cli.json(0, &[&["deploy", &module], flags].concat());
         ["http-allow", "[databases.", "imports `sql`"].map(|topic| {
             let text = notes(&report, topic).concat();
-            Vec::from_iter(NAMES.into_iter().filter(|name| text.contains(name))).join(" ")
+            NAMES
+                .into_iter()
+                .filter(|name| text.contains(name))
+                .collect::<Vec<_>>()
+                .join(" ")
         })
     };
     assert_eq!(deploy(&[], &["--dry-run"]), ["", "", ""]);

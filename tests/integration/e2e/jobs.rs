@@ -16,7 +16,10 @@ pub(crate) const GRANTS: &str = "state,commands.put-kv,commands.trim-stream,reco
                       streams.delete-at,http.send,bucket.put";
 
 pub(crate) static MODULE: LazyLock<Vec<u8>> = LazyLock::new(|| {
-    let grants = Vec::from_iter(GRANTS.split(',').map(|grant| grant.trim_end_matches(":/")));
+    let grants: Vec<_> = GRANTS
+        .split(',')
+        .map(|grant| grant.trim_end_matches(":/"))
+        .collect();
     let manifest = json!({"name": "job", "version": "0.1.0", "grants": grants, "schedule": {"interval": "1h"}});
     c_plugin(&manifest, include_str!("jobs.c"))
 });
@@ -61,7 +64,10 @@ impl Author {
     fn plugin(&self, code: i32, line: &str) -> Value {
         let line =
             format!("plugin {line} --json").replace("DIR", self.dir.path().to_str().unwrap());
-        let output = binary::run_with(&Vec::from_iter(line.split_whitespace()), &self.variables());
+        let output = binary::run_with(
+            &line.split_whitespace().collect::<Vec<_>>(),
+            &self.variables(),
+        );
         assert_eq!(output.status.code(), Some(code), "{line}: {output:?}");
         serde_json::from_slice(&output.stdout).unwrap_or_default()
     }

@@ -266,7 +266,10 @@ async fn own_files_lose_their_noncurrent_versions_and_can_be_purged_despite_a_fo
     let warnings = bucket.aedile(0, "uninstall --purge --yes")["warnings"].to_string();
     assert!(warnings.contains("noncurrent versions"), "{warnings}");
     let left = bucket.store.list("aedile/", None, 10).await.unwrap();
-    assert!(left.iter().all(|it| it.key.ends_with('/')), "{left:?}");
+    assert!(
+        left.iter().all(|upload| upload.key.ends_with('/')),
+        "{left:?}"
+    );
 }
 
 /// A guest that passes these entries to a function, claiming that each is old and eligible.

@@ -159,7 +159,7 @@ fn mentioned_commands_and_flags_exist() {
     for line in &lines {
         let is_name = |word: &&str| word.starts_with(|first: char| first.is_ascii_lowercase());
         let names = line.split_whitespace().take_while(is_name);
-        let help = binary::run_for(0, &Vec::from_iter(names.chain(["--help"])));
+        let help = binary::run_for(0, &names.chain(["--help"]).collect::<Vec<_>>());
         for flag in line.split([' ', '=']).filter(|word| word.starts_with("--")) {
             assert!(
                 help.split([' ', '[', '\n']).any(|word| word == flag),

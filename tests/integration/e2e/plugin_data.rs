@@ -94,7 +94,7 @@ impl Guest {
 
     /// Writes the module and its settings to a plugin directory.
     fn write(&self, dir: &std::path::Path) {
-        let grants = Vec::from_iter(self.grants.iter().copied());
+        let grants: Vec<_> = self.grants.iter().copied().collect();
         let mut text = format!(";; grants: {}\n", grants.join(", "));
         for import in aedile_tests_support::guests::imports() {
             let name = format!("{}.{}", import.interface, import.function);
@@ -336,7 +336,7 @@ async fn both_stores_keep_keys_exact_obey_the_gate_and_omit_files_from_samples()
         }
         let list = async |plugin, after| {
             let page = store.list_files(plugin, "", after, 9).await.unwrap();
-            Vec::from_iter(page.into_iter().map(|file| file.key))
+            page.into_iter().map(|file| file.key).collect::<Vec<_>>()
         };
         assert_eq!(list("job", None).await, names);
         assert_eq!(list("job", Some(names[0])).await, names[1..]);
@@ -377,7 +377,7 @@ async fn an_independent_s3_server_copies_and_lists_unusual_keys() {
     );
     let listed = store.list_files("job", "", None, 9).await.unwrap();
     assert_eq!(
-        Vec::from_iter(listed.into_iter().map(|file| file.key)),
+        listed.into_iter().map(|file| file.key).collect::<Vec<_>>(),
         names
     );
 }

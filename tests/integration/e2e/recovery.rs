@@ -186,7 +186,7 @@ async fn missing_object_is_reported_as_a_gap() {
     let state = whole.state().await;
     let object = state
         .objects_after(None)
-        .find(|it| it.ranges[0].stream.0 == 0)
+        .find(|object| object.ranges[0].stream.0 == 0)
         .unwrap();
     let cluster = lost(Kind::Sqlite).await;
     fs::remove_file(cluster.path(object.id.0)).unwrap();
@@ -201,15 +201,18 @@ async fn gap_is_filled_until_its_object_turns_up() {
     let mut cluster = lost(Kind::Sqlite).await;
     cluster.aedile(0, "restore --yes");
     let state = cluster.state().await;
-    let mut ranges = state.objects_after(None).flat_map(|it| it.ranges.to_vec());
-    let stream = ranges.find(|it| it.start_offset > 0).unwrap().stream;
+    let mut ranges = state
+        .objects_after(None)
+        .flat_map(|object| object.ranges.to_vec());
+    let stream = ranges.find(|range| range.start_offset > 0).unwrap().stream;
     let whole = read(&cluster, &state, stream);
     let end = state.stream(stream).unwrap().end_offset;
     let mut objects = state.objects_after(None);
-    let last = objects.find(|it| {
-        it.ranges
+    let last = objects.find(|object| {
+        object
+            .ranges
             .iter()
-            .any(|it| (it.stream, it.end_offset) == (stream, end))
+            .any(|range| (range.stream, range.end_offset) == (stream, end))
     });
     let (path, away) = (cluster.path(last.unwrap().id.0), cluster.dir().join("away"));
     fs::rename(&path, &away).unwrap();
@@ -220,7 +223,7 @@ async fn gap_is_filled_until_its_object_turns_up() {
         .as_array()
         .unwrap()
         .iter()
-        .find(|it| it["id"] == stream.0);
+        .find(|entry| entry["id"] == stream.0);
     assert_eq!(reported.unwrap()["gaps"][0]["end"], end);
     let state = cluster.state().await;
     let filler = read(&cluster, &state, stream).pop().unwrap();
@@ -411,11 +414,12 @@ async fn concurrent_undeletes_agree_on_one_copy_and_one_name() {
         // Both may have failed, but then one of them can be repeated.
         let repeats = names.map(undelete);
         let restored = reports.iter().chain(&repeats).flatten();
-        let restored =
-            BTreeSet::from_iter(restored.map(|it| json!([it["name"], it["streams"]]).to_string()));
+        let restored = BTreeSet::from_iter(
+            restored.map(|stream| json!([stream["name"], stream["streams"]]).to_string()),
+        );
         assert_eq!(restored.len(), 1, "{restored:?}");
         let holds = aedile_runtime::hold::holds(&cluster.state().await);
-        assert!(holds.iter().all(|it| it.who != "undelete"), "{holds:?}");
+        assert!(holds.iter().all(|hold| hold.who != "undelete"), "{holds:?}");
     }
 }
 
@@ -458,7 +462,8 @@ async fn every_dialect_is_archived_in_one_pass_and_restored() {
             let keys = state
                 .kv_scan("", None)
                 .filter(|(key, _)| !key.starts_with("aedile/"));
-            Vec::from_iter(keys.map(|(key, value)| (key.to_owned(), value.to_vec())))
+            keys.map(|(key, value)| (key.to_owned(), value.to_vec()))
+                .collect::<Vec<_>>()
         };
         assert!(
             keys(&lost)
@@ -599,7 +604,7 @@ async fn topic_is_undeleted_from_noncurrent_versions() {
     let aedile = |line: &str| {
         binary::json_with(
             0,
-            &Vec::from_iter(line.split(' ').chain(["--json"])),
+            &line.split(' ').chain(["--json"]).collect::<Vec<_>>(),
             &variables,
         )
     };

@@ -135,7 +135,7 @@ impl Nodes {
 /// A stream's end in a report, the node whose log has its last records, and its gaps.
 fn ending(report: &Value, stream: StreamId) -> Value {
     let mut streams = report["streams"].as_array().unwrap().iter();
-    let found = streams.find(|it| it["id"] == stream.0).unwrap();
+    let found = streams.find(|entry| entry["id"] == stream.0).unwrap();
     json!([found["readable"]["end"], found["wal_node"], found["gaps"]])
 }
 
@@ -360,5 +360,9 @@ async fn lost_object_is_copied_from_deleted_versions_of_the_log() {
     let restored = read(&nodes.cluster, &state, stream);
     let original = fs::read(nodes.cluster.path(1)).unwrap();
     let payload = &restored[1].payload;
-    assert!(original.windows(payload.len()).any(|it| it == payload));
+    assert!(
+        original
+            .windows(payload.len())
+            .any(|window| window == payload)
+    );
 }

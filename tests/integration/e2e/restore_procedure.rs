@@ -71,7 +71,9 @@ async fn preview_lists_the_changes_and_advises_a_command_that_works() {
         json!(["empty", null])
     );
     let streams = preview["changes"]["producers"].as_array().unwrap().iter();
-    let streams = Vec::from_iter(streams.map(|it| it["stream"].as_u64().unwrap()));
+    let streams: Vec<_> = streams
+        .map(|stream| stream["stream"].as_u64().unwrap())
+        .collect();
     assert_eq!(streams, [0, 1, 2, 4, 5, 6]);
 
     assert_eq!(cluster.json(advice(&preview))["outcome"], "restored");
@@ -164,7 +166,8 @@ async fn undelete_follows_a_restore_unless_another_cluster_has_written() {
     let mut cluster = running().await;
     delete_stream(&mut cluster).await;
     cluster.aedile(0, "backup now");
-    let [first, second] = ["first", "second"].map(|it| format!("--meta-url sqlite:DIR/{it}.db"));
+    let [first, second] =
+        ["first", "second"].map(|name| format!("--meta-url sqlite:DIR/{name}.db"));
     cluster.aedile(0, &format!("restore --yes {first}"));
     let next = cluster.state().await.next_object_id().0;
     cluster.upload(next, b"an upload of the running cluster");

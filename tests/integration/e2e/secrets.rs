@@ -96,7 +96,10 @@ impl Site {
         let line = format!("{line} --json")
             .replace("GRANTS", GRANTS)
             .replace("DIR", self.dir());
-        let output = binary::run_with(&Vec::from_iter(line.split_whitespace()), &self.variables());
+        let output = binary::run_with(
+            &line.split_whitespace().collect::<Vec<_>>(),
+            &self.variables(),
+        );
         assert_eq!(output.status.code(), Some(code), "{line}: {output:?}");
         assert!(!format!("{output:?}").contains(MARK), "{line}: {output:?}");
         serde_json::from_slice(&output.stdout).unwrap_or_default()

@@ -52,10 +52,15 @@ fn outdate(shell: &mut Shell, changes: &[&str]) {
 }
 
 fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let paths = fs::read_dir(folder).unwrap().map(|it| it.unwrap().path());
-    let read = |path: PathBuf| match path.is_dir() {
-        true => files(&path),
-        false => [(path.clone(), fs::read(path).unwrap())].into(),
+    let paths = fs::read_dir(folder)
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    let read = |path: PathBuf| {
+        if path.is_dir() {
+            files(&path)
+        } else {
+            [(path.clone(), fs::read(path).unwrap())].into()
+        }
     };
     paths.flat_map(read).collect()
 }
@@ -142,7 +147,9 @@ fn a_preview_lists_every_difference_between_the_plugins() {
     outdate(&mut shell, &changes);
     let plugins = shell.json("restore")["changes"]["plugins"].take();
     let kinds = plugins.as_array().unwrap().iter();
-    let kinds = Vec::from_iter(kinds.map(|it| json!([it["plugin"], it["kind"]])));
+    let kinds: Vec<_> = kinds
+        .map(|wait| json!([wait["plugin"], wait["kind"]]))
+        .collect();
     let expected = [
         ["job", "changed"],
         ["job.gone", "removed"],

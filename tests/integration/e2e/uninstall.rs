@@ -33,7 +33,10 @@ async fn deploy(pico: &mut Picomq, name: &str) -> [std::path::PathBuf; 2] {
 
 async fn keys(pico: &mut Picomq, prefix: &str) -> Vec<String> {
     let state = pico.state().await;
-    Vec::from_iter(state.kv_scan(prefix, None).map(|(key, _)| key.to_owned()))
+    state
+        .kv_scan(prefix, None)
+        .map(|(key, _)| key.to_owned())
+        .collect::<Vec<_>>()
 }
 
 async fn uninstall_leaves_only_what_picomq_wrote(kind: Kind) {

@@ -132,7 +132,7 @@ async fn committed(cluster: &mut Picomq) -> Vec<u64> {
     let text = String::from_iter(
         batches
             .iter()
-            .map(|it| String::from_utf8_lossy(&it.payload)),
+            .map(|batch| String::from_utf8_lossy(&batch.payload)),
     );
     (0..40)
         .filter(|at| text.contains(&format!("rec/walonly-{at}-end")))
@@ -154,7 +154,7 @@ async fn records_after_a_deleted_object_are_restored() {
     cluster.aedile(0, "restore --yes --accept-loss");
     assert_eq!(
         committed(&mut cluster).await,
-        Vec::from_iter((0..10).chain(20..40))
+        (0..10).chain(20..40).collect::<Vec<_>>()
     );
     assert_contains(&cluster.aedile(0, "check"), "no sign of lost rows");
 }
@@ -183,7 +183,7 @@ async fn gap_near_the_end_is_taken_for_a_crash_until_the_object_is_created() {
     cluster.aedile(0, "restore --yes --accept-loss");
     assert_eq!(
         committed(&mut cluster).await,
-        Vec::from_iter((0..10).chain(20..40))
+        (0..10).chain(20..40).collect::<Vec<_>>()
     );
 }
 

@@ -168,9 +168,11 @@ fn deleted_or_damaged_id_file_is_written_again() {
     let (mut cluster, anna) = quiet();
     let id = cluster.object(ID_FILE);
     cluster.lose(ID_FILE);
-    cluster.until("the id is back", |it| it.object(ID_FILE) == id);
+    cluster.until("the id is back", |cluster| cluster.object(ID_FILE) == id);
     cluster.alter(ID_FILE, |bytes| bytes.truncate(5));
-    cluster.until("the id is repaired", |it| it.object(ID_FILE) == id);
+    cluster.until("the id is repaired", |cluster| {
+        cluster.object(ID_FILE) == id
+    });
     assert_eq!(cluster.status(anna.machine).unwrap().terms, 1);
 }
 
@@ -372,7 +374,7 @@ fn store_gets_its_first_id_after_a_crash_during_a_backup() {
     cluster.lose(&last_backup);
     remove_id(&mut cluster);
     cluster.leading("anna", "");
-    cluster.until("the store has its id", |it| it.has_key(ID_KEY));
+    cluster.until("the store has its id", |cluster| cluster.has_key(ID_KEY));
 }
 
 #[test]

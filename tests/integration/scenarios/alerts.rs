@@ -348,7 +348,9 @@ fn tripped_orphan_breaker_raises_an_alert() {
         cluster.abandon(STREAM, offset..offset + 1);
     }
     let mut node = Monitored::start(cluster, "--enable orphans --orphan-breaker-count 1");
-    node.until(|it| leads(it) && it.last("aedile_orphan_breaker_tripped") == Some(1.0));
+    node.until(|metrics| {
+        leads(metrics) && metrics.last("aedile_orphan_breaker_tripped") == Some(1.0)
+    });
     node.samples.raises(BREAKER);
 }
 

@@ -14,7 +14,9 @@ fn sweep_is_approved_however_the_plugin_was_enabled() {
         [(file, file), (file, ""), ("--enable orphans", ""), ("", "")]
     {
         let mut cluster = Cluster::new(Base, 5);
-        let orphans = Vec::from_iter((0..5).map(|at| cluster.abandon(STREAM, at..at + 1)));
+        let orphans: Vec<_> = (0..5)
+            .map(|at| cluster.abandon(STREAM, at..at + 1))
+            .collect();
         cluster.write("aedile.toml", "[plugins.orphans]\nenabled = true\n");
         let flags = format!("{node_flags} --orphan-breaker-count 1 --orphan-grace 0s");
         let node = cluster.leading("a", &flags);

@@ -79,7 +79,9 @@ fn kv_ttl_and_retention_are_configured_and_enabled_by_command() {
     ] {
         cluster.aedile(0, &format!("plugin {change}"));
     }
-    cluster.until("the key has expired", |it| !it.has_key("sessions/a"));
+    cluster.until("the key has expired", |cluster| {
+        !cluster.has_key("sessions/a")
+    });
     assert!(cluster.has_key("kept/a"));
     assert_eq!(
         cluster.json(0, "plugin run retention --wait")["run"]["outcome"],
@@ -90,6 +92,8 @@ fn kv_ttl_and_retention_are_configured_and_enabled_by_command() {
     cluster.revise("retention", Action::Set, |record| record.version.clear());
     cluster.until("the revision is refused", |cluster| {
         let problems = cluster.status(node.machine).unwrap().problems;
-        problems.iter().any(|it| it.text.contains("not enabled"))
+        problems
+            .iter()
+            .any(|problem| problem.text.contains("not enabled"))
     });
 }

@@ -60,8 +60,8 @@ fn unreadable_archive_is_reported_and_does_not_stop_cleaning() {
     cluster.drain();
     cluster.prints("check", "backups are failing");
     cluster.allow();
-    cluster.until("backups resume", |it| {
-        it.json(0, "status")["backup"]["failing"] == false
+    cluster.until("backups resume", |cluster| {
+        cluster.json(0, "status")["backup"]["failing"] == false
     });
     assert_eq!(cluster.backups().chains.len(), 1);
 }
@@ -100,7 +100,9 @@ fn fork_stops_deletes_and_backups_until_it_is_confirmed() {
 
     cluster.aedile(0, "store confirm");
     cluster.drain();
-    cluster.until("a second chain begins", |it| it.backups().chains.len() == 2);
+    cluster.until("a second chain begins", |cluster| {
+        cluster.backups().chains.len() == 2
+    });
     cluster.aedile(0, "backup verify");
     cluster.aedile(0, "check");
     assert!(cluster.restored().0.kv_get("fork/0").is_some());
@@ -135,8 +137,8 @@ fn node_that_does_not_take_over_a_fork_still_reports_it() {
     (0..3).for_each(|id| cluster.alter(&aedile_storage::object_key(id), |bytes| bytes.push(0)));
     let node = cluster.node("anna", "--take-over");
     cluster.logged(&node, "has forked from the archive");
-    cluster.until("the status shows it", |it| {
-        it.json(0, "status")["backup"]["failing"] == true
+    cluster.until("the status shows it", |cluster| {
+        cluster.json(0, "status")["backup"]["failing"] == true
     });
 }
 
@@ -215,7 +217,9 @@ fn every_node_knows_how_far_the_backups_lag() {
         let backup = cluster.json(0, "status")["backup"].take();
         let findings = cluster.json(0, "check")["items"].take();
         let mut findings = findings.as_array().unwrap().iter();
-        let finding = findings.find(|it| it["what"] == "backup").unwrap();
+        let finding = findings
+            .find(|finding| finding["what"] == "backup")
+            .unwrap();
         let shown = json!([backup["stale"], finding["state"]]);
         if shown[0] == true {
             cluster.aedile(0, "backup now");
@@ -248,7 +252,7 @@ fn plugin_file_that_replaces_the_backups_is_reported_without_a_node() {
     cluster.install(&Module::noter("backup", "1.0.0", "key", "value"), "");
     let findings = cluster.json(0, "check --plugin-dir DIR/plugins")["items"].take();
     let mut findings = findings.as_array().unwrap().iter();
-    assert!(findings.any(|it| it["what"] == "plugins" && it["state"] == "warn"));
+    assert!(findings.any(|finding| finding["what"] == "plugins" && finding["state"] == "warn"));
 }
 
 #[test]
@@ -302,8 +306,8 @@ fn fork_stays_reported_when_its_rows_are_gone() {
 #[test]
 fn fork_stays_reported_when_the_archive_is_damaged_or_gone() {
     let faults: [fn(&mut Cluster, &str); 2] = [
-        |it, file| it.alter(file, Vec::clear),
-        |it, file| it.lose(file),
+        |cluster, file| cluster.alter(file, Vec::clear),
+        |cluster, file| cluster.lose(file),
     ];
     for fault in faults {
         let mut cluster = Cluster::forked();

@@ -224,9 +224,10 @@ impl Cluster {
     #[track_caller]
     fn run(&mut self, code: u8, line: &str) -> Process {
         // The invariants allow only the nodes' machines to take leases.
-        let process = match line.starts_with("run ") {
-            true => self.spawn(line),
-            false => self.spawn_on(self.operator(), line),
+        let process = if line.starts_with("run ") {
+            self.spawn(line)
+        } else {
+            self.spawn_on(self.operator(), line)
         };
         self.wait_for_exit(&process, code);
         process
@@ -333,10 +334,10 @@ impl Cluster {
             let plugins = cluster.status(node.machine)?.plugins;
             plugins
                 .into_iter()
-                .find(|it| it.name == name && condition(it))
+                .find(|plugin| plugin.name == name && condition(plugin))
         };
-        self.until(&format!("{name} has the expected status"), |it| {
-            find(it).is_some()
+        self.until(&format!("{name} has the expected status"), |cluster| {
+            find(cluster).is_some()
         });
         find(self).unwrap()
     }
@@ -350,6 +351,8 @@ impl Cluster {
     /// Waits until exactly these objects are marked.
     #[track_caller]
     pub(crate) fn wait_for_marks(&mut self, marks: &[u64]) {
-        self.until("the other marks are cleaned", |it| it.marks() == marks);
+        self.until("the other marks are cleaned", |cluster| {
+            cluster.marks() == marks
+        });
     }
 }

@@ -32,7 +32,9 @@ fn follower_shows_the_leaders_state_and_settings() {
     );
     cluster.wait_for_role(&a.0, Role::Holder);
     let b = serve(&mut cluster, "b", "");
-    cluster.plugin_on(&a.0, "broken", |it| it.state == PluginState::Quarantined);
+    cluster.plugin_on(&a.0, "broken", |plugin| {
+        plugin.state == PluginState::Quarantined
+    });
     cluster.advance(secs(17));
     let expected = json!(["a", true, "quarantined"]);
     assert_eq!(account(&cluster.json(0, "plugin show broken")), expected);
@@ -75,7 +77,7 @@ fn plugin_on_a_named_lease_is_reported_by_its_holder() {
         record.lease = Some("sweeps".to_owned());
         record.schedule.on_demand = true;
     });
-    cluster.plugin_on(&a.0, "job", |it| it.state == PluginState::Waiting);
+    cluster.plugin_on(&a.0, "job", |plugin| plugin.state == PluginState::Waiting);
     cluster.aedile(0, "lease step-down sweeps");
     cluster.advance(secs(30));
     for node in [&a, &b] {

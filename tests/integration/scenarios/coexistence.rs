@@ -51,7 +51,7 @@ fn meta_lease_is_released_when_a_later_dialect_appears() {
     let node = cluster.leading("anna", "--take-over --min-age 1s --ttl 5m");
     cluster.start_picomq();
     cluster.logged(&node, "ignoring --take-over");
-    cluster.until("PicoMQ leads", |it| picomq_leads(it));
+    cluster.until("PicoMQ leads", |cluster| picomq_leads(cluster));
     cluster.commit(2);
     cluster.mark([1]);
     cluster.drain();

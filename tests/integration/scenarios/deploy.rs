@@ -14,7 +14,7 @@ const ALL: [(&str, &str); 3] = [("a", "done"), ("b", "done"), ("c", "done")];
 fn cluster() -> (Cluster, [String; 2]) {
     let mut cluster = Cluster::new(Base, 4);
     cluster.three_nodes();
-    let files = [version("one"), version("two")].map(|it| cluster.module(&it));
+    let files = [version("one"), version("two")].map(|module| cluster.module(&module));
     (cluster, files)
 }
 
@@ -27,7 +27,12 @@ fn version(value: &str) -> Module {
 fn nodes(report: &Value) -> Vec<(&str, &str)> {
     let nodes = report["nodes"].as_array().unwrap().iter();
     nodes
-        .map(|it| (it["node"].as_str().unwrap(), it["state"].as_str().unwrap()))
+        .map(|node| {
+            (
+                node["node"].as_str().unwrap(),
+                node["state"].as_str().unwrap(),
+            )
+        })
         .collect()
 }
 
@@ -56,7 +61,7 @@ fn wait_returns_once_every_node_has_applied_the_change() {
     let running = cluster
         .plugin("night-watch")
         .into_iter()
-        .map(|it| (it.revision, it.digest));
+        .map(|plugin| (plugin.revision, plugin.digest));
     assert_eq!(Vec::from_iter(running), vec![(Some(2), digest.clone()); 3]);
     cluster.wait_for_value(&seen, "two");
     let shown = cluster.json(0, "plugin show night-watch");
@@ -73,7 +78,7 @@ fn wait_returns_once_every_node_has_applied_the_change() {
     let listed = cluster.json(0, "plugin list");
     let left = listed["nodes"].as_array().unwrap();
     assert!(
-        left.iter().all(|it| it["name"] != "night-watch"),
+        left.iter().all(|plugin| plugin["name"] != "night-watch"),
         "{left:?}"
     );
 }

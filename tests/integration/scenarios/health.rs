@@ -247,7 +247,9 @@ fn a_schedule_is_previewed_or_refused() {
     let node = serve(&mut cluster, "a", "");
     let nightly = get(&mut cluster, &node, 200, "/api/v1/schedule?cron=0+3+*+*+*");
     let times = nightly["next_runs"].as_array().unwrap().iter();
-    let of_day = Vec::from_iter(times.map(|time| time.as_i64().unwrap() % 86_400_000));
+    let of_day: Vec<_> = times
+        .map(|time| time.as_i64().unwrap() % 86_400_000)
+        .collect();
     assert_eq!(of_day, [3 * 3_600_000; 5]);
     for query in [
         "",

@@ -78,7 +78,7 @@ fn stream_hold_protects_all_its_objects() {
     cluster.prints("explain 4", "it contains data from stream 0");
     assert_eq!(
         cluster.stored_below(16),
-        Vec::from_iter((0..12).chain([15]))
+        (0..12).chain([15]).collect::<Vec<_>>()
     );
     cluster.aedile(0, "hold rm stream:0");
     cluster.drain();

@@ -101,7 +101,8 @@ fn two_forced_holders_apply_each_command_once() {
     let commands = rows
         .iter()
         .flat_map(|row| codec::decode_batch(row).unwrap());
-    let cleans = commands.filter(|it| matches!(it, Command::CleanDestroyedObjects { .. }));
+    let cleans =
+        commands.filter(|command| matches!(command, Command::CleanDestroyedObjects { .. }));
     assert!(matches!(cleans.count(), 1 | 2));
     for node in [&a, &b] {
         let status = cluster.status(node.machine).unwrap();

@@ -143,7 +143,10 @@ fn pruning_keeps_the_rollback_target_and_never_reuses_a_number() {
     assert_eq!(prune(&mut cluster, ""), [6, 21]);
     let state = cluster.state();
     assert_eq!(
-        Vec::from_iter(state.kv_scan("aedile/plugin", None).map(|(key, _)| key)),
+        state
+            .kv_scan("aedile/plugin", None)
+            .map(|(key, _)| key)
+            .collect::<Vec<_>>(),
         [
             "aedile/plugin-pruned/job/0000000021",
             "aedile/plugin/job/rev/0000000021"

@@ -60,7 +60,7 @@ fn losses(cluster: &Cluster) -> usize {
 }
 
 fn until_recorded(cluster: &mut Cluster, records: usize) {
-    cluster.until("the loss is recorded", |it| losses(it) == records);
+    cluster.until("the loss is recorded", |cluster| losses(cluster) == records);
 }
 
 fn ticks(cluster: &Cluster, name: &str) -> u64 {
@@ -83,7 +83,7 @@ fn warnings(cluster: &mut Cluster, topic: &str) -> usize {
     let report = cluster.json(0, "check");
     let findings = report["items"].as_array().unwrap().iter();
     findings
-        .filter(|it| it["what"] == topic && it["state"] == "warn")
+        .filter(|finding| finding["what"] == topic && finding["state"] == "warn")
         .count()
 }
 
@@ -113,7 +113,12 @@ fn jobs_carry_on_and_the_loss_is_reported_for_a_while() {
     cluster.aedile(0, "plugin run backup --wait");
 
     nodes.iter().for_each(|node| cluster.terminate(node));
-    let reported = |it: &mut Cluster| it.json(0, "status")["warnings"].as_array().unwrap().len();
+    let reported = |cluster: &mut Cluster| {
+        cluster.json(0, "status")["warnings"]
+            .as_array()
+            .unwrap()
+            .len()
+    };
     assert_eq!(reported(&mut cluster), 1);
     cluster.inject(Fault::ClockJump(secs(60)));
     assert_eq!(reported(&mut cluster), 0);

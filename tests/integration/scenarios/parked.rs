@@ -39,7 +39,7 @@ fn forget_requires_leave_bytes() {
     let mut cluster = Cluster::new(Base, 8);
     destroy_damaged_composite(&mut cluster);
     cluster.leading("one", "");
-    cluster.until("the composite is parked", |it| parked(it) == [10]);
+    cluster.until("the composite is parked", |cluster| parked(cluster) == [10]);
     assert_eq!(cluster.json(0, "plan")["parked"][0]["id"], 10);
     let entry = &cluster.json(0, "parked list")["parked"][0];
     assert_eq!(
@@ -83,7 +83,7 @@ fn retry_is_stored_for_the_next_leader() {
     let mut cluster = Cluster::new(Base, 8);
     let intact = destroy_damaged_composite(&mut cluster);
     let node = cluster.leading("one", "");
-    cluster.until("the composite is parked", |it| parked(it) == [10]);
+    cluster.until("the composite is parked", |cluster| parked(cluster) == [10]);
     cluster.terminate(&node);
     cluster.alter(&object_key(10), |bytes| *bytes = intact);
     cluster.aedile(0, "parked retry 10");

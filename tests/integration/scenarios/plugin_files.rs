@@ -36,8 +36,8 @@ fn install(cluster: &Cluster, build: &str) -> String {
 
 #[track_caller]
 fn status(cluster: &mut Cluster, node: &Process, condition: impl Fn(&Status) -> bool) -> Status {
-    cluster.until("the expected status", |it| {
-        condition(&it.status(node.machine).unwrap())
+    cluster.until("the expected status", |cluster| {
+        condition(&cluster.status(node.machine).unwrap())
     });
     cluster.status(node.machine).unwrap()
 }
@@ -53,16 +53,16 @@ fn plugin_is_dropped_in_replaced_broken_and_removed() {
     let (mut cluster, node) = start();
     cluster.write("plugins/kv_ttl.toml", format!("{GRANTS}{SETTINGS}"));
     let digest = install(&cluster, "kv_ttl.wasm");
-    let first = cluster.plugin_on(&node, "kv-ttl", |it| it.digest == digest);
+    let first = cluster.plugin_on(&node, "kv-ttl", |plugin| plugin.digest == digest);
     assert_expires(&mut cluster, "sessions/1");
 
     let digest = install(&cluster, "kv_ttl_next.wasm");
-    let next = cluster.plugin_on(&node, "kv-ttl", |it| it.digest == digest);
+    let next = cluster.plugin_on(&node, "kv-ttl", |plugin| plugin.digest == digest);
     assert_ne!(next.version, first.version);
     assert_expires(&mut cluster, "sessions/2");
 
     cluster.write("plugins/kv_ttl.wasm", "this is no module");
-    let problem = &status(&mut cluster, &node, |it| !it.problems.is_empty()).problems[0];
+    let problem = &status(&mut cluster, &node, |status| !status.problems.is_empty()).problems[0];
     assert!(
         problem.keeps_running && problem.origin.ends_with("kv_ttl.wasm"),
         "{problem:?}"
@@ -72,7 +72,7 @@ fn plugin_is_dropped_in_replaced_broken_and_removed() {
     assert_expires(&mut cluster, "sessions/3");
 
     fs::remove_file(cluster.path("plugins/kv_ttl.wasm")).unwrap();
-    let last = status(&mut cluster, &node, |it| it.problems.is_empty());
+    let last = status(&mut cluster, &node, |status| status.problems.is_empty());
     let running = ["kv-ttl", "cleaner", "expiry"].map(|name| cluster.plugin(name).len());
     assert_eq!((running, last.terms), ([0, 1, 1], 1));
     cluster.terminate(&node);
@@ -84,11 +84,11 @@ fn missing_grant_is_reported_with_the_line_to_add() {
     let fewer = GRANTS.replace(", \"commands.delete-kv\"", "");
     cluster.write("plugins/kv_ttl.toml", format!("{fewer}{SETTINGS}"));
     let digest = install(&cluster, "kv_ttl.wasm");
-    let problem = &status(&mut cluster, &node, |it| !it.problems.is_empty()).problems[0];
+    let problem = &status(&mut cluster, &node, |status| !status.problems.is_empty()).problems[0];
     assert_contains(&problem.text, GRANTS);
     assert!(!problem.keeps_running && cluster.plugin("kv-ttl").is_empty());
     cluster.write("plugins/kv_ttl.toml", format!("{GRANTS}{SETTINGS}"));
-    cluster.plugin_on(&node, "kv-ttl", |it| it.digest == digest);
+    cluster.plugin_on(&node, "kv-ttl", |plugin| plugin.digest == digest);
     assert_eq!(cluster.status(node.machine).unwrap().problems, []);
 }
 
@@ -137,16 +137,18 @@ fn deployed_plugin_displaces_a_file_of_the_same_name() {
         &Module::noter("noter", "0.1.0", "file", "1"),
         "on-demand = true",
     );
-    cluster.plugin_on(&node, "noter", |it| {
-        it.origin.ends_with("noter.wasm") && it.wanted.is_none()
+    cluster.plugin_on(&node, "noter", |plugin| {
+        plugin.origin.ends_with("noter.wasm") && plugin.wanted.is_none()
     });
     cluster.deploy(&Module::noter("noter", "0.2.0", "deployed", "1"), |_| {});
     cluster.wait_for_key(&key("noter", "deployed"));
-    let problem = &status(&mut cluster, &node, |it| !it.problems.is_empty()).problems[0];
+    let problem = &status(&mut cluster, &node, |status| !status.problems.is_empty()).problems[0];
     assert_contains(&problem.text, "is deployed (revision 1)");
     assert_contains(&problem.text, "remove the file");
     cluster.revise("noter", Action::Remove, |record| record.removed = true);
-    cluster.plugin_on(&node, "noter", |it| it.origin.ends_with("noter.wasm"));
+    cluster.plugin_on(&node, "noter", |plugin| {
+        plugin.origin.ends_with("noter.wasm")
+    });
 }
 
 #[test]
@@ -161,7 +163,9 @@ fn a_stop_file_stops_on_this_node_without_the_log() {
     cluster.wait_for_key(&key("noter", "key"));
 
     cluster.write("stop", "# broken\nnoter\n");
-    cluster.plugin_on(&node, "noter", |it| it.state == PluginState::Stopped);
+    cluster.plugin_on(&node, "noter", |plugin| {
+        plugin.state == PluginState::Stopped
+    });
     let reported = cluster.status(node.machine).unwrap().stop_file.unwrap();
     assert_eq!(
         (reported.plugins, reported.problem),
@@ -177,7 +181,7 @@ fn a_stop_file_stops_on_this_node_without_the_log() {
 
     // A file that others may write stops nothing.
     fs::set_permissions(&file, fs::Permissions::from_mode(0o666)).unwrap();
-    cluster.plugin_on(&node, "noter", |it| it.ticks > before[0]);
+    cluster.plugin_on(&node, "noter", |plugin| plugin.ticks > before[0]);
     let problem = cluster
         .status(node.machine)
         .unwrap()

@@ -39,7 +39,9 @@ fn refuses_the_state(plugin: &PluginStatus) -> bool {
 #[test]
 fn operator_lists_reads_sets_and_deletes_keys() {
     let mut cluster = Cluster::new(Base, 4);
-    cluster.deploy(&job("1.0.0", 0, ""), |it| it.limits.kv_bytes = Some(4096));
+    cluster.deploy(&job("1.0.0", 0, ""), |record| {
+        record.limits.kv_bytes = Some(4096)
+    });
     cluster.put(&key("job-two", "cursor/a"), "other");
     for change in ["cursor/a -7", "cursor/b größe", "z 1"] {
         cluster.aedile(0, &format!("plugin keys set job {change}"));
@@ -129,8 +131,8 @@ fn automatic_rollback_restores_only_a_module_that_knows_the_state() {
 
     deploy(&mut cluster, &job("2.0.1", 2, ""));
     cluster.deploy(&broken, |_| {});
-    cluster.plugin_on(&node, "job", |it| {
-        it.revision == Some(5) && it.version == "2.0.1"
+    cluster.plugin_on(&node, "job", |plugin| {
+        plugin.revision == Some(5) && plugin.version == "2.0.1"
     });
 }
 

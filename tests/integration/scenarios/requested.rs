@@ -171,7 +171,9 @@ fn a_run_continues_after_a_disable_a_swap_and_a_lease_change() {
     cluster.aedile(0, "plugin disable job");
     wait_for(&mut cluster, &id, "waiting");
     assert!(deploy(&mut cluster, &job("2.0.0")).contains("1 requested run waiting"));
-    cluster.revise("job", Action::Set, |it| it.lease = Some("jobs".to_owned()));
+    cluster.revise("job", Action::Set, |record| {
+        record.lease = Some("jobs".to_owned())
+    });
     cluster.aedile(0, "plugin enable job");
     wait_for(&mut cluster, &id, "running");
     cluster.put("1", SUCCEED);
@@ -209,7 +211,7 @@ fn a_removal_cancels_requests_even_if_only_its_revision_is_written() {
     let second = request(&mut cluster, "2", SUCCEED);
     let earlier_format = run_now("job", "ann", cluster.now().0, 0);
     cluster.propose(vec![earlier_format]);
-    cluster.revise("job", Action::Remove, |it| it.removed = true);
+    cluster.revise("job", Action::Remove, |record| record.removed = true);
     deploy(&mut cluster, &job("1.0.0"));
     cluster.leading("a", "");
     wait_for(&mut cluster, &second, "cancelled");
@@ -366,10 +368,10 @@ fn rejected_inputs_neither_delay_the_schedule_nor_roll_back() {
 #[test]
 fn suspended_runs_wait_for_an_operator_and_hold_up_no_other() {
     let mut cluster = deployed();
-    let [resumed, cancelled] = ["1", "2"].map(|it| request(&mut cluster, it, SUCCEED));
+    let [resumed, cancelled] = ["1", "2"].map(|input| request(&mut cluster, input, SUCCEED));
     for (key, value) in suspend_runs(&cluster.state())
         .into_iter()
-        .flat_map(|it| it.1)
+        .flat_map(|suspended| suspended.1)
     {
         cluster.put(&key, std::str::from_utf8(&value).unwrap());
     }
@@ -393,7 +395,10 @@ fn a_restored_request_reports_its_new_outcome() {
     let id = request(&mut cluster, "1", SUCCEED);
     let backup = cluster.state();
     let queue = backup.kv_scan("aedile/plugin/job/run/", None);
-    let mut restored = Vec::from_iter(suspend_runs(&backup).into_iter().flat_map(|it| it.1));
+    let mut restored: Vec<_> = suspend_runs(&backup)
+        .into_iter()
+        .flat_map(|suspended| suspended.1)
+        .collect();
     restored.extend(queue.map(|(key, value)| (key.to_owned(), value.to_vec())));
     let assert_state = |cluster: &mut Cluster, state: &str| {
         assert_eq!(show(cluster, &id)["state"], state);

@@ -141,7 +141,9 @@ fn revision_that_has_completed_work_is_kept() {
     deploy(&mut cluster, &job("1.0.0", WRITE, WRITE));
     deploy(&mut cluster, &job("2.0.0", WRITE, TRAP));
     cluster.put(&key("job", "flag"), "");
-    cluster.plugin_on(&node, "job", |it| it.state == PluginState::Quarantined);
+    cluster.plugin_on(&node, "job", |plugin| {
+        plugin.state == PluginState::Quarantined
+    });
     assert_eq!(cluster.newest("job").unwrap().number, 2);
 }
 
@@ -173,7 +175,9 @@ fn removal_returns_a_disabled_builtin_to_its_configuration() {
     let node = cluster.leading("a", "");
     cluster.aedile(0, "plugin disable expiry --wait");
     cluster.aedile(0, "plugin remove expiry --wait");
-    cluster.plugin_on(&node, "expiry", |it| it.state == PluginState::Waiting);
+    cluster.plugin_on(&node, "expiry", |plugin| {
+        plugin.state == PluginState::Waiting
+    });
 }
 
 #[test]

@@ -196,7 +196,9 @@ fn only_a_crash_makes_an_interrupted_tick_use_up_an_attempt() {
         let asked = cluster.json(0, "plugin run job");
         let id = asked["request"]["id"].as_str().unwrap();
         for attempt in 1..=7 {
-            cluster.until("it has started", |it| show(it, id)["attempts"] == attempt);
+            cluster.until("it has started", |cluster| {
+                show(cluster, id)["attempts"] == attempt
+            });
             match interruption {
                 "step-down" => drop(cluster.aedile(0, "lease step-down --cool-down 1s")),
                 "freeze" => {
@@ -258,7 +260,9 @@ fn a_waiting_request_says_what_it_waits_for() {
     let id = request(&mut cluster, "1", Mode::Retry);
     let second = request(&mut cluster, "2", Mode::Succeed);
     let waits_for = |cluster: &mut Cluster, id: &str, kind: &str| {
-        cluster.until(kind, |it| show(it, id)["waits_for"]["kind"] == kind);
+        cluster.until(kind, |cluster| {
+            show(cluster, id)["waits_for"]["kind"] == kind
+        });
     };
     waits_for(&mut cluster, &id, "leader");
     cluster.leading("a", "");
@@ -301,7 +305,9 @@ fn a_plugin_file_says_what_it_waits_for() {
         cluster.leading("a", "--plugin-dir DIR/plugins");
         let id = request(&mut cluster, "1", Mode::Retry);
         cluster.write("plugins/job.toml", settings);
-        cluster.until(kind, |it| show(it, &id)["waits_for"]["kind"] == kind);
+        cluster.until(kind, |cluster| {
+            show(cluster, &id)["waits_for"]["kind"] == kind
+        });
     }
 }
 
@@ -310,7 +316,9 @@ fn the_next_run_is_reported_without_waiting_for_a_heartbeat() {
     let (mut cluster, _) = running(YEARLY);
     let listed = cluster.json(0, "plugin list");
     let mut plugins = listed["cluster"].as_array().unwrap().iter();
-    let job = plugins.find(|it| it["status"]["name"] == "job").unwrap();
+    let job = plugins
+        .find(|plugin| plugin["status"]["name"] == "job")
+        .unwrap();
     let expected = aedile_runtime::next_cron_runs("@yearly", cluster.now(), 1)[0];
     let reported = job["status"]["next"].as_i64().unwrap();
     assert!(reported.abs_diff(expected.0) < 1000, "{job}");
@@ -412,7 +420,8 @@ fn a_single_pass_can_be_limited_to_some_plugins() {
 #[test]
 fn damaged_records_start_nothing_on_demand() {
     let mut cluster = deployed("--on-demand");
-    let records = ["interval", "cron", "cron-schedule"].map(|it| format!("aedile/plugin-{it}/job"));
+    let records =
+        ["interval", "cron", "cron-schedule"].map(|kind| format!("aedile/plugin-{kind}/job"));
     for record in &records {
         cluster.put(record, "?");
     }

@@ -116,8 +116,8 @@ fn a_second_process_with_the_leaders_name_gets_its_own_row() {
 fn restore_and_uninstall_refuse_a_running_cluster() {
     let mut cluster = Cluster::new(Base, 3);
     cluster.leading("anna", "");
-    cluster.until("a backup", |it| {
-        it.json(0, "backup list")["chains"].get(0).is_some()
+    cluster.until("a backup", |cluster| {
+        cluster.json(0, "backup list")["chains"].get(0).is_some()
     });
     assert_contains(&cluster.aedile(2, "restore --yes"), "still running");
     assert_contains(&cluster.aedile(2, "uninstall --yes"), "anna");

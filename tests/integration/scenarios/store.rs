@@ -43,7 +43,9 @@ fn a_store_that_refuses_is_waited_for() {
     cluster.deny("", "AccessDenied");
     cluster.mark(20..40);
     let rows = cluster.rows().len();
-    cluster.until("it has tried again", |it| it.count("store denies") >= 3);
+    cluster.until("it has tried again", |cluster| {
+        cluster.count("store denies") >= 3
+    });
     cluster.until("the status gives the reason", |cluster| {
         let status = cluster.json(0, "status")["nodes"][0]
             .to_string()
@@ -96,7 +98,9 @@ fn deletes_repeated_after_a_crash_are_counted_once() {
     // The store completes the request, but its reply reaches nobody.
     cluster.set_latency(first.machine, Server::Bucket, secs(2));
     cluster.mark(40..60);
-    cluster.until("the objects are gone", |it| it.stored_below(90).len() == 40);
+    cluster.until("the objects are gone", |cluster| {
+        cluster.stored_below(90).len() == 40
+    });
     cluster.crash(first.machine);
     assert_eq!(cluster.marks().len(), 20);
     let second = cluster.leading("b", "");
@@ -114,9 +118,9 @@ fn versioned_bucket_is_reported_by_check_log_and_status() {
         .as_array()
         .unwrap()
         .iter()
-        .filter(|it| it["state"] == "warn");
+        .filter(|item| item["state"] == "warn");
     assert!(
-        warnings.any(|it| it["text"].to_string().contains("deletes free no space")),
+        warnings.any(|item| item["text"].to_string().contains("deletes free no space")),
         "{check}"
     );
     let node = cluster.leading("a", "");
@@ -151,7 +155,7 @@ fn uploads_and_versions_are_removed_after_the_leader_is_killed() {
     cluster.node("b", both);
     cluster.until("both scans are under way", |cluster| {
         let saved = ["multipart", "versions"]
-            .map(|it| cluster.has_key(&format!("aedile/kv/{it}/progress")));
+            .map(|name| cluster.has_key(&format!("aedile/kv/{name}/progress")));
         saved == [true; 2]
             && cluster
                 .leftovers()
@@ -164,7 +168,9 @@ fn uploads_and_versions_are_removed_after_the_leader_is_killed() {
         !cluster.leftovers().contains(&0),
         "a scan ended before the crash"
     );
-    cluster.until("both scans have ended", |it| it.leftovers() == [0, 0]);
+    cluster.until("both scans have ended", |cluster| {
+        cluster.leftovers() == [0, 0]
+    });
     assert_eq!(cluster.stored_below(14), [0, 1]);
 }
 
@@ -177,8 +183,8 @@ fn unwritable_archive_is_a_warning() {
         "not being backed up",
     );
     cluster.leading("anna", "");
-    cluster.until("the status shows it", |it| {
-        it.json(0, "status")["backup"]["failing"] == true
+    cluster.until("the status shows it", |cluster| {
+        cluster.json(0, "status")["backup"]["failing"] == true
     });
 }
 
@@ -228,7 +234,7 @@ fn node_with_revoked_keys_yields_to_picomq_until_they_work_again() {
     cluster.drain();
     cluster.deny("", "InvalidAccessKeyId");
     cluster.logged(&node, "the storage cannot be used");
-    cluster.until("PicoMQ leads", |it| picomq_leads(it));
+    cluster.until("PicoMQ leads", |cluster| picomq_leads(cluster));
     cluster.logged(&node, "this node cannot use the store");
     cluster.allow();
     cluster.wait_for_role(&node, Role::Holder);

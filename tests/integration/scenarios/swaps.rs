@@ -48,7 +48,9 @@ fn traefik_11119_random_swaps_with_kills_lose_and_repeat_nothing() {
             cluster.write("stop", "*\n");
         }
         if random.in_thousand(500) || swap + 1 == SWAPS {
-            cluster.plugin_on(&steady, "cleaner", |it| it.revision == Some(revision));
+            cluster.plugin_on(&steady, "cleaner", |plugin| {
+                plugin.revision == Some(revision)
+            });
         }
     }
     cluster.drain();
@@ -91,7 +93,7 @@ fn adm_controller_531_a_tick_ends_on_the_version_that_it_began_with() {
         plugin
             .wanted
             .as_ref()
-            .is_some_and(|it| it.state == WantedState::Swapping)
+            .is_some_and(|wanted| wanted.state == WantedState::Swapping)
     });
     assert_eq!(
         (swapping.digest, swapping.state),
@@ -103,8 +105,8 @@ fn adm_controller_531_a_tick_ends_on_the_version_that_it_began_with() {
             .into_iter()
             .find(|run| run.digest == module.digest())
     };
-    cluster.until("the new version has run", |it| {
-        first_run(it, &new).is_some()
+    cluster.until("the new version has run", |cluster| {
+        first_run(cluster, &new).is_some()
     });
     let [before, after] = [&old, &new].map(|module| first_run(&cluster, module).unwrap());
     assert_eq!([&before.outcome, &after.outcome], ["done"; 2]);

@@ -92,7 +92,9 @@ fn printed_commands_work_with_a_running_node() {
     reclaim(&mut cluster, "orphaned", "aedile plugin enable orphans");
     cluster.abandon(STREAM, 0..1);
     reclaim(&mut cluster, "orphaned", "aedile plugin run orphans");
-    cluster.until("only live data is left", |it| it.stored_below(7) == [2]);
+    cluster.until("only live data is left", |cluster| {
+        cluster.stored_below(7) == [2]
+    });
 }
 
 #[test]

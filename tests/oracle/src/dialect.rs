@@ -85,9 +85,10 @@ fn entry(dialect: Dialect, b: &mut Bytes<'_>) -> Result<Entry, Undecodable> {
         return Err(Undecodable::UnknownCommand(code));
     }
     let has_sender = code == 20 || (proposer && !matches!(code, 1..=8 | 10 | 17));
-    let sender = match has_sender {
-        true => Some((b.i32()?, b.i64()?)),
-        false => None,
+    let sender = if has_sender {
+        Some((b.i32()?, b.i64()?))
+    } else {
+        None
     };
     let action = match code {
         10 if dialect >= Dialect::Kafka => Action::RegisterNode {

@@ -39,9 +39,10 @@ impl Machine {
                         node.wal.clone_from(wal);
                     }
                 })?;
-                Ok(match self.has_senders() {
-                    true => Answer::Id { v: epoch as u64 },
-                    false => Answer::Unit,
+                Ok(if self.has_senders() {
+                    Answer::Id { v: epoch as u64 }
+                } else {
+                    Answer::Unit
                 })
             }
             &Action::PlaceStream { stream_id, target } => self.place_on_live(stream_id, target),

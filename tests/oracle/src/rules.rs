@@ -521,7 +521,7 @@ impl Machine {
                     &self.stream_objects,
                     source_object_ids,
                     now_ms,
-                    |it| it,
+                    |object| object,
                 ),
                 compacts: true,
             };

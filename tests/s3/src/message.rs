@@ -40,7 +40,10 @@ impl Request {
         let path = head.uri.path();
         let relative = path.trim_start_matches('/');
         let (bucket, key) = relative.split_once('/').unwrap_or((relative, ""));
-        let range = head.headers.get("range").and_then(|it| it.to_str().ok());
+        let range = head
+            .headers
+            .get("range")
+            .and_then(|value| value.to_str().ok());
         let keys = match head.method {
             Method::POST => String::from_utf8_lossy(&body)
                 .split("<Key>")

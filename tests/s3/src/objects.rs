@@ -59,9 +59,10 @@ impl Objects {
             request.field("prefix").unwrap_or_default(),
             request.listed_after(),
         );
-        let start = match after < prefix {
-            true => Bound::Included(prefix.clone()),
-            false => Bound::Excluded(after),
+        let start = if after < prefix {
+            Bound::Included(prefix.clone())
+        } else {
+            Bound::Excluded(after)
         };
         let rest = self.keys.range((start, Bound::Unbounded));
         rest.take_while(move |(key, _)| key.starts_with(&prefix))

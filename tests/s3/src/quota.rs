@@ -27,9 +27,10 @@ impl Quota {
         let refill = Duration::from_secs_f64(keys as f64 / self.keys_per_second);
         let full_at = self.full_at.max(now) + refill;
         let admitted = full_at <= now + Duration::from_secs(1);
-        match admitted {
-            true => self.full_at = full_at,
-            false => self.refused += 1,
+        if admitted {
+            self.full_at = full_at
+        } else {
+            self.refused += 1
         }
         admitted
     }

@@ -135,7 +135,7 @@ impl Bucket {
             return self.objects.read(request);
         };
         let [prefix, after] =
-            ["prefix", "key-marker"].map(|it| request.field(it).unwrap_or_default());
+            ["prefix", "key-marker"].map(|name| request.field(name).unwrap_or_default());
         if request.field("versioning").is_some() {
             Response::ok(
                 "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>",
@@ -213,7 +213,7 @@ impl World {
         if let Some(prefix) = self.bucket.unlistable
             && request
                 .field("prefix")
-                .is_some_and(|it| it.starts_with(prefix))
+                .is_some_and(|listed| listed.starts_with(prefix))
         {
             return Response::error(403, "AccessDenied");
         }
@@ -326,11 +326,13 @@ pub(crate) fn transport(port: impl Fn() -> Port + Send + Sync + 'static) -> Http
         port.shared.lock().check_request(port.machine, &request);
         let mount = port.shared.lock().machines[port.machine].mount;
         let site = mount.unwrap_or_else(|| Site::of_bucket(&request.bucket));
-        let serve =
-            move |world: &mut World| match request.bucket == FOREIGN || world.bucket.replaced {
-                true => world.serve_foreign(&request),
-                false => world.in_store(site, |it| it.serve(&request)),
-            };
+        let serve = move |world: &mut World| {
+            if request.bucket == FOREIGN || world.bucket.replaced {
+                world.serve_foreign(&request)
+            } else {
+                world.in_store(site, |store| store.serve(&request))
+            }
+        };
         async move {
             port.ask(Server::Bucket, serve)
                 .await

@@ -431,7 +431,7 @@ impl Ended {
     pub fn evidence(&self, requested: u64) -> (evidence::Outcome, String) {
         let mut problems = Vec::new();
         if !self.failures.is_empty() {
-            let seeds = Vec::from_iter(self.failures.keys().map(u64::to_string));
+            let seeds: Vec<_> = self.failures.keys().map(u64::to_string).collect();
             problems.push(format!("failed seeds: {}", seeds.join(", ")));
         }
         if self.seeds < requested {

@@ -364,7 +364,8 @@ impl Database {
     ) -> Result<Option<Row>, aedile_lease::simulation::Failure> {
         let elections = [LeaseName::Shared, LeaseName::own_row()];
         let rows = elections.iter().map(|name| self.tables.lease(name));
-        let mut freezes = rows.filter(|it| frozen_by(&it.holder).is_some() && it.expires_ms >= now);
+        let mut freezes =
+            rows.filter(|row| frozen_by(&row.holder).is_some() && row.expires_ms >= now);
         // A freeze of either row applies to all named leases.
         match (
             freezes.next().filter(|_| !elections.contains(&call.lease)),

@@ -73,7 +73,7 @@ impl World {
                 self.database.read_only = true;
                 let site = self.sites.database;
                 self.after(long, move |world| {
-                    world.in_database(site, |it| it.database.read_only = false);
+                    world.in_database(site, |server| server.database.read_only = false);
                 });
             }
             Fault::FailOver(commits) => self.fail_over(commits),

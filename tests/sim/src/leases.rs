@@ -229,7 +229,8 @@ impl World {
         if machine > self.native || self.now < self.unjudged || holder == Some(machine) {
             return;
         }
-        let (lease, now) = self.in_database(site, |it| (it.lease(&name), it.database_ms()));
+        let (lease, now) =
+            self.in_database(site, |server| (server.lease(&name), server.database_ms()));
         self.truth.fail(|| {
             format!("past its authority machine {machine} {what}: {name} is {lease:?} at {now}")
         });

@@ -98,14 +98,16 @@ impl Up {
                 let polled = main.as_mut().poll(&mut Context::from_waker(&waker));
                 return polled.map(|()| Turn::Exited);
             }
-            match idle.now.load(Relaxed) {
-                true => Poll::Ready(Turn::Blocked),
-                false => Poll::Pending,
+            if idle.now.load(Relaxed) {
+                Poll::Ready(Turn::Blocked)
+            } else {
+                Poll::Pending
             }
         }));
-        match idle.strayed.load(Relaxed) {
-            true => Turn::Strayed,
-            false => turn,
+        if idle.strayed.load(Relaxed) {
+            Turn::Strayed
+        } else {
+            turn
         }
     }
 }

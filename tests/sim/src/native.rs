@@ -121,7 +121,7 @@ impl Native {
         commands: &[Command],
     ) -> Result<Option<Vec<Outcome>>, Broken> {
         let entry = |command: &Command| Entry::new(command.clone(), self.sender());
-        self.append(&Vec::from_iter(commands.iter().map(entry)))
+        self.append(&commands.iter().map(entry).collect::<Vec<_>>())
             .await
     }
 
@@ -328,9 +328,10 @@ pub(crate) async fn run(
         return node.broke();
     }
     let lead = async {
-        match node.plan.stock {
-            true => node.lead().await,
-            false => std::future::pending().await,
+        if node.plan.stock {
+            node.lead().await
+        } else {
+            std::future::pending().await
         }
     };
     let ended = tokio::select! {
@@ -353,9 +354,10 @@ impl Native {
         let _ = self.reinstall(&mut sink).await;
         self.follow(&mut sink, 0).await?;
         drop(sink);
-        let ids = match self.plan.dialect.has_senders() {
-            true => &[NODE, SILENT][..],
-            false => &[NODE],
+        let ids = if self.plan.dialect.has_senders() {
+            &[NODE, SILENT][..]
+        } else {
+            &[NODE]
         };
         let register = |&node: &NodeId| {
             Process {

@@ -135,12 +135,13 @@ async fn add_hold(
     long: Duration,
 ) -> Option<&'static str> {
     let object = log.view().state.objects_after(None).last()?;
-    let (target, done) = match stream {
-        true => (
+    let (target, done) = if stream {
+        (
             Target::Stream(object.ranges.first()?.stream),
             "a stream was held",
-        ),
-        false => (Target::Object(object.id), "an object was held"),
+        )
+    } else {
+        (Target::Object(object.id), "an object was held")
     };
     let until = log.database_now().await.ok()?.0 + long.as_millis() as i64;
     let added = hold::add(log, clock, target, ("operator", ""), Some(until));

@@ -109,9 +109,10 @@ impl World {
 
     /// The earliest time of the state by which a machine can have approved a request that it sends now.
     pub(crate) fn approved_at(&self, machine: usize) -> Nanos {
-        let delay = match self.now < self.machines[machine].disturbed_until {
-            true => CHECK_TO_SEND_DISTURBED,
-            false => CHECK_TO_SEND,
+        let delay = if self.now < self.machines[machine].disturbed_until {
+            CHECK_TO_SEND_DISTURBED
+        } else {
+            CHECK_TO_SEND
         };
         self.now.saturating_sub(nanos(delay))
     }

@@ -72,9 +72,12 @@ impl<S: Subscriber> Layer<S> for Ticks {
 pub(crate) fn listen() {
     static LISTENS: Once = Once::new();
     LISTENS.call_once(|| {
-        let wanted = filter_fn(|it| match it.is_span() {
-            true => it.target() == TRACES && it.name() == "tick",
-            false => it.target().starts_with("aedile") && *it.level() <= Level::INFO,
+        let wanted = filter_fn(|metadata| {
+            if metadata.is_span() {
+                metadata.target() == TRACES && metadata.name() == "tick"
+            } else {
+                metadata.target().starts_with("aedile") && *metadata.level() <= Level::INFO
+            }
         });
         let subscriber = tracing_subscriber::registry().with(wanted).with(Ticks);
         tracing::subscriber::set_global_default(subscriber).expect("nobody else listens");

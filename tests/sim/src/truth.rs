@@ -91,9 +91,10 @@ impl Truth {
     pub(crate) fn uploaded(&mut self, id: u64, content: Content) {
         self.ranges.insert(id, content.ranges());
         self.note_if_ahead(id);
-        match content.links.is_empty() {
-            true => self.composites.remove(&id),
-            false => self.composites.insert(id, content.links),
+        if content.links.is_empty() {
+            self.composites.remove(&id)
+        } else {
+            self.composites.insert(id, content.links)
         };
     }
 
@@ -226,7 +227,11 @@ impl Truth {
                 }
                 _ => continue,
             };
-            for id in Vec::from_iter(object_ids.iter().filter(|id| !self.given_up.contains(id))) {
+            for id in object_ids
+                .iter()
+                .filter(|id| !self.given_up.contains(id))
+                .collect::<Vec<_>>()
+            {
                 let goes = matches!(
                     self.machine.mark(*id),
                     Some(Operation::Delete | Operation::DeepDelete)

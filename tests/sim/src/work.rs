@@ -148,13 +148,16 @@ impl Native {
 
     /// Compacts several stream-set objects into one, removing them from the catalog.
     async fn compact_sets(&self, state: &State, random: &mut Random) -> Result<(), Broken> {
-        let sets = state.objects_after(None).filter(|it| it.node.is_some());
-        let sets = Vec::from_iter(sets.take(4));
+        let sets = state
+            .objects_after(None)
+            .filter(|object| object.node.is_some());
+        let sets: Vec<_> = sets.take(4).collect();
         if sets.len() < 2 {
             return Ok(());
         }
         let ranges = readable_ranges(state, &sets).into_iter();
-        let batches = ranges.map(|it| Batch::of(it.stream, it.start_offset..it.end_offset));
+        let batches =
+            ranges.map(|range| Batch::of(range.stream, range.start_offset..range.end_offset));
         let replaced = sets.iter().map(|object| object.id).collect();
         self.upload(Upload::stream_set(batches.collect(), replaced), random)
             .await

@@ -313,9 +313,10 @@ impl World {
         };
         let mut way = || {
             let own = self.random.between(least, most);
-            match link.slow.is_zero() {
-                true => own,
-                false => own + self.random.between(Duration::ZERO, link.slow),
+            if link.slow.is_zero() {
+                own
+            } else {
+                own + self.random.between(Duration::ZERO, link.slow)
             }
         };
         let (there, back) = (way(), way() + link.latency);
@@ -442,7 +443,7 @@ impl Port {
         };
         let site = world.machines[machine].site;
         let failovers =
-            move |world: &mut World| world.in_database(site, |it| it.database.failovers);
+            move |world: &mut World| world.in_database(site, |server| server.database.failovers);
         let failovers_before = failovers(&mut world);
         world.after(there, move |world| {
             if server != Server::Bucket && failovers(world) != failovers_before {

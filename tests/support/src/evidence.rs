@@ -107,19 +107,22 @@ impl LongRun {
         let now = DateTime::from_timestamp_millis(SystemClock.unix().0).unwrap_or_default();
         let mut claims = vec![(self.claim.clone(), figure.to_owned())];
         claims.append(&mut self.further_claims);
-        let results = Vec::from_iter(claims.into_iter().map(|(claim, figure)| {
-            let mut found = Found {
-                claim,
-                command: self.command.clone(),
-                outcome,
-                figure,
-                date: now.date_naive().to_string(),
-                commit: self.commit.clone(),
-                checksum: None,
-            };
-            found.checksum = Some(found.compute_checksum());
-            found
-        }));
+        let results: Vec<_> = claims
+            .into_iter()
+            .map(|(claim, figure)| {
+                let mut found = Found {
+                    claim,
+                    command: self.command.clone(),
+                    outcome,
+                    figure,
+                    date: now.date_naive().to_string(),
+                    commit: self.commit.clone(),
+                    checksum: None,
+                };
+                found.checksum = Some(found.compute_checksum());
+                found
+            })
+            .collect();
         std::fs::write(file, serde_json::to_string_pretty(&results)? + "\n")
     }
 }
@@ -196,7 +199,12 @@ mod tests {
     fn a_panic_replaces_every_earlier_result_with_a_failure() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let file = file.path();
-        let outcomes = || Vec::from_iter(recorded(file).iter().map(|found| found.outcome));
+        let outcomes = || {
+            recorded(file)
+                .iter()
+                .map(|found| found.outcome)
+                .collect::<Vec<_>>()
+        };
         let mut run = start(file);
         run.add_claim("another", "1 handover".to_owned());
         run.finish(Outcome::Passed, "2 of 2").unwrap();

@@ -27,7 +27,7 @@ fn module(version: usize) -> Vec<u8> {
     let manifest = json!({
         "name": "ledger",
         "version": format!("{version}.0.0"),
-        "grants": Vec::from_iter(GRANTS.split(',')),
+        "grants": GRANTS.split(',').collect::<Vec<_>>(),
         "schedule": {"interval": "1h"},
     });
     let source = tools::text("tests/support/ledger.c");

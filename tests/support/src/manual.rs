@@ -159,7 +159,7 @@ fn agrees(shown: &str, actual: &str) -> bool {
     // The SQL driver warns of slow statements on a busy machine.
     let lines = actual.lines().filter(|line| !line.contains(" WARN sqlx"));
     let actual = &Vec::from_iter(lines).join("\n");
-    let words = |text: &str| Vec::from_iter(text.split_whitespace()).join(" ");
+    let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
     let pattern = words(shown).replace(" … ", " …");
     warnings(shown) == warnings(actual) && matches(&pattern, &words(actual))
 }

@@ -181,10 +181,12 @@ impl Contents {
             "GET" => {
                 let from = number(request, "seq=")?;
                 let to = records.len().min(from + number(request, "count=")?);
-                let page = Vec::from_iter((from..to).map(|at| {
-                    let fields = records[at].to_string();
-                    format!(r#"{{"seq":{at},"timestamp":1,{}"#, &fields[1..])
-                }));
+                let page: Vec<_> = (from..to)
+                    .map(|at| {
+                        let fields = records[at].to_string();
+                        format!(r#"{{"seq":{at},"timestamp":1,{}"#, &fields[1..])
+                    })
+                    .collect();
                 return Some((offsets(200, from, to), format!("[{}]", page.join(","))));
             }
             _ => self.append_with_fault(name, request)?,

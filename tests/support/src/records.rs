@@ -155,8 +155,8 @@ pub fn read(
         let ranges = object
             .ranges
             .iter()
-            .filter(|it| it.stream == stream && it.end_offset > from);
-        pieces.extend(ranges.map(|it| (it.start_offset, it.end_offset, object.id.0)));
+            .filter(|range| range.stream == stream && range.end_offset > from);
+        pieces.extend(ranges.map(|range| (range.start_offset, range.end_offset, object.id.0)));
     }
     pieces.sort_unstable();
     let (mut all, mut next) = (Vec::new(), from);

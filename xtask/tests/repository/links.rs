@@ -81,22 +81,21 @@ fn the_readme_repeats_current_benchmark_results() {
         for digit in '0'..='9' {
             plain = plain.replace(&format!(" {digit}"), &format!("_{digit}"));
         }
-        let words = plain.split(|it: char| !it.is_ascii_digit() && !"._".contains(it));
+        let words = plain.split(|c: char| !c.is_ascii_digit() && !"._".contains(c));
         let words = words.map(|word| word.replace('_', "").trim_matches('.').to_owned());
         words.filter(|word| !word.is_empty()).collect()
     };
     let (readme, benchmarks) = (text("README.md"), text("docs/design/benchmarks.md"));
-    let rows = Vec::from_iter(
-        readme
-            .lines()
-            .filter_map(|it| it.split_once("(docs/design/benchmarks.md#")),
-    );
+    let rows: Vec<_> = readme
+        .lines()
+        .filter_map(|line| line.split_once("(docs/design/benchmarks.md#"))
+        .collect();
     assert!(!rows.is_empty());
     for (_, row) in rows {
         let (name, rest) = row.split_once(')').expect("a link");
         let section = benchmarks
             .split("\n## ")
-            .find(|it| it.starts_with(&format!("{name}\n")));
+            .find(|section| section.starts_with(&format!("{name}\n")));
         let measured = numbers(section.expect("a section"));
         for figure in numbers(rest.split('|').nth(1).expect("a result")) {
             assert!(measured.contains(&figure), "{name} has no result {figure}");
@@ -125,7 +124,9 @@ fn the_readme_repeats_the_measured_gap_between_leaders() {
 #[test]
 fn links_in_released_alert_rules_resolve() {
     let released = files("tests/compat/released").into_iter();
-    let lists = Vec::from_iter(released.filter(|path| path.ends_with("/alert-links.txt")));
+    let lists: Vec<_> = released
+        .filter(|path| path.ends_with("/alert-links.txt"))
+        .collect();
     assert!(lists.len() >= 6, "{lists:?}");
     for list in lists {
         for link in text(&list).lines() {

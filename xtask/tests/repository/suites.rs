@@ -30,7 +30,7 @@ impl Selection {
     fn parse(line: &str, defaults: &[String]) -> Option<Self> {
         let (_, arguments) = line.split_once("cargo test ")?;
         let (cargo, harness) = arguments.split_once(" -- ").unwrap_or((arguments, ""));
-        let cargo = Vec::from_iter(cargo.split_whitespace());
+        let cargo: Vec<_> = cargo.split_whitespace().collect();
         if cargo.contains(&"--no-run") || cargo.contains(&"--manifest-path") {
             return None;
         }

@@ -287,9 +287,10 @@ pub(super) async fn rollback(
     // Only the rollback that passed the preflight may be written.
     body.revision.get_or_insert(back.previous);
     let preview = Preview::of(&app, &name, Edit::Rollback(body.to), body.author()?).await?;
-    let Json(done) = match body.dry_run {
-        true => Json(Done::with_notes("fits", Vec::new())),
-        false => apply(&app, &name, Edit::ForceRollback(body.to), body).await?,
+    let Json(done) = if body.dry_run {
+        Json(Done::with_notes("fits", Vec::new()))
+    } else {
+        apply(&app, &name, Edit::ForceRollback(body.to), body).await?
     };
     Ok(Json(done.with_preview(preview)))
 }

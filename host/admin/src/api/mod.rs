@@ -81,9 +81,10 @@ async fn is_ready(State(app): State<Arc<AppState>>, headers: HeaderMap) -> Respo
         };
         found.checks = found.checks.into_iter().map(silent).collect();
     }
-    let status = match found.ready {
-        true => StatusCode::OK,
-        false => StatusCode::SERVICE_UNAVAILABLE,
+    let status = if found.ready {
+        StatusCode::OK
+    } else {
+        StatusCode::SERVICE_UNAVAILABLE
     };
     (status, Json(found)).into_response()
 }

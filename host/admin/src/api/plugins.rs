@@ -105,7 +105,7 @@ fn describe(app: &AppState, wanted: impl Fn(&str) -> bool) -> Vec<Plugin> {
         let cluster = running.iter().find(|plugin| plugin.status.name == name);
         let node = cluster.and_then(|plugin| match plugin.seen {
             None => Some(&own),
-            Some(_) => others.iter().find(|it| it.status.node == plugin.node),
+            Some(_) => others.iter().find(|other| other.status.node == plugin.node),
         });
         let builtin = app.observer.by_itself(&name);
         let builtin = builtin

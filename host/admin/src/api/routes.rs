@@ -38,9 +38,10 @@ fn route<T: 'static>(
     handler: impl Handler<T, Arc<AppState>>,
     operation: Op,
 ) -> Route {
-    let handler = match operation.is_post() {
-        true => post(handler),
-        false => get(handler),
+    let handler = if operation.is_post() {
+        post(handler)
+    } else {
+        get(handler)
     };
     Route {
         path,

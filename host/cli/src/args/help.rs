@@ -107,7 +107,10 @@ pub(super) fn only_in_long_help(arg: Arg) -> Arg {
 
 /// Whether only PicoMQ needs the command at this path.
 fn is_for_picomq(path: &[&str]) -> bool {
-    path == ["log", "convert"] || path.first().is_some_and(|it| PICOMQ_COMMANDS.contains(it))
+    path == ["log", "convert"]
+        || path
+            .first()
+            .is_some_and(|word| PICOMQ_COMMANDS.contains(word))
 }
 
 /// Takes PicoMQ's options out of the `-h` of every command that also works without it.
@@ -118,7 +121,10 @@ fn shorten(command: Command, parents: &[&str]) -> Command {
         return command;
     }
     let command = command.mut_args(|arg| {
-        if PICOMQ_OPTIONS.iter().any(|it| arg.get_id() == it.name) {
+        if PICOMQ_OPTIONS
+            .iter()
+            .any(|option| arg.get_id() == option.name)
+        {
             only_in_long_help(arg)
         } else {
             arg
@@ -146,7 +152,11 @@ fn shared_options_last(mut command: Command) -> Command {
 /// `{before-help}` is the place for a group that only `--help` shows.
 fn group_by_task(command: Command, tasks: &[Task]) -> Command {
     let header = command.get_styles().get_header();
-    let sections = Vec::from_iter(tasks.iter().map(|&task| section(&command, task))).join("\n");
+    let sections = tasks
+        .iter()
+        .map(|&task| section(&command, task))
+        .collect::<Vec<_>>()
+        .join("\n");
     let template = format!(
         "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{sections}\n\
          {{before-help}}{header}Options:{header:#}\n{{options}}{{after-help}}"
@@ -158,7 +168,9 @@ fn group_by_task(command: Command, tasks: &[Task]) -> Command {
 fn section(command: &Command, (heading, names): Task) -> String {
     let header = command.get_styles().get_header();
     let literal = command.get_styles().get_literal();
-    let lengths = command.get_subcommands().map(|it| it.get_name().len());
+    let lengths = command
+        .get_subcommands()
+        .map(|command| command.get_name().len());
     let name_width = lengths.max().unwrap_or(0);
     let indent = name_width + 4;
     let line_break = format!("\n{:indent$}", "");
@@ -198,7 +210,7 @@ mod tests {
         ];
         for (path, command) in descendants(&public()) {
             // A mere group has no options, and describes all of its commands.
-            let words = Vec::from_iter(path.split(' '));
+            let words: Vec<_> = path.split(' ').collect();
             if is_for_picomq(&words) || command.is_subcommand_required_set() {
                 continue;
             }
@@ -232,7 +244,9 @@ mod tests {
         let about = public().get_long_about().expect("a text").to_string();
         let examples = about.lines().filter_map(|line| line.split_once(" # "));
         let commands = examples.flat_map(|(line, _)| line.split([';', '&']));
-        let commands = Vec::from_iter(commands.filter(|it| it.trim().starts_with("aedile ")));
+        let commands: Vec<_> = commands
+            .filter(|line| line.trim().starts_with("aedile "))
+            .collect();
         assert!(commands.len() >= 6, "{about}");
         for line in commands {
             public()
@@ -247,8 +261,8 @@ mod tests {
         let plugin = root.find_subcommand("plugin").expect("a command");
         let all = [TASKS, &[("", PICOMQ_COMMANDS)]].concat();
         for (command, tasks) in [(&root, &all[..]), (plugin, PLUGIN_TASKS)] {
-            let mut defined = Vec::from_iter(command.get_subcommands().map(Command::get_name));
-            let mut listed = Vec::from_iter(tasks.iter().flat_map(|(_, names)| names.to_vec()));
+            let mut defined: Vec<_> = command.get_subcommands().map(Command::get_name).collect();
+            let mut listed: Vec<_> = tasks.iter().flat_map(|(_, names)| names.to_vec()).collect();
             defined.sort_unstable();
             listed.sort_unstable();
             assert_eq!(listed, defined);

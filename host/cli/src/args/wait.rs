@@ -41,7 +41,7 @@ mod tests {
 
     #[test]
     fn only_an_operand_after_wait_changes_the_arguments() {
-        let words = |line: &str| Vec::from_iter(line.split(' ').map(OsString::from));
+        let words = |line: &str| line.split(' ').map(OsString::from).collect::<Vec<_>>();
         for line in [
             "aedile plugin deploy --wait job.wasm",
             "aedile plugin deploy --wait ./1.wasm --canary 3",

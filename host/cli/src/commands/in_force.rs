@@ -71,5 +71,8 @@ impl InForce {
 }
 
 fn setting(name: &str) -> Option<Setting> {
-    settings::ALL.iter().copied().find(|it| it.name == name)
+    settings::ALL
+        .iter()
+        .copied()
+        .find(|setting| setting.name == name)
 }

@@ -123,9 +123,10 @@ pub(crate) async fn retry(config: &Config, leaf: &ArgMatches) -> anyhow::Result<
         let text = "pass either the ids of the objects to retry, or --all";
         return Err(refused(text));
     }
-    let asked = match all {
-        true => Asked::RetryAll,
-        false => Asked::Retry { objects: ids },
+    let asked = if all {
+        Asked::RetryAll
+    } else {
+        Asked::Retry { objects: ids }
     };
     submit(config, asked).await
 }

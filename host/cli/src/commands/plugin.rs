@@ -80,7 +80,7 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
         output::line("");
     }
     print_jobs(&overview, &jobs);
-    on_nodes.retain(|it| listing.shows(Subject::Plugin(&it.plugin.name)));
+    on_nodes.retain(|plugin| listing.shows(Subject::Plugin(&plugin.plugin.name)));
     print_nodes(&on_nodes, now);
     output::line("");
     output::line(&Style::stdout().bold("built into this binary"));

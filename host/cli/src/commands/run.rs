@@ -64,7 +64,8 @@ pub(crate) fn runtime_options(config: &Config) -> anyhow::Result<RuntimeOptions>
         orphans: config.orphans()?,
         heartbeat: config.heartbeat()?.unwrap_or(defaults.heartbeat),
         #[cfg(feature = "simulation")]
-        seed: crate::simulation::process().map(|it| aedile_runtime::internal::nonce(&it.clock())),
+        seed: crate::simulation::process()
+            .map(|process| aedile_runtime::internal::nonce(&process.clock())),
         ..defaults
     };
     options.validate()?;

@@ -129,7 +129,10 @@ pub(super) fn shows_reclaimed(
     listing: &Listing,
     amounts: impl IntoIterator<Item = Option<Reclaimed>>,
 ) -> bool {
-    let reclaiming = amounts.into_iter().flatten().filter(|it| !it.is_empty());
+    let reclaiming = amounts
+        .into_iter()
+        .flatten()
+        .filter(|amount| !amount.is_empty());
     listing.shows(Subject::PicomqFigures(&[reclaiming.count() as u64]))
 }
 

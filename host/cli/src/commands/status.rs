@@ -65,9 +65,10 @@ impl Extent {
 /// Show the status.
 pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
-    let extent = match config.switch(settings::EVERY)? {
-        true => Extent::All,
-        false => Extent::Screen,
+    let extent = if config.switch(settings::EVERY)? {
+        Extent::All
+    } else {
+        Extent::Screen
     };
     if config.switch(settings::WATCH)? {
         return watch::run(config, extent, json).await;
@@ -122,7 +123,11 @@ pub(super) fn print(found: &ClusterStatus, extent: Extent) {
         Some(row) => field("lease", &lease::line(row, found.now)),
         None => field("lease", "not created yet"),
     }
-    let named = Vec::from_iter(found.leases.iter().filter(|row| row.name != SHARED_LEASE));
+    let named: Vec<_> = found
+        .leases
+        .iter()
+        .filter(|row| row.name != SHARED_LEASE)
+        .collect();
     let (named, more) = extent.cut(&named, SHOWN_ROWS);
     for row in named {
         field(
@@ -154,9 +159,14 @@ pub(super) fn print(found: &ClusterStatus, extent: Extent) {
         found
             .refusal
             .as_ref()
-            .is_none_or(|it| !line.contains(&it.reason))
+            .is_none_or(|refusal| !line.contains(&refusal.reason))
     };
-    let general = Vec::from_iter(found.warnings.iter().filter(|line| is_new(line)).cloned());
+    let general: Vec<_> = found
+        .warnings
+        .iter()
+        .filter(|line| is_new(line))
+        .cloned()
+        .collect();
     warning_list("warnings", &general, extent, style);
     // Nodes that run the same revisions mostly have the same warnings.
     let mut groups: Vec<(Vec<String>, Vec<&str>)> = Vec::new();
@@ -289,12 +299,11 @@ fn jobs(found: &ClusterStatus, extent: Extent, style: Style) {
         return;
     }
     let heading = format!("jobs ({})", describe_counts(&found.jobs));
-    output::heading(
-        &match found.jobs.iter().any(|job| job.state.is_unhealthy()) {
-            true => style.bad(&heading),
-            false => style.bold(&heading),
-        },
-    );
+    output::heading(&if found.jobs.iter().any(|job| job.state.is_unhealthy()) {
+        style.bad(&heading)
+    } else {
+        style.bold(&heading)
+    });
     // Jobs that are off give way to those that run.
     let mut jobs = found.jobs.clone();
     jobs.sort_by_key(|job| job.state == HealthState::Off);
@@ -333,11 +342,16 @@ fn nodes(found: &ClusterStatus, extent: Extent, style: Style) {
         ("plugins", Align::Left),
     ])
     .max_width(WIDTH - INDENT);
-    let mut nodes = Vec::from_iter(found.nodes.iter().map(|node| {
-        let is_listed = |it: &&PluginStatus| found.listing.shows(Subject::Plugin(&it.name));
-        let plugins = node.status.iter().flat_map(|status| &status.plugins);
-        (node, Vec::from_iter(plugins.filter(is_listed)))
-    }));
+    let mut nodes: Vec<_> = found
+        .nodes
+        .iter()
+        .map(|node| {
+            let is_listed =
+                |plugin: &&PluginStatus| found.listing.shows(Subject::Plugin(&plugin.name));
+            let plugins = node.status.iter().flat_map(|status| &status.plugins);
+            (node, plugins.filter(is_listed).collect::<Vec<_>>())
+        })
+        .collect();
     let has_left = |node: &NodeReport| node.gone || node.role == NodeRole::Stopped;
     nodes.sort_by_key(|(node, _)| has_left(node).then_some(Reverse(node.seen)));
     let running = found.nodes.iter().filter(|node| !has_left(node)).count();
@@ -349,9 +363,10 @@ fn nodes(found: &ClusterStatus, extent: Extent, style: Style) {
             NodeRole::Unknown => "?".to_owned(),
             role => word(&role),
         };
-        let plugins = match extent == Extent::All || lines <= SHOWN_NODE_PLUGINS {
-            true => plugins.iter().copied().map(plugin).collect(),
-            false => vec![format::grouped(plugins.len() as u64)],
+        let plugins = if extent == Extent::All || lines <= SHOWN_NODE_PLUGINS {
+            plugins.iter().copied().map(plugin).collect()
+        } else {
+            vec![format::grouped(plugins.len() as u64)]
         };
         let mut plugins = plugins.into_iter();
         table.row([

@@ -102,7 +102,7 @@ impl Config {
     /// A sign that the operator meant to configure another database or store.
     fn doubt(&self) -> Option<String> {
         let deciding = LOCATIONS.into_iter().chain([settings::CONFIG]);
-        let deciding = Vec::from_iter(deciding.map(|setting| setting.env));
+        let deciding: Vec<_> = deciding.map(|setting| setting.env).collect();
         let mut misspelt = misspelt_variables().into_iter();
         let misspelt = misspelt
             .find(|(_, meant)| deciding.contains(&meant.as_str()))

@@ -171,9 +171,10 @@ fn unquoted(value: &str) -> String {
 /// The running build, even if its file on disk has been replaced.
 pub(super) fn own_executable() -> Option<std::path::PathBuf> {
     let own = std::path::Path::new("/proc/self/exe");
-    match own.exists() {
-        true => Some(own.to_owned()),
-        false => std::env::current_exe().ok(),
+    if own.exists() {
+        Some(own.to_owned())
+    } else {
+        std::env::current_exe().ok()
     }
 }
 

@@ -174,7 +174,7 @@ impl Config {
     /// The configuration file and the credentials file, as far as they apply. Without a
     /// configuration file, these include the places where one would be found.
     pub(crate) fn files(&self) -> Vec<PathBuf> {
-        let mut files = Vec::from_iter(self.file.iter().chain(&self.credentials).cloned());
+        let mut files: Vec<_> = self.file.iter().chain(&self.credentials).cloned().collect();
         if let (None, Some(credentials)) = (&self.file, &self.credentials) {
             files.extend([
                 file::DEFAULT.into(),
@@ -280,9 +280,10 @@ impl Config {
             self.source(settings::STORAGE),
             Some(Source::Flag | Source::Env | Source::Local)
         );
-        match is_given || variable.is_empty() {
-            true => self.storage().ok(),
-            false => self.storage_uri(settings::STORAGE, &variable).ok(),
+        if is_given || variable.is_empty() {
+            self.storage().ok()
+        } else {
+            self.storage_uri(settings::STORAGE, &variable).ok()
         }
     }
 

@@ -59,7 +59,7 @@ impl Queue {
     fn write_next(&self, out: &mut impl Write) -> u64 {
         let waited = self
             .changed
-            .wait_while(self.lock(), |it| it.lines.is_empty());
+            .wait_while(self.lock(), |queue| queue.lines.is_empty());
         let line = waited
             .unwrap_or_else(PoisonError::into_inner)
             .lines
@@ -69,9 +69,10 @@ impl Queue {
         let mut state = self.lock();
         state.bytes -= line.len();
         self.changed.notify_all();
-        match state.lines.is_empty() {
-            true => std::mem::take(&mut state.dropped),
-            false => 0,
+        if state.lines.is_empty() {
+            std::mem::take(&mut state.dropped)
+        } else {
+            0
         }
     }
 }

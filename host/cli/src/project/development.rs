@@ -118,8 +118,14 @@ fn result(directory: &Path) -> io::Result<Option<Script>> {
 fn prune(directory: &Path, current: &Path) -> io::Result<()> {
     let paths = directory.read_dir()?.flatten().map(|entry| entry.path());
     let is_other = |path: &PathBuf| path.extension() == current.extension() && path != current;
-    let mut others = Vec::from_iter(paths.filter(is_other));
-    others.sort_by_cached_key(|path| Reverse(path.metadata().and_then(|it| it.modified()).ok()));
+    let mut others: Vec<_> = paths.filter(is_other).collect();
+    others.sort_by_cached_key(|path| {
+        Reverse(
+            path.metadata()
+                .and_then(|metadata| metadata.modified())
+                .ok(),
+        )
+    });
     others
         .iter()
         .skip(INTERPRETERS_KEPT - 1)

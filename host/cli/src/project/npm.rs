@@ -29,7 +29,7 @@ pub(super) fn ends_with_sdk(project: &Project) -> bool {
     let scripts = &package["scripts"];
     let build = scripts["build"].as_str().unwrap_or_default();
     let last = build.rsplit("&&").next().unwrap_or_default();
-    let ["node", script, _, _] = Vec::from_iter(last.split_whitespace())[..] else {
+    let ["node", script, _, _] = last.split_whitespace().collect::<Vec<_>>()[..] else {
         return false;
     };
     project

@@ -30,7 +30,10 @@ pub(crate) fn containing(directory: &Path) -> Option<PathBuf> {
 
 fn normalize(path: &Path) -> Vec<char> {
     let parts = path.components().filter(|part| *part != Component::CurDir);
-    Vec::from_iter(PathBuf::from_iter(parts).to_string_lossy().chars())
+    PathBuf::from_iter(parts)
+        .to_string_lossy()
+        .chars()
+        .collect::<Vec<_>>()
 }
 
 /// Matches a glob with `*`, `**` and `?`.
@@ -60,7 +63,7 @@ pub(crate) fn make_member(project: &mut Project, name: &str) {
     for (path, bytes) in &mut project.files {
         let text = String::from_utf8_lossy(bytes);
         let adapted = if path == "Cargo.toml" {
-            let mut tables = Vec::from_iter(text.split("\n\n"));
+            let mut tables: Vec<_> = text.split("\n\n").collect();
             tables.retain(|table| !table.contains("[workspace]") && !table.contains("[profile."));
             let renamed = format!("{{ package = {sdk}, path");
             tables.join("\n\n").replace("{ path", &renamed) + "\n"

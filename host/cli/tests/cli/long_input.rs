@@ -13,7 +13,9 @@ const MARKER: &str = "[…truncated…]";
 /// One word; text with quotes, line breaks and wide characters; and many distinct words.
 fn inputs() -> [String; 3] {
     let repeated = |unit: &str| unit.repeat(INPUT_BYTES / unit.len());
-    let items = Vec::from_iter((0..INPUT_BYTES / 8).map(|number| format!("n{number:06}")));
+    let items: Vec<_> = (0..INPUT_BYTES / 8)
+        .map(|number| format!("n{number:06}"))
+        .collect();
     [
         repeated("x"),
         repeated("注文 `a` \"b\" 'c'\nz"),

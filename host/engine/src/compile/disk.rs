@@ -102,7 +102,7 @@ impl Entry<'_> {
         let mut file = File::open(self.dir.join(&self.name)).ok()?;
         file.metadata()
             .ok()
-            .filter(|it| is_private(it) && it.len() <= CAPACITY_BYTES)?;
+            .filter(|metadata| is_private(metadata) && metadata.len() <= CAPACITY_BYTES)?;
         let mut code = Vec::new();
         file.read_to_end(&mut code).ok()?;
         let checksum = code.split_off(code.len().checked_sub(CHECKSUM_BYTES)?);
@@ -141,9 +141,9 @@ impl Entry<'_> {
 fn evict(dir: &Path, capacity: u64) -> io::Result<()> {
     let ours = fs::read_dir(dir)?
         .flatten()
-        .filter(|it| it.file_name().to_string_lossy().contains(EXTENSION));
+        .filter(|entry| entry.file_name().to_string_lossy().contains(EXTENSION));
     let mut entries: Vec<_> = ours
-        .filter_map(|it| Some((it.metadata().ok()?, it.path())))
+        .filter_map(|entry| Some((entry.metadata().ok()?, entry.path())))
         .collect();
     entries
         .sort_by_key(|(metadata, _)| std::cmp::Reverse((metadata.mtime(), metadata.mtime_nsec())));

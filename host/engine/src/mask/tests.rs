@@ -13,7 +13,10 @@ fn masked(secret: &str, text: &str) -> String {
 }
 
 fn percent_encoded(text: &str) -> String {
-    Vec::from_iter(text.bytes().map(|byte| format!("%{byte:02X}"))).concat()
+    text.bytes()
+        .map(|byte| format!("%{byte:02X}"))
+        .collect::<Vec<_>>()
+        .concat()
 }
 
 #[test]

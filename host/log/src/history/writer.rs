@@ -163,7 +163,7 @@ async fn write_queued(
         write_batch(store, batch, &mut pruning).await;
         // Pruning keeps pace with the inserts, but a long backlog does not hold them up.
         let turns = (pruning.due.len() - due_before).max(due_before.min(1));
-        for name in Vec::from_iter(pruning.due.drain(..turns)) {
+        for name in pruning.due.drain(..turns).collect::<Vec<_>>() {
             match prune(store, &name).await {
                 Ok(has_more) => pruning.due.extend(has_more.then_some(name)),
                 Err(error) => {
@@ -204,7 +204,7 @@ async fn insert(store: &dyn HistoryStore, batch: &mut Vec<Queued>) -> Result<(),
         if batch.is_empty() {
             return Ok(());
         }
-        let records = Vec::from_iter(batch.iter().map(|row| &row.record));
+        let records: Vec<_> = batch.iter().map(|row| &row.record).collect();
         match store.insert(&records).await {
             Err(LogError::Locked { .. } | LogError::Aborted { .. }) if retries.next().is_some() => {
             }

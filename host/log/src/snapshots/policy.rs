@@ -193,7 +193,7 @@ mod tests {
             (1, 20 * MIB, STORED, SnapshotStep::Rest),
         ] {
             let indexes = (1..=STORED).rev().take(rows);
-            let tail = Vec::from_iter(indexes.map(|index| RowSize { index, bytes }));
+            let tail: Vec<_> = indexes.map(|index| RowSize { index, bytes }).collect();
             let facts = Facts {
                 tail: &tail,
                 archived,

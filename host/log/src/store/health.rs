@@ -43,13 +43,17 @@ where
     }
 
     async fn put(&self, rows: &[HealthRow]) -> Result<(), LogError> {
-        let values = Vec::from_iter(rows.iter().cloned().flat_map(|row| {
-            [
-                Value::Text(row.plugin),
-                row.serial.into(),
-                Value::Text(row.facts),
-            ]
-        }));
+        let values: Vec<_> = rows
+            .iter()
+            .cloned()
+            .flat_map(|row| {
+                [
+                    Value::Text(row.plugin),
+                    row.serial.into(),
+                    Value::Text(row.facts),
+                ]
+            })
+            .collect();
         let sql = upsert(S::BACKEND, rows.len());
         change!(
             self.history_client,
@@ -77,7 +81,12 @@ where
 
 fn upsert(backend: Backend, rows: usize) -> String {
     let tuple = |first: usize| format!("(${first}, ${}, ${})", first + 1, first + 2);
-    let tuples = Vec::from_iter((1..).step_by(3).take(rows).map(tuple)).join(", ");
+    let tuples = (1..)
+        .step_by(3)
+        .take(rows)
+        .map(tuple)
+        .collect::<Vec<_>>()
+        .join(", ");
     let if_newer = match backend {
         Backend::Sqlite | Backend::Postgres => {
             "ON CONFLICT (plugin) DO UPDATE SET serial = excluded.serial, facts = excluded.facts \

@@ -116,7 +116,8 @@ impl Editor<'_> {
         let follows = report.follows.unwrap_or_default();
         let latest = control::revision(&self.log.view().state, self.name, follows);
         let digest = report.record.module.digest();
-        let is_named = matches!(&latest, Some(Ok(it)) if it.record.module.digest() == digest);
+        let is_named =
+            matches!(&latest, Some(Ok(revision)) if revision.record.module.digest() == digest);
         match digest.filter(|_| !is_named) {
             Some(digest) => Reservation::write(self.log, self.name, follows + 1, digest)
                 .await

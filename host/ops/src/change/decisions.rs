@@ -110,7 +110,7 @@ impl History {
     pub(crate) fn lack(&self, permission: &str) -> Lack<'_> {
         let takes = |(_, after, before): &(_, &VersionSettings, Option<&VersionSettings>)| {
             !holds(&after.record, permission)
-                && before.is_some_and(|it| holds(&it.record, permission))
+                && before.is_some_and(|revision| holds(&revision.record, permission))
         };
         match self.steps().find(takes) {
             Some((revision, ..)) if revision.record.action == Action::Revoke => {
@@ -125,7 +125,9 @@ impl History {
     /// The revision that disabled the job.
     pub(crate) fn disabling(&self) -> Option<&Revision> {
         let disabled = self.revisions.iter().map(|(revision, _)| revision);
-        let oldest = disabled.take_while(|it| !it.record.enabled).last()?;
+        let oldest = disabled
+            .take_while(|revision| !revision.record.enabled)
+            .last()?;
         (oldest.record.action == Action::Disable || !self.is_incomplete).then_some(oldest)
     }
 
@@ -138,7 +140,8 @@ impl History {
     /// The latest rollback of a live version since the last deploy.
     pub(crate) fn last_rollback(&self) -> Option<&Revision> {
         let steps = self.steps_since_deploy();
-        let of_live = steps.filter(|(.., before)| before.is_none_or(|it| it.record.canary == 0));
+        let of_live =
+            steps.filter(|(.., before)| before.is_none_or(|revision| revision.record.canary == 0));
         let mut revisions = of_live.map(|(revision, ..)| revision);
         revisions.find(|revision| revision.record.action == Action::Rollback)
     }
@@ -191,7 +194,10 @@ fn changed_keys(one: &VersionSettings, other: &VersionSettings) -> Vec<String> {
         is_behaviour(key) || matches!(table, "schedule" | "limits" | "lease" | "fenced")
     };
     let differences = other.differences_from(Some(one)).into_iter();
-    differences.map(|it| it.key).filter(is_replaced).collect()
+    differences
+        .map(|change| change.key)
+        .filter(is_replaced)
+        .collect()
 }
 
 #[cfg(test)]
@@ -256,7 +262,11 @@ mod tests {
             let live = settings(words.rsplit(' ').next().expect("a word"));
             let history = history(words, 1);
             let undone = history.undone_rollback(&live, &settings(next));
-            assert_eq!(undone.map(|it| it.number), expected, "{words}, then {next}");
+            assert_eq!(
+                undone.map(|revision| revision.number),
+                expected,
+                "{words}, then {next}"
+            );
         }
     }
 
@@ -285,7 +295,11 @@ mod tests {
 
     #[test]
     fn a_disable_is_attributed_to_its_own_revision() {
-        let disabling = |words, first| history(words, first).disabling().map(|it| it.number);
+        let disabling = |words, first| {
+            history(words, first)
+                .disabling()
+                .map(|revision| revision.number)
+        };
         assert_eq!(disabling("11 disable:11d 21d", 1), Some(2));
         assert_eq!(disabling("21d", 3), None);
         assert_eq!(disabling("11d enable:11", 1), None);

@@ -218,7 +218,7 @@ impl Upload {
             let nodes = local::live_nodes(editor.log).await.unwrap_or_default();
             let warnings = services
                 .iter()
-                .filter_map(|it| it.warning(self.name(), &nodes));
+                .filter_map(|service| service.warning(self.name(), &nodes));
             report.notes.extend(warnings);
         }
         Ok(report)
@@ -309,7 +309,8 @@ impl Upload {
         // Redeploying the same module unsigned keeps its known signature and source.
         let reference = self.module.reference();
         let is_signed = matches!(&reference, ModuleRef::Stored(it) if it.signature.is_some());
-        let same = before.is_some_and(|it| it.module.digest() == reference.digest()) && !is_signed;
+        let same = before.is_some_and(|earlier| earlier.module.digest() == reference.digest())
+            && !is_signed;
         if !same || self.imported.is_some() {
             record.module = reference;
             record

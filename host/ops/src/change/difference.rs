@@ -43,7 +43,9 @@ pub(crate) fn differences(
         before: before.get(key).cloned().unwrap_or_default(),
         after: after.get(key).cloned().unwrap_or_default(),
     });
-    differences.filter(|it| it.before != it.after).collect()
+    differences
+        .filter(|change| change.before != change.after)
+        .collect()
 }
 
 /// A version's settings by path.
@@ -95,11 +97,17 @@ mod tests {
             .insert("rules".to_owned(), json!({"deep": [1]}));
         other.limits.memory = Some(5);
         other.grants.push("storage.head".to_owned());
-        let keys = differences(Some(&one), &other).into_iter().map(|it| it.key);
+        let keys = differences(Some(&one), &other)
+            .into_iter()
+            .map(|change| change.key);
         assert_eq!(
             Vec::from_iter(keys),
             ["config.rules.deep", "grants", "limits.memory"]
         );
-        assert!(differences(None, &one).iter().all(|it| it.before.is_null()));
+        assert!(
+            differences(None, &one)
+                .iter()
+                .all(|change| change.before.is_null())
+        );
     }
 }

@@ -329,7 +329,7 @@ impl<'a> Editor<'a> {
                 removed: self
                     .defaults
                     .as_ref()
-                    .is_some_and(|it| it.same_setting(&record)),
+                    .is_some_and(|defaults| defaults.same_setting(&record)),
                 ..record
             },
             (Some(_), Some(Revision { number, record })) => Record {

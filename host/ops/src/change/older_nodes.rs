@@ -53,7 +53,10 @@ async fn describe(log: &Log, gaps: &[(Release, &str)]) -> Vec<String> {
 
 /// What older nodes do instead, each with the first release that does not.
 fn gaps(report: &Report) -> Vec<(Release, &'static str)> {
-    let mut gaps = Vec::from_iter(gap_in_candidate_rules(report).map(|gap| (CANDIDATE_RULES, gap)));
+    let mut gaps: Vec<_> = gap_in_candidate_rules(report)
+        .map(|gap| (CANDIDATE_RULES, gap))
+        .into_iter()
+        .collect();
     if !report.run_limits.is_empty() && report.record.action != Action::Disable {
         gaps.push((
             JOB_RULES,

@@ -69,13 +69,13 @@ async fn preflight(
     let is_local = is_local(editor, report);
     let record = restored(editor, report);
     let module = Upload::restore(cluster, name, &record.module).await?;
-    let lacks_approval = |it: &Record| {
-        it.module == record.module && !missing_grants(module.requested(), it).is_empty()
+    let lacks_approval = |target: &Record| {
+        target.module == record.module && !missing_grants(module.requested(), target).is_empty()
     };
     let revision = control::revision(&editor.log.view().state, name, target).and_then(Result::ok);
     // If the latest revision awaits the same approval, the rollback stops nothing.
     let latest = report.previous.as_ref().and_then(Option::as_ref);
-    let stops_plugin = revision.is_some_and(|it| lacks_approval(&it.record))
+    let stops_plugin = revision.is_some_and(|revision| lacks_approval(&revision.record))
         && !latest.is_some_and(lacks_approval);
     if to.is_none() && !is_local && stops_plugin {
         return Err(Error::Precondition(format!(

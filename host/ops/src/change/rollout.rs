@@ -153,9 +153,9 @@ pub(crate) async fn awaits_module(log: &Log, name: &str) -> bool {
         let wanted = heartbeat
             .plugin(name)
             .and_then(|plugin| plugin.wanted.as_ref());
-        wanted.is_some_and(|it| {
+        wanted.is_some_and(|wanted| {
             matches!(
-                it.state,
+                wanted.state,
                 WantedState::Refused { .. } | WantedState::Retrying { .. }
             )
         })

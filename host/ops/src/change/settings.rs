@@ -278,7 +278,10 @@ mod tests {
             control::ModuleRef::Embedded,
             String::new(),
         );
-        let mut grants = Grants::new(Grant::all().map(|it| it.to_string()).collect(), Vec::new());
+        let mut grants = Grants::new(
+            Grant::all().map(|grant| grant.to_string()).collect(),
+            Vec::new(),
+        );
         assert!(grants.add_to(&mut record).is_ok());
         grants.names.push("records.append:".to_owned());
         assert!(grants.add_to(&mut record).is_err());

@@ -151,7 +151,10 @@ async fn content(
     if let Ok(tables) = reader.tables().await {
         let [present, missing] = [true, false].map(|present| {
             let tables = tables.iter().filter(|table| table.present == present);
-            Vec::from_iter(tables.map(|table| table.name)).join(", ")
+            tables
+                .map(|table| table.name)
+                .collect::<Vec<_>>()
+                .join(", ")
         });
         if present.is_empty() {
             let text = format!("{url} has none of the tables yet");

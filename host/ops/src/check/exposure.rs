@@ -83,7 +83,7 @@ pub(super) async fn check(
 }
 
 fn names(grantees: &BTreeSet<Grantee>) -> String {
-    let named = Vec::from_iter(grantees.iter().take(NAMED).map(Grantee::name));
+    let named: Vec<_> = grantees.iter().take(NAMED).map(Grantee::name).collect();
     let named = named.join(", ").replace(char::is_control, "?");
     match grantees.len() {
         1 => format!("the role {named}"),

@@ -31,7 +31,7 @@ pub(super) async fn check(
     for warning in lost.chain(unsettled).chain(copy_warning(nodes, now)) {
         findings.warn("database", warning, "");
     }
-    let running = Vec::from_iter(rollout::live(nodes, now).cloned());
+    let running: Vec<_> = rollout::live(nodes, now).cloned().collect();
     services::check(state, &running, findings);
     let mut jobs = match health::read(reader, state, nodes, leases, now).await {
         Ok(jobs) => jobs,

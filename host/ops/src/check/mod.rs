@@ -202,8 +202,10 @@ impl Findings {
 
 /// Whether an enabled built-in plugin requests a grant.
 fn any_requests(builtins: &[Builtin], grant: &str) -> bool {
-    let mut enabled = builtins.iter().filter(|it| it.settings.enabled);
-    enabled.any(|it| Manifest::of_module(&it.bytes).is_ok_and(|manifest| manifest.requests(grant)))
+    let mut enabled = builtins.iter().filter(|builtin| builtin.settings.enabled);
+    enabled.any(|builtin| {
+        Manifest::of_module(&builtin.bytes).is_ok_and(|manifest| manifest.requests(grant))
+    })
 }
 
 #[cfg(test)]

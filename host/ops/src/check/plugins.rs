@@ -84,7 +84,10 @@ pub(super) async fn check(
 }
 
 fn displaces_backups(options: &RuntimeOptions, manifest: &Manifest) -> bool {
-    let displaced = options.builtins.iter().find(|it| it.name == manifest.name);
+    let displaced = options
+        .builtins
+        .iter()
+        .find(|builtin| builtin.name == manifest.name);
     let writes = |builtin| super::any_requests(std::slice::from_ref(builtin), BACKUP_GRANT);
     displaced.is_some_and(writes) && !manifest.requests(BACKUP_GRANT)
 }

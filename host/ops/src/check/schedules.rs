@@ -74,7 +74,7 @@ fn compare_rules(nodes_by_rules: &BTreeMap<String, Vec<&str>>, findings: &mut Fi
     let on_nodes =
         (nodes_by_rules.iter()).map(|(rules, nodes)| format!("{rules} on {}", nodes.join(", ")));
     let own = format!("{} for this command", zone_rules());
-    let versions = Vec::from_iter(on_nodes.chain([own])).join("; ");
+    let versions = on_nodes.chain([own]).collect::<Vec<_>>().join("; ");
     if nodes_by_rules.len() > 1 {
         let text = format!(
             "the nodes' time zone rules differ, so a run's time can depend on the leader: {versions}"
@@ -113,7 +113,7 @@ mod tests {
             });
             let mut findings = Findings::default();
             review(BTreeSet::new(), &nodes, &mut findings);
-            let found = Vec::from_iter(findings.0.iter().map(|finding| finding.severity));
+            let found: Vec<_> = findings.0.iter().map(|finding| finding.severity).collect();
             assert_eq!(found, expected.as_slice(), "{zone}, {rules:?}");
         }
     }

@@ -16,7 +16,11 @@ pub(super) fn check(state: &State, running: &[NodeRecord], findings: &mut Findin
         let enabled = live.filter(|live| live.record.enabled);
         let requested = enabled.and_then(|live| requested_grants(state, &name, &live.record));
         let services = ListedService::needed_by(&requested.unwrap_or_default());
-        warnings.extend(services.iter().filter_map(|it| it.warning(&name, running)));
+        warnings.extend(
+            services
+                .iter()
+                .filter_map(|service| service.warning(&name, running)),
+        );
     }
     let more = warnings.split_off(NAMED.min(warnings.len()));
     for warning in warnings {

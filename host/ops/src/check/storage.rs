@@ -124,8 +124,9 @@ async fn refused(
 async fn uploads(store: &Store, findings: &mut Findings) {
     const SAMPLE: usize = 32;
     let fix = "use a lifecycle rule that aborts incomplete uploads after a day or more instead";
-    let is_undated =
-        |it: &Leftover| !it.is_dated() && matches!(key_kind(&it.key), KeyKind::Data(_));
+    let is_undated = |leftover: &Leftover| {
+        !leftover.is_dated() && matches!(key_kind(&leftover.key), KeyKind::Data(_))
+    };
     match store.leftovers(LeftoverKind::Upload, None, SAMPLE).await {
         Ok(page) if page.entries.iter().any(is_undated) => {
             let text = "the store does not show when some uploads began, so `multipart` keeps them";

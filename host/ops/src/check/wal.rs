@@ -63,7 +63,11 @@ pub(crate) async fn log_problems(cluster: &Cluster, state: &State, data: &Store,
         Ok(_) => findings.warn(TOPIC, "no write-ahead log to compare", SAME_VALUE),
         Err(error) => report_not_compared(&error, &mut findings),
     }
-    for finding in findings.0.iter().filter(|it| it.severity != Severity::Ok) {
+    for finding in findings
+        .0
+        .iter()
+        .filter(|finding| finding.severity != Severity::Ok)
+    {
         tracing::warn!("{}; {}", finding.text, finding.fix);
     }
 }
@@ -125,7 +129,7 @@ fn report(comparison: &WalComparison, state: &State, findings: &mut Findings) {
         );
         findings.warn(TOPIC, text, AFTER_FAILOVER);
     } else if defects.is_empty() && !nodes.is_empty() {
-        let nodes = Vec::from_iter(nodes.iter().map(|node| format!("node {node}")));
+        let nodes: Vec<_> = nodes.iter().map(|node| format!("node {node}")).collect();
         let text = format!(
             "no sign of lost rows in the write-ahead log of {}",
             nodes.join(", ")

@@ -110,7 +110,7 @@ impl Controls<'_> {
             let leases = lease_statuses(&log).await.map_err(log_error)?;
             let lease = find_lease(&leases, &request.lease)?;
             let holder = holder(lease, request.if_epoch).map_err(Error::Precondition)?;
-            let name = Some(&*lease.name).filter(|it| *it != SHARED_LEASE);
+            let name = Some(&*lease.name).filter(|name| *name != SHARED_LEASE);
             let epoch = lease.epoch;
             let clock = self.clock();
             let cool_down = request.cool_down;
@@ -145,8 +145,9 @@ impl Controls<'_> {
         self.record(&record).await;
         let after = self.leases().await.ok();
         let after = after.as_deref();
-        let stops_picomq = after.map(|all| picomq_lease(all).is_some_and(|it| it.frozen.is_some()));
-        ending.retain(|it| it.holder.is_some() && (stops_picomq == Some(true) || !it.native));
+        let stops_picomq =
+            after.map(|all| picomq_lease(all).is_some_and(|row| row.frozen.is_some()));
+        ending.retain(|row| row.holder.is_some() && (stops_picomq == Some(true) || !row.native));
         let unknown = "`aedile lease ls` shows whether PicoMQ is stopped too";
         Ok(Frozen {
             freeze,

@@ -158,7 +158,9 @@ async fn read(
             waits: true,
         });
     }
-    let window = of.window.map(|it| Duration::from_millis(it.min_age_ms));
+    let window = of
+        .window
+        .map(|window| Duration::from_millis(window.min_age_ms));
     let mut explained = explain(&trace.view, id, of);
     let is_in_use = explained.live.is_some() || explained.reserved_until.is_some();
     if let (Some(window), Some(mark)) = (window, &explained.mark)

@@ -45,7 +45,10 @@ pub fn describe_counts(jobs: &[JobHealth]) -> String {
         .into_iter()
         .map(|state| (count(jobs, state), state.as_str()));
     let present = counts.filter(|(count, _)| *count > 0);
-    Vec::from_iter(present.map(|(count, state)| format!("{count} {state}"))).join(", ")
+    present
+        .map(|(count, state)| format!("{count} {state}"))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// Puts the failing jobs first and the late ones next, and leaves out the built-in plugins that a

@@ -137,11 +137,11 @@ impl Nodes {
     /// Warns about each difference between the nodes that changes what a leader does.
     pub(crate) fn differences(&self) -> Vec<String> {
         let versions = self.0.iter().map(|(node, _)| (node, node.version.clone()));
-        let mut warnings = Vec::from_iter(groups(versions).map(|groups| {
+        let mut warnings: Vec<_> = groups(versions).map(|groups| {
             format!(
                 "nodes differ in version: {groups}; finish the upgrade before you use new features"
             )
-        }));
+        }).into_iter().collect();
         for name in SHARED {
             let values = self
                 .contenders()
@@ -198,7 +198,8 @@ pub(crate) fn overrides(state: &State, config: &NodeConfig, whose: &str) -> Vec<
         let (configured, Revision { number, record }) =
             (configured.as_ref()?, revision(state, name)?);
         let mut unset = control::builtin_record(PluginSettings::default(), Vec::new());
-        unset.enabled = aedile_builtins::find(name).is_none_or(|it| it.enabled_by_default());
+        unset.enabled =
+            aedile_builtins::find(name).is_none_or(|builtin| builtin.enabled_by_default());
         let mut keys = differing(configured, &record);
         keys.retain(|key| differing(configured, &unset).contains(key));
         let is_replaced = |limits| control::run_limits(state, name, number) != limits;

@@ -76,7 +76,11 @@ impl Listing {
             return self;
         }
         nodes.iter().map(Heartbeat::of).fold(self, |listing, node| {
-            let used = node.status.plugins.iter().filter(|it| is_in_use(it));
+            let used = node
+                .status
+                .plugins
+                .iter()
+                .filter(|plugin| is_in_use(plugin));
             listing.with_plugins(used.map(|plugin| plugin.name.as_str()))
         })
     }

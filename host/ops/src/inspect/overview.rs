@@ -285,8 +285,8 @@ impl Candidate {
         };
         let wanted = reported.and_then(|plugin| plugin.status.wanted.as_ref());
         let obstacle = match wanted
-            .filter(|it| it.number == number)
-            .map(|it| it.state.clone())
+            .filter(|wanted| wanted.number == number)
+            .map(|wanted| wanted.state.clone())
         {
             Some(WantedState::Canary {
                 done,

@@ -162,7 +162,7 @@ impl ClusterStatus {
         let runs = reader.runs(runs).await?.into_iter();
         let divergences = reader.divergences().await?.into_iter();
         let refusal = known_refusal(reader, &view.state, (&nodes, &leases, now), cluster).await;
-        let mut warnings = Vec::from_iter(refusal.iter().map(ToString::to_string));
+        let mut warnings: Vec<_> = refusal.iter().map(ToString::to_string).collect();
         warnings.extend(review::cluster(&view.state, &Nodes::new(&nodes, now), own));
         warnings.extend(crate::standalone::admission::report::copy_warning(
             &nodes, now,

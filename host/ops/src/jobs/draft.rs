@@ -173,9 +173,10 @@ impl Drafter<'_> {
             step: JobStep::None,
         };
         let runs_at_once = outcome == JobOutcome::Valid && !report.rests;
-        let due = match runs_at_once {
-            true => Some(cluster.clock.unix().0),
-            false => self.next_runs.get(name).copied(),
+        let due = if runs_at_once {
+            Some(cluster.clock.unix().0)
+        } else {
+            self.next_runs.get(name).copied()
         };
         let in_force = match (outcome, live) {
             // The file can stop a job even if it may change nothing else.
@@ -269,9 +270,10 @@ impl Drafter<'_> {
             return None;
         }
         let rollback = history.undone_rollback(live?, &report.settings())?;
-        let what = match history.begins_with(rollback) {
-            true => "this may be the pruned version that was rolled back",
-            false => "this version was rolled back",
+        let what = if history.begins_with(rollback) {
+            "this may be the pruned version that was rolled back"
+        } else {
+            "this version was rolled back"
         };
         let remedy = format!("--redeploy {name}");
         Some(Kept::new(Action::Rollback, Some(rollback), what, remedy))
@@ -318,7 +320,7 @@ impl Drafter<'_> {
         let services = ListedService::needed_by(&report.requested).into_iter();
         report
             .notes
-            .extend(services.filter_map(|it| it.warning(name, self.nodes)));
+            .extend(services.filter_map(|service| service.warning(name, self.nodes)));
         Ok(())
     }
 

@@ -160,7 +160,11 @@ impl JobEntry {
         };
         let (settings, run_limits) = settings_of(table, location.default_run_limits(name))?;
         let shortest = Duration::from_millis(MIN_INTERVAL_MS);
-        if settings.schedule.interval.is_some_and(|it| it < shortest) {
+        if settings
+            .schedule
+            .interval
+            .is_some_and(|interval| interval < shortest)
+        {
             let reason = format!("must be at least {MIN_INTERVAL_MS}ms");
             return Err(invalid("schedule.interval", reason));
         }
@@ -203,7 +207,10 @@ fn check_builtin(name: &str) -> Result<(), SettingsError> {
         (Some(_), Some(_)) => return Ok(()),
         (Some(_), None) => format!("a built-in job needs a suffix, as in \"{module}.nightly\""),
         (None, _) => {
-            let forms = Vec::from_iter(jobs().iter().map(|job| format!("{}.NAME", job.name)));
+            let forms: Vec<_> = jobs()
+                .iter()
+                .map(|job| format!("{}.NAME", job.name))
+                .collect();
             format!(
                 "`{module}` is not a built-in job; use one of {}, or add `module`",
                 forms.join(", ")
@@ -281,8 +288,14 @@ grants = [\"sql.query\"]
             FILE.into(),
             FILE.replace('\n', "\r").into(),
             windows.clone().into(),
-            Vec::from_iter(windows.encode_utf16().flat_map(u16::to_le_bytes)),
-            Vec::from_iter(windows.encode_utf16().flat_map(u16::to_be_bytes)),
+            windows
+                .encode_utf16()
+                .flat_map(u16::to_le_bytes)
+                .collect::<Vec<_>>(),
+            windows
+                .encode_utf16()
+                .flat_map(u16::to_be_bytes)
+                .collect::<Vec<_>>(),
         ] {
             let entries = JobsFile::parse(&bytes).expect("valid").entries;
             let statements = json!(["DELETE FROM a", "INSERT INTO a\n  SELECT 'é' "]);

@@ -42,15 +42,20 @@ impl Request<'_> {
     pub(super) fn decide(&self) -> Decision {
         let mut decision = Decision::default();
         // A destructive grant that is meant for one job must not reach another's module.
-        let is_taken_up = |it: &&String| !needs_consent(it) && is_among(it, self.requested);
-        let mut wanted = Vec::from_iter(
-            self.listed
-                .iter()
-                .chain(self.offered.iter().filter(is_taken_up)),
-        );
+        let is_taken_up = |permission: &&String| {
+            !needs_consent(permission) && is_among(permission, self.requested)
+        };
+        let mut wanted: Vec<_> = self
+            .listed
+            .iter()
+            .chain(self.offered.iter().filter(is_taken_up))
+            .collect();
         wanted.sort();
         wanted.dedup();
-        for &permission in wanted.iter().filter(|it| !self.held.contains(it)) {
+        for &permission in wanted
+            .iter()
+            .filter(|permission| !self.held.contains(permission))
+        {
             if let Some(kept) = self.revocation(permission) {
                 decision.kept.push(kept);
                 continue;
@@ -61,11 +66,11 @@ impl Request<'_> {
             }
         }
         let known = || wanted.iter().copied().chain(self.held);
-        let is_known = |grant: &&Grant| known().any(|it| is_among(it, &[**grant]));
+        let is_known = |grant: &&Grant| known().any(|known| is_among(known, &[**grant]));
         for grant in self
             .requested
             .iter()
-            .filter(|it| !is_known(it))
+            .filter(|grant| !is_known(grant))
             .map(Grant::to_string)
         {
             match self.revocation(&grant) {
@@ -74,9 +79,9 @@ impl Request<'_> {
             }
         }
         decision.surplus = self.held.to_vec();
-        decision
-            .surplus
-            .retain(|it| !wanted.contains(&it) && !DEFAULT_GRANTS.contains(&it.as_str()));
+        decision.surplus.retain(|permission| {
+            !wanted.contains(&permission) && !DEFAULT_GRANTS.contains(&permission.as_str())
+        });
         decision
     }
 
@@ -115,7 +120,11 @@ mod tests {
     use super::*;
 
     fn decide(listed: &str, offered: &str, held: &str) -> Decision {
-        let words = |text: &str| Vec::from_iter(text.split_whitespace().map(str::to_owned));
+        let words = |text: &str| {
+            text.split_whitespace()
+                .map(str::to_owned)
+                .collect::<Vec<_>>()
+        };
         Request {
             plugin: "job",
             listed: &words(listed),

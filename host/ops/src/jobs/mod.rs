@@ -191,8 +191,11 @@ impl JobsPlan {
         let Some(job) = self.jobs.iter().find(|job| !job.needs_approval.is_empty()) else {
             return Ok(());
         };
-        let mut needed =
-            Vec::from_iter(self.jobs.iter().flat_map(|job| job.needs_approval.clone()));
+        let mut needed: Vec<_> = self
+            .jobs
+            .iter()
+            .flat_map(|job| job.needs_approval.clone())
+            .collect();
         needed.sort();
         needed.dedup();
         Err(Error::Invalid(format!(

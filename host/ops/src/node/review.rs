@@ -231,9 +231,11 @@ pub(crate) fn rules(
 /// after the name of its plugin.
 pub(crate) fn prefixes<'a>(builtins: &'a [Builtin], kind: &str) -> Vec<(&'a str, &'a str)> {
     let mut found = Vec::new();
-    for builtin in builtins.iter().filter(|it| it.settings.enabled) {
+    for builtin in builtins.iter().filter(|builtin| builtin.settings.enabled) {
         let manifest = Manifest::of_module(&builtin.bytes).ok();
-        let schema = manifest.and_then(|it| it.config_schema).unwrap_or_default();
+        let schema = manifest
+            .and_then(|manifest| manifest.config_schema)
+            .unwrap_or_default();
         for prefix in annotated(&schema, &builtin.settings.config, kind) {
             found.push((builtin.name.as_str(), prefix));
         }

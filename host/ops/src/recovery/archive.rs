@@ -77,7 +77,7 @@ impl Backups {
                     Ok(replay) => {
                         listed.rows = listed.rows.map(|[first, _]| [first, replay.history.index]);
                         listed.times = listed.times.map(|[first, _]| [first, replay.header.time]);
-                        listed.problem = replay.damage.map(|it| it.to_string());
+                        listed.problem = replay.damage.map(|damage| damage.to_string());
                         lineage.get_or_insert_with(|| Lineage::of(&replay.history.state));
                     }
                     Err(reason) => {
@@ -91,7 +91,9 @@ impl Backups {
         }
         if let Some(lineage) = lineage
             && let Some(fork) = find_fork(store, &listed, &lineage).await?
-            && let Some(later) = chains.iter_mut().find(|it| it.name == fork.later.name)
+            && let Some(later) = chains
+                .iter_mut()
+                .find(|chain| chain.name == fork.later.name)
         {
             later.problem = Some(format!("{fork}; a restore needs --chain"));
         }

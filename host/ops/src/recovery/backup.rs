@@ -145,7 +145,7 @@ async fn archive_rows(
     let first = archived.map_or(view.index, |archived| archived + 1);
     let rows = rows_of_reader(reader, first, view.index).await?;
     let has_last = rows.last().is_some_and(|(index, _)| *index == view.index);
-    let mut rows = Vec::from_iter(rows.into_iter().map(|(_, row)| Arc::from(row)));
+    let mut rows: Vec<_> = rows.into_iter().map(|(_, row)| Arc::from(row)).collect();
     let addition = match archived {
         Some(archived) if archived + rows.len() as u64 == view.index => Addition::Segment(rows),
         _ if has_last => Addition::Snapshot(rows.pop()),

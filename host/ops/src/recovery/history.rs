@@ -49,7 +49,8 @@ pub(super) struct Deletion {
 impl Deletion {
     /// Whether earlier parts of the archive can add nothing to it.
     fn is_settled(&self) -> bool {
-        let count = (self.topic.as_ref()).map_or(Some(1), |(_, it)| names::partition_count(it));
+        let count =
+            (self.topic.as_ref()).map_or(Some(1), |(_, record)| names::partition_count(record));
         self.time.is_some() && count.is_some_and(|count| count as usize == self.partitions.len())
     }
 }
@@ -293,8 +294,8 @@ impl History {
             let state = self.state.clone();
             state
                 .objects_after(None)
-                .filter(|it| it.kind == ObjectKind::StreamSet)
-                .for_each(|it| self.share(&it));
+                .filter(|object| object.kind == ObjectKind::StreamSet)
+                .for_each(|object| self.share(&object));
         }
     }
 
@@ -393,7 +394,9 @@ mod tests {
             history.record_deletion(repair.state(), stream, true, time);
         }
         let deletions = history.finish(Dialect::Base);
-        let ids = deletions.iter().map(|it| it.partitions[0].stream.id.0);
+        let ids = deletions
+            .iter()
+            .map(|deletion| deletion.partitions[0].stream.id.0);
         assert_eq!(Vec::from_iter(ids), [0, 2, 1]);
     }
 }

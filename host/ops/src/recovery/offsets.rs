@@ -112,7 +112,7 @@ mod tests {
                     .all(|offset| count(offset) <= 1)
                     .then(|| (1..5).map(count).sum::<usize>())
             };
-            let subset = |bits: usize| Vec::from_iter((0..4).filter(|at| bits >> at & 1 == 1));
+            let subset = |bits: usize| (0..4).filter(|at| bits >> at & 1 == 1).collect::<Vec<_>>();
             let best = (0..16).filter_map(|bits| covered(&subset(bits))).max();
             assert_eq!(covered(&cover(&ranges, 1)), best, "{ranges:?}");
         }

@@ -63,7 +63,7 @@ impl Patch {
             offsets: group[0].entry.offsets.start..group[group.len() - 1].entry.offsets.end,
             content: Content::Copy(group.to_vec()),
         });
-        let mut objects = Vec::from_iter(fillers.chain(copies));
+        let mut objects: Vec<_> = fillers.chain(copies).collect();
         objects.sort_by_key(|object| object.offsets.start);
         if trimmed.is_some() {
             gaps.insert(0, (whole.start..start).into());
@@ -142,7 +142,7 @@ impl NewObject {
                 if let Some(Predecessor { id, committed_ms }) = predecessor {
                     let batch = self.batch_before(stores.data, id, stream).await?;
                     timestamp = batch
-                        .and_then(|it| format.timestamp(&it))
+                        .and_then(|batch| format.timestamp(&batch))
                         .unwrap_or(committed_ms);
                 }
                 format.object(stream, self.offsets.clone(), timestamp)
@@ -167,7 +167,9 @@ impl NewObject {
             return Ok(None);
         };
         let mut entries = entries.into_iter();
-        match entries.find(|it| it.stream == stream.id.0 && it.offsets.end == self.offsets.start) {
+        match entries
+            .find(|entry| entry.stream == stream.id.0 && entry.offsets.end == self.offsets.start)
+        {
             Some(entry) => Ok(Block { source, entry }.last_batch(store).await?),
             None => Ok(None),
         }
@@ -179,7 +181,11 @@ mod tests {
     use super::*;
 
     fn filled(patch: &Patch) -> Vec<Range<u64>> {
-        patch.objects.iter().map(|it| it.offsets.clone()).collect()
+        patch
+            .objects
+            .iter()
+            .map(|object| object.offsets.clone())
+            .collect()
     }
 
     #[test]

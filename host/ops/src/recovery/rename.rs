@@ -62,10 +62,10 @@ impl Cluster {
             Err(_) => format!("/{}", request.from.trim_start_matches('/')),
         };
         let to = check_name(&request.to).map_err(Error::Invalid)?;
-        let is_valid = |it: &str| {
-            it.contains('/')
-                && it.len() <= CONTENT_TYPE_BYTES
-                && it.bytes().all(|byte| (b' '..=b'~').contains(&byte))
+        let is_valid = |text: &str| {
+            text.contains('/')
+                && text.len() <= CONTENT_TYPE_BYTES
+                && text.bytes().all(|byte| (b' '..=b'~').contains(&byte))
         };
         if !request.content_type.as_deref().is_none_or(is_valid) {
             return Err(Error::setting("content-type")(
@@ -126,11 +126,10 @@ async fn rename(log: &Log, from: &str, to: &str, request: &Rename) -> Result<Vec
     if propose(log, vec![claim]).await? != [Value::Bytes(Some(value))] {
         return Err(in_use());
     }
-    let mut commands = Vec::from_iter(
-        records
-            .into_iter()
-            .map(|(key, value)| Command::PutKv { key, value }),
-    );
+    let mut commands: Vec<_> = records
+        .into_iter()
+        .map(|(key, value)| Command::PutKv { key, value })
+        .collect();
     commands.extend(topic_key.map(|key| Command::PutKvIfAbsent {
         key,
         value: to.into(),
@@ -148,8 +147,8 @@ fn kafka_topic(
     record: &[u8],
 ) -> Result<Option<(String, Vec<u8>)>, String> {
     let is_plain = name.starts_with('/') && !names::has_envelopes(record);
-    let parsed =
-        NameRecord::parse(state.dialect(), record).filter(|it| is_plain && it.topic() == Some(""));
+    let parsed = NameRecord::parse(state.dialect(), record)
+        .filter(|name| is_plain && name.topic() == Some(""));
     let Some(parsed) = parsed else {
         return Ok(None);
     };

@@ -59,7 +59,10 @@ pub(crate) fn reported_health(nodes: &[NodeRecord], now: i64) -> Option<ArchiveH
 /// The state of the archive according to these heartbeats.
 pub fn backup_status(nodes: &[NodeRecord], now: i64) -> Option<BackupStatus> {
     let Some(health) = reported_health(nodes, now) else {
-        let statuses = Vec::from_iter(nodes.iter().map(|node| Heartbeat::of(node).status));
+        let statuses: Vec<_> = nodes
+            .iter()
+            .map(|node| Heartbeat::of(node).status)
+            .collect();
         return BackupStatus::latest(statuses.iter());
     };
     let age = health.age(now);
@@ -80,7 +83,7 @@ impl BackupStatus {
         let plugin = node
             .plugins
             .iter()
-            .find(|it| it.name == BACKUP_PLUGIN && it.state != PluginState::Disabled)?;
+            .find(|plugin| plugin.name == BACKUP_PLUGIN && plugin.state != PluginState::Disabled)?;
         let gauge = |name| plugin.metrics.get(name).copied();
         Some(Self {
             current_at: gauge("current_at_seconds")
@@ -96,7 +99,10 @@ impl BackupStatus {
     /// The report of the node whose plugin ran last.
     pub fn latest<'a>(nodes: impl Iterator<Item = &'a Status>) -> Option<Self> {
         let ran = |node: &Status| {
-            let plugin = node.plugins.iter().find(|it| it.name == BACKUP_PLUGIN)?;
+            let plugin = node
+                .plugins
+                .iter()
+                .find(|plugin| plugin.name == BACKUP_PLUGIN)?;
             Some(plugin.last.as_ref()?.started)
         };
         Self::of(nodes.max_by_key(|node| ran(node))?)

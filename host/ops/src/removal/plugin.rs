@@ -132,7 +132,7 @@ async fn unused_modules(
         !module.is_recent(now)
             && archived
                 .as_ref()
-                .is_some_and(|it| !it.contains(module.digest()))
+                .is_some_and(|digests| !digests.contains(module.digest()))
     };
     unused.retain(|module| own.contains(module.digest()) || is_forgotten(module));
     Ok(unused)

@@ -97,8 +97,8 @@ impl Cluster {
             }
             selection.verify(reader, &view, store).await?;
         }
-        let blocks = |it: &LeaseStatus| {
-            it.frozen.is_some() || (it.last_holder == RESERVED && it.left_ms > 0)
+        let blocks = |row: &LeaseStatus| {
+            row.frozen.is_some() || (row.last_holder == RESERVED && row.left_ms > 0)
         };
         let mut report = Uninstalled {
             written: request.write,
@@ -151,7 +151,7 @@ impl Cluster {
             .ok()?;
         if !files
             .iter()
-            .all(|it| CLUSTER_FILES.contains(&it.key.as_str()))
+            .all(|file| CLUSTER_FILES.contains(&file.key.as_str()))
         {
             return None;
         }
@@ -185,8 +185,10 @@ async fn require_unused(reader: &Reader, view: &View) -> Result<Vec<LeaseStatus>
     let now = reader.database_now().await?.0;
     let nodes = reader.nodes().await?;
     let rows = reader.lease_rows().await?.into_iter();
-    let leases = Vec::from_iter(rows.map(|row| LeaseStatus::new(row, now)));
-    let running = Vec::from_iter(rollout::live(&nodes, now).map(|node| node.node.as_str()));
+    let leases: Vec<_> = rows.map(|row| LeaseStatus::new(row, now)).collect();
+    let running: Vec<_> = rollout::live(&nodes, now)
+        .map(|node| node.node.as_str())
+        .collect();
     if !running.is_empty() {
         return refuse(format!(
             "stop these Aedile nodes first: {}; a node that was killed counts as running until it \
@@ -194,7 +196,10 @@ async fn require_unused(reader: &Reader, view: &View) -> Result<Vec<LeaseStatus>
             running.join(", ")
         ));
     }
-    if let Some(held) = leases.iter().find(|it| it.holder.is_some() && !it.native) {
+    if let Some(held) = leases
+        .iter()
+        .find(|row| row.holder.is_some() && !row.native)
+    {
         return refuse(format!(
             "{} holds the lease `{}`; stop that node, or wait {} s for its lease to expire",
             held.last_holder,

@@ -102,8 +102,8 @@ pub(crate) async fn declare(
     for builtin in builtins {
         let name = builtin.name.as_str();
         let latest = control::latest(&log.view().state, name).and_then(Result::ok);
-        let runs_builtin = latest.map_or(builtin.settings.enabled, |it| {
-            it.record.module == ModuleRef::Embedded && !it.record.removed
+        let runs_builtin = latest.map_or(builtin.settings.enabled, |revision| {
+            revision.record.module == ModuleRef::Embedded && !revision.record.removed
         });
         if !PICOMQ_PLUGINS.contains(&name) || !runs_builtin {
             continue;
@@ -141,7 +141,7 @@ pub fn picomq_arrival(state: &State) -> Option<String> {
             "PicoMQ has started on this standalone database, so Aedile no longer truncates its log. \
              Before the nodes restart, remove --standalone, and add --take-over if this PicoMQ contends \
              for their lease. To maintain PicoMQ too, run `aedile plugin enable` for each of {}",
-            Vec::from_iter(PICOMQ_PLUGINS.into_iter().filter(is_off)).join(", ")
+            PICOMQ_PLUGINS.into_iter().filter(is_off).collect::<Vec<_>>().join(", ")
         )
     })
 }

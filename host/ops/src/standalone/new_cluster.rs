@@ -62,7 +62,7 @@ async fn separate(log: &Log, store: &Store, author: &Author) -> Result<NewCluste
         Box::pin(editor.apply(&Edit::Disable)).await?;
     }
     let unfinished = suspend_runs(&log.view().state).into_iter();
-    let cancelled_runs = Vec::from_iter(unfinished.map(|(id, _)| id));
+    let cancelled_runs: Vec<_> = unfinished.map(|(id, _)| id).collect();
     for id in &cancelled_runs {
         cancel_run(log, id, "it was requested in another cluster").await?;
     }
@@ -96,9 +96,10 @@ async fn check(log: &Log, store: &Store, location: &str) -> Result<(), Error> {
             node.node.escape_debug()
         ))));
     }
-    let marks: &[_] = match is_repeat {
-        true => &[PRESENCE_KEY],
-        false => &[PRESENCE_KEY, CLUSTER_ID_KEY],
+    let marks: &[_] = if is_repeat {
+        &[PRESENCE_KEY]
+    } else {
+        &[PRESENCE_KEY, CLUSTER_ID_KEY]
     };
     if let Some(key) = sign_of_use(store, marks).await? {
         return Err(Error::Unsafe(refusal(&format!(

@@ -169,7 +169,11 @@ impl<'a> Advisor<'a> {
 
     /// Whether a default plugin is still enabled.
     fn is_enabled(&self, plugin: &str) -> bool {
-        let configured = self.cluster.builtins.iter().find(|it| it.name == plugin);
+        let configured = self
+            .cluster
+            .builtins
+            .iter()
+            .find(|builtin| builtin.name == plugin);
         (self.enabled_by_revision(plugin))
             .unwrap_or(configured.is_none_or(|builtin| builtin.settings.enabled))
     }
@@ -232,5 +236,5 @@ impl<'a> Advisor<'a> {
 fn runs(node: &NodeRecord, plugin: &str) -> bool {
     Heartbeat::of(node)
         .plugin(plugin)
-        .is_some_and(|it| it.state != PluginState::Disabled)
+        .is_some_and(|plugin| plugin.state != PluginState::Disabled)
 }

@@ -49,9 +49,10 @@ impl Price {
     }
 
     fn with_currency(&self, number: impl fmt::Display) -> String {
-        match self.currency.ends_with(char::is_alphabetic) {
-            true => format!("{number} {}", self.currency),
-            false => format!("{}{number}", self.currency),
+        if self.currency.ends_with(char::is_alphabetic) {
+            format!("{number} {}", self.currency)
+        } else {
+            format!("{}{number}", self.currency)
         }
     }
 

@@ -20,10 +20,10 @@ pub(crate) async fn review(
     let facts = facts.map_err(RuntimeError::Log)?;
     match facts.as_ref().map(judge) {
         Some(
-            AdmissionVerdict::Plausible(it)
-            | AdmissionVerdict::Doubtful(it)
-            | AdmissionVerdict::Refused(it),
-        ) => Err(RuntimeError::NotConfirmed(it.reason)),
+            AdmissionVerdict::Plausible(refusal)
+            | AdmissionVerdict::Doubtful(refusal)
+            | AdmissionVerdict::Refused(refusal),
+        ) => Err(RuntimeError::NotConfirmed(refusal.reason)),
         _ => Ok(facts),
     }
 }
@@ -49,7 +49,7 @@ pub(crate) async fn renew_id(
         return Err(RuntimeError::NotConfirmed(reason.to_owned()));
     }
     let expected = StoreId::expected(state);
-    let last_epoch = stored.as_ref().map_or(0, |it| it.epoch).max(expected.epoch);
+    let last_epoch = stored.as_ref().map_or(0, |id| id.epoch).max(expected.epoch);
     let renewed = StoreId {
         epoch: last_epoch.saturating_add(1),
         token: random_token(store),

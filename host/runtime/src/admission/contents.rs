@@ -94,7 +94,7 @@ impl Contents {
         let backups = (self.missing_backups > 0).then(|| "the database's last backup".to_owned());
         let modules = (self.missing_modules > 0)
             .then(|| format!("{} of the deployed modules", self.missing_modules));
-        let missing = Vec::from_iter(backups.into_iter().chain(modules));
+        let missing: Vec<_> = backups.into_iter().chain(modules).collect();
         (!missing.is_empty()).then(|| format!("it lacks {}", missing.join(" and ")))
     }
 }

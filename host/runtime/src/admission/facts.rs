@@ -93,16 +93,16 @@ impl Facts {
     }
 
     pub(crate) fn leads(&self) -> bool {
-        self.node().is_some_and(|it| it.leads)
+        self.node().is_some_and(|node| node.leads)
     }
 
     /// The other nodes.
     pub(crate) fn peers(&self) -> impl Iterator<Item = &Peer> {
-        let own = self.node().map(|it| &it.name);
+        let own = self.node().map(|node| &node.name);
         self.peers
             .iter()
             .flatten()
-            .filter(move |it| Some(&it.name) != own)
+            .filter(move |peer| Some(&peer.name) != own)
     }
 
     /// The writes of the presence file that any heartbeat reports.
@@ -110,16 +110,16 @@ impl Facts {
         self.peers
             .iter()
             .flatten()
-            .filter_map(|it| it.presence.as_ref())
+            .filter_map(|peer| peer.presence.as_ref())
     }
 
     /// The newest heartbeat of another process that was able to lead.
     pub(super) fn last_worker(&self) -> Option<&Peer> {
-        let predecessor = self.node().and_then(|it| it.predecessor.as_ref());
+        let predecessor = self.node().and_then(|node| node.predecessor.as_ref());
         let others = self.peers().chain(predecessor);
         others
-            .filter(|it| !matches!(it.role, Role::Starting | Role::Ineligible))
-            .max_by_key(|it| it.seen)
+            .filter(|peer| !matches!(peer.role, Role::Starting | Role::Ineligible))
+            .max_by_key(|peer| peer.seen)
     }
 
     pub(super) fn is_elsewhere(&self) -> bool {
@@ -128,7 +128,10 @@ impl Facts {
 
     /// Whether the file's author has recently used this database.
     pub(crate) fn knows_author(&self, presence: &Presence) -> bool {
-        let is_author = |it: &Peer| it.started == presence.started && it.liveness != Liveness::Gone;
-        self.node().is_some_and(|it| it.started == presence.started) || self.peers().any(is_author)
+        let is_author =
+            |peer: &Peer| peer.started == presence.started && peer.liveness != Liveness::Gone;
+        self.node()
+            .is_some_and(|node| node.started == presence.started)
+            || self.peers().any(is_author)
     }
 }

@@ -131,14 +131,23 @@ impl Pairing {
 pub(super) async fn has_original(store: &Store, state: &State) -> bool {
     const LIMIT: Duration = Duration::from_secs(5);
     let locations = Record::read(state).unwrap_or_default().locations;
-    let own = store.uri().directory().map(|it| it.join(CLUSTER_ID_KEY));
+    let own = store
+        .uri()
+        .directory()
+        .map(|directory| directory.join(CLUSTER_ID_KEY));
     let id = StoreId::expected(state).encode();
     let search = move || {
-        let inode = |path: &Path| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
+        let inode = |path: &Path| {
+            fs::metadata(path)
+                .ok()
+                .map(|metadata| (metadata.dev(), metadata.ino()))
+        };
         let own = own.as_deref().and_then(inode);
-        let directories = locations.iter().filter_map(|it| it.strip_prefix("file://"));
-        let mut files = directories.map(|it| Path::new(it).join(CLUSTER_ID_KEY));
-        files.any(|file| inode(&file) != own && fs::read(&file).is_ok_and(|it| it == id))
+        let directories = locations
+            .iter()
+            .filter_map(|location| location.strip_prefix("file://"));
+        let mut files = directories.map(|directory| Path::new(directory).join(CLUSTER_ID_KEY));
+        files.any(|file| inode(&file) != own && fs::read(&file).is_ok_and(|bytes| bytes == id))
     };
     let clock = clock(store);
     matches!(

@@ -80,7 +80,7 @@ fn by_evidence(facts: &Facts) -> AdmissionVerdict {
     ) {
         return store;
     }
-    let has_lost_backup = facts.node().is_some_and(|it| it.has_lost_backup);
+    let has_lost_backup = facts.node().is_some_and(|node| node.has_lost_backup);
     match (rival(facts), &facts.continuity) {
         // A copy falls behind too, but restoring it is the wrong advice.
         (Some(rival), Continuity::Diverges(_)) if is_copy_rather_than_dump(facts) => match rival {
@@ -102,13 +102,14 @@ fn by_evidence(facts: &Facts) -> AdmissionVerdict {
 /// An old dump that is loaded after a crash also finds a recent presence file, but at its own address.
 fn is_copy_rather_than_dump(facts: &Facts) -> bool {
     let sighting = facts.sighting.as_ref();
-    sighting.is_some_and(|it| it.has_changed || !it.presence.is_at(&facts.addresses))
+    sighting
+        .is_some_and(|sighting| sighting.has_changed || !sighting.presence.is_at(&facts.addresses))
 }
 
 /// Whether this is the cluster's store.
 fn store(facts: &Facts) -> AdmissionVerdict {
     let contents = facts.contents.as_ref();
-    let is_foreign = contents.is_some_and(|it| it.backups == Backups::Foreign);
+    let is_foreign = contents.is_some_and(|contents| contents.backups == Backups::Foreign);
     match (facts.pairing, contents) {
         (Pairing::Foreign, _) => AdmissionVerdict::Refused(Refusal::foreign_store()),
         (Pairing::Unassigned | Pairing::Missing, _) if is_foreign => {
@@ -133,7 +134,7 @@ fn misses_refreshes(facts: &Facts) -> bool {
         return false;
     };
     let PresenceReport { token, sequence } = &presence.report;
-    let own = facts.node().and_then(|it| it.written.as_ref());
+    let own = facts.node().and_then(|node| node.written.as_ref());
     let known = PresenceReport::latest(token, own.into_iter()).max(*sequence);
     PresenceReport::latest(token, facts.reports()) > known.saturating_add(1)
 }
@@ -158,8 +159,8 @@ fn without_id(facts: &Facts, contents: &Contents) -> AdmissionVerdict {
 fn is_gap_explained(facts: &Facts, contents: &Contents) -> bool {
     let last = facts.last_worker();
     let has_crashed =
-        facts.occupancy == Occupancy::Idle && last.is_some_and(|it| it.role != Role::Stopped);
-    let has_failed = !facts.is_writable || last.is_some_and(|it| it.are_backups_failing);
+        facts.occupancy == Occupancy::Idle && last.is_some_and(|peer| peer.role != Role::Stopped);
+    let has_failed = !facts.is_writable || last.is_some_and(|peer| peer.are_backups_failing);
     let is_interrupted = contents.missing_backups == 1 && has_crashed && !contents.is_empty();
     let has_backups = contents.missing_backups == 0 || contents.backups == Backups::Unreadable;
     !contents.lacks_everything() && (has_backups || has_failed || is_interrupted || facts.leads())
@@ -171,13 +172,14 @@ fn location(facts: &Facts, upkeep: Vec<Upkeep>) -> AdmissionVerdict {
         return AdmissionVerdict::Active(upkeep);
     }
     let and = |more| AdmissionVerdict::Active([upkeep.as_slice(), &[more]].concat());
-    let is_current = |it: &&Sighting| is_running(it) && facts.knows_author(&it.presence);
+    let is_current =
+        |sighting: &&Sighting| is_running(sighting) && facts.knows_author(&sighting.presence);
     let sighting = facts.sighting.as_ref().filter(is_current);
-    let has_database_moved =
-        (facts.sighting.as_ref()).is_some_and(|it| !it.presence.is_at(&facts.addresses));
+    let has_database_moved = (facts.sighting.as_ref())
+        .is_some_and(|sighting| !sighting.presence.is_at(&facts.addresses));
     let is_idle = facts.occupancy == Occupancy::Idle;
     match (sighting, facts.contents.as_ref().map(Contents::gap)) {
-        (Some(it), _) if it.has_changed => and(Upkeep::AddLocation),
+        (Some(sighting), _) if sighting.has_changed => and(Upkeep::AddLocation),
         (Some(_), _) if !is_idle => AdmissionVerdict::Plausible(Refusal::second_store()),
         (_, Some(Some(gap))) => AdmissionVerdict::Refused(Refusal::stale_store(&gap)),
         (_, None) => AdmissionVerdict::Unverified,
@@ -201,7 +203,7 @@ fn rival(facts: &Facts) -> Option<AdmissionVerdict> {
     let presence = &sighting.presence;
     let refusal = Refusal::copy(presence);
     let has_address = presence.is_at(&facts.addresses);
-    if let Some(admitted) = facts.node().and_then(|it| it.admitted) {
+    if let Some(admitted) = facts.node().and_then(|node| node.admitted) {
         // Two databases can both be running after an outage of the store. The later one yields.
         let is_other = !has_address && !facts.knows_author(presence);
         let yields = is_other && is_running(sighting) && presence.admitted < admitted;
@@ -258,8 +260,10 @@ fn confirmation(facts: &Facts) -> AdmissionVerdict {
         store(facts),
         AdmissionVerdict::Active(_) | AdmissionVerdict::Unverified | AdmissionVerdict::Rehearsal
     );
-    let is_complete_copy =
-        facts.contents.is_some_and(|it| it.gap().is_none()) && facts.is_elsewhere();
+    let is_complete_copy = facts
+        .contents
+        .is_some_and(|contents| contents.gap().is_none())
+        && facts.is_elsewhere();
     if is_accepted || is_complete_copy || facts.occupancy == Occupancy::Idle {
         return AdmissionVerdict::Active(Vec::new());
     }

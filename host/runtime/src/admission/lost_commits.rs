@@ -42,7 +42,7 @@ impl<'a> Former<'a> {
             }
             _ => None,
         };
-        let lost = Vec::from_iter(lost.into_iter().filter_map(of_request));
+        let lost: Vec<_> = lost.into_iter().filter_map(of_request).collect();
         let lost_keys = lost.iter().map(|(key, _)| key.clone()).collect();
         let mut endings = BTreeMap::new();
         for (key, value) in earlier.into_iter().filter_map(of_request).chain(lost) {

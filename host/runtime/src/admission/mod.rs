@@ -58,10 +58,10 @@ impl Admission {
                 Self::Unverified
             }
             Some(
-                AdmissionVerdict::Plausible(it)
-                | AdmissionVerdict::Doubtful(it)
-                | AdmissionVerdict::Refused(it),
-            ) => Self::Refused(it),
+                AdmissionVerdict::Plausible(refusal)
+                | AdmissionVerdict::Doubtful(refusal)
+                | AdmissionVerdict::Refused(refusal),
+            ) => Self::Refused(refusal),
         }
     }
 
@@ -96,7 +96,7 @@ pub async fn check_admission(
 ) -> Result<Admission, ArchiveError> {
     let facts = gather(reader, store, depth).await?;
     if depth == CheckDepth::Conclusive
-        && let Some(reason) = facts.as_ref().and_then(|it| it.outage.clone())
+        && let Some(reason) = facts.as_ref().and_then(|facts| facts.outage.clone())
     {
         let place = "the store's id".to_owned();
         return Err(StorageError::Unavailable { place, reason }.into());
@@ -151,7 +151,9 @@ pub async fn is_store_in_use(store: &Store) -> Result<bool, ArchiveError> {
     };
     let now = clock(store).unix().0;
     let presence = Presence::read(store, &id).await?;
-    Ok(presence.is_some_and(|it| it.phase == Phase::Running && elapsed(it.at, now) < OVERDUE))
+    Ok(presence.is_some_and(|presence| {
+        presence.phase == Phase::Running && elapsed(presence.at, now) < OVERDUE
+    }))
 }
 
 /// The refusal of a confirmation because another database's nodes are running, if they are. It waits
@@ -164,6 +166,6 @@ pub async fn running_rival(reader: &Reader, store: &Store) -> Result<Option<Refu
     let admission = Admission::of(facts.as_ref(), CheckDepth::Conclusive);
     Ok(admission
         .refusal()
-        .filter(|it| it.kind == RefusalKind::Copy)
+        .filter(|refusal| refusal.kind == RefusalKind::Copy)
         .cloned())
 }

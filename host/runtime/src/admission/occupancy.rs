@@ -37,7 +37,7 @@ impl Database for Tailed {
     async fn peers(&self) -> Result<Vec<Peer>, LogError> {
         let nodes = optional(self.0.records().nodes().await)?;
         let now = self.0.database_now().await?.0;
-        Ok(nodes.iter().map(|it| Peer::of(it, now)).collect())
+        Ok(nodes.iter().map(|record| Peer::of(record, now)).collect())
     }
 }
 
@@ -56,7 +56,7 @@ impl Database for Reader {
     async fn peers(&self) -> Result<Vec<Peer>, LogError> {
         let nodes = optional(self.nodes().await)?;
         let now = self.database_now().await?.0;
-        Ok(nodes.iter().map(|it| Peer::of(it, now)).collect())
+        Ok(nodes.iter().map(|record| Peer::of(record, now)).collect())
     }
 }
 
@@ -115,12 +115,12 @@ impl Peer {
             role: status.role,
             liveness,
             presence,
-            are_backups_failing: archive.is_some_and(|it| {
-                let is_stale = it.age(record.seen.0) > Some(ArchiveHealth::STALE);
-                match it.problem {
+            are_backups_failing: archive.is_some_and(|health| {
+                let is_stale = health.age(record.seen.0) > Some(ArchiveHealth::STALE);
+                match health.problem {
                     // Any other node has only failed to read the archive.
-                    Some(_) => status.role == Role::Holder && !it.diverged,
-                    None => it.absent_since.is_some() || is_stale,
+                    Some(_) => status.role == Role::Holder && !health.diverged,
+                    None => health.absent_since.is_some() || is_stale,
                 }
             }),
         }
@@ -157,17 +157,17 @@ impl Pulse {
         peers: impl Iterator<Item = &'a Peer>,
         author: Option<i64>,
     ) -> Self {
-        let held = leases.iter().filter(|it| it.holder.is_some());
+        let held = leases.iter().filter(|lease| lease.holder.is_some());
         let counts = |peer: &&Peer| match peer.role {
             // Its lease says more.
             Role::Holder => false,
             Role::Follower => true,
             _ => Some(peer.started) == author,
         };
-        let on_time = peers.filter(|it| it.liveness == Liveness::OnTime);
+        let on_time = peers.filter(|peer| peer.liveness == Liveness::OnTime);
         Self {
-            lease: held.map(|it| it.expires).max(),
-            heartbeat: on_time.filter(counts).map(|it| it.seen).max(),
+            lease: held.map(|lease| lease.expires).max(),
+            heartbeat: on_time.filter(counts).map(|peer| peer.seen).max(),
         }
     }
 

@@ -48,13 +48,13 @@ impl LeaseProgress {
     pub(super) fn of(leases: &[LeaseStatus]) -> Self {
         let taken = leases
             .iter()
-            .filter(|it| it.frozen.is_none() && it.expires > 0);
+            .filter(|lease| lease.frozen.is_none() && lease.expires > 0);
         Self {
             terms: leases
                 .iter()
-                .map(|it| it.epoch)
+                .map(|lease| lease.epoch)
                 .fold(0, u64::saturating_add),
-            until: taken.map(|it| it.expires).max(),
+            until: taken.map(|lease| lease.expires).max(),
         }
     }
 
@@ -90,7 +90,7 @@ impl Presence {
     pub(crate) async fn read(store: &Store, id: &StoreId) -> Result<Option<Self>, StorageError> {
         let bytes = read_cluster_file(store, PRESENCE_KEY).await?;
         let presence = bytes.and_then(|bytes| serde_json::from_slice::<Self>(&bytes).ok());
-        Ok(presence.filter(|it| it.report.token == id.token))
+        Ok(presence.filter(|presence| presence.report.token == id.token))
     }
 
     pub(crate) async fn write(&self, store: &Store) -> Result<(), StorageError> {
@@ -114,7 +114,7 @@ impl PresenceReport {
     }
 
     pub(super) fn latest<'a>(token: &str, reports: impl Iterator<Item = &'a Self>) -> u64 {
-        let reports = reports.filter(|it| it.token == token);
-        reports.map(|it| it.sequence).max().unwrap_or(0)
+        let reports = reports.filter(|report| report.token == token);
+        reports.map(|report| report.sequence).max().unwrap_or(0)
     }
 }

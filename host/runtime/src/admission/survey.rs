@@ -65,8 +65,10 @@ impl Comparison {
 
     fn after(earlier: Option<&Self>, facts: &Facts, at: BootInstant) -> Self {
         let premises = Self::premises(facts);
-        let repeated = earlier.filter(|it| it.premises == premises);
-        let valid_for = repeated.map_or(WATCH, |it| (it.valid_for * 2).min(LONGEST_PAUSE));
+        let repeated = earlier.filter(|comparison| comparison.premises == premises);
+        let valid_for = repeated.map_or(WATCH, |comparison| {
+            (comparison.valid_for * 2).min(LONGEST_PAUSE)
+        });
         Self {
             premises,
             contents: facts.contents,
@@ -117,8 +119,8 @@ impl<'a> Survey<'a> {
         self.credited_age = REFRESH;
         loop {
             let facts = self.look(asker.clone(), Depth::Replay).await?;
-            let is_open = facts.as_ref().is_some_and(|it| judge(it).is_open());
-            if !is_open || deadline.is_some_and(|it| clock.boot() >= it) {
+            let is_open = facts.as_ref().is_some_and(|facts| judge(facts).is_open());
+            if !is_open || deadline.is_some_and(|deadline| clock.boot() >= deadline) {
                 return Ok(facts);
             }
             if deadline.is_none() {
@@ -149,7 +151,7 @@ impl<'a> Survey<'a> {
         };
         let reading = Box::pin(self.read_files(&view, &mut facts));
         let read = clock.timeout(ANSWER_LIMIT, reading).await;
-        let is_admitted = facts.node().is_some_and(|it| it.admitted.is_some());
+        let is_admitted = facts.node().is_some_and(|node| node.admitted.is_some());
         if !matches!(read, Ok(Ok(()))) && !is_admitted {
             // The other nodes may be unable to refresh the file, so this time does not count.
             if let Some((sighting, at)) = &mut self.sighting {
@@ -167,9 +169,9 @@ impl<'a> Survey<'a> {
         let recent = self
             .last
             .as_ref()
-            .filter(|it| it.applies_to(&facts, clock.boot()));
+            .filter(|comparison| comparison.applies_to(&facts, clock.boot()));
         if depth == Depth::Routine && (is_expected || recent.is_some()) {
-            facts.contents = recent.and_then(|it| it.contents);
+            facts.contents = recent.and_then(|comparison| comparison.contents);
             facts.continuity = Continuity::Continues;
         } else if facts.outage.is_none() && facts.pairing != Pairing::Foreign {
             let comparing = Box::pin(self.compare(&view, depth, &mut facts));
@@ -223,7 +225,7 @@ impl<'a> Survey<'a> {
             (None, Asker::Command | Asker::Confirmation) => stated.min(self.credited_age),
         };
         let has_changed = earlier.is_some();
-        let unchanged = earlier.filter(|(it, _)| it.presence == presence);
+        let unchanged = earlier.filter(|(sighting, _)| sighting.presence == presence);
         let first = unchanged.unwrap_or((
             Sighting {
                 presence,
@@ -255,7 +257,10 @@ impl<'a> Survey<'a> {
         if depth != Depth::Routine || needs_peers(facts) {
             facts.peers = Some(self.database.peers().await?);
         }
-        let author = facts.sighting.as_ref().map(|it| it.presence.started);
+        let author = facts
+            .sighting
+            .as_ref()
+            .map(|sighting| sighting.presence.started);
         let pulse = Pulse::of(&leases, facts.peers(), author);
         facts.occupancy = pulse.since(*self.first_pulse.get_or_insert(pulse));
         Ok(())

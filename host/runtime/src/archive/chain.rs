@@ -186,7 +186,7 @@ pub fn group_below(prefix: &str, listing: &[Stored]) -> Vec<Chain> {
 
 /// The chain with this name, without its files.
 fn parse_chain(name: &str) -> Option<Chain> {
-    let [number, generation, _nonce] = Vec::from_iter(name.split('-'))[..] else {
+    let [number, generation, _nonce] = name.split('-').collect::<Vec<_>>()[..] else {
         return None;
     };
     Some(Chain {
@@ -201,7 +201,7 @@ fn parse(prefix: &str, stored: &Stored) -> Option<(Chain, File)> {
     let source = Source::from(stored);
     let (name, file) = source.key.strip_prefix(prefix)?.split_once('/')?;
     let chain = parse_chain(name)?;
-    let [first, last, time, nonce] = Vec::from_iter(file.split('-'))[..] else {
+    let [first, last, time, nonce] = file.split('-').collect::<Vec<_>>()[..] else {
         return None;
     };
     u64::from_str_radix(nonce, 16).ok()?;

@@ -119,7 +119,9 @@ async fn link(
 ) -> Result<Option<Relation>, ArchiveError> {
     if let Some(snapshot) = later.snapshot()
         && let Some(header) = replay::header(store, snapshot).await?
-        && header.follows.is_some_and(|it| earlier.ends_by(&it))
+        && header
+            .follows
+            .is_some_and(|position| earlier.ends_by(&position))
     {
         return Ok(Some(Relation::Continues));
     }
@@ -175,7 +177,9 @@ pub async fn find_fork(
     };
     for earlier in before.iter().rev() {
         let decision = lineage.supersedes.as_ref();
-        if decision.is_some_and(|it| it.chain == later.name || earlier.ends_by(it)) {
+        if decision
+            .is_some_and(|decision| decision.chain == later.name || earlier.ends_by(decision))
+        {
             break;
         }
         match Box::pin(link(store, earlier, later)).await? {

@@ -120,7 +120,9 @@ impl Head {
     ) -> Result<Self, ArchiveError> {
         let chains = chain::list(store).await?;
         let view = catalog.current().await?;
-        let is_shorter = chains.last().is_some_and(|it| view.index < it.end().row);
+        let is_shorter = chains
+            .last()
+            .is_some_and(|chain| view.index < chain.end().row);
         let noted = Self::noted_refusal(catalog, &view.state, store.identity().await?).await?;
         if is_shorter || noted.is_some() {
             return Box::pin(Self::of_chains(store, catalog, chains)).await;
@@ -138,11 +140,11 @@ impl Head {
         location: String,
     ) -> Result<Option<String>, LogError> {
         let note = LostRows::read(catalog, &location, &[]).await?;
-        let lost_rows = note.filter(|it| it.applies_to(state));
+        let lost_rows = note.filter(|note| note.applies_to(state));
         let forked = fork_record::evidence_at(state, &location).map(Divergence::Forked);
         let outdated = lost_rows
             .as_ref()
-            .map(|it| Divergence::Outdated(it.to_string()));
+            .map(|note| Divergence::Outdated(note.to_string()));
         let head = Self {
             divergence: forked.or(outdated),
             location,
@@ -241,9 +243,9 @@ impl Head {
         let mut successor: Option<&Chain> = None;
         for chain in self.chains.iter().rev() {
             // An operator has replaced this chain, so the database need not continue it.
-            if successor
-                .is_some_and(|it| it.generation > chain.generation || supersedes(state, chain))
-            {
+            if successor.is_some_and(|successor| {
+                successor.generation > chain.generation || supersedes(state, chain)
+            }) {
                 break;
             }
             successor = Some(chain);
@@ -260,7 +262,7 @@ impl Head {
                     let damage = replay
                         .damage
                         .as_ref()
-                        .map(|it| Unusable::Damaged(it.to_string()));
+                        .map(|damage| Unusable::Damaged(damage.to_string()));
                     self.damage = self.damage.take().or(damage);
                     return Ok(Some(replay));
                 }
@@ -277,8 +279,13 @@ impl Head {
             || self
                 .lost_rows
                 .as_ref()
-                .is_some_and(|it| it.applies_to(state));
-        if !is_noted && self.chains.last().is_none_or(|it| supersedes(state, it)) {
+                .is_some_and(|note| note.applies_to(state));
+        if !is_noted
+            && self
+                .chains
+                .last()
+                .is_none_or(|chain| supersedes(state, chain))
+        {
             return None;
         }
         if is_pending(state) {
@@ -399,7 +406,7 @@ impl Head {
             }
             (Addition::Snapshot(last_row), newest) => {
                 let compared =
-                    newest.filter(|it| self.tip.is_some() || supersedes(&view.state, it));
+                    newest.filter(|chain| self.tip.is_some() || supersedes(&view.state, chain));
                 header.follows = compared.map(Chain::end);
                 header.last_row = last_row.as_deref().map(file::row_digest);
                 let abandoned = Lineage::of(&view.state).abandoned_chain;

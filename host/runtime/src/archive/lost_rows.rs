@@ -135,7 +135,8 @@ impl LostRows {
                 return Ok(None);
             }
         };
-        let mut notes = (records.iter()).filter_map(|it| Self::deserialize(&it.detail).ok());
+        let mut notes =
+            (records.iter()).filter_map(|record| Self::deserialize(&record.detail).ok());
         Ok(notes.find(|note| note.archive.matches(location, chains)))
     }
 

@@ -47,7 +47,7 @@ pub async fn archived_modules(
             ReplayStep::Rows(rows, _) => named.extend(rows.iter().flat_map(|row| digests(row))),
         };
         let replayed = replay(store, chain, None, &mut observe).await?;
-        let index = replayed.and_then(|it| it.damage.map_or(Ok(it.history.index), Err));
+        let index = replayed.and_then(|replay| replay.damage.map_or(Ok(replay.history.index), Err));
         end = Some(index.map_err(|reason| {
             ArchiveError::Refused(format!(
                 "the backup {} cannot be read to its end, so the modules that it needs are \

@@ -159,7 +159,9 @@ impl Replay {
             Unusable::Dialect(format!("the archive's dialect is unknown: {error}"))
         })?;
         let fits = |dialect: Dialect| {
-            wanted.is_none_or(|it| it == dialect || it.is_prerelease() && dialect.is_prerelease())
+            wanted.is_none_or(|wanted| {
+                wanted == dialect || wanted.is_prerelease() && dialect.is_prerelease()
+            })
         };
         let mut choices = dialects.iter().zip(&payloads);
         let Some((&dialect, payload)) = choices.rfind(|(dialect, _)| fits(**dialect)) else {

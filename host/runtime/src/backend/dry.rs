@@ -471,9 +471,10 @@ fn reason(selected: &DeleteCandidate, there: bool) -> String {
         Some(of) => format!("part of the composite {of}, which is deleted with its parts"),
         None => "marked destroyed".to_owned(),
     };
-    let state = match there {
-        true => "not live, not reserved, not linked by another object",
-        false => "its bytes are already gone",
+    let state = if there {
+        "not live, not reserved, not linked by another object"
+    } else {
+        "its bytes are already gone"
     };
     format!("{named}; {state}")
 }

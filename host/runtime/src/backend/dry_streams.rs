@@ -39,7 +39,8 @@ impl SimulatedStream {
     /// The simulated records from `offset` on.
     pub(crate) fn records_from(&self, offset: u64) -> impl Iterator<Item = &StreamRecord> {
         let batches = self.batches.iter();
-        batches.flat_map(move |batch| &batch[batch.partition_point(|it| it.offset < offset)..])
+        batches
+            .flat_map(move |batch| &batch[batch.partition_point(|record| record.offset < offset)..])
     }
 }
 

@@ -102,8 +102,14 @@ impl Services {
             let configured = loaded || !record.config.is_empty();
             configured.then(|| (builtin.name.clone(), Some(record)))
         };
-        let standby = self.standby.iter().filter_map(|it| record(it, false));
-        let loaded = options.builtins.iter().filter_map(|it| record(it, true));
+        let standby = self
+            .standby
+            .iter()
+            .filter_map(|builtin| record(builtin, false));
+        let loaded = options
+            .builtins
+            .iter()
+            .filter_map(|builtin| record(builtin, true));
         NodeConfig {
             contends: options.contends,
             values: values.map(|(name, value)| (name.to_owned(), value)).into(),
@@ -141,7 +147,12 @@ impl Services {
     pub(crate) fn trusting_lists_of(mut self, plugin: &str) -> Self {
         self.knows_databases = !self.databases.names_for(plugin).is_empty();
         self.knows_secrets = !self.secrets.listed_for(plugin).is_empty();
-        if !self.http.plugins().iter().any(|it| it.matches(plugin)) {
+        if !self
+            .http
+            .plugins()
+            .iter()
+            .any(|pattern| pattern.matches(plugin))
+        {
             self.http = HttpAccess::default();
         }
         self

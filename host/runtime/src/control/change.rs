@@ -215,7 +215,8 @@ pub fn prepare_rollback(
             target.number
         ));
     }
-    let is_candidate = |it: &Revision| it.record.module.digest() == target.record.module.digest();
+    let is_candidate =
+        |revision: &Revision| revision.record.module.digest() == target.record.module.digest();
     // After a removal, the last settings before it still show what was revoked.
     let current = candidate.filter(is_candidate).or(live).or_else(|| {
         let mut revisions = history(state, name).into_iter().flatten();

@@ -1,4 +1,4 @@
-//! One account of each plugin for the whole cluster. Only the holder of a plugin's lease runs it,
+//! One status of each plugin for the whole cluster. Only the holder of a plugin's lease runs it,
 //! so only that node knows how it is doing.
 
 use std::cmp::Reverse;
@@ -75,7 +75,7 @@ pub fn cluster_plugins(
     now: i64,
 ) -> Vec<ClusterPlugin> {
     let mut reports = Vec::new();
-    let heartbeats = Vec::from_iter(nodes.iter().map(Heartbeat::of));
+    let heartbeats: Vec<_> = nodes.iter().map(Heartbeat::of).collect();
     for (node, Heartbeat { status, .. }) in nodes.iter().zip(&heartbeats) {
         let is_own = own.is_some_and(|own| own.holder == status.holder);
         if !is_own && !is_gone(node, now) && status.role != Role::Stopped {
@@ -100,7 +100,7 @@ pub fn cluster_plugins(
     for (status, seen) in &reports {
         let heartbeat = heartbeats
             .iter()
-            .find(|it| it.status.holder == status.holder);
+            .find(|heartbeat| heartbeat.status.holder == status.holder);
         for plugin in &status.plugins {
             let leader = leaders.get(plugin.lease.as_deref().unwrap_or(SHARED_LEASE));
             let leads = leader == Some(&&status.holder);
@@ -112,7 +112,7 @@ pub fn cluster_plugins(
                     leads,
                     seen: *seen,
                     canary_error: heartbeat
-                        .and_then(|it| it.canary_error(plugin))
+                        .and_then(|heartbeat| heartbeat.canary_error(plugin))
                         .map(str::to_owned),
                     stores_health: heartbeat.is_none_or(|heartbeat| heartbeat.stores_health),
                     status: plugin.clone(),
@@ -184,7 +184,11 @@ impl RunningSettings {
             } else {
                 configured()
             };
-            return Some(Self::new(grants, kv_prefixes, record.map(|it| it.config)));
+            return Some(Self::new(
+                grants,
+                kv_prefixes,
+                record.map(|record| record.config),
+            ));
         };
         let record = revision(state, name, number)?.ok()?.record;
         if !uses_local_settings(state, name, number) {

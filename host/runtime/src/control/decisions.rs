@@ -32,10 +32,10 @@ pub(crate) fn is_decision(entry: Entry) -> bool {
         _ => return false,
     };
     // Programs can request many runs a second.
-    let is_revision = (key.strip_prefix(super::PREFIX)).is_some_and(|it| !it.contains("/run/"));
+    let is_revision = (key.strip_prefix(super::PREFIX)).is_some_and(|rest| !rest.contains("/run/"));
     let prefixes = [
         TOKENS,
-        super::hold::PREFIX,
+        super::picomq::hold::PREFIX,
         CANCEL,
         SUSPENDED,
         Lineage::KEY,

@@ -73,7 +73,7 @@ impl ListedService {
         let lacking = nodes
             .iter()
             .filter(|node| self.is_missing(plugin, &NodeConfig::reported(node)));
-        let names = Vec::from_iter(lacking.map(|node| node.node.as_str()));
+        let names: Vec<_> = lacking.map(|node| node.node.as_str()).collect();
         let subject = match names[..] {
             [] => return None,
             [name] => format!("node {name} lists"),

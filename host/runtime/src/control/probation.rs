@@ -36,9 +36,10 @@ impl Marker {
         self.idle &= !has_passed_probation(state, name, number);
         let key = healthy_key(name, number);
         let value = serde_json::json!(self).to_string().into_bytes();
-        Some(match self.idle {
-            true => Command::PutKvIfAbsent { key, value },
-            false => Command::PutKv { key, value },
+        Some(if self.idle {
+            Command::PutKvIfAbsent { key, value }
+        } else {
+            Command::PutKv { key, value }
         })
     }
 }
@@ -75,5 +76,10 @@ pub fn knows_state(state: &State, name: &str) -> impl Fn(&ModuleRef) -> bool + u
             }
         }
     }
-    move |module| stored == 0 || modules.iter().any(|it| it.digest() == module.digest())
+    move |module| {
+        stored == 0
+            || modules
+                .iter()
+                .any(|known| known.digest() == module.digest())
+    }
 }

@@ -163,8 +163,8 @@ pub fn before(state: &State, name: &str, number: u64) -> Option<Revision> {
     }
     let undone: Vec<_> = all
         .iter()
-        .filter(|it| it.record.action == Action::Rollback && it.number <= number)
-        .map(|it| it.record.of.unwrap_or(0).saturating_add(1)..it.number)
+        .filter(|revision| revision.record.action == Action::Rollback && revision.number <= number)
+        .map(|revision| revision.record.of.unwrap_or(0).saturating_add(1)..revision.number)
         .collect();
     let limits = run_limits(state, name, number);
     let mut targets = all
@@ -181,7 +181,8 @@ pub fn before(state: &State, name: &str, number: u64) -> Option<Revision> {
                 || run_limits(state, name, revision.number) != limits
         });
     let nearest = targets.clone().next();
-    let approved = targets.find(|it| is_approved(state, name, it.number, &it.record));
+    let approved =
+        targets.find(|revision| is_approved(state, name, revision.number, &revision.record));
     approved.or(nearest).cloned()
 }
 

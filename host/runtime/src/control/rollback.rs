@@ -28,7 +28,7 @@ pub(crate) fn is_withdrawn(state: &State, name: &str, running: Option<u64>) -> b
     };
     let disables = |record: &Record| !record.enabled && !record.removed;
     if running.is_none() {
-        return matches!(control::latest(state, name), Some(Ok(it)) if disables(&it.record));
+        return matches!(control::latest(state, name), Some(Ok(revision)) if disables(&revision.record));
     }
     let mut disabled = false;
     for later in (start..).map_while(|number| control::revision(state, name, number)) {
@@ -246,7 +246,9 @@ fn find_target(
             if manual || is_healthy(state, name, number) {
                 // The rollback must not undo a change that has yet to get a tick.
                 let module = record.module.digest();
-                return untried.into_iter().find(|it| it.module.digest() == module);
+                return untried
+                    .into_iter()
+                    .find(|record| record.module.digest() == module);
             }
         }
         if manual {

@@ -180,9 +180,10 @@ fn log_changes(before: &StopList, now: &StopList) {
     }
     if before.names != now.names {
         let names: Vec<&str> = now.names.iter().map(String::as_str).collect();
-        match names.is_empty() {
-            true => tracing::warn!("the stop file no longer stops any plugin"),
-            false => tracing::warn!(plugins = names.join(", "), "stopped by the stop file"),
+        if names.is_empty() {
+            tracing::warn!("the stop file no longer stops any plugin")
+        } else {
+            tracing::warn!(plugins = names.join(", "), "stopped by the stop file")
         }
     }
 }

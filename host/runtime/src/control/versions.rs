@@ -139,7 +139,9 @@ impl Versions {
             None if line.is_empty() || builtin.is_some_and(|builtin| builtin.enabled) => None,
             None => Some(0),
         };
-        let latest = history.first().and_then(|it| Some((it.number, it.record?)));
+        let latest = history
+            .first()
+            .and_then(|revision| Some((revision.number, revision.record?)));
         let latest = latest.filter(|(_, record)| !record.removed);
         let live = match position {
             Some(position) => Some((line[position].0, line[position].1)),
@@ -204,7 +206,9 @@ impl Versions {
 
     fn revocations_after(&self, number: u64) -> impl Iterator<Item = &Revocation> {
         let revocations = self.revocations.iter();
-        revocations.filter(move |it| it.number > number && !mutant(Mutant::RevokesOnlyCandidate))
+        revocations.filter(move |revocation| {
+            revocation.number > number && !mutant(Mutant::RevokesOnlyCandidate)
+        })
     }
 
     /// Removes the rights that have been revoked since revision `number`.
@@ -223,7 +227,12 @@ impl Versions {
     /// The grants in `wanted` that have been revoked altogether since revision `number`.
     pub(crate) fn revoked(&self, number: u64, wanted: &[Grant]) -> Vec<Grant> {
         let is_revoked = |grant: &Grant| {
-            let lacks = |it: &Revocation| it.grants.iter().all(|text| text.parse() != Ok(*grant));
+            let lacks = |revocation: &Revocation| {
+                revocation
+                    .grants
+                    .iter()
+                    .all(|text| text.parse() != Ok(*grant))
+            };
             self.revocations_after(number).any(lacks)
         };
         wanted.iter().copied().filter(is_revoked).collect()
@@ -299,7 +308,7 @@ mod tests {
             ("1 1x 2", false, Some(3), None, &[]),
         ] {
             let versions = resolve(history, has_builtin);
-            let number = |revision: Option<Revision>| revision.map(|it| it.number);
+            let number = |revision: Option<Revision>| revision.map(|revision| revision.number);
             assert_eq!(versions.fallbacks, fallbacks, "{history}");
             let found = (number(versions.live), number(versions.candidate));
             assert_eq!(found, (live, candidate), "{history}");

@@ -120,7 +120,7 @@ pub(super) fn of_request(
         );
     };
     let holds_up_requests =
-        |it: &WaitReason| !matches!(it.kind, WaitKind::Request | WaitKind::Retry);
+        |reason: &WaitReason| !matches!(reason.kind, WaitKind::Request | WaitKind::Retry);
     let obstacle = waits_for.clone().filter(holds_up_requests);
     if let Some(obstacle) = obstacle.or_else(|| loading(status)) {
         return Some(obstacle);

@@ -59,7 +59,9 @@ impl AppendBudgets {
     /// # Errors
     /// Returns a message for the operator if the proposal does not fit.
     pub(crate) fn charge(&self, plugin: &str, commands: &[Command]) -> Result<(), String> {
-        let encoded = commands.iter().map(|it| codec::encode_command(it).len());
+        let encoded = commands
+            .iter()
+            .map(|command| codec::encode_command(command).len());
         let bytes = ROW_BYTES + encoded.sum::<usize>() as u64;
         let mut buckets = lock(&self.buckets);
         let bucket = buckets.entry(plugin.to_owned()).or_default();

@@ -44,7 +44,11 @@ impl<B: Backend> PluginHost<B> {
         if let Some(secret) = listed.iter().find(|secret| secret.name == name) {
             return Ok(secret.clone());
         }
-        let names = Vec::from_iter(listed.into_iter().map(|secret| secret.name)).join(", ");
+        let names = listed
+            .into_iter()
+            .map(|secret| secret.name)
+            .collect::<Vec<_>>()
+            .join(", ");
         let names = if names.is_empty() { "none" } else { &names };
         let message = format!(
             "the secret `{name}` is not listed for this plugin (listed: {names}); to allow it, add \

@@ -165,9 +165,10 @@ impl RuntimeOptions {
         let millis = Duration::from_millis;
         let retries = &self.retries;
         // Zero is valid too: it disables the window.
-        let min_age = match self.min_age.is_zero() {
-            true => millis(1_000),
-            false => self.min_age,
+        let min_age = if self.min_age.is_zero() {
+            millis(1_000)
+        } else {
+            self.min_age
         };
         let ranges: [(&'static str, Duration, Duration, Duration); 10] = [
             ("min-age", min_age, millis(1_000), day * 365),

@@ -73,7 +73,9 @@ impl AdmissionState {
                 | AdmissionVerdict::Unverified
                 | AdmissionVerdict::Rehearsal,
             ) => Ok(()),
-            Some(AdmissionVerdict::Doubtful(it) | AdmissionVerdict::Refused(it)) => Err(it.reason),
+            Some(AdmissionVerdict::Doubtful(refusal) | AdmissionVerdict::Refused(refusal)) => {
+                Err(refusal.reason)
+            }
             Some(AdmissionVerdict::Plausible(_)) | None => {
                 let failure = lock(&self.failure).clone();
                 Err(failure.unwrap_or_else(|| Self::COMPARING.to_owned()))
@@ -83,7 +85,7 @@ impl AdmissionState {
 
     /// Whether the store's archive is known to be this database's concern.
     pub(super) fn owns_archive(&self, log: &Log) -> bool {
-        let is_outdated = |it: Refusal| it.kind == RefusalKind::Outdated;
+        let is_outdated = |refusal: Refusal| refusal.kind == RefusalKind::Outdated;
         self.eligibility(log).is_ok() || self.refusal(log).is_some_and(is_outdated)
     }
 }

@@ -46,10 +46,10 @@ impl Premises {
         let view = context.deps.log.view();
         let state = &view.state;
         let in_term =
-            (context.leases).find_in_terms(|it| it.guards.trust.continuity().refusal(state));
+            (context.leases).find_in_terms(|term| term.guards.trust.continuity().refusal(state));
         let is_observed = lock(&context.observed_archive)
             .as_ref()
-            .is_some_and(|it| it.diverged);
+            .is_some_and(|archive| archive.diverged);
         let keys = [id::KEY, store_record::KEY, Lineage::KEY];
         Self {
             reloads,
@@ -225,10 +225,10 @@ impl Monitor<'_> {
             AdmissionVerdict::Unverified | AdmissionVerdict::Rehearsal => {
                 lost_commits::settle(context).await?
             }
-            AdmissionVerdict::Plausible(it)
-            | AdmissionVerdict::Doubtful(it)
-            | AdmissionVerdict::Refused(it) => {
-                match it.kind {
+            AdmissionVerdict::Plausible(refusal)
+            | AdmissionVerdict::Doubtful(refusal)
+            | AdmissionVerdict::Refused(refusal) => {
+                match refusal.kind {
                     RefusalKind::Outdated => self.survey.save_note(log).await,
                     // From now on it waits like any node that starts on a copy.
                     RefusalKind::Copy => *lock(&admission.since) = None,
@@ -280,9 +280,9 @@ impl Monitor<'_> {
             predecessor: context.admission.predecessor.get().cloned().flatten(),
             has_lost_backup: serial(&context.deps.log.view().state) < self.highest_serial,
             verdict: context.admission.verdict(&context.deps.log),
-            open_for: self
-                .open_since
-                .map_or(Duration::ZERO, |it| context.deps.clock.boot().since(it)),
+            open_for: self.open_since.map_or(Duration::ZERO, |since| {
+                context.deps.clock.boot().since(since)
+            }),
         }))
     }
 

@@ -23,13 +23,14 @@ impl Writer {
         let set = context.plugins.set.borrow().clone();
         let writes = |plugin: &&PluginStatus| {
             let loaded = set.plugins.get(&plugin.name);
-            loaded.is_some_and(|it| writes_backups(it))
+            loaded.is_some_and(|plugin| writes_backups(plugin))
         };
         let displaces_writer = |plugin: &&PluginStatus| {
             let mut grants = set.builtins.get(&plugin.name).into_iter().flatten();
             grants.any(|grant| grant == BACKUP_GRANT)
         };
-        let mut enabled = (status.plugins.iter()).filter(|it| it.state != PluginState::Disabled);
+        let mut enabled =
+            (status.plugins.iter()).filter(|plugin| plugin.state != PluginState::Disabled);
         match (enabled.clone().find(writes), enabled.find(displaces_writer)) {
             (Some(plugin), _) if plugin.state == PluginState::Quarantined => {
                 Self::Broken(format!("the plugin `{}` is quarantined", plugin.name))
@@ -70,13 +71,17 @@ pub(super) fn of(context: &NodeContext, status: &Status) -> Option<ArchiveHealth
         (observed, written) => observed.or(written),
     });
     let refusal = leases.find_in_terms(|term| term.guards.trust.continuity().refusal(&view.state));
-    let is_behind =
-        |it: &Refusal| matches!(it.kind, RefusalKind::Outdated | RefusalKind::Superseded);
+    let is_behind = |refusal: &Refusal| {
+        matches!(
+            refusal.kind,
+            RefusalKind::Outdated | RefusalKind::Superseded
+        )
+    };
     let behind = context
         .admission
         .refusal(&context.deps.log)
         .filter(is_behind);
-    let refusal = behind.map(|it| it.reason).or(refusal);
+    let refusal = behind.map(|refusal| refusal.reason).or(refusal);
     if let Some(reason) = refusal.or_else(|| lock(&context.store_health.divergence).clone()) {
         return Some(ArchiveHealth {
             problem: Some(reason),

@@ -143,12 +143,12 @@ impl Monitor<'_> {
         let log = pinned(&deps.log);
         let catalog = Tailed(log.clone(), deps.options.catch_up);
         let view = catalog.current().await?;
-        let mut known = self.replayed.take().filter(|it| {
+        let mut known = self.replayed.take().filter(|known| {
             // A database that was only outdated forks with its next row.
-            let may_have_forked = it.head.is_outdated(&view.state) && it.index != view.index;
-            deps.clock.boot().since(it.at) < REPLAY_INTERVAL
+            let may_have_forked = known.head.is_outdated(&view.state) && known.index != view.index;
+            deps.clock.boot().since(known.at) < REPLAY_INTERVAL
                 && !may_have_forked
-                && !is_void(&it.log)
+                && !is_void(&known.log)
         });
         if let Some(replayed) = &mut known
             && !replayed.head.is_unchanged(&deps.store).await?
@@ -179,7 +179,7 @@ impl Monitor<'_> {
         }
         let refusal = head.refusal(&view.state);
         Ok(ArchiveHealth {
-            current_at: coverage.map(|it| it.time),
+            current_at: coverage.map(|coverage| coverage.time),
             bytes: head.chains.iter().map(Chain::bytes).sum(),
             diverged: refusal.is_some(),
             problem: refusal,

@@ -124,7 +124,7 @@ mod tests {
             };
             let now = BootInstant::from_boot(Duration::from_secs(seconds));
             let waited = head.observe(entry, Some(&plugin), now);
-            assert_eq!(waited.map(|it| it.as_secs()), expected, "{seconds}");
+            assert_eq!(waited.map(|time| time.as_secs()), expected, "{seconds}");
         }
     }
 }

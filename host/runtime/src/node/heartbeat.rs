@@ -269,7 +269,10 @@ impl HeartbeatWriter {
 /// The node's heartbeat with this status.
 pub(super) fn compose(context: &NodeContext, status: Status) -> Heartbeat {
     let set = context.plugins.set.borrow().clone();
-    let local = set.plugins.iter().filter(|(_, it)| it.revision.is_none());
+    let local = set
+        .plugins
+        .iter()
+        .filter(|(_, plugin)| plugin.revision.is_none());
     let permissions = local.map(|(name, loaded)| {
         let grants = loaded.manifest().grants.iter();
         let permissions = Permissions {
@@ -343,7 +346,7 @@ fn summarize(context: &NodeContext, status: &Status) -> Summary {
         store_suspect: status.store_suspect.clone(),
         truncation_fails: super::truncation::problem(context).is_some(),
         backup_fails: super::archive_health::of(context, status)
-            .is_some_and(|it| it.problem.is_some()),
+            .is_some_and(|health| health.problem.is_some()),
     }
 }
 

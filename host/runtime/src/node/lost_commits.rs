@@ -178,7 +178,10 @@ impl WaitWriter<'_> {
     /// The record for a plugin that runs without a revision, and the action that lets it run again.
     fn local_settings(&self, plugin: &str) -> Option<(Record, Action)> {
         let set = self.context.plugins.set.borrow().clone();
-        let loaded = set.plugins.get(plugin).filter(|it| it.revision.is_none())?;
+        let loaded = set
+            .plugins
+            .get(plugin)
+            .filter(|plugin| plugin.revision.is_none())?;
         if loaded.origin.ends_with(".wasm") {
             // Any revision displaces a file, until it is removed.
             let placeholder = Record::new(Action::Disable, ModuleRef::Embedded, String::new());
@@ -191,7 +194,11 @@ impl WaitWriter<'_> {
 }
 
 fn reason(plugin: &str, lost: &[Decision], remedy: Action) -> String {
-    let mut named = Vec::from_iter(lost.iter().take(MAX_IN_REASON).map(ToString::to_string));
+    let mut named: Vec<_> = lost
+        .iter()
+        .take(MAX_IN_REASON)
+        .map(ToString::to_string)
+        .collect();
     if lost.len() > named.len() {
         named.push(format!("and {} more", lost.len() - named.len()));
     }

@@ -59,7 +59,9 @@ impl SeenFreeze {
 pub(super) async fn follow(context: &NodeContext) -> Infallible {
     let mut leadership = context.leases.leadership.clone();
     loop {
-        let known = lock(&context.leases.freeze).as_ref().map(|it| it.epoch);
+        let known = lock(&context.leases.freeze)
+            .as_ref()
+            .map(|freeze| freeze.epoch);
         let observed = match &*leadership.borrow_and_update() {
             Leadership::Follower { seen: Some(row) } => row.frozen().map(|_| row.epoch),
             Leadership::Holder { .. } => None,

@@ -140,7 +140,11 @@ async fn run_admitted(
 fn check_selection(context: &NodeContext) -> Result<(), RuntimeError> {
     let only = &context.deps.services.only_plugins;
     let set = context.plugins.for_single_pass(only);
-    let runs = |name: &String| set.plugins.get(name).is_some_and(|it| it.settings.enabled);
+    let runs = |name: &String| {
+        set.plugins
+            .get(name)
+            .is_some_and(|plugin| plugin.settings.enabled)
+    };
     match only.iter().find(|name| !runs(name)) {
         None => Ok(()),
         Some(name) => Err(RuntimeError::Option {

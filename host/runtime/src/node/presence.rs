@@ -24,11 +24,12 @@ const RELEASE_LIMIT: Duration = Duration::from_secs(2);
 /// that it notices if its own store is only a copy.
 pub(super) fn is_due(facts: &Facts) -> bool {
     let refreshes =
-        |it: &Peer| it.is_contending() && it.role == Role::Holder && it.presence.is_some();
-    let is_current = facts.sighting.as_ref().is_some_and(|it| {
-        let is_own = it.presence.is_at(&facts.addresses) || facts.knows_author(&it.presence);
-        let lacks_term = facts.leads() && it.presence.leases.terms != facts.leases.terms;
-        is_own && !lacks_term && it.presence.phase == Phase::Running && it.age < REFRESH
+        |peer: &Peer| peer.is_contending() && peer.role == Role::Holder && peer.presence.is_some();
+    let is_current = facts.sighting.as_ref().is_some_and(|sighting| {
+        let is_own =
+            sighting.presence.is_at(&facts.addresses) || facts.knows_author(&sighting.presence);
+        let lacks_term = facts.leads() && sighting.presence.leases.terms != facts.leases.terms;
+        is_own && !lacks_term && sighting.presence.phase == Phase::Running && sighting.age < REFRESH
     });
     !is_current && (facts.leads() || !facts.peers().any(refreshes))
 }
@@ -88,8 +89,8 @@ pub(super) async fn release(context: &NodeContext) {
     let peers = deps.clock.timeout(RELEASE_LIMIT, database.peers()).await;
     let peers = peers.ok().and_then(Result::ok).unwrap_or_default();
     // An older heartbeat may have come with a dump, or be that of a node that this one replaced.
-    let carries_on = |it: &Peer| {
-        it.is_contending() && it.name != deps.options.node && it.seen >= context.started.0
+    let carries_on = |peer: &Peer| {
+        peer.is_contending() && peer.name != deps.options.node && peer.seen >= context.started.0
     };
     if peers.iter().any(carries_on) {
         return;
@@ -117,6 +118,6 @@ async fn own_file(context: &NodeContext, peers: &[Peer]) -> Option<Presence> {
         return None;
     }
     let presence = Presence::read(&deps.store, &id).await.ok()??;
-    let is_of_peer = peers.iter().any(|it| it.started == presence.started);
+    let is_of_peer = peers.iter().any(|peer| peer.started == presence.started);
     (is_of_peer || presence.is_at(&addresses_of_log(&deps.log))).then_some(presence)
 }

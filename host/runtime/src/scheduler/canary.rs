@@ -85,8 +85,9 @@ impl CanaryProgress {
     pub(crate) fn track(&mut self, canary: Option<&Canary>) {
         let revision = canary.map_or(0, |canary| canary.revision);
         if self.revision != revision {
-            let requests =
-                |grant| canary.is_some_and(|it| it.loaded.manifest().grants.contains(&grant));
+            let requests = |grant| {
+                canary.is_some_and(|canary| canary.loaded.manifest().grants.contains(&grant))
+            };
             *self = Self {
                 revision,
                 of: canary.map_or(0, |canary| canary.ticks),
@@ -250,10 +251,7 @@ impl Actions {
         let side = |word: &str, all: Vec<(&str, u64)>| {
             let total: u64 = all.iter().map(|(_, times)| times).sum();
             let named: Vec<&str> = all.iter().take(MAX_LISTED).map(|(what, _)| *what).collect();
-            let more = match all.len() > MAX_LISTED {
-                true => ", …",
-                false => "",
-            };
+            let more = if all.len() > MAX_LISTED { ", …" } else { "" };
             (total > 0).then(|| format!("{total} {word} ({}{more})", named.join(", ")))
         };
         let sides: Vec<String> = [

@@ -157,14 +157,14 @@ pub(crate) fn done(
         .next()
         .filter(|newest| !changed || newest.schedule.cron.is_some())
         .map(|newest| {
-            let keeps_it = |it: &Record| {
-                it.enabled
-                    && it.action != Action::Remove
-                    && it.schedule.cron == newest.schedule.cron
+            let keeps_it = |record: &Record| {
+                record.enabled
+                    && record.action != Action::Remove
+                    && record.schedule.cron == newest.schedule.cron
             };
             // A canary's schedule is not in force.
             let mut earlier = records
-                .filter(|it| it.canary == 0 || !it.enabled)
+                .filter(|record| record.canary == 0 || !record.enabled)
                 .take_while(keeps_it);
             let mut since = newest.at_ms;
             // Revisions from before the last run cannot change the result.
@@ -193,11 +193,11 @@ pub(super) type LocalPlugins = BTreeMap<String, String>;
 
 pub(super) fn local(set: &PluginSet) -> impl Iterator<Item = &LoadedPlugin> {
     let plugins = set.plugins.values().map(AsRef::as_ref);
-    plugins.filter(|it: &&LoadedPlugin| it.revision.is_none() && !it.canary_only)
+    plugins.filter(|plugin: &&LoadedPlugin| plugin.revision.is_none() && !plugin.canary_only)
 }
 
 pub(super) fn local_plugins(set: &PluginSet) -> LocalPlugins {
-    let entry = |it: &LoadedPlugin| (it.name().to_owned(), it.origin.clone());
+    let entry = |plugin: &LoadedPlugin| (plugin.name().to_owned(), plugin.origin.clone());
     local(set).map(entry).collect()
 }
 
@@ -230,12 +230,19 @@ pub(super) async fn suspend_inactive<B: Backend>(
     before: &LocalPlugins,
     now: &PluginSet,
 ) -> bool {
-    let present = local(now).map(|it| (it.name(), it.settings.enabled.then_some(&it.timetable)));
+    let present = local(now).map(|plugin| {
+        (
+            plugin.name(),
+            plugin.settings.enabled.then_some(&plugin.timetable),
+        )
+    });
     let view = guards.backend.latest();
     let mut commands = Vec::new();
     for (name, timetable) in present.chain(removed(before, now).map(|name| (name, None))) {
         let follows_cron = matches!(timetable, Some(Timetable::Cron(_)));
-        if !follows_cron && recorded_schedule(&view.state, name).is_some_and(|it| !it.is_empty()) {
+        if !follows_cron
+            && recorded_schedule(&view.state, name).is_some_and(|schedule| !schedule.is_empty())
+        {
             commands.push(Command::PutKv {
                 key: format!("{SCHEDULE_PREFIX}{name}"),
                 value: Vec::new(),

@@ -146,7 +146,7 @@ impl<'a> Sweep<'a> {
         let log = self.owner.log();
         let is_deployed = || {
             control::latest(&log.view().state, plugin)
-                .is_some_and(|it| !it.is_ok_and(|it| it.record.removed))
+                .is_some_and(|latest| !latest.is_ok_and(|revision| revision.record.removed))
         };
         if set.has(plugin) || is_deployed() {
             self.absent.remove(plugin);
@@ -163,7 +163,7 @@ impl<'a> Sweep<'a> {
         Ok(nodes.iter().all(|node| {
             Heartbeat::of(node)
                 .plugin(plugin)
-                .is_none_or(|it| it.state == PluginState::Absent)
+                .is_none_or(|plugin| plugin.state == PluginState::Absent)
         }))
     }
 }

@@ -288,7 +288,7 @@ impl Requests {
             .filter_map(|request| request.progress.claim.as_ref());
         if claims.any(|claim| claim.lease != own) {
             let leases = Tables::Log(self.owner.log()).leases_for(next).await;
-            if !leases.is_ok_and(|leases| next.iter().all(|it| !it.is_running(&leases))) {
+            if !leases.is_ok_and(|leases| next.iter().all(|request| !request.is_running(&leases))) {
                 return Some(clock.boot() + RETRY_DELAY);
             }
         }

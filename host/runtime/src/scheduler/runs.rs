@@ -77,13 +77,12 @@ impl Streak {
         self.peak_memory = self.peak_memory.max(ticked.peak_memory);
         self.reclaimed += ticked.reclaimed;
         self.noted.add(&ticked.noted);
-        let new = Vec::from_iter(
-            ticked
-                .asked
-                .iter()
-                .filter(|who| !self.asked.contains(who))
-                .cloned(),
-        );
+        let new: Vec<_> = ticked
+            .asked
+            .iter()
+            .filter(|who| !self.asked.contains(who))
+            .cloned()
+            .collect();
         self.asked.extend(new);
     }
 }

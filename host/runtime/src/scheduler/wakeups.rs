@@ -191,9 +191,13 @@ mod tests {
     fn a_task_wakes_only_for_its_own_keys_and_deadline() {
         let at = |seconds: usize| BootInstant::from_boot(Duration::from_secs(seconds as u64));
         let wakeups = Arc::<Wakeups>::default();
-        let mut alarms = Vec::from_iter((0..1000).map(|n| wakeups.register(&format!("job.{n}"))));
+        let mut alarms: Vec<_> = (0..1000)
+            .map(|n| wakeups.register(&format!("job.{n}")))
+            .collect();
         let mut woken = || {
-            Vec::from_iter((0..1000).filter(|&n| alarms[n].wait(at(n)).now_or_never().is_some()))
+            (0..1000)
+                .filter(|&n| alarms[n].wait(at(n)).now_or_never().is_some())
+                .collect::<Vec<_>>()
         };
         assert!(woken().is_empty());
         wakeups.wake_subjects(&["aedile/kv/job.70/count".into(), "aedile/usage".into()]);

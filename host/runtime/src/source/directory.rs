@@ -237,7 +237,7 @@ impl Directory {
             file.loading.is_some()
                 && file
                     .attempted
-                    .is_some_and(|it| it.module.length <= max_bytes)
+                    .is_some_and(|stamp| stamp.module.length <= max_bytes)
         };
         while self.files.values().any(is_awaited) {
             self.progress().await;

@@ -78,7 +78,9 @@ impl SettingsFile {
         let mut files: Vec<_> = entries.map(|entry| entry.path()).collect();
         let is = |path: &Path, extension: &str| path.extension() == Some(extension.as_ref());
         let modules = files.iter().filter(|path| is(path, "wasm"));
-        let mut used = Vec::from_iter(modules.filter_map(|path| Some(Self::find(path)?.path)));
+        let mut used: Vec<_> = modules
+            .filter_map(|path| Some(Self::find(path)?.path))
+            .collect();
         used.extend(["aedile.toml", "Cargo.toml"].map(|name| directory.join(name)));
         files.retain(|path| is(path, "toml") && !used.contains(path));
         files.sort();

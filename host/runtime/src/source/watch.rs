@@ -77,10 +77,14 @@ impl PluginSet {
         let candidates = self
             .plugins
             .values()
-            .filter(|it| it.manifest().requests(grant));
-        let best = candidates
-            .max_by_key(|it| (it.settings.enabled, self.builtins.contains_key(it.name())));
-        best.map_or("none", |it| it.name()).to_owned()
+            .filter(|plugin| plugin.manifest().requests(grant));
+        let best = candidates.max_by_key(|plugin| {
+            (
+                plugin.settings.enabled,
+                self.builtins.contains_key(plugin.name()),
+            )
+        });
+        best.map_or("none", |plugin| plugin.name()).to_owned()
     }
 }
 
@@ -360,7 +364,7 @@ impl PluginSet {
             || self
                 .problems
                 .iter()
-                .any(|it| it.plugin.as_deref() == Some(name))
+                .any(|problem| problem.plugin.as_deref() == Some(name))
     }
 
     /// Whether it was built from the latest revisions in `state`. Their modules may still be loading.
@@ -386,7 +390,10 @@ impl PluginSet {
             let is_file = loaded.revision.is_none() && !self.builtins.contains_key(name);
             if is_file
                 && !next.has(name)
-                && next.problems.iter().all(|it| it.origin != loaded.origin)
+                && next
+                    .problems
+                    .iter()
+                    .all(|problem| problem.origin != loaded.origin)
             {
                 keys.extend(queue::keys(state, name));
             }

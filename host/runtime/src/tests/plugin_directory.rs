@@ -322,7 +322,7 @@ async fn a_run_is_not_made_up_for_if_the_plugin_was_disabled_or_had_another_sche
     assert!(
         plugins
             .iter()
-            .any(|it| it.name == "kv-ttl" && it.ticks == 0),
+            .any(|plugin| plugin.name == "kv-ttl" && plugin.ticks == 0),
         "{plugins:?}"
     );
     handle.stop().await;

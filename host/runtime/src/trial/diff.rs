@@ -75,11 +75,14 @@ fn appended(one: &World, other: &World) -> Option<String> {
         let (expected, found) =
             pairs.find(|(expected, found)| expected != found || expected.is_none())?;
         let listed = |record: Option<&StreamRecord>| {
-            Vec::from_iter(record.map(|record| {
-                let body = shown(record.body.as_deref().unwrap_or_default());
-                let hash = fingerprint(format!("{record:?}").as_bytes()) as u32;
-                (record.offset, format!("{body} ({hash:08x})"))
-            }))
+            record
+                .into_iter()
+                .map(|record| {
+                    let body = shown(record.body.as_deref().unwrap_or_default());
+                    let hash = fingerprint(format!("{record:?}").as_bytes()) as u32;
+                    (record.offset, format!("{body} ({hash:08x})"))
+                })
+                .collect::<Vec<_>>()
         };
         first(
             &format!("the record of stream {label:?} at offset"),
@@ -116,21 +119,26 @@ impl Debug for Label<'_> {
 
 fn streams(world: &World) -> Listed<Label<'_>> {
     let state = &world.view.state;
-    let mut streams = Vec::from_iter(state.streams_after(None).map(|stream| {
-        let label = Label::of(world, stream.id);
-        let text = match label {
-            Label::Captured(_) => format!("{stream:?}"),
-            Label::Created(name) => {
-                let settings = Description::of(state, name).ok().flatten();
-                let content_type = settings.map(|it| it.content_type).unwrap_or_default();
-                format!(
-                    "{content_type} with offsets {} to {}",
-                    stream.start_offset, stream.end_offset
-                )
-            }
-        };
-        (label, text)
-    }));
+    let mut streams: Vec<_> = state
+        .streams_after(None)
+        .map(|stream| {
+            let label = Label::of(world, stream.id);
+            let text = match label {
+                Label::Captured(_) => format!("{stream:?}"),
+                Label::Created(name) => {
+                    let settings = Description::of(state, name).ok().flatten();
+                    let content_type = settings
+                        .map(|settings| settings.content_type)
+                        .unwrap_or_default();
+                    format!(
+                        "{content_type} with offsets {} to {}",
+                        stream.start_offset, stream.end_offset
+                    )
+                }
+            };
+            (label, text)
+        })
+        .collect();
     streams.sort();
     streams
 }

@@ -226,9 +226,10 @@ pub async fn measure_scenario(
 
 /// One tick of a new holder on the captured state.
 async fn once(runner: &Runner<'_>, quiet: bool) -> (TickResult, Boundary, Answers) {
-    let journal = match quiet {
-        true => Journal::quiet(),
-        false => Journal::default(),
+    let journal = if quiet {
+        Journal::quiet()
+    } else {
+        Journal::default()
     };
     let journal = Arc::new(Mutex::new(journal));
     let tasks = runner.holder(runner.start());

@@ -58,7 +58,11 @@ fn add_lines(mut world: World, file: &[u8], now: i64) -> Result<World, String> {
     for_each_line(file, example, |line: Line| {
         let id = line.stream(&mut world, &registry.canonical(&line.stream))?;
         let records = streams.entry(id).or_default();
-        let start = world.view.state.stream(id).map_or(0, |it| it.start_offset);
+        let start = world
+            .view
+            .state
+            .stream(id)
+            .map_or(0, |stream| stream.start_offset);
         let next = records.last().map_or(start, |last| last.offset + 1);
         records.push(line.record(next, now)?);
         Ok(())
@@ -141,14 +145,17 @@ mod tests {
                 .expect("a stream");
             assert_eq!(found.content_type, "a/b");
             let records = Vec::from_iter(world.streams[&found.partitions[0]].records_from(0));
-            let read = Vec::from_iter(records.iter().map(|it| {
-                (
-                    it.offset,
-                    it.timestamp,
-                    it.headers.len(),
-                    it.body.as_deref(),
-                )
-            }));
+            let read: Vec<_> = records
+                .iter()
+                .map(|record| {
+                    (
+                        record.offset,
+                        record.timestamp,
+                        record.headers.len(),
+                        record.body.as_deref(),
+                    )
+                })
+                .collect();
             let json = br#"{"z": 1.10, "a": 99999999999999999999}"#;
             assert_eq!(
                 read,

@@ -123,7 +123,11 @@ mod tests {
             ("GET", "/feed/", None),
         ] {
             let found = responses.answer(&request(method, path));
-            let found = found.map(|result| result.map(|it| it.body).map_err(|error| error.kind));
+            let found = found.map(|result| {
+                result
+                    .map(|response| response.body)
+                    .map_err(|error| error.kind)
+            });
             assert_eq!(
                 found,
                 expected.map(|result| result.map(Vec::from)),

@@ -109,9 +109,10 @@ impl<'a> Runner<'a> {
         environment: &'a TestEnvironment,
         subject: &Subject,
     ) -> Result<Self, TrialError> {
-        let granting = match subject.grant_wanted {
-            true => GrantSource::Builtin,
-            false => GrantSource::Settings,
+        let granting = if subject.grant_wanted {
+            GrantSource::Builtin
+        } else {
+            GrantSource::Settings
         };
         let loaded = load(
             &environment.engine,

@@ -116,9 +116,12 @@ pub fn renamed(
     };
     match (key.starts_with('/'), record.first(), topic_of(&record)) {
         (true, Some(&STREAM_VERSION), _) => {
-            let content_type = content_type.map(|it| match has_envelopes(&record) {
-                true => format!("{PICO_TYPE}; ct={it}"),
-                false => it.to_owned(),
+            let content_type = content_type.map(|declared| {
+                if has_envelopes(&record) {
+                    format!("{PICO_TYPE}; ct={declared}")
+                } else {
+                    declared.to_owned()
+                }
             });
             records
                 .iter_mut()
@@ -286,7 +289,7 @@ pub fn new_name(
             .filter_map(|(_, record)| text_at(record, 9));
         let has_envelopes = match has_kafka_batches {
             Some(true) => false,
-            _ if has_plain_names => types.any(|(it, _)| it.starts_with(PICO_TYPE)),
+            _ if has_plain_names => types.any(|(known, _)| known.starts_with(PICO_TYPE)),
             Some(false) => true,
             None => dialect.is_prerelease(),
         };

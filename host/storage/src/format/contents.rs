@@ -246,7 +246,10 @@ mod tests {
         }
         assert_eq!(store.contents(8).await.unwrap(), Contents::Absent);
         let many = store.contents_many(&[8, 2], 2).await;
-        let many: Vec<_> = many.into_iter().map(|(id, it)| (id, it.unwrap())).collect();
+        let many: Vec<_> = many
+            .into_iter()
+            .map(|(id, result)| (id, result.unwrap()))
+            .collect();
         let only = Contents::Streams([4].into());
         assert_eq!(many, [(8, Contents::Absent), (2, only)]);
     }

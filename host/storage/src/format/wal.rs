@@ -24,12 +24,13 @@ pub fn read_batches(
 ) -> bool {
     let records = split_header(object).map(|(_, records)| records);
     let mut is_intact = records.is_some();
-    let first = records.map_or(HEADER_BYTES as usize, |it| object.len() - it.len());
+    let first = records.map_or(HEADER_BYTES as usize, |rest| object.len() - rest.len());
     let mut at = first;
     while at < object.len() {
         // After damage, only its position tells a header from a copy of one in a user's record.
         let expected = start.wrapping_add((at - first) as u64).cast_signed();
-        let header = RecordHeader::at(object, at).filter(|it| is_intact || it.position == expected);
+        let header =
+            RecordHeader::at(object, at).filter(|header| is_intact || header.position == expected);
         let Some(header) = header else {
             is_intact = false;
             at += 1;
@@ -140,7 +141,12 @@ mod tests {
 
     fn streams(object: &[u8]) -> (Vec<u64>, bool) {
         let mut found = Vec::new();
-        let is_intact = read_batches(object, START, |_| true, |_, _, it| found.push(it.stream));
+        let is_intact = read_batches(
+            object,
+            START,
+            |_| true,
+            |_, _, batch| found.push(batch.stream),
+        );
         (found, is_intact)
     }
 

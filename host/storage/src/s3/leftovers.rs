@@ -163,7 +163,7 @@ impl S3Store {
         let is_data = |entry: &Leftover| matches!(key_kind(&entry.key), KeyKind::Data(_));
         let undated = entries
             .iter_mut()
-            .filter(|it| !it.is_dated() && is_data(it));
+            .filter(|entry| !entry.is_dated() && is_data(entry));
         for batch in Vec::from_iter(undated).chunks_mut(DATING_CONCURRENCY) {
             join_all(
                 batch

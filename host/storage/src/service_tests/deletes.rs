@@ -270,7 +270,7 @@ async fn nothing_is_sent_through_a_shut_gate_and_what_was_sent_ends() {
     };
     let ids: Vec<u64> = (0..50).collect();
     let outcomes = fixture.run(fixture.store.delete(&ids, &gate)).await;
-    let count = |of: &DeleteOutcome| outcomes.iter().filter(|(_, it)| it == of).count();
+    let count = |of: &DeleteOutcome| outcomes.iter().filter(|(_, outcome)| outcome == of).count();
     // On the third call the gate returns a zero time limit.
     assert_eq!((count(&GONE), count(&DeleteOutcome::NotSent)), (20, 30));
 }
@@ -280,9 +280,12 @@ async fn a_request_ends_with_its_time_and_with_the_gates() {
     for method in [Method::POST, Method::DELETE] {
         for (gate, expected) in [(3600, 15_000), (2, 2_000)] {
             let hangs = method.clone();
-            let fixture = Fixture::new(move |asked| match asked.method == hangs {
-                true => Response::status(NEVER, ""),
-                false => Response::error(501, "NotImplemented"),
+            let fixture = Fixture::new(move |asked| {
+                if asked.method == hangs {
+                    Response::status(NEVER, "")
+                } else {
+                    Response::error(501, "NotImplemented")
+                }
             });
             let begun = fixture.service.clock.boot();
             let gate = || Some(Duration::from_secs(gate));

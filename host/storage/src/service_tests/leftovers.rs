@@ -210,7 +210,7 @@ async fn an_upload_without_a_start_is_dated_by_its_first_part() {
     let page = fixture.run(fixture.store.leftovers(Upload, None, 9)).await;
     let entries = page.unwrap().entries.into_iter();
     let times: Vec<_> = entries
-        .map(|it| it.is_dated().then_some(it.created))
+        .map(|entry| entry.is_dated().then_some(entry.created))
         .collect();
     assert_eq!(times, [Some(UnixMillis(7000)), None]);
 }

@@ -24,7 +24,10 @@ async fn an_object_is_read_in_part_and_found_or_not() {
     assert_eq!((found.id, found.size, found.modified), (Some(7), 10, when));
     assert_eq!(fixture.run(store.head(9)).await.unwrap(), None);
     let many = fixture.run(store.head_many(&[9, 7], 2)).await;
-    let many: Vec<_> = many.into_iter().map(|(id, it)| (id, it.unwrap())).collect();
+    let many: Vec<_> = many
+        .into_iter()
+        .map(|(id, result)| (id, result.unwrap()))
+        .collect();
     assert_eq!(many, [(9, None), (7, Some(found))]);
     for (offset, length, expected) in [
         (2, 3, "234"),

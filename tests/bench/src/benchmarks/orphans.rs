@@ -86,9 +86,10 @@ async fn measure(
             reports.push(spawn(task, url).await?);
         }
     }
-    let last = match deletes {
-        true => Some(spawn(Task::DeleteOrphans, &fresh).await?),
-        false => None,
+    let last = if deletes {
+        Some(spawn(Task::DeleteOrphans, &fresh).await?)
+    } else {
+        None
     };
 
     let [later, of_orphaned, listing, of_live] = reports;

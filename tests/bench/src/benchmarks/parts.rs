@@ -63,7 +63,9 @@ async fn reclaimed(context: &Context, crashes: bool) -> anyhow::Result<f64> {
     let (mut world, service) = (World::new(), Service::start().await?);
     service.linked(&mut world, 1, Stored::All);
     let count = context.size(50, 20, 2);
-    let linked = Vec::from_iter((0..count).map(|_| service.linked(&mut world, PARTS, Stored::All)));
+    let linked: Vec<_> = (0..count)
+        .map(|_| service.linked(&mut world, PARTS, Stored::All))
+        .collect();
     let cluster = Cluster::new(context, &mut world, &service).await?;
     cluster.lead().await?;
 
@@ -92,7 +94,7 @@ async fn reclaimed(context: &Context, crashes: bool) -> anyhow::Result<f64> {
     cluster.append(&mut world).await?;
     let stored = || {
         let objects = service.objects();
-        let parts = linked.iter().flat_map(|it| &it.parts);
+        let parts = linked.iter().flat_map(|composite| &composite.parts);
         let parts = parts.filter_map(|id| objects.keys.get(&object_key(id.0)));
         parts.map(|bytes| bytes.len() as f64).sum::<f64>()
     };
@@ -350,7 +352,7 @@ impl Service {
         let parts = world.stream_objects(&vec![stream; count]);
         let composite = world.prepare(1).next().unwrap_or(NOOP);
         let (links, end) = (
-            Vec::from_iter(parts.iter().map(|id| id.0)),
+            parts.iter().map(|id| id.0).collect::<Vec<_>>(),
             count as u64 * LENGTH,
         );
         let bytes = records::object(&[(stream.0, 0..end)], &links);

@@ -61,7 +61,7 @@ impl Image {
         let owner = format!("{USER}:{USER}");
         assert_eq!(instructions("USER"), [owner.as_str()]);
         for copy in instructions("COPY --from=build") {
-            match Vec::from_iter(copy.split(' '))[..] {
+            match copy.split(' ').collect::<Vec<_>>()[..] {
                 ["/out/bin/aedile", to] => image.put(binary::path(), to),
                 [flag, "/out/empty", to] if flag == format!("--chown={owner}") => {
                     image.owned.push(to.to_owned());

@@ -23,7 +23,7 @@ pub(crate) const SESSIONS: &str = "\
 pub(crate) fn documented(prefix: &str) -> Vec<String> {
     let guide = text(GUIDE);
     let lines = guide.lines().filter_map(|line| line.strip_prefix(prefix));
-    let lines = Vec::from_iter(lines.map(str::to_owned));
+    let lines: Vec<_> = lines.map(str::to_owned).collect();
     assert!(!lines.is_empty(), "{GUIDE} has no `{prefix}`");
     lines
 }

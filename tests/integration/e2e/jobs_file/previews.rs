@@ -34,7 +34,7 @@ fn config_flag(config: &Value) -> String {
 
 /// Whether a text has the number of expired rows as a word.
 fn counts_expired(text: &str) -> bool {
-    let mut words = text.split(|it: char| it.is_whitespace() || it == ',' || it == ';');
+    let mut words = text.split(|c: char| c.is_whitespace() || c == ',' || c == ';');
     words.any(|word| word == EXPIRED.to_string())
 }
 

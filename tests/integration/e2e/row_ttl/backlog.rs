@@ -61,7 +61,7 @@ async fn a_backlog_continues_under_each_new_leader(kind: Kind) {
     .await;
     assert_eq!(
         fixture.rows("t").await,
-        Vec::from_iter((5..ROWS).step_by(4))
+        (5..ROWS).step_by(4).collect::<Vec<_>>()
     );
 }
 

@@ -252,7 +252,7 @@ async fn check(fixture: &mut Fixture, case: &Case, what: &str) {
 
     let stays = |row: &Row| !row.has_expired() || row.is_referred_to;
     let remaining = (1..).zip(&case.rows).filter(|(_, row)| stays(row));
-    let remaining = Vec::from_iter(remaining.map(|(n, _)| n));
+    let remaining: Vec<_> = remaining.map(|(n, _)| n).collect();
     assert_eq!(fixture.rows("t").await, remaining, "{what}");
     let count =
         |test: &dyn Fn(&Row) -> bool| case.rows.iter().filter(|row| test(row)).count() as u64;

@@ -51,7 +51,10 @@ impl Step {
             _ => panic!("this step is no call"),
         };
         let arguments = [vec![4096, 3], arguments, vec![2048]].concat();
-        let pushed = Vec::from_iter(arguments.iter().map(|value| format!("(i32.const {value})")));
+        let pushed: Vec<_> = arguments
+            .iter()
+            .map(|value| format!("(i32.const {value})"))
+            .collect();
         format!("(call ${function} {})", pushed.concat())
     }
 

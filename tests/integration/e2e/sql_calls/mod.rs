@@ -236,7 +236,9 @@ async fn a_dry_run_finds_mistakes_but_excuses_invented_results_and_outages() {
     assert_eq!(gap(KEYED)["source"], "sql");
     let plan = shell.json("plan");
     let mut commands = plan["commands"].as_array().unwrap().iter();
-    let write = commands.find(|it| it["command"] == "SqlStatement").unwrap();
+    let write = commands
+        .find(|command| command["command"] == "SqlStatement")
+        .unwrap();
     assert!(
         write["detail"]
             .as_str()

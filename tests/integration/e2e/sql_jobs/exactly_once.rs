@@ -320,7 +320,7 @@ impl Scenario {
                     && matches!(wanted.state, WantedState::Swapping | WantedState::Running)
             })
         };
-        let names = Vec::from_iter(self.nodes.iter().map(|node| node.name.as_str()));
+        let names: Vec<_> = self.nodes.iter().map(|node| node.name.as_str()).collect();
         let operator = self.site.operator().await;
         operator
             .all(&names, self.phase.plugin, "version 2 is loaded", is_loaded)

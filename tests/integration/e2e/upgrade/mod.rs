@@ -149,7 +149,9 @@ async fn a_database_of_format_2_keeps_its_records_files_and_plugins() {
     aedile(0, "store confirm");
     let plan = aedile(0, "plan");
     let plugins = plan["plugins"].as_array().unwrap().iter();
-    let plugins: Vec<_> = plugins.map(|it| it["plugin"].as_str().unwrap()).collect();
+    let plugins: Vec<_> = plugins
+        .map(|plugin| plugin["plugin"].as_str().unwrap())
+        .collect();
     assert_eq!(
         plugins,
         [
@@ -338,7 +340,9 @@ async fn a_database_of_format_4_keeps_its_record_of_composites_and_its_lineage()
     // Composite 11 is gone, so only the record names its parts.
     let stored = || {
         let objects = old.dir.path().join("objects");
-        Vec::from_iter((0..21).filter(|&id| objects.join(object_key(id)).exists()))
+        (0..21)
+            .filter(|&id| objects.join(object_key(id)).exists())
+            .collect::<Vec<_>>()
     };
     let mut expected = stored();
     assert!(!expected.contains(&11));

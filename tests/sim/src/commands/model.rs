@@ -185,7 +185,9 @@ impl Model {
                         Some("a revocation reached both versions")
                     }
                     Command::Deploy(_) if was_removed => Some("a plugin was redeployed"),
-                    Command::Deploy(_) if wanted.is_some_and(|it| it.live_beside.is_some()) => {
+                    Command::Deploy(_)
+                        if wanted.is_some_and(|wanted| wanted.live_beside.is_some()) =>
+                    {
                         Some("a deploy waited for a grant")
                     }
                     Command::Withdraw => Some("the operator withdrew a candidate"),
@@ -351,8 +353,8 @@ impl Model {
         if plugin.is_probe() && wanted.is_some() && self.ticked.get(&plugin) != wanted.as_ref() {
             return Some(format!("{wanted:?} of {name} is wanted, and does not run"));
         }
-        let has_canary = history.wanted.is_some_and(|it| {
-            it.enabled && it.is_canary && it.newest.can_run() && it.live().can_run()
+        let has_canary = history.wanted.is_some_and(|wanted| {
+            wanted.enabled && wanted.is_canary && wanted.newest.can_run() && wanted.live().can_run()
         });
         // A canary follows the schedule, which for the timed probe may never be due.
         if has_canary && plugin != Plugin::Timed {

@@ -31,7 +31,7 @@ impl Model {
             ("config.command", before.config != after.config),
             ("kv_prefixes", differs(Right::Keys)),
         ] {
-            if report.live_changes.iter().any(|it| it.key == key) != is_altered {
+            if report.live_changes.iter().any(|change| change.key == key) != is_altered {
                 self.violations.push(format!(
                     "D5: command {number} takes the live version from {before:?} to {after:?}, but \
                      lists {:?}",
@@ -77,7 +77,7 @@ impl Model {
         let is_refused = rollout
             .nodes
             .iter()
-            .any(|it| matches!(it.progress, Progress::Refused(_)));
+            .any(|node| matches!(node.progress, Progress::Refused(_)));
         let takes_away = matches!(
             command,
             Command::Revoke(_) | Command::Disable | Command::Remove

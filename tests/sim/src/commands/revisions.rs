@@ -159,7 +159,7 @@ impl History {
     pub(super) fn is_fallback(&self, variant: Variant) -> bool {
         let initial = self.initial.map(Wanted::live);
         let mut earlier = initial.iter().chain(self.restorable.values());
-        earlier.any(|it| (it.version, it.config) == (variant.version, variant.config))
+        earlier.any(|other| (other.version, other.config) == (variant.version, variant.config))
     }
 
     /// The wish after a command. `target` is the revision that a rollback chose.
@@ -208,10 +208,14 @@ impl History {
             }
             _ if self.wanted.is_none() => return None,
             Command::Set | Command::Reschedule(_) => {
-                wanted = wanted.edited(|it| it.config = config)
+                wanted = wanted.edited(|settings| settings.config = config)
             }
-            Command::Grant(right) => wanted = wanted.edited(|it| it.rights.set(right, true)),
-            Command::Revoke(right) => wanted = wanted.edited(|it| it.rights.set(right, false)),
+            Command::Grant(right) => {
+                wanted = wanted.edited(|settings| settings.rights.set(right, true))
+            }
+            Command::Revoke(right) => {
+                wanted = wanted.edited(|settings| settings.rights.set(right, false))
+            }
             Command::Promote => wanted = wanted.beside(wanted.newest, false),
             Command::Withdraw => wanted = wanted.only(wanted.live()),
             Command::Enable => wanted.enabled = true,
@@ -293,12 +297,14 @@ impl History {
         let variant = self
             .revisions
             .get(&target)
-            .filter(|it| self.is_fallback(**it));
+            .filter(|variant| self.is_fallback(**variant));
         let fault = match variant {
             None => "was rolled back, removed or never live",
-            Some(it) if self.has_revoked_right(*it) => "breaks D2: it has a revoked right",
-            Some(it) if !it.can_run() => "breaks D7: it cannot run",
-            Some(it) if wanted.is_canary && *it != wanted.live() => {
+            Some(variant) if self.has_revoked_right(*variant) => {
+                "breaks D2: it has a revoked right"
+            }
+            Some(variant) if !variant.can_run() => "breaks D7: it cannot run",
+            Some(variant) if wanted.is_canary && *variant != wanted.live() => {
                 "breaks D3: it is not the live version"
             }
             Some(variant) => return Ok(*variant),

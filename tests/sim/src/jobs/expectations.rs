@@ -426,9 +426,9 @@ impl Rules<'_> {
             .as_ref()
             .is_some_and(|run| has_limits || run.id.is_some());
         let restarts = self.restarts(expected, now);
-        let mut all = Vec::from_iter(
-            restarts.map(|new| expected.brought_forward(new.at.max(expected.since))),
-        );
+        let mut all: Vec<_> = restarts
+            .map(|new| expected.brought_forward(new.at.max(expected.since)))
+            .collect();
         for (old, new) in self.era.changes_in(expected.since..now) {
             if new.enabled && !old.enabled && self.is_cron() && !outlasts_disable {
                 all.push(Expectation::at(

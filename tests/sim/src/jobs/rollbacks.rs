@@ -68,7 +68,7 @@ fn failed_probation<'a>(era: &'a Era, new: &Revision) -> Option<(Time, &'a Revis
         .ticks
         .iter()
         .filter(|tick| tick.version == new.live && (new.at..replaced).contains(&tick.began));
-    let on_probation = Vec::from_iter(ticks.take_while(|tick| !tick.has_succeeded()));
+    let on_probation: Vec<_> = ticks.take_while(|tick| !tick.has_succeeded()).collect();
     on_probation.windows(FAILURES).find_map(|ticks| {
         let (began, ended) = (ticks[0].began, ticks[FAILURES - 1].ended);
         let all_count = ticks.iter().all(|tick| {

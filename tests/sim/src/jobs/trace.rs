@@ -104,7 +104,7 @@ impl Journal {
     /// Observes a line of the probe.
     pub(crate) fn logged(&mut self, now: Time, machine: usize, line: &Line) {
         let number = |text: &str| text.parse::<u64>().expect("a number");
-        let fields = Vec::from_iter(line.text.trim_start_matches(MARK).split('|'));
+        let fields: Vec<_> = line.text.trim_start_matches(MARK).split('|').collect();
         let [fields @ .., job, module, stage] = &fields[..] else {
             panic!("the probe cannot have logged {line:?}")
         };

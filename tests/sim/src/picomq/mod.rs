@@ -26,7 +26,7 @@ pub struct Process {
 impl Process {
     /// The node's last process to have registered.
     pub(crate) fn of(state: &State, node: NodeId) -> Self {
-        let epoch = state.node(node).map_or(0, |it| it.epoch);
+        let epoch = state.node(node).map_or(0, |registered| registered.epoch);
         Self { node, epoch }
     }
 

@@ -87,7 +87,7 @@ impl Content {
     pub(crate) fn ranges(&self) -> Vec<(u64, Range<u64>)> {
         let batches = self.batches.iter();
         batches
-            .map(|it| (it.stream.0, it.offsets.clone()))
+            .map(|logged| (logged.stream.0, logged.offsets.clone()))
             .collect()
     }
 

@@ -139,7 +139,7 @@ impl Upload {
     ) -> CompactRequest {
         let content = self.contents.first();
         let range = content.map(|content| range(&content.batches));
-        let (start, end) = range.map_or((0, 0), |it| (it.start_offset, it.end_offset));
+        let (start, end) = range.map_or((0, 0), |range| (range.start_offset, range.end_offset));
         let is_composite = content.is_some_and(|content| !content.links.is_empty());
         CompactRequest {
             object: content.map_or(NOOP, |_| id),
@@ -213,8 +213,9 @@ pub(crate) fn adjacent_objects(
     pick: impl FnOnce(u64) -> u64,
 ) -> Vec<ObjectRef> {
     let objects = state.stream_objects_after(stream.id, None);
-    let objects =
-        Vec::from_iter(objects.filter(|it| it.ranges[0].end_offset > stream.start_offset));
+    let objects: Vec<_> = objects
+        .filter(|object| object.ranges[0].end_offset > stream.start_offset)
+        .collect();
     let first = pick(objects.len().max(1) as u64) as usize;
     let is_adjacent =
         |one: &ObjectRef, next: &ObjectRef| one.ranges[0].end_offset == next.ranges[0].start_offset;

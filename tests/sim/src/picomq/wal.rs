@@ -119,10 +119,10 @@ impl Wal {
         let untrimmed = || {
             self.0
                 .iter()
-                .filter(|it| it.position.cast_signed() > self.trimmed())
+                .filter(|logged| logged.position.cast_signed() > self.trimmed())
         };
         let mut batches = Vec::new();
-        for row in streams.filter(|it| (it.node, it.state) == (node, StreamState::Opened)) {
+        for row in streams.filter(|row| (row.node, row.state) == (node, StreamState::Opened)) {
             let mut end = row.end_offset;
             for Object { batch, .. } in untrimmed() {
                 if (batch.stream, batch.offsets.start) == (row.id, end) {
@@ -136,7 +136,10 @@ impl Wal {
 
     /// Makes recovery end before the object that has this payload, if there is one, and returns its key.
     pub(crate) fn cut_at(&mut self, payload: &[u8]) -> Option<String> {
-        let at = self.0.iter().position(|it| it.batch.payload == payload)?;
+        let at = self
+            .0
+            .iter()
+            .position(|logged| logged.batch.payload == payload)?;
         (self.0[at..].iter_mut()).for_each(|object| object.batch.stream = NO_STREAM);
         Some(self.0[at].key())
     }

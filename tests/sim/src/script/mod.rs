@@ -213,9 +213,10 @@ impl Sim {
     /// All rows of the log. With several histories, only those that have not been truncated.
     pub fn rows(&self) -> Vec<Arc<[u8]>> {
         let world = self.0.shared.lock();
-        match world.has_one_history {
-            true => world.truth.rows().to_vec(),
-            false => world.database.tables.rows.values().cloned().collect(),
+        if world.has_one_history {
+            world.truth.rows().to_vec()
+        } else {
+            world.database.tables.rows.values().cloned().collect()
         }
     }
 
@@ -403,7 +404,10 @@ impl Sim {
 
     #[track_caller]
     fn write(&mut self, name: &str, record: Record) -> u64 {
-        let (name, previous) = (name.to_owned(), self.newest(name).map_or(0, |it| it.number));
+        let (name, previous) = (
+            name.to_owned(),
+            self.newest(name).map_or(0, |revision| revision.number),
+        );
         if let Some(lease) = record.lease.clone() {
             self.0
                 .shared

@@ -45,7 +45,9 @@ impl Sim {
         let (stream, first) = (state.next_stream_id(), state.next_object_id());
         let lists = (0..count.into()).map(|offset| vec![Batch::of(stream, offset..offset + 1)]);
         let upload = Upload::stream_objects(lists, Vec::new());
-        let ids = Vec::from_iter((first.0..first.0 + u64::from(count)).map(ObjectId));
+        let ids: Vec<_> = (first.0..first.0 + u64::from(count))
+            .map(ObjectId)
+            .collect();
         for (id, content) in ids.iter().zip(&upload.contents) {
             self.0.shared.lock().upload(id.0, content.clone());
         }
@@ -68,10 +70,9 @@ impl Sim {
     #[track_caller]
     fn objects(&self, ids: &[ObjectId]) -> Vec<ObjectRef> {
         let state = self.state();
-        Vec::from_iter(
-            ids.iter()
-                .map(|&id| state.object(id).expect("a live object")),
-        )
+        ids.iter()
+            .map(|&id| state.object(id).expect("a live object"))
+            .collect::<Vec<_>>()
     }
 
     /// Moves a stream's start offset.

@@ -45,7 +45,7 @@ impl Sim {
         let dialect = self.0.plan.dialect;
         let state = self.state();
         let mut commands = topics::unregister(dialect, stream);
-        commands.retain(|it| matches!(it, aedile_state::Command::DeleteKv { key } if state.kv_get(key).is_some()));
+        commands.retain(|command| matches!(command, aedile_state::Command::DeleteKv { key } if state.kv_get(key).is_some()));
         self.append(|_| commands);
         self.delete(stream);
     }

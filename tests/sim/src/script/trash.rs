@@ -239,8 +239,12 @@ impl Scenario {
     /// Deletes the marked composites, as PicoMQ's cleaner does whatever is held.
     fn clean(&mut self) {
         let state = self.sim.state();
-        let composites = self.streams.iter().flat_map(|it| &it.composites).copied();
-        let marked = Vec::from_iter(composites.filter(|&id| state.mark(id).is_some()));
+        let composites = self
+            .streams
+            .iter()
+            .flat_map(|stream| &stream.composites)
+            .copied();
+        let marked: Vec<_> = composites.filter(|&id| state.mark(id).is_some()).collect();
         if !marked.is_empty() {
             self.sim.clean(&marked);
             self.fired("PicoMQ's cleaner deleted a composite");
@@ -290,9 +294,10 @@ impl Scenario {
             let is_same = read.into_iter().map(|batch| batch.payload).eq(expected);
             assert!(is_same, "the copy of {stream:?} differs");
             self.streams[at].fate = Fate::Undeleted;
-            self.fired(match now < trash_ends {
-                true => "a stream was undeleted from the trash",
-                false => "a stream was undeleted under a hold",
+            self.fired(if now < trash_ends {
+                "a stream was undeleted from the trash"
+            } else {
+                "a stream was undeleted under a hold"
             });
         }
     }
@@ -342,14 +347,19 @@ impl Scenario {
             self.sim.alter(key, Vec::clear);
             self.streams
                 .iter_mut()
-                .for_each(|it| it.is_recorded = false);
+                .for_each(|stream| stream.is_recorded = false);
             self.fired("the record was damaged");
         }
     }
 
     fn wait_for_reclamation(&mut self) {
         self.streams.retain(|stream| stream.is_recorded);
-        let parts = Vec::from_iter(self.streams.iter().flat_map(|it| &it.parts).copied());
+        let parts: Vec<_> = self
+            .streams
+            .iter()
+            .flat_map(|stream| &stream.parts)
+            .copied()
+            .collect();
         let what = format!("the parts of {:?} are deleted", self.streams);
         self.sim
             .wait_until(&what, |sim| sim.stored(&parts).is_empty());
@@ -391,11 +401,11 @@ impl Sim {
     pub fn recorded_composites(&self) -> BTreeSet<ObjectId> {
         let mut recorded = BTreeSet::new();
         for (key, size) in self.record_manifest() {
-            let Some(bytes) = self.object(&key).filter(|it| it.len() as u64 == size) else {
+            let Some(bytes) = self.object(&key).filter(|bytes| bytes.len() as u64 == size) else {
                 return BTreeSet::new();
             };
             let words = bytes.as_chunks().0.iter().skip(1);
-            let words = Vec::from_iter(words.map(|word| u64::from_be_bytes(*word)));
+            let words: Vec<_> = words.map(|word| u64::from_be_bytes(*word)).collect();
             let mut rest = &words[..];
             while let [id, _stream, _destroyed, count, after @ ..] = rest {
                 rest = if *count == u64::MAX {

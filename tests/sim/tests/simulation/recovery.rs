@@ -28,7 +28,7 @@ fn assert_restorable(sim: &mut Sim, context: &str) -> Base {
     let mut records = 0;
     for stream in lost
         .streams_after(None)
-        .filter(|it| it.start_offset < it.end_offset)
+        .filter(|row| row.start_offset < row.end_offset)
     {
         let batches = sim.read(&restored, stream.id, stream.start_offset);
         assert!(
@@ -104,7 +104,7 @@ fn backups_survive_failovers_and_outages() {
             let name = |state| Registry::of(state).name(stream.id).map(str::to_owned);
             assert_eq!(name(&restored), name(&lost), "seed {seed}");
             assert_eq!(
-                restored.stream(stream.id).map(|it| it.start_offset),
+                restored.stream(stream.id).map(|row| row.start_offset),
                 Some(stream.start_offset)
             );
         }
@@ -152,11 +152,11 @@ fn assert_undeleted(sim: &Sim, name: &str, offsets: std::ops::Range<u64>) {
     let is_named = |id| {
         registry
             .name(id)
-            .is_some_and(|it| it.replace('.', "/") == name)
+            .is_some_and(|found| found.replace('.', "/") == name)
     };
     let stream = state
         .streams_after(None)
-        .find(|it| is_named(it.id))
+        .find(|row| is_named(row.id))
         .expect("a stream of that name");
     assert_eq!(
         (stream.start_offset..stream.end_offset, stream.state),
@@ -164,8 +164,8 @@ fn assert_undeleted(sim: &Sim, name: &str, offsets: std::ops::Range<u64>) {
     );
     let batches = sim.read(&state, stream.id, offsets.start).into_iter();
     assert_eq!(
-        Vec::from_iter(batches.map(|it| it.payload)),
-        Vec::from_iter(offsets.map(|at| payload(1, at)))
+        batches.map(|batch| batch.payload).collect::<Vec<_>>(),
+        offsets.map(|at| payload(1, at)).collect::<Vec<_>>()
     );
 }
 
@@ -245,7 +245,7 @@ fn undelete_fills_gaps_and_keeps_the_old_end() {
         let batches = sim.read(&sim.state(), StreamId(report.streams[0]), 2);
         let is_original = batches
             .iter()
-            .map(|it| it.payload == payload(1, it.offsets.start));
+            .map(|batch| batch.payload == payload(1, batch.offsets.start));
         assert_eq!(
             Vec::from_iter(is_original),
             [true, false, true, false],

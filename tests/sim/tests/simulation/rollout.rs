@@ -64,7 +64,10 @@ fn canary_writes_nothing_before_its_promotion() {
             let Some(WantedState::Canary { last, .. }) = wanted(plugin) else {
                 return false;
             };
-            plugin.digest == old.digest() && last.as_ref().is_some_and(|it| it.contains(&new_key))
+            plugin.digest == old.digest()
+                && last
+                    .as_ref()
+                    .is_some_and(|summary| summary.contains(&new_key))
         })
     });
     sim.wait_for_key(&new_key);
@@ -77,7 +80,8 @@ fn canary_writes_nothing_before_its_promotion() {
     assert!(why.contains("5 canary ticks, 5 with differences"), "{why}");
     let first_row_with = |key: &str| {
         let field = [&(key.len() as u32).to_le_bytes(), key.as_bytes()].concat();
-        let writes = |row: &std::sync::Arc<[u8]>| row.windows(field.len()).any(|it| it == field);
+        let writes =
+            |row: &std::sync::Arc<[u8]>| row.windows(field.len()).any(|window| window == field);
         sim.rows().iter().position(writes).expect("such a row")
     };
     assert!(first_row_with(&new_key) > first_row_with(&revision_key("noter", number + 1)));
@@ -104,7 +108,7 @@ fn failing_canary_never_runs() {
         .into_iter()
         .filter(|run| run.digest == bad.digest());
     assert_eq!(
-        Vec::from_iter(runs.map(|run| run.outcome)),
+        runs.map(|run| run.outcome).collect::<Vec<_>>(),
         ["canary-failed"]
     );
 }
@@ -219,12 +223,13 @@ fn invalid_module_is_refused_and_the_old_one_keeps_running() {
         let refused = sim.wait_for_plugin("noter", |plugin| {
             let newest = plugin.wanted.as_ref();
             refusal(plugin).is_some()
-                && newest.is_some_and(|it| it.number == number && it.digest == bad.digest())
+                && newest
+                    .is_some_and(|wanted| wanted.number == number && wanted.digest == bad.digest())
         });
         for plugin in refused {
             assert_eq!((&plugin.digest, plugin.revision), (&good.digest(), Some(1)));
             assert!(
-                refusal(&plugin).is_some_and(|it| it.contains(reason)),
+                refusal(&plugin).is_some_and(|text| text.contains(reason)),
                 "{plugin:?}"
             );
         }
@@ -253,7 +258,7 @@ fn node_leads_without_a_missing_module_and_loads_it_later() {
     (0..3).for_each(|node| sim.boot(node));
     sim.wait_for_plugin("noter", |plugin| {
         plugin.state == PluginState::Absent
-            && refusal(plugin).is_some_and(|it| it.contains("the storage has no module"))
+            && refusal(plugin).is_some_and(|text| text.contains("the storage has no module"))
     });
     sim.leader();
     sim.advance(secs(5));
@@ -265,7 +270,11 @@ fn node_leads_without_a_missing_module_and_loads_it_later() {
 fn wapc_rs_50_deploy_replaces_the_running_version() {
     let mut sim = cluster();
     run_version(&mut sim, "0.1.0", "first");
-    assert!(sim.plugin("noter").iter().all(|it| it.revision == Some(1)));
+    assert!(
+        sim.plugin("noter")
+            .iter()
+            .all(|plugin| plugin.revision == Some(1))
+    );
     sim.deploy(&Module::noter("noter", "0.2.0", "second", "1"), |_| {});
     run_version(&mut sim, "0.3.0", "third");
 
@@ -324,7 +333,8 @@ fn a_failed_canary_is_rolled_back_after_a_removal_or_a_disable() {
         });
         let canary = sim.deploy(&broken, |record| record.canary = 3);
         sim.wait_until("the canary is rolled back", |sim| {
-            sim.newest("cleaner").is_some_and(|it| it.number > canary)
+            sim.newest("cleaner")
+                .is_some_and(|revision| revision.number > canary)
         });
         let restored = sim.newest("cleaner").expect("a revision").record;
         assert!(

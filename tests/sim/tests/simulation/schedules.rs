@@ -93,7 +93,9 @@ fn long_intervals_survive_a_leader_crash() {
     let mut sim = cluster();
     for name in ["daily", "overdue", "future"] {
         let module = Module::noter(name, "1.0.0", "ran", "1");
-        sim.deploy(&module, |it| it.schedule.interval_ms = Some(DAY_MS as u64));
+        sim.deploy(&module, |record| {
+            record.schedule.interval_ms = Some(DAY_MS as u64)
+        });
         sim.wait_for_key(&record(name));
     }
     let (leader, now) = (sim.leader(), sim.now().0);
@@ -109,7 +111,12 @@ fn long_intervals_survive_a_leader_crash() {
         put(&mut sim, &record(name), format!("{time} {version}"));
     }
     sim.advance(secs(60));
-    let ticks = |name| sim.plugin(name).iter().map(|it| it.ticks).sum::<u64>();
+    let ticks = |name| {
+        sim.plugin(name)
+            .iter()
+            .map(|plugin| plugin.ticks)
+            .sum::<u64>()
+    };
     assert_eq!(["daily", "overdue", "future"].map(ticks), [0, 1, 1]);
     assert!(ticks("cleaner") > 0 && !sim.has_key(&record("cleaner")));
 }
@@ -191,7 +198,7 @@ fn input_reaches_every_tick_of_its_run_across_a_failover() {
         .map(|run| {
             ["[1]", "[2]"]
                 .into_iter()
-                .find(|it| run.summary.contains(it))
+                .find(|input| run.summary.contains(input))
         })
         .collect();
     inputs.dedup();

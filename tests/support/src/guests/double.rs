@@ -292,9 +292,10 @@ impl Host for Double {
         }
         let outcomes = ids
             .iter()
-            .map(|id| match self.deleted.insert(*id) {
-                true => DeleteOutcome::Deleted,
-                false => {
+            .map(|id| {
+                if self.deleted.insert(*id) {
+                    DeleteOutcome::Deleted
+                } else {
                     self.absent += 1;
                     DeleteOutcome::Absent
                 }

@@ -48,9 +48,10 @@ pub(crate) async fn bench(config: &Config, leaf: &ArgMatches, file: &Path) -> an
             output::line(&Style::stdout().warn(&format!("{}: {gap}", measured.plugin)));
         }
     }
-    Ok(match measured.failed() {
-        true => Exit::Plugin,
-        false => Exit::Ok,
+    Ok(if measured.failed() {
+        Exit::Plugin
+    } else {
+        Exit::Ok
     })
 }
 
@@ -59,9 +60,10 @@ fn print(measured: &Measured, settings_file: Option<&str>) {
     output::line(&style.bold(&format!("{} {}", measured.plugin, measured.version)));
     output::line(&environment::describe_settings(settings_file));
     let ended = format!("{}: {}", measured.outcome, measured.text);
-    output::line(&match measured.failed() {
-        true => style.bad(&format!("tick result: {ended}")),
-        false => format!("tick result: {}", ended.trim_end_matches([':', ' '])),
+    output::line(&if measured.failed() {
+        style.bad(&format!("tick result: {ended}"))
+    } else {
+        format!("tick result: {}", ended.trim_end_matches([':', ' ']))
     });
     output::line(&format!(
         "compiled in {:.1} ms; a tick takes {:.0} µs, including {:.0} µs of CPU time ({} ticks)",

@@ -100,7 +100,9 @@ impl Session<'_> {
             settings::TEST_SECRETS,
         ];
         let paths = flags.iter().filter_map(|flag| self.config.text(*flag));
-        let inputs = Vec::from_iter(paths.filter_map(|path| std::path::absolute(path).ok()));
+        let inputs: Vec<_> = paths
+            .filter_map(|path| std::path::absolute(path).ok())
+            .collect();
         sdk::restore(&self.project)?;
         // Each snapshot precedes its build, so that a save during the build is not missed.
         let mut tested = Snapshot::sources(&root, &inputs);
@@ -174,9 +176,10 @@ impl Session<'_> {
         {
             output::line("run `aedile plugin build` for a module to deploy");
         }
-        let verdict = match result.is_ok_and(|tested| tested.passed()) {
-            true => Style::stdout().good("passed"),
-            false => Style::stdout().bad("failed"),
+        let verdict = if result.is_ok_and(|tested| tested.passed()) {
+            Style::stdout().good("passed")
+        } else {
+            Style::stdout().bad("failed")
         };
         let line = format!("{verdict}; waiting for changes (Ctrl-C to stop)\n");
         Ok(output::follow(&line))

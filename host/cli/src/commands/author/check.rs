@@ -127,17 +127,15 @@ pub(crate) async fn check(config: &Config, leaf: &ArgMatches, file: &Path) -> an
             plugin.settings_file.as_deref(),
         ));
         for checked in &all {
-            let mark = match checked.ok {
-                true => style.good("ok  "),
-                false => style.bad("FAIL"),
+            let mark = if checked.ok {
+                style.good("ok  ")
+            } else {
+                style.bad("FAIL")
             };
             output::line(&format!("{mark} {:<13} {}", checked.what, checked.text));
         }
     }
-    Ok(match ok {
-        true => Exit::Ok,
-        false => Exit::Plugin,
-    })
+    Ok(if ok { Exit::Ok } else { Exit::Plugin })
 }
 
 fn grants(wanted: &[Grant]) -> CheckResult {

@@ -43,9 +43,10 @@ pub(crate) async fn test(config: &Config, leaf: &ArgMatches, file: &Path) -> any
     } else {
         print(config, &tested)?;
     }
-    Ok(match tested.passed() {
-        true => Exit::Ok,
-        false => Exit::Plugin,
+    Ok(if tested.passed() {
+        Exit::Ok
+    } else {
+        Exit::Plugin
     })
 }
 

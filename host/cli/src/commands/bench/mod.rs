@@ -94,9 +94,10 @@ struct Benchmark {
 impl Benchmark {
     /// Fails if a signal has arrived. Called between runs.
     fn check_cancelled(&self) -> Result<(), RuntimeError> {
-        match self.stop.is_cancelled() {
-            true => Err(RuntimeError::Stopped),
-            false => Ok(()),
+        if self.stop.is_cancelled() {
+            Err(RuntimeError::Stopped)
+        } else {
+            Ok(())
         }
     }
 

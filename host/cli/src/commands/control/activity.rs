@@ -48,7 +48,7 @@ async fn print_logs(config: &Config, name: &str, feed: &mut RunFeed) -> anyhow::
     }
     if !follows {
         if json {
-            let runs = Vec::from_iter(runs.iter().map(as_json));
+            let runs: Vec<_> = runs.iter().map(as_json).collect();
             return output::json(&json!({"plugin": name, "runs": runs}));
         }
         runs.iter().for_each(|run| output::line(&as_text(run)));

@@ -135,7 +135,7 @@ pub(crate) fn print_lines(label: &str, changes: &[Difference]) {
     let is_detail = |key: &str| key.starts_with("module.") && key != "module.digest";
     for Difference {
         key, before, after, ..
-    } in changes.iter().filter(|it| !is_detail(&it.key))
+    } in changes.iter().filter(|change| !is_detail(&change.key))
     {
         let key = key.escape_debug();
         output::line(&format!(

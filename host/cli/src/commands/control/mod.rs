@@ -35,11 +35,12 @@ pub(crate) fn refused(text: impl Into<String>) -> anyhow::Error {
 
 /// Asks a question on the terminal, and fails unless the operator agrees.
 fn confirm(question: &str) -> anyhow::Result<()> {
-    match commands::ask(question)? {
-        true => Ok(()),
-        false => Err(refused(
+    if commands::ask(question)? {
+        Ok(())
+    } else {
+        Err(refused(
             "the changes were not confirmed; nothing was written",
-        )),
+        ))
     }
 }
 

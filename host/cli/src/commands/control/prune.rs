@@ -127,7 +127,7 @@ fn contents(purge: &Purge, limit: Option<usize>) -> Vec<String> {
                 shown
                     .iter()
                     .chain(&more)
-                    .map(|it| format!("  {}", it.escape_debug())),
+                    .map(|text| format!("  {}", text.escape_debug())),
             );
         }
     }

@@ -224,7 +224,11 @@ fn deployment(report: &Report) {
 }
 
 fn list(items: impl IntoIterator<Item = impl ToString>) -> String {
-    Vec::from_iter(items.into_iter().map(|item| item.to_string())).join(", ")
+    items
+        .into_iter()
+        .map(|item| item.to_string())
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 fn past_tense(action: Action) -> &'static str {

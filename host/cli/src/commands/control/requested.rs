@@ -302,12 +302,15 @@ fn result(request: &RequestedRun) -> String {
     }
     let summary = request.last_run.as_ref().map(|run| run.summary.clone());
     let parts = failed_items(request).into_iter().chain(summary);
-    Vec::from_iter(parts.filter(|part| !part.is_empty())).join(": ")
+    parts
+        .filter(|part| !part.is_empty())
+        .collect::<Vec<_>>()
+        .join(": ")
 }
 
 /// The beginning of an input, on one line.
 fn abbreviate(input: &str) -> String {
-    let line = Vec::from_iter(input.split_whitespace()).join(" ");
+    let line = input.split_whitespace().collect::<Vec<_>>().join(" ");
     match line.char_indices().nth(INPUT_WIDTH) {
         Some((end, _)) => format!("{}…", &line[..end]),
         None => line,

@@ -26,7 +26,7 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
     let overview = commands::read_overview(config).await?;
     let (view, now) = (&overview.view, overview.now);
     let in_cluster = overview.plugin(name);
-    let on_probation = in_cluster.is_some_and(|it| it.is_on_probation(&view.state));
+    let on_probation = in_cluster.is_some_and(|running| running.is_on_probation(&view.state));
     let state_version = state_version(&view.state, name);
     let newest = control::latest(&view.state, name);
     let cluster = cluster(config, None)?;
@@ -316,7 +316,9 @@ fn print_nodes(on_nodes: &[(&NodeRecord, PluginStatus)], now: i64) {
                 "" => "-".to_owned(),
                 digest => format!("{} ({digest})", status.version),
             },
-            status.revision.map_or("-".to_owned(), |it| it.to_string()),
+            status
+                .revision
+                .map_or("-".to_owned(), |number| number.to_string()),
             word(&status.state),
             status.wanted.as_ref().map_or("-".to_owned(), desired),
         ]);
@@ -333,7 +335,10 @@ fn print_nodes(on_nodes: &[(&NodeRecord, PluginStatus)], now: i64) {
             ("last failure: ", status.error.as_ref()),
             (
                 "rolled back: ",
-                status.rolled_back_from.as_ref().map(|it| &it.why),
+                status
+                    .rolled_back_from
+                    .as_ref()
+                    .map(|rollback| &rollback.why),
             ),
         ] {
             if let Some(reason) = reason {
@@ -469,8 +474,8 @@ pub(crate) fn deployed(
             let PluginVersions {
                 live, candidate, ..
             } = versions;
-            value["live_revision"] = json!(live.as_ref().map(|it| it.revision));
-            value["candidate_revision"] = json!(candidate.as_ref().map(|it| it.revision));
+            value["live_revision"] = json!(live.as_ref().map(|version| version.revision));
+            value["candidate_revision"] = json!(candidate.as_ref().map(|version| version.revision));
             value
         })
         .collect();

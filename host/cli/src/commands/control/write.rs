@@ -148,9 +148,10 @@ async fn parse(config: &Config, leaf: &ArgMatches, action: &str) -> anyhow::Resu
         "remove" => Change::Edit(name()?, Edit::Remove),
         "rollback" => {
             let to = flags::number(config, settings::REVISION)?;
-            match config.switch(settings::FORCE)? {
-                true => Change::Edit(name()?, Edit::ForceRollback(to)),
-                false => Change::Edit(name()?, Edit::Rollback(to)),
+            if config.switch(settings::FORCE)? {
+                Change::Edit(name()?, Edit::ForceRollback(to))
+            } else {
+                Change::Edit(name()?, Edit::Rollback(to))
             }
         }
         _ => anyhow::bail!("the command `plugin {action}` has no handler"),

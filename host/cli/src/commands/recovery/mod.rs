@@ -32,7 +32,11 @@ fn limit(config: &Config) -> anyhow::Result<Option<usize>> {
 }
 
 fn ranges(offsets: &[Offsets]) -> String {
-    Vec::from_iter(offsets.iter().map(Offsets::to_string)).join(" ")
+    offsets
+        .iter()
+        .map(Offsets::to_string)
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 fn print_warnings(warnings: &[String]) {

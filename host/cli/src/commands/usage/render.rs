@@ -158,9 +158,12 @@ fn live(live: &LiveUsage) {
     if live.streams.is_empty() && live.dead.bytes == 0 {
         return;
     }
-    let size = |bytes, estimated| match estimated && bytes > 0 {
-        true => format!("~{}", format::bytes(bytes)),
-        false => format::bytes(bytes),
+    let size = |bytes, estimated| {
+        if estimated && bytes > 0 {
+            format!("~{}", format::bytes(bytes))
+        } else {
+            format::bytes(bytes)
+        }
     };
     let style = Style::stdout();
     let estimated = live.trimmed.estimated

@@ -17,7 +17,13 @@ impl Host for Context {
 
 /// The size of a job's strings, and of the two records within it.
 fn nested_bytes(job: &JobHealth) -> usize {
-    let resolved = job.resolved.as_ref().map_or(0, |it| it.reason.len());
-    let rollback = job.rollback.as_ref().map_or(0, |it| it.reason.len());
+    let resolved = job
+        .resolved
+        .as_ref()
+        .map_or(0, |incident| incident.reason.len());
+    let rollback = job
+        .rollback
+        .as_ref()
+        .map_or(0, |rollback| rollback.reason.len());
     2 * RECORD + job.name.len() + job.reason.len() + resolved + rollback
 }

@@ -141,15 +141,19 @@ impl Origin {
 
     /// About when `latest` was current; 0 if nothing is known.
     pub(super) fn known_until(&self) -> i64 {
-        let archived = self.archived.as_ref().map_or(0, |it| it.header.time);
-        if self
+        let archived = self
             .archived
             .as_ref()
-            .is_some_and(|it| it.history.state.next_object_id() == self.latest.next_object_id())
-        {
+            .map_or(0, |archived| archived.header.time);
+        if self.archived.as_ref().is_some_and(|archived| {
+            archived.history.state.next_object_id() == self.latest.next_object_id()
+        }) {
             return archived;
         }
-        let commits = self.latest.objects_after(None).map(|it| it.committed_ms);
+        let commits = self
+            .latest
+            .objects_after(None)
+            .map(|object| object.committed_ms);
         commits.fold(archived, i64::max)
     }
 }
@@ -231,8 +235,9 @@ impl<'a> Histories<'a> {
     async fn replay(&mut self, chain: &Chain) -> Result<Option<Replay>, Error> {
         let name = chain.name.escape_debug();
         let replayed = replay(self.store, chain, self.dialect, &mut |_| {}).await?;
-        if let Some(Unusable::Unreadable(reason)) =
-            replayed.as_ref().map_or_else(Some, |it| it.damage.as_ref())
+        if let Some(Unusable::Unreadable(reason)) = replayed
+            .as_ref()
+            .map_or_else(Some, |replay| replay.damage.as_ref())
         {
             self.unreadable = Some(reason.clone());
         }
@@ -247,12 +252,12 @@ impl<'a> Histories<'a> {
                 let warning = replay
                     .damage
                     .as_ref()
-                    .map(|it| format!("the replay ended at row {index}: {it}"));
+                    .map(|damage| format!("the replay ended at row {index}: {damage}"));
                 (Some(replay), warning)
             }
         };
         self.warnings
-            .extend(warning.filter(|it| !self.warnings.contains(it)));
+            .extend(warning.filter(|warning| !self.warnings.contains(warning)));
         Ok(replay)
     }
 
@@ -294,8 +299,9 @@ impl<'a> Histories<'a> {
     }
 
     async fn missing_rows(&self, origin: &Origin) -> Result<Option<LostRows>, Error> {
-        let is_archived =
-            |lost: &LostRows| (origin.archived.iter()).any(|it| lost.are_in(&it.history));
+        let is_archived = |lost: &LostRows| {
+            (origin.archived.iter()).any(|archived| lost.are_in(&archived.history))
+        };
         Ok(self.lost_rows().await?.filter(|lost| !is_archived(lost)))
     }
 
@@ -374,11 +380,14 @@ impl<'a> Histories<'a> {
     async fn named_or_repeated(&mut self, at: usize, request: &Restore) -> Result<Origin, Refusal> {
         let chosen = self.replay_named(at).await?;
         let successor = self.successor(at, &chosen.history).await?;
-        let restored = successor.as_ref().filter(|it| it.is_restored);
-        let newest = restored.map_or(&chosen.history.state, |it| &it.state);
+        let restored = successor.as_ref().filter(|successor| successor.is_restored);
+        let newest = restored.map_or(&chosen.history.state, |successor| &successor.state);
         let number = restored.map(|_| self.chains[at].number);
         let repeats = repeated(&restores(newest), request, number)?;
-        let origin = match restored.filter(|_| repeats.is_some()).map(|it| it.chain) {
+        let origin = match restored
+            .filter(|_| repeats.is_some())
+            .map(|successor| successor.chain)
+        {
             Some(None) => self.newest().await?,
             Some(Some(later)) => {
                 let chosen = self.replay_named(later).await?;
@@ -524,7 +533,7 @@ impl<'a> Histories<'a> {
         } = origin;
         if base
             .streams_after(None)
-            .all(|it| latest.stream(it.id).is_some())
+            .all(|stream| latest.stream(stream.id).is_some())
         {
             return Ok(());
         }
@@ -544,7 +553,7 @@ impl<'a> Histories<'a> {
             &Progress::default(),
         )
         .await?;
-        for partition in deletions.iter().flat_map(|it| &it.partitions) {
+        for partition in deletions.iter().flat_map(|deletion| &deletion.partitions) {
             let id = partition.stream.id;
             deleted.insert(id, partition.stream);
             if !partition.exact && base.stream(id).is_some() {
@@ -560,12 +569,16 @@ impl<'a> Histories<'a> {
                 "the database belongs to another cluster or store: {reason}"
             )));
         }
-        let state = match view.state.is_ambiguous() {
-            true => view.state.under(self.dialect.ok_or_else(ambiguous)?),
-            false => view.state.clone(),
+        let state = if view.state.is_ambiguous() {
+            view.state.under(self.dialect.ok_or_else(ambiguous)?)
+        } else {
+            view.state.clone()
         };
         Ok(Origin {
-            chain: Lineage::of(&state).restores.last().and_then(|it| it.chain),
+            chain: Lineage::of(&state)
+                .restores
+                .last()
+                .and_then(|restore| restore.chain),
             ..Origin::new(state, Base::Database { index: view.index }, archived)
         })
     }
@@ -577,11 +590,13 @@ impl<'a> Histories<'a> {
             return archived.history.state.kv_get(STANDALONE_KEY) == Some(mark);
         }
         let epochs = node_epochs(&view.state);
-        let restored_from = Lineage::of(&view.state).supersedes.map(|it| it.chain);
+        let restored_from = Lineage::of(&view.state)
+            .supersedes
+            .map(|superseded| superseded.chain);
         self.wal
             .processes()
             .keys()
-            .any(|it| epochs.get(&it.node.0) == Some(&it.epoch))
+            .any(|process| epochs.get(&process.node.0) == Some(&process.epoch))
             || self
                 .inventory
                 .chains
@@ -627,7 +642,7 @@ fn position(chains: &[Chain], name: &str) -> Result<usize, Error> {
         .trim_start_matches("aedile/backup/")
         .trim_end_matches('/');
     let matches = |at: &usize| chains[*at].name == name || name.parse() == Ok(chains[*at].number);
-    let count = match Vec::from_iter((0..chains.len()).filter(matches))[..] {
+    let count = match (0..chains.len()).filter(matches).collect::<Vec<_>>()[..] {
         [at] => return Ok(at),
         [] => "no chain",
         _ => "more than one chain",

@@ -71,8 +71,8 @@ impl Boundary {
 
     /// Notes the objects that these restores of the history have written.
     pub(super) fn add_copies(&mut self, restores: &[RestoreRecord]) {
-        let ids = |it: &RestoreRecord| {
-            it.first_object..it.first_object.saturating_add(it.objects_written)
+        let ids = |restore: &RestoreRecord| {
+            restore.first_object..restore.first_object.saturating_add(restore.objects_written)
         };
         self.copies.extend(restores.iter().map(ids));
     }
@@ -92,8 +92,9 @@ impl Boundary {
         let is_overwritten = |id| fork.is_some_and(|fork| fork.objects.contains(&id));
         // A confirmed database issues the ids of the history that it gave up again.
         let is_given_up = |id: ObjectId, written, replaced| {
-            let covers = |it: Abandoned| {
-                replaced <= it.until || (written <= it.until && id.0 >= it.first_object)
+            let covers = |abandoned: Abandoned| {
+                replaced <= abandoned.until
+                    || (written <= abandoned.until && id.0 >= abandoned.first_object)
             };
             self.excluded.contains(id) || abandoned.is_some_and(covers)
         };
@@ -134,10 +135,11 @@ impl Boundary {
                 record,
             } => {
                 let mut refused = self.excluded.refused.iter();
-                let is_refused = record.is_some_and(|it| refused.any(|from| from.covers(&it)));
+                let is_refused =
+                    record.is_some_and(|position| refused.any(|from| from.covers(&position)));
                 let known_epoch = self.epochs.get(&process.node);
                 let is_registered = known_epoch == Some(&process.epoch);
-                let is_abandoned = abandoned.is_some_and(|it| written <= it.until);
+                let is_abandoned = abandoned.is_some_and(|abandoned| written <= abandoned.until);
                 let excluded_epoch = self.excluded.wal_epochs.get(&process.node.0);
                 let is_flagged = fork.is_some_and(|fork| fork.processes.contains(&process));
                 (

@@ -138,7 +138,11 @@ impl Changes {
             let records = StreamRecords::new(id.0, fork_names.name(id), count(ranges, &[]));
             self.dropped_from_fork.extend(records);
         }
-        let mut total = self.dropped_from_fork.iter().map(|it| it.records).sum();
+        let mut total = self
+            .dropped_from_fork
+            .iter()
+            .map(|dropped| dropped.records)
+            .sum();
         for stream in streams {
             let late = set_aside.own.get(&StreamId(stream.id));
             total += self.compare_records(stream, states.newest, late.map_or(&[], Vec::as_slice));
@@ -180,9 +184,9 @@ impl Changes {
     ) -> u64 {
         let (id, name) = (StreamId(stream.id), stream.name.as_deref());
         let readable = stream.readable.start..stream.readable.end;
-        let gaps = Vec::from_iter(stream.gaps.iter().map(|gap| gap.start..gap.end));
+        let gaps: Vec<_> = stream.gaps.iter().map(|gap| gap.start..gap.end).collect();
         let kept = offsets::gaps(readable.clone(), gaps.iter().cloned());
-        let kept = Vec::from_iter(kept.iter().map(|it| it.start..it.end));
+        let kept: Vec<_> = kept.iter().map(|range| range.start..range.end).collect();
         let removed_end = match newest.stream(id) {
             Some(row) => row.start_offset,
             None if id < newest.next_stream_id() => u64::MAX,
@@ -192,8 +196,8 @@ impl Changes {
         let trimmed = newest
             .stream(id)
             .map(|row| row.start_offset..readable.start);
-        let accounted = Vec::from_iter(kept.iter().cloned().chain([removed]));
-        let dropped = Vec::from_iter(late.iter().cloned().chain(trimmed));
+        let accounted: Vec<_> = kept.iter().cloned().chain([removed]).collect();
+        let dropped: Vec<_> = late.iter().cloned().chain(trimmed).collect();
         let records = |number| StreamRecords::new(id.0, name, number);
         self.dropped.extend(records(count(&dropped, &accounted)));
         self.filled.extend(records(count(&[readable], &kept)));
@@ -211,13 +215,13 @@ impl Changes {
         let ids = BTreeSet::from_iter(before.iter().chain(after.iter()).map(|(id, _)| id));
         let is_fork = states
             .fork
-            .is_some_and(|it| std::ptr::eq(it, states.current));
+            .is_some_and(|fork| std::ptr::eq(fork, states.current));
         for id in ids {
             let (old, new) = (before.name(id), after.name(id));
             if is_fork {
                 // A fork has given the same ids to other streams.
-                let removed = old.filter(|it| !Registry::contains(states.restored, it));
-                let added = new.filter(|it| !Registry::contains(states.current, it));
+                let removed = old.filter(|stream| !Registry::contains(states.restored, stream));
+                let added = new.filter(|stream| !Registry::contains(states.current, stream));
                 self.names.extend(removed.map(|_| change(id, old, None)));
                 self.names.extend(added.map(|_| change(id, None, new)));
             } else if old != new {
@@ -234,7 +238,7 @@ impl Changes {
             }
         }
         let targets =
-            |state| BTreeSet::from_iter(hold::holds(state).into_iter().map(|it| it.target));
+            |state| BTreeSet::from_iter(hold::holds(state).into_iter().map(|hold| hold.target));
         let (before, after) = (targets(fork), targets(restored));
         self.released_holds = before.difference(&after).map(ToString::to_string).collect();
     }
@@ -265,7 +269,8 @@ impl Changes {
 pub(super) fn removing_plugins(state: &State, builtins: &[Builtin]) -> Vec<String> {
     let mut builtins = in_force::builtins(builtins, &[], state);
     builtins.retain(|builtin| {
-        let removes = |manifest: Manifest| REMOVING_GRANTS.iter().any(|it| manifest.requests(it));
+        let removes =
+            |manifest: Manifest| REMOVING_GRANTS.iter().any(|grant| manifest.requests(grant));
         builtin.settings.enabled && Manifest::of_module(&builtin.bytes).is_ok_and(removes)
     });
     let mut names = BTreeSet::from_iter(builtins.into_iter().map(|builtin| builtin.name));
@@ -273,9 +278,14 @@ pub(super) fn removing_plugins(state: &State, builtins: &[Builtin]) -> Vec<Strin
         let Versions {
             live, candidate, ..
         } = Versions::of(state, &name, None);
-        let mut records = live.into_iter().chain(candidate).map(|it| it.record);
+        let mut records = live
+            .into_iter()
+            .chain(candidate)
+            .map(|revision| revision.record);
         let removes = |grant: &String| REMOVING_GRANTS.contains(&grant.as_str());
-        if records.any(|it| it.enabled && !it.removed && it.grants.iter().any(removes)) {
+        if records
+            .any(|record| record.enabled && !record.removed && record.grants.iter().any(removes))
+        {
             names.insert(name.to_string());
         }
     }

@@ -71,7 +71,7 @@ impl Effects {
         match self.consent() {
             _ if request.accept_loss => {}
             Some(Consent::AcceptLoss) => {
-                let losses = Vec::from_iter(self.losses.iter().map(ToString::to_string));
+                let losses: Vec<_> = self.losses.iter().map(ToString::to_string).collect();
                 let text = refusal(&losses.join(", and "), "--accept-loss");
                 let is_unreadable =
                     |loss: &Loss| matches!(loss, Loss::UnreadableBackup(_) | Loss::MissingRows(_));

@@ -104,14 +104,16 @@ impl Evidence {
             Err(error) => return Err(error.into()),
         }
         let mut excluded = boundary.excluded.clone();
-        (excluded.refused).extend(streams.iter().flat_map(|(_, it)| &it.refused));
+        (excluded.refused).extend(streams.iter().flat_map(|(_, sources)| &sources.refused));
         if boundary.cut().is_some() {
             let owner =
                 |object: &Object| boundary.classify(differences.write(&origin.base, object));
-            streams.add_uploads(&differences, &inventory, |it| owner(it) == Owner::AfterCut);
+            streams.add_uploads(&differences, &inventory, |object| {
+                owner(object) == Owner::AfterCut
+            });
             let removed = inventory
                 .objects
-                .extract_if(.., |it| owner(it) != Owner::Restored);
+                .extract_if(.., |object| owner(object) != Owner::Restored);
             let removed = Vec::from_iter(removed);
             let found = layouts(store, &Vec::from_iter(&removed), progress).await?;
             for (object, (id, layout)) in removed.iter().zip(found) {
@@ -224,7 +226,7 @@ impl Evidence {
         for (id, mut records) in streams {
             refused::extract(&mut records, latest, self.differences.last_upload(id));
             self.streams
-                .add_copies(id, records.into_iter().map(|it| it.block));
+                .add_copies(id, records.into_iter().map(|record| record.block));
         }
         Ok(())
     }
@@ -267,12 +269,13 @@ impl Evidence {
         }));
         self.warnings
             .extend(self.wal.defects.iter().map(ToString::to_string));
-        let is_later = |it: &&RestoreRecord| self.origin.until.is_some_and(|until| until < it.time);
+        let is_later =
+            |restore: &&RestoreRecord| self.origin.until.is_some_and(|until| until < restore.time);
         let restores = Lineage::of(self.newest().0).restores;
         if let Some(restore) = restores
             .iter()
             .filter(is_later)
-            .find(|it| it.objects_written > 0)
+            .find(|restore| restore.objects_written > 0)
         {
             self.warnings.push(format!(
                 "--until does not apply to the records that the restore of {} has copied",
@@ -283,8 +286,8 @@ impl Evidence {
         let mut cuts = restores
             .iter()
             .filter(is_later)
-            .filter(|it| it.until.is_some());
-        if let Some(chain) = cuts.find_map(|it| it.chain) {
+            .filter(|restore| restore.until.is_some());
+        if let Some(chain) = cuts.find_map(|restore| restore.chain) {
             self.warnings.push(format!(
                 "what an earlier --until has set aside stays so; to replace its time, add --chain {chain}"
             ));
@@ -296,7 +299,11 @@ impl Evidence {
         let Some(first) = restarts.values().min() else {
             return;
         };
-        let nodes = BTreeSet::from_iter(restarts.keys().map(|it| format!("node {}", it.node)));
+        let nodes = BTreeSet::from_iter(
+            restarts
+                .keys()
+                .map(|process| format!("node {}", process.node)),
+        );
         let mut text = format!(
             "PicoMQ has started after the last known row ({}, by {})",
             Vec::from_iter(nodes).join(", "),
@@ -335,7 +342,10 @@ fn versions_since(origin: &Origin, inventory: &Inventory) -> Option<i64> {
 fn needs_log_history(origin: &Origin, inventory: &Inventory, wal: &Wal) -> bool {
     let archived = origin.before_restart();
     let known = &archived.as_ref().unwrap_or(origin).latest;
-    let has_restarted = wal.processes().keys().any(|it| it.is_newer_than(known));
+    let has_restarted = wal
+        .processes()
+        .keys()
+        .any(|process| process.is_newer_than(known));
     has_restarted || origin.until.is_some() || inventory.has_overwrites()
 }
 
@@ -353,8 +363,8 @@ async fn find_fork(detector: ForkDetector<'_>) -> Result<Option<Fork>, Refusal> 
     let fork = detector
         .find(Certainty::SuspectedAfter(origin.until))
         .await?;
-    let is_in_use =
-        (origin.successor.as_ref()).is_some_and(|it| it.is_restored && !is_pending(&it.state));
+    let is_in_use = (origin.successor.as_ref())
+        .is_some_and(|successor| successor.is_restored && !is_pending(&successor.state));
     if is_in_use && fork.is_some() && origin.until.is_none() {
         return Err(Refusal::Other(Error::Precondition(
             "this chain has been restored, and the cluster has run on the result. Its writes would be \
@@ -428,7 +438,7 @@ async fn choose_pieces(
 ) -> Result<BTreeMap<StreamId, Pieces>, StorageError> {
     let pieces = select(base, differences);
     let contested = overlapped(&pieces).into_iter();
-    let contested = Vec::from_iter(contested.filter_map(|id| inventory.get(id)));
+    let contested: Vec<_> = contested.filter_map(|id| inventory.get(id)).collect();
     let mut fillers = layouts(store, &contested, progress).await?;
     fillers.retain(|(_, layout)| matches!(layout, Layout::Filler(_)));
     if fillers.is_empty() {

@@ -148,21 +148,24 @@ pub(super) fn lost_processes(
     state: &State,
     takeovers: &Takeovers,
 ) -> BTreeSet<Process> {
-    let has_ended = |it: Process| {
+    let has_ended = |process: Process| {
         state
-            .node(it.node)
-            .is_some_and(|node| node.epoch > it.epoch)
+            .node(process.node)
+            .is_some_and(|node| node.epoch > process.epoch)
     };
     let mut processes = BTreeSet::new();
     for ranges in epoch_ranges(records).values() {
-        for known in ranges.iter().filter(|it| !it.process.is_newer_than(state)) {
-            let earlier = ranges
-                .iter()
-                .filter(|it| it.process.epoch < known.process.epoch && has_ended(it.process));
+        for known in ranges
+            .iter()
+            .filter(|logged| !logged.process.is_newer_than(state))
+        {
+            let earlier = ranges.iter().filter(|other| {
+                other.process.epoch < known.process.epoch && has_ended(other.process)
+            });
             processes.extend(
                 earlier
-                    .filter(|it| known.contradicts(it, takeovers))
-                    .map(|it| it.process),
+                    .filter(|other| known.contradicts(other, takeovers))
+                    .map(|other| other.process),
             );
         }
     }
@@ -206,8 +209,12 @@ impl ForkDetector<'_> {
                 Subject::Object(id) => objects.insert(id),
             };
         }
-        let has_own_times =
-            self.is_original() || self.wal.objects.iter().any(|it| !it.version.is_current());
+        let has_own_times = self.is_original()
+            || self
+                .wal
+                .objects
+                .iter()
+                .any(|object| !object.version.is_current());
         let mut cut = self.origin.known_until();
         if has_own_times && self.wal.is_complete_since(&self.origin.latest) {
             // A starting node uploads objects before it writes to its own log.
@@ -215,9 +222,9 @@ impl ForkDetector<'_> {
                 .wal
                 .objects
                 .iter()
-                .filter(|it| !processes.contains(&it.process));
+                .filter(|object| !processes.contains(&object.process));
             let writes = own
-                .map(|it| it.version.written)
+                .map(|object| object.version.written)
                 .filter(|time| *time <= first.time);
             cut = writes.fold(cut, i64::max);
         }
@@ -249,9 +256,9 @@ impl ForkDetector<'_> {
             .origin
             .archived
             .as_ref()
-            .map_or(i64::MAX, |it| it.written);
+            .map_or(i64::MAX, |archived| archived.written);
         let all = self.wal.processes().into_keys().chain(self.rivals());
-        all.filter(|it| it.is_newer_than(&self.origin.latest) && it.epoch > written)
+        all.filter(|rival| rival.is_newer_than(&self.origin.latest) && rival.epoch > written)
             .collect()
     }
 
@@ -269,21 +276,24 @@ impl ForkDetector<'_> {
             is_suspicion,
             text: format!("node {} {what}", process.node),
         };
-        let mut signs = Vec::from_iter(
-            self.rivals()
-                .map(|it| sign(it, false, "has registered in the other database")),
-        );
+        let mut signs: Vec<_> = self
+            .rivals()
+            .map(|rival| sign(rival, false, "has registered in the other database"))
+            .collect();
         let uploads = self.uploads();
         for (stream, ranges) in epoch_ranges(&self.wal.records) {
-            for range in ranges.iter().filter(|it| it.process.is_newer_than(latest)) {
+            for range in ranges
+                .iter()
+                .filter(|logged| logged.process.is_newer_than(latest))
+            {
                 let repeats =
                     |row: Stream| range.epoch <= row.epoch || range.offsets.start < row.end_offset;
                 let mut earlier = ranges
                     .iter()
-                    .filter(|it| it.process.epoch < range.process.epoch);
+                    .filter(|other| other.process.epoch < range.process.epoch);
                 let is_proven = is_deleted(latest, stream) && !self.origin.was_restored
                     || latest.stream(stream).is_some_and(repeats)
-                    || earlier.any(|it| range.contradicts(it, self.takeovers));
+                    || earlier.any(|other| range.contradicts(other, self.takeovers));
                 let mut uploads = uploads.get(&stream).into_iter().flatten();
                 let last_upload = self.differences.last_upload(stream);
                 let may_be_refused = last_upload.is_some_and(|(epoch, _)| epoch > range.epoch)
@@ -341,14 +351,14 @@ impl ForkDetector<'_> {
         let mut doubtful = Vec::new();
         for object in &self.inventory.objects {
             let id = object.id;
-            let is_late = archived
-                .as_ref()
-                .is_some_and(|it| object.modified > it.written && !is_newer(&it.history.state, id));
+            let is_late = archived.as_ref().is_some_and(|archived| {
+                object.modified > archived.written && !is_newer(&archived.history.state, id)
+            });
             let is_committed_late = || {
                 latest.is_live(id)
                     && archived
                         .as_ref()
-                        .is_some_and(|it| !it.history.state.is_live(id))
+                        .is_some_and(|archived| !archived.history.state.is_live(id))
             };
             if is_late && is_original && !is_committed_late() {
                 let text = format!(
@@ -367,7 +377,9 @@ impl ForkDetector<'_> {
         let found = layouts(self.store, &doubtful, self.progress).await?;
         for (object, (id, layout)) in doubtful.into_iter().zip(found) {
             let committed = latest.object(id).or_else(|| self.origin.base.object(id));
-            if committed.is_some_and(|it| is_another_object(&it, object.size, &layout)) {
+            if committed
+                .is_some_and(|committed| is_another_object(&committed, object.size, &layout))
+            {
                 signs.push(overwritten(id, object.modified));
             }
         }
@@ -393,7 +405,7 @@ impl ForkDetector<'_> {
                         // Listings may give whole seconds.
                         let since_start = process.epoch..object.modified + 1000;
                         process.node == row.node
-                            && appended.is_some_and(|it| since_start.contains(&it))
+                            && appended.is_some_and(|time| since_start.contains(&time))
                     };
                     let is_stale = batch.epoch < row.epoch && batch.offsets.end > row.end_offset
                         || batch.epoch <= row.epoch && restarts.iter().any(follows_restart);
@@ -425,11 +437,15 @@ fn is_another_object(committed: &ObjectRef, size: u64, layout: &Layout) -> bool 
         Layout::Invalid(_) => false,
         Layout::Links(_) => !is_composite(committed.attributes),
         Layout::Blocks(entries) | Layout::Filler(entries) => {
-            let ends = BTreeSet::from_iter(entries.iter().map(|it| (it.stream, it.offsets.end)));
+            let ends = BTreeSet::from_iter(
+                entries
+                    .iter()
+                    .map(|entry| (entry.stream, entry.offsets.end)),
+            );
             let mut ranges = committed
                 .ranges
                 .iter()
-                .filter(|it| it.start_offset < it.end_offset);
+                .filter(|range| range.start_offset < range.end_offset);
             is_composite(committed.attributes)
                 || committed.size > 0 && committed.size != size
                 || ranges.any(|range| !ends.contains(&(range.stream.0, range.end_offset)))

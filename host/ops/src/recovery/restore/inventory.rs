@@ -131,11 +131,11 @@ impl Differences {
         let mut last: BTreeMap<u64, (Object, Block)> = BTreeMap::new();
         for (object, entry) in self
             .blocks(inventory)
-            .filter(|(it, _)| is_newer(base, it.id))
+            .filter(|(object, _)| is_newer(base, object.id))
         {
             if last
                 .get(&entry.stream)
-                .is_none_or(|(_, it)| it.entry.offsets.end <= entry.offsets.end)
+                .is_none_or(|(_, known)| known.entry.offsets.end <= entry.offsets.end)
             {
                 last.insert(
                     entry.stream,
@@ -149,7 +149,7 @@ impl Differences {
                 );
             }
         }
-        let last = Vec::from_iter(last.into_values());
+        let last: Vec<_> = last.into_values().collect();
         let reads = stream::iter(0..last.len()).map(|at| last[at].1.last_batch(store));
         // A payload would keep its whole block in memory.
         let detach = |batch: Batch| Batch {
@@ -158,12 +158,12 @@ impl Differences {
         };
         let batches: Vec<_> = reads
             .buffered(CONCURRENCY)
-            .map_ok(|it| it.map(detach))
+            .map_ok(|batch| batch.map(detach))
             .try_collect()
             .await?;
         for ((object, _), batch) in last.into_iter().zip(batches) {
             self.last_batches
-                .extend(batch.map(|it| (StreamId(it.stream), (object, it))));
+                .extend(batch.map(|batch| (StreamId(batch.stream), (object, batch))));
         }
         Ok(())
     }
@@ -184,7 +184,7 @@ impl Inventory {
         inventory.wal.append(&mut inventory.saved_log);
         let uploads = inventory.uploads().map(|(_, written)| written);
         inventory.last_write = uploads
-            .chain(inventory.wal.iter().map(|it| it.written))
+            .chain(inventory.wal.iter().map(|version| version.written))
             .max();
         Ok(inventory)
     }
@@ -197,9 +197,13 @@ impl Inventory {
         stores: &mut BTreeMap<NodeId, Store>,
         progress: &Progress,
     ) -> Result<(), Error> {
-        let originals = self.wal.iter().filter(|it| it.copy_of.is_none());
-        let found = Wal::new(&Vec::from_iter(originals.cloned()))?.processes();
-        let is_found = |node, epoch| found.keys().any(|it| it.node == node && it.epoch >= epoch);
+        let originals = self.wal.iter().filter(|version| version.copy_of.is_none());
+        let found = Wal::new(&originals.cloned().collect::<Vec<_>>())?.processes();
+        let is_found = |node, epoch| {
+            found
+                .keys()
+                .any(|process| process.node == node && process.epoch >= epoch)
+        };
         for log in logs::registered(state, searched, &is_found).await {
             let (store, mut other) = match &log.store {
                 Ok(store) => (store, Self::list(store, progress).await?),
@@ -238,7 +242,9 @@ impl Inventory {
             .iter()
             .map(|object| (object.id, object.modified));
         let versions = self.versions.iter();
-        current.chain(versions.flat_map(|(&id, all)| all.iter().map(move |it| (id, it.written))))
+        current.chain(
+            versions.flat_map(|(&id, all)| all.iter().map(move |version| (id, version.written))),
+        )
     }
 
     /// The number that the next chain gets.
@@ -312,7 +318,7 @@ impl Inventory {
         let highest = inventory
             .objects
             .last()
-            .map(|it| &it.id)
+            .map(|object| &object.id)
             .max(inventory.versions.keys().next_back());
         inventory.next_id = highest.map_or(0, |id| id.0.saturating_add(1));
         Ok(inventory)
@@ -350,13 +356,13 @@ impl Inventory {
     /// An object's versions, starting with the last that was written by `time`, or else the first.
     pub(super) fn versions_since(&self, id: ObjectId, time: i64) -> Vec<Version> {
         let mut all = self.versions.get(&id).cloned().unwrap_or_default();
-        all.extend(self.get(id).map(|it| Version {
+        all.extend(self.get(id).map(|version| Version {
             copy_of: None,
-            source: it.source(),
-            written: it.modified,
+            source: version.source(),
+            written: version.modified,
             replaced: i64::MAX,
         }));
-        let first = all.iter().rposition(|it| it.written <= time);
+        let first = all.iter().rposition(|version| version.written <= time);
         all.split_off(first.unwrap_or(0))
     }
 
@@ -371,14 +377,21 @@ impl Inventory {
     /// Why this catalog cannot be the store's, if it cannot. Every cluster counts its ids from 0.
     /// `archived` is the end of its archive; what was overwritten after that is no evidence.
     pub(super) fn contradiction(&self, state: &State, archived: Option<&Replay>) -> Option<String> {
-        let (time, written) = archived.map_or((0, i64::MAX), |it| (it.header.time, it.written));
+        let (time, written) = archived.map_or((0, i64::MAX), |archived| {
+            (archived.header.time, archived.written)
+        });
         let has_version = |id: ObjectId| {
             let mut versions = self.versions.get(&id).into_iter().flatten();
-            state.is_live(id) && versions.any(|it| !state.has_other_size(id, it.source.size))
+            state.is_live(id)
+                && versions.any(|version| !state.has_other_size(id, version.source.size))
         };
         let mut present = 0;
         let mut different = 0;
-        for object in self.objects.iter().filter(|it| state.is_live(it.id)) {
+        for object in self
+            .objects
+            .iter()
+            .filter(|object| state.is_live(object.id))
+        {
             present += 1;
             if state.has_other_size(object.id, object.size)
                 && object.modified <= written
@@ -447,10 +460,11 @@ impl Inventory {
             found.missing.is_empty()
                 && base
                     .mark(id)
-                    .is_some_and(|(_, it)| it != Operation::KeepData)
+                    .is_some_and(|(_, operation)| operation != Operation::KeepData)
         };
-        let is_unknown =
-            |it: &&Object| !base.is_live(it.id) && !parts.contains(&it.id.0) && !destroyed(it.id);
+        let is_unknown = |object: &&Object| {
+            !base.is_live(object.id) && !parts.contains(&object.id.0) && !destroyed(object.id)
+        };
         let unknown: Vec<_> = self.objects.iter().filter(is_unknown).collect();
         found
             .unknown

@@ -35,7 +35,7 @@ pub(super) fn suspend_requests(repair: &mut Repair) -> Vec<String> {
 pub(super) fn carry_producers(repair: &mut Repair, base: &State, later: &State) {
     for (key, value) in PRODUCER_PREFIXES
         .iter()
-        .flat_map(|it| later.kv_scan(it, None))
+        .flat_map(|prefix| later.kv_scan(prefix, None))
     {
         repair.set_key(key, Some(value));
     }
@@ -62,10 +62,10 @@ pub(super) fn producer_reset(
         .filter(|name| name.starts_with('/'))?;
     let known_end = source
         .stream(StreamId(stream.id))
-        .map_or(0, |it| it.end_offset);
+        .map_or(0, |row| row.end_offset);
     let record = restored
         .kv_get(name)
-        .and_then(|it| NameRecord::parse(restored.dialect(), it));
+        .and_then(|value| NameRecord::parse(restored.dialect(), value));
     let producers = record.iter().flat_map(|record| &record.producers);
     (stream.readable.end > known_end).then(|| ProducerReset {
         stream: stream.id,

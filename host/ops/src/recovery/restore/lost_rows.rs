@@ -152,7 +152,9 @@ fn streams_at_risk(
         lost.extend(log.without_commit(uploads, state));
     }
     lost.sort_by_key(|records| records.written);
-    lost.iter().map(|it| (it.stream, it.written)).collect()
+    lost.iter()
+        .map(|loss| (loss.stream, loss.written))
+        .collect()
 }
 
 /// The blocks of the stored objects whose ids are still reserved.
@@ -160,7 +162,7 @@ async fn uncommitted_uploads(
     store: &Store,
     state: &State,
 ) -> Result<Vec<(ObjectId, Records)>, StorageError> {
-    let reserved = Vec::from_iter(state.reservations_after(None).map(|(id, _)| id.0));
+    let reserved: Vec<_> = state.reservations_after(None).map(|(id, _)| id.0).collect();
     let newest = &reserved[reserved.len().saturating_sub(MAX_RESERVATIONS)..];
     let mut objects = Vec::new();
     for (id, stored) in store.head_many(newest, CONCURRENCY).await {
@@ -267,11 +269,12 @@ impl NodeLog {
         let Some(again) = Self::read(store, &listing, limit, state).await? else {
             return Ok(None);
         };
-        let is_repaired = |it: &Defect| matches!(it, Defect::Deleted(_)) && !again.has_unreachable;
+        let is_repaired =
+            |defect: &Defect| matches!(defect, Defect::Deleted(_)) && !again.has_unreachable;
         let lasting = again
             .defects
             .into_iter()
-            .filter(|it| self.defects.contains(it) && !is_repaired(it));
+            .filter(|defect| self.defects.contains(defect) && !is_repaired(defect));
         Ok(lasting.min_by_key(Defect::may_be_harmless))
     }
 
@@ -316,7 +319,7 @@ impl NodeLog {
         // Only the whole log of the node's present process shows that a record is absent.
         let is_superseded = state
             .node(self.node)
-            .is_some_and(|it| it.epoch > self.epoch);
+            .is_some_and(|registered| registered.epoch > self.epoch);
         if self.skipped > 0 || !self.defects.is_empty() || is_superseded {
             return Vec::new();
         }

@@ -195,7 +195,10 @@ impl Cluster {
                 let (evidence, mut plan) = planner.plan(database.as_ref()).await?;
                 progress.set("checking whether a node is writing");
                 let report = &mut plan.report;
-                report.running = match database.as_ref().and_then(|it| it.running.clone()) {
+                report.running = match database
+                    .as_ref()
+                    .and_then(|database| database.running.clone())
+                {
                     None => {
                         running::in_wal(
                             planner.stores(),
@@ -317,10 +320,11 @@ impl Planner<'_> {
         self.node_wals.clear();
         let mut inventory = Inventory::read(self.stores(), progress).await?;
         // Neither an undecided database nor a rehearsal is a history of the cluster's.
-        let database = database.filter(|it| {
-            Mode::of(&it.view.state).is_claimed() && !Lineage::of(&it.view.state).rehearsal
+        let database = database.filter(|database| {
+            Mode::of(&database.view.state).is_claimed()
+                && !Lineage::of(&database.view.state).rehearsal
         });
-        let state = database.map(|it| &it.view.state);
+        let state = database.map(|database| &database.view.state);
         if let Some(state) = state {
             (inventory.add_registered_logs(state, self.wal, &mut self.node_wals, progress)).await?;
         }
@@ -334,7 +338,7 @@ impl Planner<'_> {
             inventory: &inventory,
             chains: &chains,
             wal: &wal,
-            database: database.map(|it| (it.reader, &it.view)),
+            database: database.map(|database| (database.reader, &database.view)),
             dialect: self.dialect.or(known.map(|state| state.dialect())),
             unreadable: None,
             warnings: Vec::new(),
@@ -355,7 +359,7 @@ impl Planner<'_> {
 
         // A running cluster is ahead of the view that was read before the store.
         let mut current = state.cloned();
-        if let Some(database) = database.filter(|it| it.running.is_some()) {
+        if let Some(database) = database.filter(|database| database.running.is_some()) {
             let state = aedile_log::internal::view_before_hole(database.reader)
                 .await?
                 .state;

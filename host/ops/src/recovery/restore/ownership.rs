@@ -54,14 +54,15 @@ impl Ownership {
             return ownership;
         }
         if let Some(Database { reader, view, .. }) = database {
-            let depth = match request.write {
-                true => CheckDepth::Conclusive,
-                false => CheckDepth::Full,
+            let depth = if request.write {
+                CheckDepth::Conclusive
+            } else {
+                CheckDepth::Full
             };
             let refusal = admission::refusal(reader, &view.state, store, depth).await;
             ownership.refusal = refusal.unwrap_or_default();
             // An old dump may be restored, unless its successor is running.
-            let kind = ownership.refusal.as_ref().map(|it| it.kind);
+            let kind = ownership.refusal.as_ref().map(|refusal| refusal.kind);
             if request.write
                 && kind == Some(RefusalKind::Superseded)
                 && let Ok(Some(rival)) = running_rival(reader, store).await
@@ -83,7 +84,7 @@ impl Ownership {
     /// the database's own.
     pub(super) fn check(&self, request: &Restore, report: &mut RestoreReport) -> Result<(), Error> {
         let refusal = self.refusal.as_ref();
-        let Some(refusal) = refusal.filter(|it| it.kind != RefusalKind::Outdated) else {
+        let Some(refusal) = refusal.filter(|refusal| refusal.kind != RefusalKind::Outdated) else {
             report
                 .warnings
                 .extend(self.is_in_use.then(|| IN_USE.to_owned()));

@@ -19,7 +19,9 @@ pub(super) fn earlier_end(state: &State, record: &Record) -> Option<u64> {
         return None;
     }
     let node = record.process.node;
-    let is_fenced = state.node_details(node).is_some_and(|it| it.fenced);
+    let is_fenced = state
+        .node_details(node)
+        .is_some_and(|details| details.fenced);
     let has_ended = state.node(node).is_some_and(|registered| {
         registered.epoch > record.process.epoch
             || (registered.epoch == record.process.epoch && is_fenced)
@@ -49,8 +51,13 @@ pub(super) fn extract(
     }
     // Otherwise the database has lost a commit, and the records were acknowledged.
     let continues_epoch =
-        |it: &&Record| earlier_end(latest, it) == Some(it.block.entry.offsets.start);
-    let ended = BTreeSet::from_iter(records.iter().filter(continues_epoch).map(|it| it.epoch));
+        |record: &&Record| earlier_end(latest, record) == Some(record.block.entry.offsets.start);
+    let ended = BTreeSet::from_iter(
+        records
+            .iter()
+            .filter(continues_epoch)
+            .map(|record| record.epoch),
+    );
     let is_refused = |record: &mut Record| {
         let mut later = starts.range(record.epoch.saturating_add(1)..);
         let is_reissued = record.recoverability != Recoverability::Uploaded

@@ -104,7 +104,11 @@ pub struct RestoreReport {
 impl RestoreReport {
     /// The findings that a running cluster's writes can cause, if there are any.
     pub(super) fn suspicion(&self) -> Option<(Vec<Offsets>, Vec<String>, Option<String>)> {
-        let gaps = Vec::from_iter(self.streams.iter().flat_map(|stream| stream.gaps.clone()));
+        let gaps: Vec<_> = self
+            .streams
+            .iter()
+            .flat_map(|stream| stream.gaps.clone())
+            .collect();
         let is_sound = gaps.is_empty()
             && self.damaged_wal.is_empty()
             && self.fork.is_none()

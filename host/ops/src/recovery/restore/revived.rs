@@ -32,7 +32,7 @@ pub(super) async fn find(
         return Ok(Vec::new());
     }
     let rows = current.streams_after(None);
-    let rows = Vec::from_iter(rows.filter(|row| is_deleted(base, row.id)));
+    let rows: Vec<_> = rows.filter(|row| is_deleted(base, row.id)).collect();
     if rows.is_empty() {
         return Ok(Vec::new());
     }
@@ -44,7 +44,7 @@ pub(super) async fn find(
     let chains = chains
         .iter()
         .filter(|chain| chain.generation <= generation(base));
-    let chains = Vec::from_iter(chains.cloned());
+    let chains: Vec<_> = chains.cloned().collect();
     let (deletions, _) =
         history::read(store, &chains, &log, base.dialect(), &Progress::default()).await?;
     let partitions = deletions.iter().flat_map(|deletion| &deletion.partitions);

@@ -39,7 +39,9 @@ impl<'a> Database<'a> {
     ) -> Result<Option<Self>, Error> {
         progress.set("reading the database");
         let before = match reader.tables().await? {
-            tables if tables.iter().all(|it| it.present || !it.of_log) => reader.tip().await?,
+            tables if tables.iter().all(|table| table.present || !table.of_log) => {
+                reader.tip().await?
+            }
             _ => return Ok(None),
         };
         let view = match view_before_hole(reader).await {

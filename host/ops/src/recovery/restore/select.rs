@@ -41,10 +41,14 @@ impl Pieces {
 
     /// Prefers the base's objects and then older ones, because a compaction may not have finished.
     fn choose(&mut self, excluded: &BTreeSet<ObjectId>) {
-        let ranges = self.all.iter().map(|piece| match piece.known {
-            _ if excluded.contains(&piece.object) => (0..0, 0),
-            true => (piece.offsets.clone(), 0),
-            false => (piece.offsets.clone(), piece.object.0.saturating_add(1)),
+        let ranges = self.all.iter().map(|piece| {
+            if excluded.contains(&piece.object) {
+                (0..0, 0)
+            } else if piece.known {
+                (piece.offsets.clone(), 0)
+            } else {
+                (piece.offsets.clone(), piece.object.0.saturating_add(1))
+            }
         });
         let chosen = cover(&ranges.collect::<Vec<_>>(), self.start);
         self.all.iter_mut().for_each(|piece| piece.chosen = false);
@@ -174,15 +178,15 @@ pub(super) fn overlapped(streams: &BTreeMap<StreamId, Pieces>) -> BTreeSet<Objec
     let mut objects = BTreeSet::new();
     for pieces in streams
         .values()
-        .filter(|it| it.all.iter().any(|piece| !piece.chosen))
+        .filter(|pieces| pieces.all.iter().any(|piece| !piece.chosen))
     {
-        let mut known = Vec::from_iter(pieces.chosen().filter(|piece| piece.known));
+        let mut known: Vec<_> = pieces.chosen().filter(|piece| piece.known).collect();
         known.sort_by_key(|piece| piece.offsets.end);
         for rejected in pieces.all.iter().filter(|piece| !piece.chosen) {
             let first = known.partition_point(|piece| piece.offsets.end <= rejected.offsets.start);
             let overlapping = known[first..]
                 .iter()
-                .take_while(|it| it.offsets.start < rejected.offsets.end);
+                .take_while(|candidate| candidate.offsets.start < rejected.offsets.end);
             objects.extend(overlapping.map(|piece| piece.object));
         }
     }

@@ -56,7 +56,7 @@ impl SetAside {
         if let Layout::Blocks(entries) = layout {
             entries
                 .iter()
-                .for_each(|it| self.add_offsets(it, is_foreign));
+                .for_each(|entry| self.add_offsets(entry, is_foreign));
         }
     }
 
@@ -156,7 +156,7 @@ impl Sources {
             let uploaded = differences
                 .last_batches
                 .get(&id)
-                .filter(|(it, _)| is_own(it));
+                .filter(|(object, _)| is_own(object));
             let uploaded = uploaded.and(differences.last_upload(id));
             let refused = refused::extract(&mut records, latest, uploaded);
             warnings.extend(self.add_refused(id, &refused));
@@ -175,11 +175,11 @@ impl Sources {
         let node = refused.first()?.process.node;
         let recoverable = refused
             .iter()
-            .filter(|it| it.recoverability == Recoverability::Recoverable);
+            .filter(|record| record.recoverability == Recoverability::Recoverable);
         let sources = self.0.entry(id).or_default();
         sources
             .refused_on
-            .extend(recoverable.map(|it| it.process.node));
+            .extend(recoverable.map(|record| record.process.node));
         for position in refused.iter().map(Record::position) {
             if !sources.refused.iter().any(|from| from.covers(&position)) {
                 sources.refused.push(position);
@@ -189,7 +189,7 @@ impl Sources {
         Some(format!(
             "the log of node {node} has {} of stream {id} from an epoch that had ended, as after a \
              failover. PicoMQ refuses those, so they are not restored",
-            format::count(offsets.map(|it| it.end - it.start).sum(), "record")
+            format::count(offsets.map(|range| range.end - range.start).sum(), "record")
         ))
     }
 
@@ -202,7 +202,7 @@ impl Sources {
     ) {
         for (_, entry) in differences
             .blocks(inventory)
-            .filter(|(it, _)| is_wanted(it))
+            .filter(|(object, _)| is_wanted(object))
         {
             self.issued(entry);
         }

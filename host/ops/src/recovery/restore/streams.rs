@@ -53,8 +53,8 @@ pub(super) fn restore(
         .pieces
         .get(&id)
         .into_iter()
-        .flat_map(|it| it.chosen());
-    let stored = Vec::from_iter(pieces.map(|piece| piece.offsets.clone()));
+        .flat_map(|pieces| pieces.chosen());
+    let stored: Vec<_> = pieces.map(|piece| piece.offsets.clone()).collect();
     let mut row = evidence.origin.base.stream(id).unwrap_or(Stream {
         id,
         epoch: 0,
@@ -73,7 +73,7 @@ pub(super) fn restore(
     let has_taken_over = sources.epoch > Some(row.epoch);
     let committed = stored
         .iter()
-        .map(|it| it.end)
+        .map(|range| range.end)
         .fold(row.end_offset, u64::max);
     // No offset that was ever stored is issued again, even if its records are unusable.
     let end = committed.max(sources.end);
@@ -101,7 +101,7 @@ pub(super) fn restore(
     if leading == LeadingVersions::Ignored {
         let first = stored
             .iter()
-            .map(|it| it.start)
+            .map(|range| range.start)
             .chain(first_discarded(sources, evidence, id))
             .min();
         blocks.retain(|block| first.is_some_and(|first| block.entry.offsets.end > first));
@@ -129,14 +129,12 @@ pub(super) fn restore(
 fn recoverable_tail(records: &[Record], uncommitted: Range<u64>) -> Option<(NodeId, u64)> {
     let last = records
         .iter()
-        .max_by_key(|it| (it.block.entry.offsets.end, it.epoch))?;
+        .max_by_key(|record| (record.block.entry.offsets.end, record.epoch))?;
     let node = last.process.node;
     let mut start = uncommitted.end;
-    for record in records
-        .iter()
-        .rev()
-        .filter(|it| it.process.node == node && it.recoverability == Recoverability::Recoverable)
-    {
+    for record in records.iter().rev().filter(|record| {
+        record.process.node == node && record.recoverability == Recoverability::Recoverable
+    }) {
         let offsets = &record.block.entry.offsets;
         if offsets.end != start || offsets.start < uncommitted.start {
             break;
@@ -156,14 +154,14 @@ fn first_discarded(sources: &StreamSources, evidence: &Evidence, id: StreamId) -
     let uploaded = sources
         .versions
         .iter()
-        .map(|it| it.entry.offsets.end)
+        .map(|version| version.entry.offsets.end)
         .fold(committed, u64::max);
     let records = sources
         .wal
         .iter()
         .filter(|record| record.recoverability != Recoverability::Uploaded);
     records
-        .map(|it| it.block.entry.offsets.start)
+        .map(|record| record.block.entry.offsets.start)
         .filter(|start| *start >= uploaded)
         .min()
 }
@@ -177,21 +175,24 @@ fn salvage(sources: &StreamSources, whole: Range<u64>, stored: &[Range<u64>]) ->
     };
     // Of two records with one offset, only that of the later epoch was acknowledged.
     let newest = sources.epoch.unwrap_or(0);
-    let logged = sources
-        .wal
-        .iter()
-        .map(|it| (&it.block, newest.abs_diff(it.epoch).saturating_add(1)));
+    let logged = sources.wal.iter().map(|record| {
+        (
+            &record.block,
+            newest.abs_diff(record.epoch).saturating_add(1),
+        )
+    });
     let all = sources
         .versions
         .iter()
         .map(|block| (block, 0))
         .chain(logged);
-    let candidates = Vec::from_iter(all.filter(|(block, _)| fits(&block.entry.offsets)));
-    let ranges = Vec::from_iter(
-        candidates
-            .iter()
-            .map(|(block, cost)| (block.entry.offsets.clone(), *cost)),
-    );
+    let candidates: Vec<_> = all
+        .filter(|(block, _)| fits(&block.entry.offsets))
+        .collect();
+    let ranges: Vec<_> = candidates
+        .iter()
+        .map(|(block, cost)| (block.entry.offsets.clone(), *cost))
+        .collect();
     let chosen = offsets::cover(&ranges, whole.start).into_iter();
     chosen.map(|at| candidates[at].0.clone()).collect()
 }

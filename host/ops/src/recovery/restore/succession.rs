@@ -30,7 +30,9 @@ pub(super) fn descent(later: &History, chain: &Chain, history: &History) -> Opti
     }
     let lineage = Lineage::of(&later.state);
     let is_from_chain = if lineage.restores.is_empty() {
-        lineage.supersedes.is_some_and(|it| it.chain == chain.name)
+        lineage
+            .supersedes
+            .is_some_and(|superseded| superseded.chain == chain.name)
     } else {
         let mut restores = lineage.restores.iter();
         restores.any(|record| [record.chain, record.undone_chain].contains(&Some(chain.number)))
@@ -111,7 +113,11 @@ mod tests {
                 ..Restore::default()
             };
             let found = repeated(&done, &request, chain).unwrap();
-            assert_eq!(found.map(|it| it.time), expected, "{chain:?} {request:?}");
+            assert_eq!(
+                found.map(|restore| restore.time),
+                expected,
+                "{chain:?} {request:?}"
+            );
         }
     }
 
@@ -127,6 +133,6 @@ mod tests {
             ..Restore::default()
         };
         assert!(repeated(&done, &request(2), None).is_err());
-        assert!(repeated(&done, &request(3), None).is_ok_and(|it| it.is_none()));
+        assert!(repeated(&done, &request(3), None).is_ok_and(|found| found.is_none()));
     }
 }

@@ -22,16 +22,17 @@ pub(in crate::recovery) async fn check_store_is_unused(
     }
     let inventory = Inventory::list(store, progress).await?;
     let starts = Wal::new(&inventory.wal)?.processes().into_iter();
-    let mut writes = Vec::from_iter(
-        (starts.filter(|(process, _)| process.is_newer_than(state))).map(|(_, written)| written),
-    );
+    let mut writes: Vec<_> = starts
+        .filter(|(process, _)| process.is_newer_than(state))
+        .map(|(_, written)| written)
+        .collect();
     if let Some(restore) = lineage.restores.last() {
         let own_ids = restore.first_object..state.next_object_id().0;
         let uploads = inventory
             .uploads()
             .filter(|(id, _)| !own_ids.contains(&id.0));
-        let times =
-            (uploads.map(|(_, written)| written)).chain(inventory.wal.iter().map(|it| it.written));
+        let times = (uploads.map(|(_, written)| written))
+            .chain(inventory.wal.iter().map(|version| version.written));
         writes.extend(times.filter(|&written| written > restore.last_write));
     }
     match writes.into_iter().max() {

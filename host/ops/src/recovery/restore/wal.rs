@@ -146,7 +146,9 @@ impl Object {
             0..source.size.min(HEADER_BYTES),
         )
         .await?;
-        Ok(head.and_then(|it| self.trim_position(&it)).unwrap_or(-1))
+        Ok(head
+            .and_then(|bytes| self.trim_position(&bytes))
+            .unwrap_or(-1))
     }
 
     /// The header has no checksum, but a node cannot have trimmed what it had not yet written.
@@ -157,7 +159,7 @@ impl Object {
 
     /// The key of an object that would fill the log between this one and `next`.
     fn key_up_to(&self, next: &Self) -> String {
-        let folder = self.version.key().trim_end_matches(|it| it != '/');
+        let folder = self.version.key().trim_end_matches(|c| c != '/');
         format!("{folder}{}-{}", self.span.end, next.span.start)
     }
 
@@ -176,7 +178,7 @@ struct Wanted<'a> {
 impl Wal {
     /// The logs in a listing, without their records.
     pub(super) fn new(listing: &[Version]) -> Result<Self, Error> {
-        let mut parsed = Vec::from_iter(listing.iter().filter_map(Object::parse));
+        let mut parsed: Vec<_> = listing.iter().filter_map(Object::parse).collect();
         let current = parsed
             .iter()
             .filter(|(object, _)| object.version.is_current());
@@ -189,9 +191,15 @@ impl Wal {
             )));
         }
         parsed.retain(|(_, cluster)| clusters.contains(cluster));
-        let mut objects = Vec::from_iter(parsed.into_iter().map(|(object, _)| object));
+        let mut objects: Vec<_> = parsed.into_iter().map(|(object, _)| object).collect();
         // A retried upload leaves two versions of one key.
-        objects.sort_by_key(|it| (it.process, it.span.start, !it.version.is_current()));
+        objects.sort_by_key(|object| {
+            (
+                object.process,
+                object.span.start,
+                !object.version.is_current(),
+            )
+        });
         let mut rewritten = BTreeSet::new();
         objects.dedup_by(|other, kept| {
             let is_same_key = (other.process, other.span.start) == (kept.process, kept.span.start);
@@ -244,11 +252,15 @@ impl Wal {
         self.objects.iter().all(|object| {
             let before = previous
                 .replace(object)
-                .filter(|it| it.process.node == object.process.node);
+                .filter(|earlier| earlier.process.node == object.process.node);
             let excluded_end = self.excluded_ends.get(&object.process.node).copied();
-            before.is_some_and(|it| it.process == object.process)
+            before.is_some_and(|earlier| earlier.process == object.process)
                 || !object.process.is_newer_than(state)
-                || object.span.start <= before.map(|it| it.span.end).or(excluded_end).unwrap_or(0)
+                || object.span.start
+                    <= before
+                        .map(|earlier| earlier.span.end)
+                        .or(excluded_end)
+                        .unwrap_or(0)
         })
     }
 
@@ -388,7 +400,9 @@ pub(super) async fn list(store: &Store, prefix: String) -> Result<Vec<Version>, 
     let mut after = None;
     loop {
         let mut page = store.list(&prefix, after.as_deref(), PAGE).await?;
-        let logged = page.iter().filter(|it| key_kind(&it.key) == KeyKind::Wal);
+        let logged = page
+            .iter()
+            .filter(|stored| key_kind(&stored.key) == KeyKind::Wal);
         listing.extend(logged.map(Version::from));
         if page.len() < PAGE {
             return Ok(listing);
@@ -403,7 +417,7 @@ fn unfenced(log: &[Object], since: Option<i64>) -> Vec<&Object> {
     let mut objects: Vec<&Object> = Vec::new();
     for object in log
         .iter()
-        .filter(|it| it.version.replaced >= since.unwrap_or(i64::MAX))
+        .filter(|version| version.version.replaced >= since.unwrap_or(i64::MAX))
     {
         let is_fenced = |last: &mut &Object| {
             last.process != object.process && last.span.end > object.span.start

@@ -42,16 +42,16 @@ pub(super) async fn upload(
                 .pieces
                 .get(&stream.id)
                 .into_iter()
-                .flat_map(|it| &it.all);
+                .flat_map(|pieces| &pieces.all);
             let stored =
                 stored.find(|piece| piece.chosen && piece.offsets.end == object.offsets.start);
             let before = plan
                 .repair
                 .state()
-                .object(stored.map_or(ObjectId(id - 1), |it| it.object));
-            let predecessor = before.map(|it| Predecessor {
-                id: it.id.0,
-                committed_ms: it.committed_ms,
+                .object(stored.map_or(ObjectId(id - 1), |piece| piece.object));
+            let predecessor = before.map(|object| Predecessor {
+                id: object.id.0,
+                committed_ms: object.committed_ms,
             });
             let size = object.upload(stores, id, stream, predecessor).await?;
             let range = Range {

@@ -19,7 +19,10 @@ pub(super) struct SourceHolds<'a> {
 
 impl<'a> SourceHolds<'a> {
     pub(super) fn new(log: &'a Log, deletion: &Deletion) -> Self {
-        let streams = deletion.partitions.iter().map(|it| it.stream.id);
+        let streams = deletion
+            .partitions
+            .iter()
+            .map(|partition| partition.stream.id);
         let targets = streams.map(Target::Stream).collect();
         Self { log, targets }
     }

@@ -120,9 +120,10 @@ pub async fn undelete(
         )));
     }
     let options = RuntimeOptions::default();
-    let verdict = match request.write {
-        true => verify_history(log, store, &options).await?,
-        false => verify_objects(log, store, &options).await?,
+    let verdict = if request.write {
+        verify_history(log, store, &options).await?
+    } else {
+        verify_objects(log, store, &options).await?
     };
     if let Some(reason) = verdict.refusal() {
         return Err(Error::Unsafe(format!(
@@ -279,16 +280,20 @@ async fn preview(
 fn is_wanted(deletion: &Deletion, wanted: &str) -> bool {
     let id = wanted.strip_prefix("stream:").map(str::parse);
     match id {
-        Some(Ok(id)) => (deletion.partitions.iter()).any(|it| it.stream.id == StreamId(id)),
+        Some(Ok(id)) => {
+            (deletion.partitions.iter()).any(|partition| partition.stream.id == StreamId(id))
+        }
         _ => is_same_name(deletion, &deletion.name, wanted),
     }
 }
 
 fn unknown_deletion(wanted: &str, state: &State) -> Error {
-    let exists = match Registry::contains(state, wanted) {
-        true => "a stream of that name exists, and ",
-        false if wanted.starts_with("stream:") => "the stream had no name, or ",
-        false => "",
+    let exists = if Registry::contains(state, wanted) {
+        "a stream of that name exists, and "
+    } else if wanted.starts_with("stream:") {
+        "the stream had no name, or "
+    } else {
+        ""
     };
     Error::Precondition(format!(
         "cannot undelete `{}`: {exists}neither the archive nor the log has its deletion; \
@@ -331,7 +336,7 @@ fn check(
                 "the store has {} of its {} records{}. Pass --accept-loss to restore those",
                 deleted.recoverable,
                 deleted.records,
-                if deleted.partitions.iter().all(|it| it.exact) {
+                if deleted.partitions.iter().all(|partition| partition.exact) {
                     ""
                 } else {
                     ", and it may have had later ones"
@@ -383,11 +388,11 @@ fn describe(
     let partitions: Vec<_> = partitions.collect();
     let records = partitions
         .iter()
-        .map(|it| it.offsets.end - it.offsets.start)
+        .map(|partition| partition.offsets.end - partition.offsets.start)
         .sum();
     let lost: u64 = partitions
         .iter()
-        .flat_map(|it| &it.gaps)
+        .flat_map(|partition| &partition.gaps)
         .map(|gap| gap.end - gap.start)
         .sum();
     let copy = completed(state, deletion.partitions[0].stream.id);

@@ -69,7 +69,9 @@ impl<'a> Sources<'a> {
             ranges.any(|range| range.stream == stream.id && range.end_offset > stream.start_offset)
         };
         let objects = partition.objects.values().filter(is_readable);
-        let objects = Vec::from_iter(objects.filter(|it| !self.recorded.contains_key(&it.id)));
+        let objects: Vec<_> = objects
+            .filter(|object| !self.recorded.contains_key(&object.id))
+            .collect();
         // If the last composite was never recorded, an earlier one may have been.
         let composites = (self.recorded.iter())
             .filter(|(id, (of, _))| *of == Some(stream.id) || partition.objects.contains_key(id));
@@ -85,8 +87,12 @@ impl<'a> Sources<'a> {
         wanted.retain(|id, _| !excluded.contains(ObjectId(*id)));
         let (mut blocks, opened) = read_blocks(self.store, wanted, stream.id).await?;
 
-        let mut ranges = Vec::from_iter(blocks.iter().map(|it| (it.entry.offsets.clone(), 0)));
-        let is_lost = |it: &&ObjectRef| is_composite(it.attributes) && !opened.contains(&it.id.0);
+        let mut ranges: Vec<_> = blocks
+            .iter()
+            .map(|block| (block.entry.offsets.clone(), 0))
+            .collect();
+        let is_lost =
+            |object: &&ObjectRef| is_composite(object.attributes) && !opened.contains(&object.id.0);
         for composite in objects.into_iter().filter(is_lost) {
             let whole = composite.ranges[0].start_offset..composite.ranges[0].end_offset;
             let known = offsets::cover(&ranges, whole.start).into_iter();
@@ -131,12 +137,15 @@ impl<'a> Sources<'a> {
             listed += page.len();
             self.progress
                 .set(format!("looking for parts among {listed} objects"));
-            let candidates = Vec::from_iter(page.iter().filter_map(|stored| {
-                let id = ObjectId(stored.id?);
-                let is_known =
-                    state.is_live(id) || attributed.contains(&id) || excluded.contains(id);
-                (!is_known).then(|| (id, Source::from(stored)))
-            }));
+            let candidates: Vec<_> = page
+                .iter()
+                .filter_map(|stored| {
+                    let id = ObjectId(stored.id?);
+                    let is_known =
+                        state.is_live(id) || attributed.contains(&id) || excluded.contains(id);
+                    (!is_known).then(|| (id, Source::from(stored)))
+                })
+                .collect();
             let reads =
                 stream::iter(0..candidates.len()).map(|at| layout(store, &candidates[at].1));
             let layouts: Vec<Layout> = reads.buffered(CONCURRENCY).try_collect().await?;

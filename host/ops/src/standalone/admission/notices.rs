@@ -45,9 +45,10 @@ impl Effect {
 
     /// The effect of a command that found the log at row `index`.
     pub(crate) fn since(index: u64, log: &Log) -> Self {
-        match log.view().index > index {
-            true => Self::Changed,
-            false => Self::Unchanged,
+        if log.view().index > index {
+            Self::Changed
+        } else {
+            Self::Unchanged
         }
     }
 }
@@ -68,7 +69,7 @@ pub fn change_notice(
         }
         (Some(refusal), _) => Some(refusal.to_string()),
         (None, Effect::Changed) => {
-            let is_covered = plugins?.iter().any(|it| takes_backups(state, it));
+            let is_covered = plugins?.iter().any(|plugin| takes_backups(state, plugin));
             (!is_covered).then(|| NEEDS_BACKUP.to_owned())
         }
         (None, Effect::Unchanged) => None,

@@ -32,9 +32,10 @@ pub(crate) async fn known_refusal(
         return None;
     }
     // A leader has compared the histories itself.
-    let levels: &[_] = match has_leader(leases) {
-        true => &[CheckDepth::Quick],
-        false => &[CheckDepth::Quick, CheckDepth::Full],
+    let levels: &[_] = if has_leader(leases) {
+        &[CheckDepth::Quick]
+    } else {
+        &[CheckDepth::Quick, CheckDepth::Full]
     };
     let admission = match cluster {
         Some(cluster) => Box::pin(ask_store(reader, cluster, levels)).await,
@@ -119,7 +120,8 @@ pub(crate) fn of_running_nodes(
     now: i64,
 ) -> Option<Refusal> {
     // A recent dump or copy has the heartbeat of the original's leader.
-    let is_here = |it: &Heartbeat| it.status.role != Role::Holder || has_leader(leases);
+    let is_here =
+        |heartbeat: &Heartbeat| heartbeat.status.role != Role::Holder || has_leader(leases);
     let refusals = live(nodes, now)
         .map(|node| (node.seen, Heartbeat::of(node)))
         .filter(|(_, heartbeat)| is_here(heartbeat))

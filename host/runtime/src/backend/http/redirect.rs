@@ -42,7 +42,7 @@ impl Redirect {
         root.set_query(None);
         let inherits_path = root
             .join(location)
-            .is_ok_and(|it| it.path() != shown.path());
+            .is_ok_and(|url| url.path() != shown.path());
         let inherits_secret = inherits_path
             && (secrets.url.is_some() || secrets.mask_text(shown.as_str()) != shown.as_str());
         if has_secret || inherits_secret {
@@ -98,7 +98,10 @@ impl LastRedirect {
 
     /// Treats a request for the target as the next hop. Any other request ends the chain.
     pub(super) fn resume(&self, request: &mut CheckedRequest) {
-        let Some(redirect) = self.replace(None).and_then(|it| it.followed_by(request)) else {
+        let Some(redirect) = self
+            .replace(None)
+            .and_then(|redirect| redirect.followed_by(request))
+        else {
             return;
         };
         request.chooser = redirect.next.chooser;

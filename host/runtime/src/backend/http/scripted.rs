@@ -105,12 +105,12 @@ impl Responses {
         let patterns = Pattern::matching(request);
         let (pattern, results) = patterns
             .iter()
-            .find_map(|it| self.script.get_key_value(it))?;
+            .find_map(|pattern| self.script.get_key_value(pattern))?;
         let position = self.positions.entry(pattern.clone()).or_default();
         let (query, last) = (parameters(&request.url), results.len().checked_sub(1)?);
         let is_available = |at: &usize| {
             let given_for = self.queries.get(&(pattern.clone(), *at));
-            given_for.is_none_or(|it| *it == query)
+            given_for.is_none_or(|expected| *expected == query)
         };
         let at = (*position..last).find(is_available).unwrap_or(last);
         self.queries.insert((pattern.clone(), at), query);

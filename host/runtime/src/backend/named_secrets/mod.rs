@@ -68,7 +68,8 @@ impl SecretAccess {
 
     /// The secrets that are listed for the plugin, by name.
     pub(crate) fn listed_for(&self, plugin: &str) -> Vec<ListedSecret> {
-        let lists = |secret: &&ListedSecret| secret.plugins.iter().any(|it| it.matches(plugin));
+        let lists =
+            |secret: &&ListedSecret| secret.plugins.iter().any(|pattern| pattern.matches(plugin));
         lock(&self.by_name)
             .values()
             .filter(lists)

@@ -189,7 +189,7 @@ impl Encoded {
                 .try_for_each(|(name, text)| add(name, Some(text), None))?,
             Some(Headers::Listed(all)) => all
                 .into_iter()
-                .try_for_each(|it| add(it.name, it.value, it.value_b64))?,
+                .try_for_each(|header| add(header.name, header.value, header.value_b64))?,
             None => {}
         }
         for (name, base64) in self.headers_b64 {

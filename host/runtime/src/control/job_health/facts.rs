@@ -208,9 +208,10 @@ impl Facts {
                 if old.abs_diff(new) <= TOLERANCE_MS || is_still_due {
                     return Urgency::None;
                 }
-                match elapsed(now, old.max(new)) <= FREQUENT && self.late_since(now).is_none() {
-                    true => Urgency::Periodic,
-                    false => Urgency::Immediate,
+                if elapsed(now, old.max(new)) <= FREQUENT && self.late_since(now).is_none() {
+                    Urgency::Periodic
+                } else {
+                    Urgency::Immediate
                 }
             }
             _ => Urgency::Immediate,
@@ -251,9 +252,10 @@ impl Facts {
                 reason,
             });
         }
-        match is_delayed {
-            true => Urgency::Immediate,
-            false => Urgency::Periodic,
+        if is_delayed {
+            Urgency::Immediate
+        } else {
+            Urgency::Periodic
         }
     }
 
@@ -267,9 +269,10 @@ impl Facts {
         }
         self.last_attempt = Some(attempt);
         (self.active_at, self.waiting) = (Some(now), None);
-        match self.verdict() != before || after_tick == AfterTick::Nothing {
-            true => Urgency::Immediate,
-            false => Urgency::Periodic,
+        if self.verdict() != before || after_tick == AfterTick::Nothing {
+            Urgency::Immediate
+        } else {
+            Urgency::Periodic
         }
     }
 

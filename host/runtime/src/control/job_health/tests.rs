@@ -76,7 +76,11 @@ fn a_failure_alerts_after_five_minutes_or_once_it_is_permanent() {
         .map(|incident| (incident.since, incident.until));
     assert_eq!(period, Some((6 * MINUTE, 7 * MINUTE)));
     assert_eq!(
-        Vec::from_iter(facts.recent.iter().map(|run| run.succeeded)),
+        facts
+            .recent
+            .iter()
+            .map(|run| run.succeeded)
+            .collect::<Vec<_>>(),
         [true, false, true]
     );
 }

@@ -96,8 +96,8 @@ pub async fn cancel_run(log: &Log, id: &str, reason: &str) -> Result<(), Control
 /// A write failed or was not confirmed.
 pub async fn record_cancellations(log: &Log, plugin: &str) -> Result<(), ControlError> {
     let state = &log.view().state;
-    let void =
-        queue::pending(state, plugin).filter_map(|it| Some(it.cancel(&it.cancellation(state)?)));
+    let void = queue::pending(state, plugin)
+        .filter_map(|request| Some(request.cancel(&request.cancellation(state)?)));
     log.write(void.collect()).await?;
     end_cancelled(log, plugin).await
 }
@@ -171,11 +171,11 @@ pub(crate) async fn archive(
     plugin: &str,
     ids: &[String],
 ) -> Result<(), LogError> {
-    let outcomes = Vec::from_iter(ids.iter().filter_map(|id| outcome(state, id)));
+    let outcomes: Vec<_> = ids.iter().filter_map(|id| outcome(state, id)).collect();
     if outcomes.is_empty() {
         return Ok(());
     }
-    let ids = Vec::from_iter(ids.iter().map(String::as_str));
+    let ids: Vec<_> = ids.iter().map(String::as_str).collect();
     let archived = Tables::Log(log).archived(plugin, &ids).await?;
     record_runs(log, archived.missing_rows(state, outcomes)).await
 }

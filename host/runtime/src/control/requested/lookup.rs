@@ -115,7 +115,9 @@ impl Tables<'_> {
                 .entry(run.plugin.clone())
                 .or_insert_with(|| queue::active(state, &run.plugin).next());
             let ahead = first.as_ref().map(|first| first.id.as_str());
-            let plugin = plugins.iter().find(|it| it.status.name == run.plugin);
+            let plugin = plugins
+                .iter()
+                .find(|plugin| plugin.status.name == run.plugin);
             run.waits_for = waiting::of_request(run, ahead, plugin, &leases);
         }
         Ok(())

@@ -288,7 +288,9 @@ impl Pending {
         request.is_suspended = is_suspended(state, &request.id);
         let mut interruptions = request.interruptions(state).into_iter();
         let claim = request.progress.claim.as_ref();
-        if let Some(interruption) = interruptions.find(|it| Some(&it.claim) == claim) {
+        if let Some(interruption) =
+            interruptions.find(|interruption| Some(&interruption.claim) == claim)
+        {
             request.progress.refund_attempt();
             request.progress.items = interruption.items;
         }
@@ -352,9 +354,9 @@ impl Pending {
         let Some(claim) = &self.progress.claim else {
             return false;
         };
-        leases
-            .iter()
-            .any(|it| it.name == claim.lease && it.epoch == claim.epoch && it.left_ms > 0)
+        leases.iter().any(|lease| {
+            lease.name == claim.lease && lease.epoch == claim.epoch && lease.left_ms > 0
+        })
     }
 
     /// Why it must not run any more. A removal cancels it by itself, so that neither a crash nor a

@@ -79,7 +79,7 @@ mod tests {
             }
             let pairs = ids
                 .iter()
-                .flat_map(|&part| index.of(part).map(move |it| (part, it)));
+                .flat_map(|&part| index.of(part).map(move |composite| (part, composite)));
             assert!(pairs.eq(model.iter().copied()));
         }
     }

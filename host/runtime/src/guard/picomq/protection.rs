@@ -106,9 +106,12 @@ impl<'a> Protections<'a> {
         basis: Basis,
         streams: impl FnOnce() -> Streams,
     ) -> Option<Protection> {
-        let stream_hold = || match self.holds.streams.is_empty() {
-            true => None,
-            false => streams().hold(self.holds),
+        let stream_hold = || {
+            if self.holds.streams.is_empty() {
+                None
+            } else {
+                streams().hold(self.holds)
+            }
         };
         match basis {
             Basis::Mark { cutoff } if cutoff == u64::MAX && self.holds.is_empty() => None,

@@ -107,7 +107,7 @@ impl Inspector<'_> {
             location,
             recorded,
             attested,
-            mismatch: pairing.refusal().map(|it| it.reason),
+            mismatch: pairing.refusal().map(|refusal| refusal.reason),
             concurrent_cleaner: !state.dialect().is_prerelease(),
             pending: self.catalog.and(why_pending(state)),
             present: live.found.len(),

@@ -37,7 +37,10 @@ impl<B: Backend> PluginHost<B> {
             .filter_map(|(&id, deletion)| Some((id, label(deletion)?)))
             .collect();
         self.notes.deletions(&labels);
-        let gone = deletions.iter().filter(|it| it.is_gone()).count();
+        let gone = deletions
+            .iter()
+            .filter(|deletion| deletion.is_gone())
+            .count();
         self.effects.fetch_add(gone as u64, Ordering::Relaxed);
         deletions.into_iter().map(to_outcome).collect()
     }

@@ -120,7 +120,10 @@ pub(super) struct Fields([String; 6]);
 impl Fields {
     /// `None` for a name such as `@daily`.
     pub(super) fn split(text: &str) -> Option<Self> {
-        let mut fields = Vec::from_iter(text.split_whitespace().map(str::to_ascii_uppercase));
+        let mut fields: Vec<_> = text
+            .split_whitespace()
+            .map(str::to_ascii_uppercase)
+            .collect();
         if fields.len() == 5 {
             fields.insert(0, String::new());
         }

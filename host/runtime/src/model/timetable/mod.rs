@@ -54,12 +54,13 @@ impl Timetable {
         match self {
             Self::Every(period) => {
                 let every = humantime::format_duration(period.interval);
-                match period.jitter.is_zero() {
-                    true => format!("every {every}"),
-                    false => format!(
+                if period.jitter.is_zero() {
+                    format!("every {every}")
+                } else {
+                    format!(
                         "every {every} + up to {}",
                         humantime::format_duration(period.jitter)
-                    ),
+                    )
                 }
             }
             Self::Cron(cron) => format!("cron {} {}", cron.text, cron.zone.name),

@@ -18,7 +18,7 @@ pub fn cron_warning(text: &str) -> Option<String> {
             interval_spelling(&interval)
         ),
     }));
-    let text = Vec::from_iter(text.split_whitespace()).join(" ");
+    let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     Some(format!("`{text}`: {}", reasons.join("; ")))
 }
 
@@ -171,7 +171,7 @@ fn either_day(fields: &mut Fields) -> Option<String> {
 fn nth_weekdays(fields: &Fields) -> Option<String> {
     let days = fields.values(Day)?;
     let weekdays = Vec::from_iter(fields.values(Weekday)?);
-    let mut weeks = Vec::from_iter(days.iter().map(|day| day.div_ceil(7)));
+    let mut weeks: Vec<_> = days.iter().map(|day| day.div_ceil(7)).collect();
     weeks.dedup();
     if days.len() != weeks.len() * 7 {
         return None;
@@ -190,7 +190,7 @@ struct LongStep {
 
 /// Replaces the first such step in a field by the only value that it matches.
 fn long_step(fields: &mut Fields, field: Field) -> Option<LongStep> {
-    let mut items = Vec::from_iter(fields[field].split(',').map(str::to_owned));
+    let mut items: Vec<_> = fields[field].split(',').map(str::to_owned).collect();
     let (text, first, step) = items.iter_mut().find_map(|text| {
         let Item { range, step, .. } = Item::parse(field, text)?;
         let first = *range.start();

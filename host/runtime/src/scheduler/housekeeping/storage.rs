@@ -68,8 +68,13 @@ pub(crate) fn log_reclaimed(guards: &Guards<Live>) -> bool {
 
 /// How many of the leases in use sort before this one. The shared lease is the first.
 fn leases_before(lease: Option<&str>, set: &PluginSet) -> u16 {
-    let enabled = set.plugins.values().filter(|it| it.settings.enabled);
-    let leases = enabled.map(|it| it.settings.lease.as_deref()).chain([None]);
+    let enabled = set
+        .plugins
+        .values()
+        .filter(|plugin| plugin.settings.enabled);
+    let leases = enabled
+        .map(|plugin| plugin.settings.lease.as_deref())
+        .chain([None]);
     let count = BTreeSet::from_iter(leases).range(..lease).count();
     u16::try_from(count).unwrap_or(u16::MAX)
 }

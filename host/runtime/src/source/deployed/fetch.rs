@@ -234,9 +234,10 @@ fn admit(
 /// Checks that `record` gives every grant that the module requests.
 fn approve(wants: &[aedile_engine::Grant], record: &Record) -> Result<(), FetchError> {
     let missing = missing_grants(wants, record);
-    match missing.is_empty() {
-        true => Ok(()),
-        false => Err(LoadState::NeedsApproval(missing).into()),
+    if missing.is_empty() {
+        Ok(())
+    } else {
+        Err(LoadState::NeedsApproval(missing).into())
     }
 }
 

@@ -45,7 +45,12 @@ pub(super) async fn measure(setup: &Setup<'_>, table: Table) -> anyhow::Result<V
 
     let mut measurements = Vec::new();
     for (name, share) in QUANTILES {
-        let quantiles = |rounds: &[Samples]| rounds.iter().map(|it| it.quantile(share)).collect();
+        let quantiles = |rounds: &[Samples]| {
+            rounds
+                .iter()
+                .map(|samples| samples.quantile(share))
+                .collect()
+        };
         for (baseline, rounds) in [
             (Method::OneStatement.name(), &beside_statement),
             ("alone", &alone),

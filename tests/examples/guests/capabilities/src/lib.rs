@@ -113,7 +113,9 @@ impl Plugin for Capabilities {
             }
             Call::Readable => {
                 let streams = host.readable_streams(None, 10)?;
-                let sizes = streams.iter().map(|it| (it.usage.bytes, it.readable_bytes));
+                let sizes = streams
+                    .iter()
+                    .map(|stream| (stream.usage.bytes, stream.readable_bytes));
                 format!("{:?}", Vec::from_iter(sizes))
             }
             Call::Nodes => {

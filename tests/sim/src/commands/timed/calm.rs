@@ -90,7 +90,7 @@ impl Model {
             && tick.end.is_some()
             && !self
                 .disturbances_of(tick.machine)
-                .any(|it| overlap(&it, &around))
+                .any(|period| overlap(&period, &around))
             && terms.any(|term| {
                 term.machine == tick.machine
                     && term.began <= tick.began
@@ -111,16 +111,17 @@ impl Model {
         // The tick proves that the first revision with its variant was loaded.
         let first = revisions
             .iter()
-            .position(|it| it.newest == Some(tick.variant));
+            .position(|revision| revision.newest == Some(tick.variant));
         let mut later = revisions.iter().skip(first.map_or(0, |first| first + 1));
-        later.any(|it| it.at + nanos(LOG_DELAY) > tick.began && it.at <= until)
+        later.any(|revision| revision.at + nanos(LOG_DELAY) > tick.began && revision.at <= until)
     }
 
     pub(super) fn clock_error(&self, machine: usize) -> Nanos {
         let mut faults = self.faults.iter();
-        match faults.any(|(_, fault)| matches!(fault, Fault::Drift(on, _) if *on == machine)) {
-            true => DRIFTING_CLOCK_ERROR,
-            false => CLOCK_ERROR,
+        if faults.any(|(_, fault)| matches!(fault, Fault::Drift(on, _) if *on == machine)) {
+            DRIFTING_CLOCK_ERROR
+        } else {
+            CLOCK_ERROR
         }
     }
 

@@ -128,7 +128,9 @@ impl<'a> Outlook<'a> {
                 }
             }
             // On an interval, a new module or configuration ticks at once.
-            None if is_interval && before.iter().all(|it| it.variant != calm.variant) => start,
+            None if is_interval && before.iter().all(|earlier| earlier.variant != calm.variant) => {
+                start
+            }
             None => afresh,
         };
         due.max(start) + model.clock_error(calm.machine)
@@ -147,7 +149,7 @@ fn waiting(model: &Model) -> Vec<Waiting<'_>> {
     let requests = model
         .requests
         .iter()
-        .filter(|(_, it)| it.plugin == Plugin::Timed);
+        .filter(|(_, timed)| timed.plugin == Plugin::Timed);
     let waiting = requests.filter_map(|(label, request)| {
         let accepted = request.accepted?;
         let mut ticks = model
@@ -218,7 +220,7 @@ impl<'a> Gap<'a> {
         if late < self.end {
             let previous = self
                 .previous
-                .map_or_else(|| "no tick".to_owned(), |(it, _)| it.describe());
+                .map_or_else(|| "no tick".to_owned(), |(earlier, _)| earlier.describe());
             let (due, end) = (seconds(due), seconds(self.end));
             let message = format!(
                 "T4: a run on {schedule:?} was due by {due}, and nothing ticked until {end}, after {previous}"
@@ -262,16 +264,18 @@ impl<'a> Gap<'a> {
         findings: &mut Findings,
     ) {
         // After a fault, a request may wait for a further attempt although it had no tick.
-        let may_be_held_up = requests.iter().any(|it| {
-            let ended = it.request.recorded.as_ref().map_or(NEVER, |(at, _)| *at);
-            it.accepted <= self.end
+        let may_be_held_up = requests.iter().any(|timed| {
+            let ended = timed.request.recorded.as_ref().map_or(NEVER, |(at, _)| *at);
+            timed.accepted <= self.end
                 && self.start <= ended
-                && !model.is_faultless(it.accepted..self.end)
+                && !model.is_faultless(timed.accepted..self.end)
         });
         if may_be_held_up {
             return;
         }
-        let cancels = requests.iter().filter_map(|it| it.request.cancel_tried);
+        let cancels = requests
+            .iter()
+            .filter_map(|timed| timed.request.cancel_tried);
         let cancelled = cancels.filter(|at| *at <= self.end).max();
         let unblocked = attempt.max(cancelled.map_or(0, |at| at + REQUEST_DELAY));
         for Waiting {

@@ -100,7 +100,7 @@ impl Timing {
         settings.every = self
             .schedule
             .interval()
-            .map(|it| format!("{}s", it.as_secs()));
+            .map(|interval| format!("{}s", interval.as_secs()));
         settings.cron = self.schedule.cron();
         settings.on_demand = (self.schedule == Schedule::OnDemand).then_some(true);
         settings

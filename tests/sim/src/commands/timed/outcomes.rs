@@ -91,11 +91,10 @@ impl<'a> Ended<'a> {
     fn check_success(&self) -> Result<(), String> {
         let (_, (done, failed)) = self.item_bounds();
         if !self.has(|end| end.completes() || end == End::Idle) {
-            return Err(match self.has(|end| end == End::More) {
-                true => {
-                    "T1: a requested run succeeded before a tick with its input had finished it"
-                }
-                false => "T8: a request succeeded, but none of its ticks did",
+            return Err(if self.has(|end| end == End::More) {
+                "T1: a requested run succeeded before a tick with its input had finished it"
+            } else {
+                "T8: a request succeeded, but none of its ticks did"
             }
             .to_owned());
         }
@@ -224,7 +223,7 @@ pub(super) fn check(model: &Model, causes: &[Cause], findings: &mut Findings) {
     let requests = model
         .requests
         .iter()
-        .filter(|(_, it)| it.plugin == Plugin::Timed);
+        .filter(|(_, timed)| timed.plugin == Plugin::Timed);
     for (label, request) in requests {
         let (Some(ended), Some((at, _))) = (Ended::new(model, label, request), &request.recorded)
         else {

@@ -90,9 +90,10 @@ impl Completed<'_> {
                 return true;
             }
         }
-        let doubt = match self.may_be_requested {
-            true => model.clock_error(self.first.machine),
-            false => 0,
+        let doubt = if self.may_be_requested {
+            model.clock_error(self.first.machine)
+        } else {
+            0
         };
         let next = next_cron_time(self.first.began.saturating_sub(doubt));
         next <= tick.began + model.clock_error(tick.machine)
@@ -157,7 +158,10 @@ pub(super) fn check(model: &Model, findings: &mut Findings) -> Vec<Cause> {
         let has_input = tick.input.is_some();
         let cause = Cause {
             schedule: !has_input && progress.allows(model, tick),
-            request: has_input || without_input.iter().any(|it| it.contains(&tick.began)),
+            request: has_input
+                || without_input
+                    .iter()
+                    .any(|period| period.contains(&tick.began)),
         };
         if !has_input {
             progress.advance(model, tick, cause);
@@ -177,8 +181,12 @@ pub(super) fn check(model: &Model, findings: &mut Findings) -> Vec<Cause> {
 
 /// Names the rule that a tick without a reason most likely breaks.
 fn unexplained(tick: &Tick, previous: Option<(&Tick, Cause)>) -> String {
-    let requested = previous.filter(|(it, cause)| cause.request && it.variant == tick.variant);
-    let rule = match (requested.and_then(|(it, _)| it.end), tick.timing.schedule) {
+    let requested =
+        previous.filter(|(earlier, cause)| cause.request && earlier.variant == tick.variant);
+    let rule = match (
+        requested.and_then(|(earlier, _)| earlier.end),
+        tick.timing.schedule,
+    ) {
         (Some(End::More), _) => "T1: a requested run continued without its input",
         (Some(End::Idle | End::AllFailed | End::Reject | End::Trap), _) => {
             "T6: a request that had ended caused a tick"
@@ -186,7 +194,8 @@ fn unexplained(tick: &Tick, previous: Option<(&Tick, Cause)>) -> String {
         (_, Schedule::OnDemand) => "T3: an on-demand plugin ticked without a request",
         _ => "T2: a plugin ticked that was neither due nor requested",
     };
-    let previous = previous.map_or_else(|| "no other".to_owned(), |(it, _)| it.describe());
+    let previous =
+        previous.map_or_else(|| "no other".to_owned(), |(earlier, _)| earlier.describe());
     format!(
         "{rule}: {} on {:?}, after {previous}",
         tick.describe(),

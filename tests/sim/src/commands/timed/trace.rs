@@ -144,7 +144,7 @@ impl Model {
         let variant = Variant {
             version: head
                 .next()
-                .and_then(|it| it.to_digit(10))
+                .and_then(|digit| digit.to_digit(10))
                 .unwrap_or_default() as u8,
             config: config["command"].as_u64(),
             rights: Rights::INITIAL,
@@ -177,7 +177,7 @@ impl Model {
 
     fn may_run_canary(&self, machine: usize) -> bool {
         let revisions = &self.trace.revisions;
-        let Some(last) = revisions.iter().rposition(|it| it.has_canary) else {
+        let Some(last) = revisions.iter().rposition(|revision| revision.has_canary) else {
             return false;
         };
         revisions.get(last + 1).is_none_or(|decision| {
@@ -192,7 +192,7 @@ impl Model {
             at: self.now,
             newest: history.wanted.map(|wanted| wanted.newest),
             running: history.running(),
-            has_canary: history.wanted.is_some_and(|it| it.is_canary),
+            has_canary: history.wanted.is_some_and(|wanted| wanted.is_canary),
         });
     }
 

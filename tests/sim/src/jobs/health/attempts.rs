@@ -108,7 +108,7 @@ fn may_be_lost(era: &Era, period: Range<Time>) -> bool {
 /// All attempts of a job, in order. In `outages`, a node could not reach the database.
 pub(super) fn all(era: &Era, outages: &[Range<Time>]) -> Vec<Attempt> {
     let ticks = era.ticks.iter().filter(|tick| counts(era, tick));
-    let mut attempts = Vec::from_iter(ticks.filter_map(|tick| of_tick(era, tick)));
+    let mut attempts: Vec<_> = ticks.filter_map(|tick| of_tick(era, tick)).collect();
     attempts.extend(abandoned_runs(era));
 
     // These leave no line: a tick that could not start, and a run whose entry in the history is lost.
@@ -126,7 +126,7 @@ pub(super) fn all(era: &Era, outages: &[Range<Time>]) -> Vec<Attempt> {
     for period in periods {
         let within = attempts
             .iter()
-            .map(|it| it.at)
+            .map(|attempt| attempt.at)
             .filter(|at| period.contains(at));
         let times = BTreeSet::from_iter(within.chain([period.start]));
         attempts.extend(times.into_iter().map(|at| Attempt {

@@ -127,9 +127,10 @@ pub(crate) fn check(eras: &[Era], seen: &Observations) -> Findings {
         for sample in seen
             .samples
             .iter()
-            .filter(|it| it.health.plugin == era.job.name)
+            .filter(|sample| sample.health.plugin == era.job.name)
         {
-            let attempts = &all[..all.partition_point(|it| it.at <= sample.period.end + PRECISION)];
+            let attempts =
+                &all[..all.partition_point(|attempt| attempt.at <= sample.period.end + PRECISION)];
             let check = Check {
                 era,
                 requests: &seen.requests,
@@ -292,7 +293,7 @@ impl Check<'_> {
         let is_known = |entry: &Entry| {
             self.attempts
                 .iter()
-                .any(|it| is_within(entry.started, &it.period))
+                .any(|attempt| is_within(entry.started, &attempt.period))
         };
         let [of_run, of_attempt] =
             [recent.last(), last_attempt.as_ref()].map(|entry| Some(entry?.succeeded));

@@ -42,18 +42,21 @@ impl Scenario {
     pub(super) fn decisions(&mut self) -> Decisions {
         self.picomq.forget_state();
         let state = self.picomq.state();
-        let latest = control::latest(&state, PLUGIN).map(|it| it.expect("a readable revision"));
+        let latest =
+            control::latest(&state, PLUGIN).map(|revision| revision.expect("a readable revision"));
         let unfinished = self
             .requests()
             .into_iter()
-            .filter(|it| !it.state.is_final());
+            .filter(|request| !request.state.is_final());
         Decisions {
-            plugin: latest.map(|it| (it.number, it.record.enabled)),
+            plugin: latest.map(|revision| (revision.number, revision.record.enabled)),
             tokens: state
                 .kv_scan(TOKENS, None)
                 .map(|(key, _)| key.to_owned())
                 .collect(),
-            requests: unfinished.map(|it| (it.id, it.suspended)).collect(),
+            requests: unfinished
+                .map(|request| (request.id, request.suspended))
+                .collect(),
         }
     }
 

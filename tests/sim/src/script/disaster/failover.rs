@@ -36,12 +36,15 @@ impl Scenario {
         }
         self.load(replica);
         let ends = self.picomq.ends_after_start();
-        let mut live = self.ledger.iter().filter(|(_, it)| !it.is_deleted);
-        let lost = live.find(|(id, it)| it.start < it.end && ends.get(id) < Some(&it.end));
+        let mut live = self.ledger.iter().filter(|(_, entry)| !entry.is_deleted);
+        let lost =
+            live.find(|(id, entry)| entry.start < entry.end && ends.get(id) < Some(&entry.end));
         if let Some((&stream, _)) = lost {
             let findings = self.check();
-            let failures = findings.iter().filter(|it| it.severity == Severity::Fail);
-            match Vec::from_iter(failures.map(|it| it.topic))[..] {
+            let failures = findings
+                .iter()
+                .filter(|finding| finding.severity == Severity::Fail);
+            match failures.map(|finding| finding.topic).collect::<Vec<_>>()[..] {
                 [] => panic!("PicoMQ would discard records of stream {stream}: {findings:#?}"),
                 ["wal"] => self.fired("only the write-ahead log showed lost rows"),
                 _ => {}

@@ -52,7 +52,7 @@ pub(super) fn check(
     let has_warned = report
         .warnings
         .iter()
-        .any(|it| it.contains("records may be lost"));
+        .any(|warning| warning.contains("records may be lost"));
     let may_lack_tail = loss == Loss::Log && has_warned;
     // A fork whose signs are all gone passes for a restart.
     let is_undecidable = may_lack_tail && report.fork.is_none();
@@ -75,7 +75,8 @@ pub(super) fn check(
                 "the name of stream {id}"
             );
         }
-        let is_own = |it: &Batch| is_filler(it) || it.payload.starts_with(&entry.tag.to_be_bytes());
+        let is_own =
+            |batch: &Batch| is_filler(batch) || batch.payload.starts_with(&entry.tag.to_be_bytes());
         if !batches.iter().all(is_own) {
             assert!(is_undecidable, "stream {id} has another's records");
             continue;
@@ -83,7 +84,7 @@ pub(super) fn check(
         let reported = report
             .streams
             .iter()
-            .find(|it| it.id == id.0)
+            .find(|restored| restored.id == id.0)
             .expect("a reported stream");
         assert_eq!(
             reported.readable,
@@ -98,16 +99,18 @@ pub(super) fn check(
         for lost in entry
             .batches
             .iter()
-            .filter(|it| it.offsets.start >= entry.start && !batches.contains(it))
+            .filter(|batch| batch.offsets.start >= entry.start && !batches.contains(batch))
         {
             let is_gap = reported
                 .gaps
                 .iter()
-                .any(|it| it.start <= lost.offsets.start && lost.offsets.end <= it.end);
+                .any(|gap| gap.start <= lost.offsets.start && lost.offsets.end <= gap.end);
             // Without the next owner's log, nothing shows that a stalled node refused its records.
-            let mut refused = batches.iter().filter(|it| it.payload.ends_with(REFUSED));
+            let mut refused = batches
+                .iter()
+                .filter(|batch| batch.payload.ends_with(REFUSED));
             let is_tail = lost.offsets.start >= row.end_offset
-                || refused.any(|it| it.offsets.start <= lost.offsets.start);
+                || refused.any(|other| other.offsets.start <= lost.offsets.start);
             assert!(
                 loss > Loss::Nothing && is_gap || may_lack_tail && is_tail || is_undecidable,
                 "stream {id} has lost {:?}",
@@ -116,7 +119,7 @@ pub(super) fn check(
         }
         let batches = batches
             .iter()
-            .filter(|it| !is_filler(it))
+            .filter(|batch| !is_filler(batch))
             .cloned()
             .collect();
         next.insert(

@@ -30,9 +30,11 @@ impl Scenario {
         let is_damaged = self.random.in_thousand(500);
         self.picomq.store(&key, is_damaged.then(|| vec![7; 100]));
         let findings = self.check();
-        let mut results = findings.iter().map(|it| (it.topic, it.severity));
+        let mut results = findings
+            .iter()
+            .map(|finding| (finding.topic, finding.severity));
         assert!(
-            results.any(|it| it == ("wal", Severity::Fail)),
+            results.any(|result| result == ("wal", Severity::Fail)),
             "{findings:#?}"
         );
 
@@ -40,7 +42,10 @@ impl Scenario {
         request.write = true;
         request.accept_loss = true;
         let report = self.restore(&request).expect("a restore");
-        let restored = report.streams.iter().find(|it| it.id == stream.0);
+        let restored = report
+            .streams
+            .iter()
+            .find(|restored| restored.id == stream.0);
         let gaps = &restored.expect("the stream").gaps;
         if !gaps.iter().any(|gap| gap.end == lost.offsets.end) {
             // Then the restore must have found the batch in a noncurrent version.

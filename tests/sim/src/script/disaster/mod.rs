@@ -436,7 +436,7 @@ impl Scenario {
         } else {
             // The dump lacked nothing that mattered, so the trims and deletions since then stand.
             for (id, entry) in &mut self.ledger {
-                if let Some(later) = forked.get(id).filter(|it| it.tag == entry.tag) {
+                if let Some(later) = forked.get(id).filter(|other| other.tag == entry.tag) {
                     entry.start = entry.start.max(later.start);
                     entry.is_deleted |= later.is_deleted;
                 }

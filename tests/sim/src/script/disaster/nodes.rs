@@ -128,7 +128,7 @@ impl Picomq {
 
     fn send(&mut self, process: Process, commands: impl IntoIterator<Item = Command>) {
         let entry = |command| Entry::new(command, Some(process.sender()));
-        self.append_row(&Vec::from_iter(commands.into_iter().map(entry)));
+        self.append_row(&commands.into_iter().map(entry).collect::<Vec<_>>());
     }
 
     /// Appends commands that any node may send.
@@ -189,8 +189,11 @@ impl Picomq {
     pub(super) fn ends_after_start(&mut self) -> BTreeMap<StreamId, u64> {
         self.forget_state();
         let state = self.state();
-        let mut ends =
-            BTreeMap::from_iter(state.streams_after(None).map(|it| (it.id, it.end_offset)));
+        let mut ends = BTreeMap::from_iter(
+            state
+                .streams_after(None)
+                .map(|row| (row.id, row.end_offset)),
+        );
         for batch in NODES.into_iter().flat_map(|node| self.uncommitted(node)) {
             ends.insert(batch.stream, batch.offsets.end);
         }
@@ -223,7 +226,9 @@ impl Picomq {
     fn close_streams(&mut self, process: Process, owner: NodeId) -> Vec<Stream> {
         let state = self.state();
         let open = state.opened_streams().filter(|(node, _)| *node == owner);
-        let open = Vec::from_iter(open.filter_map(|(_, stream)| state.stream(stream)));
+        let open: Vec<_> = open
+            .filter_map(|(_, stream)| state.stream(stream))
+            .collect();
         for stream in &open {
             self.send(process, [process.close(stream)]);
         }
@@ -322,8 +327,8 @@ impl Picomq {
         let last = self
             .uncommitted(row.node)
             .into_iter()
-            .rfind(|it| it.stream == stream);
-        let start = last.map_or(row.end_offset, |it| it.offsets.end);
+            .rfind(|batch| batch.stream == stream);
+        let start = last.map_or(row.end_offset, |batch| batch.offsets.end);
         let offsets = start..start + count;
         let batch = Batch {
             stream,
@@ -372,9 +377,10 @@ impl Picomq {
             });
             for range in readable_ranges(&state, std::slice::from_ref(object)) {
                 let offsets = range.start_offset..range.end_offset;
-                let is_inside =
-                    |it: &&Batch| it.stream == range.stream && offsets.contains(&it.offsets.start);
-                let inside = Vec::from_iter(batches.iter().filter(is_inside).cloned());
+                let is_inside = |batch: &&Batch| {
+                    batch.stream == range.stream && offsets.contains(&batch.offsets.start)
+                };
+                let inside: Vec<_> = batches.iter().filter(is_inside).cloned().collect();
                 let is_whole = inside.first()?.offsets.start == offsets.start
                     && inside.last()?.offsets.end == offsets.end
                     && inside.is_sorted_by(Batch::precedes);
@@ -389,8 +395,10 @@ impl Picomq {
         let state = self.state();
         let source = state
             .objects_after(None)
-            .find(|it| it.kind == ObjectKind::StreamSet);
-        let Some((id, content)) = source.and_then(|it| Some((it.id, self.contents(&[it])?))) else {
+            .find(|object| object.kind == ObjectKind::StreamSet);
+        let Some((id, content)) =
+            source.and_then(|object| Some((object.id, self.contents(&[object])?)))
+        else {
             return;
         };
         let lists = content

@@ -113,7 +113,7 @@ impl Scenario {
         for (id, entry) in self.ledger.iter().filter(|(_, entry)| !entry.is_deleted) {
             let stream = preview.streams.iter().find(|stream| stream.id == id.0);
             assert_eq!(
-                stream.map(|it| it.readable.end),
+                stream.map(|row| row.readable.end),
                 Some(entry.end),
                 "R6: the end of stream {id}"
             );

@@ -35,7 +35,9 @@ impl Scenario {
         let entry = self.ledger.remove(&stream).expect("a revived stream");
         let preview = self.restore(&undo).expect("a preview");
         let dropped = preview.changes.dropped.iter();
-        let dropped = Vec::from_iter(dropped.map(|records| (records.stream, records.records)));
+        let dropped: Vec<_> = dropped
+            .map(|records| (records.stream, records.records))
+            .collect();
         assert_eq!(dropped, [(stream.0, entry.end)], "R3");
         assert_eq!(
             preview.consent == Some(Consent::AcceptLoss),

@@ -71,9 +71,10 @@ pub(crate) async fn apply(config: &Config, leaf: &ArgMatches, path: &Path) -> an
             if !json {
                 render::written(job);
             }
-            match stop.is_cancelled() {
-                true => ControlFlow::Break(()),
-                false => ControlFlow::Continue(()),
+            if stop.is_cancelled() {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
             }
         };
         let written = Box::pin(plan.apply(&cluster, &author, on_write)).await;
@@ -103,9 +104,10 @@ pub(crate) async fn apply(config: &Config, leaf: &ArgMatches, path: &Path) -> an
             }
         }
         let mut rollouts = plan.jobs.iter().filter_map(|job| job.rollout.as_ref());
-        anyhow::Ok(match rollouts.all(Rollout::succeeded) {
-            true => Exit::Ok,
-            false => Exit::Plugin,
+        anyhow::Ok(if rollouts.all(Rollout::succeeded) {
+            Exit::Ok
+        } else {
+            Exit::Plugin
         })
     };
     let result = result.await;

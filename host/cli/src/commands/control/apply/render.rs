@@ -76,7 +76,7 @@ fn preview_job(job: &Job) {
     };
     line(&format!("{}: {state}", style.bold(&job.plugin)));
     let shown = job.changes.iter().filter(|change| !is_default(change));
-    diff::print_lines("  ", &Vec::from_iter(shown.cloned()));
+    diff::print_lines("  ", &shown.cloned().collect::<Vec<_>>());
     let times = job.next_runs.iter().map(|&time| match &job.cron {
         Some(cron) => render::run_time(cron, UnixMillis(time)),
         None => format::time(time),

@@ -11,15 +11,20 @@ use crate::output::{self, format};
 pub(super) fn print(changes: &Changes, limit: Option<usize>) {
     let list = |items: Vec<String>| {
         let (shown, more) = output::cut(&items, limit);
-        Vec::from_iter(shown.iter().cloned().chain(more)).join(", ")
+        shown
+            .iter()
+            .cloned()
+            .chain(more)
+            .collect::<Vec<_>>()
+            .join(", ")
     };
     let records = |streams: &[StreamRecords], what: &str| {
         let total = streams.iter().map(|stream| stream.records).sum();
-        let each = streams.iter().map(|it| {
+        let each = streams.iter().map(|stream| {
             format!(
                 "{} of {}",
-                format::grouped(it.records),
-                label(it.stream, it.name.as_deref())
+                format::grouped(stream.records),
+                label(stream.stream, stream.name.as_deref())
             )
         });
         (total > 0).then(|| {

@@ -54,8 +54,8 @@ pub(super) fn command(
     let flags = match report.consent {
         _ if is_rehearsal(request, report) => [Some("--rehearsal"), None],
         consent => [
-            consent.map(|it| {
-                if it == Consent::CopyRecords {
+            consent.map(|given| {
+                if given == Consent::CopyRecords {
                     "--copy-records"
                 } else {
                     "--accept-loss"

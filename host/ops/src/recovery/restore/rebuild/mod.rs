@@ -120,7 +120,11 @@ fn rebuild_with(
     let lacks_rows = context.has_hole || origin.missing_rows.is_some();
     let is_current = is_database && !lacks_rows && !evidence.is_ahead_of(newest);
     let has_fork = boundary.fork.is_some() || !origin.rivals.is_empty();
-    let is_restored = is_database && origin.successor.as_ref().is_some_and(|it| it.is_restored);
+    let is_restored = is_database
+        && origin
+            .successor
+            .as_ref()
+            .is_some_and(|successor| successor.is_restored);
     let chains = inventory
         .chains
         .iter()

@@ -27,13 +27,13 @@ impl Rebuild<'_> {
                 .flat_map(|(&stream, pieces)| pieces.all.iter().map(move |piece| (stream, piece)))
         };
         let replaced: BTreeSet<_> = all()
-            .filter(|(_, it)| it.known && !it.chosen)
-            .map(|(_, it)| it.object)
+            .filter(|(_, candidate)| candidate.known && !candidate.chosen)
+            .map(|(_, candidate)| candidate.object)
             .collect();
         let mut added: BTreeMap<ObjectId, (Vec<Range>, Vec<u64>)> = BTreeMap::new();
-        for (stream, piece) in
-            all().filter(|(_, it)| it.chosen && (!it.known || replaced.contains(&it.object)))
-        {
+        for (stream, piece) in all().filter(|(_, candidate)| {
+            candidate.chosen && (!candidate.known || replaced.contains(&candidate.object))
+        }) {
             let (ranges, sizes) = added.entry(piece.object).or_default();
             ranges.push(Range {
                 stream,
@@ -167,7 +167,7 @@ impl Rebuild<'_> {
                 Some(Layout::Blocks(blocks))
                     if blocks
                         .iter()
-                        .all(|it| is_deleted(base, StreamId(it.stream))) =>
+                        .all(|block| is_deleted(base, StreamId(block.stream))) =>
                 {
                     "its streams were deleted".to_owned()
                 }

@@ -97,7 +97,7 @@ impl LostHolds {
             let state = log.view().state.clone();
             let watched = holds(&state)
                 .into_iter()
-                .filter(|it| it.who != UNDELETE_HOLDER);
+                .filter(|hold| hold.who != UNDELETE_HOLDER);
             let mut targets: Vec<_> = watched.map(|hold| hold.target).collect();
             targets.dedup();
             tracked.retain(|target, _| targets.binary_search(target).is_ok());

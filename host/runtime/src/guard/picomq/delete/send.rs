@@ -92,7 +92,10 @@ impl<B: Backend> Guards<B> {
             }
         }
         self.account(plugin, targets, &outcomes).await;
-        if outcomes.iter().any(|(_, it)| *it == DeleteOutcome::NotSent) {
+        if outcomes
+            .iter()
+            .any(|(_, outcome)| *outcome == DeleteOutcome::NotSent)
+        {
             // A slow store can reach the deadline even though the lease was renewed since.
             end = self.authority().and(end);
         }
@@ -107,7 +110,8 @@ impl<B: Backend> Guards<B> {
         outcomes: &[(ObjectId, DeleteOutcome)],
     ) {
         let deleted = || {
-            let deleted = (outcomes.iter()).filter(|(_, it)| *it == DeleteOutcome::Deleted);
+            let deleted =
+                (outcomes.iter()).filter(|(_, outcome)| *outcome == DeleteOutcome::Deleted);
             deleted.map(|(id, _)| id)
         };
         let count = deleted().count() as u64;
@@ -119,17 +123,21 @@ impl<B: Backend> Guards<B> {
             // Their bytes count when their marks are cleaned.
             Targets::Marked(objects, _) => {
                 self.account_deletes(objects, outcomes);
-                let parts = objects.iter().filter(|it| it.part_of.is_some());
-                let parts: HashSet<ObjectId> = parts.map(|it| it.id).collect();
+                let parts = objects.iter().filter(|object| object.part_of.is_some());
+                let parts: HashSet<ObjectId> = parts.map(|object| object.id).collect();
                 let parts = deleted().filter(|id| parts.contains(id)).count();
                 (parts as u64, Reclaimed::default())
             }
             // A plan adds up the sizes of parts itself.
             Targets::LeakedParts(..) if self.backend.is_dry_run() => (count, Reclaimed::default()),
             Targets::LeakedParts(_, sizes) => (count, sum(sizes)),
-            Targets::Orphans(orphans) => {
-                (0, sum(&orphans.iter().map(|it| (it.id, it.size)).collect()))
-            }
+            Targets::Orphans(orphans) => (
+                0,
+                sum(&orphans
+                    .iter()
+                    .map(|orphan| (orphan.id, orphan.size))
+                    .collect()),
+            ),
         };
         self.counters.deleted.fetch_add(count, Ordering::Relaxed);
         self.counters.parts.fetch_add(parts, Ordering::Relaxed);

@@ -204,7 +204,10 @@ impl Backend for Arc<Bench> {
         let mut outcomes = Vec::new();
         let ids: Vec<u64> = objects.iter().map(|selected| selected.id.0).collect();
         let approved = check.approve(&ids, false).await.unwrap_or_default();
-        for selected in objects.iter().filter(|it| approved.contains(&it.id.0)) {
+        for selected in objects
+            .iter()
+            .filter(|object| approved.contains(&object.id.0))
+        {
             let outcome = if lock(&self.denied).contains(&selected.id) {
                 DeleteOutcome::Denied("locked".to_owned())
             } else if self.fuel.fetch_sub(1, Ordering::Relaxed) <= 0 {
@@ -370,9 +373,10 @@ impl Run {
 
     fn mark(&mut self, marks: &[(u16, u8)], only_live: bool) {
         let state = self.bench.state();
-        let ids: Vec<ObjectId> = match only_live {
-            true => state.live_after(None).collect(),
-            false => (0..state.next_object_id().0).map(ObjectId).collect(),
+        let ids: Vec<ObjectId> = if only_live {
+            state.live_after(None).collect()
+        } else {
+            (0..state.next_object_id().0).map(ObjectId).collect()
         };
         let marks: BTreeMap<ObjectId, Operation> = marks
             .iter()

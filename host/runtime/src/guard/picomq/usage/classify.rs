@@ -226,7 +226,7 @@ impl Classifier {
         let is_held = |id| {
             streams
                 .get(&id)
-                .is_some_and(|it| it.hold(&self.holds).is_some())
+                .is_some_and(|facts| facts.hold(&self.holds).is_some())
         };
         for object in objects.iter_mut().filter(|object| is_held(object.id)) {
             object.class = Class::Held;

@@ -31,7 +31,10 @@ impl Spared {
         let rest = orphans.split_off(orphans.len().min(INSPECTED - self.inspected));
         self.inspected += orphans.len();
         self.partial |= !rest.is_empty();
-        let listed: Vec<_> = orphans.iter().map(|it| (it.id, Some(it.size))).collect();
+        let listed: Vec<_> = orphans
+            .iter()
+            .map(|orphan| (orphan.id, Some(orphan.size)))
+            .collect();
         let verdicts = uncommitted::inspect(&rules.store, &rules.state, listed).await;
         for (object, (id, verdict)) in orphans.into_iter().zip(verdicts) {
             match verdict {

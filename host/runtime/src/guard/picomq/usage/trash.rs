@@ -51,9 +51,10 @@ impl Trash {
         let (first, last) = self.expiries?;
         let first = time(first).to_string();
         let last = time(last).to_string();
-        let when = match first == last {
-            true => format!("at {last}"),
-            false => format!("between {first} and {last}"),
+        let when = if first == last {
+            format!("at {last}")
+        } else {
+            format!("between {first} and {last}")
         };
         Some(format!(
             "the trash has {} of the orphaned objects ({} bytes); with the last leader's \

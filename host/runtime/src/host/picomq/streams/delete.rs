@@ -283,7 +283,7 @@ impl<B: Backend> Attempt<B> {
             && (ends.len() != self.streams.len()
                 || self.streams.iter().any(|id| !ends.contains_key(id)))
         {
-            let ids = Vec::from_iter(self.streams.iter().map(|id| id.0));
+            let ids: Vec<_> = self.streams.iter().map(|id| id.0).collect();
             return Err(format!(
                 "`ends` must list exactly the streams of {name:?}, which are {ids:?}"
             ));

@@ -59,7 +59,7 @@ impl<'a, B: Backend> DrySession<'a, B> {
         let named = &append.stream;
         let view = self.dry.latest();
         let stream = self.resolve(named)?;
-        if describe(&view.state, &named.name)?.is_some_and(|it| it.sealed) {
+        if describe(&view.state, &named.name)?.is_some_and(|description| description.sealed) {
             return Err(CallError::new(ErrorKind::Denied, format!("{named} is sealed")).into());
         }
         // A plugin test is not tied to one version of PicoMQ.
@@ -114,7 +114,7 @@ impl<'a, B: Backend> DrySession<'a, B> {
         let mut real = None;
         if self
             .simulated(stream.id)
-            .is_none_or(|it| from < it.real_end && read.limit > 0)
+            .is_none_or(|simulation| from < simulation.real_end && read.limit > 0)
         {
             match self.read_real(read, from).await? {
                 Ok(batch) => real = Some(batch),
@@ -196,7 +196,7 @@ impl<'a, B: Backend> DrySession<'a, B> {
             .ok_or("--picomq-url is not set")?;
         let view = self.dry.latest();
         let settings = describe(&view.state, &named.name).map_err(|error| error.message)?;
-        if settings.is_none_or(|it| it.ttl_ms.is_some()) {
+        if settings.is_none_or(|settings| settings.ttl_ms.is_some()) {
             return Err(format!("reading {} would extend its TTL", named.name));
         }
         let (route, _) = named.resolve(&view.state).map_err(|error| error.message)?;

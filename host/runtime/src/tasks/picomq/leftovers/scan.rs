@@ -83,7 +83,9 @@ pub(super) fn resolve_alias(
     if second.iter().any(is_stable) {
         return None;
     }
-    let mut youngest = second.into_iter().max_by_key(|it| it.entry.created)?;
+    let mut youngest = second
+        .into_iter()
+        .max_by_key(|version| version.entry.created)?;
     id.clone_into(&mut youngest.entry.id);
     youngest.is_alias = true;
     Some(youngest)

@@ -39,7 +39,8 @@ impl Clock {
 
     /// Decodes a record. An unparsable or future-dated one restarts its objects' ages.
     fn date(self, value: &[u8]) -> Option<(Cohort, Age)> {
-        let cohort = Cohort::decode(value).filter(|it| (0..=self.counted).contains(&it.since))?;
+        let cohort =
+            Cohort::decode(value).filter(|cohort| (0..=self.counted).contains(&cohort.since))?;
         let age = Age {
             first_seen: cohort.first_seen,
             counted: millis(self.counted - cohort.since),
@@ -168,7 +169,7 @@ pub(super) fn expendable(state: &State, candidates: &[Candidate]) -> Vec<Candida
         let objects = sized(&cohort.ids, candidates)?;
         (fingerprint(objects.iter().copied()) == cohort.expendable).then_some(objects)
     });
-    let mut all = Vec::from_iter(unchanged.flatten());
+    let mut all: Vec<_> = unchanged.flatten().collect();
     all.sort_unstable();
     all
 }

@@ -280,7 +280,7 @@ impl LeakedParts {
             part_of: Some(part.composite),
         };
         let candidates: Vec<_> = parts.values().map(candidate).collect();
-        let sizes = parts.iter().map(|(&id, it)| (id, it.size)).collect();
+        let sizes = parts.iter().map(|(&id, found)| (id, found.size)).collect();
         let judge = |state: &State, ids: &[ObjectId]| {
             let holds = guards.holds(state);
             let links = guards.links.lock();
@@ -288,7 +288,7 @@ impl LeakedParts {
             let is_deletable = |id: &ObjectId| {
                 let verdict = parts
                     .get(id)
-                    .map(|it| judge.with_index(it.part, &it.blocks));
+                    .map(|found| judge.with_index(found.part, &found.blocks));
                 verdict == Some(LeakVerdict::Delete)
             };
             Ok(ids.iter().copied().filter(is_deletable).collect())

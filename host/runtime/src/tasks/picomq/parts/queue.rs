@@ -76,7 +76,8 @@ impl Queue {
             let is_current = |entry: CompositeEntry| entry.destroyed.is_none();
             if !links.composites.get(id).is_some_and(is_current) && links.is_composite(id) {
                 let object = state.object(id);
-                let stream = object.and_then(|it| it.ranges.first().map(|range| range.stream));
+                let stream =
+                    object.and_then(|object| object.ranges.first().map(|range| range.stream));
                 let destroyed = None;
                 links
                     .composites
@@ -169,7 +170,7 @@ impl Queue {
     pub(super) fn waiting(&self) -> u64 {
         self.leaks
             .values()
-            .map(|it| it.queued(0).count() as u64)
+            .map(|leak| leak.queued(0).count() as u64)
             .sum()
     }
 }

@@ -156,9 +156,10 @@ async fn write(guards: &Guards<impl Backend>, needs_base: bool) -> Result<(), Ba
         return Err(unavailable(reason));
     }
     let is_damaged = guards.links.lock().composites.is_damaged();
-    let rebuilt_at = match is_damaged {
-        true => Some(backend.now().await?.0),
-        false => None,
+    let rebuilt_at = if is_damaged {
+        Some(backend.now().await?.0)
+    } else {
+        None
     };
     let (before, changes, kind, bytes) = {
         let links = guards.links.lock();
@@ -185,9 +186,10 @@ async fn write(guards: &Guards<impl Backend>, needs_base: bool) -> Result<(), Ba
     let stored = Manifest::of(&view.state);
     if !stored.contains(&file) {
         // Another leader was faster. The next step reads its file, and writes these changes again.
-        return match stored == before {
-            true => Err(unavailable("its manifest was not committed")),
-            false => Ok(()),
+        return if stored == before {
+            Err(unavailable("its manifest was not committed"))
+        } else {
+            Ok(())
         };
     }
     let mut after = before.clone();

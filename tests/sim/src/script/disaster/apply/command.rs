@@ -52,7 +52,11 @@ async fn plan(cluster: &Cluster, text: &str, flags: Flags) -> Result<JobsPlan, E
     }
     let mut options = ApplyOptions::default();
     options.grants.names = Vec::from_iter(flags.grant.then(|| DESTRUCTIVE.to_owned()));
-    options.redeploy = Vec::from_iter(flags.redeploy.map(str::to_owned));
+    options.redeploy = flags
+        .redeploy
+        .map(str::to_owned)
+        .into_iter()
+        .collect::<Vec<_>>();
     Box::pin(JobsPlan::new(cluster, &file, modules, &options, &author())).await
 }
 
@@ -79,7 +83,7 @@ impl Script<'_> {
                 before[name].outcome(entry, flags.redeploy == Some(name)),
             )
         }));
-        let mut due = Vec::from_iter(outcomes.keys().copied());
+        let mut due: Vec<_> = outcomes.keys().copied().collect();
         due.retain(|name| outcomes[name] == "written");
         let is_destructive = |name: &&&str| kind_of(name).effect == Some(DESTRUCTIVE);
         let destructive = due.iter().find(is_destructive).filter(|_| !flags.grant);
@@ -164,7 +168,7 @@ impl Script<'_> {
         for (name, History(mut revisions)) in self.histories() {
             let earlier = &before[name];
             let mut added = revisions.split_off(earlier.0.len());
-            added.retain(|it| !it.is_automatic && it.action != "disable");
+            added.retain(|revision| !revision.is_automatic && revision.action != "disable");
             let [deploy] = &added[..] else {
                 assert!(added.is_empty(), "A3: {name} got {added:?}");
                 continue;
@@ -202,7 +206,7 @@ impl Script<'_> {
         for (job, (&name, &outcome)) in jobs.iter().zip(outcomes) {
             assert_eq!(job["outcome"], outcome, "A3, A5: {job}");
             let kept = job["kept"].as_array().expect("decisions").iter();
-            let kept = BTreeSet::from_iter(kept.filter_map(|it| it["action"].as_str()));
+            let kept = BTreeSet::from_iter(kept.filter_map(|kept| kept["action"].as_str()));
             assert_eq!(kept, before[name].kept(name, outcome), "A4, A5: {job}");
             if outcome == "written" {
                 let has_every_grant = before[name].revoked(name).is_empty();
@@ -210,9 +214,10 @@ impl Script<'_> {
             }
             if let (Some(rollback), "skipped") = (before[name].undone_by(&self.file[name]), outcome)
             {
-                self.scenario.fired(match rollback.is_automatic {
-                    true => "A5: an automatic rollback was kept",
-                    false => "A5: an operator's rollback was kept",
+                self.scenario.fired(if rollback.is_automatic {
+                    "A5: an automatic rollback was kept"
+                } else {
+                    "A5: an operator's rollback was kept"
                 });
             }
         }

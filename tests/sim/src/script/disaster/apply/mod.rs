@@ -70,7 +70,10 @@ impl Script<'_> {
         if self.file.is_empty() {
             self.edit(JOBS[0].0);
         }
-        let (names, histories) = (Vec::from_iter(self.file.keys().copied()), self.histories());
+        let (names, histories) = (
+            self.file.keys().copied().collect::<Vec<_>>(),
+            self.histories(),
+        );
         let random = &mut self.scenario.random;
         let name = *random.pick(&names).expect("a job");
         let can_race = histories[name].live().is_some_and(|live| live.enabled);
@@ -165,7 +168,7 @@ impl Script<'_> {
         loop {
             let histories = self.histories();
             let mut live = histories.values().filter_map(History::live);
-            if histories == earlier || !live.any(|it| it.enabled && it.entry.module == BROKEN) {
+            if histories == earlier || !live.any(|job| job.enabled && job.entry.module == BROKEN) {
                 return;
             }
             earlier = histories;

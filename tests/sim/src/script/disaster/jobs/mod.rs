@@ -38,7 +38,9 @@ static ENGINE: LazyLock<(Arc<Engine>, Vec<Plugin>)> = LazyLock::new(|| {
 /// Runs a seed on the cluster of [`super::standalone::plan`].
 pub(crate) fn run(plan: &Plan) -> Outcome {
     play_and_check(plan, |scenario| {
-        let all = Vec::from_iter((0..JOBS).map(|number| Job::random(&mut scenario.random, number)));
+        let all: Vec<_> = (0..JOBS)
+            .map(|number| Job::random(&mut scenario.random, number))
+            .collect();
         jobs::check(&Script::start(scenario, all).play())
     })
 }

@@ -12,7 +12,11 @@ use crate::script::disaster::Scenario;
 
 /// Runs a command with `--json`.
 pub(super) fn command(scenario: &mut Scenario, line: &str) -> Value {
-    let arguments = Vec::from_iter(line.split(' ').chain(["--json"]).map(str::to_owned));
+    let arguments: Vec<_> = line
+        .split(' ')
+        .chain(["--json"])
+        .map(str::to_owned)
+        .collect();
     let url = scenario.url();
     let sim = &mut scenario.picomq.sim;
     let process = sim.execute(sim.operator(), &url, arguments, BTreeMap::new());

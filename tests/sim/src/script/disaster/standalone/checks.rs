@@ -48,9 +48,9 @@ impl Jobs<'_> {
     ) -> Option<Entry> {
         let world = self.scenario.picomq.sim.0.shared.lock();
         let acts = world.acts.as_ref().expect("a trace");
-        let mut recent = acts[acts.partition_point(|it| it.at < since)..].iter();
+        let mut recent = acts[acts.partition_point(|act| act.at < since)..].iter();
         recent
-            .find(|it| machines.contains(&it.machine) && is_sought(&it.act))
+            .find(|act| machines.contains(&act.machine) && is_sought(&act.act))
             .cloned()
     }
 

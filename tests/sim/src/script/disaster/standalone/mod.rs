@@ -295,7 +295,11 @@ impl Jobs<'_> {
     }
 
     fn swap(&mut self) {
-        let version = usize::from(self.kept().get(VERSION_KEY).is_none_or(|it| it == b"0"));
+        let version = usize::from(
+            self.kept()
+                .get(VERSION_KEY)
+                .is_none_or(|value| value == b"0"),
+        );
         self.note(format!("version {version} is deployed"));
         self.deploy(&VERSIONS[version], None);
         let expected = version.to_string();

@@ -101,7 +101,7 @@ impl Jobs<'_> {
         let output = self.sim().output(&process);
         (
             process.code().expect("an exit code"),
-            Vec::from_iter(output.split_whitespace()).join(" "),
+            output.split_whitespace().collect::<Vec<_>>().join(" "),
         )
     }
 
