@@ -128,7 +128,7 @@ uncommitted_upload() {
         tar xzf "$REPO/tests/fixtures/manual/later.tar.gz" --wildcards '*/DEFAULT/26'
 }
 
-# Builds with the compilers that `.ci/setup test` installed, and shares the other guests' build directory.
+# Builds with the compilers that `.ci/setup` installed, and shares the other guests' build directory.
 use_toolchains() {
     unset RUSTFLAGS CARGO_ENCODED_RUSTFLAGS CARGO_BUILD_TARGET RUSTC_WRAPPER
     export PATH=$REPO/target/toolchains/python/bin:$PATH AEDILE_COMPILE_TIMEOUT=10m

@@ -2,7 +2,7 @@
 //!
 //! This library backs the `aedile` executable. It exposes the [`settings`] table and the
 //! [`config`] file parser to tools such as the documentation generator. To embed Aedile in
-//! a program, use `aedile-runtime` instead.
+//! a program, use `aedile-ops` instead.
 //!
 //! `args` defines the commands and flags, `config` resolves their values, `commands`
 //! implements them, and `exit` maps errors to exit codes.

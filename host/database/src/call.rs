@@ -109,6 +109,14 @@ impl Budget {
     pub fn new(time: Duration, result_bytes: usize) -> Self {
         Self { time, result_bytes }
     }
+
+    /// What is left once `elapsed` has passed. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn after(self, elapsed: Duration) -> Self {
+        let time = self.time.saturating_sub(elapsed);
+        Self { time, ..self }
+    }
 }
 
 /// The result of a successful call.

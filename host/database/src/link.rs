@@ -48,6 +48,8 @@ enum Stage {
 struct Open {
     connection: Box<dyn Connection>,
     stage: Stage,
+    /// Whether the last operation has failed, which has ended any transaction.
+    is_rolled_back: bool,
     /// Those since the last operation.
     remarks: Vec<Remark>,
 }
@@ -99,7 +101,7 @@ impl Link {
             if self.claims.is_multiple_of(CLAIMS_PER_EXPIRY) {
                 let started = self.clock.boot();
                 Box::pin(self.expire_keys(key, budget)).await?;
-                budget.time = budget.time.saturating_sub(self.clock.boot().since(started));
+                budget = budget.after(self.clock.boot().since(started));
             }
             self.claims += 1;
         }
@@ -109,7 +111,7 @@ impl Link {
     /// Fails only if it cannot connect, and leaves most of the time to the job.
     async fn expire_keys(&mut self, next: &Key, mut budget: Budget) -> Result<(), Error> {
         if self.open.is_none() {
-            self.open = Some(self.connect(budget.time).await?);
+            self.open = Some(self.connect(budget).await?);
         }
         budget.time = (budget.time / 4).min(EXPIRY_TIMEOUT);
         let expire = Operation::ExpireKeys(next, self.database.options.key_retention);
@@ -133,7 +135,7 @@ impl Link {
             (None, Operation::Commit(..) | Operation::Run(_, _, Place::Transaction)) => {
                 return Err(Error::connection("the transaction was rolled back"));
             }
-            (None, _) => Box::pin(self.connect(budget.time)).await?,
+            (None, _) => Box::pin(self.connect(budget)).await?,
         };
         let open = self.open.insert(open);
         // A query in autocommit is run for its effect, such as a setting or an advisory lock.
@@ -142,7 +144,7 @@ impl Link {
             Operation::Run(_, Kind::Session, _)
                 | Operation::Run(_, Kind::Read | Kind::Pragma, Place::Autocommit)
         );
-        let time = budget.time.saturating_sub(self.clock.boot().since(started));
+        let time = budget.after(self.clock.boot().since(started)).time;
         let doubt = match &operation {
             Operation::Run(statement, Kind::Other, _)
                 if Concurrent::of(&statement.text).is_some() =>
@@ -172,7 +174,7 @@ impl Link {
         })
     }
 
-    async fn connect(&mut self, time: Duration) -> Result<Open, Error> {
+    async fn connect(&mut self, budget: Budget) -> Result<Open, Error> {
         if self.has_state {
             return Err(Error::connection(
                 "this tick's session has ended, and a new one would lack its settings",
@@ -180,9 +182,9 @@ impl Link {
         }
         let (clock, started) = (&self.clock, self.clock.boot());
         if self.permit.is_none() {
-            self.permit = Some(self.database.reserve(clock, time).await?);
+            self.permit = Some(self.database.reserve(clock, budget.time).await?);
         }
-        let time = time.saturating_sub(clock.boot().since(started));
+        let time = budget.after(clock.boot().since(started)).time;
         let connect = self.database.connect(clock, time);
         let connected = clock.timeout(time.min(CONNECT_TIMEOUT), connect).await;
         let connection = connected.map_err(Error::connection)??;
@@ -195,6 +197,7 @@ impl Link {
             remarks: replaced.map(Remark::ReplacedLimit).collect(),
             connection,
             stage: Stage::Uncommitted,
+            is_rolled_back: false,
         })
     }
 
@@ -212,8 +215,12 @@ impl Link {
 impl Open {
     async fn attempt(&mut self, operation: Operation<'_>, limit: usize) -> Result<Reply, Error> {
         self.stage = Stage::Uncommitted;
+        if self.is_rolled_back && matches!(operation, Operation::Rollback) {
+            return Ok(Reply::RolledBack);
+        }
         let result = self.dispatch(operation, limit).await;
-        if result.is_err() {
+        self.is_rolled_back = result.is_err();
+        if self.is_rolled_back {
             self.connection.rollback().await;
         }
         result

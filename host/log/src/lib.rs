@@ -85,6 +85,7 @@ mod snapshots;
 mod speculative;
 mod store;
 mod tailer;
+mod task;
 mod url;
 mod verification;
 mod view;

@@ -19,6 +19,7 @@ use aedile_state::{DialectSet, State};
 use tokio::task::JoinHandle;
 
 use crate::store::SqlBackend;
+use crate::task::join_or_abort;
 use crate::verification::{self, Verification};
 use crate::view::View;
 use crate::{LogError, metrics};
@@ -180,17 +181,9 @@ impl SelfCheck {
     }
 
     /// Stops the task, waiting briefly for a comparison in progress.
-    pub(crate) async fn close(mut self) {
+    pub(crate) async fn close(self) {
         drop(self.due);
-        if self
-            .clock
-            .timeout(SHUTDOWN_GRACE, &mut self.task)
-            .await
-            .is_err()
-        {
-            self.task.abort();
-            let _ = self.task.await;
-        }
+        join_or_abort(self.task, &self.clock, SHUTDOWN_GRACE).await;
     }
 }
 

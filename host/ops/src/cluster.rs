@@ -21,6 +21,7 @@ use crate::change::module::job_module;
 use crate::change::report::VersionRole;
 use crate::change::settings::add_missing;
 use crate::change::version_settings::VersionSettings;
+use crate::connection::{with_log, with_reader};
 use crate::inspect::in_force::Nodes;
 use crate::node::review;
 use crate::{Author, Change, Editor, Error, Report, check_name};
@@ -107,13 +108,13 @@ impl Cluster {
         }
     }
 
-    /// Validates a change and writes it as a new revision. Use [`rollout::wait`](crate::change::rollout::wait)
+    /// Validates a change and writes it as a new revision. Use [`rollout::wait`](crate::rollout::wait)
     /// to wait for the nodes to apply it.
     ///
     /// If it gives a plugin that can delete or send another configuration, the report has the
     /// [preflight](Report::preflight) of that configuration, or a note that says why not.
     ///
-    /// Modules are compiled, and their [schemas](crate::change::schema::check) evaluated, in this
+    /// Modules are compiled, and their [schemas](crate::schema::check) evaluated, in this
     /// process. Use a separate process for modules that you do not trust.
     ///
     /// # Errors
@@ -188,9 +189,7 @@ impl Cluster {
     /// The plugin is unknown or built in, or the database or store fails.
     pub async fn export(&self, name: &str) -> Result<(Record, Bundle), Error> {
         check_name(name)?;
-        let log = self.open_log().await?;
-        let state = log.view().state.clone();
-        log.close().await;
+        let state = with_log(self, async |log| Ok(log.view().state.clone())).await?;
         let current = control::current(&state, name, || self.builtin_defaults(name))?;
         let latest = existing(&current, name)?;
         let (number, record) = Versions::of(&state, name, None)
@@ -295,10 +294,8 @@ impl Cluster {
     /// # Errors
     /// The database is unreachable or has no readable log.
     pub async fn open_log(&self) -> Result<Log, LogError> {
-        let reader = self.reader().await?;
-        let tables = reader.tables().await;
-        reader.close().await;
-        if let Some(table) = tables?.iter().find(|table| table.of_log && !table.present) {
+        let tables = with_reader(self.reader(), Reader::tables).await?;
+        if let Some(table) = tables.iter().find(|table| table.of_log && !table.present) {
             let table = table.name.to_owned();
             return Err(LogError::MissingTable { table });
         }

@@ -21,6 +21,7 @@
 mod change;
 pub mod check;
 mod cluster;
+mod connection;
 pub mod controls;
 mod error;
 pub mod format;
@@ -62,6 +63,7 @@ pub mod internal {
     pub use crate::change::repeats::new_run_warning;
     pub use crate::change::settings::split_grants;
     pub use crate::change::version_settings::VersionSettings;
+    pub use crate::connection::{with_log, with_reader};
     pub use crate::inspect::health::{HealthCounts, describe_counts, listed_jobs};
     pub use crate::inspect::listing::{Listing, Subject};
     pub use crate::inspect::overview::{

@@ -125,12 +125,13 @@ pub mod internal {
     pub use crate::control::write::{WriteOptions, check_storable, write_revision};
     pub use crate::guard::keys::{MAX_KEY_BYTES, PLUGINS as PLUGIN_KEYS};
     pub use crate::model::release::predates;
+    pub use crate::model::run_limits::applicable_run_limits;
     pub use crate::source::failure::{LoadFault, Persistence};
     pub use crate::source::settings::{SETTINGS_KEYS, check_keys, settings_of, warnings_of};
     pub use crate::source::settings_file::read_with_defaults;
 
     // Schedules and ticks.
-    pub use crate::model::timetable::{cron_local_time, cron_zone, zone_rules};
+    pub use crate::model::timetable::{Recurrence, cron_local_time, cron_zone, zone_rules};
     pub use crate::model::wait::UNVERIFIED_ADDRESS;
     pub use crate::scheduler::last_run::rests_after_failure;
     pub use crate::scheduler::policy::{

@@ -20,6 +20,7 @@ pub use crate::owner::{create_file, create_private_directory, prepare_database};
 use crate::plugin_files::on_key;
 pub use crate::plugin_files::{ARCHIVE_PREFIX, FILES_PREFIX, OWN_PREFIX};
 use crate::store::Backend;
+pub use crate::uri::typo_distance;
 use crate::{Composite, FileError, FileKey, ObjectIndex, StorageError, Store, Stored, object_key};
 
 #[cfg(feature = "simulation")]

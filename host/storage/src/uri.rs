@@ -294,6 +294,12 @@ fn pairs(query: &str) -> impl Iterator<Item = (String, String)> {
         .filter(|(key, _)| !IGNORED_KEYS.contains(&key.as_str()))
 }
 
+/// The number of edits between what an operator has typed and a known name. `None` for a much
+/// longer text, whose distance is slow to compute and too large anyway.
+pub fn typo_distance(typed: &str, known: &str) -> Option<usize> {
+    (typed.chars().count() <= 2 * known.len()).then(|| strsim::damerau_levenshtein(typed, known))
+}
+
 fn unknown_key(key: &str) -> String {
     let lower = key.to_lowercase();
     if ["secret", "password", "token", "access_key", "accesskey"]
@@ -306,18 +312,10 @@ fn unknown_key(key: &str) -> String {
         );
     }
     let plain = lower.replace(['-', '_'], "");
-    let length = plain.chars().count();
     let nearest = S3_KEYS
         .into_iter()
         .chain(IGNORED_KEYS)
-        // The distance to a much longer key is slow to compute, and too large anyway.
-        .filter(|known| length <= 2 * known.len())
-        .map(|known| {
-            (
-                strsim::damerau_levenshtein(&known.to_lowercase(), &plain),
-                known,
-            )
-        })
+        .filter_map(|known| Some((typo_distance(&plain, &known.to_lowercase())?, known)))
         .min()
         .filter(|(distance, _)| *distance <= 3);
     match nearest {

@@ -40,7 +40,7 @@ fn playwright() -> PathBuf {
     let path = root().join("target/toolchains/browser/node_modules/playwright-core/index.mjs");
     assert!(
         path.is_file(),
-        "{} is missing: run `.ci/setup test`",
+        "{} is missing: run `.ci/setup deployment`",
         path.display()
     );
     path
@@ -95,7 +95,7 @@ async fn a_standalone_dashboard_starts_with_the_jobs() {
     let status = steps("standalone.mjs", &admin_url(&node)).status().await;
     assert!(
         status
-            .expect("node on PATH: run `.ci/setup test`")
+            .expect("node on PATH: run `.ci/setup deployment`")
             .success()
     );
 }
@@ -147,7 +147,7 @@ async fn the_dashboard_follows_the_health_of_jobs_and_changes_a_schedule() {
 
     let mut browser = steps("jobs.mjs", &admin_url(&node));
     let status = browser.env("TOKEN", TOKEN).status().await;
-    let status = status.expect("node on PATH: run `.ci/setup test`");
+    let status = status.expect("node on PATH: run `.ci/setup deployment`");
     assert!(status.success(), "the browser's steps failed: {status}");
 }
 
@@ -186,7 +186,7 @@ async fn the_dashboard_shows_what_happens_and_acts_with_the_token() {
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
-        .expect("node on PATH: run `.ci/setup test`");
+        .expect("node on PATH: run `.ci/setup deployment`");
     let mut orders = browser.stdin.take().unwrap();
     let mut lines = BufReader::new(browser.stdout.take().unwrap()).lines();
     // The script prints a line for each cluster event that it needs.

@@ -16,7 +16,7 @@ pub fn root() -> PathBuf {
         .to_path_buf()
 }
 
-/// What `.ci/setup test` installs.
+/// What `.ci/setup languages` installs.
 #[derive(Debug)]
 pub struct Toolchain;
 
@@ -50,7 +50,10 @@ impl Toolchain {
         if found.join("@bytecodealliance/componentize-js").is_dir() {
             return found;
         }
-        absent("componentize-js", "run `.ci/setup test`, which needs npm")
+        absent(
+            "componentize-js",
+            "run `.ci/setup languages`, which needs npm",
+        )
     }
 
     /// A Python interpreter that has componentize-py.
@@ -64,7 +67,7 @@ impl Toolchain {
         }
         absent(
             "componentize-py",
-            "run `.ci/setup test`, which needs python3 with venv",
+            "run `.ci/setup languages`, which needs python3 with venv",
         )
     }
 

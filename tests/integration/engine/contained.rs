@@ -192,7 +192,7 @@ async fn memory_bomb() {
 }
 
 /// envoy 39395: the guest writes to its memory so that the pages become resident.
-/// `tests/beside` measures the process.
+/// `isolation` measures the process.
 #[tokio::test]
 async fn filled_memory() {
     let tick = run("filled_memory").await;

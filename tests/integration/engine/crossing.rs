@@ -135,7 +135,7 @@ async fn unknown_handle() {
     trapped(&run("unknown_handle").await.end, "unknown handle index");
 }
 
-/// `tests/beside` checks how the runtime handles such values.
+/// `isolation` checks how the runtime handles such values.
 #[tokio::test]
 async fn boundless_figures() {
     let report = Report {

@@ -1,6 +1,6 @@
 //! Guests that ask for what must not be. The host that runs in production judges
 //! them, on a catalog that contradicts itself; what it would do is noted instead
-//! of done. `tests/beside.rs` lets them ask a node.
+//! of done. `isolation` lets them ask a node.
 
 use std::sync::Arc;
 

@@ -256,7 +256,7 @@ async fn a_tick_is_measured_beside_its_limits() {
 
 /// spin#3132: what production allows could not be had locally. The same module
 /// with the same limits ends in the same way as in a running node, where
-/// `tests/beside` runs these guests.
+/// `isolation` runs these guests.
 #[tokio::test]
 async fn spin_3132_production_limits_hold_in_a_trial() {
     let fixture = fixture();

@@ -26,7 +26,7 @@ impl Certificates {
                 .args(REQUEST.split(' ').chain(arguments.split(' ')))
                 .current_dir(&directory)
                 .output()
-                .expect("openssl is needed: run `.ci/setup test`");
+                .expect("openssl is needed: run `.ci/setup gate`");
             assert!(output.status.success(), "{output:?}");
         }
         Self(directory)

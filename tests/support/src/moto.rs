@@ -48,7 +48,7 @@ impl Moto {
             client: client.build().expect("an HTTP client"),
             process: command
                 .spawn()
-                .expect("moto is needed: run `.ci/setup test`"),
+                .expect("moto is needed: run `.ci/setup integration`"),
             endpoint: String::new(),
         };
         let clock = clock();

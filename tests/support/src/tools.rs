@@ -1,4 +1,4 @@
-//! External programs that tests use, installed by `.ci/setup test`.
+//! External programs that tests use, installed by `.ci/setup`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -40,7 +40,18 @@ pub fn program(name: &str) -> Command {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut folders = std::env::split_paths(&path);
     let found = folders.find_map(|folder| Some(folder.join(name)).filter(|path| path.is_file()));
-    Command::new(found.unwrap_or_else(|| panic!("{name} is not on PATH: run `.ci/setup test`")))
+    Command::new(found.unwrap_or_else(|| panic!("{name} is not on PATH: {}", advice(name))))
+}
+
+/// How to install a program that is run with [`program`] or [`packaged`].
+fn advice(name: &str) -> &'static str {
+    match name {
+        "node" => "run `.ci/setup jobs`",
+        "bash" | "chroot" | "cp" | "find" | "ldd" | "sh" | "unshare" => {
+            "install the system's package"
+        }
+        _ => "run `.ci/setup deployment`",
+    }
 }
 
 /// A program that pip installed for a test suite, from its `requirements.txt`.
@@ -52,8 +63,9 @@ pub fn packaged(suite: &str, name: &str) -> Command {
     let path = root().join(format!("target/toolchains/{suite}/bin/{name}"));
     assert!(
         path.is_file(),
-        "{} is missing: run `.ci/setup test`",
-        path.display()
+        "{} is missing: {}",
+        path.display(),
+        advice(name)
     );
     Command::new(path)
 }

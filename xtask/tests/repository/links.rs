@@ -5,6 +5,7 @@
 
 use std::fs;
 
+use aedile_tests_support::evidence::{self, Outcome};
 use xtask::{files, root, text};
 
 /// Returns the lines outside fenced code blocks.
@@ -105,20 +106,23 @@ fn the_readme_repeats_current_benchmark_results() {
 
 #[test]
 fn the_readme_repeats_the_measured_gap_between_leaders() {
-    let measured = text("tests/evidence/handovers.json");
-    let Some((before, _)) = measured.split_once(" ms at the median") else {
-        assert!(measured.contains(r#""outcome": "failed""#), "{measured}");
-        assert!(
+    let runs = evidence::read().expect("valid result files");
+    let handovers = &runs["handovers"][0];
+    match handovers.outcome {
+        Outcome::Failed => assert!(
             !text("README.md").contains("[A clean handover]"),
             "the last run failed, so remove its headline from the README"
-        );
-        return;
-    };
-    let median = before.rsplit(' ').next().expect("a number");
-    assert!(
-        text("README.md").contains(&format!("| {median} ms ")),
-        "{median}"
-    );
+        ),
+        Outcome::Passed => {
+            let figure = handovers.figure.split_once(" ms at the median");
+            let (before, _) = figure.expect("a median");
+            let median = before.rsplit(' ').next().expect("a number");
+            assert!(
+                text("README.md").contains(&format!("| {median} ms ")),
+                "{median}"
+            );
+        }
+    }
 }
 
 #[test]

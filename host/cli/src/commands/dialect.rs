@@ -36,12 +36,11 @@ pub(crate) async fn convert(config: &Config) -> anyhow::Result<Exit> {
         .dialect
         .ok_or_else(|| config.missing(settings::DIALECT))?;
     let clock = commands::clock();
-    let reader = commands::reader(config, &clock).await?;
-    let now = reader.database_now().await;
-    let nodes = reader.nodes().await;
-    reader.close().await;
-    let now = now?.0;
-    if let Some(node) = rollout::live(&nodes?, now).next() {
+    let (now, nodes) = commands::with_reader(config, async |reader| {
+        Ok((reader.database_now().await?.0, reader.nodes().await?))
+    })
+    .await?;
+    if let Some(node) = rollout::live(&nodes, now).next() {
         return Err(refused(format!(
             "node {} is running; stop every Aedile node before converting",
             node.node

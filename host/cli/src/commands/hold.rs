@@ -132,12 +132,8 @@ pub(crate) async fn remove(config: &Config, text: &str) -> anyhow::Result<Exit> 
 /// `aedile hold list`.
 pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
-    let reader = commands::reader(config, &commands::clock()).await?;
-    let now = reader.database_now().await;
-    let view = reader.view().await;
-    reader.close().await;
-    let now = now?.0;
-    let state = view?.state;
+    let (view, now) = commands::read_view(config).await?;
+    let state = view.state;
     let found = holds(&state);
     let registry = Registry::of(&state);
     if json {

@@ -15,10 +15,10 @@ pub(crate) async fn clear(config: &Config) -> anyhow::Result<Exit> {
     let node = config.node()?;
     let clock = commands::clock();
     let cleared = clear_divergence(&url, &node, &clock).await?;
-    let reader = commands::reader(config, &clock).await?;
-    let now = reader.database_now().await?.0;
-    let left = reader.divergences().await?;
-    reader.close().await;
+    let (now, left) = commands::with_reader(config, async |reader| {
+        Ok((reader.database_now().await?.0, reader.divergences().await?))
+    })
+    .await?;
     if json {
         let left: Vec<&str> = left.iter().map(|other| other.node.as_str()).collect();
         output::json(&serde_json::json!({

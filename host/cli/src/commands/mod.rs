@@ -1,4 +1,4 @@
-//! The commands, one file each.
+//! The commands, each in a file or folder, and what they share.
 
 pub(crate) mod author;
 pub(crate) mod bench;
@@ -36,6 +36,7 @@ mod watch;
 use std::sync::Arc;
 
 use aedile_clock::{SharedClock, SystemClock};
+use aedile_log::View;
 use aedile_log::internal::following;
 use aedile_log::{NodeRecord, Reader};
 use aedile_ops::Cluster;
@@ -71,12 +72,29 @@ async fn reader(config: &Config, clock: &SharedClock) -> anyhow::Result<Reader> 
         .with_dialect(dialect))
 }
 
+/// Does `work` with a reader of the configured database, and closes it.
+async fn with_reader<T>(
+    config: &Config,
+    work: impl AsyncFnOnce(&Reader) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    aedile_ops::internal::with_reader(reader(config, &clock()), work).await
+}
+
+/// As [`with_reader`], for work that reads several views.
+async fn with_following_reader<T>(
+    config: &Config,
+    work: impl AsyncFnOnce(&Reader) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    let open = async { reader(config, &clock()).await.map(following) };
+    aedile_ops::internal::with_reader(open, work).await
+}
+
 /// Reads what the database says about the nodes and their plugins.
 async fn read_overview(config: &Config) -> anyhow::Result<Overview> {
-    let reader = following(reader(config, &clock()).await?);
-    let account = Overview::read(&reader, &database(config)?).await;
-    reader.close().await;
-    Ok(account?)
+    with_following_reader(config, async |reader| {
+        Ok(Overview::read(reader, &database(config)?).await?)
+    })
+    .await
 }
 
 /// Prints why a standalone database runs no job.
@@ -88,10 +106,15 @@ fn print_refusal(refusal: Option<&Refusal>) {
 
 /// Reads the current metadata state.
 async fn read_state(config: &Config) -> anyhow::Result<State> {
-    let reader = reader(config, &clock()).await?;
-    let view = reader.view().await;
-    reader.close().await;
-    Ok(view?.state)
+    with_reader(config, async |reader| Ok(reader.view().await?.state)).await
+}
+
+/// Reads the current view, and the time of the database.
+async fn read_view(config: &Config) -> anyhow::Result<(View, i64)> {
+    with_reader(config, async |reader| {
+        Ok((reader.view().await?, reader.database_now().await?.0))
+    })
+    .await
 }
 
 /// Prints the first warning about each plugin in a dry run's commands.

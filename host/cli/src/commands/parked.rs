@@ -31,10 +31,7 @@ struct Requested {
 pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     let limit = (!config.switch(settings::EVERY)?).then_some(LISTED);
-    let reader = commands::reader(config, &commands::clock()).await?;
-    let view = reader.view().await?;
-    let now = reader.database_now().await?.0;
-    reader.close().await;
+    let (view, now) = commands::read_view(config).await?;
     let parked = ParkedList::of(&view.state);
     if json {
         output::json(&parked)?;

@@ -24,9 +24,10 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let storage = config.storage()?;
     let own = config.services()?.node_config(&runtime_options(config)?);
     let clock = commands::clock();
-    let reader = commands::reader(config, &clock).await?;
-    let in_force = InForce::read(config, &own, &reader).await;
-    reader.close().await;
+    let in_force = commands::with_reader(config, async |reader| {
+        Ok(InForce::read(config, &own, reader).await)
+    })
+    .await?;
     let mut node = Node::new("plan", url.clone(), storage.clone());
     node.clock = crate::commands::clock();
     node.runtime = runtime_options(&in_force.config)?;

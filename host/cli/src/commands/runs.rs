@@ -63,11 +63,10 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     };
     // Validate the flag before connecting.
     config.since(settings::SINCE, 0)?;
-    let reader = commands::reader(config, &commands::clock()).await?;
-    let now = reader.database_now().await?.0;
-    choice.since = config.since(settings::SINCE, now)?;
-    let read = async {
-        let history = RunHistory::Reader(&reader);
+    let (mut found, nodes, now) = commands::with_reader(config, async |reader| {
+        let now = reader.database_now().await?.0;
+        choice.since = config.since(settings::SINCE, now)?;
+        let history = RunHistory::Reader(reader);
         // Read one extra run to detect truncation.
         let wanted = limit.map_or(usize::MAX, |limit| limit + 1);
         let found = RunSearch::Chosen(choice.clone())
@@ -79,11 +78,9 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
         {
             check_name(plugin, &known_plugins(history, &nodes, plugin).await?)?;
         }
-        anyhow::Ok((found, nodes))
-    };
-    let read = read.await;
-    reader.close().await;
-    let (mut found, nodes) = read?;
+        Ok((found, nodes, now))
+    })
+    .await?;
     let mut running = activity::running(&nodes, now);
     running
         .retain(|run| !choice.failed && choice.plugin.as_ref().is_none_or(|of| *of == run.plugin));
@@ -210,13 +207,15 @@ fn took(run: &RunRecord) -> String {
 /// Show one run.
 pub(crate) async fn show(config: &Config, wanted: &str) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
-    let reader = commands::reader(config, &commands::clock()).await?;
-    let found = find(&reader, wanted).await;
-    let now = reader.database_now().await;
-    // Showing a run needs no privilege on the heartbeats.
-    let nodes = reader.nodes().await.unwrap_or_default();
-    reader.close().await;
-    let Some(run) = found? else {
+    let (found, now, nodes) = commands::with_reader(config, async |reader| {
+        let found = find(reader, wanted).await?;
+        let now = reader.database_now().await;
+        // Showing a run needs no privilege on the heartbeats.
+        let nodes = reader.nodes().await.unwrap_or_default();
+        Ok((found, now, nodes))
+    })
+    .await?;
+    let Some(run) = found else {
         return Err(aedile_ops::Error::Invalid(format!(
             "there is no run `{}`; `aedile runs` lists the last 1000 runs of each plugin",
             wanted.escape_debug()

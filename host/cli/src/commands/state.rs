@@ -13,10 +13,7 @@ use crate::settings;
 /// Prints the counts.
 pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
-    let reader = commands::reader(config, &commands::clock()).await?;
-    let now = reader.database_now().await?.0;
-    let view = reader.view().await?;
-    reader.close().await;
+    let (view, now) = commands::read_view(config).await?;
     let counted = Counted::new(&view, now);
     if json {
         output::json(&counted)?;

@@ -17,7 +17,6 @@ use crate::output::table::{Align, Table};
 use crate::output::wrap::wrap;
 use crate::output::{self, format, progress};
 use crate::settings;
-use aedile_log::internal::following;
 
 /// Maximum width of the report, in columns. Longer text is wrapped, never truncated.
 const WIDTH: usize = 100;
@@ -74,14 +73,11 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
         return watch::run(config, extent, json).await;
     }
     let clock = commands::clock();
-    let reading = async {
-        let reader = following(commands::reader(config, &clock).await?);
+    let reading = commands::with_following_reader(config, async |reader| {
         let (own, cluster) = (in_force::own_plugins(config), commands::database(config)?);
-        let found =
-            ClusterStatus::read_with_store(&reader, extent.runs_read(), &own, Some(&cluster)).await;
-        reader.close().await;
-        anyhow::Ok(found?)
-    };
+        let runs = extent.runs_read();
+        Ok(ClusterStatus::read_with_store(reader, runs, &own, Some(&cluster)).await?)
+    });
     let mut found = progress::during(&clock, "reading the database", reading, || None).await?;
     if let Ok(uri) = config.storage() {
         let advising = found.advise(|| Store::open(&uri, config.store(), clock.clone()));

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use aedile_runtime::internal::module_of;
 use aedile_runtime::{PluginSettings, RunLimits};
+use aedile_storage::internal::typo_distance;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
@@ -287,15 +288,10 @@ fn plain_value(value: &DeValue<'_>) -> toml::Value {
 /// The known name that resembles `name`, if one does.
 pub(crate) fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let lower = name.to_lowercase().replace('_', "-");
-    let length = lower.chars().count();
     known
-        // The distance to a much longer name is slow to compute, and too large anyway.
-        .filter(|known| length <= 2 * known.len())
-        .map(|known| {
-            (
-                strsim::damerau_levenshtein(&known.to_lowercase().replace('_', "-"), &lower),
-                known,
-            )
+        .filter_map(|known| {
+            let plain = known.to_lowercase().replace('_', "-");
+            Some((typo_distance(&lower, &plain)?, known))
         })
         .min()
         .filter(|(distance, known)| *distance <= (known.len() / 3).max(1))

@@ -22,6 +22,7 @@ use self::writer::Writer;
 use crate::LogOptions;
 use crate::applier::Applier;
 use crate::store::SqlBackend;
+use crate::task::join_or_abort;
 use crate::view::View;
 
 pub(crate) use backlog::Backlog;
@@ -133,16 +134,8 @@ impl Snapshots {
     }
 
     /// Stops the task, waiting briefly for a snapshot in progress.
-    pub(crate) async fn close(mut self) {
+    pub(crate) async fn close(self) {
         drop(self.offers);
-        if self
-            .clock
-            .timeout(SHUTDOWN_GRACE, &mut self.task)
-            .await
-            .is_err()
-        {
-            self.task.abort();
-            let _ = self.task.await;
-        }
+        join_or_abort(self.task, &self.clock, SHUTDOWN_GRACE).await;
     }
 }

@@ -5,6 +5,7 @@ use aedile_runtime::RunLimits;
 use aedile_runtime::control::{
     self, Action, ControlError, Record, Revision, WriteOutcome, missing_grants,
 };
+use aedile_runtime::internal::applicable_run_limits;
 use aedile_runtime::internal::{
     Versions, WriteOptions, reconfigures_effects, record_cancellations, requested_grants,
     rests_after_failure, write_revision,
@@ -244,11 +245,12 @@ fn conflict(attempt: Report, winner: Result<Revision, control::Damaged>) -> Erro
 
 /// Notes on the limits in `before` that have no meaning for the schedule of `after`.
 fn dropped_limits(before: RunLimits, after: &Record) -> Vec<String> {
+    let kept = applicable_run_limits(before, &after.schedule.settings());
     let mut notes = Vec::new();
-    if before.deadline_ms.is_some() && after.schedule.cron.is_none() {
+    if kept.deadline_ms != before.deadline_ms {
         notes.push("`deadline` is cleared, because it needs a cron schedule".to_owned());
     }
-    if before.attempts.is_some() && after.schedule.on_demand {
+    if kept.attempts != before.attempts {
         notes.push("`attempts` is cleared, because it limits only scheduled runs".to_owned());
     }
     notes

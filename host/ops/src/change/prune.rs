@@ -6,6 +6,7 @@ use aedile_log::Log;
 use aedile_runtime::control::Prune;
 
 use crate::change::{local, rollout};
+use crate::connection::with_log;
 use crate::standalone::admission::notices::{Effect, log_notice};
 use crate::{Cluster, Error, check_name};
 
@@ -22,19 +23,16 @@ impl Cluster {
         dry_run: bool,
     ) -> Result<Prune, Error> {
         check_name(name)?;
-        let log = self.open_log().await?;
-        let result = async {
+        with_log(self, async |log| {
             let index = log.view().index;
-            let prune = plan(&log, name, keep).await?;
+            let prune = plan(log, name, keep).await?;
             if !dry_run {
-                prune.apply(&log).await?;
+                prune.apply(log).await?;
             }
-            log_notice(self, &log, Effect::since(index, &log)).await;
+            log_notice(self, log, Effect::since(index, log)).await;
             Ok(prune)
-        }
-        .await;
-        log.close().await;
-        result
+        })
+        .await
     }
 }
 

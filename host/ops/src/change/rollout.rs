@@ -19,6 +19,7 @@ use aedile_state::State;
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::connection::{with_log, with_reader};
 use crate::{Cluster, Error, Outcome, Report, VersionRole};
 
 /// A wait polls after a twentieth of the time that it has lasted, within these limits.
@@ -120,11 +121,11 @@ fn is_overdue(node: &NodeRecord, now: i64) -> bool {
 
 /// Refuses a name that a file in a live node's plugin directory uses.
 pub(crate) async fn check_name_is_free(cluster: &Cluster, name: &str) -> Result<(), Error> {
-    let reader = cluster.reader().await?;
-    let now = reader.database_now().await;
-    let nodes = reader.nodes().await;
-    reader.close().await;
-    for heartbeat in live(&nodes?, now?.0).map(Heartbeat::of) {
+    let (now, nodes) = with_reader(cluster.reader(), async |reader| {
+        Ok::<_, Error>((reader.database_now().await?, reader.nodes().await?))
+    })
+    .await?;
+    for heartbeat in live(&nodes, now.0).map(Heartbeat::of) {
         let node = &heartbeat.status.node;
         let problems = heartbeat.status.problems.iter();
         let failed = problems.filter(|problem| problem.plugin.as_deref() == Some(name));
@@ -532,10 +533,10 @@ pub async fn wait(cluster: &Cluster, report: &Report, timeout: Duration) -> Resu
         });
     };
     let started = cluster.clock.boot();
-    let log = cluster.open_log().await?;
-    let rollout = wait_since(cluster, &log, (report, number), started, timeout).await;
-    log.close().await;
-    rollout
+    with_log(cluster, async |log| {
+        wait_since(cluster, log, (report, number), started, timeout).await
+    })
+    .await
 }
 
 /// [`wait`] for the revision `number` of a change, until `timeout` after `started`.

@@ -8,6 +8,7 @@ use aedile_storage::{StorageError, StorageUri, Store, StoreOptions, internal as 
 
 use super::recovery::RESTORE_FIRST;
 use super::{Findings, Severity};
+use crate::connection::with_reader;
 use crate::recovery::{WalComparison, compare_wal};
 use crate::{Cluster, Error, ErrorKind, describe, format};
 
@@ -51,12 +52,9 @@ pub(crate) async fn log_problems(cluster: &Cluster, state: &State, data: &Store,
     if !Mode::of(state).has_streams() {
         return;
     }
-    let comparing = async {
-        let reader = cluster.reader().await?;
-        let result = Box::pin(compare_wal(data, wal, &reader, state)).await;
-        reader.close().await;
-        result
-    };
+    let comparing = with_reader(cluster.reader(), async |reader| {
+        compare_wal(data, wal, reader, state).await
+    });
     let mut findings = Findings::default();
     match comparing.await {
         Ok(comparison) if comparison.has_logs() => report(&comparison, state, &mut findings),

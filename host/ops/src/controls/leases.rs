@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use aedile_lease::Freezer;
+use aedile_log::Reader;
 use aedile_log::{LogError, PICOMQ_LEASE, RunRecord, add_record};
 use aedile_runtime::LeaseStatus;
 use aedile_runtime::compat::picomq_lease;
@@ -13,6 +14,7 @@ use aedile_state::internal::Mode;
 
 use super::{Access, Controls, log_error};
 use crate::Error;
+use crate::connection::with_reader;
 
 /// A request for the holder of a lease to release it.
 #[derive(Clone, Debug)]
@@ -188,15 +190,15 @@ impl Controls<'_> {
 
     /// Reads the lease rows without opening the log.
     async fn leases(&self) -> Result<Vec<LeaseStatus>, LogError> {
-        let reader = match self.access {
-            Access::Database(cluster) => cluster.reader().await?,
+        let cluster = match self.access {
+            Access::Database(cluster) => cluster,
             Access::Node(node) => return lease_statuses(node.log()).await,
         };
-        let now = reader.database_now().await;
-        let rows = reader.lease_rows().await;
-        reader.close().await;
-        let now = now?.0;
-        Ok(rows?
+        let (now, rows) = with_reader(cluster.reader(), async |reader| {
+            Ok::<_, LogError>((reader.database_now().await?.0, reader.lease_rows().await?))
+        })
+        .await?;
+        Ok(rows
             .into_iter()
             .map(|row| LeaseStatus::new(row, now))
             .collect())
@@ -205,10 +207,7 @@ impl Controls<'_> {
     async fn state(&self) -> Result<State, LogError> {
         match self.access {
             Access::Database(cluster) => {
-                let reader = cluster.reader().await?;
-                let view = reader.view().await;
-                reader.close().await;
-                Ok(view?.state)
+                Ok(with_reader(cluster.reader(), Reader::view).await?.state)
             }
             // The last view of a stopped log may be in a dialect that the cluster has left.
             Access::Node(node) if node.log().health().borrow().is_final() => {

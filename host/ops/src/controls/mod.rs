@@ -5,6 +5,7 @@ mod holds;
 mod leases;
 
 use aedile_clock::SharedClock;
+use aedile_log::Reader;
 use aedile_log::{Log, LogError};
 use aedile_runtime::Observer;
 use aedile_runtime::control::ControlError;
@@ -12,6 +13,7 @@ use aedile_runtime::parked::{self, Asked, ParkedList};
 
 pub use self::holds::{Held, Released};
 pub use self::leases::{Frozen, StepDown, SteppedDown, Unfrozen, find_lease};
+use crate::connection::with_reader;
 use crate::standalone::admission::notices::{Effect, log_notice};
 use crate::{Author, Cluster, Error};
 
@@ -52,12 +54,7 @@ impl<'a> Controls<'a> {
     pub async fn now(&self) -> Result<i64, Error> {
         let now = match self.access {
             Access::Node(node) => node.log().database_now().await,
-            Access::Database(cluster) => {
-                let reader = cluster.reader().await?;
-                let now = reader.database_now().await;
-                reader.close().await;
-                now
-            }
+            Access::Database(cluster) => with_reader(cluster.reader(), Reader::database_now).await,
         };
         Ok(now.map_err(log_error)?.0)
     }

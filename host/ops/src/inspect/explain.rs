@@ -16,6 +16,7 @@ use aedile_runtime::status::is_gone;
 use aedile_state::{Command, NOOP, ObjectId, Operation, State};
 use aedile_storage::{KeyKind, key_kind, object_key};
 
+use crate::connection::with_reader;
 use crate::inspect::in_force::Nodes;
 use crate::runs::search::HAS_DELETIONS;
 use crate::task::{Explanation, Step, Timeline};
@@ -40,10 +41,8 @@ impl Cluster {
     /// `wanted` names no object, or the database fails.
     pub async fn explain(&self, wanted: &str) -> Result<ObjectReport, Error> {
         let id = object(wanted)?;
-        let reader = self.reader().await?;
-        let found = read(&reader, id).await;
-        reader.close().await;
-        let (mut explained, trace, nodes, now) = found?;
+        let (mut explained, trace, nodes, now) =
+            with_reader(self.reader(), async |reader| read(reader, id).await).await?;
         match self.store() {
             Ok(store) => {
                 let state = &trace.view.state;

@@ -1,4 +1,4 @@
-//! One overview of the cluster's nodes and plugins, for text, JSON and the dashboard.
+//! An overview of the cluster's nodes and plugins, for text, JSON and the dashboard.
 
 use aedile_log::{LogError, NodeRecord, Reader, View};
 use aedile_runtime::control::{self, Record, Revision, SHARED_LEASE};

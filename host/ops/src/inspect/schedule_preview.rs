@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
+use aedile_runtime::internal::Recurrence;
 use aedile_runtime::{check_cron, cron_warning};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::change::settings::{MIN_INTERVAL_MS, bounded};
-use aedile_runtime::describe_cron;
-use aedile_runtime::next_cron_runs;
 
 const SHOWN_RUNS: usize = 5;
 
@@ -35,26 +34,18 @@ impl SchedulePreview {
         interval: Option<String>,
         now: UnixMillis,
     ) -> Result<Self, String> {
-        match (cron, bounded(&interval, MIN_INTERVAL_MS)?) {
-            (Some(cron), None) => check_cron(&cron).map(|()| Self {
-                schedule: format!("cron {}", describe_cron(&cron)),
-                next_runs: next_cron_runs(&cron, now, SHOWN_RUNS)
-                    .iter()
-                    .map(|run| run.0)
-                    .collect(),
-                notes: Vec::from_iter(cron_warning(&cron)),
-            }),
-            (None, Some(step_ms)) => {
-                let times =
-                    std::iter::successors(Some(now.0), |time| time.checked_add_unsigned(step_ms));
-                let interval = humantime::format_duration(Duration::from_millis(step_ms));
-                Ok(Self {
-                    schedule: format!("every {interval}"),
-                    next_runs: times.take(SHOWN_RUNS).collect(),
-                    notes: Vec::new(),
-                })
+        let (recurrence, warning) = match (&cron, bounded(&interval, MIN_INTERVAL_MS)?) {
+            (Some(cron), None) => {
+                check_cron(cron)?;
+                (Recurrence::Cron(cron), cron_warning(cron))
             }
-            _ => Err("give either `cron` or `interval`".to_owned()),
-        }
+            (None, Some(step_ms)) => (Recurrence::Every(Duration::from_millis(step_ms)), None),
+            _ => return Err("give either `cron` or `interval`".to_owned()),
+        };
+        Ok(Self {
+            schedule: recurrence.to_string(),
+            next_runs: recurrence.next_times(now, Some(now.0), SHOWN_RUNS),
+            notes: warning.into_iter().collect(),
+        })
     }
 }

@@ -28,6 +28,7 @@ pub use self::file::{JobEntry, JobsFile};
 pub use self::report::{Job, JobOutcome, Kept, Mistake};
 use crate::change::module::{Module, builtin_job};
 use crate::change::{local, rollout};
+use crate::connection::with_log;
 use crate::standalone::admission::notices::{Effect, log_notice};
 use crate::{Author, Cluster, Deploy, Error, ErrorKind, Grants};
 
@@ -136,13 +137,12 @@ impl JobsPlan {
             let reason = format!("the file has no job `{}`", name.escape_debug());
             return Err(Error::setting("redeploy")(reason));
         }
-        let log = cluster.open_log().await?;
-        let planned = async {
+        with_log(cluster, async |log| {
             // Changes need no privilege on the heartbeats.
-            let nodes = local::live_nodes(&log).await.unwrap_or_default();
+            let nodes = local::live_nodes(log).await.unwrap_or_default();
             let drafter = Drafter {
                 cluster,
-                log: &log,
+                log,
                 nodes: &nodes,
                 next_runs: timetable::reported(&nodes),
                 options,
@@ -164,13 +164,11 @@ impl JobsPlan {
             plan.not_in_file.retain(|name| !file.has(name));
             // Otherwise the notice follows the changes.
             if options.previews_all || plan.pending() == 0 {
-                log_notice(cluster, &log, Effect::Unchanged).await;
+                log_notice(cluster, log, Effect::Unchanged).await;
             }
             Ok(plan)
-        };
-        let planned = planned.await;
-        log.close().await;
-        planned
+        })
+        .await
     }
 
     /// The number of jobs that applying it would change.
@@ -223,22 +221,23 @@ impl JobsPlan {
         if self.pending() == 0 {
             return Ok(());
         }
-        let log = cluster.open_log().await?;
-        let index = log.view().index;
-        let written = async {
-            let jobs = self.jobs.iter_mut();
-            for job in jobs.filter(|job| job.outcome == JobOutcome::Valid) {
-                Box::pin(write(cluster, &log, job, author)).await?;
-                if on_write(job).is_break() {
-                    break;
+        with_log(cluster, async |log| {
+            let index = log.view().index;
+            let written = async {
+                let jobs = self.jobs.iter_mut();
+                for job in jobs.filter(|job| job.outcome == JobOutcome::Valid) {
+                    Box::pin(write(cluster, log, job, author)).await?;
+                    if on_write(job).is_break() {
+                        break;
+                    }
                 }
-            }
-            Ok(())
-        };
-        let written = written.await;
-        log_notice(cluster, &log, Effect::since(index, &log)).await;
-        log.close().await;
-        written
+                Ok(())
+            };
+            let written = written.await;
+            log_notice(cluster, log, Effect::since(index, log)).await;
+            written
+        })
+        .await
     }
 
     /// Waits up to `timeout` in all for the nodes, and notes each job's rollout.
@@ -252,23 +251,20 @@ impl JobsPlan {
         timeout: Duration,
     ) -> Result<(), Error> {
         let started = cluster.clock.boot();
-        let log = cluster.open_log().await?;
-        let waited = async {
+        with_log(cluster, async |log| {
             for job in &mut self.jobs {
                 let is_awaited = scope == WaitFor::All || job.outcome == JobOutcome::Written;
                 if let (JobStep::Await(report), Some(number), true) =
                     (&job.step, job.revision, is_awaited)
                 {
                     let change = (&**report, number);
-                    let rollout = rollout::wait_since(cluster, &log, change, started, timeout);
+                    let rollout = rollout::wait_since(cluster, log, change, started, timeout);
                     job.rollout = Some(rollout.await?);
                 }
             }
             Ok(())
-        };
-        let waited = waited.await;
-        log.close().await;
-        waited
+        })
+        .await
     }
 }
 

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use aedile_clock::UnixMillis;
 use aedile_log::NodeRecord;
-use aedile_runtime::internal::Heartbeat;
+use aedile_runtime::internal::{Heartbeat, Recurrence};
 
 use crate::change::version_settings::VersionSettings;
-use aedile_runtime::next_cron_runs;
 
 const SHOWN_RUNS: usize = 3;
 
@@ -22,16 +21,12 @@ pub(super) fn describe(
     let (mut text, times) = match schedule.cron {
         _ if schedule.on_demand => ("on demand".to_owned(), Vec::new()),
         Some(cron) => {
-            let runs = next_cron_runs(&cron, now, SHOWN_RUNS);
-            (cron, runs.iter().map(|run| run.0).collect())
+            let times = Recurrence::Cron(&cron).next_times(now, due, SHOWN_RUNS);
+            (cron, times)
         }
         None => {
-            let interval = schedule.interval.unwrap_or(default_interval);
-            let step = i64::try_from(interval.as_millis()).unwrap_or(i64::MAX);
-            let first = due.map(|due| due.max(now.0));
-            let times = std::iter::successors(first, |time| time.checked_add(step));
-            let text = format!("every {}", humantime::format_duration(interval));
-            (text, times.take(SHOWN_RUNS).collect())
+            let every = Recurrence::Every(schedule.interval.unwrap_or(default_interval));
+            (every.to_string(), every.next_times(now, due, SHOWN_RUNS))
         }
     };
     if !run_limits.is_empty() {

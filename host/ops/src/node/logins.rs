@@ -9,6 +9,7 @@ use aedile_runtime::{Observer, Parts, Role, hold};
 use aedile_storage::{StorageError, Store};
 
 use crate::Error;
+use crate::connection::with_reader;
 
 /// How often a failing service is tried.
 const PROBE_INTERVAL: Duration = Duration::from_secs(3);
@@ -62,12 +63,7 @@ impl Logins {
         if self.url.path().is_some() || !(log_fails || node.is_some_and(lease_fails)) {
             return Attempt::Accepted;
         }
-        let login = async {
-            let reader = Reader::open(&self.url, &self.clock).await?;
-            let answer = reader.database_now().await;
-            reader.close().await;
-            answer
-        };
+        let login = with_reader(Reader::open(&self.url, &self.clock), Reader::database_now);
         match login.await {
             Ok(_) => Attempt::Accepted,
             Err(error @ LogError::Login { .. }) => Attempt::Refused(error.into()),

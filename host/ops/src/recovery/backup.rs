@@ -15,6 +15,7 @@ use aedile_state::internal::Mode;
 use aedile_storage::Store;
 
 use super::{BackupChain, Progress};
+use crate::connection::{with_log, with_reader};
 use crate::{Cluster, Error};
 
 impl Cluster {
@@ -26,10 +27,10 @@ impl Cluster {
     pub async fn back_up(&self, progress: &Progress) -> Result<BackupChain, Error> {
         let store = self.store()?;
         store.check().await?;
-        let reader = self.reader().await?;
-        let result = Box::pin(back_up(self, &store, &reader, progress)).await;
-        reader.close().await;
-        result
+        with_reader(self.reader(), async |reader| {
+            back_up(self, &store, reader, progress).await
+        })
+        .await
     }
 }
 
@@ -156,8 +157,8 @@ async fn archive_rows(
 }
 
 async fn append(cluster: &Cluster, commands: Vec<Command>) -> Result<(), Error> {
-    let log = cluster.open_log().await?;
-    let result = super::online::propose(&log, commands).await;
-    log.close().await;
-    result.map(drop)
+    with_log(cluster, async |log| {
+        super::online::propose(log, commands).await.map(drop)
+    })
+    .await
 }

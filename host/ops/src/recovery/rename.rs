@@ -7,6 +7,7 @@ use aedile_state::{Command, Registry, State, Value};
 use serde::Serialize;
 
 use super::online::{CATCH_UP, check_name, propose};
+use crate::connection::with_log;
 use crate::{Cluster, Error};
 
 const CONTENT_TYPE_BYTES: usize = 255;
@@ -72,10 +73,8 @@ impl Cluster {
                 "write a media type, such as application/json".to_owned(),
             ));
         }
-        let log = self.open_log().await?;
-        let result = Box::pin(rename(&log, &from, &to, request)).await;
-        log.close().await;
-        result.map(|warnings| Renamed {
+        let warnings = with_log(self, async |log| rename(log, &from, &to, request).await).await?;
+        Ok(Renamed {
             warnings,
             from,
             to,

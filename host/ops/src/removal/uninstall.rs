@@ -14,6 +14,7 @@ use serde::Serialize;
 
 use super::{REQUEST_TIMEOUT, Removed, Selection};
 use crate::change::rollout;
+use crate::connection::{with_log, with_reader};
 use crate::standalone::admission::check_deletion;
 use crate::standalone::admission::report::responsive_store;
 use crate::{Cluster, Error, format};
@@ -56,10 +57,10 @@ impl Cluster {
     /// A node is running, a hold exists, the store is not this cluster's, or the database or the
     /// store fails. Uninstalling again finishes the job.
     pub async fn uninstall(&self, request: Uninstall) -> Result<Uninstalled, Error> {
-        let reader = self.reader().await?;
-        let result = self.uninstall_with(&reader, request).await;
-        reader.close().await;
-        let report = result?;
+        let report = with_reader(self.reader(), async |reader| {
+            self.uninstall_with(reader, request).await
+        })
+        .await?;
         if request.write {
             // Last, so that PicoMQ does not start cleaning unless everything else has worked.
             let freezer = Freezer::new(self.url.expose(), self.clock.clone());
@@ -123,15 +124,16 @@ impl Cluster {
             ));
         }
         if request.write && selection.totals != Removed::default() {
-            let vacant = match request.files {
-                true => None,
-                false => Box::pin(self.vacant_store(reader, &view)).await,
+            let vacant = if request.files {
+                None
+            } else {
+                Box::pin(self.vacant_store(reader, &view)).await
             };
-            let log = self.open_log().await?;
-            let check = async || require_unused(reader, &log.view()).await.map(drop);
-            let removed = selection.remove(&log, store.as_ref(), check).await;
-            log.close().await;
-            removed?;
+            with_log(self, async |log| {
+                let check = async || require_unused(reader, &log.view()).await.map(drop);
+                selection.remove(log, store.as_ref(), check).await
+            })
+            .await?;
             if let Some(store) = vacant {
                 report.warnings.extend(release(&store).await);
             }

@@ -15,6 +15,7 @@ use aedile_state::State;
 use super::POLL_INTERVAL;
 use super::retry::Retry;
 use crate::change::repeats::new_run_warning;
+use crate::connection::{with_log, with_reader};
 use crate::standalone::admission::notices::{Effect, log_notice};
 use crate::{Author, Cluster, Editor, Error, ErrorKind, check_name};
 
@@ -387,24 +388,23 @@ pub async fn follow_request(
     timeout: Duration,
     observer: WaitObserver<'_>,
 ) -> Result<Requested, Error> {
-    let log = cluster.open_log().await?;
-    let queue = RunQueue::new(&log);
-    let result = Box::pin(async {
+    with_log(cluster, async |log| {
+        let queue = RunQueue::new(log);
         let mut notes = Vec::new();
         let request = match target {
             RunTarget::New {
                 plugin,
                 input,
                 author,
-            } => submit(cluster, &log, plugin, author, input).await?,
+            } => submit(cluster, log, plugin, author, input).await?,
             RunTarget::Repeat(id, author) => {
                 let earlier = queue.find(id).await?;
                 let input = input_to_repeat(&earlier)?;
-                submit(cluster, &log, &earlier.plugin, author, input).await?
+                submit(cluster, log, &earlier.plugin, author, input).await?
             }
             RunTarget::Retry(run, author) => {
-                let retry = Retry::find(&log, run).await?;
-                let editor = editor(cluster, &log, retry.plugin(), author)?;
+                let retry = Retry::find(log, run).await?;
+                let editor = editor(cluster, log, retry.plugin(), author)?;
                 let retried = retry.submit(&editor, &cluster.clock).await?;
                 notes = retried.notes;
                 retried.request
@@ -419,15 +419,13 @@ pub async fn follow_request(
         for note in &notes {
             tracing::warn!("{note}");
         }
-        log_notice(cluster, &log, effect).await;
+        log_notice(cluster, log, effect).await;
         let requested = queue
             .observe(&cluster.clock, request, timeout, observer)
             .await?;
         Ok(Requested { notes, ..requested })
     })
-    .await;
-    log.close().await;
-    result
+    .await
 }
 
 async fn submit(
@@ -497,12 +495,13 @@ pub async fn wait(cluster: &Cluster, id: &str, timeout: Duration) -> Result<Requ
 /// # Errors
 /// As [`RunQueue::cancel`].
 pub async fn cancel(cluster: &Cluster, id: &str, author: &Author) -> Result<RequestedRun, Error> {
-    let log = cluster.open_log().await?;
-    let index = log.view().index;
-    let result = RunQueue::new(&log).cancel(id, author).await;
-    log_notice(cluster, &log, Effect::since(index, &log)).await;
-    log.close().await;
-    result
+    with_log(cluster, async |log| {
+        let index = log.view().index;
+        let result = RunQueue::new(log).cancel(id, author).await;
+        log_notice(cluster, log, Effect::since(index, log)).await;
+        result
+    })
+    .await
 }
 
 /// The requested run with this id. Needs only read access.
@@ -510,11 +509,10 @@ pub async fn cancel(cluster: &Cluster, id: &str, author: &Author) -> Result<Requ
 /// # Errors
 /// [`Error::UnknownRun`], or the database fails.
 pub async fn find(cluster: &Cluster, id: &str) -> Result<RequestedRun, Error> {
-    let reader = cluster.reader().await?;
-    let found = async { find_in(Tables::Reader(&reader), &reader.view().await?.state, id).await };
-    let found = found.await;
-    reader.close().await;
-    found
+    with_reader(cluster.reader(), async |reader| {
+        find_in(Tables::Reader(reader), &reader.view().await?.state, id).await
+    })
+    .await
 }
 
 /// Up to `limit` requested runs: the unfinished ones in their order, then the latest others. Needs
@@ -528,13 +526,9 @@ pub async fn list(
     limit: usize,
 ) -> Result<Vec<RequestedRun>, Error> {
     let filter = first_requests(plugin, limit)?;
-    let reader = cluster.reader().await?;
-    let found = async {
-        Tables::Reader(&reader)
-            .list(&reader.view().await?.state, filter)
-            .await
-    }
-    .await;
-    reader.close().await;
-    Ok(found?)
+    with_reader(cluster.reader(), async |reader| {
+        let state = reader.view().await?.state;
+        Ok(Tables::Reader(reader).list(&state, filter).await?)
+    })
+    .await
 }

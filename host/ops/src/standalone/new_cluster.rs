@@ -14,6 +14,7 @@ use aedile_storage::internal::{CLUSTER_ID_KEY, PRESENCE_KEY, own_key, storage_er
 use serde::Serialize;
 
 use crate::change::local;
+use crate::connection::with_log;
 use crate::recovery::BACKUP_PLUGIN;
 use crate::recovery::online::propose;
 use crate::standalone::StoreUse;
@@ -42,10 +43,7 @@ pub struct NewCluster {
 pub async fn new_cluster(cluster: &Cluster, author: &Author) -> Result<NewCluster, Error> {
     let store = cluster.store()?;
     store.check().await?;
-    let log = cluster.open_log().await?;
-    let result = Box::pin(separate(&log, &store, author)).await;
-    log.close().await;
-    result
+    with_log(cluster, async |log| separate(log, &store, author).await).await
 }
 
 async fn separate(log: &Log, store: &Store, author: &Author) -> Result<NewCluster, Error> {

@@ -15,6 +15,7 @@ use aedile_state::internal::Mode;
 use aedile_storage::{StorageUri, Store, StoreOptions};
 
 use crate::Error;
+use crate::connection::with_reader;
 
 /// Checks read-only that a log outside the URL's schema belongs with this store. A URL without a
 /// schema needs no connection.
@@ -29,15 +30,13 @@ pub async fn check_own_schema(
     let Some(named) = schema_of_url(url) else {
         return Ok(());
     };
-    let reader = Reader::open(url, clock).await?;
-    let found = schema_of_reader(&reader).unwrap_or_default();
-    let is_foreign = if found == named {
-        Ok(false)
-    } else {
-        Box::pin(has_other_store(&reader, storage, clock)).await
-    };
-    reader.close().await;
-    if !is_foreign? {
+    let (found, is_foreign) = with_reader(Reader::open(url, clock), async |reader| {
+        let found = schema_of_reader(reader).unwrap_or_default();
+        let is_foreign = found != named && has_other_store(reader, storage, clock).await?;
+        Ok::<_, Error>((found, is_foreign))
+    })
+    .await?;
+    if !is_foreign {
         return Ok(());
     }
     Err(Error::Unsafe(format!(

@@ -19,6 +19,7 @@ pub use aedile_runtime::usage::{
 pub use price::Price;
 
 use self::advice::Advisor;
+use crate::connection::{with_log, with_reader};
 use crate::inspect::listing::Listing;
 use crate::{Cluster, Error};
 
@@ -41,17 +42,14 @@ impl Cluster {
     pub async fn usage_with_listing(&self, scan: &Scan) -> Result<(Usage, Listing), Error> {
         let store = self.store()?;
         store.check().await?;
-        let reader = self.reader().await?;
-        let result = async {
-            let (mut usage, state) = scan.run(&reader, &store, self.orphans, &self.clock).await?;
-            Advisor::read(self, &reader, &state)
+        with_reader(self.reader(), async |reader| {
+            let (mut usage, state) = scan.run(reader, &store, self.orphans, &self.clock).await?;
+            Advisor::read(self, reader, &state)
                 .await?
                 .advise(&mut usage);
             Ok((usage, Listing::of(&state)))
-        }
-        .await;
-        reader.close().await;
-        result
+        })
+        .await
     }
 
     /// Stores a breakdown in the metadata, where every node's dashboard finds it.
@@ -67,16 +65,16 @@ impl Cluster {
             let reason = format!("{}; the breakdown was not saved", usage.problems.join("; "));
             return Err(RuntimeError::Storage(reason).into());
         }
-        let log = self.open_log().await?;
-        // A row in a guessed dialect could stop PicoMQ when it starts.
-        let saved = match log.view().index {
-            0 => Err(Error::Invalid(
-                "the breakdown was not saved, because the log is empty; see `aedile check`"
-                    .to_owned(),
-            )),
-            _ => save(&log, usage).await.map_err(Error::from),
-        };
-        log.close().await;
-        saved
+        with_log(self, async |log| {
+            // A row in a guessed dialect could stop PicoMQ when it starts.
+            match log.view().index {
+                0 => Err(Error::Invalid(
+                    "the breakdown was not saved, because the log is empty; see `aedile check`"
+                        .to_owned(),
+                )),
+                _ => save(log, usage).await.map_err(Error::from),
+            }
+        })
+        .await
     }
 }

@@ -5,7 +5,7 @@ use aedile_log::Log;
 use aedile_log::internal::addresses_of_log;
 use aedile_state::{Command, State};
 
-use super::id::record;
+use crate::control::confirmed_write::record_decision;
 use crate::model::error::RuntimeError;
 use crate::model::lineage::is_pending;
 use crate::model::store_record::VERIFIED_ADDRESSES as KEY;
@@ -74,7 +74,7 @@ pub async fn forget_addresses(log: &Log) -> Result<bool, RuntimeError> {
     let is_recorded = log.view().state.kv_get(KEY).is_some();
     if is_recorded {
         let key = KEY.to_owned();
-        record(log, vec![Command::DeleteKv { key }]).await?;
+        record_decision(log, vec![Command::DeleteKv { key }]).await?;
     }
     Ok(is_recorded)
 }

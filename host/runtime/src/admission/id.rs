@@ -14,12 +14,12 @@ use aedile_storage::internal::{CLUSTER_ID_KEY, clock, read_cluster_file, write_c
 use aedile_storage::{StorageError, Store};
 use serde::{Deserialize, Serialize};
 
+use crate::control::confirmed_write::record_decision;
 use crate::model::cluster_id;
 use crate::model::entropy::nonce;
 use crate::model::error::RuntimeError;
 use crate::model::refusal::Refusal;
 use crate::model::store_record::Record;
-use aedile_log::Answer;
 
 /// The database's copy of the id. In the control range, which no plugin can write.
 pub(crate) const KEY: &str = "aedile/store-id";
@@ -156,17 +156,6 @@ pub(super) async fn has_original(store: &Store, state: &State) -> bool {
     )
 }
 
-/// Writes keys in one row. A key that has its value already is no failure.
-pub(crate) async fn record(log: &Log, commands: Vec<Command>) -> Result<(), RuntimeError> {
-    let answers = log.propose(commands).await.map_err(RuntimeError::Log)?;
-    let is_stored = |it: &Answer| matches!(it, Answer::Applied(_) | Answer::Redundant(_));
-    if answers.iter().all(is_stored) {
-        return Ok(());
-    }
-    let reason = "the write was not acknowledged; try again";
-    Err(RuntimeError::NotRecorded(reason.to_owned()))
-}
-
 pub(super) fn random_token(store: &Store) -> String {
     format!("{:016x}", nonce(clock(store)))
 }
@@ -192,7 +181,7 @@ pub async fn claim_store(log: &Log, store: &Store) -> Result<(), RuntimeError> {
     if let Some((key, value)) = note.filter(|(key, _)| view.state.kv_get(key).is_none()) {
         // It must not replace the id of a concurrent confirmation.
         let key = key.to_owned();
-        record(log, vec![Command::PutKvIfAbsent { key, value }]).await?;
+        record_decision(log, vec![Command::PutKvIfAbsent { key, value }]).await?;
     }
     written.map_err(|error| RuntimeError::Storage(error.to_string()))
 }
@@ -221,7 +210,7 @@ pub async fn assign_new_id(log: &Log, store: &Store) -> Result<(), RuntimeError>
         confirmation: None,
     };
     commands.push(address.replace());
-    record(log, commands).await?;
+    record_decision(log, commands).await?;
     let written = StoreId::expected(&log.view().state).write(store).await;
     written.map_err(|error| RuntimeError::Storage(error.to_string()))?;
     claim_store(log, store).await

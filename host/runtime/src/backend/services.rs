@@ -1,4 +1,4 @@
-//! Optional outside services that the runtime uses.
+//! A node's outside services, and the settings that the released `RuntimeOptions` has no field for.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::model::options::{Builtin, RuntimeOptions};
 use crate::model::run_limits::RunLimits;
 use crate::model::trash::Delays;
 
-/// Optional outside services. The default has none.
+/// A node's optional outside services and further settings. The default has no service.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Services {

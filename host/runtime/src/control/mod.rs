@@ -23,6 +23,7 @@ pub(crate) mod approval;
 mod change;
 pub(crate) mod cluster_plugins;
 pub(crate) mod confirm;
+pub(crate) mod confirmed_write;
 pub(crate) mod decisions;
 mod freeze;
 pub(crate) mod instance;

@@ -1,4 +1,4 @@
-//! Health markers: what a revision's successful ticks have shown.
+//! Probation markers: what a revision's successful ticks have shown.
 
 use aedile_state::{Command, State};
 use serde::{Deserialize, Serialize};

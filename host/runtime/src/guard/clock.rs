@@ -4,8 +4,8 @@ use aedile_clock::{SharedClock, UnixMillis};
 use aedile_log::{Log, Reader};
 use aedile_state::State;
 
-use super::decision::record_decision;
 use crate::backend::{ClockGuard, ClockJump, clock_acceptance};
+use crate::control::confirmed_write::record_decision;
 use crate::model::error::RuntimeError;
 
 /// The jump for which a node that started now would pause age-based decisions.
@@ -34,6 +34,6 @@ pub async fn accept_clock(
 ) -> Result<UnixMillis, RuntimeError> {
     let now = log.database_now().await.map_err(RuntimeError::Log)?;
     let command = clock_acceptance(&log.view().state, clock, now, (who, why));
-    record_decision(log, command).await?;
+    record_decision(log, vec![command]).await?;
     Ok(now)
 }

@@ -17,6 +17,7 @@ use super::picomq::link_loader::LinkLoader;
 use super::{DeferredDeletes, StoreTrust, WITHOUT_GUARD, Window, term};
 use crate::backend::services::Services;
 use crate::backend::{Backend, BackendError};
+use crate::control::confirmed_write::is_confirmed;
 use crate::control::picomq::hold::Holds;
 use crate::control::picomq::parked::ParkedIndex;
 use crate::model::entropy::Entropy;
@@ -36,13 +37,18 @@ pub(crate) enum Item {
 }
 
 impl Item {
+    pub(crate) const APPLIED: &'static str = "applied";
+    pub(crate) const REDUNDANT: &'static str = "redundant";
+    pub(crate) const REJECTED: &'static str = "rejected";
+    pub(crate) const UNKNOWN: &'static str = "unknown";
+
     /// The result's name in metrics and the run history.
     pub(crate) fn label(&self) -> &'static str {
         match self {
-            Self::Applied => "applied",
-            Self::Redundant => "redundant",
-            Self::Rejected(_) => "rejected",
-            Self::Unknown => "unknown",
+            Self::Applied => Self::APPLIED,
+            Self::Redundant => Self::REDUNDANT,
+            Self::Rejected(_) => Self::REJECTED,
+            Self::Unknown => Self::UNKNOWN,
         }
     }
 }
@@ -288,13 +294,13 @@ impl<B: Backend> Guards<B> {
             return Ok(());
         }
         let answers = self.propose("aedile", commands).await?;
-        answers.iter().try_for_each(|answer| match answer {
-            Answer::Applied(_) | Answer::Redundant(_) => Ok(()),
-            Answer::FencedOut(_) => Err(BackendError::LeaseLost),
-            Answer::Rejected(_) | Answer::Unknown => Err(BackendError::Unavailable(
+        match answers.iter().find(|answer| !is_confirmed(answer)) {
+            None => Ok(()),
+            Some(Answer::FencedOut(_)) => Err(BackendError::LeaseLost),
+            Some(_) => Err(BackendError::Unavailable(
                 "the log did not confirm a write".to_owned(),
             )),
-        })
+        }
     }
 
     /// Proposes commands other than cleans and expiries, counting those that change the

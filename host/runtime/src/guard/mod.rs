@@ -7,7 +7,6 @@
 
 mod append_budget;
 mod clock;
-mod decision;
 mod guards;
 pub(crate) mod keys;
 mod permit;
@@ -34,7 +33,7 @@ pub use store::{
 
 pub(crate) use guards::{Guards, Item, item};
 pub(crate) use keys::KeyRule;
-pub(crate) use permit::Action;
+pub(crate) use permit::{Action, Permit};
 pub(crate) use picomq::delete::deferred::{DeferReason, DeferredDeletes, RetryPolicy};
 pub(crate) use picomq::delete::{CallLimit, Deletion, NOT_SENT, Refusal};
 pub(crate) use picomq::link_loader::LinkPin;

@@ -23,6 +23,16 @@ pub(crate) enum Action {
     WriteOwnFiles,
 }
 
+/// Whether an action's preconditions hold.
+#[derive(Debug)]
+#[must_use]
+pub(crate) enum Permit {
+    /// The action is allowed. `absent` lists those of its objects that were not found in the store.
+    Granted { absent: HashSet<ObjectId> },
+    /// The action is refused, for this reason.
+    Refused(String),
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum DialectRule {
     Any,
@@ -62,16 +72,15 @@ impl Action {
 }
 
 impl<B: Backend> Guards<B> {
-    /// Checks an action's preconditions. The inner result is those of `objects` that were seen to be
-    /// absent, or the reason for a refusal.
+    /// Checks an action's preconditions. An error means that they could not be checked.
     pub(crate) async fn permit(
         &self,
         action: Action,
         state: &State,
         objects: &[ObjectId],
-    ) -> Result<Result<HashSet<ObjectId>, String>, BackendError> {
+    ) -> Result<Permit, BackendError> {
         if let Err(reason) = action.check_dialect(state) {
-            return Ok(Err(reason));
+            return Ok(Permit::Refused(reason));
         }
         let Self { trust, backend, .. } = self;
         let refusal = match action.preconditions().1 {
@@ -83,12 +92,15 @@ impl<B: Backend> Guards<B> {
                 .await
                 .map(|()| None)?,
         };
-        Ok(refusal.map_or(Ok(HashSet::new()), Err))
+        let absent = HashSet::new();
+        Ok(refusal.map_or(Permit::Granted { absent }, Permit::Refused))
     }
 
     /// [`Self::permit`], for a caller that treats a refusal like an outage.
     pub(crate) async fn require(&self, action: Action, state: &State) -> Result<(), BackendError> {
-        let permit = self.permit(action, state, &[]).await?;
-        permit.map(drop).map_err(BackendError::Unavailable)
+        match self.permit(action, state, &[]).await? {
+            Permit::Granted { .. } => Ok(()),
+            Permit::Refused(reason) => Err(BackendError::Unavailable(reason)),
+        }
     }
 }

@@ -13,6 +13,7 @@ use super::outside::{DryAnswer, Needs, Returned, Service};
 pub(super) use crate::backend::http::LastRedirect;
 use crate::backend::http::{CheckedRequest, HTTP_REQUEST, Handling, decode_scripted};
 use crate::backend::{Backend, Dry, Evidence};
+use crate::guard::Item;
 use crate::model::not_exercised::{DataSource, NotExercised};
 
 const SEND_REDIRECTS: usize = 5;
@@ -147,9 +148,9 @@ impl Service for Http {
 
     fn entries(&mut self, result: Option<&Returned<Self>>) -> impl Iterator<Item = CallRecord> {
         let (answer, impact) = match result {
-            Some(Ok(_)) => ("applied", Impact::Change),
-            _ if self.is_accepted => ("unknown", Impact::Attempt),
-            _ => ("rejected", Impact::Attempt),
+            Some(Ok(_)) => (Item::APPLIED, Impact::Change),
+            _ if self.is_accepted => (Item::UNKNOWN, Impact::Attempt),
+            _ => (Item::REJECTED, Impact::Attempt),
         };
         std::iter::once(CallRecord::new(HTTP_REQUEST, answer, impact))
     }

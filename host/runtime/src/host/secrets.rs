@@ -9,6 +9,7 @@ use super::notes::{CallRecord, Impact};
 use super::outside::{DryAnswer, Needs, Returned, Service};
 use crate::backend::named_secrets::{ListedSecret, SecretValue, check_secret_name};
 use crate::backend::{Backend, Dry, Effect, Evidence, fingerprint};
+use crate::guard::Item;
 use crate::model::not_exercised::{DataSource, NotExercised};
 
 /// The name of a read in plans, metrics and the run history.
@@ -133,8 +134,8 @@ impl Service for Secrets {
 
     fn entries(&mut self, result: Option<&Returned<Self>>) -> impl Iterator<Item = CallRecord> {
         std::iter::once(match result {
-            Some(Ok(_)) => CallRecord::new(SECRET_READ, "applied", Impact::None),
-            _ => CallRecord::new(SECRET_READ, "rejected", Impact::Failure),
+            Some(Ok(_)) => CallRecord::new(SECRET_READ, Item::APPLIED, Impact::None),
+            _ => CallRecord::new(SECRET_READ, Item::REJECTED, Impact::Failure),
         })
     }
 }

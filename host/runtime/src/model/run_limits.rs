@@ -154,3 +154,8 @@ impl fmt::Display for RunLimits {
         }
     }
 }
+
+/// Those of `limits` that have a meaning for `schedule`.
+pub fn applicable_run_limits(limits: RunLimits, schedule: &ScheduleSettings) -> RunLimits {
+    limits.applicable_to(schedule)
+}

@@ -299,8 +299,13 @@ pub struct PluginStatus {
 impl PluginStatus {
     /// Whether it was loaded from a plugin directory.
     pub(crate) fn is_from_file(&self) -> bool {
-        self.revision.is_none() && self.origin.ends_with(".wasm")
+        is_from_file(self.revision, &self.origin)
     }
+}
+
+/// Whether a plugin with this revision and origin was loaded from a plugin directory.
+pub(crate) fn is_from_file(revision: Option<u64>, origin: &str) -> bool {
+    revision.is_none() && origin.ends_with(".wasm")
 }
 
 /// Counts of pending maintenance work.

@@ -18,6 +18,15 @@ const MAX_REWRITTEN_PLUGINS: usize = 32;
 /// How long the table is not tried again after it could not be written.
 const RETRY_DELAY: Duration = Duration::from_secs(600);
 
+/// What remains to be done about a node's activity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ActivityReport {
+    /// It is reported, or no report is due.
+    Done,
+    /// A whole heartbeat must report it.
+    NeedsHeartbeat,
+}
+
 /// This node's row in the optional activity table.
 #[derive(Debug, Default)]
 pub(super) struct ActivityRow {
@@ -36,15 +45,15 @@ impl ActivityRow {
             .then(|| ActivityLink::new(heartbeat, self.heartbeats));
     }
 
-    /// Returns false if a whole heartbeat must be written instead.
+    /// Writes the row, unless the heartbeat is small or the table has failed recently.
     pub(super) async fn write(
         &mut self,
         context: &NodeContext,
         activity: &BTreeMap<String, Activity>,
-    ) -> bool {
+    ) -> ActivityReport {
         let (log, clock) = (&context.deps.log, &context.deps.clock);
         let Some(link) = self.link.as_ref().filter(|_| self.retry_at <= clock.boot()) else {
-            return false;
+            return ActivityReport::NeedsHeartbeat;
         };
         let recent = activity
             .iter()
@@ -68,7 +77,11 @@ impl ActivityRow {
                 "cannot write the table aedile_activity; rewriting the whole heartbeat instead"
             );
         }
-        self.is_prepared
+        if self.is_prepared {
+            ActivityReport::Done
+        } else {
+            ActivityReport::NeedsHeartbeat
+        }
     }
 }
 

@@ -19,6 +19,7 @@ use crate::admission::presence::{EXPIRY, POLL, Phase};
 use crate::admission::survey::{ANSWER_LIMIT, Depth, Survey, WATCH};
 use crate::archive::serial::serial;
 use crate::backend::Tailed;
+use crate::control::confirmed_write::record_decision;
 use crate::model::error::{RuntimeError, chain};
 use crate::model::lineage::Lineage;
 use crate::model::lock;
@@ -319,15 +320,18 @@ impl Monitor<'_> {
                 record.locations.clear();
             }
             record.locations.push(location);
-            id::record(log, vec![record.replace()]).await?;
+            record_decision(log, vec![record.replace()]).await?;
         }
         let has_other_nodes = facts.occupancy != Occupancy::Idle;
         if let Some(note) = address::note(&log.view().state, &facts.addresses, has_other_nodes) {
-            id::record(log, vec![note]).await?;
+            record_decision(log, vec![note]).await?;
         }
         if presence::is_due(facts) {
-            let last = facts.sighting.as_ref().map(|it| &it.presence.report);
-            let earlier = Vec::from_iter(facts.reports().chain(last));
+            let last = facts
+                .sighting
+                .as_ref()
+                .map(|sighting| &sighting.presence.report);
+            let earlier: Vec<_> = facts.reports().chain(last).collect();
             let written = presence::write(context, Phase::Running, &earlier, facts.leases).await;
             self.survey.wrote(written.map_err(failed)?);
         }

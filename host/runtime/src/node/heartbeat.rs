@@ -16,7 +16,7 @@ use crate::model::heartbeat::{Heartbeat, Permissions};
 use crate::model::status::{PluginState, Role, Status, StopFile, WantedState};
 use crate::model::timetable::zone_rules;
 use crate::model::wait::WaitCause;
-use crate::node::activity_row::ActivityRow;
+use crate::node::activity_row::{ActivityReport, ActivityRow};
 use crate::node::context::NodeContext;
 use crate::node::row_name::RowName;
 use crate::node::status::{StatusBuilder, build_interval};
@@ -160,22 +160,22 @@ impl HeartbeatWriter {
             if is_early {
                 self.paced_until = self.paced_until.max(now) + MIN_INTERVAL;
             }
-        } else if self.failures > 0 || self.report_activity().await {
+        } else if self.failures > 0 || self.report_activity().await == ActivityReport::Done {
             return;
         }
         self.beat(status).await;
         self.check_clock().await;
     }
 
-    /// Reports new activity, at most once per [`MIN_INTERVAL`]. Returns false if that takes a heartbeat.
-    async fn report_activity(&mut self) -> bool {
+    /// Reports new activity, at most once per [`MIN_INTERVAL`].
+    async fn report_activity(&mut self) -> ActivityReport {
         let now = self.context.deps.clock.boot();
         if now.since(self.reported_at) < MIN_INTERVAL {
-            return true;
+            return ActivityReport::Done;
         }
         let current = self.context.plugins.stats.activities.report();
         if !self.is_new(&current) {
-            return true;
+            return ActivityReport::Done;
         }
         (self.reported, self.reported_at) = (current, now);
         self.activity_row.write(&self.context, &self.reported).await

@@ -233,14 +233,14 @@ impl Leader {
         }
         let lease = self.lease.as_deref();
         let set = self.context.plugins.set.borrow().clone();
-        let mut led = self.context.plugins.stats.lease_users(&set);
-        led.retain(|loaded| loaded.is_led_by(lease));
-        if led.is_empty() {
+        let users = self.context.plugins.stats.lease_users(&set);
+        let mut led = users.filter(|loaded| loaded.is_led_by(lease)).peekable();
+        if led.peek().is_none() {
             return Err("no plugin is enabled".to_owned());
         }
         // Another node may be able to run plugins that are stopped only here.
         let stops = self.context.plugins.stops.borrow().clone();
-        if led.iter().all(|loaded| stops.stops(loaded.name())) {
+        if led.all(|loaded| stops.stops(loaded.name())) {
             return Err("the stop file stops every plugin on this node".to_owned());
         }
         if self.cool_down.is_some_and(|until| now < until) {

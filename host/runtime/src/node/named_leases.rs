@@ -44,7 +44,7 @@ impl NamedLeases {
     /// Contend for the leases that the enabled plugins name, and for no others.
     pub(crate) fn reconcile(&mut self) {
         let set = self.context.plugins.set.borrow().clone();
-        let users = self.context.plugins.stats.lease_users(&set);
+        let users: Vec<_> = self.context.plugins.stats.lease_users(&set).collect();
         let mut wanted: BTreeSet<&str> = BTreeSet::new();
         if self.context.deps.options.contends {
             wanted.extend(

@@ -412,7 +412,7 @@ fn assess(new: &DryTick, live: Option<&DryTick>, input: Option<&str>) -> Assessm
     }
 }
 
-/// TermTasks for a dry run on `view`, configured like those of the term.
+/// The tasks of a dry run on `view`, configured like those of the term.
 fn scratch(live: &TermTasks<Live>, view: &Arc<View>, now: UnixMillis) -> Arc<TermTasks<Dry>> {
     let guards = &live.guards;
     let backend = &guards.backend;

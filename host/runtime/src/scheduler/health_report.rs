@@ -10,6 +10,7 @@ use crate::control::job_health::ALERT_DELAY;
 use crate::control::job_health::facts::{AfterTick, Attempt, Event, RunResult, Tick};
 use crate::model::elapsed;
 use crate::model::outcome::RunOutcome;
+use crate::model::status::is_from_file;
 use crate::model::timetable::Timetable;
 use crate::model::trigger::{Items, RunTrigger};
 use crate::model::wait::Wait;
@@ -36,7 +37,7 @@ impl HealthReporter {
 
     /// Reports where the version that is about to run comes from.
     pub(super) fn loaded(&self, loaded: &LoadedPlugin) {
-        let is_file = loaded.revision.is_none() && loaded.origin.ends_with(".wasm");
+        let is_file = is_from_file(loaded.revision, &loaded.origin);
         self.job
             .note(Event::Loaded(is_file.then(|| loaded.origin.clone())));
     }

@@ -115,7 +115,10 @@ fn write(plugin: &str, lease: &str, claim: Claim) -> Command {
 
 /// Whether the holder of `lease` may tick the plugin. An empty log has no write to lose.
 pub(super) fn owns(view: &View, plugin: &str, lease: &str) -> bool {
+    // Every wake of a plugin's task asks, and most clusters have no claim at all.
+    let is_unmoved = lease == SHARED_LEASE && view.state.kv_scan(PREFIX, None).next().is_none();
     view.index == 0
+        || is_unmoved
         || Claims::read(&view.state, &prefix(plugin)).step(lease, |_| true) == Step::Tick
         || mutant(Mutant::WritesUnderOldLease)
 }

@@ -58,7 +58,7 @@ struct Entry {
     canary: CanaryProgress,
 }
 
-/// The health of all plugins on this node.
+/// The backoff, probation and counters of all plugins on this node.
 #[derive(Debug)]
 pub(crate) struct PluginStats {
     clock: SharedClock,
@@ -342,13 +342,21 @@ impl PluginStats {
 
     /// The plugins that need a lease: the enabled ones, and their versions whose tick is in progress.
     /// A change of lease thus lets that tick finish.
-    pub(crate) fn lease_users(&self, set: &PluginSet) -> Vec<Arc<LoadedPlugin>> {
+    pub(crate) fn lease_users<'a>(
+        &self,
+        set: &'a PluginSet,
+    ) -> impl Iterator<Item = Arc<LoadedPlugin>> + use<'a> {
         let entries = self.entries();
         let is_enabled = |loaded: &Arc<LoadedPlugin>| loaded.settings.enabled;
-        let enabled = set.plugins.values().filter(|loaded| is_enabled(loaded));
-        let ticking = (entries.values().filter_map(|entry| entry.running.as_ref()))
-            .filter(|running| set.plugins.get(running.name()).is_some_and(is_enabled));
-        enabled.chain(ticking).cloned().collect()
+        let ticking: Vec<_> = (entries.values().filter_map(|entry| entry.running.as_ref()))
+            .filter(|running| set.plugins.get(running.name()).is_some_and(is_enabled))
+            .cloned()
+            .collect();
+        let enabled = set
+            .plugins
+            .values()
+            .filter(move |loaded| is_enabled(loaded));
+        enabled.cloned().chain(ticking)
     }
 
     /// Whether `lease` has enabled plugins and all of them are quarantined.

@@ -93,8 +93,9 @@ async fn a_tick_keeps_its_lease_through_a_move_but_not_a_disable() {
     let mut moved = LoadedPlugin::clone(&two);
     moved.settings.lease = Some("sweeps".to_owned());
     let needs_old_lease = |next: &LoadedPlugin| {
-        let users = stats.lease_users(&set(&Arc::new(next.clone())));
-        users.iter().any(|loaded| loaded.is_led_by(None))
+        let plugins = set(&Arc::new(next.clone()));
+        let mut users = stats.lease_users(&plugins);
+        users.any(|loaded| loaded.is_led_by(None))
     };
     assert!(needs_old_lease(&moved));
     assert!(!needs_old_lease(&moved.disabled()));

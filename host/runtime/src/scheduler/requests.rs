@@ -241,13 +241,14 @@ impl Requests {
         self.serving
             .retain(|request| request.is_queued(&view.state));
         self.serving.retain(|request| {
-            if let Some(reason) = cancellation(request, &view.state, set) {
-                outcomes.push(request.record(RunState::Cancelled, Some(reason)));
+            let outcome = if let Some(reason) = cancellation(request, &view.state, set) {
+                request.record(RunState::Cancelled, Some(reason))
             } else if let Some(reason) = refusal(request, loaded) {
-                outcomes.push(request.record(RunState::Failed, Some(reason)));
+                request.record(RunState::Failed, Some(reason))
             } else {
                 return true;
-            }
+            };
+            outcomes.push((request.key.clone(), outcome));
             false
         });
         self.decide(outcomes).await;
@@ -376,7 +377,8 @@ impl Requests {
         let served = std::mem::take(&mut self.serving);
         let outcomes: Vec<_> = served.iter().map(outcome).collect();
         self.given_up = outcomes.iter().find(|run| run.may_have_committed).cloned();
-        if !self.decide(outcomes.clone()).await {
+        let keys = served.iter().map(|request| request.key.clone());
+        if !self.decide(keys.zip(outcomes.clone()).collect()).await {
             self.report_interruption(&served).await;
         }
         outcomes
@@ -385,8 +387,10 @@ impl Requests {
     /// Takes out the requests that have no attempt left, and fails them.
     async fn end_exhausted(&mut self, requests: &mut Vec<Pending>) {
         let exhausted = requests.extract_if(.., |request| is_exhausted(request));
-        let outcomes = Vec::from_iter(exhausted.map(|request| give_up(&request)));
-        self.given_up = outcomes.last().cloned();
+        let outcomes: Vec<_> = exhausted
+            .map(|request| (request.key.clone(), give_up(&request)))
+            .collect();
+        self.given_up = outcomes.last().map(|(_, outcome)| outcome.clone());
         self.decide(outcomes).await;
     }
 
@@ -449,19 +453,20 @@ impl Requests {
         time.map_or_else(|_| self.owner.clock.unix(), |time| time.now)
     }
 
-    async fn decide(&self, outcomes: Vec<RequestedRun>) -> bool {
+    /// Gives the request at each key its outcome.
+    async fn decide(&self, outcomes: Vec<(String, RequestedRun)>) -> bool {
         if outcomes.is_empty() {
             return true;
         }
         let now = self.now().await;
         let view = self.owner.log().view();
         let mut commands = Vec::new();
-        for outcome in outcomes {
-            // Every look at the queue would pass an ended request until the next sweep.
-            let dequeue =
-                queue::key_of(&view.state, &outcome.id).map(|key| Command::DeleteKv { key });
+        for (key, outcome) in outcomes {
             commands.extend(decide(&view.state, outcome, now));
-            commands.extend(dequeue);
+            // Every look at the queue would pass an ended request until the next sweep.
+            if view.state.kv_get(&key).is_some() {
+                commands.push(Command::DeleteKv { key });
+            }
         }
         self.owner.persist(&self.plugin, commands).await
     }

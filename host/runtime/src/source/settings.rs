@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use aedile_engine::{Limits, value};
+use aedile_storage::internal::typo_distance;
 use toml::{Table, Value};
 
 use super::{PluginSettings, ScheduleSettings};
@@ -254,11 +255,8 @@ pub fn check_keys(table: &Table, place: &str, keys: &[&str]) -> Result<(), Setti
 
 fn nearest<'a>(key: &str, keys: &[&'a str]) -> Option<&'a str> {
     let plain = key.replace('_', "-");
-    let length = plain.chars().count();
     keys.iter()
-        // The distance to a much longer key is slow to compute, and too large anyway.
-        .filter(|known| length <= 2 * known.len())
-        .map(|&known| (strsim::damerau_levenshtein(&plain, known), known))
+        .filter_map(|&known| Some((typo_distance(&plain, known)?, known)))
         .filter(|&(distance, known)| distance <= 1 + known.len() / 3)
         .min()
         .map(|(_, known)| known)

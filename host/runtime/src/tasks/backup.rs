@@ -21,7 +21,7 @@ use crate::archive::replay::Unusable;
 use crate::archive::serial::{last_written, note_failure, raise_serial};
 use crate::archive::{ArchiveError, replay};
 use crate::backend::{Backend, BackendError};
-use crate::guard::{Action, Guards};
+use crate::guard::{Action, Guards, Permit};
 use crate::model::heartbeat::ArchiveHealth;
 use crate::model::lineage::{Lineage, is_pending};
 use crate::model::lock;
@@ -484,11 +484,10 @@ async fn verify_store(guards: &Guards<impl Backend>, view: &View) -> Result<(), 
     match guards
         .permit(Action::WriteOwnFiles, &view.state, &[])
         .await?
-        .err()
     {
-        Some(reason) => Err(Failure::Other(format!(
+        Permit::Refused(reason) => Err(Failure::Other(format!(
             "the store fails verification: {reason}"
         ))),
-        None => Ok(()),
+        Permit::Granted { .. } => Ok(()),
     }
 }

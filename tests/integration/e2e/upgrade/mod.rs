@@ -44,45 +44,29 @@ pub(crate) fn unpack(format: u32, into: &Path) {
         .unwrap();
 }
 
-/// Asserts that these commands still show all that the release recorded for them in `dir`.
-fn assert_outputs_kept(dir: &Path, url: &str, commands: &[&str]) {
-    for command in commands {
-        let then = std::fs::read(dir.join(format!("{}.json", command.replace(' ', "-")))).unwrap();
-        let args: Vec<_> = command
-            .split(' ')
-            .chain(["--json", "--meta-url", url])
-            .collect();
-        assert_superset(&json_for(0, &args), &serde_json::from_slice(&then).unwrap());
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_database_of_format_1_keeps_its_holds_history_and_plugin() {
-    let dir = tempfile::tempdir().unwrap();
-    unpack(1, dir.path());
-    let url = format!("sqlite:{}/meta.db", dir.path().display());
-    let storage = format!("-2@file://{}/objects", dir.path().display());
+    let old = Fixture::unpack(1, "meta.db", "objects");
     let commands = [
         "hold list",
         "runs",
         "lease history",
         "plugin history kv-ttl",
     ];
-    assert_outputs_kept(dir.path(), &url, &commands);
-    let mut raw = inspect::connect(&url).await;
-    assert!(inspect::state(&mut raw).await.kv_get("tmp/old").is_some());
+    old.assert_outputs_kept_without_store(&commands);
+    assert!(old.state().await.kv_get("tmp/old").is_some());
     run_for(
         0,
         &[
             "run",
             "--until-idle",
             "--meta-url",
-            &url,
+            &old.url,
             "--storage",
-            &storage,
+            &old.storage,
         ],
     );
-    let state = inspect::state(&mut raw).await;
+    let state = old.state().await;
     assert_eq!(
         state.kv_get("tmp/old"),
         None,
@@ -119,10 +103,7 @@ async fn exports_and_a_plugin_of_format_1_work_on_the_newest_dialect() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_database_of_format_2_keeps_its_records_files_and_plugins() {
-    let dir = tempfile::tempdir().unwrap();
-    let dir = dir.path();
-    unpack(2, dir);
-    let url = format!("sqlite:{}/meta.db", dir.display());
+    let old = Fixture::unpack(2, "meta.db", "objects");
     let commands = [
         "status",
         "hold list",
@@ -132,17 +113,15 @@ async fn a_database_of_format_2_keeps_its_records_files_and_plugins() {
         "plugin history retention",
         "plugin history orphans",
     ];
-    assert_outputs_kept(dir, &url, &commands);
-    let reader = Reader::open(&url.parse().unwrap(), &wait::clock()).await;
+    old.assert_outputs_kept_without_store(&commands);
+    let reader = Reader::open(&old.url.parse().unwrap(), &wait::clock()).await;
     let reader = reader.unwrap();
     let state = reader.view().await.unwrap().state;
     assert!(aedile_runtime::usage::latest(&state).unwrap().complete);
 
-    let storage = format!("-2@file://{}/objects", dir.display());
-    let cluster_env = [("AEDILE_META_URL", &*url), ("AEDILE_STORAGE", &*storage)];
     let aedile = |code, line: &str| {
         let args: Vec<_> = line.split(' ').chain(["--json"]).collect();
-        json_with(code, &args, &cluster_env)
+        json_with(code, &args, &old.variables())
     };
     // The database has recorded the directory in which it was written.
     aedile(5, "plan");
@@ -160,7 +139,7 @@ async fn a_database_of_format_2_keeps_its_records_files_and_plugins() {
     );
     assert_eq!(plan["problems"], json!([]));
 
-    let files = dir.join("objects/aedile/data/archive");
+    let files = old.dir.path().join("objects/aedile/data/archive");
     let archived = inspect::files(&files);
     let lost = archived.keys().find(|key| key.starts_with("index/"));
     std::fs::remove_file(files.join(lost.unwrap())).unwrap();
@@ -193,10 +172,8 @@ async fn exports_and_plugins_of_format_2_work_on_the_newest_dialect() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_database_of_format_3_keeps_its_archive_orphan_ages_and_run_input() {
-    let dir = tempfile::tempdir().unwrap();
-    let dir = dir.path();
-    unpack(3, dir);
-    let url = format!("sqlite:{}/meta.db", dir.display());
+    let old = Fixture::unpack(3, "meta.db", "objects");
+    let dir = old.dir.path();
     let commands = [
         "hold list",
         "runs",
@@ -204,26 +181,23 @@ async fn a_database_of_format_3_keeps_its_archive_orphan_ages_and_run_input() {
         "plugin history archive",
         "plugin history echo",
     ];
-    assert_outputs_kept(dir, &url, &commands);
-    let storage = format!("-2@file://{}/objects", dir.display());
-    let aedile = |url: &str, line: &str| {
-        let args: Vec<_> = line.split(' ').chain(["--json"]).collect();
-        let cluster_env = [("AEDILE_META_URL", url), ("AEDILE_STORAGE", &*storage)];
-        json_with(0, &args, &cluster_env)
-    };
-    let recorded =
-        |name| serde_json::from_slice::<Value>(&std::fs::read(dir.join(name)).unwrap()).unwrap();
-    assert_superset(&aedile(&url, "backup list"), &recorded("backup-list.json"));
+    old.assert_outputs_kept_without_store(&commands);
+    old.assert_outputs_kept(&["backup list"]);
     let empty = format!("sqlite:{}/empty.db", dir.display());
-    let (preview, then) = (aedile(&empty, "restore"), recorded("restore.json"));
+    let lost = [
+        ("AEDILE_META_URL", &*empty),
+        ("AEDILE_STORAGE", &*old.storage),
+    ];
+    let preview = json_with(0, &["restore", "--json"], &lost);
+    let then = old.recorded("restore");
     assert_superset(&preview["base"], &then["base"]);
     assert_superset(&preview["streams"], &then["streams"]);
 
     // A grace period that started again would keep the orphan.
-    aedile(&url, "store confirm");
-    let pass = aedile(&url, "run --until-idle --orphan-grace 1m");
+    old.json("store confirm");
+    let pass = old.json("run --until-idle --orphan-grace 1m");
     assert_eq!(pass["totals"]["deleted"], 1, "{pass}");
-    let reader = Reader::open(&url.parse().unwrap(), &wait::clock()).await;
+    let reader = Reader::open(&old.url.parse().unwrap(), &wait::clock()).await;
     let reader = reader.unwrap();
     let state = reader.view().await.unwrap().state;
     reader.close().await;
@@ -232,8 +206,8 @@ async fn a_database_of_format_3_keeps_its_archive_orphan_ages_and_run_input() {
     assert_eq!(state.counts().marks, 1, "the hold is kept");
 
     let bundle = dir.join("bundle");
-    aedile(&url, "plugin remove echo");
-    aedile(&url, &format!("plugin import {}", bundle.display()));
+    old.json("plugin remove echo");
+    old.json(&format!("plugin import {}", bundle.display()));
 }
 
 /// A copy of a release's fixture, which `tests/fixtures/README.md` describes.
@@ -279,6 +253,15 @@ impl Fixture {
     fn assert_outputs_kept(&self, commands: &[&str]) {
         for command in commands {
             assert_superset(&self.json(command), &self.recorded(command));
+        }
+    }
+
+    /// The same for commands that are given only the database.
+    fn assert_outputs_kept_without_store(&self, commands: &[&str]) {
+        for command in commands {
+            let flags = ["--json", "--meta-url", &self.url];
+            let args: Vec<_> = command.split(' ').chain(flags).collect();
+            assert_superset(&json_for(0, &args), &self.recorded(command));
         }
     }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use aedile_clock::{SharedClock, UnixMillis};
 use aedile_engine::{Engine, Inspection};
 use aedile_log::{MetaUrl, Reader, View};
+use aedile_ops::internal::with_reader;
 use aedile_runtime::control::{Action, LimitChanges, ModuleRef, Record};
 use aedile_runtime::trial::{Subject, TestEnvironment};
 use aedile_runtime::{OrphanOptions, PluginSettings};
@@ -235,16 +236,14 @@ async fn read_database(
     clock: &SharedClock,
 ) -> anyhow::Result<Capture> {
     let dialect = crate::commands::dialect::options(config)?;
-    let reader = Reader::open(url, clock).await?.with_dialect(dialect);
-    let captured = async {
-        Ok::<_, aedile_log::LogError>(Capture {
+    let open = async { anyhow::Ok(Reader::open(url, clock).await?.with_dialect(dialect)) };
+    with_reader(open, async |reader| {
+        Ok(Capture {
             now: reader.database_now().await?.0,
             view: reader.view().await?,
         })
-    }
-    .await;
-    reader.close().await;
-    Ok(captured?)
+    })
+    .await
 }
 
 /// Parses an RFC 3339 timestamp, Unix milliseconds, or `+DURATION` relative to `from`.

@@ -15,10 +15,7 @@ use crate::settings;
 /// Writes the state to a new file.
 pub(crate) async fn export(config: &Config, file: &Path) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
-    let reader = commands::reader(config, &commands::clock()).await?;
-    let now = reader.database_now().await?.0;
-    let view = reader.view().await?;
-    reader.close().await;
+    let (view, now) = commands::read_view(config).await?;
     let capture = Capture { view, now };
     let bytes = capture.encode()?;
     let problem = |reason: String| ConfigError::Argument {

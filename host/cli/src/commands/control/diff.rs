@@ -17,10 +17,7 @@ use crate::{commands, output, secrets, settings};
 /// Prints the differences between two revisions.
 pub(crate) async fn diff(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
     let name = name(leaf)?;
-    let reader = commands::reader(config, &commands::clock()).await?;
-    let view = reader.view().await?;
-    reader.close().await;
-    let state = &view.state;
+    let state = &commands::read_state(config).await?;
     let newest = match control::latest(state, name) {
         None => return Err(refused(format!("`{name}` was never deployed"))),
         Some(Ok(revision)) => revision.number,

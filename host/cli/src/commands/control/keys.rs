@@ -2,6 +2,7 @@
 
 use std::io::{self, Read as _};
 
+use aedile_ops::internal::with_log;
 use aedile_ops::internal::{Effect, log_notice};
 use aedile_ops::keys::{KeyChange, KeyList, Keys, MAX_VALUE_BYTES};
 use aedile_ops::{Outcome, format};
@@ -40,12 +41,12 @@ pub(crate) async fn keys(config: &Config, leaf: &ArgMatches, action: &str) -> an
         _ => return read(config, name, action, &key()).await,
     };
     let cluster = commands::database(config)?;
-    let log = cluster.open_log().await?;
-    let outcome = aedile_ops::keys::change(&log, name, change).await;
-    if let Ok(outcome) = outcome {
-        log_notice(&cluster, &log, Effect::of(outcome)).await;
-    }
-    log.close().await;
+    let outcome = with_log(&cluster, async |log| {
+        let outcome = aedile_ops::keys::change(log, name, change).await?;
+        log_notice(&cluster, log, Effect::of(outcome)).await;
+        Ok(outcome)
+    })
+    .await;
     match outcome? {
         outcome if json => output::json(&json!({"plugin": name, "outcome": outcome}))?,
         Outcome::Written => output::line(&done),
@@ -72,10 +73,10 @@ fn value(leaf: &ArgMatches) -> anyhow::Result<Vec<u8>> {
 
 async fn read(config: &Config, name: &str, action: &str, key: &str) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
-    let reader = commands::reader(config, &commands::clock()).await?;
-    let view = reader.view().await?;
-    let nodes = reader.nodes().await?;
-    reader.close().await;
+    let (view, nodes) = commands::with_reader(config, async |reader| {
+        Ok((reader.view().await?, reader.nodes().await?))
+    })
+    .await?;
     let keys = Keys::new(&view.state, name)?;
     keys.require_plugin(&nodes)?;
     match action {

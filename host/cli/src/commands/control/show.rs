@@ -366,10 +366,7 @@ fn desired(Wanted { number, state, .. }: &Wanted) -> String {
 pub(crate) async fn history(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
     let name = name(leaf)?;
     let limit = (!config.switch(settings::EVERY)?).then_some(LISTED);
-    let reader = commands::reader(config, &commands::clock()).await?;
-    let view = reader.view().await?;
-    let now = reader.database_now().await?.0;
-    reader.close().await;
+    let (view, now) = commands::read_view(config).await?;
     let mut all = control::history(&view.state, name);
     if all.is_empty() {
         return Err(refused(format!(

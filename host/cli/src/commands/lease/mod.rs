@@ -31,20 +31,18 @@ const SHOWN_TERMS: usize = 5;
 
 /// The database's time, and every lease row.
 async fn rows(config: &Config) -> anyhow::Result<(i64, Vec<LeaseStatus>)> {
-    let reader = commands::reader(config, &commands::clock()).await?;
-    let found = read_rows(&reader).await?;
-    reader.close().await;
-    Ok(found)
+    commands::with_reader(config, read_rows).await
 }
 
 /// Like [`rows`], plus the recorded terms, newest first.
 async fn with_terms(config: &Config) -> anyhow::Result<(i64, Vec<LeaseStatus>, Vec<TermStatus>)> {
-    let reader = commands::reader(config, &commands::clock()).await?;
-    let (now, rows) = read_rows(&reader).await?;
-    let records = reader.terms(MAX_TERMS).await?;
-    reader.close().await;
-    let terms = aedile_runtime::terms(&records, &rows);
-    Ok((now, rows, terms))
+    commands::with_reader(config, async |reader| {
+        let (now, rows) = read_rows(reader).await?;
+        let records = reader.terms(MAX_TERMS).await?;
+        let terms = aedile_runtime::terms(&records, &rows);
+        Ok((now, rows, terms))
+    })
+    .await
 }
 
 async fn read_rows(reader: &Reader) -> anyhow::Result<(i64, Vec<LeaseStatus>)> {

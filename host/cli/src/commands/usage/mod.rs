@@ -76,10 +76,10 @@ async fn in_force(config: &Config) -> anyhow::Result<InForce> {
     own.values.retain(|name, _| {
         name == "min-age" || name.starts_with("orphan-") || name.ends_with("version-grace")
     });
-    let reader = commands::reader(config, &commands::clock()).await?;
-    let in_force = InForce::read(config, &own, &reader).await;
-    reader.close().await;
-    Ok(in_force)
+    commands::with_reader(config, async |reader| {
+        Ok(InForce::read(config, &own, reader).await)
+    })
+    .await
 }
 
 fn status(progress: Progress) -> String {

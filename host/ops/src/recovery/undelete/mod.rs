@@ -30,6 +30,7 @@ use super::online::{CATCH_UP, check_name, propose};
 use super::patch::too_long;
 use super::restore::check_store_is_unused;
 use super::{Progress, names};
+use crate::connection::{with_log, with_reader};
 use crate::{Cluster, Error};
 
 const BEFORE_START: &str = "no PicoMQ node has started on this database since it was restored. An \
@@ -46,16 +47,11 @@ impl Cluster {
         progress: &Progress,
     ) -> Result<DeletedStreams, Error> {
         let store = self.store()?;
-        let reader = self.reader().await?;
-        let read = async {
-            Ok::<_, Error>((
-                reader.view().await?.state,
-                StoredLog::of_reader(&reader).await?,
-            ))
-        };
-        let read = read.await;
-        reader.close().await;
-        let (state, log) = read?;
+        let (state, log) = with_reader(self.reader(), async |reader| {
+            let state = reader.view().await?.state;
+            Ok::<_, Error>((state, StoredLog::of_reader(reader).await?))
+        })
+        .await?;
         store.check().await?;
         let (deletions, mut warnings) =
             history::all(&store, &log, state.dialect(), progress).await?;
@@ -93,10 +89,10 @@ impl Cluster {
         progress: &Progress,
     ) -> Result<UndeleteReport, Error> {
         let store = self.store()?;
-        let log = self.open_log().await?;
-        let result = Box::pin(undelete(&log, &store, &self.clock, request, progress)).await;
-        log.close().await;
-        result
+        with_log(self, async |log| {
+            undelete(log, &store, &self.clock, request, progress).await
+        })
+        .await
     }
 }
 

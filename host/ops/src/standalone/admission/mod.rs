@@ -12,6 +12,7 @@ use aedile_state::State;
 use aedile_state::internal::Mode;
 use aedile_storage::Store;
 
+use crate::connection::with_reader;
 use crate::{Cluster, Error};
 
 /// Why the database may not use the store. Only a standalone one costs any request.
@@ -49,17 +50,18 @@ pub(crate) async fn check_upload(
     if !Mode::of(state).pairs_with_store() {
         return Ok(());
     }
-    let reader = cluster.following_reader().await?;
-    let found = match refusal(&reader, state, store, CheckDepth::Quick).await {
-        Ok(Some(unproven))
-            if matches!(unproven.kind, RefusalKind::Copy | RefusalKind::StaleStore) =>
-        {
-            refusal(&reader, state, store, CheckDepth::Conclusive).await
+    let found = with_reader(cluster.following_reader(), async |reader| {
+        match refusal(reader, state, store, CheckDepth::Quick).await {
+            Ok(Some(unproven))
+                if matches!(unproven.kind, RefusalKind::Copy | RefusalKind::StaleStore) =>
+            {
+                refusal(reader, state, store, CheckDepth::Conclusive).await
+            }
+            found => found,
         }
-        found => found,
-    };
-    reader.close().await;
-    match found? {
+    })
+    .await?;
+    match found {
         Some(refusal) if refusal.kind != RefusalKind::Outdated => {
             Err(Error::Unsafe(format!("no module was stored: {refusal}")))
         }

@@ -1,6 +1,7 @@
 //! Tells an operator that a change to a standalone database has no effect yet, or no backup.
 
 use aedile_log::Log;
+use aedile_log::LogError;
 use aedile_runtime::internal::{
     BACKUP_GRANT, ClusterPlugin, Refusal, RefusalKind, cluster_plugins, is_pending,
 };
@@ -9,6 +10,7 @@ use aedile_state::State;
 use aedile_state::internal::Mode;
 
 use super::report::known_refusal;
+use crate::connection::with_reader;
 use crate::inspect::overview::heartbeats;
 use crate::recovery::BACKUP_PLUGIN;
 use crate::{Cluster, Outcome};
@@ -101,15 +103,17 @@ pub(crate) async fn notice(cluster: &Cluster, log: &Log, effect: Effect) -> Opti
     if !Mode::of(state).pairs_with_store() {
         return None;
     }
-    let reader = cluster.following_reader().await.ok()?;
-    // Changes need no privilege on the heartbeats.
-    let reported = heartbeats(&reader).await.ok();
-    let plugins = reported
-        .as_ref()
-        .map(|(nodes, leases, now)| cluster_plugins(None, nodes, leases, *now));
-    let (nodes, leases, now) = reported.unwrap_or_default();
-    let refusal = known_refusal(&reader, state, (&nodes, &leases, now), Some(cluster)).await;
-    reader.close().await;
+    let read = with_reader(cluster.following_reader(), async |reader| {
+        // Changes need no privilege on the heartbeats.
+        let reported = heartbeats(reader).await.ok();
+        let plugins = reported
+            .as_ref()
+            .map(|(nodes, leases, now)| cluster_plugins(None, nodes, leases, *now));
+        let (nodes, leases, now) = reported.unwrap_or_default();
+        let refusal = known_refusal(reader, state, (&nodes, &leases, now), Some(cluster)).await;
+        Ok::<_, LogError>((refusal, plugins))
+    });
+    let (refusal, plugins) = read.await.ok()?;
     change_notice(effect, state, refusal.as_ref(), plugins.as_deref())
 }
 

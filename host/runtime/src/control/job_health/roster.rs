@@ -21,8 +21,7 @@ use crate::control::{self, Schedule, WaitKind};
 use crate::model::heartbeat::Heartbeat;
 use crate::model::report::Problem;
 use crate::model::status::{PluginState, PluginStatus};
-use crate::model::timetable::ON_DEMAND;
-use crate::model::timetable::describe_cron;
+use crate::model::timetable::{ON_DEMAND, Recurrence};
 use crate::model::trigger::Items;
 
 /// The facts of all jobs, as far as a node or a command has them.
@@ -235,8 +234,8 @@ fn describe(schedule: &Schedule) -> String {
         schedule.interval_ms.map(Duration::from_millis),
     ) {
         _ if schedule.on_demand => ON_DEMAND.to_owned(),
-        (Some(cron), _) => format!("cron {}", describe_cron(cron)),
-        (None, Some(interval)) => format!("every {}", humantime::format_duration(interval)),
+        (Some(cron), _) => Recurrence::Cron(cron).to_string(),
+        (None, Some(interval)) => Recurrence::Every(interval).to_string(),
         (None, None) => "manifest default".to_owned(),
     }
 }

@@ -12,6 +12,7 @@ use super::lookup::Tables;
 use super::queue::{self, BY_ID, OUTCOME, Pending};
 use super::{RequestedRun, RunState, plugin_of};
 use crate::control::ControlError;
+use crate::control::confirmed_write::is_confirmed;
 use crate::control::read::was_granted_writes;
 use crate::control::unsettled::{self, Doubt, UnsettledRun};
 
@@ -29,10 +30,7 @@ pub(crate) trait KeyWriter: Sync {
     async fn write(&self, commands: Vec<Command>) -> Result<(), ControlError> {
         for batch in commands.chunks(BATCH) {
             let answers = self.append(batch.to_vec()).await?;
-            if !answers
-                .iter()
-                .all(|it| matches!(it, Answer::Applied(_) | Answer::Redundant(_)))
-            {
+            if !answers.iter().all(is_confirmed) {
                 return Err(ControlError::Request);
             }
         }

@@ -230,7 +230,7 @@ pub(crate) fn keys<'a>(state: &'a State, plugin: &str) -> impl Iterator<Item = S
 }
 
 /// The key of the request with this id, while that is in its queue.
-pub(crate) fn key_of(state: &State, wanted: &str) -> Option<String> {
+fn key_of(state: &State, wanted: &str) -> Option<String> {
     let plugin = super::plugin_of(wanted)?;
     keys(state, plugin).find(|key| id(plugin, key) == wanted)
 }
@@ -271,13 +271,14 @@ pub(crate) fn check_room(state: &State, plugin: &str) -> Result<(), ChangeError>
 
 impl Pending {
     pub(crate) fn read(state: &State, plugin: &str, key: &str) -> Option<Self> {
-        if has_outcome(state, &id(plugin, key)) {
+        let id = id(plugin, key);
+        if has_outcome(state, &id) {
             return None;
         }
         let stored = serde_json::from_slice(state.kv_get(key)?);
         let mut request = Self {
             is_damaged: stored.is_err(),
-            ..Self::new(plugin, key.to_owned(), stored.unwrap_or_default())
+            ..Self::with_id(id, plugin, key.to_owned(), stored.unwrap_or_default())
         };
         let initial = std::mem::replace(
             &mut request.progress,
@@ -298,6 +299,10 @@ impl Pending {
     }
 
     pub(crate) fn new(plugin: &str, key: String, stored: StoredRequest) -> Self {
+        Self::with_id(id(plugin, &key), plugin, key, stored)
+    }
+
+    fn with_id(id: String, plugin: &str, key: String, stored: StoredRequest) -> Self {
         let retry = stored.retry.as_ref();
         let progress = RequestProgress {
             run: retry.map(|run| RunIdentity {
@@ -308,7 +313,7 @@ impl Pending {
             ..RequestProgress::default()
         };
         Self {
-            id: id(plugin, &key),
+            id,
             key,
             plugin: plugin.to_owned(),
             stored,

@@ -12,12 +12,11 @@ use serde::Serialize;
 use super::evidence::storage_error;
 use super::verdict::{Evidence, Finding, sizes_contradict};
 use crate::admission::confirm::{renew_id, review};
-use crate::admission::id;
 use crate::archive::chain::Chain;
 use crate::archive::head::Head;
 use crate::archive::{ArchiveError, fork_record};
 use crate::backend::{Tailed, stored_size};
-use crate::guard::decision::record_decision;
+use crate::control::confirmed_write::record_decision;
 use crate::model::error::RuntimeError;
 use crate::model::lineage::{Abandoned, Lineage, REHEARSAL, STALE_RESTORE, is_pending};
 use crate::model::store_record::{Confirmation, Record};
@@ -131,13 +130,13 @@ pub async fn confirm_store(
     if let Some(facts) = &facts {
         // In one row, so that no node sees a part of the decision.
         decisions.extend(renew_id(store, &after.state, facts, request.alias).await?);
-        id::record(log, decisions).await?;
+        record_decision(log, decisions).await?;
     } else {
         for decision in decisions {
-            record_decision(log, decision).await?;
+            record_decision(log, vec![decision]).await?;
         }
     }
-    let contents = facts.and_then(|it| it.contents).unwrap_or_default();
+    let contents = facts.and_then(|facts| facts.contents).unwrap_or_default();
     if let Some(gap) = contents.gap() {
         tracing::warn!(
             "the store may be an earlier copy: {gap}, so plugins' files may be missing too. If the \

@@ -15,11 +15,10 @@ use super::verdict::{Evidence, Finding, judge_store};
 use crate::admission::address::StoreKnowledge;
 use crate::archive::ArchiveError;
 use crate::backend::{Backend, BackendError};
-use crate::guard::term;
+use crate::guard::{Permit, term};
 use crate::model::error::chain;
 use crate::model::lock;
 use crate::model::store_record::Record;
-use std::collections::HashSet;
 
 /// How long a verdict is used before the store is inspected again.
 const VALIDITY: Duration = Duration::from_secs(30);
@@ -264,14 +263,13 @@ impl StoreTrust {
         Ok(())
     }
 
-    /// Verifies the store before `candidates` are deleted. The inner result is the objects
-    /// seen to be absent, or the reason why nothing may be deleted.
+    /// Verifies the store before `candidates` are deleted.
     pub(in crate::guard) async fn verify_for_delete(
         &self,
         backend: &impl Backend,
         state: &State,
         candidates: &[ObjectId],
-    ) -> Result<Result<HashSet<ObjectId>, String>, BackendError> {
+    ) -> Result<Permit, BackendError> {
         let (verdict, absent) = match self.current(backend.clock().boot()) {
             Some(verdict) => (verdict, Vec::new()),
             None => {
@@ -280,7 +278,12 @@ impl StoreTrust {
                 (verdict, evidence.marked_absent)
             }
         };
-        Ok(verdict.map(|()| absent.into_iter().collect()))
+        Ok(match verdict {
+            Ok(()) => Permit::Granted {
+                absent: absent.into_iter().collect(),
+            },
+            Err(reason) => Permit::Refused(reason),
+        })
     }
 
     /// Renews a verdict that has expired during a call. Fails unless the store is verified.
@@ -290,9 +293,9 @@ impl StoreTrust {
         state: &State,
     ) -> Result<(), BackendError> {
         let reason = match self.verify_for_delete(backend, state, &[]).await? {
-            Ok(_) if self.has_verdict() => return Ok(()),
-            Ok(_) => "nothing identifies the store any longer".to_owned(),
-            Err(reason) => reason,
+            Permit::Granted { .. } if self.has_verdict() => return Ok(()),
+            Permit::Granted { .. } => "nothing identifies the store any longer".to_owned(),
+            Permit::Refused(reason) => reason,
         };
         Err(BackendError::Unavailable(reason))
     }

@@ -8,6 +8,7 @@ use futures_util::future::try_join_all;
 
 use super::{Bucket, LOOKUPS, Result, fail};
 use crate::backend::{Backend, Effect, Simulated, effect};
+use crate::guard::Item;
 
 const COMMAND: &str = "ComposeFile";
 
@@ -54,7 +55,7 @@ impl<B: Backend> Bucket<B> {
         };
         self.request(composed)
             .await
-            .inspect_err(|_| self.record(COMMAND, "unknown"))?;
+            .inspect_err(|_| self.record(COMMAND, Item::UNKNOWN))?;
         self.applied(COMMAND);
         Ok(total)
     }

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 
 use crate::backend::{Backend, BackendError, Effect, Mode, Simulated};
-use crate::guard::Guards;
+use crate::guard::{Guards, Item};
 use crate::host::PluginHost;
 use crate::host::effects::CallFailure;
 use crate::host::notes::TickRecorder;
@@ -316,7 +316,7 @@ impl<B: Backend> Bucket<B> {
         if backend.begin(&self.plugin, effect.sets(name, state.clone()))? == Mode::Live {
             self.perform(key, state)
                 .await
-                .inspect_err(|_| self.record(command, "unknown"))?;
+                .inspect_err(|_| self.record(command, Item::UNKNOWN))?;
         }
         self.applied(command);
         Ok(())
@@ -337,7 +337,7 @@ impl<B: Backend> Bucket<B> {
     }
 
     fn applied(&self, command: &'static str) {
-        self.record(command, "applied");
+        self.record(command, Item::APPLIED);
         // This is progress, but gives other plugins no work, so it must not extend a pass.
         self.advanced.store(true, Ordering::Relaxed);
     }

@@ -1,6 +1,6 @@
 //! The one path of a call to an outside service: access, dry runs, the lease and accounting.
 //!
-//! A service supplies only what differs. Higher layers see an [`Effect`], its [`Evidence`] and an
+//! A service supplies only what differs. Higher layers see an [`Effect`], its [`Evidence`] and a
 //! [`CallRecord`], and know no service by name.
 
 mod account;

@@ -179,7 +179,7 @@ impl Sql {
         let began = host.guards.boot();
         let scope = Box::pin(keys::durable_scope(host)).await?;
         host.guards.authority().map_err(|_| Fatal::LeaseLost)?;
-        budget.time = budget.time.saturating_sub(host.guards.boot().since(began));
+        *budget = budget.after(host.guards.boot().since(began));
         Ok(scope.map(|scope| self.scope.insert(Arc::new(scope)).clone()))
     }
 }

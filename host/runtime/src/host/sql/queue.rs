@@ -74,7 +74,7 @@ impl OpenDatabase {
                 return Err(Error::new(ErrorKind::Denied, reason));
             }
             self.has_no_keys = true;
-            budget.time = budget.time.saturating_sub(host.guards.boot().since(began));
+            *budget = budget.after(host.guards.boot().since(began));
         }
         host.notes.wrote_without_key();
         Ok(())

@@ -5,6 +5,7 @@ use aedile_engine::SqlCall;
 use aedile_engine::wit::{SqlError, SqlErrorKind};
 
 use super::Response;
+use crate::guard::Item;
 use crate::host::notes::{CallRecord, Impact};
 
 /// The name of a statement in plans, metrics and the run history.
@@ -67,11 +68,14 @@ impl Tally {
                         CallKind::Autocommit => Impact::Commit { rows: rows.changed },
                         _ => Impact::None,
                     };
-                    return [Some(CallRecord::new(STATEMENT, "applied", impact)), None];
+                    return [
+                        Some(CallRecord::new(STATEMENT, Item::APPLIED, impact)),
+                        None,
+                    ];
                 }
-                Reply::Committed { changed } => ("applied", Impact::Commit { rows: *changed }),
-                Reply::Redundant(_) => ("redundant", Impact::None),
-                _ => ("rejected", Impact::None),
+                Reply::Committed { changed } => (Item::APPLIED, Impact::Commit { rows: *changed }),
+                Reply::Redundant(_) => (Item::REDUNDANT, Impact::None),
+                _ => (Item::REJECTED, Impact::None),
             },
             (
                 _,
@@ -80,8 +84,10 @@ impl Tally {
                     ..
                 })),
             )
-            | (CallKind::Commit | CallKind::Autocommit, None) => ("unknown", Impact::UnknownCommit),
-            (_, Some(Err(_)) | None) => ("rejected", Impact::Failure),
+            | (CallKind::Commit | CallKind::Autocommit, None) => {
+                (Item::UNKNOWN, Impact::UnknownCommit)
+            }
+            (_, Some(Err(_)) | None) => (Item::REJECTED, Impact::Failure),
         };
         let statement = CallRecord::new(STATEMENT, answer, impact);
         [
@@ -92,7 +98,7 @@ impl Tally {
 
     /// The entry of a transaction that the end of its tick rolls back, if there is one.
     pub(super) fn abort(&mut self) -> Option<CallRecord> {
-        self.decide("rejected", Impact::Failure)
+        self.decide(Item::REJECTED, Impact::Failure)
     }
 
     fn decide(&mut self, answer: &'static str, impact: Impact) -> Option<CallRecord> {

@@ -2,6 +2,7 @@
 
 mod cron;
 mod fields;
+mod recurrence;
 mod released_zones;
 mod warnings;
 mod zones;
@@ -10,6 +11,7 @@ use std::time::Duration;
 
 pub(crate) use cron::Cron;
 pub use cron::{check_cron, cron_local_time, cron_zone, describe_cron, next_cron_runs};
+pub use recurrence::Recurrence;
 pub(crate) use released_zones::RELEASED_ZONE_RULES;
 pub use warnings::cron_warning;
 pub use zones::zone_rules;

@@ -1,7 +1,7 @@
 //! Valid cron expressions that probably do not mean what their author intended.
 //!
-//! Stored schedules depend on an expression's meaning, so a doubt is only ever a warning. Each
-//! rule corrects the fields for the next one, so that one suggestion settles every warning.
+//! Stored schedules depend on an expression's meaning, so these are never errors. Each rule
+//! corrects the fields for the next one, so that one suggestion answers every warning.
 
 use super::cron::{Cron, cron_zone, interval_spelling};
 use super::fields::Field::{self, Day, Hour, Minute, Month, Second, Weekday};

@@ -71,7 +71,7 @@ pub(crate) use self::limit::CallLimit;
 pub(crate) use self::send::{Sent, Targets, report_progress};
 use super::judge::judge;
 use crate::backend::{Backend, BackendError, DeleteCandidate};
-use crate::guard::{Action, CHUNK, Conflict, DeferReason, Guards, IdMap, IdSet, Verdict};
+use crate::guard::{Action, CHUNK, Conflict, DeferReason, Guards, IdMap, IdSet, Permit, Verdict};
 use crate::model::lock;
 
 /// Maximum refusals kept for reports.
@@ -364,8 +364,8 @@ impl<B: Backend> Guards<B> {
             return Ok(None);
         }
         match self.permit(Action::DeleteMarked, state, candidates).await? {
-            Ok(absent) => Ok(Some(absent)),
-            Err(reason) => {
+            Permit::Granted { absent } => Ok(Some(absent)),
+            Permit::Refused(reason) => {
                 for &id in candidates {
                     self.refuse(id, &reason);
                     answers.insert(id, Deletion::Refused(Refusal::StoreSuspect(reason.clone())));

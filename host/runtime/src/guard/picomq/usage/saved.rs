@@ -4,7 +4,7 @@ use aedile_log::Log;
 use aedile_state::{Command, State};
 
 use super::{LARGEST_STREAMS, Usage};
-use crate::guard::decision::record_decision;
+use crate::control::confirmed_write::record_decision;
 use crate::model::error::RuntimeError;
 
 /// In the control range, which no plugin can write.
@@ -32,5 +32,5 @@ pub async fn save(log: &Log, mut usage: Usage) -> Result<(), RuntimeError> {
     let value =
         serde_json::to_vec(&usage).map_err(|error| RuntimeError::NotRecorded(error.to_string()))?;
     let key = KEY.to_owned();
-    record_decision(log, Command::PutKv { key, value }).await
+    record_decision(log, vec![Command::PutKv { key, value }]).await
 }

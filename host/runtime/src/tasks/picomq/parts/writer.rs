@@ -9,7 +9,7 @@ use aedile_storage::internal::{ARCHIVE_PREFIX, archive_key};
 use crate::backend::{Backend, BackendError};
 use crate::guard::picomq::composites::file;
 use crate::guard::picomq::composites::manifest::{self, FOLDER, Kind, Manifest};
-use crate::guard::{Action, Guards};
+use crate::guard::{Action, Guards, Permit};
 use crate::model::entropy::nonce;
 use crate::model::{elapsed, lock};
 
@@ -149,7 +149,7 @@ fn is_changed(guards: &Guards<impl Backend>) -> bool {
 async fn write(guards: &Guards<impl Backend>, needs_base: bool) -> Result<(), BackendError> {
     let backend = &guards.backend;
     let view = backend.latest();
-    if let Err(reason) = guards
+    if let Permit::Refused(reason) = guards
         .permit(Action::WriteOwnFiles, &view.state, &[])
         .await?
     {

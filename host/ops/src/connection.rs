@@ -1,0 +1,34 @@
+//! Opens the metadata database for one piece of work, and closes it whether or not that succeeds.
+
+use aedile_log::{Log, Reader};
+
+use crate::{Cluster, Error};
+
+/// Opens a reader, does `work` with it, and closes it whether or not the work succeeds.
+///
+/// # Errors
+/// The reader cannot be opened, or the work fails.
+pub async fn with_reader<T, OpenError, E: From<OpenError>>(
+    open: impl Future<Output = Result<Reader, OpenError>>,
+    work: impl AsyncFnOnce(&Reader) -> Result<T, E>,
+) -> Result<T, E> {
+    let reader = Box::pin(open).await?;
+    let result = Box::pin(work(&reader)).await;
+    reader.close().await;
+    result
+}
+
+/// Opens the cluster's log for writing, does `work` with it, and closes it whether or not the work
+/// succeeds.
+///
+/// # Errors
+/// As for [`Cluster::open_log`], or the work fails.
+pub async fn with_log<T>(
+    cluster: &Cluster,
+    work: impl AsyncFnOnce(&Log) -> Result<T, Error>,
+) -> Result<T, Error> {
+    let log = Box::pin(cluster.open_log()).await?;
+    let result = Box::pin(work(&log)).await;
+    log.close().await;
+    result
+}
