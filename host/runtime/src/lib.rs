@@ -133,6 +133,8 @@ pub mod internal {
     // Schedules and ticks.
     pub use crate::model::timetable::{Recurrence, cron_local_time, cron_zone, zone_rules};
     pub use crate::model::wait::UNVERIFIED_ADDRESS;
+    pub use crate::node::pass::PassReport;
+    pub use crate::node::runtime::run_pass;
     pub use crate::scheduler::last_run::rests_after_failure;
     pub use crate::scheduler::policy::{
         CanaryStatus, Due, Inputs, LoadedVersions, Next, Policy, Queue, ScheduleChange, Ticked,

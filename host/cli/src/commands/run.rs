@@ -9,6 +9,7 @@ use std::time::Duration;
 use aedile_admin::Listener;
 use aedile_ops::internal::{Listing, Subject};
 use aedile_ops::{Logins, Node};
+use aedile_runtime::internal::{PassReport, run_pass};
 use aedile_runtime::plan::LeftObject;
 use aedile_runtime::{Observer, Outcome, Parts, Reclaimed, Runtime, RuntimeOptions};
 use aedile_storage::StoreOptions;
@@ -275,14 +276,18 @@ async fn pass(
         let all = most.fetch_max(left, Ordering::Relaxed).max(left);
         (all > 0).then(|| (all - left, all))
     };
-    let ran = Runtime::run_until_idle_with(setup.runtime, parts, setup.services, wait, stop);
-    let pass = progress::during(&clock, "marks cleaned", ran, position).await?;
+    let ran = run_pass(setup.runtime, parts, setup.services, wait, stop);
+    let PassReport {
+        outcome: pass,
+        stopped,
+        ..
+    } = progress::during(&clock, "marks cleaned", ran, position).await?;
     if json {
         output::json(&pass)?;
     } else {
         let view = log.view();
         print_totals(&pass.report, &pass.reclaimed, &Listing::of(&view.state));
-        print_remaining(&pass.report, view.state.disputed_marks() as u64);
+        print_remaining(&pass.report, &stopped, view.state.disputed_marks() as u64);
     }
     Ok(exit_of(&pass.report))
 }
@@ -321,7 +326,7 @@ fn print_totals(outcome: &Outcome, reclaimed: &Reclaimed, listing: &Listing) {
     output::line(&format!("reclaimed {}", format::reclaimed(reclaimed)));
 }
 
-fn print_remaining(outcome: &Outcome, disputed: u64) {
+fn print_remaining(outcome: &Outcome, stopped: &[String], disputed: u64) {
     let totals = outcome.totals();
     if totals.held > 0 {
         output::line(&format!(
@@ -341,6 +346,11 @@ fn print_remaining(outcome: &Outcome, disputed: u64) {
             format::count(disputed, "mark")
         ));
     }
+    for plugin in stopped {
+        output::line(&format!(
+            "plugin {plugin} may have work left; it ticks again only if it reports `more`"
+        ));
+    }
     let Outcome::LeftOver {
         parked,
         conflicts,
@@ -350,7 +360,7 @@ fn print_remaining(outcome: &Outcome, disputed: u64) {
         ..
     } = outcome
     else {
-        if totals.held + totals.waiting + disputed == 0 {
+        if totals.held + totals.waiting + disputed == 0 && stopped.is_empty() {
             output::line("no work remains");
         }
         return;

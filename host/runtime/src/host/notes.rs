@@ -8,6 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use super::log_buffer::LogBuffer;
+use super::sql::tally::STATEMENT;
+use crate::guard::Item;
 use crate::model::activity::{LogLine, LogPosition};
 use crate::model::run_detail::{IdRange, RunDetail};
 
@@ -17,6 +19,9 @@ const LINES: usize = 20;
 const LINE: usize = 300;
 /// Maximum id ranges per run.
 const RANGES: usize = 100;
+
+/// The commands that change a key.
+const KEY_COMMANDS: [&str; 3] = ["PutKv", "PutKvIfAbsent", "DeleteKv"];
 
 /// Result counts by command name.
 type Commands = BTreeMap<&'static str, BTreeMap<&'static str, u64>>;
@@ -179,6 +184,19 @@ impl TickRecord {
         self.has_attempt || self.has_change || self.has_commit || self.has_unknown_commit
     }
 
+    /// Whether it has sent a statement to a database.
+    pub(crate) fn has_run_sql(&self) -> bool {
+        self.commands.contains_key(STATEMENT)
+    }
+
+    /// Whether it has written or deleted a key.
+    pub(crate) fn has_changed_keys(&self) -> bool {
+        KEY_COMMANDS
+            .iter()
+            .filter_map(|command| self.commands.get(command))
+            .any(|answers| answers.contains_key(Item::APPLIED))
+    }
+
     /// Whether a new run could apply its writes to a database a second time. A commit without a key
     /// or a changed row may be no more than a setting.
     pub(crate) fn may_have_committed(&self) -> bool {
@@ -272,7 +290,9 @@ impl TickRecorder {
     /// Whether the tick has only read so far.
     pub(super) fn has_only_read(&self) -> bool {
         let noted = self.noted();
-        noted.changes() == 0 && !noted.has_acted_outside() && !noted.answers.contains_key("unknown")
+        noted.changes() == 0
+            && !noted.has_acted_outside()
+            && !noted.answers.contains_key(Item::UNKNOWN)
     }
 
     /// Records a transaction whose key is kept for this long.
@@ -307,7 +327,7 @@ impl TickRecorder {
             let answer = run[0];
             let count = run.len() as u64;
             noted.count(command, answer, count);
-            if answer == "applied" {
+            if answer == Item::APPLIED {
                 noted.applied += count;
             }
         }

@@ -22,13 +22,23 @@ use crate::node::{admission_monitor, presence, truncation};
 use crate::scheduler::{Leader, LeaderIdentity, Pass, left_over};
 use crate::tasks::TermTasks;
 
+/// The result of a single pass, with what the released [`Outcome`] has no field for.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct PassReport {
+    /// How it ended.
+    pub outcome: WithReclaimed<Outcome>,
+    /// The plugins that were not ticked again, although they may have more work.
+    pub stopped: Vec<String>,
+}
+
 /// Runs the pass once the node is admitted, and for as long as it stays so.
 pub(crate) async fn run(
     context: &Arc<NodeContext>,
     election: &mut Election,
     wait: Option<Duration>,
     stop: &CancellationToken,
-) -> Result<WithReclaimed<Outcome>, RuntimeError> {
+) -> Result<PassReport, RuntimeError> {
     if let Some(reason) = context.deps.log.write_obstacle() {
         return Err(RuntimeError::Unavailable { reason });
     }
@@ -61,7 +71,7 @@ pub(crate) async fn run(
 }
 
 /// The outcome of a pass that may not use the store.
-fn refused(reason: &str) -> WithReclaimed<Outcome> {
+fn refused(reason: &str) -> PassReport {
     let report = Outcome::LeftOver {
         totals: PassTotals::default(),
         parked: Vec::new(),
@@ -71,7 +81,10 @@ fn refused(reason: &str) -> WithReclaimed<Outcome> {
         store_suspect: Some(reason.to_owned()),
     };
     let reclaimed = Reclaimed::default();
-    WithReclaimed { report, reclaimed }
+    PassReport {
+        outcome: WithReclaimed { report, reclaimed },
+        stopped: Vec::new(),
+    }
 }
 
 /// Acquire the lease, drain, release.
@@ -80,7 +93,7 @@ async fn run_admitted(
     election: &mut Election,
     wait: Option<Duration>,
     stop: &CancellationToken,
-) -> Result<WithReclaimed<Outcome>, RuntimeError> {
+) -> Result<PassReport, RuntimeError> {
     check_selection(context)?;
     // A pass that cannot use the store must not displace PicoMQ.
     if election.keeper.options().take_over
@@ -128,12 +141,15 @@ async fn run_admitted(
         Err(RuntimeError::LeaseLost) => ("lost".to_owned(), String::new()),
         _ => ("stopped".to_owned(), "a single pass".to_owned()),
     };
-    if let Ok(Outcome::LeftOver { plugins, .. }) = &outcome {
+    if let Ok((Outcome::LeftOver { plugins, .. }, _)) = &outcome {
         add_problems(&mut end, plugins);
     }
     context.leases.history.enqueue(end);
     context.leases.history.write(&context.deps.log, clock).await;
-    outcome.map(|report| WithReclaimed { report, reclaimed })
+    outcome.map(|(report, stopped)| PassReport {
+        outcome: WithReclaimed { report, reclaimed },
+        stopped,
+    })
 }
 
 /// Fails if the pass is limited to a plugin that it would not run.
@@ -255,7 +271,7 @@ async fn lead(
     tasks: &Arc<TermTasks<Live>>,
     term: &Term,
     stop: &CancellationToken,
-) -> Result<Outcome, RuntimeError> {
+) -> Result<(Outcome, Vec<String>), RuntimeError> {
     let guards = &tasks.guards;
     let only = &context.deps.services.only_plugins;
     let set = context.plugins.for_single_pass(only);
@@ -373,7 +389,7 @@ async fn lead(
         && left.failed.is_empty()
         && plugins.is_empty()
         && store_suspect.is_none();
-    Ok(if nothing {
+    let outcome = if nothing {
         Outcome::Idle { totals }
     } else {
         Outcome::LeftOver {
@@ -384,5 +400,6 @@ async fn lead(
             plugins,
             store_suspect,
         }
-    })
+    };
+    Ok((outcome, pass.stopped))
 }

@@ -127,6 +127,7 @@ pub async fn preflight_with(
         let result = PluginPass {
             loaded,
             ticks: 1,
+            activity: Default::default(),
             failure: ticked.end.failure.map(|_| ticked.end.text),
         };
         let (plan, not_exercised) = run.end(&[result]);

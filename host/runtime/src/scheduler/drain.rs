@@ -6,6 +6,7 @@ use std::sync::Arc;
 use aedile_engine::Grant;
 use aedile_state::State;
 
+use super::rerun::{PassActivity, Rerun};
 use super::status::{TickStatus, Work};
 use super::{TickResult, audit};
 use crate::backend::{Backend, BackendError};
@@ -13,7 +14,6 @@ use crate::guard::{DeferReason, Guards};
 use crate::model::report::{LeftObject, left};
 use crate::model::timetable::Timetable;
 use crate::source::{LoadedPlugin, PluginSet};
-use std::collections::BTreeSet;
 
 /// A pass gives up on a plugin after this many ticks.
 const MAX_TICKS: u64 = 100_000;
@@ -33,15 +33,16 @@ pub(crate) struct PluginPass {
     pub(crate) ticks: u64,
     /// Why the pass gave up on the plugin, if it did.
     pub(crate) failure: Option<String>,
+    pub(crate) activity: PassActivity,
 }
 
 /// Runs the ticks of a pass, live or dry.
 pub(crate) trait Ticker {
     fn tick(&mut self, loaded: &LoadedPlugin) -> impl Future<Output = TickResult> + Send;
 
-    /// Whether the pass has already done the plugin's work in an outside service, for a request.
-    fn has_acted(&self, _plugin: &str) -> bool {
-        false
+    /// What the plugin has done for a request, if that took the place of its run in this pass.
+    fn earlier_activity(&self, _plugin: &str) -> PassActivity {
+        PassActivity::default()
     }
 }
 
@@ -77,19 +78,19 @@ pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
             loaded: loaded.clone(),
             ticks: 0,
             failure: None,
+            activity: ticker.earlier_activity(loaded.name()),
         })
         .collect();
     // If the store is refused, only the audit runs. The ticks themselves report an
     // unreachable store.
     let refused = matches!(guards.is_store_refused().await, Ok(true));
     let runs = |result: &PluginPass| {
-        result.failure.is_none() && (!refused || audit::is_audit(&result.loaded))
+        result.failure.is_none()
+            && result.activity.rerun() == Rerun::Allowed
+            && (!refused || audit::is_audit(&result.loaded))
     };
     let mut damage = vec![None; all.len()];
-    // Another round would repeat the statements and requests of these plugins, which need not be
-    // idempotent.
-    let names = set.plugins.keys().cloned();
-    let mut acted = BTreeSet::from_iter(names.filter(|name| ticker.has_acted(name)));
+
     for _ in 0..MAX_ROUNDS {
         let mut effects = 0;
         for (result, damage) in all
@@ -97,18 +98,13 @@ pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
             .zip(&mut damage)
             .filter(|(result, _)| runs(result))
         {
-            if acted.contains(result.loaded.name()) {
-                continue;
-            }
             loop {
                 guards.authority()?;
                 let ticked = ticker.tick(&result.loaded).await;
                 result.ticks += 1;
                 effects += ticked.effects;
                 *damage = audit::damage(&result.loaded, &ticked);
-                if ticked.noted.has_acted_outside() {
-                    acted.insert(result.loaded.name().to_owned());
-                }
+                result.activity.add(&result.loaded, &ticked);
                 let has_commit = ticked.noted.has_commit;
                 let most = match ticked.status() {
                     // The next tick would find the same rows.

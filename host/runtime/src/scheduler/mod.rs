@@ -27,6 +27,7 @@ mod probation;
 mod recorded_schedule;
 mod request_sweep;
 mod requests;
+mod rerun;
 mod revisions;
 mod rollout;
 mod runner;

@@ -8,6 +8,7 @@ use aedile_engine::Control;
 use super::drain::{MAX_UNSEEN_TICKS, Ticker, drain};
 use super::policy::Queue;
 use super::request_sweep::Sweep;
+use super::rerun::{PassActivity, Rerun};
 use super::runner::{Leader, Runner};
 use super::status::TickStatus;
 use super::{TickResult, ownership};
@@ -15,7 +16,6 @@ use crate::backend::BackendError;
 use crate::control::requested::queue::runnable_runs;
 use crate::model::trigger::{Items, RunTrigger};
 use crate::source::{LoadedPlugin, PluginSet};
-use std::collections::BTreeSet;
 
 /// How long a tick waits for the holder of the plugin's previous lease.
 const OWNERSHIP_WAIT: Duration = Duration::from_secs(30);
@@ -28,11 +28,13 @@ pub(crate) struct Pass<'a, C> {
     runners: BTreeMap<String, Runner>,
     /// What each plugin has reported, apart from its requested runs.
     items: BTreeMap<String, Items>,
-    /// The plugins for which a request without an input has acted in an outside service.
-    acted: BTreeSet<String>,
+    /// What a plugin has done for requests without an input, if that takes the place of its own run.
+    served: BTreeMap<String, PassActivity>,
     pub(crate) ticks: u64,
     /// The plugins whose runs failed or remain, with the reason.
     pub(crate) failures: Vec<(String, String)>,
+    /// The plugins that were not ticked again, although they may have more work.
+    pub(crate) stopped: Vec<String>,
 }
 
 impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
@@ -43,9 +45,10 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
             control,
             runners: BTreeMap::new(),
             items: BTreeMap::new(),
-            acted: BTreeSet::new(),
+            served: BTreeMap::new(),
             ticks: 0,
             failures: Vec::new(),
+            stopped: Vec::new(),
         }
     }
 
@@ -74,6 +77,7 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
     async fn serve_queue(&mut self, loaded: &LoadedPlugin) -> Result<(), BackendError> {
         let (name, set) = (loaded.name(), self.set);
         let last_tick = self.ticks + MAX_UNSEEN_TICKS;
+        let mut activity = PassActivity::default();
         while self.ticks < last_tick {
             self.leader.tasks.guards.authority()?;
             let runner = self.runner(name);
@@ -88,8 +92,14 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
                 if ticked.status() == TickStatus::Waiting {
                     break;
                 }
-                if !ticked.had_input && !ticked.is_retry && ticked.noted.has_acted_outside() {
-                    self.acted.insert(name.to_owned());
+                if !ticked.had_input && !ticked.is_retry {
+                    activity.add(loaded, &ticked);
+                    let has_finished = ticked.status() == TickStatus::Finished;
+                    if activity.has_acted_outside
+                        || (has_finished && activity.rerun() == Rerun::Finished)
+                    {
+                        self.served.insert(name.to_owned(), activity);
+                    }
                 }
             }
         }
@@ -109,7 +119,16 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
             if let Some(failed) = items.describe_failed() {
                 tracing::warn!(plugin = name, "{failed}");
             }
-            (self.failures).extend(plugin.failure.map(|reason| (name.to_owned(), reason)));
+            if let Some(reason) = plugin.failure {
+                self.failures.push((name.to_owned(), reason));
+            } else if plugin.activity.rerun() == Rerun::Stopped {
+                tracing::warn!(
+                    plugin = name,
+                    "the plugin may have work left: its last tick changed its keys, but a pass repeats a \
+                     plugin that has sent a request or committed SQL only while it reports `more`"
+                );
+                self.stopped.push(name.to_owned());
+            }
         }
         Ok(())
     }
@@ -167,7 +186,7 @@ impl<C: Fn() -> Control + Send> Ticker for Pass<'_, C> {
         ticked
     }
 
-    fn has_acted(&self, plugin: &str) -> bool {
-        self.acted.contains(plugin)
+    fn earlier_activity(&self, plugin: &str) -> PassActivity {
+        self.served.get(plugin).copied().unwrap_or_default()
     }
 }

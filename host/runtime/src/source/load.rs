@@ -39,6 +39,8 @@ pub(crate) struct LoadedPlugin {
     pub(crate) run_limits: RunLimits,
     /// Where the module came from, for display.
     pub(crate) origin: String,
+    /// Whether its module is part of this binary.
+    pub(crate) is_builtin: bool,
     /// `None` for a plugin file or an unchanged built-in plugin.
     pub(crate) revision: Option<u64>,
     /// A newer revision that makes dry runs alongside this one.
@@ -156,7 +158,9 @@ async fn load_builtin(engine: &Engine, builtin: Builtin) -> Result<Arc<LoadedPlu
         None
     };
     let origin = "built-in".to_owned();
-    load(engine, bytes, settings, GrantSource::Builtin, origin).await
+    let mut loaded = load(engine, bytes, settings, GrantSource::Builtin, origin).await?;
+    Arc::make_mut(&mut loaded).is_builtin = true;
+    Ok(loaded)
 }
 
 /// Checks the grants, compiles the module and validates the configuration.
@@ -251,6 +255,7 @@ pub(crate) async fn ready(
         timetable,
         run_limits: RunLimits::default(),
         origin,
+        is_builtin: false,
         revision,
         canary: None,
         canary_only: false,

@@ -31,6 +31,8 @@ pub(super) enum Step {
     /// Starts again until the steps before it have run this often.
     Times(u32),
     Trap,
+    /// Writes two values to the key `cursor`, so that each tick changes it. It needs [`job_with_keys`].
+    SaveCursor,
 }
 
 impl Step {
@@ -66,6 +68,19 @@ impl Step {
         };
         match self {
             Self::Trap => "unreachable".to_owned(),
+            Self::SaveCursor => {
+                const KEY: &str = "aedile/kv/job/cursor";
+                let (at, length) = (4096 + data.len(), KEY.len());
+                data.push_str(KEY);
+                format!(
+                    "(i32.store (i32.const 768) (i32.const {at}))
+                     (i32.store (i32.const 772) (i32.const {length}))
+                     (i32.store (i32.const 780) (i32.const 0))
+                     (call $put (i32.const 768) (i32.const 1) (i32.const 2048))
+                     (i32.store (i32.const 780) (i32.const 1))
+                     (call $put (i32.const 768) (i32.const 1) (i32.const 2048))"
+                )
+            }
             Self::MoreIfChanged => {
                 "(i32.store8 (i32.const 1056) (i32.ne (i32.load (i32.const 2072)) (i32.const 0)))"
                     .to_owned()
@@ -90,15 +105,34 @@ impl Step {
 
 /// The plugin `job`.
 pub(super) fn job(steps: &[Step]) -> Module {
+    module(steps, "", &["sql.query", "sql.execute"])
+}
+
+/// The same with the grant `commands.put-kv`.
+pub(super) fn job_with_keys(steps: &[Step]) -> Module {
+    let import =
+        r#"(import "aedile:maintenance/commands@0.1.0" "put-kv" (func $put (param i32 i32 i32)))"#;
+    module(
+        steps,
+        import,
+        &["sql.query", "sql.execute", "commands.put-kv"],
+    )
+}
+
+fn module(steps: &[Step], imports: &str, grants: &[&str]) -> Module {
     let mut data = "app".to_owned();
-    let code = Vec::from_iter(steps.iter().map(|step| step.code(&mut data))).join("\n");
+    let code = steps
+        .iter()
+        .map(|step| step.code(&mut data))
+        .collect::<Vec<_>>()
+        .join("\n");
     let source = format!(
-        r#"{IMPORTS}
+        r#"{IMPORTS}{imports}
 (memory (export "memory") 4)
 (data (i32.const 4096) "{data}")
 (func (export "aedile:maintenance/maintenance@0.1.0#tick") (result i32) (local $round i32)
     (loop $again {code})
     (i32.const 1024))"#
     );
-    Module::of("job", "1.0.0", &["sql.query", "sql.execute"], &source)
+    Module::of("job", "1.0.0", grants, &source)
 }

@@ -32,6 +32,7 @@ use crate::node::election::Election;
 use crate::node::lease_state::LeaseState;
 use crate::node::lost_freeze;
 use crate::node::observer::Observer;
+use crate::node::pass::PassReport;
 use crate::node::status::StatusBuilder;
 use crate::node::supervisor::Supervisor;
 use crate::source::{DeploySource, PluginSet, Sources, load_timeout};
@@ -186,38 +187,41 @@ impl Runtime {
         wait: Option<Duration>,
         stop: CancellationToken,
     ) -> Result<WithReclaimed<Outcome>, RuntimeError> {
-        Self::run_until_idle_with_boxed(options, parts, services, wait, stop).await
+        Ok(run_pass(options, parts, services, wait, stop)
+            .await?
+            .outcome)
     }
+}
 
-    #[inline(never)]
-    fn run_until_idle_with_boxed(
-        options: RuntimeOptions,
-        parts: Parts,
-        services: Services,
-        wait: Option<Duration>,
-        stop: CancellationToken,
-    ) -> LocalBoxFuture<'static, Result<WithReclaimed<Outcome>, RuntimeError>> {
-        Box::pin(async move {
-            let set = match open(&options, &parts, &services, Lifetime::Pass).await {
-                Ok((_, set)) => set,
-                Err(error) => {
-                    close(parts.keeper, parts.log).await;
-                    return Err(error);
-                }
-            };
-            let (context, keeper) = build_context(options, parts, services, set, RetryPolicy::Once);
-            let mut election = Election::new(keeper);
-            let outcome = crate::node::pass::run(&context, &mut election, wait, &stop).await;
-            election.stop(&context).await;
-            context.deps.log.clone().close().await;
-            tokio::select! {
-                biased;
-                () = context.deps.store.settle() => {}
-                () = stop.cancelled() => {}
+/// [`Runtime::run_until_idle_with`], which also names the plugins that the pass has stopped.
+#[inline(never)]
+pub fn run_pass(
+    options: RuntimeOptions,
+    parts: Parts,
+    services: Services,
+    wait: Option<Duration>,
+    stop: CancellationToken,
+) -> LocalBoxFuture<'static, Result<PassReport, RuntimeError>> {
+    Box::pin(async move {
+        let set = match open(&options, &parts, &services, Lifetime::Pass).await {
+            Ok((_, set)) => set,
+            Err(error) => {
+                close(parts.keeper, parts.log).await;
+                return Err(error);
             }
-            outcome
-        })
-    }
+        };
+        let (context, keeper) = build_context(options, parts, services, set, RetryPolicy::Once);
+        let mut election = Election::new(keeper);
+        let outcome = crate::node::pass::run(&context, &mut election, wait, &stop).await;
+        election.stop(&context).await;
+        context.deps.log.clone().close().await;
+        tokio::select! {
+            biased;
+            () = context.deps.store.settle() => {}
+            () = stop.cancelled() => {}
+        }
+        outcome
+    })
 }
 
 /// How long a runtime lives.

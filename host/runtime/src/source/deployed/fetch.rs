@@ -182,6 +182,7 @@ impl RevisionLoader {
         };
         Ok(LoadedPlugin {
             name: name.clone(),
+            is_builtin: record.module == ModuleRef::Embedded,
             run_limits,
             _shared: shared,
             ..loaded
