@@ -12,6 +12,8 @@ use anyhow::{Context, bail};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::maintenance::Rule;
+
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt()
@@ -25,7 +27,7 @@ async fn main() -> anyhow::Result<()> {
     let (database, storage, address, rule) = match &arguments[..] {
         [database, storage, address] => (database, storage, address, None),
         [database, storage, address, prefix, ttl] => {
-            (database, storage, address, Some((prefix, ttl)))
+            (database, storage, address, Some(Rule { prefix, ttl }))
         }
         _ => bail!("usage: aedile-example-embedding DATABASE-URL STORAGE ADDRESS [KEY-PREFIX TTL]"),
     };
@@ -33,11 +35,8 @@ async fn main() -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
 
     let listener = TcpListener::bind(address).await?;
-    let maintenance = maintenance::start(database, storage).await?;
+    let maintenance = maintenance::start(database, storage, rule).await?;
     let service = async {
-        if let Some((prefix, ttl)) = rule {
-            maintenance::deploy_kv_ttl(database, storage, prefix, ttl).await?;
-        }
         // With port 0, this line is how the caller learns the port.
         println!("listening on {}", listener.local_addr()?);
         http::serve(&listener, &maintenance).await

@@ -36,6 +36,8 @@ mod standalone;
 pub mod task;
 pub mod usage;
 
+#[doc(inline)]
+pub use aedile_runtime::{Attempt, HealthState, JobHealth, RunResult};
 pub use change::difference::Difference;
 pub use change::edit::{Editor, check_name};
 pub use change::file_settings::FileSettings;

@@ -1,9 +1,11 @@
 //! Requests to change a plugin.
 
+use aedile_builtins::internal::jobs;
+use aedile_runtime::internal::instance_name;
 use serde::{Deserialize, Serialize};
 
-use crate::change::module::Location;
-use crate::{FileSettings, Grants, Settings};
+use crate::change::module::{Location, builtin_job};
+use crate::{Error, FileSettings, Grants, Settings};
 
 /// Who makes a change, why, and which revision they based it on.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -107,6 +109,27 @@ impl Deploy {
             source: source.into(),
             ..Self::default()
         }
+    }
+
+    /// Deploys the built-in job `job`, such as `row-ttl`, as the plugin `JOB.INSTANCE`.
+    ///
+    /// The nodes have its module, so it needs no upload and no signature. As for any module,
+    /// [`grants`](Self::grants) must have the permissions that it requests.
+    ///
+    /// # Errors
+    /// There is no such job, or `instance` is not a valid name.
+    pub fn builtin(job: &str, instance: &str) -> Result<Self, Error> {
+        let mut deploy = builtin_job(job).ok_or_else(|| {
+            let names: Vec<_> = jobs().iter().map(|job| job.name).collect();
+            Error::Invalid(format!(
+                "`{}` is not a built-in job; use one of {}",
+                job.escape_debug(),
+                names.join(", ")
+            ))
+        })?;
+        instance_name(job, instance).map_err(Error::setting("instance"))?;
+        deploy.instance = Some(instance.to_owned());
+        Ok(deploy)
     }
 }
 

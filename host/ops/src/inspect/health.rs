@@ -8,7 +8,26 @@ use aedile_state::State;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use crate::connection::with_reader;
 use crate::inspect::listing::{Listing, Subject};
+use crate::inspect::overview::heartbeats;
+use crate::{Cluster, Error};
+
+impl Cluster {
+    /// Each job's health as `aedile status` lists it, with failing and late jobs first. It needs no
+    /// running node.
+    ///
+    /// # Errors
+    /// The database fails or its log is unreadable.
+    pub async fn job_health(&self) -> Result<Vec<JobHealth>, Error> {
+        with_reader(self.reader(), async |reader| {
+            let (nodes, leases, now) = heartbeats(reader).await?;
+            let view = reader.view().await?;
+            Ok(read(reader, &view.state, &nodes, &leases, now).await?)
+        })
+        .await
+    }
+}
 
 /// The number of jobs in each state.
 #[derive(Clone, Copy, Debug, Serialize, ToSchema)]

@@ -20,6 +20,7 @@ use aedile_storage::{StorageUri, Store, StoreOptions};
 
 use crate::Error;
 use crate::check::{NodeSettings, log_store_properties};
+use crate::connection::with_reader;
 use crate::inspect::listing::Listing;
 use crate::standalone::own_schema::check_own_schema;
 use crate::standalone::{self, StoreUse};
@@ -91,6 +92,20 @@ impl Node {
         }
     }
 
+    /// Checks and initialises the database and the store as [`Node::open`] does, but runs nothing.
+    ///
+    /// A service that deploys its own jobs does so between this call and [`Node::start`]. Otherwise
+    /// the node could first run them with the settings of the previous start.
+    ///
+    /// # Errors
+    /// As for [`Node::open`].
+    pub async fn prepare(&self) -> Result<(), Error> {
+        let Parts { keeper, log, .. } = self.open().await?;
+        keeper.stop().await;
+        log.close().await;
+        Ok(())
+    }
+
     /// Opens the node and starts it.
     ///
     /// # Errors
@@ -143,6 +158,11 @@ impl Node {
         }
     }
 
+    async fn reader(&self) -> Result<Reader, LogError> {
+        let reader = Reader::open(&self.url, &self.clock).await?;
+        Ok(reader.with_dialect(self.dialect))
+    }
+
     fn start_engine(&self) -> Result<Arc<Engine>, Error> {
         let engine = Engine::with_compiler(
             self.engine.clone(),
@@ -167,9 +187,7 @@ impl Node {
         let engine = self.start_engine()?;
         let store = Store::open(&self.storage, self.store.clone(), clock.clone())?;
         store.check().await?;
-        let reader = Reader::open(&self.url, &clock)
-            .await?
-            .with_dialect(self.dialect);
+        let reader = self.reader().await?;
         let view = match self.reviewed_view(&reader).await {
             Ok(view) => view,
             Err(error) => {
@@ -215,12 +233,7 @@ impl Node {
         let store_use = StoreUse::of(store).await?;
         let mut state = State::detecting(self.dialect.dialect, false);
         if self.url.path().is_none_or(Path::exists) {
-            let reader = Reader::open(&self.url, &self.clock)
-                .await?
-                .with_dialect(self.dialect);
-            let view = reader.view().await;
-            reader.close().await;
-            match view {
+            match with_reader(self.reader(), Reader::view).await {
                 Ok(view) => state = view.state,
                 Err(LogError::MissingTable { .. }) => {}
                 Err(error) => return Err(error.into()),
@@ -236,9 +249,7 @@ impl Node {
             // The database will be created.
             return Ok(());
         }
-        let reader = Reader::open(&self.url, &self.clock).await?;
-        let tables = reader.tables().await;
-        reader.close().await;
-        Ok(tables.map(drop)?)
+        with_reader(self.reader(), Reader::tables).await?;
+        Ok(())
     }
 }
