@@ -46,7 +46,12 @@ fn range(pattern: &Value) -> Option<RangeInclusive<u16>> {
             (first.to_owned(), last.to_owned())
         }
     };
-    let status = |text: String| text.trim().parse().ok().filter(|it| STATUSES.contains(it));
+    let status = |text: String| {
+        text.trim()
+            .parse()
+            .ok()
+            .filter(|code| STATUSES.contains(code))
+    };
     Some(status(first)?..=status(last)?).filter(|range| !range.is_empty())
 }
 

@@ -347,7 +347,11 @@ fn events_that_do_not_fit_follow_in_further_messages() {
         cluster.change(&format!("job.{number}"), Condition::Failing);
     }
     cluster.host.external().responses = [response(413)].into();
-    let sizes = Vec::from_iter(cluster.messages().iter().map(|it| events_of(it).len()));
+    let sizes: Vec<_> = cluster
+        .messages()
+        .iter()
+        .map(|message| events_of(message).len())
+        .collect();
     assert_eq!(sizes, [1000, 500, 1000, 100]);
 }
 
@@ -372,7 +376,7 @@ fn a_jobs_text_cannot_mention_link_or_add_a_line() {
     cluster.change("a", Condition::Failing).reason = markup.join("\r\n");
     let message = cluster.message();
     let shown = text(&message["text"]);
-    assert_eq!(markup.iter().find(|it| shown.contains(**it)), None);
+    assert_eq!(markup.iter().find(|text| shown.contains(**text)), None);
     assert!(shown.contains("&lt;!channel&gt;"));
     assert_eq!(shown.lines().count(), 2);
     assert_eq!(

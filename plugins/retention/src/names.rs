@@ -81,7 +81,9 @@ impl Names {
     /// Number of streams skipped because they match different rules equally well.
     pub(crate) fn conflicting(&self) -> usize {
         let matches = self.rules.values();
-        matches.filter(|it| **it == RuleMatch::Conflicting).count()
+        matches
+            .filter(|found| **found == RuleMatch::Conflicting)
+            .count()
     }
 
     /// The rule of a stream, if it has one name or several under the same rule.

@@ -117,7 +117,9 @@ fn batches_rest_only_on_sqlite() {
 fn the_limit_on_batches_covers_all_ticks_of_one_run() {
     let config = json!({"statements": "DELETE a", "mode": "repeat", "max-batches": 3});
     let outcomes = |host: &mut Host, ticks: usize| {
-        Vec::from_iter((0..ticks).map(|_| tick(host, config.clone()).ok().map(|it| it.more)))
+        (0..ticks)
+            .map(|_| tick(host, config.clone()).ok().map(|report| report.more))
+            .collect::<Vec<_>>()
     };
     let mut host = Host::new("sql.purge");
     host.stop_after = Some(0);

@@ -104,7 +104,8 @@ impl Checkpoint {
 /// Stores the checkpoints that have changed, and asks for another tick if records remain.
 pub(crate) fn save(host: &mut impl Host, mut report: Report) -> Result<Report, Failure> {
     let open = OPEN.take();
-    open.values().try_for_each(|it| it.borrow().check())?;
+    open.values()
+        .try_for_each(|shared| shared.borrow().check())?;
     for (key, checkpoint) in open {
         let checkpoint = checkpoint.borrow();
         if !checkpoint.moved && !checkpoint.value_changed {
