@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use aedile_clock::SharedClock;
 use aedile_log::{NodeRecord, Reader};
+use aedile_ops::internal::with_reader;
 use tokio::io::AsyncReadExt;
 
 use crate::commands::{SHARED_LEASE, node_status};
@@ -22,7 +23,14 @@ const NODES_EVERY: u32 = 16;
 /// Run until standard input ends.
 pub(crate) async fn run(root: &Path, clock: SharedClock) -> anyhow::Result<Exit> {
     let layout = Layout::new(root);
-    let reader = Reader::open(&layout.meta_url().parse()?, &clock).await?;
+    let url = layout.meta_url().parse()?;
+    with_reader(Reader::open(&url, &clock), async |reader| {
+        observe(reader, &layout, &clock).await
+    })
+    .await
+}
+
+async fn observe(reader: &Reader, layout: &Layout, clock: &SharedClock) -> anyhow::Result<Exit> {
     let mut out = Appender::open(&layout.observed())?;
     let mut stdin = tokio::io::stdin();
     let mut byte = [0_u8];
@@ -34,14 +42,13 @@ pub(crate) async fn run(root: &Path, clock: SharedClock) -> anyhow::Result<Exit>
             _ = stdin.read(&mut byte) => break,
             () = clock.sleep(POLL_INTERVAL) => {}
         }
-        out.append(&lease.poll(&reader).await?)?;
+        out.append(&lease.poll(reader).await?)?;
         if turn % NODES_EVERY == 0 {
-            out.append(&changed_nodes(&reader, &mut nodes).await?)?;
+            out.append(&changed_nodes(reader, &mut nodes).await?)?;
         }
     }
-    out.append(&lease.poll(&reader).await?)?;
-    out.append(&changed_nodes(&reader, &mut nodes).await?)?;
-    reader.close().await;
+    out.append(&lease.poll(reader).await?)?;
+    out.append(&changed_nodes(reader, &mut nodes).await?)?;
     Ok(Exit::Ok)
 }
 

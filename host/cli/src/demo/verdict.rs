@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use aedile_clock::SharedClock;
 use aedile_lease::LeaseOptions;
 use aedile_log::Reader;
+use aedile_ops::internal::with_reader;
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -108,10 +109,11 @@ struct Evidence {
 /// Runs the checks and prints the verdict as JSON.
 pub(crate) async fn run(root: &Path, clock: SharedClock) -> anyhow::Result<Exit> {
     let layout = Layout::new(root);
-    let reader = Reader::open(&layout.meta_url().parse()?, &clock).await?;
-    let view = reader.view().await?;
-    let now = reader.database_now().await?.0;
-    reader.close().await;
+    let url = layout.meta_url().parse()?;
+    let (view, now) = with_reader(Reader::open(&url, &clock), async |reader| {
+        anyhow::Ok((reader.view().await?, reader.database_now().await?.0))
+    })
+    .await?;
     let lease = LeaseOptions::default();
     let evidence = Evidence {
         state: view.state,

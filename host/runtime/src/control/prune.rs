@@ -7,10 +7,11 @@
 //! marker with the first remaining number is written first: readers ignore anything below
 //! it, and [`write`](super::write()) reports such a write as a lost race.
 
-use aedile_log::{Answer, Log};
+use aedile_log::Log;
 use aedile_state::{Command, State};
 use serde::Serialize;
 
+use super::confirmed_write::is_confirmed;
 use super::probation::{HEALTHY_PREFIX, Marker};
 use super::read::{PRUNED_PREFIX, first_number};
 use super::requested::finish::record_cancellations;
@@ -131,11 +132,10 @@ pub async fn delete_keys(log: &Log, keys: &[String]) -> Result<(), ControlError>
 }
 
 async fn confirm(log: &Log, commands: Vec<Command>) -> Result<(), ControlError> {
-    let done = |answer: &Answer| matches!(answer, Answer::Applied(_) | Answer::Redundant(_));
     let answers = log.propose(commands).await?;
     answers
         .iter()
-        .all(done)
+        .all(is_confirmed)
         .then_some(())
         .ok_or(ControlError::Request)
 }

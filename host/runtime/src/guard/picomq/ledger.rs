@@ -13,6 +13,7 @@ use aedile_state::{Command, MarkSize, ObjectId, Operation, State};
 use aedile_storage::DeleteOutcome;
 
 use crate::backend::{Backend, BackendError, DeleteCandidate};
+use crate::control::confirmed_write::is_confirmed;
 use crate::guard::{Guards, IdMap, IdSet, LinkState};
 use crate::model::lock;
 use crate::model::reclaimed::Reclaimed;
@@ -167,8 +168,8 @@ impl<B: Backend> Guards<B> {
         let total = self.ledger.next_total(state, plugin, more);
         commands.push(total.store(plugin));
         let mut answers = self.propose(plugin, commands).await;
-        if let Ok(Some(Answer::Applied(_) | Answer::Redundant(_))) = answers.as_mut().map(Vec::pop)
-        {
+        let last = answers.as_mut().ok().and_then(Vec::pop);
+        if last.as_ref().is_some_and(is_confirmed) {
             self.ledger.credit(plugin, more, total);
         } else {
             // If the row was committed after all, its marks are gone and cannot count again.
