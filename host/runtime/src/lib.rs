@@ -211,7 +211,8 @@ pub mod internal {
     pub use crate::admission::address::forget_addresses;
     pub use crate::admission::id::{assign_new_id, claim_store};
     pub use crate::admission::{
-        Admission, CheckDepth, check_admission, is_store_in_use, noted_refusal, running_rival,
+        Admission, CheckDepth, admission_with_head, check_admission, is_store_in_use,
+        noted_refusal, running_rival,
     };
     pub use crate::control::lost_commits::{LossRecord, mark_edit};
     pub use crate::control::standalone::{STANDALONE_REASON, is_standalone_default};

@@ -63,6 +63,7 @@ pub(super) async fn check(
     node: &NodeSettings,
     (reader, view): (&Reader, &View),
     (store, versioned): (&Store, Option<bool>),
+    compared: Option<Head>,
     findings: &mut Findings,
 ) -> Result<(), StorageError> {
     let state = &view.state;
@@ -89,7 +90,7 @@ pub(super) async fn check(
     }
     let builtins = in_force::builtins(&node.runtime.builtins, &node.services.standby, state);
     let archives = super::any_requests(&builtins, archive::BACKUP_GRANT);
-    match Box::pin(backups(store, reader, view, archives, findings)).await {
+    match Box::pin(backups(store, reader, view, compared, archives, findings)).await {
         Ok(()) => {}
         Err(error) => {
             let fix = "allow listing, reading and writing the keys below aedile/backup/";
@@ -132,11 +133,12 @@ async fn backups(
     store: &Store,
     reader: &Reader,
     view: &View,
+    compared: Option<Head>,
     archives: bool,
     findings: &mut Findings,
 ) -> Result<(), ArchiveError> {
     let state = &view.state;
-    let head = Head::of_reader(store, reader).await?;
+    let head = Head::after_admission(compared, store, reader).await?;
     let activation = Mode::of(state).restore_activation();
     if let Some(reason) = head.refusal(state) {
         let fix = match activation {

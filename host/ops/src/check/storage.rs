@@ -7,7 +7,7 @@ use aedile_state::internal::Mode;
 
 use aedile_runtime::guard::{StoreVerdict, check_clock};
 use aedile_runtime::internal::{
-    CheckDepth, Head, Refusal, RefusalKind, verify_objects_with_reader,
+    Admission, Head, Refusal, RefusalKind, admission_with_head, verify_objects_with_reader,
 };
 use aedile_storage::{
     DeleteAccess, Found, KeyKind, Leftover, LeftoverKind, Location, StorageError, Store,
@@ -18,7 +18,6 @@ use super::database::Database;
 use super::{Finding, Findings, NodeSettings, recovery};
 use crate::ErrorKind;
 use crate::inspect::overview::heartbeats;
-use crate::standalone::admission;
 use crate::standalone::admission::report::of_running_nodes;
 
 const TOPIC: &str = "storage";
@@ -75,10 +74,15 @@ pub(super) async fn check(
         Database::Unreadable => return Ok(()),
     };
     // The later checks report a store or a database that fails.
-    let refusal = admission::refusal(reader, &view.state, &store, CheckDepth::Full).await;
-    if let Ok(Some(refusal)) = refusal {
+    let admitted = if Mode::of(&view.state).pairs_with_store() {
+        Box::pin(admission_with_head(reader, &store)).await.ok()
+    } else {
+        None
+    };
+    let (admission, compared) = admitted.unwrap_or((Admission::Unverified, None));
+    if let Some(refusal) = admission.refusal() {
         // Their advice assumes that this is the cluster's database and store.
-        refused(reader, &view.state, &store, &refusal, findings).await;
+        refused(reader, &view.state, &store, refusal, compared, findings).await;
         return Ok(());
     }
     match verify_objects_with_reader(reader, view, &store, &node.runtime).await {
@@ -91,7 +95,14 @@ pub(super) async fn check(
         Err(error) => findings.error("database", &error),
     }
     super::modules::check(&view.state, &store, findings).await;
-    recovery::check(node, (reader, view), (&store, versioned), findings).await
+    recovery::check(
+        node,
+        (reader, view),
+        (&store, versioned),
+        compared,
+        findings,
+    )
+    .await
 }
 
 /// Reports why a node would run no job. The reason has the advice.
@@ -100,6 +111,7 @@ async fn refused(
     state: &State,
     store: &Store,
     refusal: &Refusal,
+    compared: Option<Head>,
     findings: &mut Findings,
 ) {
     let are_nodes_refused = async || match heartbeats(reader).await {
@@ -107,7 +119,7 @@ async fn refused(
         Err(_) => false,
     };
     let is_behind = async || {
-        let head = Box::pin(Head::of_reader(store, reader)).await;
+        let head = Box::pin(Head::after_admission(compared, store, reader)).await;
         head.is_ok_and(|head| head.refusal(state).is_some())
     };
     match refusal.kind {

@@ -32,6 +32,7 @@ use self::occupancy::Database;
 use self::presence::{OVERDUE, Phase, Presence};
 use self::survey::{Depth, Survey};
 use crate::archive::ArchiveError;
+use crate::archive::head::Head;
 use crate::model::elapsed;
 use crate::model::refusal::{Refusal, RefusalKind};
 
@@ -94,7 +95,7 @@ pub async fn check_admission(
     store: &Store,
     depth: CheckDepth,
 ) -> Result<Admission, ArchiveError> {
-    let facts = gather(reader, store, depth).await?;
+    let (facts, _) = gather(reader, store, depth).await?;
     if depth == CheckDepth::Conclusive
         && let Some(reason) = facts.as_ref().and_then(|facts| facts.outage.clone())
     {
@@ -104,28 +105,45 @@ pub async fn check_admission(
     Ok(Admission::of(facts.as_ref(), depth))
 }
 
-/// [`check_admission`] with [`CheckDepth::Full`], over any connection.
+/// [`check_admission`] with [`CheckDepth::Full`], and the archive if it could be compared.
+///
+/// That serves a report. A command that writes or deletes compares the archive again.
+///
+/// # Errors
+/// The database fails.
+pub async fn admission_with_head(
+    reader: &Reader,
+    store: &Store,
+) -> Result<(Admission, Option<Head>), LogError> {
+    admission_of(reader, store).await
+}
+
+/// [`admission_with_head`] over any connection.
 pub(crate) async fn admission_of(
     database: &dyn Database,
     store: &Store,
-) -> Result<Admission, LogError> {
-    let facts = gather(database, store, CheckDepth::Full).await?;
-    Ok(Admission::of(facts.as_ref(), CheckDepth::Full))
+) -> Result<(Admission, Option<Head>), LogError> {
+    let (facts, head) = gather(database, store, CheckDepth::Full).await?;
+    Ok((Admission::of(facts.as_ref(), CheckDepth::Full), head))
 }
+
+/// The facts of a standalone database, and the archive as it was last compared.
+type Gathered = (Option<Facts>, Option<Head>);
 
 #[inline(never)]
 fn gather<'a>(
     database: &'a dyn Database,
     store: &'a Store,
     depth: CheckDepth,
-) -> BoxFuture<'a, Result<Option<Facts>, LogError>> {
+) -> BoxFuture<'a, Result<Gathered, LogError>> {
     Box::pin(async move {
         let mut survey = Survey::new(database, store);
-        match depth {
+        let facts = match depth {
             CheckDepth::Quick => survey.look(Asker::Command, Depth::Listing).await,
             CheckDepth::Full => survey.look(Asker::Command, Depth::Replay).await,
             CheckDepth::Conclusive => survey.conclude(Asker::Command).await,
-        }
+        };
+        Ok((facts?, survey.into_head()))
     })
 }
 

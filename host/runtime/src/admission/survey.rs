@@ -332,6 +332,11 @@ impl<'a> Survey<'a> {
         })
     }
 
+    /// The archive as it was last compared with the database.
+    pub(super) fn into_head(self) -> Option<Head> {
+        self.archive.map(|archive| archive.head)
+    }
+
     /// Notes beside the log whether the database lacks archived rows.
     pub(crate) async fn save_note(&mut self, log: &Log) {
         if let Some(archive) = &mut self.archive {

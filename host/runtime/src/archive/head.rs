@@ -78,21 +78,45 @@ impl Head {
         Self::diagnose(store, reader).await
     }
 
+    /// As [`Self::of_reader`], but starts from the comparison that admission has just made, if any.
+    ///
+    /// # Errors
+    /// As for [`Self::of_reader`].
+    pub async fn after_admission(
+        compared: Option<Self>,
+        store: &Store,
+        reader: &Reader,
+    ) -> Result<Self, ArchiveError> {
+        match compared {
+            Some(head) => head.classify_divergence(store, reader).await,
+            None => Self::of_reader(store, reader).await,
+        }
+    }
+
     pub(crate) async fn diagnose(
         store: &Store,
         catalog: &dyn Catalog,
     ) -> Result<Self, ArchiveError> {
-        let mut head = Self::read(store, catalog).await?;
-        if let Some(Divergence::Shorter(ends)) = head.divergence.clone() {
+        let head = Self::read(store, catalog).await?;
+        head.classify_divergence(store, catalog).await
+    }
+
+    /// Finds out whether a database with too few rows is outdated or has forked.
+    async fn classify_divergence(
+        mut self,
+        store: &Store,
+        catalog: &dyn Catalog,
+    ) -> Result<Self, ArchiveError> {
+        if let Some(Divergence::Shorter(ends)) = self.divergence.clone() {
             // An operator recovers differently from a fork. The refusal stands if this replay fails.
             let view = catalog.current().await?;
-            head.divergence = Some(match head.clone().compare(store, catalog, &view).await {
+            self.divergence = Some(match self.clone().compare(store, catalog, &view).await {
                 Ok(Some((Relation::Forks(evidence), _))) => Divergence::Forked(evidence),
                 Ok(Some((Relation::Precedes, _))) => Divergence::Outdated(ends),
                 _ => Divergence::Shorter(ends),
             });
         }
-        Ok(head)
+        Ok(self)
     }
 
     /// As [`Self::of_reader`], but refuses a database with too few rows without waiting for a replay.

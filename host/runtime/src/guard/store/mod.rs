@@ -164,7 +164,7 @@ async fn with_archive(
     let mut evidence = gather(catalog, view, store, attested).await?;
     if Mode::of(&view.state).pairs_with_store() && evidence.pending.is_none() {
         let admission = admission_of(catalog, store).await;
-        let admission = admission.map_err(RuntimeError::Log)?;
+        let (admission, _) = admission.map_err(RuntimeError::Log)?;
         evidence.mismatch = admission.refusal().map(ToString::to_string);
         return Ok(evidence);
     }
