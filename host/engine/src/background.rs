@@ -1,11 +1,12 @@
 //! A low-priority thread pool for compilation and CPU-heavy ticks.
 //!
-//! A tick starts on its caller's runtime, where most finish within a millisecond. A
-//! long-running tick moves to this pool, and the plugin's next tick starts there. Host calls
-//! still use the caller's runtime, because the connections they open outlive the tick.
+//! A tick starts on its caller's runtime, where most finish within a millisecond. It moves
+//! to this pool for as long as it computes, and the plugin's next tick then starts there. Host
+//! calls still use the caller's runtime, because the connections they open outlive the tick.
 
 use std::future::{Future, poll_fn};
 use std::io;
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::pin::Pin;
 use std::task::Poll;
 
@@ -15,6 +16,8 @@ use tokio::task::{JoinError, JoinHandle};
 use tokio_util::context::TokioContext;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument as _;
+
+type Tick<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// The thread pool. Absent in a simulation.
 #[derive(Debug)]
@@ -46,28 +49,41 @@ impl Background {
         }
     }
 
-    /// Polls `tick` in place until `is_long` returns true, then moves it to the pool.
+    /// Polls `tick` on the pool while `in_background` returns true, and otherwise in place.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
-        mut tick: Pin<Box<dyn Future<Output = T> + Send>>,
-        is_long: impl Fn() -> bool,
+        mut tick: Tick<T>,
+        in_background: impl Fn() -> bool + Clone + Send + Sync + 'static,
     ) -> Result<T, JoinError> {
         let Some(runtime) = &self.0 else {
             return Ok(tick.await);
         };
-        let short = poll_fn(|context| {
-            if is_long() {
-                Poll::Ready(None)
-            } else {
-                tick.as_mut().poll(context).map(Some)
-            }
-        });
-        if let Some(ended) = short.await {
-            return Ok(ended);
+        loop {
+            tick = match poll_until(tick, in_background.clone()).await {
+                Break(ended) => return Ok(ended),
+                Continue(tick) => tick,
+            };
+            let in_background = in_background.clone();
+            let visit = poll_until(tick, move || !in_background());
+            let visit = TokioContext::new(visit, Handle::current()).in_current_span();
+            tick = match AbortOnDropHandle::new(runtime.spawn(visit)).await? {
+                Break(ended) => return Ok(ended),
+                Continue(tick) => tick,
+            };
         }
-        let tick = TokioContext::new(tick, Handle::current()).in_current_span();
-        AbortOnDropHandle::new(runtime.spawn(tick)).await
     }
+}
+
+/// Polls a tick until it ends, or gives it back if it `must_move` before a poll.
+async fn poll_until<T>(mut tick: Tick<T>, must_move: impl Fn() -> bool) -> ControlFlow<T, Tick<T>> {
+    let ended = poll_fn(|context| {
+        if must_move() {
+            Poll::Ready(None)
+        } else {
+            tick.as_mut().poll(context).map(Some)
+        }
+    });
+    ended.await.map_or(Continue(tick), Break)
 }
 
 impl Drop for Background {
@@ -107,22 +123,23 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_long_tick_moves_to_the_pool_and_keeps_its_runtime_context() {
+    async fn a_tick_moves_to_the_pool_and_back_and_keeps_its_runtime_context() {
         let background = Background::start().expect("threads");
-        let long = Arc::new(AtomicBool::new(false));
-        let turns_out = long.clone();
+        let busy = Arc::new(AtomicBool::new(false));
+        let turns_out = busy.clone();
         let tick = Box::pin(async move {
-            let began = thread_name();
-            turns_out.store(true, Ordering::Relaxed);
-            tokio::task::yield_now().await;
-            let asks_in = Handle::current().id();
-            (began, thread_name(), asks_in)
+            let mut places = Vec::new();
+            for is_busy in [false, true, false] {
+                turns_out.store(is_busy, Ordering::Relaxed);
+                tokio::task::yield_now().await;
+                places.push((thread_name(), Handle::current().id()));
+            }
+            places
         });
         let here = (thread_name(), Handle::current().id());
-        let ran = background.run(tick, || long.load(Ordering::Relaxed)).await;
-        let (began, ended, asked) = ran.expect("it ends");
-        assert_eq!((began, asked), here);
-        assert_eq!(ended, "aedile-plugins");
+        let pool = ("aedile-plugins".to_owned(), here.1);
+        let ran = background.run(tick, move || busy.load(Ordering::Relaxed));
+        assert_eq!(ran.await.expect("it ends"), [here.clone(), pool, here]);
     }
 
     #[cfg(target_os = "linux")]

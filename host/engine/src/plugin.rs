@@ -33,7 +33,7 @@ struct Inner {
     code: Code,
     /// Whether the last tick was CPU-heavy. The next one then starts on the background pool,
     /// instead of first blocking a thread that other plugins need.
-    was_long: AtomicBool,
+    was_busy: AtomicBool,
 }
 
 pub(crate) enum Code {
@@ -65,7 +65,7 @@ impl Plugin {
                 inspection,
                 declarations,
                 code,
-                was_long: AtomicBool::new(false),
+                was_busy: AtomicBool::new(false),
             }),
         }
     }
@@ -176,8 +176,6 @@ impl Plugin {
         let outcome = self
             .run(run::Call::Tick, input, Some(host), limits, control)
             .await;
-        let was_long = outcome.usage.cpu >= run::LONG_TICK_THRESHOLD;
-        self.inner.was_long.store(was_long, Ordering::Relaxed);
         let end = match outcome.end {
             Ok(Returned::Tick(Ok(report))) => reported(report),
             Ok(Returned::Tick(Err(failure))) => failed(failure),
@@ -213,16 +211,23 @@ impl Plugin {
                 };
             }
         };
+        let is_tick = matches!(call, run::Call::Tick);
+        let load = run::Load::first(self.inner.was_busy.load(Ordering::Relaxed));
+        let slot = self.inner.shared.permits.slot(load);
         let context = Context::new(
             self.inner.shared.clock.clone(),
             input,
             host,
             limits.clone(),
             control,
-            self.inner.shared.permits.slot(),
+            slot.clone(),
         );
-        let expect_long = self.inner.was_long.load(Ordering::Relaxed);
-        run::run(&self.inner.shared, pre, call, context, expect_long).await
+        let outcome = run::run(&self.inner.shared, pre, call, context).await;
+        if is_tick {
+            let was_busy = slot.load().has_been_busy();
+            self.inner.was_busy.store(was_busy, Ordering::Relaxed);
+        }
+        outcome
     }
 }
 

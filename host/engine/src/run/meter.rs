@@ -3,7 +3,7 @@
 use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
@@ -24,6 +24,8 @@ struct Inner {
     cpu: Stopwatch,
     /// Elapsed time: an upper bound on `cpu` that is much cheaper to read.
     wall: Stopwatch,
+    /// Set during [`Meter::free`], whose polls need no reading of the clocks.
+    is_paused: AtomicBool,
 }
 
 /// Accumulated running time, in nanoseconds.
@@ -73,24 +75,27 @@ impl Meter {
     pub(crate) async fn charged<F: Future>(&self, future: F) -> F::Output {
         let mut future = pin!(future);
         poll_fn(|context| {
-            self.start();
+            if !self.inner.is_paused.load(Ordering::Acquire) {
+                self.start();
+            }
             let poll = future.as_mut().poll(context);
-            self.stop();
+            if !self.inner.is_paused.load(Ordering::Acquire) {
+                self.stop();
+            }
             poll
         })
         .await
     }
 
-    /// Run `future` inside a charged one without charging it.
+    /// Run `future` inside a charged one without charging it. If it is dropped, the charged one
+    /// must be dropped too.
     pub(crate) async fn free<F: Future>(&self, future: F) -> F::Output {
-        let mut future = pin!(future);
-        poll_fn(|context| {
-            self.stop();
-            let poll = future.as_mut().poll(context);
-            self.start();
-            poll
-        })
-        .await
+        self.stop();
+        self.inner.is_paused.store(true, Ordering::Release);
+        let output = future.await;
+        self.inner.is_paused.store(false, Ordering::Release);
+        self.start();
+        output
     }
 
     /// The time charged so far.

@@ -7,6 +7,7 @@
 mod abort;
 mod context;
 pub(crate) mod interface;
+mod load;
 mod meter;
 mod page;
 mod permits;
@@ -34,7 +35,8 @@ use crate::wit::{Failure, Report};
 use abort::{AbortReason, classify};
 pub(crate) use context::Context;
 use context::{AbortSignal, wall_limit_exceeded};
-pub(crate) use permits::{CpuPermits, LONG_TICK_THRESHOLD, PermitSlot};
+pub(crate) use load::Load;
+pub(crate) use permits::{CpuPermits, PermitSlot};
 
 /// Which export to call.
 pub(crate) enum Call {
@@ -63,7 +65,6 @@ pub(crate) async fn run(
     pre: &PluginPre<Context>,
     call: Call,
     context: Context,
-    expect_long: bool,
 ) -> CallOutcome {
     let started = context.started;
     let slot = context.slot.clone();
@@ -71,8 +72,8 @@ pub(crate) async fn run(
     // No state that a panic could leave inconsistent is used afterwards.
     let outcome = AssertUnwindSafe(run_in_store(shared.clone(), pre.clone(), call, context));
     let outcome = outcome.catch_unwind().boxed();
-    let is_long = || expect_long || slot.is_long();
-    let outcome = match shared.background.run(outcome, is_long).await {
+    let in_background = move || slot.load().in_background();
+    let outcome = match shared.background.run(outcome, in_background).await {
         Ok(Ok(outcome)) => Ok(outcome),
         Ok(Err(payload)) => Err(format!(
             "a host call panicked: {}",
@@ -139,11 +140,12 @@ async fn run_in_store(
     store.epoch_deadline_callback(|store| {
         let context = store.data();
         context.check_runnable()?;
-        let next = context.slot.yield_now(context.meter.spent());
+        let next = context.slot.yield_now();
         Ok(UpdateDeadline::YieldCustom(1, Box::pin(next)))
     });
+    let charged = meter.charged(invoke(&mut store, &pre, call));
     let returned = watchdog
-        .supervise(meter.charged(invoke(&mut store, &pre, call)))
+        .supervise(watchdog.slot.observe(&meter, charged))
         .await;
     let left = if counts { store.get_fuel().ok() } else { None };
     let mut context = store.into_data();

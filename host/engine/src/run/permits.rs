@@ -1,19 +1,18 @@
 //! Limits the number of CPU-heavy ticks that run at once.
 //!
 //! A busy tick yields only every few milliseconds. With one on every core, each step of
-//! every other task would wait for a yield. A tick that has used more than a threshold of
-//! CPU time therefore needs a permit to continue, and there are fewer permits than cores.
+//! every other task would wait for a yield. A tick that computes for longer than a threshold
+//! therefore needs a permit to continue, and there are fewer permits than cores.
 
-use std::future::Future;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::future::{Future, poll_fn};
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::available_parallelism;
-use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The CPU time that a tick may use before it needs a permit.
-pub(crate) const LONG_TICK_THRESHOLD: Duration = Duration::from_millis(20);
+use super::load::{Load, Pause};
+use super::meter::Meter;
 
 /// An engine's pool of permits.
 #[derive(Clone, Debug)]
@@ -31,36 +30,48 @@ impl CpuPermits {
     }
 
     /// Creates the slot for one tick.
-    pub(crate) fn slot(&self) -> PermitSlot {
+    pub(crate) fn slot(&self, load: Load) -> PermitSlot {
+        let permit = PermitState::Free;
         PermitSlot {
             permits: self.clone(),
-            state: Arc::default(),
-            long: Arc::default(),
+            state: Arc::new(Mutex::new(State { permit, load })),
         }
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 enum PermitState {
     /// The tick is running without a permit, or waiting in a host call.
-    #[default]
     Free,
-    Waiting,
+    /// It is in [`PermitSlot::idle`].
+    Idle,
+    /// It has been interrupted, and lets other tasks run.
+    Yielding,
+    /// It waits for a permit.
+    Queued,
     Held(#[allow(dead_code, reason = "held until it is dropped")] OwnedSemaphorePermit),
+}
+
+#[derive(Debug)]
+struct State {
+    permit: PermitState,
+    load: Load,
 }
 
 /// One tick's permit state. Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct PermitSlot {
     permits: CpuPermits,
-    state: Arc<Mutex<PermitState>>,
-    /// Whether the tick has reached [`LONG_TICK_THRESHOLD`].
-    long: Arc<AtomicBool>,
+    state: Arc<Mutex<State>>,
 }
 
 impl PermitSlot {
-    fn set(&self, state: PermitState) {
-        *self.state.lock().unwrap_or_else(PoisonError::into_inner) = state;
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn set(&self, permit: PermitState) {
+        self.state().permit = permit;
     }
 
     /// Releases the permit, if one is held.
@@ -68,15 +79,29 @@ impl PermitSlot {
         self.set(PermitState::Free);
     }
 
-    /// Whether the tick has reached [`LONG_TICK_THRESHOLD`].
-    pub(crate) fn is_long(&self) -> bool {
-        self.long.load(Ordering::Relaxed)
+    pub(crate) fn load(&self) -> Load {
+        self.state().load
     }
 
     /// Whether the tick waits for a permit or in [`Self::idle`], and so can be dropped at once.
     pub(crate) fn is_waiting(&self) -> bool {
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        matches!(*state, PermitState::Waiting)
+        matches!(self.state().permit, PermitState::Idle | PermitState::Queued)
+    }
+
+    /// Awaits a tick that `meter` charges, and updates its load whenever it pauses.
+    pub(crate) async fn observe<T>(&self, meter: &Meter, tick: impl Future<Output = T>) -> T {
+        let mut tick = pin!(tick);
+        poll_fn(|context| {
+            let poll = tick.as_mut().poll(context);
+            let mut state = self.state();
+            let pause = match state.permit {
+                PermitState::Yielding | PermitState::Queued => Pause::Interruption,
+                PermitState::Free | PermitState::Idle | PermitState::Held(_) => Pause::Wait,
+            };
+            state.load = state.load.after(meter.spent(), pause);
+            poll
+        })
+        .await
     }
 
     /// Awaits `wait` without a permit. Meanwhile the tick counts as waiting, so an abort
@@ -88,27 +113,22 @@ impl PermitSlot {
                 self.0.release();
             }
         }
-        self.set(PermitState::Waiting);
+        self.set(PermitState::Idle);
         // A plugin that polls a timer drops this future before it completes.
         let _resume = Resume(self);
         wait.await
     }
 
-    /// Yields to other tasks. A long-running tick then queues for a permit.
-    pub(crate) fn yield_now(
-        &self,
-        cpu_time: Duration,
-    ) -> impl Future<Output = ()> + Send + 'static {
+    /// Yields to other tasks. A busy tick then queues for a permit.
+    pub(crate) fn yield_now(&self) -> impl Future<Output = ()> + Send + 'static {
         let slot = self.clone();
-        slot.release();
-        let long = cpu_time >= LONG_TICK_THRESHOLD;
-        slot.long.store(long, Ordering::Relaxed);
+        slot.set(PermitState::Yielding);
         async move {
             tokio::task::yield_now().await;
-            if !long {
-                return;
+            if !slot.load().needs_permit() {
+                return slot.release();
             }
-            slot.set(PermitState::Waiting);
+            slot.set(PermitState::Queued);
             // The semaphore is never closed. If it were, ticks would run without permits.
             let permit = slot.permits.0.clone().acquire_owned().await;
             slot.set(permit.map_or(PermitState::Free, PermitState::Held));
@@ -118,25 +138,33 @@ impl PermitSlot {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use std::time::Duration;
+
+    use aedile_clock::{ManualClock, UnixMillis};
     use futures_util::FutureExt as _;
 
+    use super::*;
+
+    fn busy() -> Load {
+        Load::default().after(Duration::from_secs(1), Pause::Interruption)
+    }
+
     #[tokio::test]
-    async fn only_long_ticks_wait_for_a_permit() {
+    async fn only_busy_ticks_wait_for_a_permit() {
         let permits = CpuPermits::with_count(1);
-        let one = permits.slot();
-        let two = permits.slot();
-        let short = permits.slot();
-        one.yield_now(LONG_TICK_THRESHOLD).await;
-        let mut waiting = Box::pin(two.yield_now(LONG_TICK_THRESHOLD));
-        short.yield_now(LONG_TICK_THRESHOLD / 2).await;
+        let one = permits.slot(busy());
+        let two = permits.slot(busy());
+        let short = permits.slot(Load::default());
+        one.yield_now().await;
+        let mut waiting = Box::pin(two.yield_now());
+        short.yield_now().await;
         // The first poll only yields.
         for _ in 0..3 {
             assert!((&mut waiting).now_or_never().is_none());
         }
         assert!(two.is_waiting() && !one.is_waiting());
         // Permits are granted in FIFO order.
-        let mut again = Box::pin(one.yield_now(LONG_TICK_THRESHOLD));
+        let mut again = Box::pin(one.yield_now());
         assert!((&mut again).now_or_never().is_none());
         waiting.await;
         assert!((&mut again).now_or_never().is_none());
@@ -147,12 +175,23 @@ mod tests {
     #[tokio::test]
     async fn a_finished_tick_releases_its_permit() {
         let permits = CpuPermits::with_count(1);
-        let slot = permits.slot();
-        slot.yield_now(LONG_TICK_THRESHOLD).await;
+        let slot = permits.slot(busy());
+        slot.yield_now().await;
         drop(slot);
-        permits.slot().yield_now(LONG_TICK_THRESHOLD).await;
-        let cancelled = permits.slot();
-        drop(cancelled.yield_now(LONG_TICK_THRESHOLD));
-        permits.slot().yield_now(LONG_TICK_THRESHOLD).await;
+        permits.slot(busy()).yield_now().await;
+        let cancelled = permits.slot(busy());
+        drop(cancelled.yield_now());
+        permits.slot(busy()).yield_now().await;
+    }
+
+    #[tokio::test]
+    async fn waiting_for_a_permit_does_not_lower_the_load() {
+        let permits = CpuPermits::with_count(1);
+        let (holder, queued) = (permits.slot(busy()), permits.slot(busy()));
+        holder.yield_now().await;
+        let meter = Meter::new(Arc::new(ManualClock::new(UnixMillis(0))));
+        let mut tick = Box::pin(queued.observe(&meter, queued.yield_now()));
+        assert!((0..1000).all(|_| (&mut tick).now_or_never().is_none()));
+        assert!(queued.load().needs_permit());
     }
 }

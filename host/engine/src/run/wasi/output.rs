@@ -178,7 +178,7 @@ impl AsyncWrite for Pipe {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::run::CpuPermits;
+    use crate::run::{CpuPermits, Load};
     use crate::{Control, Limits, TickInput};
 
     /// What a trap would quote after these writes to standard error.
@@ -196,7 +196,7 @@ mod tests {
             stop: Default::default(),
         };
         let clock = Arc::new(aedile_clock::SystemClock);
-        let slot = CpuPermits::new().slot();
+        let slot = CpuPermits::new().slot(Load::default());
         let mut context = Context::new(clock, input, None, Limits::default(), control, slot);
         context.mask.add(secret);
         for text in writes {
