@@ -13,8 +13,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::driver::mysql::Mysql;
 use crate::driver::postgres::Postgres;
 use crate::driver::sqlite::Sqlite;
-use crate::driver::{CONNECT_TIMEOUT, Connection};
+use crate::driver::{CONNECT_TIMEOUT, Connection, Recheck};
+use crate::spares::{Connected, Spares};
 use crate::{Dialect, Error, ErrorKind, Metadata, Options, ReplacedLimit, Trust, Turn, keys};
+
+/// How long a spare connection may take to answer before a new one replaces it.
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Supplies the address for each new connection, so that a rotated password takes effect.
 #[async_trait]
@@ -33,7 +37,7 @@ impl UrlSource for DatabaseUrl {
     }
 }
 
-/// A database that plugins may use. Clones share the limit on connections. It holds none itself.
+/// A database that plugins may use. Clones share the limit on connections, and the spare ones.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Database {
@@ -41,6 +45,7 @@ pub struct Database {
     pub(crate) options: Options,
     metadata: Metadata,
     permits: Arc<Semaphore>,
+    pub(crate) spares: Spares,
 }
 
 /// What [`Database::check`] has found.
@@ -62,11 +67,13 @@ pub struct Report {
 impl Database {
     /// An entry. Nothing is read or connected yet.
     pub fn new(source: Arc<dyn UrlSource>, options: Options, metadata: Metadata) -> Self {
+        let permits = Arc::new(Semaphore::new(options.max_connections.into()));
         Self {
             source,
             options,
             metadata,
-            permits: Arc::new(Semaphore::new(options.max_connections.into())),
+            spares: Spares::new(permits.clone()),
+            permits,
         }
     }
 
@@ -84,10 +91,11 @@ impl Database {
     /// The database cannot be reached, or the login is refused.
     pub async fn check(&self, clock: &SharedClock) -> Result<Report, Error> {
         let check = async {
-            let mut connection = self.connect(clock, Duration::MAX).await?;
+            let url = self.url().await?;
+            let mut connection = self.open(&url, clock, Duration::MAX).await?;
             let keys = keys::check_access(&mut *connection).await.map(drop);
             let login_warning = match connection.server().dialect {
-                Dialect::Mysql => login_warning(&self.url().await?, clock).await,
+                Dialect::Mysql => login_warning(&url, clock).await,
                 Dialect::Postgres | Dialect::Sqlite => None,
             };
             let server = connection.server();
@@ -108,6 +116,12 @@ impl Database {
     /// The entry's settings.
     pub fn options(&self) -> &Options {
         &self.options
+    }
+
+    /// Keeps the present connections from serving another tick. Not a stable interface.
+    #[doc(hidden)]
+    pub fn retire_connections(&self) {
+        self.spares.retire();
     }
 
     /// A turn for a connection: the `earlier` one if that is for this database, or else a new one.
@@ -142,41 +156,93 @@ impl Database {
         turn.into_permit().ok_or_else(|| self.pool_exhausted())
     }
 
-    /// Connects and checks the login. The caller limits the time.
+    /// Takes a spare connection or opens one. The caller has a permit, and limits the time.
     pub(crate) async fn connect(
         &self,
         clock: &SharedClock,
         statement_limit: Duration,
-    ) -> Result<Box<dyn Connection>, Error> {
+    ) -> Result<Connected, Error> {
         #[cfg(feature = "simulation")]
         if let Some(connection) = crate::simulation::connect(clock) {
-            return Ok(connection);
+            let source = self.spares.source(String::new(), clock.boot());
+            return Ok(Connected { connection, source });
         }
+        let url = self.url().await?;
+        let text = url.expose();
+        if let Some(spare) = self.spares.take(&text, clock).await {
+            let limit = RENEWAL_TIMEOUT.min(statement_limit / 4);
+            let renewed = clock.timeout(limit, self.renew(spare, clock, statement_limit));
+            if let Ok(Some(connected)) = renewed.await {
+                return Ok(connected);
+            }
+        }
+        let source = self.spares.source(text, clock.boot());
+        let connection = self.open(&url, clock, statement_limit).await?;
+        Ok(Connected { connection, source })
+    }
+
+    /// Makes a spare connection ready, or closes it. A new one then reports any lasting problem.
+    async fn renew(
+        &self,
+        mut spare: Connected,
+        clock: &SharedClock,
+        statement_limit: Duration,
+    ) -> Option<Connected> {
+        let connection = &mut *spare.connection;
+        let recheck = spare.source.recheck(clock.boot());
+        if connection
+            .renew(recheck, &self.options, statement_limit)
+            .await
+            && (recheck == Recheck::Session || self.check_login(connection, clock).await.is_ok())
+        {
+            return Some(spare);
+        }
+        spare.connection.close().await;
+        None
+    }
+
+    /// Opens a connection, and checks the login.
+    async fn open(
+        &self,
+        url: &DatabaseUrl,
+        clock: &SharedClock,
+        statement_limit: Duration,
+    ) -> Result<Box<dyn Connection>, Error> {
         let options = &self.options;
         // A refused login is temporary too: the password may be in the middle of a rotation.
         let unavailable = |error: Error| error.with_kind(ErrorKind::Unavailable);
-        let mut connection: Box<dyn Connection> = match self.url().await? {
+        let mut connection: Box<dyn Connection> = match url {
             DatabaseUrl::Postgres(url) => {
-                let host = primary_server(&url, clock, CONNECT_TIMEOUT / 3).await;
+                let host = primary_server(url, clock, CONNECT_TIMEOUT / 3).await;
                 let host = host.map_err(Error::connection)?;
                 let opened = Postgres::open(&host, url.search_path(), options, statement_limit);
                 Box::new(opened.await.map_err(unavailable)?)
             }
             DatabaseUrl::Mariadb(url) => {
-                let opened = Mysql::open(&url, options, statement_limit, clock);
+                let opened = Mysql::open(url, options, statement_limit, clock);
                 Box::new(opened.await.map_err(unavailable)?)
             }
             DatabaseUrl::Sqlite(path) => {
-                self.metadata.check_file(&path).await?;
-                Box::new(Sqlite::open(path, *options).await.map_err(unavailable)?)
+                self.metadata.check_file(path).await?;
+                let opened = Sqlite::open(path.clone(), *options);
+                Box::new(opened.await.map_err(unavailable)?)
             }
         };
-        if options.trust == Trust::Restricted
-            && let Err(refusal) = self.metadata.check_login(&mut *connection, clock).await
-        {
+        if let Err(refusal) = self.check_login(&mut *connection, clock).await {
             connection.close().await;
             return Err(refusal);
         }
         Ok(connection)
+    }
+
+    async fn check_login(
+        &self,
+        connection: &mut dyn Connection,
+        clock: &SharedClock,
+    ) -> Result<(), Error> {
+        match self.options.trust {
+            Trust::Restricted => self.metadata.check_login(connection, clock).await,
+            Trust::Trusted => Ok(()),
+        }
     }
 }

@@ -3,7 +3,8 @@
 //!
 //! - A [`Database`] is a node's entry. It bounds the connections, and refuses a login that can write
 //!   the cluster's [`Metadata`].
-//! - A [`Session`] serves the [`Call`]s of one tick on one connection, which it never passes on.
+//! - A [`Session`] serves the [`Call`]s of one tick on one connection, which it passes on only
+//!   after a reset.
 //! - A transaction with a [`Key`] commits at most once, whoever holds the lease.
 //!
 //! `docs/reference/sql.md` describes the behaviour.
@@ -24,6 +25,7 @@ mod rules;
 mod session;
 #[cfg(feature = "simulation")]
 pub mod simulation;
+mod spares;
 mod turn;
 mod value;
 mod warnings;
@@ -38,6 +40,7 @@ pub use limits::ReplacedLimit;
 pub use metadata::Metadata;
 pub use options::{Dialect, Options, PoolMode, Trust};
 pub use session::Session;
+pub use spares::Keeper;
 pub use turn::Turn;
 pub use value::{Column, Rows, Value};
 pub use warnings::Warnings;

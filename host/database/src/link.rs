@@ -1,4 +1,4 @@
-//! A session's connection: opened on demand, limited in time, and closed when it fails.
+//! A session's connection: opened on demand, limited in time, and closed or kept as a spare.
 
 use std::time::Duration;
 
@@ -6,16 +6,17 @@ use aedile_clock::SharedClock;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::concurrent::Concurrent;
-use crate::driver::{Begin, CONNECT_TIMEOUT, Connection};
+use crate::driver::{Begin, CONNECT_TIMEOUT, Connection, close_in_time};
 use crate::foresight::{self, Moment};
 use crate::rules::{Kind, Place, refused_write};
+use crate::spares::{Connected, Keeper, Source};
 use crate::{
     Budget, Database, Dialect, Error, ErrorKind, Key, Remark, Reply, Rows, Statement, Warnings,
     keys,
 };
 
-/// How long cancelling and disconnecting may take. A handover waits for it.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a reset may take. A handover waits for it.
+const RESET_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Keys expire faster than a session can add them.
 const CLAIMS_PER_EXPIRY: usize = keys::EXPIRY_BATCH / 2;
@@ -47,6 +48,9 @@ enum Stage {
 
 struct Open {
     connection: Box<dyn Connection>,
+    source: Source,
+    /// Whether every operation has completed and succeeded.
+    is_sound: bool,
     stage: Stage,
     /// Whether the last operation has failed, which has ended any transaction.
     is_rolled_back: bool,
@@ -187,7 +191,7 @@ impl Link {
         let time = budget.after(clock.boot().since(started)).time;
         let connect = self.database.connect(clock, time);
         let connected = clock.timeout(time.min(CONNECT_TIMEOUT), connect).await;
-        let connection = connected.map_err(Error::connection)??;
+        let Connected { connection, source } = connected.map_err(Error::connection)??;
         let dialect = connection.server().dialect;
         if *self.dialect.get_or_insert(dialect) != dialect {
             return Err(Error::connection("the address now has another dialect"));
@@ -196,6 +200,8 @@ impl Link {
         Ok(Open {
             remarks: replaced.map(Remark::ReplacedLimit).collect(),
             connection,
+            source,
+            is_sound: true,
             stage: Stage::Uncommitted,
             is_rolled_back: false,
         })
@@ -204,11 +210,25 @@ impl Link {
     /// Cancels a running statement and disconnects, which rolls back an open transaction.
     pub(crate) async fn close(&mut self) {
         if let Some(open) = self.open.take() {
-            let closed = self.clock.timeout(CLOSE_TIMEOUT, open.connection.close());
-            if closed.await.is_err() {
-                tracing::debug!("the database did not confirm the end of a session");
-            }
+            close_in_time(open.connection, &self.clock).await;
         }
+    }
+
+    /// Resets the connection and keeps it as a spare, or else closes it.
+    pub(crate) async fn release(mut self) -> Option<Keeper> {
+        let open = self.open.as_mut()?;
+        let reset = async { open.is_sound && open.connection.reset().await };
+        let is_reset = self.clock.timeout(RESET_TIMEOUT, reset).await;
+        if !is_reset.unwrap_or(false) {
+            self.close().await;
+            return None;
+        }
+        let Open {
+            connection, source, ..
+        } = self.open.take()?;
+        // The permit is released afterwards, so that its next holder finds the connection.
+        let connected = Connected { connection, source };
+        Some(self.database.spares.put(connected, &self.clock))
     }
 }
 
@@ -218,7 +238,9 @@ impl Open {
         if self.is_rolled_back && matches!(operation, Operation::Rollback) {
             return Ok(Reply::RolledBack);
         }
+        let was_sound = std::mem::take(&mut self.is_sound);
         let result = self.dispatch(operation, limit).await;
+        self.is_sound = was_sound && result.is_ok();
         self.is_rolled_back = result.is_err();
         if self.is_rolled_back {
             self.connection.rollback().await;

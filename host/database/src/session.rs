@@ -11,8 +11,8 @@ use crate::foresight::{self, Moment};
 use crate::link::{Link, Operation};
 use crate::rules::{self, Kind, Place};
 use crate::{
-    Answer, Budget, Call, Database, Dialect, Error, ErrorKind, Key, KeyScope, Origin, Remark,
-    Reply, Rows, Statement, Turn, Warnings, keys, value,
+    Answer, Budget, Call, Database, Dialect, Error, ErrorKind, Keeper, Key, KeyScope, Origin,
+    Remark, Reply, Rows, Statement, Turn, Warnings, keys, value,
 };
 
 /// The transaction as the plugin sees it.
@@ -162,6 +162,20 @@ impl Session {
     pub async fn close(mut self) {
         if let Target::Live(link) | Target::Dry(link, _) = &mut self.target {
             link.close().await;
+        }
+    }
+
+    /// Like [`Self::close`], but keeps a sound connection for another tick if it can be reset, which
+    /// takes up to another second. Not a stable interface.
+    #[doc(hidden)]
+    pub async fn release(self) -> Option<Keeper> {
+        match (self.target, self.transaction) {
+            (Target::Live(link), Transaction::None) => link.release().await,
+            (Target::Live(mut link) | Target::Dry(mut link, _), _) => {
+                link.close().await;
+                None
+            }
+            (Target::Absent, _) => None,
         }
     }
 

@@ -6,17 +6,21 @@ pub(crate) mod sqlite;
 
 use std::time::Duration;
 
+use aedile_clock::SharedClock;
 use async_trait::async_trait;
 
 use crate::foresight::Moment;
 use crate::rules::Kind;
-use crate::{Column, Dialect, Error, Remark, ReplacedLimit, Rows, Statement, Warnings};
+use crate::{Column, Dialect, Error, Options, Remark, ReplacedLimit, Rows, Statement, Warnings};
 
 /// The limit for the results of this crate's own statements.
 const OWN_RESULT_BYTES: usize = 1 << 20;
 
 /// The time limit for connecting to one host.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long cancelling and disconnecting may take. A handover waits for it.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The table of keys, in the target database.
 pub const KEY_TABLE: &str = "aedile_transaction_key";
@@ -29,6 +33,15 @@ pub(crate) enum Begin {
     Single,
     /// Any of a plugin's statements, of which none may commit.
     Guarded,
+}
+
+/// What is checked before a session serves another tick.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Recheck {
+    /// What the previous tick can have left.
+    Session,
+    /// Also what an administrator can have changed.
+    Login,
 }
 
 /// What a connection has learned before a plugin could change its session.
@@ -82,11 +95,29 @@ pub(crate) trait Connection: Send {
     /// Rolls back any open transaction. If that fails, the connection is no longer ready.
     async fn rollback(&mut self);
 
+    /// Removes all that a tick has left in the session. Returns whether it is now as good as new.
+    async fn reset(&mut self) -> bool {
+        false
+    }
+
+    /// Sets a session up again after a reset. Returns whether it is what a new one would be.
+    async fn renew(&mut self, _: Recheck, _: &Options, _statement_limit: Duration) -> bool {
+        false
+    }
+
     /// Cancels a statement that is still running, and disconnects.
     async fn close(self: Box<Self>);
 
     /// Runs one of this crate's own statements.
     async fn run_own(&mut self, statement: &Statement, kind: Kind) -> Result<Rows, Error> {
         self.run(statement, kind, OWN_RESULT_BYTES).await
+    }
+}
+
+/// Closes a connection, or drops it if its server does not answer.
+pub(crate) async fn close_in_time(connection: Box<dyn Connection>, clock: &SharedClock) {
+    let closed = clock.timeout(CLOSE_TIMEOUT, connection.close()).await;
+    if closed.is_err() {
+        tracing::debug!("the database did not confirm the end of a session");
     }
 }

@@ -14,6 +14,8 @@ aedile_tests_support::for_each_server!(a_password_rotates_and_no_secret_is_discl
 const JOB: &str = "ledger.job";
 const OLD_PASSWORD: &str = "old-dummy-password";
 const NEW_PASSWORD: &str = "new-dummy-password";
+const END_KEPT_SESSIONS: &str = "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity \
+    WHERE application_name = 'aedile-job'";
 
 async fn a_password_rotates_and_no_secret_is_disclosed(kind: Kind) {
     let (server, set_password) = server_with_login(kind).await;
@@ -23,6 +25,10 @@ async fn a_password_rotates_and_no_secret_is_disclosed(kind: Kind) {
             .run(&format!("{set_password} '{password}'"))
             .await
             .unwrap();
+        if kind == Kind::Postgres {
+            // A session that the node has kept outlives its password.
+            administrator.run(END_KEPT_SESSIONS).await.unwrap();
+        }
     };
     let scheme = if kind == Kind::Postgres {
         "postgres"

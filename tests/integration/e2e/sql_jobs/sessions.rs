@@ -1,4 +1,4 @@
-//! A session ends with its tick, and costs the application and other jobs nothing afterwards.
+//! A session ends with its tick or seconds later, and costs the application and other jobs nothing afterwards.
 
 use aedile_tests_support::binary::Node;
 use aedile_tests_support::databases::{Database, Kind};
@@ -14,7 +14,7 @@ aedile_tests_support::for_each_server!(
     the_wall_limit_cancels_a_statement,
     disabling_a_job_cancels_its_statement,
     stopping_a_node_cancels_its_statement,
-    only_a_running_tick_holds_a_connection,
+    idle_jobs_and_followers_hold_no_connection,
     a_hanging_database_delays_only_its_own_job,
 );
 
@@ -128,7 +128,7 @@ async fn stopping_a_node_cancels_its_statement(kind: Kind) {
     fixture.assert_cancelled(session).await;
 }
 
-async fn only_a_running_tick_holds_a_connection(kind: Kind) {
+async fn idle_jobs_and_followers_hold_no_connection(kind: Kind) {
     let mut fixture = Fixture::start(kind, LONG_WALL).await;
     let _followers = ["b", "c"].map(|name| fixture.site.node(name));
     let operator = fixture.site.operator().await;

@@ -11,14 +11,18 @@ pub(super) const SHOW: &str = "SHOW COUNT(*) WARNINGS; SHOW WARNINGS";
 /// MariaDB keeps warnings and errors until a statement uses a table.
 pub(super) const CLEAR: &str = "DO (SELECT 1 FROM (SELECT 1) t)";
 
+/// The note in which MySQL returns the query that `EXPLAIN` has rewritten. It warns of nothing.
+const REWRITTEN_QUERY: u64 = 1003;
+
 /// Counts the result of [`SHOW`].
 pub(super) fn count(shown: &[MySqlRow], warnings: &mut Warnings) {
     let Some((total, listed)) = shown.split_first() else {
         return;
     };
     let number = |row: &MySqlRow, column| row.try_get_unchecked::<u64, _>(column).unwrap_or(0);
-    for warning in listed {
-        warnings.add(&number(warning, 1).to_string(), 1);
+    let codes = listed.iter().map(|warning| number(warning, 1));
+    for code in codes.filter(|&code| code != REWRITTEN_QUERY) {
+        warnings.add(&code.to_string(), 1);
     }
     warnings.add_unlisted(number(total, 0).saturating_sub(listed.len() as u64));
 }

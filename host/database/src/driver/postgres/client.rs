@@ -72,6 +72,14 @@ impl Client {
         self.prepared.clear();
     }
 
+    /// Returns the session to its state after the login, as far as the server can.
+    pub(super) async fn discard_all(&mut self) -> Result<(), Error> {
+        self.discard();
+        self.ask("DISCARD ALL", &[]).await?;
+        (self.names_used, self.warnings) = (0, Warnings::default());
+        Ok(())
+    }
+
     pub(super) fn has_queued(&self) -> bool {
         !self.wire.output.is_empty()
     }

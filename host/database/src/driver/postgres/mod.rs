@@ -6,6 +6,7 @@ mod client;
 mod connect;
 mod leftovers;
 mod preview;
+mod residue;
 mod sequences;
 mod setup;
 mod tls;
@@ -18,8 +19,8 @@ use aedile_sql::internal::PostgresServer;
 use async_trait::async_trait;
 
 use self::client::{Client, Reuse, Status};
-use self::setup::{LockTimeouts, Setup, Tenure, set_up};
-use super::{Begin, Connection, OWN_RESULT_BYTES, Server};
+use self::setup::{LockTimeouts, Setup, Tenure, describe_fully, set_up};
+use super::{Begin, Connection, OWN_RESULT_BYTES, Recheck, Server};
 use crate::foresight::Moment;
 use crate::rules::Kind;
 use crate::{Column, Error, Options, Remark, Rows, Statement, Warnings};
@@ -35,6 +36,10 @@ pub(crate) struct Postgres {
     lock_timeouts: Option<LockTimeouts>,
     /// Whether the login or the server was read-only when the session started.
     is_read_only: bool,
+    search_path: Option<String>,
+    facts: Rows,
+    /// See [`Setup::signature`]. It is also `None` once a reset could leave something behind.
+    signature: Option<String>,
 }
 
 impl Postgres {
@@ -45,24 +50,37 @@ impl Postgres {
         statement_limit: Duration,
     ) -> Result<Self, Error> {
         let mut client = Client::connect(host).await?;
+        let facts = describe_fully(&mut client, search_path).await?;
         let Setup {
             server,
             tenure,
             lock_timeouts,
             is_read_only,
-        } = set_up(&mut client, search_path, options, statement_limit).await?;
+            signature,
+        } = set_up(&mut client, &facts, search_path, options, statement_limit).await?;
         Ok(Self {
             client,
             server,
             tenure,
             lock_timeouts: Some(lock_timeouts),
             is_read_only,
+            search_path: search_path.map(str::to_owned),
+            facts,
+            signature,
         })
     }
 
+    /// For a statement that is likely to be repeated.
+    fn reuse(&self) -> Reuse {
+        match self.tenure {
+            Tenure::Session => Reuse::Yes,
+            Tenure::Transaction(..) => Reuse::No,
+        }
+    }
+
     fn queue(&mut self, statement: &Statement, kind: Kind) -> Result<(), Error> {
-        let reuse = match (&self.tenure, kind) {
-            (Tenure::Session, Kind::Read | Kind::Write) => Reuse::Yes,
+        let reuse = match kind {
+            Kind::Read | Kind::Write => self.reuse(),
             _ => Reuse::No,
         };
         self.client
@@ -122,7 +140,7 @@ impl Connection for Postgres {
             Begin::ReadOnly => "BEGIN READ ONLY",
             Begin::Single | Begin::Guarded => "BEGIN",
         };
-        self.client.queue(begin, &[], Reuse::No)?;
+        self.client.queue(begin, &[], self.reuse())?;
         if let Tenure::Transaction(settings, _) = &self.tenure {
             for setting in settings {
                 self.client.queue(setting, &[], Reuse::No)?;
@@ -142,6 +160,9 @@ impl Connection for Postgres {
         let sets_session = kind == Kind::Session || statement.text.contains("set_config");
         if sets_session && statement.text.to_ascii_lowercase().contains("lock_timeout") {
             self.lock_timeouts = None;
+        }
+        if residue::may_survive_reset(&statement.text) {
+            self.signature = None;
         }
         if is_alone {
             Box::pin(self.run_alone(statement, kind, limit)).await
@@ -182,7 +203,8 @@ impl Connection for Postgres {
         if let Some(last) = last {
             self.queue(last, Kind::Write)?;
         }
-        self.client.ask("COMMIT", &[]).await.map(drop)
+        self.client.queue("COMMIT", &[], self.reuse())?;
+        self.client.send(OWN_RESULT_BYTES).await.map(drop)
     }
 
     async fn rollback(&mut self) {
@@ -194,6 +216,36 @@ impl Connection for Postgres {
             && self.client.queue("ROLLBACK", &[], Reuse::No).is_ok()
         {
             let _ = self.client.send(OWN_RESULT_BYTES).await;
+        }
+    }
+
+    async fn reset(&mut self) -> bool {
+        self.signature.is_some()
+            && self.client.status() == Status::Idle
+            && self.client.discard_all().await.is_ok()
+    }
+
+    async fn renew(
+        &mut self,
+        recheck: Recheck,
+        options: &Options,
+        statement_limit: Duration,
+    ) -> bool {
+        let (client, search_path) = (&mut self.client, self.search_path.as_deref());
+        if recheck == Recheck::Login {
+            match describe_fully(client, search_path).await {
+                Ok(facts) => self.facts = facts,
+                Err(_) => return false,
+            }
+        }
+        match set_up(client, &self.facts, search_path, options, statement_limit).await {
+            Ok(setup) if setup.signature == self.signature => {
+                self.server = setup.server;
+                self.lock_timeouts = Some(setup.lock_timeouts);
+                self.is_read_only = setup.is_read_only;
+                true
+            }
+            _ => false,
         }
     }
 

@@ -7,11 +7,27 @@ use aedile_sql::{Literal, Syntax};
 use super::client::{Client, Reuse};
 use crate::driver::{KEY_TABLE, OWN_RESULT_BYTES, Server};
 use crate::limits::{Limits, unless_zero};
-use crate::{Dialect, Error, Options, PoolMode, Rows, Value};
+use crate::{Dialect, Error, Options, PoolMode, Rows};
 
 const STATEMENT_TIMEOUT: &str = "statement_timeout";
 const LOCK_TIMEOUT: &str = "lock_timeout";
 const IDLE_TIMEOUT: &str = "idle_in_transaction_session_timeout";
+
+/// These two stop the statement of a client that has died or no longer reads.
+const CHECK_INTERVAL: &str = "client_connection_check_interval";
+const SEND_TIMEOUT: &str = "tcp_user_timeout";
+const CHECK_INTERVAL_MS: u128 = 250;
+
+/// What would make a new session differ from this one, or be refused.
+const LOGIN_STATE: &str = "(SELECT (rolcanlogin, rolvaliduntil < now(), datallowconn, \
+      has_database_privilege(r.oid, d.oid, 'CONNECT'), pg_conf_load_time(), \
+      ARRAY(SELECT s::text FROM pg_catalog.pg_db_role_setting s \
+        WHERE setrole IN (0, r.oid) AND setdatabase IN (0, d.oid) ORDER BY 1))::text \
+    FROM pg_catalog.pg_roles r, pg_catalog.pg_database d \
+    WHERE rolname = session_user AND datname = current_database()) AS login_state";
+
+/// What a reset may not restore. A session that has had temporary tables cannot set `temp_buffers`.
+const SESSION_STATE: &str = "SELECT (current_user, pg_my_temp_schema())::text";
 
 /// How long the server connection is this client's.
 pub(super) enum Tenure {
@@ -41,15 +57,18 @@ pub(super) struct Setup {
     pub(super) tenure: Tenure,
     pub(super) lock_timeouts: LockTimeouts,
     pub(super) is_read_only: bool,
+    /// A session may serve another tick while this stays the same. A pooler's has none.
+    pub(super) signature: Option<String>,
 }
 
+/// Applies the settings to a session with these facts, from [`describe_fully`].
 pub(super) async fn set_up(
     client: &mut Client,
+    facts: &Rows,
     search_path: Option<&str>,
     options: &Options,
     statement_limit: Duration,
 ) -> Result<Setup, Error> {
-    let facts = describe(client, search_path).await?;
     let fact = |name| facts.named_text(name).unwrap_or_default();
     let login = |setting| unless_zero(fact(setting).parse().unwrap_or(0));
     let mut limits = Limits::new(options, statement_limit);
@@ -70,7 +89,9 @@ pub(super) async fn set_up(
         "bytea_output = hex".to_owned(),
         "extra_float_digits = 3".to_owned(),
     ];
-    assignments.extend(limits_on_lost_clients(client, idle).await?);
+    for (name, value) in [(CHECK_INTERVAL, CHECK_INTERVAL_MS), (SEND_TIMEOUT, idle)] {
+        assignments.extend(facts.named_text(name).map(|_| format!("{name} = {value}")));
+    }
 
     let is_direct = fact("process") == client.process_id().to_string();
     let is_local = !is_direct && options.pool_mode == PoolMode::Transaction;
@@ -82,9 +103,10 @@ pub(super) async fn set_up(
     let path = search_path.map(|path| Syntax::Postgres.encode(Literal::Text(path)));
     settings
         .extend(path.map(|path| format!("SELECT set_config('search_path', {path}, {is_local})")));
+    let mut signature = None;
     let tenure = if is_local {
         let differs = search_path.is_some()
-            && describe(client, None).await?.named_text("schemas") != Some(fact("schemas"));
+            && describe(client, None, &[]).await?.named_text("schemas") != Some(fact("schemas"));
         let owner = if differs {
             SearchPath::Url
         } else {
@@ -95,7 +117,12 @@ pub(super) async fn set_up(
         for setting in &settings {
             client.queue(setting, &[], Reuse::No)?;
         }
-        client.send(OWN_RESULT_BYTES).await?;
+        if let Some(login) = facts.named_text("login_state").filter(|_| is_direct) {
+            let session = client.ask(SESSION_STATE, &[]).await?;
+            signature = session.text(0).map(|session| format!("{login}{session}"));
+        } else {
+            client.send(OWN_RESULT_BYTES).await?;
+        }
         Tenure::Session
     };
     let concurrent = options
@@ -116,6 +143,7 @@ pub(super) async fn set_up(
             concurrent: concurrent.map_or(0, milliseconds),
         },
         is_read_only: fact("read_only") == "on",
+        signature,
     })
 }
 
@@ -123,8 +151,43 @@ fn milliseconds(time: Duration) -> u128 {
     time.as_millis().clamp(1, i32::MAX as u128)
 }
 
-/// One row of facts about the session, as text.
-async fn describe(client: &mut Client, search_path: Option<&str>) -> Result<Rows, Error> {
+/// Describes the session with all the facts that the server's version, operating system and
+/// privileges allow. That usually takes one round trip.
+pub(super) async fn describe_fully(
+    client: &mut Client,
+    search_path: Option<&str>,
+) -> Result<Rows, Error> {
+    let trial = |name: &str, value: u128| {
+        format!(
+            "(SELECT set_config('{name}', '{value}', true) \
+              WHERE current_setting('{name}', true) IS NOT NULL) AS {name}"
+        )
+    };
+    let mut optional = vec![
+        trial(CHECK_INTERVAL, CHECK_INTERVAL_MS),
+        trial(SEND_TIMEOUT, 10_000),
+        LOGIN_STATE.to_owned(),
+    ];
+    match describe(client, search_path, &optional).await {
+        Err(error) if !error.kind.is_temporary() => {}
+        facts => return facts,
+    }
+    for column in std::mem::take(&mut optional) {
+        match client.ask(&format!("SELECT {column}"), &[]).await {
+            Ok(_) => optional.push(column),
+            Err(error) if error.kind.is_temporary() => return Err(error),
+            Err(_) => {}
+        }
+    }
+    describe(client, search_path, &optional).await
+}
+
+/// One row of facts about the session, as text, with these further columns.
+async fn describe(
+    client: &mut Client,
+    search_path: Option<&str>,
+    further: &[String],
+) -> Result<Rows, Error> {
     let limits = [STATEMENT_TIMEOUT, LOCK_TIMEOUT, IDLE_TIMEOUT].map(|name| {
         format!(
             "(date_part('epoch', current_setting('{name}')::interval) * 1000)::bigint::text {name}"
@@ -137,32 +200,11 @@ async fn describe(client: &mut Client, search_path: Option<&str>) -> Result<Rows
          quote_ident(coalesce((SELECT nspname FROM pg_namespace n \
            JOIN pg_class c ON relnamespace = n.oid WHERE c.oid = to_regclass($1)), \
            current_schema(), 'public')) key_schema, {}",
-        limits.join(", ")
+        [&limits, further].concat().join(", ")
     );
     if let Some(path) = search_path {
         let set = "SELECT set_config('search_path', $1, true)";
         client.queue(set, &[path.into()], Reuse::No)?;
     }
     client.ask(&facts, &[KEY_TABLE.into()]).await
-}
-
-/// The assignments that stop the statement of a client that has died or no longer reads. They
-/// depend on the server's version and operating system.
-async fn limits_on_lost_clients(client: &mut Client, idle: u128) -> Result<Vec<String>, Error> {
-    const PROBE: &str =
-        "SELECT set_config($1, $2, true) WHERE current_setting($1, true) IS NOT NULL";
-    let mut assignments = Vec::new();
-    for (name, value) in [
-        ("client_connection_check_interval", "250"),
-        ("tcp_user_timeout", &idle.to_string()),
-    ] {
-        match client.ask(PROBE, &[name, value].map(Value::from)).await {
-            Ok(accepted) if !accepted.rows.is_empty() => {
-                assignments.push(format!("{name} = {value}"))
-            }
-            Err(error) if error.kind.is_temporary() => return Err(error),
-            _ => {}
-        }
-    }
-    Ok(assignments)
 }

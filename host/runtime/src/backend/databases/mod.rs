@@ -88,11 +88,14 @@ impl DatabaseAccess {
     }
 
     /// Replaces the entries with those of `new`, which must be for the same cluster, also in every
-    /// clone that a running node has. Open connections stay open. They still count against an entry
-    /// of which only the URL or the plugins have changed.
+    /// clone that a running node has. Connections stay open until their ticks end. They still count
+    /// against an entry of which only the URL or the plugins have changed.
     pub fn reload(&self, new: &Self) {
         let mut next = new.by_name().clone();
         let mut current = self.by_name();
+        for old in current.values() {
+            old.database.retire_connections();
+        }
         for (name, listed) in &mut next {
             if let Some(old) = current.remove(name)
                 && old.entry.options == listed.entry.options

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
+use aedile_database::Session;
 use aedile_engine::{LimitName, TickEnd};
 use tokio::runtime::Handle;
 use tokio_util::task::TaskTracker;
@@ -90,14 +91,24 @@ impl<B: Backend> Account<B> {
         self.notes.add_sql_warnings(count);
     }
 
-    /// Runs `close`, which must limit its own time, as a task that both the tick and the term join.
-    pub(crate) fn close_on(
-        &self,
-        runtime: &Handle,
-        close: impl Future<Output = ()> + Send + 'static,
-    ) {
-        let close = self.closing.track_future(close);
-        self.guards.in_flight.spawn_on(close, runtime);
+    /// Closes or resets a session, in a task that both the tick and the term join. A connection that
+    /// is kept for the next tick ends with the term at the latest.
+    pub(crate) fn end_session(&self, runtime: &Handle, session: Session) {
+        let guards = self.guards.clone();
+        let keeper = self.closing.track_future(async move {
+            if guards.backend.is_dry_run() || guards.authority().is_err() {
+                session.close().await;
+                return None;
+            }
+            session.release().await
+        });
+        let guards = self.guards.clone();
+        let end = async move {
+            if let Some(keeper) = keeper.await {
+                keeper.run(guards.backend.over()).await;
+            }
+        };
+        self.guards.in_flight.spawn_on(end, runtime);
     }
 
     /// Waits until everything is closed, and returns how the tick has really ended. Its host must

@@ -51,7 +51,7 @@ struct Sql {
     scope: Option<Arc<KeyScope>>,
 }
 
-/// Closes a tick's sessions when it is dropped, with its host or with a call in progress.
+/// Ends a tick's sessions when it is dropped, with its host or with a call in progress.
 #[derive(Debug)]
 pub(super) struct Sessions<B: Backend> {
     sql: Sql,
@@ -78,7 +78,7 @@ impl<B: Backend> Drop for Sessions<B> {
                     open.name
                 ));
             }
-            self.account.close_on(&self.runtime, open.session.close());
+            self.account.end_session(&self.runtime, open.session);
         }
     }
 }
