@@ -4,7 +4,7 @@ use aedile_plugin::sql::{Dialect, Error, ErrorKind, Transaction};
 use aedile_plugin::{Failure, Host};
 
 use crate::db::Statement;
-use crate::range::Range;
+use crate::range::{Range, Subset};
 use crate::row_security::Watch;
 use crate::walk::Walker;
 
@@ -36,41 +36,71 @@ impl From<Error> for Setback {
 
 #[derive(Debug)]
 pub(crate) struct Batch<'a> {
-    pub(crate) window: &'a Range,
     /// The most rows that it may delete.
     pub(crate) max_rows: Option<u64>,
-    /// Whether a smaller batch could take its place.
-    pub(crate) is_divisible: bool,
+    /// Whether it is cancelled if it is slow, so that a smaller batch takes its place.
+    pub(crate) has_time_limit: bool,
     /// Whether it gives up on a locked row quickly.
     pub(crate) is_impatient: bool,
+    /// The table's size as MySQL's planner has just seen it, or 0.
+    pub(crate) table_rows: u64,
     pub(crate) watch: Option<&'a Watch<'a>>,
 }
 
 impl Batch<'_> {
-    /// Returns the number of deleted rows.
-    pub(crate) fn delete(&self, host: &mut impl Host, walker: &Walker<'_>) -> Result<u64, Setback> {
+    /// Deletes those of the rows that have expired, and returns their number.
+    pub(crate) fn delete(
+        &self,
+        host: &mut impl Host,
+        walker: &Walker<'_>,
+        rows: Subset<'_>,
+    ) -> Result<u64, Setback> {
         let Walker { db, statements } = walker;
-        if let Some(key) = statements.listed_key() {
-            let keys = db.read(host, &statements.expired_keys(key, self.window))?;
-            if self.admit(keys.len() as u64)? == 0 {
-                return Ok(0);
+        match rows {
+            Subset::Range(window) if statements.deletes_by_key() => {
+                let keys = db.read(host, &statements.expired_keys(window))?;
+                let keys: Vec<_> = keys.iter().map(|row| row.values().to_vec()).collect();
+                self.delete(host, walker, Subset::Listed(&keys))
             }
-            return Ok(db.write(host, &statements.delete_keys(key, &keys))?);
+            Subset::Listed([]) => Ok(0),
+            // A table on MySQL may be unable to roll back.
+            Subset::Listed(keys) if statements.deletes_by_key() => {
+                self.admit(keys.len() as u64)?;
+                Ok(db.write(host, &statements.delete(rows, self.table_rows))?)
+            }
+            _ => self.execute(host, walker, &statements.delete(rows, self.table_rows)),
         }
-        let statement = statements.delete_window(self.window);
+    }
+
+    /// Deletes the expired rows of pages that have not been listed, and returns their number.
+    pub(crate) fn delete_unlisted(
+        &self,
+        host: &mut impl Host,
+        walker: &Walker<'_>,
+        pages: &Range,
+    ) -> Result<u64, Setback> {
+        self.execute(host, walker, &walker.statements.delete_unlisted(pages))
+    }
+
+    fn execute(
+        &self,
+        host: &mut impl Host,
+        Walker { db, statements }: &Walker<'_>,
+        statement: &Statement,
+    ) -> Result<u64, Setback> {
         let settings = self.settings(db.dialect);
         if settings.is_empty() && self.max_rows.is_none() && self.watch.is_none() {
-            return Ok(db.write(host, &statement)?);
+            return Ok(db.write(host, statement)?);
         }
         (db.handle).transaction(host, |transaction| {
-            self.delete_in(transaction, &statements.target.table, &settings, &statement)
+            self.delete_in(transaction, &statements.target.table, &settings, statement)
         })
     }
 
     /// A pooler allows no setting for the session.
     fn settings(&self, dialect: Dialect) -> Vec<&'static str> {
         let wanted = [
-            self.is_divisible.then_some(TIME_LIMIT),
+            self.has_time_limit.then_some(TIME_LIMIT),
             self.is_impatient.then_some(SHORT_LOCK_WAIT),
         ];
         let settings = wanted.into_iter().flatten();

@@ -73,8 +73,13 @@ impl AddAssign for Kept {
 impl Kept {
     /// Whether there are unreadable times, and none of these rows shows that there are others.
     pub(crate) fn are_only_unreadable(&self) -> bool {
-        let expired = [self.protected, self.locked, self.faulty];
-        self.unreadable.rows > 0 && expired.iter().all(|count| count.rows == 0)
+        self.unreadable.rows > 0 && self.expired() == 0
+    }
+
+    /// Those that have expired.
+    pub(crate) fn expired(&self) -> u64 {
+        let counts = [self.protected, self.locked, self.faulty];
+        (counts.iter()).fold(0, |sum, count| sum.saturating_add(count.rows))
     }
 
     /// Each kind that occurred, as a clause of a summary with its explanation.

@@ -8,10 +8,12 @@ use crate::counts::Kept;
 use crate::faults::Faults;
 use crate::keys;
 use crate::pace::Pace;
+use crate::route::Route;
 use crate::scan::{Counter, Tally};
+use crate::stride::Stride;
 use crate::survey::Survey;
 use crate::target::Target;
-use crate::walk::{Route, Walker};
+use crate::walk::Walker;
 
 const KEY: &str = "cursor";
 
@@ -22,6 +24,17 @@ pub(crate) enum Precaution {
     Guards,
     /// Give up on a locked row quickly.
     ShortWaits,
+    /// List the rows of all pages before deleting from them.
+    Listing,
+}
+
+/// A pass of the sweep over the table.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Pass {
+    /// The passes before it.
+    pub(crate) number: u32,
+    /// The rows that those have deleted.
+    pub(crate) deleted_before: u64,
 }
 
 /// What a run is doing. The stages are in order, and it skips those that it does not need.
@@ -37,7 +50,7 @@ pub(crate) enum Stage {
     FindOverdue(TimestampMs, Tally),
 }
 
-/// The fields with a default are missing from a cursor of Aedile 0.1.4.
+/// The fields with a default are missing from the cursors of earlier releases.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Cursor {
     pub(crate) owner: u64,
@@ -49,7 +62,11 @@ pub(crate) struct Cursor {
     pub(crate) stage: Stage,
     /// The rest of the sweep.
     pub(crate) route: Route,
+    #[serde(default)]
+    pub(crate) pass: Pass,
     pub(crate) pace: Pace,
+    #[serde(default)]
+    pub(crate) stride: Stride,
     pub(crate) precautions: Vec<Precaution>,
     pub(crate) kept: Kept,
     /// The rows that all ticks have deleted.
@@ -84,6 +101,7 @@ impl Cursor {
         began: TimestampMs,
         walker: &Walker<'_>,
     ) -> Result<Self, Failure> {
+        let target = walker.statements.target;
         let replaced = Self::stored(host).filter(|stored| stored.run == run);
         Ok(Self {
             owner,
@@ -91,7 +109,9 @@ impl Cursor {
             began,
             stage: Stage::Sweep,
             route: walker.route(host)?,
-            pace: Pace::first(walker.statements.target.first_span()),
+            pass: Pass::default(),
+            pace: Pace::first(target.first_span()),
+            stride: Stride::first(target.first_span(), target.heap.as_ref()),
             precautions: Vec::new(),
             kept: Kept::default(),
             deleted: 0,

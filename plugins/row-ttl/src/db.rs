@@ -82,3 +82,11 @@ impl<'a> Db<'a> {
         Ok(!self.handle.autocommit(host, "SELECT 1", ())?.is_empty())
     }
 }
+
+/// The result of a statement that a run can do without, unless the database refuses it.
+pub(crate) fn tolerate<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(error) if !error.is_temporary() => Ok(None),
+        result => result.map(Some),
+    }
+}

@@ -63,7 +63,7 @@ impl Meaning {
                 "`column`: {subject}, and text is read as a time only on SQLite; use a timestamp \
                  column, which can be a generated one"
             )),
-            (Kind::Numbered | Kind::Other, ..) => Err(format!(
+            (Kind::Numbered | Kind::Rowid | Kind::Other, ..) => Err(format!(
                 "`column`: {subject}, which cannot hold a time; name a timestamp, a date or a \
                  number that counts from 1970"
             )),
@@ -118,10 +118,12 @@ pub(crate) struct Expiry {
     pub(crate) is_never: String,
     /// No readable value is less than this.
     pub(crate) first: Value,
+    /// On PostgreSQL, every value from the first of these up to the second, if any, is live.
+    pub(crate) live: (Value, Option<Value>),
     /// The parts of an index on the column that contain all expired values.
     pub(crate) old_ranges: Vec<Range>,
-    /// The other parts that contain unreadable values. Those that usually mean "never" have their
-    /// own part, so that they cannot crowd the others out of a sample.
+    /// The other parts that contain unreadable values. Those that usually mean "never" have the
+    /// first part, so that they cannot crowd the others out of a sample.
     pub(crate) odd_ranges: Vec<Range>,
     /// The part with recent times, if malformed values are sorted among them.
     pub(crate) recent_range: Option<Range>,
@@ -165,6 +167,7 @@ impl Expiry {
             is_readable,
             is_old,
             is_never,
+            live: (cutoff.clone(), None),
             old_ranges: vec![Range::times(Included(first.clone()), Excluded(cutoff))],
             odd_ranges: vec![
                 Range::times(Unbounded, Excluded(after_zero.clone())),
@@ -256,6 +259,7 @@ fn numbers(column: &str, unit: Unit, cutoff: Timestamp) -> Expiry {
     );
     let too_large = Range::times(Included(Value::Integer(end)), Unbounded);
     expiry.odd_ranges.push(too_large);
+    expiry.live.1 = Some(Value::Integer(end));
     expiry
 }
 
@@ -329,6 +333,7 @@ fn mixed(column: &str, zone: &TimeZone, unit: Unit, cutoff: Timestamp) -> Expiry
         is_old: by_type(column, &numbers.is_old, &texts.is_old),
         is_never: by_type(column, &numbers.is_never, &texts.is_never),
         first: numbers.first,
+        live: numbers.live,
         old_ranges: [numbers.old_ranges, texts.old_ranges].concat(),
         odd_ranges,
         recent_range: texts.recent_range,

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::counts::Kept;
 use crate::pace::MAX_SPAN;
-use crate::walk::Route;
+use crate::route::Route;
 
 /// The faults in a row that cause no skip.
 const TOLERATED: u32 = 3;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aedile_plugin::sql::{Error, ErrorKind};
-use aedile_plugin::{Failure, Host};
+use aedile_plugin::{Failure, Host, TimestampMs};
 
 use crate::catalog;
 use crate::config::Config;
@@ -22,6 +22,8 @@ const COUNTING_TIME: Duration = Duration::from_secs(3);
 const EXTRA_TIME: Duration = Duration::from_secs(1);
 /// It reads this many windows however long they take, so a small table's figures are exact.
 const MIN_WINDOWS: u32 = 4;
+/// A cutoff that hardly any time precedes: 3 January 1971.
+const EARLY: TimestampMs = 367 * 24 * 3_600_000;
 
 pub(crate) fn make<'a>(
     host: &impl Host,
@@ -45,6 +47,7 @@ pub(crate) fn make<'a>(
         cutoff: walker.statements.cutoff,
         size: size(host, walker, expired)?,
         is_newest_old,
+        has_index: target.time_index.is_some() || has_other_index(host, walker)?,
         has_no_time: expired.rows == 0 && kept.are_only_unreadable() && has_no_time(host, walker)?,
         may_hide_keys: catalog::may_hide_references(host, db, &target.name)?,
         security: security.clauses().collect(),
@@ -52,6 +55,13 @@ pub(crate) fn make<'a>(
         kept,
         reach,
     })
+}
+
+/// Whether a run will look its rows up once few have expired. It asks about an early cutoff,
+/// because the planner prefers a scan for a backlog.
+fn has_other_index(host: &impl Host, walker: &Walker<'_>) -> Result<bool, Failure> {
+    let early = Walker::new(walker.db, walker.statements.target, EARLY, Duration::ZERO)?;
+    Ok(early.can_look_up(host, &early.statements.expiry.old_ranges)?)
 }
 
 /// Tries `where` alone, so that its error can name it.
@@ -98,7 +108,7 @@ fn tally(host: &impl Host, walker: &Walker<'_>, guards: &Guards) -> Result<Tally
     count(&mut rough, Selection::Indexed, COUNTING_TIME)?;
     let expired = rough.expired();
     if !expired.is_partial && expired.rows > 0 && guards.has_more_than(Selection::Indexed) {
-        let mut exact = Tally::new(host, walker)?.with_small_windows();
+        let mut exact = Tally::in_small_steps(host, walker)?;
         count(&mut exact, Selection::All, EXTRA_TIME)?;
         if !exact.expired().is_partial {
             return Ok(exact);

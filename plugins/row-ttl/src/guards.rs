@@ -4,6 +4,7 @@ use aedile_plugin::Host;
 use aedile_plugin::sql::Error;
 use serde::{Deserialize, Serialize};
 
+use crate::db::tolerate;
 use crate::expiry::Expiry;
 use crate::range::all;
 use crate::references::{Path, Reach};
@@ -51,10 +52,8 @@ impl Guards {
                 "SELECT {} FROM {} LIMIT 0",
                 guard.now, statements.target.table
             );
-            match walker.db.query(host, &trial, ()) {
-                Ok(_) => usable.push(guard),
-                Err(error) if error.is_temporary() => return Err(error),
-                Err(_) => {}
+            if tolerate(walker.db.query(host, &trial, ()))?.is_some() {
+                usable.push(guard);
             }
         }
         Ok(Self(usable))

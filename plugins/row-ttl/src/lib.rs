@@ -1,6 +1,6 @@
 //! Deletes the rows of a table that are older than a time-to-live.
 //!
-//! A run walks an index in windows, and deletes each window's expired rows in one transaction.
+//! A run walks an index or the table's pages in windows, and deletes each window's expired rows in one transaction.
 //! Every `DELETE` repeats the whole test of expiry. The walk and its stored cursor therefore decide
 //! only when a row is deleted, never whether.
 //!
@@ -8,10 +8,10 @@
 //! |---|---|
 //! | Which rows have expired | `config`, `condition`, `expiry`, `clocks`, `row_security` |
 //! | The table | `catalog`, `target`, `references`, `guards` |
-//! | Reading it | `range`, `statements`, `walk`, `scan`, `timing` |
+//! | Reading it | `route`, `explain`, `range`, `pages`, `statements`, `walk`, `scan`, `stride`, `timing` |
 //! | A run | `run`, `cursor`, `outcome`, `overdue` |
 //! | `max-delete` | `limit`, `survey`, `budget`, `epoch` |
-//! | Deleting | `sweep`, `batch`, `pace`, `obstacle`, `faults` |
+//! | Deleting | `sweep`, `listing`, `batch`, `pace`, `obstacle`, `faults` |
 //! | A dry run | `forecast`, `preview` |
 
 mod batch;
@@ -26,22 +26,27 @@ mod db;
 mod deadline;
 mod epoch;
 mod expiry;
+mod explain;
 mod faults;
 mod forecast;
 mod guards;
 mod keys;
 mod limit;
+mod listing;
 mod obstacle;
 mod outcome;
 mod overdue;
 mod pace;
+mod pages;
 mod preview;
 mod range;
 mod references;
+mod route;
 mod row_security;
 mod run;
 mod scan;
 mod statements;
+mod stride;
 mod survey;
 mod sweep;
 mod target;
@@ -160,6 +165,7 @@ fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
         turns,
         reach: None,
         guards: None,
+        listing: None,
     };
     Run::resume(host, &config, &security, now, sweep)?.tick(host)
 }

@@ -13,7 +13,7 @@ pub(crate) const MAX_SPAN: u64 = 50_000;
 /// How much a span can grow at once.
 const SPAN_GROWTH: u64 = 4;
 /// A span aims below a full batch, because a window with too many rows is wasted.
-const FILL_PERCENT: u64 = 90;
+pub(crate) const FILL_PERCENT: u64 = 90;
 /// How much a batch shrinks after a failure.
 const SHRINKAGE: u64 = 4;
 /// A slower step, for example through a costly `where`, makes the next one smaller.
@@ -100,6 +100,17 @@ impl Pace {
             Search::Sparse
         } else {
             Search::Dense
+        }
+    }
+
+    /// How many of the rows that a read has found are worth taking. None are if they fill no batch,
+    /// and a few beyond the last full one are left to the next read.
+    pub(crate) fn whole_batches(self, found: u64, capacity: u64) -> u64 {
+        let rest = found % self.limit;
+        match found {
+            _ if found < self.limit.min(capacity) => 0,
+            _ if found > rest && rest < self.limit / 2 => found - rest,
+            _ => found,
         }
     }
 

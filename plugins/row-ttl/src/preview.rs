@@ -29,6 +29,8 @@ pub(crate) struct Preview<'a> {
     pub(crate) kept: Kept,
     /// Whether the count is partial, and even the highest time has expired.
     pub(crate) is_newest_old: bool,
+    /// Whether an index or the partitioning leads to the expired rows.
+    pub(crate) has_index: bool,
     pub(crate) has_no_time: bool,
     pub(crate) reach: Reach,
     pub(crate) may_hide_keys: bool,
@@ -135,7 +137,7 @@ impl Preview<'_> {
                 words::list(&unindexed)
             ));
         }
-        if self.target.time_index.is_none() {
+        if !self.has_index {
             clauses.push(format!(
                 "no usable index starts with `{}`, so every run reads the whole table",
                 self.target.column.name

@@ -5,6 +5,7 @@ use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use aedile_plugin::sql::{Dialect, Value};
 use serde::{Deserialize, Serialize};
 
+use crate::db::Statement;
 use crate::target::Field;
 
 /// A position in an order, with one value for each field.
@@ -19,6 +20,11 @@ pub(crate) enum Scope {
     Times,
     /// The rows with this time, by key.
     Tie(Value),
+    /// All rows, by their [`Location`](crate::pages::Location) in a PostgreSQL table.
+    Pages,
+    /// The rows with these times that meet `where`, found as the planner sees fit. They are ordered
+    /// by location on PostgreSQL, and otherwise by key.
+    Lookup(Box<Range>),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -66,6 +72,15 @@ impl Range {
     }
 }
 
+/// Some rows of the table.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Subset<'a> {
+    /// Those in a short range.
+    Range(&'a Range),
+    /// Those at these locations on PostgreSQL, and otherwise those with these keys.
+    Listed(&'a [Tuple]),
+}
+
 /// One end of a range.
 #[derive(Clone, Copy)]
 struct End<'a> {
@@ -100,7 +115,7 @@ impl<'a> End<'a> {
 /// Writes conditions and collects their parameters. They must be used in the order of the calls.
 pub(crate) struct Conditions {
     dialect: Dialect,
-    pub(crate) parameters: Vec<Value>,
+    parameters: Vec<Value>,
 }
 
 impl Conditions {
@@ -109,6 +124,12 @@ impl Conditions {
             dialect,
             parameters: Vec::new(),
         }
+    }
+
+    /// The statement with this text, which has all the conditions.
+    pub(crate) fn finish(self, text: String) -> Statement {
+        let parameters = self.parameters;
+        Statement { text, parameters }
     }
 
     pub(crate) fn compare(&mut self, field: &Field, operator: &str, value: &Value) -> String {
@@ -135,6 +156,13 @@ impl Conditions {
             let terms = fields.iter().zip(tuple);
             all(terms.map(|(field, value)| self.compare(field, "=", value)))
         }))
+    }
+
+    /// Selects the integers from one to a higher one. MariaDB locks the row that ends the scan of a
+    /// range, so the last one stands alone.
+    pub(crate) fn between(&mut self, field: &Field, (first, last): (i64, i64)) -> String {
+        let [from, to, last] = [first, last - 1, last].map(|key| self.bind(&Value::Integer(key)));
+        format!("({0} BETWEEN {from} AND {to} OR {0} = {last})", field.name)
     }
 
     /// Selects a range for a scan in order.
@@ -198,10 +226,23 @@ impl Conditions {
         format!("({})", marks.join(", "))
     }
 
-    fn bind(&mut self, value: &Value) -> String {
+    pub(crate) fn bind(&mut self, value: &Value) -> String {
         self.parameters.push(value.clone());
         self.dialect.placeholder(self.parameters.len())
     }
+}
+
+/// The first and the last of several distinct keys, if they are all the integers between those.
+pub(crate) fn consecutive(keys: &[Tuple]) -> Option<(i64, i64)> {
+    let (mut first, mut last) = (i64::MAX, i64::MIN);
+    for key in keys {
+        let [Value::Integer(key)] = key[..] else {
+            return None;
+        };
+        (first, last) = (first.min(key), last.max(key));
+    }
+    let has_no_gap = keys.len() > 1 && last.abs_diff(first) == keys.len() as u64 - 1;
+    has_no_gap.then_some((first, last))
 }
 
 fn names(fields: &[Field]) -> String {
@@ -243,6 +284,15 @@ mod tests {
         let (first, second) = range.split(tuple(&[1]));
         assert_eq!(first.point(), Some(&tuple(&[1])));
         assert_eq!(second, keys(Excluded(&[1]), Unbounded));
+    }
+
+    #[test]
+    fn only_keys_without_a_gap_are_consecutive() {
+        let ends = |keys: &[i64]| consecutive(&keys.chunks(1).map(tuple).collect::<Vec<_>>());
+        assert_eq!(ends(&[0, -1, 1]), Some((-1, 1)));
+        for keys in [&[][..], &[5], &[1, 2, 4], &[i64::MIN, i64::MAX]] {
+            assert_eq!(ends(keys), None, "{keys:?}");
+        }
     }
 
     #[test]

@@ -49,14 +49,23 @@ impl Reach {
         tables
     }
 
+    /// Whether a delete may update other rows of a table.
+    pub(crate) fn may_update(&self, table: &Name) -> bool {
+        self.tables(Action::Reset).contains(&table) || self.is_changed_by_trigger(table)
+    }
+
+    /// Whether a trigger seems to delete or update rows of a table.
+    fn is_changed_by_trigger(&self, table: &Name) -> bool {
+        let name = table.table.to_lowercase();
+        self.triggers.iter().any(|source| changes(source, &name))
+    }
+
     /// The paths to the keys that are sure to forbid a delete. Where a cascade or a trigger may
     /// remove the referring row in time, only the database can judge.
     pub(crate) fn restrictions(&self) -> impl Iterator<Item = &Path> {
         let cascades = self.tables(Action::Cascade);
-        let may_lose_rows = move |table: &Name| {
-            let is_changed = |source: &String| changes(source, &table.table.to_lowercase());
-            cascades.contains(&table) || self.triggers.iter().any(is_changed)
-        };
+        let may_lose_rows =
+            move |table: &Name| cascades.contains(&table) || self.is_changed_by_trigger(table);
         self.paths.iter().filter(move |path| {
             (path.last())
                 .is_some_and(|key| key.action == Action::Restrict && !may_lose_rows(&key.child))

@@ -138,11 +138,17 @@ impl<'a> Run<'a> {
             Stage::FindOverdue(at, tally) => {
                 let age = self.config.max_overdue.unwrap_or_default();
                 tally.step(host, &overdue_walker(walker, self.config, *at)?)?;
-                Ok(match tally.expired() {
-                    overdue if overdue.is_partial => None,
-                    overdue if overdue.rows == 0 => Some(End::Complete),
-                    overdue => Some(End::Overdue(overdue.rows, age)),
-                })
+                let overdue = tally.expired();
+                if overdue.is_partial {
+                    Ok(None)
+                } else if overdue.rows == 0 {
+                    Ok(Some(End::Complete))
+                } else if self.sweep.recover_missed(host, overdue.rows)? {
+                    self.sweep.cursor.stage = Stage::Sweep;
+                    Ok(None)
+                } else {
+                    Ok(Some(End::Overdue(overdue.rows, age)))
+                }
             }
         }
     }

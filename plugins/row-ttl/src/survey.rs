@@ -60,7 +60,7 @@ impl Survey {
             (Judgement::NeedsSize, None) => self.size = Some(Counter::size(host, walker)?),
             // Keys without an index are slow to test, so they are tested only if they can matter.
             (Judgement::Exceeded, _) if guards.has_more_than(self.selection) => {
-                self.tally = Tally::new(host, walker)?.with_small_windows();
+                self.tally = Tally::in_small_steps(host, walker)?;
                 self.selection = Selection::All;
             }
             (Judgement::Exceeded, _) => {

@@ -2,15 +2,17 @@
 
 use aedile_plugin::sql::Dialect;
 
-use crate::catalog::{Column, Index, Kind, Name, Role, Table};
+use crate::catalog::{Column, Heap, Index, Kind, Name, Role, Table};
 use crate::condition;
 use crate::config::Config;
 use crate::expiry::Meaning;
 
-/// What the keys of one batch may take on MySQL: half of a host call's default limit.
+/// What a list of keys may take: half of a host call's default limit.
 const KEY_LIST_BYTES: u64 = 512 << 10;
 /// What a field takes besides its name and its string.
 const FIELD_BYTES: u64 = 56;
+/// The most rows in a listing. PostgreSQL's positions then take less than [`KEY_LIST_BYTES`].
+const MAX_LISTED: u64 = 20_000;
 /// The rows of a walk's first window.
 pub(crate) const FIRST_SPAN: u64 = 4000;
 /// The same if each row may cost a scan of another table.
@@ -67,8 +69,13 @@ pub(crate) struct Target {
     pub(crate) condition: Option<String>,
     pub(crate) key: Option<Order>,
     pub(crate) time_index: Option<TimeIndex>,
+    pub(crate) heap: Option<Heap>,
     /// The most rows that one transaction deletes.
     pub(crate) batch_size: u64,
+    /// The most rows that one statement lists. `None` if the table's rows cannot be listed.
+    pub(crate) capacity: Option<u64>,
+    /// Whether a part of the key is MySQL's `TIME`.
+    pub(crate) has_time_of_day_key: bool,
     /// Whether the time or the key is MySQL's `TIMESTAMP`, which is ambiguous in other zones.
     pub(crate) needs_utc_session: bool,
 }
@@ -116,6 +123,9 @@ impl Target {
                 .map(|(index, columns)| order(dialect, index, columns))
                 .transpose()?,
             batch_size: batch_size(dialect, config, key_columns),
+            capacity: capacity(dialect, table, key_columns),
+            has_time_of_day_key: key_columns.iter().any(|column| column.type_name == "time"),
+            heap: table.heap.clone(),
             needs_utc_session,
             time_index,
         })
@@ -226,13 +236,28 @@ fn quote(dialect: Dialect, name: &str) -> Result<String, String> {
 
 /// A batch takes at most a second of the rate limit, and on MySQL its keys must fit a host call.
 fn batch_size(dialect: Dialect, config: &Config, key: &[&Column]) -> u64 {
-    let bytes = |column: &&Column| FIELD_BYTES + column.name.len() as u64 + column.width;
-    let key_bytes: u64 = key.iter().map(bytes).sum();
-    let fitting = KEY_LIST_BYTES.checked_div(key_bytes);
     let limits = [
         config.rate_limit,
-        fitting.filter(|_| dialect == Dialect::Mysql),
+        fitting_keys(key, 0).filter(|_| dialect == Dialect::Mysql),
     ];
     let limits = limits.into_iter().flatten();
     limits.fold(config.batch_size, u64::min).max(1)
+}
+
+/// SQLite's other keys could have a value that does not survive the way to the plugin and back.
+fn capacity(dialect: Dialect, table: &Table, key: &[&Column]) -> Option<u64> {
+    let is_rowid = matches!(key, [column] if column.kind == Kind::Rowid);
+    match dialect {
+        Dialect::Postgres => table.heap.as_ref().map(|_| MAX_LISTED),
+        Dialect::Sqlite if !is_rowid => None,
+        // Each row also has its time and its verdict.
+        _ => fitting_keys(key, FIELD_BYTES).map(|rows| rows.clamp(1, MAX_LISTED)),
+    }
+}
+
+/// How many keys fit a list, if each row has these further bytes.
+fn fitting_keys(key: &[&Column], further: u64) -> Option<u64> {
+    let bytes = |column: &&Column| FIELD_BYTES + column.name.len() as u64 + column.width;
+    let key_bytes: u64 = key.iter().map(bytes).sum();
+    (key_bytes > 0).then(|| KEY_LIST_BYTES / (key_bytes + further))
 }

@@ -1,72 +1,65 @@
 //! Divides a table into windows. It only reads.
 
 use std::ops::AddAssign;
-use std::ops::Bound::{Included, Unbounded};
 use std::time::Duration;
 
 use aedile_plugin::sql::{Dialect, Error, Value};
 use aedile_plugin::{Failure, Host, TimestampMs};
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::Kind;
 use crate::counts::{Count, Kept};
 use crate::db::{Db, Statement};
-use crate::expiry::{self, Meaning};
 use crate::pace::MAX_SPAN;
-use crate::range::{Range, Scope, Tuple};
+use crate::range::{Range, Scope, Subset, Tuple};
+use crate::route::Route;
 use crate::statements::{Statements, Verdict};
 use crate::target::{Target, Ties};
-
-/// The most rows that a run reads from each part of an index that holds only unreadable times.
-const ODD_ROWS: u64 = 10_000;
-/// The same for the part with recent times.
-const RECENT_ROWS: u64 = 100;
-/// The rows that show whether a SQLite column holds numbers.
-const SAMPLE_ROWS: u64 = 1000;
-
-/// The ranges that a run has yet to visit. The last is next.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Route {
-    ranges: Vec<Range>,
-    coverage: Coverage,
-}
-
-/// Which rows a route passes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum Coverage {
-    Table,
-    /// Only a part of the index on the time.
-    OldTimes,
-}
-
-impl Route {
-    pub(crate) fn next(&self) -> Option<&Range> {
-        self.ranges.last()
-    }
-
-    /// Leaves out the rest.
-    pub(crate) fn abandon(&mut self) {
-        self.ranges.clear();
-    }
-
-    /// Moves past a window.
-    pub(crate) fn pass(&mut self, window: Window) {
-        self.ranges.pop();
-        self.ranges.extend(window.rest);
-    }
-}
 
 /// The start of a route's next range.
 #[derive(Debug)]
 pub(crate) struct Window {
     pub(crate) range: Range,
-    rest: Option<Range>,
+    pub(crate) rest: Option<Range>,
+    /// Present if a listing has covered it.
+    pub(crate) listed: Option<Listed>,
+}
+
+/// What a listing has found in a window.
+#[derive(Debug, Default)]
+pub(crate) struct Listed {
+    /// The locations or keys of the expired rows.
+    pub(crate) expired: Vec<Tuple>,
+    pub(crate) others: Census,
+}
+
+impl Window {
+    /// The part of a range before `end`, or all of it.
+    pub(crate) fn of(range: &Range, end: Option<Tuple>) -> Self {
+        let (range, rest) = match end.map(|end| range.split(end)) {
+            Some((first, rest)) => (first, Some(rest)),
+            None => (range.clone(), None),
+        };
+        let listed = None;
+        Self {
+            range,
+            rest,
+            listed,
+        }
+    }
+
+    /// The rows that a statement on the window reads.
+    pub(crate) fn rows(&self) -> Subset<'_> {
+        match &self.listed {
+            Some(listed) => Subset::Listed(&listed.expired),
+            None => Subset::Range(&self.range),
+        }
+    }
 }
 
 /// The result of looking for a window.
 #[derive(Debug)]
 pub(crate) enum Next {
-    Window(Window),
+    Window(Box<Window>),
     /// The route has ended, or its next range has been divided.
     NoWindow,
     /// The route starts again and passes the whole table, so earlier counts are void.
@@ -84,6 +77,20 @@ pub(crate) struct Census {
 }
 
 impl Census {
+    pub(crate) fn add(&mut self, verdict: Verdict, rows: u64) {
+        *match verdict {
+            Verdict::Live => &mut self.live,
+            Verdict::Expired => &mut self.expired,
+            Verdict::Unreadable => &mut self.unreadable,
+            Verdict::Protected => &mut self.protected,
+            Verdict::Placeholder => &mut self.placeholders,
+        } += rows;
+    }
+
+    pub(crate) fn rows(self) -> u64 {
+        self.live + self.candidates()
+    }
+
     /// The rows that are not live.
     pub(crate) fn candidates(self) -> u64 {
         self.expired + self.unreadable + self.protected + self.placeholders
@@ -128,62 +135,6 @@ impl<'a> Walker<'a> {
         Ok(Self { db, statements })
     }
 
-    /// Plans a run.
-    pub(crate) fn route(&self, host: &impl Host) -> Result<Route, Failure> {
-        self.require_unit_for_numbers(host)?;
-        Ok(match self.statements.target.time_index {
-            Some(_) => Route {
-                ranges: self.statements.expiry.old_ranges.clone(),
-                coverage: Coverage::OldTimes,
-            },
-            None => self.route_by_key(host)?,
-        })
-    }
-
-    /// Passes all readable times, by their index if there is one.
-    pub(crate) fn route_over_times(&self, host: &impl Host) -> Result<Route, Error> {
-        if self.statements.target.time_index.is_none() {
-            return self.route_by_key(host);
-        }
-        let first = self.statements.expiry.first.clone();
-        Ok(Route {
-            ranges: vec![Range::times(Included(first), Unbounded)],
-            coverage: Coverage::OldTimes,
-        })
-    }
-
-    /// It ends at the present last key, so that new rows cannot prolong the run.
-    pub(crate) fn route_by_key(&self, host: &impl Host) -> Result<Route, Error> {
-        let last = self.position(host, &self.statements.last_key())?;
-        let up_to = |last| Range {
-            to: Included(last),
-            ..Range::all(Scope::Keys)
-        };
-        Ok(Route {
-            ranges: Vec::from_iter(last.map(up_to)),
-            coverage: Coverage::Table,
-        })
-    }
-
-    /// A type such as SQLite's `DATETIME` does not say whether it holds numbers.
-    fn require_unit_for_numbers(&self, host: &impl Host) -> Result<(), Failure> {
-        let target = self.statements.target;
-        if target.column.kind != Kind::Mixed || !matches!(target.meaning, Meaning::Sqlite(_, None))
-        {
-            return Ok(());
-        }
-        let query = format!(
-            "SELECT 1 FROM (SELECT {} AS time FROM {} NOT INDEXED LIMIT {SAMPLE_ROWS}) \
-             WHERE time > 0 GROUP BY time > 0 HAVING typeof(max(time)) IN ('integer', 'real')",
-            target.time.name, target.table
-        );
-        if self.db.query(host, &query, ())?.is_empty() {
-            return Ok(());
-        }
-        let reason = format!("the column `{}` holds numbers", target.column.name);
-        Err(Failure::Reject(expiry::unit_is_required(&reason)))
-    }
-
     /// The position that a query returns, if any.
     pub(crate) fn position(
         &self,
@@ -213,19 +164,14 @@ impl<'a> Walker<'a> {
             return Ok(Next::NoWindow);
         };
         let Some(end) = end else {
-            let range = range.clone();
-            return Ok(Next::Window(Window { range, rest: None }));
+            return Ok(Next::Window(Window::of(range, None).into()));
         };
         let target = self.statements.target;
         if range.scope == Scope::Times && target.key.is_some() && self.is_malformed(&end) {
             *route = self.route_by_key(host)?;
             return Ok(Next::Restarted);
         }
-        let (range, rest) = range.split(end);
-        let window = Window {
-            range,
-            rest: Some(rest),
-        };
+        let window = Window::of(range, Some(end));
         let tie = window
             .range
             .point()
@@ -234,7 +180,7 @@ impl<'a> Walker<'a> {
         let (Scope::Times, Some(time), Some(index)) =
             (&window.range.scope, tie, &target.time_index)
         else {
-            return Ok(Next::Window(window));
+            return Ok(Next::Window(window.into()));
         };
         if index.ties != Ties::Indexed && self.is_crowded(host, &window.range)? {
             if target.key.is_none() {
@@ -248,10 +194,10 @@ impl<'a> Walker<'a> {
             *route = self.route_by_key(host)?;
             Ok(Next::Restarted)
         } else if index.ties == Ties::Inseparable {
-            Ok(Next::Window(window))
+            Ok(Next::Window(window.into()))
         } else {
             route.pass(window);
-            route.ranges.push(Range::all(Scope::Tie(time)));
+            route.insert(Range::all(Scope::Tie(time)));
             Ok(Next::NoWindow)
         }
     }
@@ -270,44 +216,17 @@ impl<'a> Walker<'a> {
         Ok(self.position(host, &query)?.is_some())
     }
 
-    /// Counts a window's rows that are not live.
-    pub(crate) fn census(&self, host: &impl Host, window: &Range) -> Result<Census, Error> {
-        self.verdicts(host, &self.statements.census(window))
+    /// Counts those of the rows that are not live.
+    pub(crate) fn census(&self, host: &impl Host, rows: Subset<'_>) -> Result<Census, Error> {
+        self.verdicts(host, &self.statements.census(rows))
     }
 
-    fn verdicts(&self, host: &impl Host, query: &Statement) -> Result<Census, Error> {
+    /// Reads verdicts with their counts.
+    pub(crate) fn verdicts(&self, host: &impl Host, query: &Statement) -> Result<Census, Error> {
         let mut census = Census::default();
         for row in self.db.read(host, query)? {
-            let (verdict, count): (i64, u64) = (row.get_at(0)?, row.get_at(1)?);
-            match verdict {
-                _ if verdict == Verdict::Expired as i64 => census.expired = count,
-                _ if verdict == Verdict::Unreadable as i64 => census.unreadable = count,
-                _ if verdict == Verdict::Protected as i64 => census.protected = count,
-                _ if verdict == Verdict::Placeholder as i64 => census.placeholders = count,
-                _ => census.live = count,
-            }
+            census.add(Verdict::of(row.get_at(0)?), row.get_at(1)?);
         }
         Ok(census)
-    }
-
-    /// Counts the unreadable times that a walk by time does not pass. Reading them all would defeat
-    /// the index where zero stands for "never".
-    pub(crate) fn kept_elsewhere(&self, host: &impl Host, route: &Route) -> Result<Kept, Error> {
-        let mut kept = Kept::default();
-        if route.coverage == Coverage::Table {
-            return Ok(kept);
-        }
-        let expiry = &self.statements.expiry;
-        let odd = expiry.odd_ranges.iter().map(|range| (range, ODD_ROWS));
-        let recent = expiry.recent_range.iter().map(|range| (range, RECENT_ROWS));
-        for (range, span) in odd.chain(recent) {
-            let census = self.verdicts(host, &self.statements.sample(range, span))?;
-            let is_cut_short = census.live + census.candidates() == span;
-            kept += census.kept();
-            if is_cut_short && census.unreadable > 0 {
-                kept.unreadable = kept.unreadable.or_more();
-            }
-        }
-        Ok(kept)
     }
 }

@@ -9,6 +9,7 @@ use std::fmt;
 use aedile_plugin::sql::{Dialect, Error, Row};
 use aedile_plugin::{Failure, Host};
 
+pub(crate) use self::postgres::heap;
 use crate::config::Config;
 use crate::db::Db;
 
@@ -44,6 +45,25 @@ pub(crate) struct Table {
     pub(crate) name: Name,
     pub(crate) columns: Vec<Column>,
     pub(crate) indexes: Vec<Index>,
+    pub(crate) heap: Option<Heap>,
+}
+
+/// The pages of a PostgreSQL table that can be read by page, with its partitions and heirs.
+#[derive(Clone, Debug)]
+pub(crate) struct Heap {
+    /// The tables that have pages.
+    pub(crate) tables: u64,
+    pub(crate) is_partitioned: bool,
+    /// The pages of the largest.
+    pub(crate) end: u64,
+    /// The pages of all.
+    pub(crate) pages: u64,
+    /// Changes when a table is rewritten, which moves its rows.
+    pub(crate) files: String,
+    /// Whether a foreign key, a trigger, a rule or a policy has a say in a delete.
+    pub(crate) has_delete_hooks: bool,
+    /// Whether values are stored outside their rows, which can make some rows slow to delete.
+    pub(crate) has_large_values: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -69,6 +89,8 @@ pub(crate) enum Kind {
     Mixed,
     /// MySQL's `ENUM`, `SET` and `BIT`, which are ordered by their numbers.
     Numbered,
+    /// SQLite's number of a row.
+    Rowid,
     Other,
 }
 
@@ -273,7 +295,7 @@ fn indexes(parts: &[IndexPart]) -> Vec<Index> {
 }
 
 /// Reads a field as text, or a null as empty. MySQL returns parts of its catalog as bytes.
-fn text(row: &Row, column: &str) -> Result<String, Error> {
+pub(crate) fn text(row: &Row, column: &str) -> Result<String, Error> {
     let bytes: Option<Vec<u8>> = row.get(column)?;
     Ok(String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned())
 }

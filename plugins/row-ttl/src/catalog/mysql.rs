@@ -88,6 +88,7 @@ pub(super) fn describe(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Tabl
         name: name.clone(),
         columns: columns.iter().map(column).collect::<Result<_, _>>()?,
         indexes: indexes(&parts),
+        heap: None,
     })
 }
 

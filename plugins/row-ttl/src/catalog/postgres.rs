@@ -3,8 +3,8 @@
 use aedile_plugin::Host;
 use aedile_plugin::sql::{Error, Row};
 
-use super::{Column, IndexPart, Kind, Name, Queries, Role, Table, indexes};
-use crate::db::Db;
+use super::{Column, Heap, IndexPart, Kind, Name, Queries, Role, Table, indexes};
+use crate::db::{Db, tolerate};
 
 /// Takes a schema and a table. `family` has that table, its partitions and its inheriting tables.
 macro_rules! with_family {
@@ -100,6 +100,28 @@ const INDEXES: &str = "
         OR pg_get_expr(indpred, indrelid) = '(' || quote_ident(lead.attname) || ' IS NOT NULL)')
     ORDER BY relname, n";
 
+/// A smaller table is cheap to read in any order, and the planner would scan all of it each time.
+const MIN_PAGES: u64 = 100;
+
+/// Scans of a range of `ctid` need version 14, and a privilege on the whole table. The bit 8 stands
+/// for `DELETE`.
+const HEAP: &str = "
+    WITH RECURSIVE family AS (
+        SELECT $1::text::regclass::oid AS oid
+        UNION SELECT inhrelid FROM pg_inherits JOIN family ON inhparent = family.oid)
+    SELECT count(*) FILTER (WHERE relkind = 'r') AS tables,
+        bool_or(relkind = 'p') AS is_partitioned,
+        max(pages) AS largest, sum(pages)::bigint AS pages,
+        md5(string_agg(relfilenode::text, ',' ORDER BY oid)) AS files,
+        bool_or(relhasrules OR relrowsecurity OR relhastriggers AND EXISTS (
+            SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgtype & 8 > 0)) AS has_delete_hooks,
+        bool_or(coalesce(pg_relation_size(reltoastrelid), 0) > 0) AS has_large_values
+    FROM unnest(ARRAY(TABLE family)) AS member (oid) JOIN pg_class c USING (oid),
+        coalesce(pg_relation_size(oid) / current_setting('block_size')::int, 0) AS pages
+    HAVING current_setting('server_version_num')::int >= 140000
+        AND has_table_privilege($1::text::regclass, 'SELECT')
+        AND bool_and(relkind = 'p' OR relam = (SELECT oid FROM pg_am WHERE amname = 'heap'))";
+
 pub(super) fn describe(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Table, Error> {
     let quoted = name.quote(db.dialect)?;
     let columns = db.query(host, COLUMNS, [&quoted])?;
@@ -109,7 +131,26 @@ pub(super) fn describe(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Tabl
         name: name.clone(),
         columns: columns.iter().map(column).collect::<Result<_, _>>()?,
         indexes: indexes(&parts),
+        heap: heap(host, db, name)?,
     })
+}
+
+/// The table's pages, unless it is better or only possible to read it by an index.
+pub(crate) fn heap(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Option<Heap>, Error> {
+    let rows = tolerate(db.query(host, HEAP, [&name.quote(db.dialect)?]))?;
+    let Some(row) = rows.as_deref().and_then(<[Row]>::first) else {
+        return Ok(None);
+    };
+    let heap = Heap {
+        tables: row.get("tables")?,
+        is_partitioned: row.get("is_partitioned")?,
+        end: row.get("largest")?,
+        pages: row.get("pages")?,
+        files: row.get("files")?,
+        has_delete_hooks: row.get("has_delete_hooks")?,
+        has_large_values: row.get("has_large_values")?,
+    };
+    Ok((heap.pages >= MIN_PAGES).then_some(heap))
 }
 
 fn column(row: &Row) -> Result<Column, Error> {

@@ -53,6 +53,7 @@ pub(super) fn describe(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Tabl
         name: name.clone(),
         columns: columns.iter().map(column).collect::<Result<_, _>>()?,
         indexes: indexes(&parts),
+        heap: None,
     };
     if !db.query(host, HAS_ROWID, [&name.table])?.is_empty() {
         add_rowid(&mut table);
@@ -70,7 +71,7 @@ fn add_rowid(table: &mut Table) {
     table.columns.push(Column {
         name: name.to_owned(),
         type_name: "rowid".to_owned(),
-        kind: Kind::Other,
+        kind: Kind::Rowid,
         is_nullable: false,
         width: 0,
     });

@@ -134,6 +134,17 @@ impl Fixture {
         .await;
     }
 
+    /// Adds enough pages without rows to a PostgreSQL table that a run reads it by page.
+    pub(super) async fn pad(&mut self, table: &str) {
+        self.sql(&format!(
+            "ALTER TABLE {table} SET (autovacuum_enabled = off)"
+        ))
+        .await;
+        let rows = "SELECT generate_series(1000001, 1030000)";
+        self.sql(&format!("BEGIN; INSERT INTO {table} (n) {rows}; ROLLBACK"))
+            .await;
+    }
+
     /// Makes deletes from `t` fail by mistake for some rows, and on purpose for others. The
     /// conditions name the row `OLD`.
     pub(super) async fn add_trigger(&mut self, is_broken: &str, is_held: &str) {

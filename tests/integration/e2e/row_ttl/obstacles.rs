@@ -14,6 +14,7 @@ aedile_tests_support::for_each_database!(
 );
 aedile_tests_support::for_each_server!(
     a_locked_row_is_left_to_the_next_run,
+    no_batch_waits_for_a_live_row,
     a_row_that_is_refreshed_during_its_delete_is_kept,
 );
 
@@ -120,6 +121,25 @@ async fn a_locked_row_is_left_to_the_next_run(kind: Kind) {
     fixture.sql("COMMIT").await;
     assert_eq!(fixture.run()["request"]["done_items"], 1);
     assert_eq!(fixture.rows("t").await, [10]);
+}
+
+async fn no_batch_waits_for_a_live_row(kind: Kind) {
+    let mut fixture = Fixture::new(kind).await;
+    fixture.fill(30_000, "n % 201 > 0").await;
+    let locks = (1..=149).map(|n| format!("UPDATE t SET seen = seen WHERE n = {};", 201 * n));
+    fixture
+        .sql(&format!("BEGIN; {}", locks.collect::<String>()))
+        .await;
+    fixture
+        .deploy(0, &json!({"batch-size": 50}), &["--on-demand"])
+        .await;
+    assert_eq!(fixture.run()["request"]["done_items"], 30_000 - 149);
+    let runs = fixture.json(0, &["runs", "--plugin", &fixture.job()]);
+    for run in runs["runs"].as_array().unwrap() {
+        let shown = fixture.json(0, &["runs", "show", &run["id"].to_string()]);
+        let rejected = &shown["detail"]["commands"]["SqlStatement"]["rejected"];
+        assert!(rejected.is_null(), "{shown}");
+    }
 }
 
 async fn a_row_that_is_refreshed_during_its_delete_is_kept(kind: Kind) {

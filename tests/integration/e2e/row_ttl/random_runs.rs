@@ -20,8 +20,8 @@ aedile_tests_support::for_each_database!(
     the_limit_holds_through_crashes
 );
 
-const CASES: usize = 16;
-const CRASH_CASES: usize = 4;
+const CASES: usize = 24;
+const CRASH_CASES: usize = 5;
 const DAY: u64 = 24 * 3600;
 /// This many faults in a row make a run skip no row.
 const FEW_FAULTS: usize = 3;
@@ -62,8 +62,19 @@ enum Limit {
     Percent(usize),
 }
 
+/// What decides how a run reads the table. The model does not depend on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Layout {
+    Small,
+    /// It has many pages on PostgreSQL.
+    Large,
+    /// It also has an index that serves only together with `where`.
+    Selective,
+}
+
 #[derive(Clone, Debug)]
 struct Case {
+    layout: Layout,
     rows: Vec<Row>,
     is_numeric: bool,
     indexes: Vec<&'static str>,
@@ -139,6 +150,7 @@ fn cases() -> impl Strategy<Value = Case> {
             (rows, is_numeric, indexes),
             (ttl_days, spares_held, batch_size, limit, overdue_days),
         )| Case {
+            layout: Layout::Small,
             rows,
             is_numeric,
             indexes,
@@ -149,6 +161,16 @@ fn cases() -> impl Strategy<Value = Case> {
             overdue_days,
         },
     )
+}
+
+/// Gives each layout its share of the cases.
+fn nth_case(cases: &impl Strategy<Value = Case>, runner: &mut TestRunner, number: usize) -> Case {
+    let mut case = cases.new_tree(runner).unwrap().current();
+    case.layout = [Layout::Large, Layout::Selective, Layout::Small][number % 3];
+    if case.layout == Layout::Selective {
+        case.indexes.retain(|index| !index.contains("by_time"));
+    }
+    case
 }
 
 /// The model.
@@ -252,16 +274,28 @@ impl Case {
         fixture
             .sql(&[&[&*create][..], &self.indexes].concat().join("; "))
             .await;
+        if self.layout == Layout::Selective {
+            let index = "CREATE INDEX by_class ON t (class, seen)";
+            (fixture.sql(&format!("ALTER TABLE t ADD class int DEFAULT 0; {index}"))).await;
+        }
+        if self.layout != Layout::Small && fixture.kind() == Kind::Postgres {
+            fixture.pad("t").await;
+        }
         let [is_broken, is_held] = [Obstacle::BrokenTrigger, Obstacle::RaisingTrigger]
             .map(|obstacle| format!("OLD.obstacle = '{obstacle:?}'"));
         fixture.add_trigger(&is_broken, &is_held).await;
     }
 
     fn config(&self) -> Value {
+        let terms = [
+            (self.layout == Layout::Selective).then_some("class = 0"),
+            self.spares_held.then_some("n NOT IN (SELECT n FROM holds)"),
+        ];
+        let terms: Vec<_> = terms.into_iter().flatten().collect();
         json!({
             "ttl": format!("{}d", self.ttl_days),
             "unit": self.is_numeric.then_some("ms"),
-            "where": self.spares_held.then_some("n NOT IN (SELECT n FROM holds)"),
+            "where": (!terms.is_empty()).then(|| terms.join(" AND ")),
             "batch-size": self.batch_size,
             "max-delete": match self.limit {
                 Limit::Percent(percent) => json!(format!("{percent}%")),
@@ -300,8 +334,8 @@ async fn previews_and_runs_follow_the_model(kind: Kind) {
     let mut fixture = Fixture::new(kind).await;
     let mut runner = TestRunner::deterministic();
     let (mut approvals, mut failures) = (0, 0);
-    for _ in 0..CASES {
-        let case = cases().new_tree(&mut runner).unwrap().current();
+    for number in 0..CASES {
+        let case = nth_case(&cases(), &mut runner, number);
         case.create(&mut fixture).await;
         let preview = fixture.preview(&case.config()).await;
         let previewed: usize = preview.split(' ').nth(2).unwrap().parse().expect(&preview);
@@ -348,8 +382,8 @@ async fn the_limit_holds_through_crashes(kind: Kind) {
     };
     let cases = cases().prop_filter("a long run with a tight limit", is_long);
     let mut runner = TestRunner::deterministic();
-    for _ in 0..CRASH_CASES {
-        let case = cases.new_tree(&mut runner).unwrap().current();
+    for number in 0..CRASH_CASES {
+        let case = nth_case(&cases, &mut runner, number);
         case.create(&mut fixture).await;
         let mut config = case.config();
         config["rate-limit"] = json!(15);
@@ -372,8 +406,9 @@ async fn the_limit_holds_through_crashes(kind: Kind) {
         let (old, more) = (case.literal(Time::DaysAgo(99)), fixture.numbers(400));
         fixture
             .sql(&format!(
-                "INSERT INTO t SELECT -n, {old}, false, 'None' FROM {more};
-                 INSERT INTO t SELECT n + 1000, seen, held, obstacle FROM t WHERE n < 0"
+                "INSERT INTO t (n, seen, held, obstacle) SELECT -n, {old}, false, 'None' FROM {more};
+                 INSERT INTO t (n, seen, held, obstacle)
+                     SELECT n + 1000, seen, held, obstacle FROM t WHERE n < 0"
             ))
             .await;
         if let Some(proxy) = &proxy {

@@ -1,15 +1,20 @@
-//! The statements on a job's table. Each reads a bounded part of one index.
+//! The statements on a job's table. Each reads a bounded part of it.
+//!
+//! Those here follow one index. `pages` and `lookup` have the other ways to find rows.
+
+mod lookup;
+mod pages;
 
 use std::time::Duration;
 
 use aedile_plugin::TimestampMs;
-use aedile_plugin::sql::{Dialect, Rows};
+use aedile_plugin::sql::Dialect;
 use jiff::Timestamp;
 
 use crate::db::Statement;
 use crate::expiry::{self, Expiry};
-use crate::range::{Conditions, Range, Scope, any};
-use crate::target::{Order, Target, Ties};
+use crate::range::{Conditions, Range, Scope, Subset, Tuple, any, consecutive};
+use crate::target::{Field, Order, Target, Ties};
 
 /// What the job makes of a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +28,25 @@ pub(crate) enum Verdict {
     /// Its time is no time, but stands for "never".
     Placeholder = 4,
 }
+
+impl Verdict {
+    pub(crate) fn of(number: i64) -> Self {
+        let others = [
+            Self::Expired,
+            Self::Unreadable,
+            Self::Protected,
+            Self::Placeholder,
+        ];
+        let found = others.into_iter().find(|&verdict| verdict as i64 == number);
+        found.unwrap_or(Self::Live)
+    }
+}
+
+/// See [`Statements::delete`]. Planners turn to a scan at about 7.
+const ROWS_PER_UNHINTED_KEY: u64 = 50;
+
+/// The test of a job without `where`.
+const ALWAYS: &str = "1 = 1";
 
 /// Also stands in for an order that the table lacks. Only a damaged cursor asks for one, and the
 /// database then refuses the statement.
@@ -54,6 +78,14 @@ impl<'a> Statements<'a> {
     /// An expression for a row's [`Verdict`]. No index can serve it, so the planner must use the
     /// one of the range, whatever its statistics say.
     fn verdict(&self, guards: &[String]) -> String {
+        self.verdict_under(self.condition(), guards)
+    }
+
+    fn condition(&self) -> &str {
+        self.target.condition.as_deref().unwrap_or(ALWAYS)
+    }
+
+    fn verdict_under(&self, condition: &str, guards: &[String]) -> String {
         let [live, expired, unreadable, protected, placeholder] = [
             Verdict::Live,
             Verdict::Expired,
@@ -69,7 +101,6 @@ impl<'a> Statements<'a> {
             ..
         } = &self.expiry;
         let time = &self.target.time.name;
-        let condition = self.target.condition.as_deref().unwrap_or("1 = 1");
         let is_guarded = any(guards.iter().cloned());
         format!(
             "CASE WHEN {is_readable} THEN CASE WHEN {is_old} AND ({condition}) \
@@ -86,7 +117,8 @@ impl<'a> Statements<'a> {
     pub(crate) fn order(&self, scope: &Scope) -> &'a Order {
         let time_index = self.target.time_index.as_ref();
         let order = match scope {
-            Scope::Keys => self.target.key.as_ref(),
+            Scope::Keys | Scope::Lookup(_) => self.target.key.as_ref(),
+            Scope::Pages => None,
             Scope::Times => time_index.map(|index| &index.times),
             Scope::Tie(_) => time_index.map(|index| &index.within_tie),
         };
@@ -98,7 +130,7 @@ impl<'a> Statements<'a> {
         let mut conditions = Conditions::new(self.target.dialect);
         let prefix = match scope {
             Scope::Tie(time) => conditions.compare(&self.target.time, "=", time) + " AND ",
-            Scope::Keys | Scope::Times => String::new(),
+            _ => String::new(),
         };
         (conditions, prefix)
     }
@@ -116,20 +148,45 @@ impl<'a> Statements<'a> {
             sort.insert(0, format!("{} IS NULL", self.target.time.name));
         }
         let sort = sort.join(", ");
-        Statement {
-            text: format!("FROM {table}{hint} WHERE {scope}{bounds} ORDER BY {sort}"),
-            parameters: conditions.parameters,
+        conditions.finish(format!(
+            "FROM {table}{hint} WHERE {scope}{bounds} ORDER BY {sort}"
+        ))
+    }
+
+    /// The condition for some rows, which may leave out live ones, and the hint for their index.
+    fn within(&self, rows: Subset<'_>) -> (Statement, &'a str) {
+        match rows {
+            Subset::Range(range) if range.scope == Scope::Pages => (self.on_pages(range), ""),
+            Subset::Range(range) => {
+                let Order { fields, hint } = self.order(&range.scope);
+                let (mut conditions, scope) = self.scoped(&range.scope);
+                let text = scope + &conditions.enclosed(fields, range);
+                (conditions.finish(text), hint)
+            }
+            Subset::Listed(rows) if self.target.dialect == Dialect::Postgres => {
+                (self.at_locations(rows), "")
+            }
+            Subset::Listed(keys) => (self.with_keys(keys), &self.order(&Scope::Keys).hint),
         }
     }
 
-    /// The condition for the rows of a short range.
-    fn within(&self, window: &Range) -> Statement {
-        let (mut conditions, scope) = self.scoped(&window.scope);
-        let bounds = conditions.enclosed(&self.order(&window.scope).fields, window);
-        Statement {
-            text: scope + &bounds,
-            parameters: conditions.parameters,
-        }
+    /// Whether `IN` can list the keys. MySQL finds no `TIME` among several parameters, and MariaDB
+    /// does not convert the text in a list of rows to its column's character set.
+    fn has_simple_key(&self) -> bool {
+        self.order(&Scope::Keys).fields.len() == 1 && !self.target.has_time_of_day_key
+    }
+
+    fn with_keys(&self, keys: &[Tuple]) -> Statement {
+        let mut conditions = Conditions::new(self.target.dialect);
+        let tuples = keys.iter().map(Vec::as_slice);
+        let text = match &self.order(&Scope::Keys).fields[..] {
+            [field] if self.has_simple_key() => match consecutive(keys) {
+                Some(ends) => conditions.between(field, ends),
+                None => conditions.among(field, tuples.flatten()),
+            },
+            fields => conditions.equal_to_any(fields, tuples),
+        };
+        conditions.finish(text)
     }
 
     /// The highest key.
@@ -139,7 +196,11 @@ impl<'a> Statements<'a> {
             .fields
             .iter()
             .map(|field| format!("{table}.{} DESC", field.name));
-        let (values, hint, sort) = (values(key), &key.hint, Vec::from_iter(sort).join(", "));
+        let (values, hint, sort) = (
+            values(&key.fields),
+            &key.hint,
+            Vec::from_iter(sort).join(", "),
+        );
         Statement::plain(format!(
             "SELECT {values} FROM {table}{hint} ORDER BY {sort} LIMIT 1"
         ))
@@ -147,7 +208,7 @@ impl<'a> Statements<'a> {
 
     /// The position that follows `skipped` rows.
     pub(crate) fn position_after(&self, range: &Range, skipped: u64) -> Statement {
-        let values = values(self.order(&range.scope));
+        let values = values(&self.order(&range.scope).fields);
         self.in_order(range)
             .map(|rows| format!("SELECT {values} {rows} LIMIT 1 OFFSET {skipped}"))
     }
@@ -156,8 +217,12 @@ impl<'a> Statements<'a> {
     /// their successor.
     pub(crate) fn candidate_after(&self, range: &Range, skipped: u64, span: u64) -> Statement {
         let order = self.order(&range.scope);
-        let aliases = Vec::from_iter((0..order.fields.len()).map(alias)).join(", ");
-        let (values, verdict, live) = (values(order), self.verdict(&[]), Verdict::Live as u8);
+        let aliases = aliases(order.fields.len());
+        let (values, verdict, live) = (
+            values(&order.fields),
+            self.verdict(&[]),
+            Verdict::Live as u8,
+        );
         let scanned = span + 1;
         self.in_order(range).map(|rows| {
             format!(
@@ -168,11 +233,29 @@ impl<'a> Statements<'a> {
         })
     }
 
-    /// Each verdict of a window's rows except [`Verdict::Live`], with its count.
-    pub(crate) fn census(&self, window: &Range) -> Statement {
-        let (table, hint) = (&self.target.table, &self.order(&window.scope).hint);
+    /// Up to `rows` of the first `span` rows of a range that are not live, each with its verdict and
+    /// its position, and with its key if the position is a time.
+    pub(crate) fn list(&self, range: &Range, span: u64, rows: u64) -> Statement {
+        let position = &self.order(&range.scope).fields[..];
+        let key = match range.scope {
+            Scope::Keys => &[],
+            _ => &self.order(&Scope::Keys).fields[..],
+        };
+        let (values, sort) = (values(&[position, key].concat()), aliases(position.len()));
         let (verdict, live) = (self.verdict(&self.guards), Verdict::Live as u8);
-        self.within(window).map(|within| {
+        self.in_order(range).map(|found| {
+            format!(
+                "SELECT * FROM (SELECT {verdict} AS aedile_verdict, {values} {found} LIMIT {span}) \
+                 AS scanned WHERE aedile_verdict <> {live} ORDER BY {sort} LIMIT {rows}"
+            )
+        })
+    }
+
+    /// Each verdict of some rows except [`Verdict::Live`], with its count.
+    pub(crate) fn census(&self, rows: Subset<'_>) -> Statement {
+        let (table, (within, hint)) = (&self.target.table, self.within(rows));
+        let (verdict, live) = (self.verdict(&self.guards), Verdict::Live as u8);
+        within.map(|within| {
             format!(
                 "SELECT {verdict}, count(*) FROM {table}{hint} \
                  WHERE {within} AND {} <> {live} GROUP BY 1",
@@ -194,7 +277,7 @@ impl<'a> Statements<'a> {
 
     /// The number of a window's rows.
     pub(crate) fn size(&self, window: &Range) -> Statement {
-        self.count(window, "1 = 1")
+        self.count(window, ALWAYS)
     }
 
     /// The number of a window's rows with a time that can expire, whether or not they meet `where`.
@@ -205,8 +288,12 @@ impl<'a> Statements<'a> {
     }
 
     fn count(&self, window: &Range, condition: &str) -> Statement {
-        let (table, hint) = (&self.target.table, &self.order(&window.scope).hint);
-        self.within(window).map(|within| {
+        let table = &self.target.table;
+        let (within, hint) = match window.scope {
+            Scope::Pages => (self.on_whole_pages(window), ""),
+            _ => self.within(Subset::Range(window)),
+        };
+        within.map(|within| {
             format!("SELECT count(*) FROM {table}{hint} WHERE {within} AND {condition}")
         })
     }
@@ -216,14 +303,11 @@ impl<'a> Statements<'a> {
         let Target { table, time, .. } = self.target;
         let mut conditions = Conditions::new(self.target.dialect);
         let is_early = conditions.compare(time, "<", &self.expiry.first);
-        Statement {
-            text: format!(
-                "SELECT count(*) FROM (SELECT 1 AS one FROM {table} \
-                 WHERE {} IS NULL OR {is_early} LIMIT {span}) AS scanned",
-                time.name
-            ),
-            parameters: conditions.parameters,
-        }
+        conditions.finish(format!(
+            "SELECT count(*) FROM (SELECT 1 AS one FROM {table} \
+             WHERE {} IS NULL OR {is_early} LIMIT {span}) AS scanned",
+            time.name
+        ))
     }
 
     /// Returns a row if the highest time has expired.
@@ -236,60 +320,52 @@ impl<'a> Statements<'a> {
         ))
     }
 
-    /// The key by which a window's rows are deleted, if not by its range. A `DELETE` on MySQL locks
-    /// every row that it reads, and waits for those that it will keep.
-    pub(crate) fn listed_key(&self) -> Option<&'a Order> {
-        let key = self.target.key.as_ref();
-        key.filter(|_| self.target.dialect == Dialect::Mysql)
+    /// Whether even a range's rows are deleted by their keys. A `DELETE` on MySQL locks every row
+    /// that it reads, and waits for those that it will keep.
+    pub(crate) fn deletes_by_key(&self) -> bool {
+        self.target.dialect == Dialect::Mysql && self.target.key.is_some()
     }
 
     /// The keys of a window's expired rows.
-    pub(crate) fn expired_keys(&self, key: &Order, window: &Range) -> Statement {
-        let (table, hint) = (&self.target.table, &self.order(&window.scope).hint);
-        let (values, is_expired) = (values(key), self.is_expired(&self.guards));
-        self.within(window).map(|within| {
+    pub(crate) fn expired_keys(&self, window: &Range) -> Statement {
+        let (table, (within, hint)) = (&self.target.table, self.within(Subset::Range(window)));
+        let values = values(&self.order(&Scope::Keys).fields);
+        let is_expired = self.is_expired(&self.guards);
+        within.map(|within| {
             format!("SELECT {values} FROM {table}{hint} WHERE {within} AND {is_expired}")
         })
     }
 
-    pub(crate) fn delete_keys(&self, key: &Order, rows: &Rows) -> Statement {
-        let mut conditions = Conditions::new(self.target.dialect);
-        let tuples = rows.iter().map(|row| row.values());
-        let is_time = rows
-            .columns()
-            .iter()
-            .any(|column| column.type_name == "time");
-        // With `IN`, MySQL finds no `TIME` among several parameters, and MariaDB does not convert the
-        // text in a list of rows to its column's character set.
-        let listed = match &key.fields[..] {
-            [field] if !is_time => conditions.among(field, tuples.flatten()),
-            fields => conditions.equal_to_any(fields, tuples),
-        };
-        Statement {
-            text: self.delete(key, &listed),
-            parameters: conditions.parameters,
-        }
-    }
-
-    pub(crate) fn delete_window(&self, window: &Range) -> Statement {
-        self.within(window)
-            .map(|within| self.delete(self.order(&window.scope), &within))
+    /// Deletes those of the rows that have expired. `table_rows` is what MySQL's planner takes the
+    /// table to have, or 0.
+    pub(crate) fn delete(&self, rows: Subset<'_>, table_rows: u64) -> Statement {
+        let (within, hint) = self.within(rows);
+        // A hint makes a delete a third more costly. It keeps MySQL from locking the whole table in
+        // a scan, which no planner prefers to so few values of a simple key.
+        let is_tiny_share = matches!(rows, Subset::Listed(keys)
+            if self.has_simple_key() && keys.len() as u64 * ROWS_PER_UNHINTED_KEY <= table_rows);
+        let hint = (!is_tiny_share).then_some(hint);
+        within.map(|within| self.delete_where(hint, &within))
     }
 
     /// Deletes no row, but needs the same privileges and the same lock on the table.
     pub(crate) fn delete_nothing(&self) -> Statement {
-        Statement::plain(self.delete(&NO_ORDER, "1 = 0"))
+        Statement::plain(self.delete_where(Some(""), "1 = 0"))
     }
 
-    fn delete(&self, order: &Order, rows: &str) -> String {
-        let (table, hint) = (&self.target.table, &order.hint);
-        if self.target.dialect == Dialect::Mysql {
-            // Only this form takes a hint. A guard would lock the child's rows.
-            let is_expired = self.is_expired(&[]);
-            format!("DELETE {table} FROM {table}{hint} WHERE {rows} AND {is_expired}")
-        } else {
-            let is_expired = self.is_expired(&self.guards);
-            format!("DELETE FROM {table} WHERE {rows} AND {is_expired}")
+    fn delete_where(&self, hint: Option<&str>, rows: &str) -> String {
+        let table = &self.target.table;
+        let is_expired = match self.target.dialect {
+            // A guard would lock the child's rows.
+            Dialect::Mysql => self.is_expired(&[]),
+            _ => self.is_expired(&self.guards),
+        };
+        match (self.target.dialect, hint) {
+            // Only this form takes a hint.
+            (Dialect::Mysql, Some(hint)) => {
+                format!("DELETE {table} FROM {table}{hint} WHERE {rows} AND {is_expired}")
+            }
+            _ => format!("DELETE FROM {table} WHERE {rows} AND {is_expired}"),
         }
     }
 }
@@ -298,8 +374,12 @@ fn alias(position: usize) -> String {
     format!("aedile_{position}")
 }
 
-fn values(order: &Order) -> String {
-    let fields = order.fields.iter().enumerate();
+fn aliases(count: usize) -> String {
+    (0..count).map(alias).collect::<Vec<_>>().join(", ")
+}
+
+fn values(fields: &[Field]) -> String {
+    let fields = fields.iter().enumerate();
     let values = fields.map(|(position, field)| format!("{} AS {}", field.read, alias(position)));
-    Vec::from_iter(values).join(", ")
+    values.collect::<Vec<_>>().join(", ")
 }

@@ -1,4 +1,6 @@
-//! Deletes the expired rows of one window after another.
+//! Deletes the expired rows of one window after another. `search` finds the windows.
+
+mod search;
 
 use std::time::Duration;
 
@@ -9,20 +11,24 @@ use aedile_turns::{SLEEP, Stopwatch, Turns};
 use crate::batch::{Batch, Setback};
 use crate::budget::Budget;
 use crate::counts::{Count, Kept};
-use crate::cursor::{Cursor, Precaution};
+use crate::cursor::{Cursor, Pass, Precaution};
 use crate::guards::{Guards, Selection};
+use crate::listing::Listing;
 use crate::obstacle::Obstacle;
-use crate::pace::{self, Aim, MAX_SPAN, Search};
-use crate::range::{Range, Tuple};
+use crate::pace::{self, Aim, Search};
+use crate::pages;
 use crate::references::Reach;
+use crate::route::Route;
 use crate::row_security::Watch;
 use crate::wait::wait;
-use crate::walk::{Census, Next, Walker, Window};
+use crate::walk::{Census, Walker, Window};
 
 /// How long a transaction should take on a server.
 const BATCH_TIME: Duration = Duration::from_millis(250);
 /// The same on SQLite, where it locks the whole file.
 const SQLITE_BATCH_TIME: Duration = Duration::from_millis(50);
+/// After these, a run whose deletes keep moving rows walks an index, which misses none.
+const MAX_PASSES_BY_LOCATION: u32 = 4;
 
 #[derive(Debug)]
 pub(crate) struct Sweep<'a> {
@@ -36,13 +42,24 @@ pub(crate) struct Sweep<'a> {
     /// These two are read when they are first needed.
     pub(crate) reach: Option<Reach>,
     pub(crate) guards: Option<Guards>,
+    /// What this tick has listed and not yet passed.
+    pub(crate) listing: Option<Listing>,
 }
 
-impl Sweep<'_> {
-    /// Restores the precautions of earlier ticks.
+impl<'a> Sweep<'a> {
+    /// Restores the precautions of earlier ticks, and replaces a route that has become impossible.
     pub(crate) fn prepare(&mut self, host: &mut impl Host) -> Result<(), Error> {
+        if !self.walker.can_follow(&self.cursor.route) {
+            self.restart(self.walker.route_by_index(host)?);
+        }
         let precautions = self.cursor.precautions.clone();
         (precautions.into_iter()).try_for_each(|precaution| self.apply(host, precaution))
+    }
+
+    /// Passes the table again, so earlier counts of kept rows are void.
+    fn restart(&mut self, route: Route) {
+        (self.cursor.route, self.cursor.kept) = (route, Kept::default());
+        self.listing = None;
     }
 
     fn guards(&mut self, host: &impl Host) -> Result<&Guards, Error> {
@@ -69,6 +86,7 @@ impl Sweep<'_> {
             return Ok(());
         };
         self.cursor.pace = self.cursor.pace.within(self.aim().rows);
+        self.listing = (self.listing.take()).and_then(|listing| listing.resume(&range));
         let (deleted, pace) = (self.cursor.deleted, self.cursor.pace);
         let stopwatch = Stopwatch::start(host);
         let result = match self.cursor.faults.due_skip(self.cursor.owner) {
@@ -82,17 +100,60 @@ impl Sweep<'_> {
             self.cursor.pace = smaller;
         }
         let write_time = result?;
-        if self.cursor.route.next().is_none()
-            && !self.cursor.is_exhausted
-            && let Some(place) = self.cursor.faults.end_pass()
-        {
-            (self.cursor.route, self.cursor.kept) = place;
+        if self.cursor.route.next().is_none() && !self.cursor.is_exhausted {
+            self.end_pass(host)?;
         }
         if let Some(rate_limit) = self.rate_limit {
             let pause = pace::pause(self.cursor.deleted - deleted, spent, rate_limit);
             wait(host, self.walker.db, pause)?;
         }
         write_time.map_or(Ok(()), |time| self.rest(host, time))
+    }
+
+    /// Starts another pass if this one has skipped promising rows, or its deletes may have moved some.
+    fn end_pass(&mut self, host: &impl Host) -> Result<(), Error> {
+        if let Some(place) = self.cursor.faults.end_pass() {
+            (self.cursor.route, self.cursor.kept) = place;
+            return Ok(());
+        }
+        let (walker, cursor) = (&self.walker, &mut self.cursor);
+        let target = walker.statements.target;
+        let may_have_moved_rows = cursor.deleted > cursor.pass.deleted_before
+            && walker.can_miss_rows(&cursor.route)
+            && (target.heap.as_ref()).is_some_and(|heap| heap.has_delete_hooks)
+            && reach(&mut self.reach, host, walker)?.may_update(&target.name);
+        if !may_have_moved_rows {
+            return Ok(());
+        }
+        cursor.pass = Pass {
+            number: cursor.pass.number.saturating_add(1),
+            deleted_before: cursor.deleted,
+        };
+        let route = if cursor.pass.number < MAX_PASSES_BY_LOCATION {
+            walker.route_again(host, &cursor.route)?
+        } else {
+            walker.route_by_index(host)?
+        };
+        self.restart(route);
+        Ok(())
+    }
+
+    /// Passes the table once more, by an index, if the sweep can have missed some of this many expired
+    /// rows that remain. Returns whether it does.
+    pub(crate) fn recover_missed(
+        &mut self,
+        host: &impl Host,
+        remaining: u64,
+    ) -> Result<bool, Error> {
+        let cursor = &self.cursor;
+        let has_missed = remaining > cursor.kept.expired()
+            && cursor.route.next().is_none()
+            && !cursor.is_exhausted
+            && self.walker.can_miss_rows(&cursor.route);
+        if has_missed {
+            self.restart(self.walker.route_by_index(host)?);
+        }
+        Ok(has_missed)
     }
 
     fn aim(&self) -> Aim {
@@ -116,66 +177,6 @@ impl Sweep<'_> {
         Ok(())
     }
 
-    /// Looks for a batch at the start of `range`. If it tries one, it returns the time of that.
-    fn search(&mut self, host: &mut impl Host, range: &Range) -> Result<Option<Duration>, Failure> {
-        let (statements, pace) = (&self.walker.statements, self.cursor.pace);
-        if pace.search() == Search::Dense {
-            let query = statements.candidate_after(range, pace.limit(), pace.span());
-            if let end @ Some(_) = self.walker.position(host, &query)? {
-                let window = self.window(host, end)?;
-                let clear = |window| self.clear(host, window, pace.limit(), pace.limit());
-                return window.map(clear).transpose();
-            }
-        }
-        let end = (self.walker).position(host, &statements.position_after(range, pace.span()))?;
-        let Some(window) = self.window(host, end)? else {
-            return Ok(None);
-        };
-        let stopwatch = Stopwatch::start(host);
-        let census = self.walker.census(host, &window.range)?;
-        self.cursor.pace = pace.after_counting(census.expired, stopwatch.elapsed(host));
-        if census.expired == 0 {
-            self.pass(window, census, Obstacle::Protection);
-        } else if census.expired <= pace.limit() || window.range.point().is_some() {
-            return (self.clear(host, window, census.candidates(), census.expired)).map(Some);
-        }
-        Ok(None)
-    }
-
-    fn window(&mut self, host: &impl Host, end: Option<Tuple>) -> Result<Option<Window>, Failure> {
-        match self.walker.window(host, &mut self.cursor.route, end)? {
-            Next::Window(window) => return Ok(Some(window)),
-            Next::Restarted => self.cursor.kept = Kept::default(),
-            Next::NoWindow => {}
-        }
-        Ok(None)
-    }
-
-    /// Passes up to this many rows that are not live, but not the last that it can see.
-    fn skip(&mut self, host: &impl Host, range: &Range, rows: u64) -> Result<(), Failure> {
-        let statements = &self.walker.statements;
-        let mut end = None;
-        let halves = std::iter::successors(Some(rows), |rows| Some(rows / 2));
-        for rows in halves.take_while(|&rows| rows > 0) {
-            end =
-                (self.walker).position(host, &statements.candidate_after(range, rows, MAX_SPAN))?;
-            if end.is_some() {
-                break;
-            }
-        }
-        if end.is_none() {
-            self.cursor.faults.skipped(None);
-            return Ok(());
-        }
-        if let Some(window) = self.window(host, end)? {
-            let census = self.walker.census(host, &window.range)?;
-            let from = (self.cursor.route.clone(), self.cursor.kept);
-            self.cursor.faults.skipped(Some(from));
-            self.pass(window, census, Obstacle::Fault);
-        }
-        Ok(())
-    }
-
     /// Deletes from a window with this many rows that are not live, of which up to `expired` can go.
     /// It passes the window unless a smaller or more careful attempt could do better, and returns
     /// the time of the write.
@@ -187,18 +188,9 @@ impl Sweep<'_> {
         expired: u64,
     ) -> Result<Duration, Failure> {
         let (pace, aim) = (self.cursor.pace, self.aim());
-        let budget = self.budget.as_mut();
-        let batch = Batch {
-            window: &window.range,
-            max_rows: budget
-                .map(|budget| budget.reserve(host, expired))
-                .transpose()?,
-            is_divisible: pace.after_failure(expired).is_some(),
-            is_impatient: self.cursor.precautions.contains(&Precaution::ShortWaits),
-            watch: self.watch,
-        };
+        let batch = self.batch(host, expired)?;
         let stopwatch = Stopwatch::start(host);
-        let result = batch.delete(host, &self.walker);
+        let result = batch.delete(host, &self.walker, window.rows());
         let time = stopwatch.elapsed(host);
         self.account(&result, batch.max_rows);
 
@@ -206,7 +198,7 @@ impl Sweep<'_> {
             Ok(deleted) => deleted,
             Err(setback) => {
                 if let Some(obstacle) = self.recover(host, setback, expired)? {
-                    let census = self.walker.census(host, &window.range)?;
+                    let census = self.walker.census(host, window.rows())?;
                     self.pass(window, census, obstacle);
                 }
                 return Ok(time);
@@ -223,12 +215,63 @@ impl Sweep<'_> {
             (self.cursor.route, self.cursor.kept) = skipped;
         } else if deleted < candidates {
             // An expired row that outlasts a successful delete is protected by a trigger or a policy.
-            let census = self.walker.census(host, &window.range)?;
+            let census = self.walker.census(host, window.rows())?;
             self.pass(window, census, Obstacle::Protection);
         } else {
-            self.cursor.route.pass(window);
+            self.advance(window);
         }
         Ok(time)
+    }
+
+    /// Deletes from pages that should hold almost a batch, and rolls back if they hold more. Returns
+    /// the time of the write.
+    fn clear_unlisted(
+        &mut self,
+        host: &mut impl Host,
+        window: Window,
+    ) -> Result<Duration, Failure> {
+        let (pace, aim, target) = (self.cursor.pace, self.aim(), self.walker.statements.target);
+        let mut batch = self.batch(host, pace.limit())?;
+        let max_rows = batch.max_rows.map_or(aim.rows, |rows| rows.min(aim.rows));
+        batch.max_rows = Some(max_rows);
+        // The limit takes a round trip, and without these no row costs much more than another.
+        batch.has_time_limit &= target.condition.is_some()
+            || (target.heap.as_ref()).is_some_and(|heap| heap.has_large_values);
+        let stopwatch = Stopwatch::start(host);
+        let result = batch.delete_unlisted(host, &self.walker, &window.range);
+        let time = stopwatch.elapsed(host);
+        self.account(&result, batch.max_rows);
+
+        let (stride, pages) = (self.cursor.stride, pages::count(&window.range));
+        self.cursor.stride = match result {
+            Ok(rows) | Err(Setback::TooLarge(rows)) => stride.after_guess(pages, rows, max_rows),
+            Err(_) => stride.without_guess(),
+        };
+        match result {
+            Ok(deleted) => {
+                self.cursor.pace = pace.after_deleting(deleted.max(1), time, aim);
+                self.advance(window);
+            }
+            Err(Setback::TooLarge(_)) => {}
+            Err(Setback::Refused(error)) if !error.is_temporary() => {
+                self.cursor.precautions.push(Precaution::Listing);
+            }
+            // The listing that follows meets any obstacle again, and counts its rows.
+            Err(setback) => drop(self.recover(host, setback, pace.limit())?),
+        }
+        Ok(time)
+    }
+
+    /// Prepares a transaction for up to this many expired rows.
+    fn batch(&mut self, host: &mut impl Host, rows: u64) -> Result<Batch<'a>, Failure> {
+        let reserved = (self.budget.as_mut()).map(|budget| budget.reserve(host, rows));
+        Ok(Batch {
+            max_rows: reserved.transpose()?,
+            has_time_limit: self.cursor.pace.after_failure(rows).is_some(),
+            is_impatient: self.cursor.precautions.contains(&Precaution::ShortWaits),
+            table_rows: (self.listing.as_ref()).map_or(0, |listing| listing.table_rows),
+            watch: self.watch,
+        })
     }
 
     /// Counts what a batch has deleted. If that is unknown, the budget loses all that it could have.
@@ -311,6 +354,7 @@ impl Sweep<'_> {
         match (precaution, self.walker.db.dialect) {
             (Precaution::Guards, _) => {
                 self.walker.statements.guards = self.guards(host)?.for_deleting();
+                self.listing = None;
                 Ok(())
             }
             // MySQL raises this to a second, or refuses it.
@@ -320,7 +364,7 @@ impl Sweep<'_> {
                     _ => Ok(()),
                 }
             }
-            (Precaution::ShortWaits, _) => Ok(()),
+            (Precaution::ShortWaits | Precaution::Listing, _) => Ok(()),
         }
     }
 
@@ -334,6 +378,14 @@ impl Sweep<'_> {
             Obstacle::Fault => &mut kept.faulty,
         };
         *count += Count::exactly(census.expired);
+        self.advance(window);
+    }
+
+    /// Moves past a window, and counts the rows that its listing has found to be kept.
+    fn advance(&mut self, window: Window) {
+        if let Some(listed) = &window.listed {
+            self.cursor.kept += listed.others.kept();
+        }
         self.cursor.route.pass(window);
     }
 }

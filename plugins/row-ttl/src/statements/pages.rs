@@ -1,0 +1,143 @@
+//! The statements that find PostgreSQL's rows by their location.
+//!
+//! A value in a subquery, as in `(SELECT $1)`, is hidden from the planner. It then reads the rows by
+//! `ctid` whatever its statistics say, and plans a repeated statement only once.
+
+use aedile_plugin::sql::{Dialect, Value};
+
+use super::{Statements, Verdict};
+use crate::db::Statement;
+use crate::expiry::Meaning;
+use crate::pages::Location;
+use crate::range::{Conditions, Range, Tuple};
+
+/// The planner takes a hidden range for a share of the table. From this many pages, that would make
+/// it compile each statement to machine code.
+const HUGE_TABLE_PAGES: u64 = 500_000;
+
+impl Statements<'_> {
+    /// Starts the conditions with one that skips the partitions which have only live rows.
+    fn pruning(&self) -> (Conditions, String) {
+        let mut conditions = Conditions::new(Dialect::Postgres);
+        if !(self.target.heap.as_ref()).is_some_and(|heap| heap.is_partitioned) {
+            return (conditions, String::new());
+        }
+        let (time, (cutoff, end)) = (&self.target.time.name, &self.expiry.live);
+        let mut text = format!("{time} < (SELECT {})", conditions.bind(cutoff));
+        if let Some(end) = end {
+            text += &format!(" OR {time} >= (SELECT {})", conditions.bind(end));
+        }
+        (conditions, format!("({text}) AND "))
+    }
+
+    /// The condition for the rows of some pages, which may leave out live ones.
+    pub(super) fn on_pages(&self, range: &Range) -> Statement {
+        let (conditions, text) = self.page_conditions(range, self.pruning());
+        conditions.finish(text)
+    }
+
+    /// The same for all their rows.
+    pub(super) fn on_whole_pages(&self, range: &Range) -> Statement {
+        let no_pruning = (Conditions::new(Dialect::Postgres), String::new());
+        let (conditions, text) = self.page_conditions(range, no_pruning);
+        conditions.finish(text)
+    }
+
+    fn page_conditions(
+        &self,
+        range: &Range,
+        (mut conditions, pruning): (Conditions, String),
+    ) -> (Conditions, String) {
+        let is_huge =
+            (self.target.heap.as_ref()).is_some_and(|heap| heap.pages >= HUGE_TABLE_PAGES);
+        let [from, to] = [&range.from, &range.to].map(|bound| {
+            let ctid = conditions.bind(&Value::Text(Location::at(bound).ctid()));
+            if is_huge {
+                format!("{ctid}::tid")
+            } else {
+                format!("(SELECT {ctid}::tid)")
+            }
+        });
+        (
+            conditions,
+            format!("{pruning}ctid >= {from} AND ctid < {to}"),
+        )
+    }
+
+    /// The condition for the rows at these locations, which may leave out live ones.
+    pub(super) fn at_locations(&self, rows: &[Tuple]) -> Statement {
+        let (mut conditions, pruning) = self.pruning();
+        let mut array = |element: fn(Location) -> String| {
+            let elements = rows.iter().map(|row| element(Location::of(row)));
+            let elements: Vec<_> = elements.collect();
+            conditions.bind(&Value::Text(format!("{{\"{}\"}}", elements.join("\",\""))))
+        };
+        let ctids = array(Location::ctid);
+        let mut text = format!("{pruning}ctid = ANY ((SELECT {ctids}::tid[])::tid[])");
+        if (self.target.heap.as_ref()).is_some_and(|heap| heap.tables > 1) {
+            let tables = array(|location| location.table.to_string());
+            text += &format!(
+                " AND ((ctid, tableoid) IN \
+                 (SELECT * FROM unnest({ctids}::tid[], {tables}::oid[]))) IS TRUE"
+            );
+        }
+        conditions.finish(text)
+    }
+
+    /// Lists the first rows of some pages that are not live.
+    pub(crate) fn list_pages(&self, range: &Range, rows: u64) -> Statement {
+        let (conditions, within) = self.page_conditions(range, self.pruning());
+        let (table, live) = (&self.target.table, Verdict::Live as u8);
+        let found = format!(
+            "SELECT {} AS aedile_verdict, ctid, tableoid FROM {table} WHERE {within} AND {} <> {live}",
+            self.verdict(&self.guards),
+            self.verdict(&[]),
+        );
+        list_locations(conditions, &found, range, rows)
+    }
+
+    /// Deletes the expired rows of some pages that have not been listed.
+    ///
+    /// It fails on a row whose time is kept and must be counted. Reading the pages for such rows
+    /// first would cost every backlog an eighth more.
+    pub(crate) fn delete_unlisted(&self, range: &Range) -> Statement {
+        const FAIL: &str =
+            "('row-ttl stops this batch to count the row that it keeps at ' || ctid)::int IS NULL";
+        let (is_readable, is_old) = (&self.expiry.is_readable, &self.expiry.is_old);
+        let (table, condition) = (&self.target.table, self.condition());
+        let mut test = format!("WHEN {is_old} AND ({condition}) THEN {is_readable} OR {FAIL}");
+        // Only a number can be unreadable without being old.
+        if matches!(self.target.meaning, Meaning::Number(_)) {
+            test += &format!(" WHEN NOT ({is_readable}) AND ({condition}) THEN {FAIL}");
+        }
+        (self.on_pages(range))
+            .map(|within| format!("DELETE FROM {table} WHERE {within} AND CASE {test} END"))
+    }
+
+    /// The number of old rows, and of all rows, on about this share of the pages.
+    pub(crate) fn sample_pages(&self, percent: f64) -> Statement {
+        let (is_readable, is_old) = (&self.expiry.is_readable, &self.expiry.is_old);
+        Statement::plain(format!(
+            "SELECT count(*) FILTER (WHERE {is_readable} AND {is_old}), count(*) \
+             FROM {} TABLESAMPLE SYSTEM ({percent})",
+            self.target.table
+        ))
+    }
+}
+
+/// For each verdict and table, the `ctid`s of the first rows that `found` has in a range.
+pub(super) fn list_locations(
+    mut conditions: Conditions,
+    found: &str,
+    range: &Range,
+    rows: u64,
+) -> Statement {
+    let from = Location::at(&range.from);
+    let [ctid, table] =
+        [from.ctid(), from.table.to_string()].map(|text| conditions.bind(&Value::Text(text)));
+    conditions.finish(format!(
+        "SELECT aedile_verdict, tableoid::bigint, array_agg(ctid)::text FROM (\
+         SELECT * FROM ({found}) AS found WHERE (ctid, tableoid) >= ({ctid}::tid, {table}::oid) \
+         ORDER BY ctid, tableoid LIMIT {rows}) AS listed GROUP BY 1, 2"
+    ))
+}
