@@ -11,6 +11,8 @@ const CLOCK_TICK: Duration = Duration::from_millis(10);
 /// Positions in `/proc/PID/stat`, counted from the field after the name.
 const PARENT: Range<usize> = 1..2;
 const CHILDREN_TIMES: Range<usize> = 13..15;
+/// How often to read a server's CPU time while its children are ending.
+const READ_ATTEMPTS: usize = 100;
 
 /// The CPU time of all its threads, including those that have ended.
 #[expect(unsafe_code, reason = "`/proc` has this time only in steps of 10 ms")]
@@ -30,6 +32,21 @@ pub(crate) fn cpu_time(process: u32) -> anyhow::Result<Duration> {
     ))
 }
 
+/// The CPU time of a server and all its children, living or ended, except one.
+pub(crate) fn server_time(server: u32, except: Option<u32>) -> anyhow::Result<Duration> {
+    for _ in 0..READ_ATTEMPTS {
+        let mut living = children(server)?;
+        living.retain(|&child| Some(child) != except);
+        // A child that ends after the listing fails the sum, so none is counted twice.
+        let ended = ended_children_time(server)?;
+        let times = living.into_iter().chain([server]).map(cpu_time);
+        if let Ok(time) = times.sum::<anyhow::Result<Duration>>() {
+            return Ok(ended + time);
+        }
+    }
+    anyhow::bail!("the server's processes keep changing")
+}
+
 /// The CPU time of the children that it has waited for.
 pub(crate) fn ended_children_time(process: u32) -> anyhow::Result<Duration> {
     Ok(CLOCK_TICK * stat_sum(process, CHILDREN_TIMES)?)
@@ -39,7 +56,7 @@ pub(crate) fn parent(process: u32) -> anyhow::Result<u32> {
     stat_sum(process, PARENT)
 }
 
-pub(crate) fn children(process: u32) -> anyhow::Result<Vec<u32>> {
+fn children(process: u32) -> anyhow::Result<Vec<u32>> {
     let entries = fs::read_dir("/proc")?.flatten();
     let all = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     Ok(all

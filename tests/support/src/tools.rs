@@ -46,7 +46,7 @@ pub fn program(name: &str) -> Command {
 /// How to install a program that is run with [`program`] or [`packaged`].
 fn advice(name: &str) -> &'static str {
     match name {
-        "node" => "run `.ci/setup jobs`",
+        "node" | "pt-archiver" => "run `.ci/setup jobs`",
         "bash" | "chroot" | "cp" | "find" | "ldd" | "sh" | "unshare" => {
             "install the system's package"
         }

@@ -7,7 +7,7 @@ use aedile_tests_support::wait::clock;
 use super::server::Server;
 use super::until;
 use crate::process::cpu_time;
-use crate::{Bar, Measurement, Samples, Unit};
+use crate::{Bar, Measurement, Unit};
 
 /// Long enough for the heartbeat that follows some work.
 const AFTERMATH: Duration = Duration::from_secs(2);
@@ -80,10 +80,6 @@ impl Meter<'_> {
         })
         .await
     }
-}
-
-pub(super) fn totals(costs: &[Cost]) -> Samples {
-    costs.iter().map(Cost::total).collect()
 }
 
 /// A row for the total, which has the target, and a row for each share.

@@ -1,4 +1,4 @@
-//! The cost of a scheduled run that changes state. The three products take turns within each minute.
+//! The cost of a scheduled run. Aedile and its peer take turns within each minute.
 
 use std::time::Duration;
 
@@ -7,75 +7,77 @@ use anyhow::Context as _;
 use serde_json::json;
 
 use super::Workload;
-use super::cost::{Cost, Meter, rows, totals};
+use super::cost::{Cost, Meter, rows};
 use super::graphile::{self, Graphile};
 use super::installation::{GRANTS, Installation, JOB_RUNS};
-use super::server::Server;
-use crate::{Context, Measurement, Unit};
+use super::server::{INCREMENT, Server};
+use crate::{Context, Measurement};
 
 const MINUTE_MS: u64 = 60_000;
 const WINDOW: Duration = Duration::from_secs(12);
 /// How long before its jobs are due a product's window begins.
 const LEAD: Duration = Duration::from_secs(1);
-/// The time between the products' turns. Graphile Worker would close its connections after a pause of 10 s.
+/// The time between the products' turns.
 const STAGGER: Duration = Duration::from_secs(5);
-const PEER_COUNTERS: &str = "SELECT sum(n) FROM counter";
+const COUNTERS: &str = "SELECT sum(n) FROM counter";
 
-pub(super) async fn measure(workload: &Workload<'_>) -> anyhow::Result<Vec<Measurement>> {
-    let &Workload { context, jobs, .. } = workload;
-    let aedile = start_aedile(workload).await?;
+/// A job that increments a key of its own, beside Graphile Worker.
+pub(super) async fn of_keys(workload: &Workload<'_>) -> anyhow::Result<Vec<Measurement>> {
+    let jobs = workload.jobs;
+    let flags = [GRANTS, &format!("--cron={}", schedule())];
+    let mut aedile = Installation::new(workload.module, &flags).await?;
+    aedile.grow_to(jobs).await?;
+    warm_up(&mut aedile, workload).await?;
     let graphile = Graphile::start(jobs).await?;
     graphile
         .request(&json!({"id": 0}), workload.history)
         .await?;
-    let pg_cron = start_pg_cron(workload).await?;
-    let pg_cron_meter = || Meter {
-        server: &pg_cron,
-        nodes: Vec::new(),
-    };
     let reported_counters = format!(
         "SELECT sum(n) FROM (SELECT max(summary::bigint) AS n FROM aedile_run
          WHERE {JOB_RUNS} GROUP BY plugin) AS counters"
     );
+    let (own, peer) = rounds(workload, (&aedile, &reported_counters), &graphile.meter()).await?;
+    let what = format!("CPU per cron run that changes a key, {jobs} jobs");
+    Ok(rows(&what, &own, graphile::NAME, &peer, 1.0))
+}
 
-    let mut own = Vec::new();
-    let mut peers = [("pg_cron", Vec::new()), (graphile::NAME, Vec::new())];
+/// The job `sql` beside pg_cron, with the same statement.
+pub(super) async fn of_statements(workload: &Workload<'_>) -> anyhow::Result<Vec<Measurement>> {
+    let jobs = workload.context.size(50, 50, 3);
+    let mut aedile = Installation::of_statements(jobs, &schedule()).await?;
+    warm_up(&mut aedile, workload).await?;
+    let pg_cron = Meter {
+        server: &start_pg_cron(jobs, workload.history).await?,
+        nodes: Vec::new(),
+    };
+    let (own, peer) = rounds(workload, (&aedile, COUNTERS), &pg_cron).await?;
+    let what = format!("CPU per cron run of an `UPDATE`, {jobs} `sql` jobs");
+    Ok(rows(&what, &own, "pg_cron", &peer, 1.0))
+}
+
+/// Aedile's jobs are due after the peer's.
+fn schedule() -> String {
+    format!("{} * * * * *", STAGGER.as_secs())
+}
+
+/// The costs of Aedile, whose counters a query adds up, and of its peer.
+async fn rounds(
+    workload: &Workload<'_>,
+    (aedile, counters): (&Installation, &str),
+    peer: &Meter<'_>,
+) -> anyhow::Result<(Vec<Cost>, Vec<Cost>)> {
+    let (context, meter) = (workload.context, aedile.meter());
+    let (mut own, mut others) = (Vec::new(), Vec::new());
     for _ in 0..workload.rounds {
         let start = next_round(context);
-        let delay_graphile = async {
-            context.clock.sleep_until(start).await;
-            graphile.process.pause();
-            context.clock.sleep_until(start + STAGGER + LEAD).await;
-            graphile.process.resume();
-        };
-        let ((), first, second, third) = tokio::join!(
-            delay_graphile,
-            turn(workload, start, pg_cron_meter(), PEER_COUNTERS),
-            turn(workload, start + STAGGER, graphile.meter(), PEER_COUNTERS),
-            turn(
-                workload,
-                start + STAGGER * 2,
-                aedile.meter(),
-                &reported_counters
-            ),
+        let (first, second) = tokio::join!(
+            turn(context, aedile.jobs, start, peer, COUNTERS),
+            turn(context, aedile.jobs, start + STAGGER, &meter, counters),
         );
-        for ((name, costs), cost) in peers.iter_mut().zip([first, second]) {
-            costs.push(cost.context(*name)?);
-        }
-        own.push(third.context("Aedile")?);
+        others.push(first.context("the peer")?);
+        own.push(second.context("Aedile")?);
     }
-
-    peers.sort_by(|(_, one), (_, other)| totals(one).median().total_cmp(&totals(other).median()));
-    let [(better, lower), (worse, higher)] = peers;
-    let what = format!("CPU per state-changing cron run, {jobs} jobs");
-    let mut measurements = rows(&what, &own, better, &lower, 1.0);
-    let other = Measurement::new(
-        "the total, beside the other peer",
-        Unit::Milliseconds,
-        totals(&own),
-    );
-    measurements.push(other.beside(worse, totals(&higher)));
-    Ok(measurements)
+    Ok((own, others))
 }
 
 /// When the first window of the next minute begins, leaving time to prepare.
@@ -87,12 +89,12 @@ fn next_round(context: &Context) -> BootInstant {
 
 /// Measures a window, in which the sum of the `counters` must grow by one for each job.
 async fn turn(
-    workload: &Workload<'_>,
+    context: &Context,
+    jobs: usize,
     start: BootInstant,
-    meter: Meter<'_>,
+    meter: &Meter<'_>,
     counters: &str,
 ) -> anyhow::Result<Cost> {
-    let &Workload { context, jobs, .. } = workload;
     let wait = start.since(context.now()).saturating_sub(STAGGER / 2);
     context.clock.sleep(wait).await;
     let before = meter.server.number(counters).await?;
@@ -108,30 +110,25 @@ async fn turn(
     Ok(cost)
 }
 
-async fn start_aedile(workload: &Workload<'_>) -> anyhow::Result<Installation> {
-    let schedule = format!("--cron={} * * * * *", (STAGGER * 2).as_secs());
-    let mut cluster = Installation::new(workload.module, &[GRANTS, &schedule]).await?;
-    cluster.grow_to(workload.jobs).await?;
+async fn warm_up(cluster: &mut Installation, workload: &Workload<'_>) -> anyhow::Result<()> {
     cluster.start_node().await?;
     cluster.run_all().await?;
-    cluster.fill_history(workload.history).await?;
-    Ok(cluster)
+    cluster.fill_history(workload.history).await
 }
 
-async fn start_pg_cron(workload: &Workload<'_>) -> anyhow::Result<Server> {
+async fn start_pg_cron(jobs: usize, history: usize) -> anyhow::Result<Server> {
     let server = Server::start(&["shared_preload_libraries = 'pg_cron'"]).await;
     let server = server.context("pg_cron is needed: run `.ci/setup jobs`")?;
-    server.create_counters(workload.jobs).await?;
+    server.create_counters(jobs).await?;
     let history = format!(
         "INSERT INTO cron.job_run_details
              (jobid, job_pid, database, username, command, status, return_message, start_time, end_time)
          SELECT jobid, 1, database, username, command, 'succeeded', 'UPDATE 1', now(), now()
-         FROM generate_series(1, {}), cron.job",
-        workload.history
+         FROM generate_series(1, {history}), cron.job"
     );
     for statement in [
         "CREATE EXTENSION pg_cron",
-        "SELECT cron.schedule('* * * * *', 'UPDATE counter SET n = n + 1 WHERE id = ' || id) FROM counter",
+        &format!("SELECT cron.schedule('* * * * *', '{INCREMENT}' || id) FROM counter"),
         "UPDATE cron.job SET nodename = '127.0.0.1'",
         &history,
     ] {

@@ -1,4 +1,5 @@
-//! A standalone cluster of `aedile run` processes, whose jobs are `job.0`, `job.1` and so on.
+//! A standalone cluster of `aedile run` processes, whose jobs are `job.0`, `job.1` and so on, or
+//! `sql.0` and so on.
 
 use std::process::Command;
 
@@ -14,20 +15,26 @@ use tempfile::TempDir;
 
 use super::cost::Meter;
 use super::http::{Endpoint, TOKEN};
-use super::server::Server;
+use super::server::{INCREMENT, Server};
 use super::{Workload, until};
 
 /// Selects the jobs' completed runs in `aedile_run`.
-pub(super) const JOB_RUNS: &str = "plugin LIKE 'job.%' AND outcome = 'done'";
+pub(super) const JOB_RUNS: &str = "plugin ~ '^(job|sql)[.]' AND outcome = 'done'";
 /// Selects the outcomes of the requests that have succeeded.
 const SERVED_REQUESTS: &str = "summary LIKE '% succeeded'";
 /// The grants of `jobs/plugin.c` that need approval.
 pub(super) const GRANTS: &str = "--grant=commands.put-kv,run.input";
+/// The name in the manifests of the benchmark's own modules.
+const PLUGIN: &str = "job";
 /// New jobs run at once, and a node drops a record that it cannot write in time.
 const JOBS_PER_STEP: usize = 100;
 
 pub(super) fn run_path(job: usize) -> String {
-    format!("/api/v1/plugins/job.{job}/run")
+    run_path_of(PLUGIN, job)
+}
+
+fn run_path_of(plugin: &str, job: usize) -> String {
+    format!("/api/v1/plugins/{plugin}.{job}/run")
 }
 
 pub(super) struct Member {
@@ -45,7 +52,7 @@ impl Member {
 /// The jobs that a node has loaded.
 pub(super) fn loaded_jobs(status: &Status) -> impl Iterator<Item = &PluginStatus> {
     let plugins = status.plugins.iter();
-    plugins.filter(|plugin| plugin.name.starts_with("job.") && plugin.revision.is_some())
+    plugins.filter(|plugin| plugin.name.contains('.') && plugin.revision.is_some())
 }
 
 pub(super) struct Installation {
@@ -53,25 +60,71 @@ pub(super) struct Installation {
     pub(super) members: Vec<Member>,
     pub(super) server: Server,
     pub(super) jobs: usize,
+    plugin: &'static str,
     dir: TempDir,
 }
 
 impl Installation {
     /// A stopped cluster with one job, which is deployed with these flags.
     pub(super) async fn new(module: &[u8], flags: &[&str]) -> anyhow::Result<Self> {
+        let mut cluster = Self::empty(PLUGIN).await?;
+        std::fs::write(cluster.dir.path().join("job.wasm"), module)?;
+        let deploy = ["plugin", "deploy", "job.wasm", "--instance=0", "--force"];
+        tools::passes(cluster.command().args(deploy).args(flags));
+        cluster.jobs = 1;
+        Ok(cluster)
+    }
+
+    /// A stopped cluster with `sql` jobs that each increment a row of `counter` on a schedule.
+    pub(super) async fn of_statements(jobs: usize, cron: &str) -> anyhow::Result<Self> {
+        let mut cluster = Self::empty("sql").await?;
+        let server = &cluster.server;
+        server.create_counters(jobs).await?;
+        for statement in [
+            "CREATE ROLE jobs LOGIN",
+            "GRANT SELECT, UPDATE ON counter TO jobs",
+            "GRANT CREATE ON SCHEMA public TO jobs",
+        ] {
+            server.run(statement).await?;
+        }
+        let url = server.url().replace("//postgres@", "//jobs@");
+        let entry = format!("[databases.app]\nurl = {url:?}\nplugins = ['sql.*']\n");
+        let job = |id| {
+            format!(
+                "[[job]]\nname = 'sql.{id}'\nschedule = {{ cron = '{cron}' }}\n\
+                 config = {{ database = 'app', statements = '{INCREMENT}{id}' }}\n"
+            )
+        };
+        let directory = cluster.dir.path();
+        std::fs::write(directory.join("aedile.toml"), entry)?;
+        std::fs::write(
+            directory.join("jobs.toml"),
+            (0..jobs).map(job).collect::<String>(),
+        )?;
+        let apply = [
+            "apply",
+            "jobs.toml",
+            "--grant=sql.execute",
+            "--yes",
+            "--force",
+        ];
+        tools::passes(cluster.command().args(apply));
+        cluster.jobs = jobs;
+        Ok(cluster)
+    }
+
+    /// A stopped cluster whose first leader has created the metadata.
+    async fn empty(plugin: &'static str) -> anyhow::Result<Self> {
         let mut cluster = Self {
             members: Vec::new(),
             server: Server::start(&[]).await?,
             jobs: 0,
+            plugin,
             dir: tempfile::tempdir()?,
         };
         std::fs::create_dir(cluster.dir.path().join("store"))?;
-        std::fs::write(cluster.dir.path().join("job.wasm"), module)?;
         cluster.start_node().await?;
         cluster.stop();
-        let deploy = ["plugin", "deploy", "job.wasm", "--instance=0", "--force"];
-        tools::passes(cluster.command().args(deploy).args(flags));
-        cluster.jobs = 1;
         Ok(cluster)
     }
 
@@ -214,7 +267,8 @@ impl Installation {
     pub(super) async fn run_all(&self) -> anyhow::Result<()> {
         let before = self.last_row().await?;
         for job in 0..self.jobs {
-            self.leader().api.post(&run_path(job), &json!({})).await?;
+            let path = run_path_of(self.plugin, job);
+            self.leader().api.post(&path, &json!({})).await?;
         }
         self.await_rows(before, SERVED_REQUESTS, self.jobs).await
     }

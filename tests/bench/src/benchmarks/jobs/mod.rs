@@ -21,9 +21,10 @@ use crate::invocation::PARTS_VARIABLE;
 use crate::{Context, Measurement};
 
 pub(super) const ABOUT: &str = "A standalone cluster runs on PostgreSQL, with 1,000 recorded runs for \
-each job. CPU time is the nodes' plus the database's. A cron run increments a counter, and a requested \
-run does nothing. The peers are Graphile Worker and pg_cron with their default settings, and the \
-target for cron runs applies to the cheaper one. Memory is the node's peak resident size. See the \
+each job. CPU time is the nodes' plus the database's. The `sql` jobs and pg_cron run the same \
+`UPDATE`. The other cron runs increment a counter, which is a key in Aedile and a row for Graphile \
+Worker, and a requested run does nothing. The peers have their default settings. \
+Memory is the node's peak resident size. See the \
 [method and its controls](../../tests/bench/jobs/README.md).";
 
 /// The folder of the job and the scripts.
@@ -33,6 +34,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Part {
+    Statements,
     Cron,
     Requests,
     Writes,
@@ -62,8 +64,11 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
         history: context.size(1000, 100, 5),
     };
     let mut measurements = Vec::new();
+    if parts.contains(&Part::Statements) {
+        measurements.extend(cron::of_statements(workload).await?);
+    }
     if parts.contains(&Part::Cron) {
-        measurements.extend(cron::measure(workload).await?);
+        measurements.extend(cron::of_keys(workload).await?);
     }
     if parts.contains(&Part::Requests) {
         measurements.extend(requests::measure(workload).await?);

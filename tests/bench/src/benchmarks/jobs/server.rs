@@ -6,12 +6,12 @@ use std::time::Duration;
 use aedile_tests_support::databases::{Cluster, Raw};
 use anyhow::Context as _;
 
-use crate::process::{children, cpu_time, ended_children_time, parent};
+use crate::process::{parent, server_time};
 
 /// These keep the server from cleaning up after the set-up during a measurement.
 const SETTINGS: [&str; 2] = ["autovacuum = off", "checkpoint_timeout = '1h'"];
-/// How often to read the CPU time while backends are ending.
-const READ_ATTEMPTS: usize = 100;
+/// A scheduled statement, which the job's number completes.
+pub(super) const INCREMENT: &str = "UPDATE counter SET n = n + 1 WHERE id = ";
 
 pub(super) struct Server {
     /// The harness's only connection, which a query takes and puts back.
@@ -66,7 +66,7 @@ impl Server {
         Ok(self.run(&sql).await?[0].try_into()?)
     }
 
-    /// Creates the table that a peer's jobs change.
+    /// Creates the table that the jobs change.
     pub(super) async fn create_counters(&self, jobs: usize) -> anyhow::Result<()> {
         self.run("CREATE TABLE counter (id int PRIMARY KEY, n int)")
             .await?;
@@ -85,17 +85,6 @@ impl Server {
 
     /// The time of all its processes, living or ended, except the harness's backend.
     pub(super) fn cpu_time(&self) -> anyhow::Result<Duration> {
-        let postmaster = parent(self.own_backend)?;
-        for _ in 0..READ_ATTEMPTS {
-            let mut living = children(postmaster)?;
-            living.retain(|&child| child != self.own_backend);
-            // A backend that ends after the listing fails the sum, so none is counted twice.
-            let ended = ended_children_time(postmaster)?;
-            let times = living.into_iter().chain([postmaster]).map(cpu_time);
-            if let Ok(time) = times.sum::<anyhow::Result<Duration>>() {
-                return Ok(ended + time);
-            }
-        }
-        anyhow::bail!("the server's processes keep changing")
+        server_time(parent(self.own_backend)?, Some(self.own_backend))
     }
 }

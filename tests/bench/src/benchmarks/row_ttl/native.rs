@@ -2,24 +2,26 @@
 
 use sqlx::{AssertSqlSafe, Connection as _, PgConnection, query, query_scalar, raw_sql};
 
-use super::table::{NAME, Shape, TIME_COLUMN, TTL_DAYS};
+use super::table::{NAME, Shape, TIME_COLUMN, TTL_DAYS, Table};
 use super::{BATCH_SIZE, Setup, Span};
 
 /// Each loop's statement is planned once, as a scan that stops at the end of its batch.
 const FIXED_PLAN: &str = "SET plan_cache_mode = force_generic_plan; SET jit = off; \
                           SET enable_seqscan = off; SET enable_bitmapscan = off";
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Method {
     /// One range of keys after another, which relies on dense integer keys.
     KeyRanges,
+    /// One range of pages after another, which relies on knowing where the expired rows are.
+    PageRanges,
     /// The next expired rows in an order.
     Batches(Order),
     /// One large `DELETE`.
     OneStatement,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Order {
     Key,
     Position,
@@ -63,13 +65,18 @@ impl Method {
     /// The methods that keep to the batch size and suit the table.
     pub(super) fn loops(shape: Shape) -> impl Iterator<Item = Self> {
         let by_time = shape.has_time_index().then_some(Order::Time);
-        let orders = [Order::Key, Order::Position].into_iter().chain(by_time);
-        orders.map(Self::Batches).chain([Self::KeyRanges])
+        let by_key = [Self::Batches(Order::Key), Self::KeyRanges];
+        let by_key = by_key
+            .into_iter()
+            .filter(move |_| shape != Shape::RandomKey);
+        let by_position = [Self::Batches(Order::Position), Self::PageRanges];
+        by_key.chain(by_position).chain(by_time.map(Self::Batches))
     }
 
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::KeyRanges => "key ranges",
+            Self::PageRanges => "page ranges",
             Self::Batches(Order::Key) => "batches by key",
             Self::Batches(Order::Position) => "batches by position",
             Self::Batches(Order::Time) => "batches by time",
@@ -78,7 +85,7 @@ impl Method {
     }
 
     /// Connects and deletes the expired rows.
-    pub(super) async fn run(self, setup: &Setup<'_>) -> anyhow::Result<Span> {
+    pub(super) async fn run(self, setup: &Setup<'_>, table: Table) -> anyhow::Result<Span> {
         let (url, clock) = (setup.server.url(), setup.context.clock.clone());
         let run = move || {
             // With one thread, no reply has to wake another.
@@ -88,7 +95,7 @@ impl Method {
             runtime.block_on(async {
                 let started = clock.unix();
                 let mut connection = PgConnection::connect(&url).await?;
-                self.delete(&mut connection).await?;
+                self.delete(&mut connection, table).await?;
                 let ended = clock.unix();
                 connection.close().await?;
                 Ok(Span { started, ended })
@@ -97,7 +104,7 @@ impl Method {
         tokio::task::spawn_blocking(run).await?
     }
 
-    async fn delete(self, connection: &mut PgConnection) -> sqlx::Result<()> {
+    async fn delete(self, connection: &mut PgConnection, table: Table) -> sqlx::Result<()> {
         // The server would compute an expression again for every row.
         let cutoff = format!("SELECT (now() - {TTL_DAYS} * interval '24 hours')::text");
         let cutoff: String = query_scalar(AssertSqlSafe(cutoff))
@@ -106,6 +113,7 @@ impl Method {
         let expired = format!("{TIME_COLUMN} < '{cutoff}'");
         match self {
             Self::KeyRanges => delete_ranges(connection, &expired).await,
+            Self::PageRanges => delete_pages(connection, &expired, table).await,
             Self::Batches(order) => delete_batches(connection, &expired, order).await,
             Self::OneStatement => {
                 let delete = AssertSqlSafe(format!("DELETE FROM {NAME} WHERE {expired}"));
@@ -123,6 +131,36 @@ async fn delete_ranges(connection: &mut PgConnection, expired: &str) -> sqlx::Re
         format!("DELETE FROM {NAME} WHERE id >= $1 AND id < $1 + {BATCH_SIZE} AND {expired}");
     for start in (first..=last).step_by(BATCH_SIZE) {
         let batch = query(AssertSqlSafe(delete.as_str())).bind(start);
+        batch.execute(&mut *connection).await?;
+    }
+    Ok(())
+}
+
+async fn delete_pages(
+    connection: &mut PgConnection,
+    expired: &str,
+    table: Table,
+) -> sqlx::Result<()> {
+    raw_sql(FIXED_PLAN).execute(&mut *connection).await?;
+    raw_sql("SET enable_indexscan = off")
+        .execute(&mut *connection)
+        .await?;
+    let size = format!("SELECT pg_relation_size('{NAME}') / current_setting('block_size')::int");
+    let pages: i64 = query_scalar(AssertSqlSafe(size))
+        .fetch_one(&mut *connection)
+        .await?;
+    let pages = pages as usize;
+    let rows_per_batch = match table.shape {
+        Shape::OrderedIndexed => BATCH_SIZE,
+        _ => 2 * BATCH_SIZE,
+    };
+    let step = (rows_per_batch * pages / table.rows).max(1);
+    let delete = format!(
+        "DELETE FROM {NAME} WHERE ctid >= $1::text::tid AND ctid < $2::text::tid AND {expired}"
+    );
+    for start in (0..pages).step_by(step) {
+        let [from, to] = [start, start + step].map(|page| format!("({page},0)"));
+        let batch = query(AssertSqlSafe(delete.as_str())).bind(from).bind(to);
         batch.execute(&mut *connection).await?;
     }
     Ok(())

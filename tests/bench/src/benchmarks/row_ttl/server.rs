@@ -2,15 +2,18 @@
 
 use std::cell::RefCell;
 use std::collections::HashMap;
+use std::time::Duration;
 
 use aedile_tests_support::databases::{Cluster, Durability, Kind, Raw};
 
 use super::table::Table;
+use crate::process::{parent, server_time};
 
 /// The database that holds the current copy.
 pub(super) const DATABASE: &str = "app";
 
-const SETTINGS: [&str; 5] = [
+const SETTINGS: [&str; 6] = [
+    "shared_preload_libraries = 'pg_stat_statements'",
     // Otherwise only the smaller table would fit.
     "shared_buffers = '512MB'",
     // Housekeeping would hit some runs and not others.
@@ -23,6 +26,7 @@ const SETTINGS: [&str; 5] = [
 
 pub(super) struct Server {
     cluster: Cluster,
+    postmaster: u32,
     /// The databases that hold the originals.
     templates: RefCell<HashMap<Table, String>>,
 }
@@ -31,6 +35,7 @@ impl Server {
     pub(super) async fn start(durability: Durability) -> anyhow::Result<Self> {
         let mut server = Self {
             cluster: Cluster::with_durability(Kind::Postgres, durability).await?,
+            postmaster: 0,
             templates: RefCell::default(),
         };
         for setting in SETTINGS {
@@ -39,6 +44,15 @@ impl Server {
         }
         server.cluster.stop();
         server.cluster.restart().await?;
+        // Only a routine run is tracked, because that costs each statement some time.
+        let untracked = "ALTER ROLE ALL SET pg_stat_statements.track = none";
+        server.administer(untracked).await?;
+        let mut connection = Raw::connect(&server.cluster.maintenance_url()).await?;
+        let backend = connection
+            .integers("SELECT pg_backend_pid()::bigint")
+            .await?;
+        server.postmaster = parent(backend[0].try_into()?)?;
+        connection.close().await?;
         Ok(server)
     }
 
@@ -46,18 +60,21 @@ impl Server {
         self.cluster.url(DATABASE)
     }
 
-    /// Runs `delete` on a new copy of the table, and checks the rows that remain.
+    /// Runs `delete` on a new copy of the table, and checks the rows that remain. It also returns the
+    /// server's CPU time.
     pub(super) async fn trial<T>(
         &self,
         table: Table,
         delete: impl AsyncFnOnce() -> anyhow::Result<T>,
-    ) -> anyhow::Result<T> {
+    ) -> anyhow::Result<(T, Duration)> {
         self.reset(table).await?;
+        let before = server_time(self.postmaster, None)?;
         let outcome = delete().await?;
+        let cpu = server_time(self.postmaster, None)?.saturating_sub(before);
         let mut connection = Raw::connect(&self.url()).await?;
         table.verify(&mut connection).await?;
         connection.close().await?;
-        Ok(outcome)
+        Ok((outcome, cpu))
     }
 
     /// Replaces the database with a new copy of the table.

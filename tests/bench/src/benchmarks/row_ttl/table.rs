@@ -17,17 +17,20 @@ pub(super) enum Shape {
     Scattered,
     ScatteredIndexed,
     OrderedIndexed,
+    /// Like `Scattered`, with a UUID as the key.
+    RandomKey,
 }
 
 impl Shape {
-    pub(super) const ALL: [Self; 3] = [
+    pub(super) const ALL: [Self; 4] = [
         Self::Scattered,
         Self::ScatteredIndexed,
         Self::OrderedIndexed,
+        Self::RandomKey,
     ];
 
     pub(super) fn has_time_index(self) -> bool {
-        self != Self::Scattered
+        matches!(self, Self::ScatteredIndexed | Self::OrderedIndexed)
     }
 }
 
@@ -37,11 +40,12 @@ impl fmt::Display for Shape {
             Self::Scattered => "scattered",
             Self::ScatteredIndexed => "scattered, indexed",
             Self::OrderedIndexed => "ordered, indexed",
+            Self::RandomKey => "scattered, random key",
         })
     }
 }
 
-/// A table with the keys `0..rows`.
+/// A table whose column `id` has the numbers `0..rows`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Table {
     pub(super) shape: Shape,
@@ -56,26 +60,40 @@ impl Table {
     /// An expression for a row's position in the order of time.
     fn rank(self) -> String {
         match self.shape {
-            Shape::Scattered | Shape::ScatteredIndexed => format!("id * {SHUFFLE} % {}", self.rows),
+            Shape::Scattered | Shape::ScatteredIndexed | Shape::RandomKey => {
+                format!("id * {SHUFFLE} % {}", self.rows)
+            }
             Shape::OrderedIndexed => "id".to_owned(),
         }
     }
 
+    /// An expression for the days since a row's time. No row is within a day of the cutoff, so none
+    /// expires while the benchmark runs.
+    pub(super) fn age(self) -> String {
+        let (expired, rank) = (self.expired_rows(), self.rank());
+        format!(
+            "{TTL_DAYS} + ({expired} - {rank}) * 1.0 / {expired} * ({TTL_DAYS} - 1) \
+             + CASE WHEN {rank} < {expired} THEN 1 ELSE -1 END"
+        )
+    }
+
+    /// Creates it on PostgreSQL.
     pub(super) async fn create(self, connection: &mut Raw) -> anyhow::Result<()> {
-        let (rows, expired, rank) = (self.rows, self.expired_rows(), self.rank());
-        // No row is within a day of the cutoff, so none expires while the benchmark runs.
-        let days_after_cutoff = format!(
-            "({rank} - {expired})::float8 / {expired} * ({TTL_DAYS} - 1) \
-             + CASE WHEN {rank} < {expired} THEN -1 ELSE 1 END"
-        );
+        let (rows, age) = (self.rows, self.age());
+        let key = match self.shape {
+            Shape::RandomKey => {
+                "ADD key uuid GENERATED ALWAYS AS (md5(id::text)::uuid) STORED PRIMARY KEY"
+            }
+            _ => "ADD PRIMARY KEY (id)",
+        };
         let fill = format!(
             "CREATE TABLE {NAME} (id bigint NOT NULL, {TIME_COLUMN} timestamptz NOT NULL, \
                                   hits integer NOT NULL, token text NOT NULL);
              INSERT INTO {NAME}
-             SELECT id, now() + ({days_after_cutoff} - {TTL_DAYS}) * interval '24 hours',
+             SELECT id, now() - ({age}) * interval '24 hours',
                     0, lpad(id::text, 40, '0')
              FROM generate_series(0::bigint, {rows} - 1) AS id;
-             ALTER TABLE {NAME} ADD PRIMARY KEY (id)"
+             ALTER TABLE {NAME} {key}"
         );
         connection.run(&fill).await?;
         if self.shape.has_time_index() {
@@ -86,14 +104,15 @@ impl Table {
         Ok(connection.run(&vacuum).await?)
     }
 
-    /// Fails unless exactly the live rows remain. It judges by the key, not by the time.
+    /// Fails unless exactly the live rows remain. It judges by `id`, not by the time. A row that
+    /// the writer has updated may have moved, which leaves it to the next run.
     pub(super) async fn verify(self, connection: &mut Raw) -> anyhow::Result<()> {
         let (expired, rank) = (self.expired_rows(), self.rank());
-        let query = format!(
-            "SELECT unnest(ARRAY[count(*) FILTER (WHERE {rank} < {expired}), \
-                                 count(*) FILTER (WHERE {rank} >= {expired})]) FROM {NAME}"
-        );
-        let found = connection.integers(&query).await?;
+        let mut found = Vec::new();
+        for condition in [format!("< {expired} AND hits = 0"), format!(">= {expired}")] {
+            let query = format!("SELECT count(*) FROM {NAME} WHERE {rank} {condition}");
+            found.extend(connection.integers(&query).await?);
+        }
         let expected = [0, i64::try_from(self.rows - expired)?];
         anyhow::ensure!(
             found == expected,

@@ -79,7 +79,7 @@ impl Writer {
         Ok(updates)
     }
 
-    /// Leaves the row's time alone, so that the same rows must remain as without a writer.
+    /// Leaves the row's time alone, so that the same rows expire as without a writer.
     async fn update(&mut self, number: u32) -> sqlx::Result<()> {
         let key = (f64::from(number) * GOLDEN_RATIO).fract() * self.rows as f64;
         let update = format!("UPDATE {NAME} SET hits = hits + 1 WHERE id = $1");

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::measure::{in_turns, rate};
 use crate::process::cpu_time;
-use crate::{Bar, Context, Measurement, Unit};
+use crate::{Context, Measurement, Unit};
 
 pub(super) const ABOUT: &str = "A plugin in C commits 2,000 keyed transactions in one tick of a real \
 node. Each inserts its key, updates a balance, inserts an entry and stores a result with the key. \
@@ -19,8 +19,8 @@ The baseline sends those statements one after another between `BEGIN` and `COMMI
 tables, from one thread and connection with cached prepared statements. Both times include \
 connecting. The plugin's is that of its recorded run, which also makes the run's id durable and \
 looks for expired keys. The balance and the keys are checked at the end.\n\n\
-The servers are private, on loopback and without TLS, and SQLite is in WAL mode. The target applies \
-to each database's default durability, with its files in `/var/tmp`. The rows `in memory` have them \
+The servers are private, on loopback and without TLS, and SQLite is in WAL mode. Each database has \
+its default durability, with its files in `/var/tmp`. The rows `in memory` have them \
 in `/dev/shm`, so that no flush hides the host's overhead. CPU time is that of the whole node or the \
 baseline's process, without the server's.";
 
@@ -41,9 +41,9 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
     let steps = context.size(2000, 500, 20);
     let each = |time: Duration| time.as_secs_f64() * 1e6 / steps as f64;
     let mut measurements = Vec::new();
-    for (durability, suffix, bar) in [
-        (Durability::Default, "", Some(Bar::RatioAtLeast(0.8))),
-        (Durability::Relaxed, " in memory", None),
+    for (durability, suffix) in [
+        (Durability::Default, ""),
+        (Durability::Relaxed, " in memory"),
     ] {
         for (kind, name, driver) in DATABASES {
             let directory = durability.directory()?;
@@ -58,11 +58,10 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
                 Measurement::new(format!("{name}{suffix}: {what}"), unit, samples(&plugin))
                     .beside(driver, samples(&baseline))
             };
-            let rates = row("rate", Unit::PerSecond("transactions"), &|round| {
-                rate(steps, round.elapsed)
-            });
             measurements.extend([
-                Measurement { bar, ..rates },
+                row("rate", Unit::PerSecond("transactions"), &|round| {
+                    rate(steps, round.elapsed)
+                }),
                 row("time per transaction", Unit::Microseconds, &|round| {
                     each(round.elapsed)
                 }),
