@@ -7,8 +7,8 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use aedile_clock::{BootInstant, SharedClock};
-use tokio::sync::{Semaphore, oneshot, watch};
+use aedile_clock::{BootInstant, SharedClock, watch};
+use tokio::sync::{Semaphore, oneshot};
 
 use crate::driver::{Connection, Recheck, close_in_time};
 
