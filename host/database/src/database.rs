@@ -91,11 +91,10 @@ impl Database {
     /// The database cannot be reached, or the login is refused.
     pub async fn check(&self, clock: &SharedClock) -> Result<Report, Error> {
         let check = async {
-            let url = self.url().await?;
-            let mut connection = self.open(&url, clock, Duration::MAX).await?;
+            let mut connection = self.open_for_check(clock).await?;
             let keys = keys::check_access(&mut *connection).await.map(drop);
             let login_warning = match connection.server().dialect {
-                Dialect::Mysql => login_warning(&url, clock).await,
+                Dialect::Mysql => login_warning(&self.url().await?, clock).await,
                 Dialect::Postgres | Dialect::Sqlite => None,
             };
             let server = connection.server();
@@ -111,6 +110,15 @@ impl Database {
         };
         let checked = clock.timeout(CONNECT_TIMEOUT, check).await;
         checked.map_err(Error::connection)?
+    }
+
+    /// A spare connection would hide a login that no longer works.
+    async fn open_for_check(&self, clock: &SharedClock) -> Result<Box<dyn Connection>, Error> {
+        #[cfg(feature = "simulation")]
+        if let Some(connection) = crate::simulation::connect(clock) {
+            return Ok(connection);
+        }
+        self.open(&self.url().await?, clock, Duration::MAX).await
     }
 
     /// The entry's settings.
