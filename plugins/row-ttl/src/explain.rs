@@ -50,7 +50,7 @@ pub(crate) fn is_cheap(
                 rows: estimated_rows(row).unwrap_or(u64::MAX),
             };
             let steps: Vec<_> = plan.iter().map(step).collect();
-            is_cheap_on_mysql(&steps, mysql_table_rows(host, walker)?)
+            is_cheap_on_mysql(&steps, table_rows(host, walker)?.unwrap_or_default())
         }
         _ => {
             let details: Vec<_> = plan.iter().map(|row| text(row, "detail")).collect();
@@ -59,15 +59,15 @@ pub(crate) fn is_cheap(
     })
 }
 
-/// The table's size as MySQL's planner sees it now. The catalog's can be a day old.
-pub(crate) fn mysql_table_rows(host: &impl Host, walker: &Walker<'_>) -> Result<u64, Error> {
-    let query = format!(
-        "{MYSQL_EXPLAIN} SELECT 1 FROM {}",
-        walker.statements.target.table
-    );
-    let plan = tolerate(walker.db.query(host, &query, ()))?;
-    let rows = plan.and_then(|plan| estimated_rows(plan.first()?));
-    Ok(rows.unwrap_or_default())
+/// The table's size as the planner sees it now. MySQL's catalog can be a day behind that.
+pub(crate) fn table_rows(host: &impl Host, walker: &Walker<'_>) -> Result<Option<u64>, Error> {
+    let Walker { db, statements } = walker;
+    if db.dialect != Dialect::Mysql {
+        return catalog::estimate(host, *db, &statements.target.name);
+    }
+    let query = format!("{MYSQL_EXPLAIN} SELECT 1 FROM {}", statements.target.table);
+    let plan = tolerate(db.query(host, &query, ()))?;
+    Ok(plan.and_then(|plan| estimated_rows(plan.first()?)))
 }
 
 #[derive(Deserialize)]

@@ -1,8 +1,8 @@
 //! Deletes the rows of a table that are older than a time-to-live.
 //!
-//! A run walks an index or the table's pages in windows, and deletes each window's expired rows in one transaction.
-//! Every `DELETE` repeats the whole test of expiry. The walk and its stored cursor therefore decide
-//! only when a row is deleted, never whether.
+//! A run walks an index or the table's pages in windows, and deletes each window's expired rows in
+//! one transaction. Every `DELETE` repeats the whole test of expiry. The walk and its stored cursor
+//! therefore decide only when a row is deleted, never whether.
 //!
 //! | Subject | Modules |
 //! |---|---|

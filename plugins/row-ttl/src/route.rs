@@ -19,7 +19,7 @@ use crate::db::tolerate;
 use crate::expiry::{self, Meaning};
 use crate::range::{Range, Scope};
 use crate::stride::Stride;
-use crate::walk::{Next, Walker, Window};
+use crate::walk::{Walker, Window};
 use crate::{explain, pages};
 
 /// The most rows that a run reads from each part of an index that holds only unreadable times.
@@ -31,7 +31,7 @@ const SAMPLE_ROWS: u64 = 1000;
 /// With fewer old rows, no other way is worth considering beside an index on the time.
 const FEW_ROWS: u64 = 4000;
 /// Where one row in this many is old, reading all pages costs less than following an index.
-pub(crate) const BACKLOG_RATIO: u64 = 10;
+const BACKLOG_RATIO: u64 = 10;
 /// The pages that show whether that is so. Statistics can be older than the previous backlog.
 const SAMPLE_PAGES: f64 = 64.0;
 
@@ -52,6 +52,13 @@ enum Coverage {
     Lookup,
     /// The table, as long as it has these [`Heap::files`].
     Pages(String),
+}
+
+/// How to go on after a lookup or a read of pages has failed.
+#[derive(Debug)]
+pub(crate) enum Evasion {
+    Smaller(Stride),
+    Restart(Route),
 }
 
 impl Route {
@@ -197,6 +204,19 @@ impl Walker<'_> {
         Ok(old > 0 && old * BACKLOG_RATIO >= all)
     }
 
+    /// Whether a lookup of these times finds `limit` rows, or so many that a walk costs less.
+    pub(crate) fn finds_backlog(
+        &self,
+        host: &impl Host,
+        times: &Range,
+        limit: u64,
+    ) -> Result<bool, Error> {
+        let size = explain::table_rows(host, self)?;
+        let backlog = size.map_or(limit, |size| limit.min(size / BACKLOG_RATIO));
+        let found = self.verdicts(host, &self.statements.count_lookup(times, backlog))?;
+        Ok(found.rows() >= backlog)
+    }
+
     /// Whether the table still allows a stored route.
     pub(crate) fn can_follow(&self, route: &Route) -> bool {
         let target = self.statements.target;
@@ -235,26 +255,25 @@ impl Walker<'_> {
         Ok(heap.is_none_or(|heap| heap.files != *files))
     }
 
-    /// Responds to a failed lookup or read of pages with smaller steps, or with another way. If the
-    /// cause is not the way, the walk by an index meets it too.
+    /// Chooses smaller steps or another route. If neither avoids the error, the walk by an index
+    /// meets it again and fails the tick.
     pub(crate) fn evade(
         &self,
         host: &impl Host,
-        route: &mut Route,
-        stride: &mut Stride,
+        route: &Route,
+        stride: Stride,
         error: Error,
-    ) -> Result<Next, Error> {
+    ) -> Result<Evasion, Error> {
         let has_timed_out = error.kind == ErrorKind::Timeout;
         if error.is_temporary() && !has_timed_out {
             return Err(error);
         }
         let is_by_page = matches!(route.coverage, Coverage::Pages(_));
-        if let Some(smaller) = stride
-            .after_timeout()
-            .filter(|_| is_by_page && has_timed_out)
+        if is_by_page
+            && has_timed_out
+            && let Some(smaller) = stride.after_timeout()
         {
-            *stride = smaller;
-            return Ok(Next::NoWindow);
+            return Ok(Evasion::Smaller(smaller));
         }
         host.debug(&format!("reading the table in another way: {error}"));
         let planned = if is_by_page {
@@ -263,8 +282,8 @@ impl Walker<'_> {
             self.route_in_steps(host)
         };
         // A timeout can leave the tick without time or a session.
-        *route = planned.unwrap_or_else(|_| self.open_ended_route());
-        Ok(Next::Restarted)
+        let route = planned.unwrap_or_else(|_| self.open_ended_route());
+        Ok(Evasion::Restart(route))
     }
 
     /// A type such as SQLite's `DATETIME` does not say whether it holds numbers.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::counts::{Count, Kept};
 use crate::explain::MAX_FOUND;
 use crate::range::{Range, Scope, Subset};
-use crate::route::Route;
+use crate::route::{Evasion, Route};
 use crate::stride::Stride;
 use crate::target::{CAUTIOUS_SPAN, FIRST_SPAN};
 use crate::timing::Timing;
@@ -75,8 +75,9 @@ impl<T: Default + std::ops::AddAssign> Scan<T> {
         walker: &Walker<'_>,
         error: Error,
     ) -> Result<(), Failure> {
-        if let Next::Restarted = walker.evade(host, &mut self.route, &mut self.stride, error)? {
-            self.total = T::default();
+        match walker.evade(host, &self.route, self.stride, error)? {
+            Evasion::Smaller(stride) => self.stride = stride,
+            Evasion::Restart(route) => self.restart(route),
         }
         Ok(())
     }
@@ -139,7 +140,7 @@ impl<T: Default + std::ops::AddAssign> Scan<T> {
                 self.total += read(&window.range)?;
                 self.route.pass(*window);
             }
-            Next::Restarted => self.total = T::default(),
+            Next::Restart(route) => self.restart(route),
             Next::NoWindow => {}
         }
         Ok(())

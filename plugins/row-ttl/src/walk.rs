@@ -62,8 +62,8 @@ pub(crate) enum Next {
     Window(Box<Window>),
     /// The route has ended, or its next range has been divided.
     NoWindow,
-    /// The route starts again and passes the whole table, so earlier counts are void.
-    Restarted,
+    /// No window would be bounded, so this route must pass the whole table instead.
+    Restart(Route),
 }
 
 /// The number of rows with each verdict.
@@ -152,8 +152,8 @@ impl<'a> Walker<'a> {
             .map(|row| row.values().iter().map(exact).collect()))
     }
 
-    /// Ends a window before `end`, or with its range. If that would not bound the window, it changes
-    /// the route instead.
+    /// Ends a window before `end`, or with its range. If that would not bound the window, it divides
+    /// the range or returns another route.
     pub(crate) fn window(
         &self,
         host: &impl Host,
@@ -168,8 +168,7 @@ impl<'a> Walker<'a> {
         };
         let target = self.statements.target;
         if range.scope == Scope::Times && target.key.is_some() && self.is_malformed(&end) {
-            *route = self.route_by_key(host)?;
-            return Ok(Next::Restarted);
+            return Ok(Next::Restart(self.route_by_key(host)?));
         }
         let window = Window::of(range, Some(end));
         let tie = window
@@ -191,8 +190,7 @@ impl<'a> Walker<'a> {
                 )));
             }
             // One pass over the table is cheaper than sorting these rows for every batch.
-            *route = self.route_by_key(host)?;
-            Ok(Next::Restarted)
+            Ok(Next::Restart(self.route_by_key(host)?))
         } else if index.ties == Ties::Inseparable {
             Ok(Next::Window(window.into()))
         } else {

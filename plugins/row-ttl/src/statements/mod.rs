@@ -42,7 +42,8 @@ impl Verdict {
     }
 }
 
-/// See [`Statements::delete`]. Planners turn to a scan at about 7.
+/// With this many rows in the table for each listed key, MySQL needs no hint to avoid a scan. Its
+/// planners turn to one at about 7.
 const ROWS_PER_UNHINTED_KEY: u64 = 50;
 
 /// The test of a job without `where`.
@@ -156,7 +157,11 @@ impl<'a> Statements<'a> {
     /// The condition for some rows, which may leave out live ones, and the hint for their index.
     fn within(&self, rows: Subset<'_>) -> (Statement, &'a str) {
         match rows {
-            Subset::Range(range) if range.scope == Scope::Pages => (self.on_pages(range), ""),
+            Subset::Range(range) if range.scope == Scope::Pages => {
+                let mut conditions = Conditions::new(Dialect::Postgres);
+                let text = self.on_pages(&mut conditions, range);
+                (conditions.finish(text), "")
+            }
             Subset::Range(range) => {
                 let Order { fields, hint } = self.order(&range.scope);
                 let (mut conditions, scope) = self.scoped(&range.scope);
@@ -290,7 +295,11 @@ impl<'a> Statements<'a> {
     fn count(&self, window: &Range, condition: &str) -> Statement {
         let table = &self.target.table;
         let (within, hint) = match window.scope {
-            Scope::Pages => (self.on_whole_pages(window), ""),
+            Scope::Pages => {
+                let mut conditions = Conditions::new(Dialect::Postgres);
+                let text = self.on_whole_pages(&mut conditions, window);
+                (conditions.finish(text), "")
+            }
             _ => self.within(Subset::Range(window)),
         };
         within.map(|within| {

@@ -16,38 +16,21 @@ use crate::range::{Conditions, Range, Tuple};
 const HUGE_TABLE_PAGES: u64 = 500_000;
 
 impl Statements<'_> {
-    /// Starts the conditions with one that skips the partitions which have only live rows.
-    fn pruning(&self) -> (Conditions, String) {
-        let mut conditions = Conditions::new(Dialect::Postgres);
+    /// The start of a condition that skips the partitions which have only live rows.
+    fn pruning(&self, conditions: &mut Conditions) -> String {
         if !(self.target.heap.as_ref()).is_some_and(|heap| heap.is_partitioned) {
-            return (conditions, String::new());
+            return String::new();
         }
         let (time, (cutoff, end)) = (&self.target.time.name, &self.expiry.live);
         let mut text = format!("{time} < (SELECT {})", conditions.bind(cutoff));
         if let Some(end) = end {
             text += &format!(" OR {time} >= (SELECT {})", conditions.bind(end));
         }
-        (conditions, format!("({text}) AND "))
+        format!("({text}) AND ")
     }
 
-    /// The condition for the rows of some pages, which may leave out live ones.
-    pub(super) fn on_pages(&self, range: &Range) -> Statement {
-        let (conditions, text) = self.page_conditions(range, self.pruning());
-        conditions.finish(text)
-    }
-
-    /// The same for all their rows.
-    pub(super) fn on_whole_pages(&self, range: &Range) -> Statement {
-        let no_pruning = (Conditions::new(Dialect::Postgres), String::new());
-        let (conditions, text) = self.page_conditions(range, no_pruning);
-        conditions.finish(text)
-    }
-
-    fn page_conditions(
-        &self,
-        range: &Range,
-        (mut conditions, pruning): (Conditions, String),
-    ) -> (Conditions, String) {
+    /// The condition for all rows of some pages.
+    pub(super) fn on_whole_pages(&self, conditions: &mut Conditions, range: &Range) -> String {
         let is_huge =
             (self.target.heap.as_ref()).is_some_and(|heap| heap.pages >= HUGE_TABLE_PAGES);
         let [from, to] = [&range.from, &range.to].map(|bound| {
@@ -58,15 +41,18 @@ impl Statements<'_> {
                 format!("(SELECT {ctid}::tid)")
             }
         });
-        (
-            conditions,
-            format!("{pruning}ctid >= {from} AND ctid < {to}"),
-        )
+        format!("ctid >= {from} AND ctid < {to}")
+    }
+
+    /// The same, but it may leave out live rows.
+    pub(super) fn on_pages(&self, conditions: &mut Conditions, range: &Range) -> String {
+        self.pruning(conditions) + &self.on_whole_pages(conditions, range)
     }
 
     /// The condition for the rows at these locations, which may leave out live ones.
     pub(super) fn at_locations(&self, rows: &[Tuple]) -> Statement {
-        let (mut conditions, pruning) = self.pruning();
+        let mut conditions = Conditions::new(Dialect::Postgres);
+        let pruning = self.pruning(&mut conditions);
         let mut array = |element: fn(Location) -> String| {
             let elements = rows.iter().map(|row| element(Location::of(row)));
             let elements: Vec<_> = elements.collect();
@@ -86,7 +72,8 @@ impl Statements<'_> {
 
     /// Lists the first rows of some pages that are not live.
     pub(crate) fn list_pages(&self, range: &Range, rows: u64) -> Statement {
-        let (conditions, within) = self.page_conditions(range, self.pruning());
+        let mut conditions = Conditions::new(Dialect::Postgres);
+        let within = self.on_pages(&mut conditions, range);
         let (table, live) = (&self.target.table, Verdict::Live as u8);
         let found = format!(
             "SELECT {} AS aedile_verdict, ctid, tableoid FROM {table} WHERE {within} AND {} <> {live}",
@@ -110,8 +97,11 @@ impl Statements<'_> {
         if matches!(self.target.meaning, Meaning::Number(_)) {
             test += &format!(" WHEN NOT ({is_readable}) AND ({condition}) THEN {FAIL}");
         }
-        (self.on_pages(range))
-            .map(|within| format!("DELETE FROM {table} WHERE {within} AND CASE {test} END"))
+        let mut conditions = Conditions::new(Dialect::Postgres);
+        let within = self.on_pages(&mut conditions, range);
+        conditions.finish(format!(
+            "DELETE FROM {table} WHERE {within} AND CASE {test} END"
+        ))
     }
 
     /// The number of old rows, and of all rows, on about this share of the pages.

@@ -1,5 +1,6 @@
 //! Finds a sweep's next window.
 
+use std::ops::Bound::Unbounded;
 use std::time::Duration;
 
 use aedile_plugin::sql::{Dialect, Error};
@@ -7,17 +8,16 @@ use aedile_plugin::{Failure, Host};
 use aedile_turns::Stopwatch;
 
 use super::Sweep;
-use crate::counts::Kept;
 use crate::cursor::Precaution;
 use crate::explain::{self, MAX_FOUND};
 use crate::listing::{Entry, Listing};
 use crate::obstacle::Obstacle;
 use crate::pace::{MAX_SPAN, Search};
+use crate::pages;
 use crate::range::{Range, Scope, Tuple};
-use crate::route::BACKLOG_RATIO;
+use crate::route::Evasion;
 use crate::statements::Verdict;
 use crate::walk::{Census, Next, Walker, Window};
-use crate::{catalog, pages};
 
 /// The most listings that a lookup may need, each of which finds all its rows again.
 const MAX_LISTINGS: u64 = 10;
@@ -67,9 +67,9 @@ impl Sweep<'_> {
             _ => return self.list_index(host, range, capacity),
         };
         if let Err(error) = listed {
-            let (route, stride) = (&mut self.cursor.route, &mut self.cursor.stride);
-            if let Next::Restarted = self.walker.evade(host, route, stride, error)? {
-                self.cursor.kept = Kept::default();
+            match (self.walker).evade(host, &self.cursor.route, self.cursor.stride, error)? {
+                Evasion::Smaller(stride) => self.cursor.stride = stride,
+                Evasion::Restart(route) => self.restart(route),
             }
         }
         Ok(())
@@ -114,16 +114,12 @@ impl Sweep<'_> {
             _ => Entry::read_keys(&rows, statements.order(&range.scope).fields.len())?,
         };
         let listing = Listing::new(range, entries, None, capacity);
-        if listing.end().is_some() {
-            let size = catalog::estimate(host, *db, &statements.target.name)?;
-            let backlog = size.map_or(limit, |size| limit.min(size / BACKLOG_RATIO));
-            let found = (self.walker).verdicts(host, &statements.count_lookup(times, backlog))?;
-            if found.rows() >= backlog {
-                self.restart(self.walker.route_in_steps(host)?);
-                return Ok(());
-            }
+        let is_first_of_several = range.from == Unbounded && listing.end().is_some();
+        if is_first_of_several && self.walker.finds_backlog(host, times, limit)? {
+            self.restart(self.walker.route_in_steps(host)?);
+        } else {
+            self.listing = Some(listing);
         }
-        self.listing = Some(listing);
         Ok(())
     }
 
@@ -140,7 +136,7 @@ impl Sweep<'_> {
         let listed = pace.whole_batches(entries.len().saturating_sub(1) as u64, capacity);
         if listed > 0 {
             let mut listing = Listing::new(range, entries, None, listed);
-            listing.table_rows = explain::mysql_table_rows(host, &self.walker)?;
+            listing.table_rows = explain::table_rows(host, &self.walker)?.unwrap_or_default();
             self.listing = Some(listing);
         }
         Ok(())
@@ -210,7 +206,7 @@ impl Sweep<'_> {
     fn window(&mut self, host: &impl Host, end: Option<Tuple>) -> Result<Option<Window>, Failure> {
         match self.walker.window(host, &mut self.cursor.route, end)? {
             Next::Window(window) => return Ok(Some(*window)),
-            Next::Restarted => self.cursor.kept = Kept::default(),
+            Next::Restart(route) => self.restart(route),
             Next::NoWindow => {}
         }
         Ok(None)
