@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::{ManualClock, UnixMillis};
-use aedile_database::{Database, ErrorKind, Keeper, Metadata, Session, Value};
+use aedile_database::{Call, Database, ErrorKind, Keeper, Metadata, Session, Value};
 use aedile_tests_support::databases::{Cluster, Kind, Pooler};
 
 use super::{ADD, App, Tick, entry, entry_beside, fails};
@@ -126,6 +126,28 @@ async fn a_session_in_doubt_is_not_kept() {
     let custom = "SELECT current_setting('app.tenant', true)";
     assert_eq!(node.tick().value(custom).await, Value::Null);
     assert_eq!(app.balance().await, 0);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_canary_writes_nothing_through_the_live_versions_session() {
+    let mut app = App::new(Kind::Postgres).await;
+    let mut node = Node::new(entry(&app.database.url(), |_| {}));
+    let (live, process) = node.connect().await;
+    assert!(node.end(live).await);
+
+    let (database, clock) = (node.database.clone(), Arc::new(node.clock.clone()));
+    let mut canary = Tick::new(Session::dry(Some(database), clock));
+    assert_eq!(canary.value("SELECT pg_backend_pid()").await, process);
+    canary.claim("key").await.unwrap();
+    canary.execute(ADD).await.unwrap();
+    canary.call(Call::Commit(Vec::new())).await.unwrap();
+    canary.autocommit(ADD).await.unwrap();
+    canary.session.close().await;
+    assert_eq!(app.balance().await, 0);
+
+    assert!(node.tick().add_once("key").await.unwrap());
+    assert_eq!(app.balance().await, 1);
 }
 
 #[tokio::test]

@@ -67,6 +67,32 @@ async fn a_backlog_continues_under_each_new_leader(kind: Kind) {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
+async fn an_earlier_releases_walk_by_key_continues_on_a_table_that_has_many_pages() {
+    const ROWS: i64 = 30_000;
+    let mut fixture = Fixture::new(Kind::Postgres).await;
+    fixture.fill(ROWS as u64, "n % 4 <> 1").await;
+    // This login cannot read by page, so it walks the key as 5d7a24f6 did.
+    let login = fixture.app.role(&["SELECT (n, seen), DELETE ON t"]).await;
+    let settings = format!("ttl = '{SHORT_TTL}'");
+    fixture.configure(&settings, &login.unwrap(), "");
+    let slow = json!({"rate-limit": 20, "batch-size": 5});
+    fixture.deploy(0, &slow, &["--every=1h"]).await;
+    let mut cursor = fixture.kill_after_progress(&Value::Null).await;
+    for later_field in ["pass", "stride"] {
+        cursor.as_object_mut().unwrap().remove(later_field).unwrap();
+    }
+    fixture.set_cursor(&cursor.to_string());
+
+    fixture.configure(&settings, &fixture.app.url(), "");
+    let continued = fixture.kill_after_progress(&cursor).await;
+    assert_eq!(continued["route"]["ranges"][0]["scope"], "Keys");
+    assert!(continued["deleted"].as_u64() > cursor["deleted"].as_u64());
+    let live = fixture.rows("t WHERE n % 4 = 1").await;
+    assert_eq!(live, (1..ROWS).step_by(4).collect::<Vec<_>>());
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn ticks_that_delete_nothing_continue_a_request() {
     let mut fixture = Fixture::new(Kind::Postgres).await;
     fixture.fill(60, "true").await;

@@ -1,4 +1,5 @@
-//! A session ends with its tick or seconds later, and costs the application and other jobs nothing afterwards.
+//! A session ends with its tick or seconds later, and then costs the application and other jobs
+//! nothing.
 
 use aedile_tests_support::binary::Node;
 use aedile_tests_support::databases::{Database, Kind};
