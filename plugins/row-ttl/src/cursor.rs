@@ -9,9 +9,10 @@ use crate::faults::Faults;
 use crate::keys;
 use crate::pace::Pace;
 use crate::route::Route;
-use crate::scan::{Counter, Tally};
+use crate::scan::Counter;
 use crate::stride::Stride;
 use crate::survey::Survey;
+use crate::tally::Tally;
 use crate::target::Target;
 use crate::walk::Walker;
 

@@ -13,7 +13,8 @@ use crate::guards::{Guards, Selection};
 use crate::preview::{Preview, Size};
 use crate::references::Reach;
 use crate::row_security::Security;
-use crate::scan::{Counter, Tally};
+use crate::scan::Counter;
+use crate::tally::{Accuracy, Tally};
 use crate::walk::Walker;
 
 /// How long it counts the expired rows, while an operator waits.
@@ -100,7 +101,7 @@ fn tally(host: &impl Host, walker: &Walker<'_>, guards: &Guards) -> Result<Tally
     let count = |tally: &mut Tally, selection, time| {
         let guarded = guards.for_counting(walker.clone(), selection);
         read_for(host, time, || {
-            tally.step(host, &guarded)?;
+            tally.step(host, &guarded, Accuracy::Preview)?;
             Ok(!tally.expired().is_partial)
         })
     };

@@ -8,7 +8,8 @@
 //! |---|---|
 //! | Which rows have expired | `config`, `condition`, `expiry`, `clocks`, `row_security` |
 //! | The table | `catalog`, `target`, `references`, `guards` |
-//! | Reading it | `route`, `explain`, `range`, `pages`, `statements`, `walk`, `scan`, `stride`, `timing` |
+//! | Reading it | `route`, `explain`, `range`, `pages`, `statements`, `walk`, `stride`, `timing` |
+//! | Counting | `scan`, `tally`, `sample` |
 //! | A run | `run`, `cursor`, `outcome`, `overdue` |
 //! | `max-delete` | `limit`, `survey`, `budget`, `epoch` |
 //! | Deleting | `sweep`, `listing`, `batch`, `pace`, `obstacle`, `faults` |
@@ -44,11 +45,13 @@ mod references;
 mod route;
 mod row_security;
 mod run;
+mod sample;
 mod scan;
 mod statements;
 mod stride;
 mod survey;
 mod sweep;
+mod tally;
 mod target;
 mod timing;
 mod unit;

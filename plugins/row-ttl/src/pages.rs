@@ -77,6 +77,11 @@ pub(crate) fn up_to(end: u64) -> Range {
     }
 }
 
+/// The range of all pages that a table can have.
+pub(crate) fn all() -> Range {
+    up_to(u64::from(u32::MAX - 1))
+}
+
 /// Where a range's first `pages` end, unless they are all that it has.
 pub(crate) fn end_of(range: &Range, pages: u64) -> Option<Tuple> {
     let first = u64::from(Location::at(&range.from).page);

@@ -50,8 +50,8 @@ enum Coverage {
     OldTimes,
     /// The old times that meet `where`.
     Lookup,
-    /// The table, as long as it has these [`Heap::files`].
-    Pages(String),
+    /// The table, except the rows that move meanwhile.
+    Pages,
 }
 
 /// How to go on after a lookup or a read of pages has failed.
@@ -93,7 +93,7 @@ impl Route {
     fn by_page(heap: &Heap) -> Self {
         Self {
             ranges: vec![pages::up_to(heap.end)],
-            coverage: Coverage::Pages(heap.files.clone()),
+            coverage: Coverage::Pages,
         }
     }
 }
@@ -230,7 +230,7 @@ impl Walker<'_> {
     /// Whether a route follows locations, and so misses a row that an update moves.
     pub(crate) fn can_miss_rows(&self, route: &Route) -> bool {
         self.db.dialect == Dialect::Postgres
-            && matches!(route.coverage, Coverage::Pages(_) | Coverage::Lookup)
+            && matches!(route.coverage, Coverage::Pages | Coverage::Lookup)
     }
 
     /// The route for the rows that this one has missed.
@@ -246,17 +246,7 @@ impl Walker<'_> {
         }
     }
 
-    /// Whether the table has been rewritten since a route by page was planned.
-    pub(crate) fn was_rewritten(&self, host: &impl Host, route: &Route) -> Result<bool, Error> {
-        let Coverage::Pages(files) = &route.coverage else {
-            return Ok(false);
-        };
-        let heap = catalog::heap(host, self.db, &self.statements.target.name)?;
-        Ok(heap.is_none_or(|heap| heap.files != *files))
-    }
-
-    /// Chooses smaller steps or another route. If neither avoids the error, the walk by an index
-    /// meets it again and fails the tick.
+    /// Responds to a failed lookup or read of pages with smaller steps, or with another route.
     pub(crate) fn evade(
         &self,
         host: &impl Host,
@@ -264,26 +254,30 @@ impl Walker<'_> {
         stride: Stride,
         error: Error,
     ) -> Result<Evasion, Error> {
-        let has_timed_out = error.kind == ErrorKind::Timeout;
-        if error.is_temporary() && !has_timed_out {
+        match (&route.coverage, error.kind, stride.after_timeout()) {
+            (Coverage::Pages, ErrorKind::Timeout, Some(smaller)) => Ok(Evasion::Smaller(smaller)),
+            _ => self.detour(host, route, error).map(Evasion::Restart),
+        }
+    }
+
+    /// The route that replaces one which has failed. If none avoids the error, the walk by an index
+    /// meets it again and fails the tick.
+    pub(crate) fn detour(
+        &self,
+        host: &impl Host,
+        route: &Route,
+        error: Error,
+    ) -> Result<Route, Error> {
+        if error.is_temporary() && error.kind != ErrorKind::Timeout {
             return Err(error);
         }
-        let is_by_page = matches!(route.coverage, Coverage::Pages(_));
-        if is_by_page
-            && has_timed_out
-            && let Some(smaller) = stride.after_timeout()
-        {
-            return Ok(Evasion::Smaller(smaller));
-        }
         host.debug(&format!("reading the table in another way: {error}"));
-        let planned = if is_by_page {
-            self.route_by_index(host)
-        } else {
-            self.route_in_steps(host)
+        let planned = match route.coverage {
+            Coverage::Pages => self.route_by_index(host),
+            _ => self.route_in_steps(host),
         };
         // A timeout can leave the tick without time or a session.
-        let route = planned.unwrap_or_else(|_| self.open_ended_route());
-        Ok(Evasion::Restart(route))
+        Ok(planned.unwrap_or_else(|_| self.open_ended_route()))
     }
 
     /// A type such as SQLite's `DATETIME` does not say whether it holds numbers.
@@ -312,7 +306,7 @@ impl Walker<'_> {
         let expiry = &statements.expiry;
         let mut odd_ranges = &expiry.odd_ranges[..];
         match (&route.coverage, odd_ranges) {
-            (Coverage::Table | Coverage::Pages(_), _) => return Ok(kept),
+            (Coverage::Table | Coverage::Pages, _) => return Ok(kept),
             // A partial index often leaves out the values that mean "never".
             (Coverage::Lookup, [never, others @ ..]) if !explain::is_cheap(host, self, never)? => {
                 odd_ranges = others;

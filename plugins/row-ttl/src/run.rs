@@ -12,9 +12,10 @@ use crate::deadline::Deadline;
 use crate::outcome::{End, Progress};
 use crate::overdue;
 use crate::row_security::{SEES_NO_ROW, Security};
-use crate::scan::{Counter, Tally};
+use crate::scan::Counter;
 use crate::survey::{Finding, Survey};
 use crate::sweep::Sweep;
+use crate::tally::{Accuracy, Tally};
 use crate::walk::Walker;
 
 /// How long a tick deletes. It is short because a corrected configuration waits for the tick's end.
@@ -137,7 +138,8 @@ impl<'a> Run<'a> {
             }
             Stage::FindOverdue(at, tally) => {
                 let age = self.config.max_overdue.unwrap_or_default();
-                tally.step(host, &overdue_walker(walker, self.config, *at)?)?;
+                let walker = overdue_walker(walker, self.config, *at)?;
+                tally.step(host, &walker, Accuracy::Exact)?;
                 let overdue = tally.expired();
                 if overdue.is_partial {
                     Ok(None)

@@ -5,35 +5,30 @@ use aedile_plugin::{Failure, Host};
 use aedile_turns::Stopwatch;
 use serde::{Deserialize, Serialize};
 
-use crate::counts::{Count, Kept};
-use crate::explain::MAX_FOUND;
-use crate::range::{Range, Scope, Subset};
+use crate::counts::Count;
+use crate::range::{Range, Scope};
 use crate::route::{Evasion, Route};
 use crate::stride::Stride;
-use crate::target::{CAUTIOUS_SPAN, FIRST_SPAN};
+use crate::target::FIRST_SPAN;
 use crate::timing::Timing;
-use crate::walk::{Census, Next, Walker, Window};
+use crate::walk::{Next, Walker, Window};
 use crate::{pace, pages};
 
 /// The most rows without a time that count towards the size of a table without a key.
 const MAX_TIMELESS_ROWS: u64 = 1_000_000;
 
-/// How much the limit of a lookup can grow at once.
-const LOOKUP_GROWTH: u64 = 32;
-
 /// Adds up a figure for each window of a route.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-struct Scan<T> {
-    route: Route,
-    span: u64,
-    #[serde(default)]
-    stride: Stride,
-    overhead_ms: u64,
-    total: T,
+pub(crate) struct Scan<T> {
+    pub(crate) route: Route,
+    pub(crate) span: u64,
+    pub(crate) stride: Stride,
+    pub(crate) overhead_ms: u64,
+    pub(crate) total: T,
 }
 
 impl<T: Default + std::ops::AddAssign> Scan<T> {
-    fn new(route: Route, span: u64, walker: &Walker<'_>) -> Self {
+    pub(crate) fn new(route: Route, span: u64, walker: &Walker<'_>) -> Self {
         Self {
             route,
             span,
@@ -47,11 +42,11 @@ impl<T: Default + std::ops::AddAssign> Scan<T> {
         self.route.next().is_none()
     }
 
-    fn restart(&mut self, route: Route) {
+    pub(crate) fn restart(&mut self, route: Route) {
         (self.route, self.total) = (route, T::default());
     }
 
-    fn step(
+    pub(crate) fn step(
         &mut self,
         host: &impl Host,
         walker: &Walker<'_>,
@@ -62,24 +57,16 @@ impl<T: Default + std::ops::AddAssign> Scan<T> {
         }
         match self.route.next().cloned() {
             Some(range) if range.scope == Scope::Pages => {
-                let result = self.read_pages(host, walker, &range, read);
-                result.or_else(|error| self.evade(host, walker, error))
+                if let Err(error) = self.read_pages(host, walker, &range, read) {
+                    match walker.evade(host, &self.route, self.stride, error)? {
+                        Evasion::Smaller(stride) => self.stride = stride,
+                        Evasion::Restart(route) => self.restart(route),
+                    }
+                }
+                Ok(())
             }
             _ => self.read_index(host, walker, read),
         }
-    }
-
-    fn evade(
-        &mut self,
-        host: &impl Host,
-        walker: &Walker<'_>,
-        error: Error,
-    ) -> Result<(), Failure> {
-        match walker.evade(host, &self.route, self.stride, error)? {
-            Evasion::Smaller(stride) => self.stride = stride,
-            Evasion::Restart(route) => self.restart(route),
-        }
-        Ok(())
     }
 
     fn read_pages(
@@ -92,10 +79,7 @@ impl<T: Default + std::ops::AddAssign> Scan<T> {
         let window = Window::of(range, pages::end_of(range, self.stride.pages()));
         let stopwatch = Stopwatch::start(host);
         let figure = read(&window.range)?;
-        let stride = self.stride.after_reading(stopwatch.elapsed(host));
-        // A count that has missed rows could let a run through that `max-delete` must refuse.
-        let is_void = window.rest.is_none() && walker.was_rewritten(host, &self.route)?;
-        match stride.filter(|_| !is_void) {
+        match self.stride.after_reading(stopwatch.elapsed(host)) {
             Some(stride) => {
                 self.stride = stride;
                 self.total += figure;
@@ -146,79 +130,11 @@ impl<T: Default + std::ops::AddAssign> Scan<T> {
         Ok(())
     }
 
-    fn count(&self, rows: u64) -> Count {
+    pub(crate) fn count(&self, rows: u64) -> Count {
         Count {
             rows,
             is_partial: !self.is_done(),
         }
-    }
-}
-
-/// Counts the rows that a sweep would delete, and those that it would keep.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Tally(Scan<Census>);
-
-impl Tally {
-    pub(crate) fn new(host: &impl Host, walker: &Walker<'_>) -> Result<Self, Failure> {
-        let span = walker.statements.target.first_span();
-        Ok(Self(Scan::new(walker.route(host)?, span, walker)))
-    }
-
-    /// For guards that no index serves.
-    pub(crate) fn in_small_steps(host: &impl Host, walker: &Walker<'_>) -> Result<Self, Failure> {
-        Ok(Self(Scan::new(walker.route(host)?, CAUTIOUS_SPAN, walker)))
-    }
-
-    pub(crate) fn step(&mut self, host: &impl Host, walker: &Walker<'_>) -> Result<(), Failure> {
-        if let Some(range) = self.0.route.next().cloned()
-            && let Scope::Lookup(times) = &range.scope
-            && walker.can_follow(&self.0.route)
-        {
-            let result = self.look_up(host, walker, &range, times);
-            return result.or_else(|error| self.0.evade(host, walker, error));
-        }
-        (self.0).step(host, walker, |window| {
-            walker.census(host, Subset::Range(window))
-        })
-    }
-
-    /// A lookup cannot continue an earlier one. It is repeated with a higher limit while it is quick.
-    fn look_up(
-        &mut self,
-        host: &impl Host,
-        walker: &Walker<'_>,
-        range: &Range,
-        times: &Range,
-    ) -> Result<(), Error> {
-        let scan = &mut self.0;
-        let stopwatch = Stopwatch::start(host);
-        let census = walker.verdicts(host, &walker.statements.count_lookup(times, scan.span))?;
-        let timing = Timing::new(stopwatch.elapsed(host), scan.overhead_ms);
-        let higher = timing
-            .next_span(scan.span)
-            .min(scan.span.saturating_mul(LOOKUP_GROWTH));
-        if census.rows() < scan.span {
-            scan.total += census;
-            scan.route.pass(Window::of(range, None));
-        } else if scan.span < higher.min(MAX_FOUND) {
-            (scan.span, scan.overhead_ms) = (higher.min(MAX_FOUND), timing.overhead_ms);
-        } else {
-            scan.span = scan.span.min(pace::MAX_SPAN);
-            scan.restart(walker.route_in_steps(host)?);
-        }
-        Ok(())
-    }
-
-    pub(crate) fn expired(&self) -> Count {
-        self.0.count(self.0.total.expired)
-    }
-
-    pub(crate) fn kept(&self, host: &impl Host, walker: &Walker<'_>) -> Result<Kept, Error> {
-        let mut kept = self.0.total.kept();
-        kept.protected = self.0.count(kept.protected.rows);
-        kept.unreadable = self.0.count(kept.unreadable.rows);
-        kept += walker.kept_elsewhere(host, &self.0.route)?;
-        Ok(kept)
     }
 }
 

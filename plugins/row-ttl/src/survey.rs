@@ -7,7 +7,8 @@ use crate::counts::{Count, Kept};
 use crate::guards::{Guards, Selection};
 use crate::limit::{Approval, Judgement, Limit};
 use crate::outcome::Excess;
-use crate::scan::{Counter, Tally};
+use crate::scan::Counter;
+use crate::tally::{Accuracy, Tally};
 use crate::walk::Walker;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -47,7 +48,7 @@ impl Survey {
         let found = self.tally.expired();
         if found.is_partial {
             let guarded = guards.for_counting(walker.clone(), self.selection);
-            self.tally.step(host, &guarded)?;
+            self.tally.step(host, &guarded, Accuracy::Exact)?;
             return Ok(None);
         }
         if found.rows == 0 {

@@ -58,8 +58,6 @@ pub(crate) struct Heap {
     pub(crate) end: u64,
     /// The pages of all.
     pub(crate) pages: u64,
-    /// Changes when a table is rewritten, which moves its rows.
-    pub(crate) files: String,
     /// Whether a foreign key, a trigger, a rule or a policy has a say in a delete.
     pub(crate) has_delete_hooks: bool,
     /// Whether values are stored outside their rows, which can make some rows slow to delete.

@@ -112,7 +112,6 @@ const HEAP: &str = "
     SELECT count(*) FILTER (WHERE relkind = 'r') AS tables,
         bool_or(relkind = 'p') AS is_partitioned,
         max(pages) AS largest, sum(pages)::bigint AS pages,
-        md5(string_agg(relfilenode::text, ',' ORDER BY oid)) AS files,
         bool_or(relhasrules OR relrowsecurity OR relhastriggers AND EXISTS (
             SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgtype & 8 > 0)) AS has_delete_hooks,
         bool_or(coalesce(pg_relation_size(reltoastrelid), 0) > 0) AS has_large_values
@@ -146,7 +145,6 @@ pub(crate) fn heap(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Option<H
         is_partitioned: row.get("is_partitioned")?,
         end: row.get("largest")?,
         pages: row.get("pages")?,
-        files: row.get("files")?,
         has_delete_hooks: row.get("has_delete_hooks")?,
         has_large_values: row.get("has_large_values")?,
     };

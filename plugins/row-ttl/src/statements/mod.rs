@@ -258,7 +258,12 @@ impl<'a> Statements<'a> {
 
     /// Each verdict of some rows except [`Verdict::Live`], with its count.
     pub(crate) fn census(&self, rows: Subset<'_>) -> Statement {
-        let (table, (within, hint)) = (&self.target.table, self.within(rows));
+        let (within, hint) = self.within(rows);
+        self.census_where(hint, within)
+    }
+
+    fn census_where(&self, hint: &str, within: Statement) -> Statement {
+        let table = &self.target.table;
         let (verdict, live) = (self.verdict(&self.guards), Verdict::Live as u8);
         within.map(|within| {
             format!(

@@ -5,7 +5,7 @@
 
 use aedile_plugin::sql::{Dialect, Value};
 
-use super::{Statements, Verdict};
+use super::{ALWAYS, Statements, Verdict};
 use crate::db::Statement;
 use crate::expiry::Meaning;
 use crate::pages::Location;
@@ -102,6 +102,14 @@ impl Statements<'_> {
         conditions.finish(format!(
             "DELETE FROM {table} WHERE {within} AND CASE {test} END"
         ))
+    }
+
+    /// Does the work of a census on about this share of the pages.
+    pub(crate) fn census_of_sample(&self, percent: f64) -> Statement {
+        let mut conditions = Conditions::new(Dialect::Postgres);
+        let pruning = self.pruning(&mut conditions) + ALWAYS;
+        let sample = format!(" TABLESAMPLE SYSTEM ({percent})");
+        self.census_where(&sample, conditions.finish(pruning))
     }
 
     /// The number of old rows, and of all rows, on about this share of the pages.

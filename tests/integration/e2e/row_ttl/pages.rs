@@ -63,9 +63,8 @@ fn old_if(condition: &str) -> String {
     format!("CASE WHEN {condition} THEN {OLD} ELSE {FRESH} END")
 }
 
-#[tokio::test]
-#[ignore = "needs PostgreSQL"]
-async fn a_routine_run_reads_each_page_once_whatever_the_key() {
+/// A table with 200,000 rows, of which 40 have expired.
+async fn with_random_key() -> Fixture {
     let mut fixture = Fixture::new(Kind::Postgres).await;
     fixture
         .fill_in_order(200_000, &old_if("n % 5000 = 0"))
@@ -73,6 +72,13 @@ async fn a_routine_run_reads_each_page_once_whatever_the_key() {
     let random_key = "ALTER TABLE t DROP CONSTRAINT t_pkey, \
                       ADD key uuid PRIMARY KEY DEFAULT gen_random_uuid()";
     fixture.sql(random_key).await;
+    fixture
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_routine_run_reads_each_page_once_whatever_the_key() {
+    let mut fixture = with_random_key().await;
     fixture.deploy(0, &json!({}), &["--on-demand"]).await;
     let (read, pages) = fixture.pages_read_by_run().await;
     assert!((pages..pages * 3 / 2).contains(&read), "{read} of {pages}");
@@ -170,8 +176,20 @@ async fn a_row_that_is_refreshed_during_an_unlisted_batch_is_kept() {
     assert_eq!(fixture.rows("t").await, [30000]);
 }
 
-/// Starts a run, and rewrites the table after its first read of the row 1. Returns the request's id.
-async fn run_with_rewrite(fixture: &mut Fixture, mut job: serde_json::Value) -> String {
+/// What moves rows to other pages.
+#[derive(Clone, Copy, Debug)]
+enum Move {
+    /// To the table's start.
+    Rewrite,
+    /// Beyond its end.
+    Update,
+}
+
+const MOVES: [Move; 2] = [Move::Rewrite, Move::Update];
+
+/// Starts a run on 50 expired rows, and moves the others during its first read of the row 1. Returns
+/// the request's id.
+async fn run_during(how: Move, fixture: &mut Fixture, mut job: serde_json::Value) -> String {
     fixture.configure("", &fixture.app.url(), "lock-timeout = '1m'");
     fixture.fill_in_order(1, OLD).await;
     fixture.pad("t").await;
@@ -188,33 +206,47 @@ async fn run_with_rewrite(fixture: &mut Fixture, mut job: serde_json::Value) -> 
     fixture.sql("SELECT pg_advisory_lock(1)").await;
     let queued = fixture.json(0, &["plugin", "run", &fixture.job()]);
     fixture.until_waiting(1).await;
-    let mut rewriter = fixture.app.raw().await.unwrap();
-    let open_gate = async {
-        fixture.until_waiting(2).await;
-        fixture.sql("SELECT pg_advisory_unlock(1)").await;
-    };
-    let (rewritten, ()) = tokio::join!(rewriter.run("VACUUM FULL t"), open_gate);
-    rewritten.unwrap();
+    let open_gate = "SELECT pg_advisory_unlock(1)";
+    match how {
+        Move::Rewrite => {
+            let mut rewriter = fixture.app.raw().await.unwrap();
+            let queue_behind = async {
+                fixture.until_waiting(2).await;
+                fixture.sql(open_gate).await;
+            };
+            let (rewritten, ()) = tokio::join!(rewriter.run("VACUUM FULL t"), queue_behind);
+            rewritten.unwrap();
+        }
+        Move::Update => {
+            fixture.pad("t").await;
+            fixture.sql("UPDATE t SET seen = seen WHERE n > 1").await;
+            fixture.sql(open_gate).await;
+        }
+    }
     queued["request"]["id"].as_str().unwrap().to_owned()
 }
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_rewrite_during_a_run_only_delays_rows() {
-    let mut fixture = Fixture::new(Kind::Postgres).await;
-    let request = run_with_rewrite(&mut fixture, json!({})).await;
-    fixture.json(0, &["runs", "show", &request, "--wait=2m"]);
-    fixture.run();
-    assert_eq!(fixture.rows("t").await, (51..=100).collect::<Vec<_>>());
+async fn a_move_during_a_run_only_delays_rows() {
+    for how in MOVES {
+        let mut fixture = Fixture::new(Kind::Postgres).await;
+        let request = run_during(how, &mut fixture, json!({})).await;
+        fixture.json(0, &["runs", "show", &request, "--wait=2m"]);
+        fixture.run();
+        assert!(fixture.rows("t").await.into_iter().eq(51..=100), "{how:?}");
+    }
 }
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn rows_that_have_moved_are_deleted_rather_than_reported_as_overdue() {
-    let mut fixture = Fixture::new(Kind::Postgres).await;
-    let request = run_with_rewrite(&mut fixture, json!({"max-overdue": "1d"})).await;
-    fixture.json(0, &["runs", "show", &request, "--wait=2m"]);
-    assert_eq!(fixture.rows("t").await, (51..=100).collect::<Vec<_>>());
+async fn overdue_rows_that_have_moved_are_deleted_before_a_run_succeeds() {
+    for how in MOVES {
+        let mut fixture = Fixture::new(Kind::Postgres).await;
+        let request = run_during(how, &mut fixture, json!({"max-overdue": "1d"})).await;
+        fixture.json(0, &["runs", "show", &request, "--wait=2m"]);
+        assert!(fixture.rows("t").await.into_iter().eq(51..=100), "{how:?}");
+    }
 }
 
 #[tokio::test]
@@ -267,11 +299,45 @@ async fn a_readable_time_is_searched_by_page_and_in_every_partition() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_rewrite_during_the_count_lets_no_deletion_through() {
+async fn a_move_during_the_count_lets_no_deletion_through() {
+    for how in MOVES {
+        let mut fixture = Fixture::new(Kind::Postgres).await;
+        let request = run_during(how, &mut fixture, json!({"max-delete": 49})).await;
+        fixture.json(REFUSED, &["runs", "show", &request, "--wait=2m"]);
+        assert_eq!(fixture.rows("t").await.len(), 100, "{how:?}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_table_whose_samples_are_slow_is_counted_by_its_key() {
     let mut fixture = Fixture::new(Kind::Postgres).await;
-    let request = run_with_rewrite(&mut fixture, json!({"max-delete": 10})).await;
-    fixture.json(REFUSED, &["runs", "show", &request, "--wait=2m"]);
-    assert_eq!(fixture.rows("t").await.len(), 100);
+    fixture.fill_in_order(60_000, &old_if("n % 2 = 0")).await;
+    // A count by page would find no row.
+    fixture
+        .sql(
+            "CREATE FUNCTION is_read_by_key() RETURNS boolean LANGUAGE plpgsql AS $$ BEGIN
+                 IF current_query() LIKE '%TABLESAMPLE%' THEN
+                     PERFORM pg_sleep_until(statement_timestamp() + '2 s');
+                 END IF;
+                 RETURN current_query() NOT LIKE '%ctid%'; END $$",
+        )
+        .await;
+    let job = json!({"where": "is_read_by_key()", "max-delete": 29_999});
+    fixture.deploy(0, &job, &["--on-demand"]).await;
+    assert!(fixture.fail().await.contains("allow 30000"));
+    assert_eq!(fixture.rows("t").await.len(), 60_000);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_routine_run_with_limits_reads_each_page_three_times() {
+    let mut fixture = with_random_key().await;
+    let limits = json!({"max-delete": 40, "max-overdue": "1d"});
+    fixture.deploy(0, &limits, &["--on-demand"]).await;
+    let (read, pages) = fixture.pages_read_by_run().await;
+    assert!((3 * pages..5 * pages).contains(&read), "{read} of {pages}");
+    assert_eq!(fixture.rows("t").await.len(), 200_000 - 40);
 }
 
 #[tokio::test]
