@@ -28,6 +28,8 @@ pub struct Reader {
     store: Mutex<Arc<dyn SqlBackend>>,
     /// That of `store`, readable without waiting for it.
     location: Box<RwLock<Location>>,
+    /// The tables that it has found, and has had no failure since.
+    known_tables: Box<RwLock<Vec<&'static str>>>,
     options: LogOptions,
     dialect: DialectOptions,
     clock: SharedClock,
@@ -50,6 +52,7 @@ impl Reader {
             url: url.clone(),
             location: Box::new(RwLock::new(store.location())),
             store: Mutex::new(store),
+            known_tables: Box::default(),
             options,
             dialect: DialectOptions::default(),
             clock: clock.clone(),
@@ -82,7 +85,11 @@ impl Reader {
         for _ in 0..ATTEMPTS {
             let store = self.current().await?;
             let answer = query(store.clone()).await;
-            if !store.is_stale() {
+            let is_stale = store.is_stale();
+            if is_stale || answer.is_err() {
+                self.remember(&[]);
+            }
+            if !is_stale {
                 return answer;
             }
         }
@@ -100,6 +107,7 @@ impl Reader {
                 .location
                 .write()
                 .unwrap_or_else(PoisonError::into_inner) = new.location();
+            self.remember(&[]);
             let old = std::mem::replace(&mut *current, new);
             old.close().await;
         }
@@ -139,6 +147,12 @@ impl Reader {
 
     /// Checks that PicoMQ's tables exist.
     async fn check_log(&self) -> Result<(), LogError> {
+        if schema::LOG_TABLES
+            .iter()
+            .all(|table| self.knows(table.name))
+        {
+            return Ok(());
+        }
         for table in self.tables().await? {
             if table.of_log && !table.present {
                 return Err(LogError::MissingTable {
@@ -154,8 +168,25 @@ impl Reader {
     /// # Errors
     /// [`LogError::ForeignTable`] for the first table that differs.
     pub async fn tables(&self) -> Result<Vec<TableState>, LogError> {
-        self.read(|store| async move { schema::inspect(store.as_ref(), self.url.backend()).await })
-            .await
+        let inspect = |store: Arc<dyn SqlBackend>| async move {
+            schema::inspect(store.as_ref(), self.url.backend()).await
+        };
+        let tables = self.read(inspect).await?;
+        self.remember(&tables);
+        Ok(tables)
+    }
+
+    fn remember(&self, tables: &[TableState]) {
+        let present = tables.iter().filter(|table| table.present);
+        let known = self.known_tables.write();
+        *known.unwrap_or_else(PoisonError::into_inner) = present.map(|table| table.name).collect();
+    }
+
+    fn knows(&self, table: &str) -> bool {
+        let known = self.known_tables.read();
+        known
+            .unwrap_or_else(PoisonError::into_inner)
+            .contains(&table)
     }
 
     /// The index of the last committed row. A view with this index is current.
@@ -240,9 +271,11 @@ impl Reader {
     }
 
     pub(crate) async fn present(&self, name: &str) -> Result<bool, LogError> {
-        Ok(self
-            .tables()
-            .await?
+        if self.knows(name) {
+            return Ok(true);
+        }
+        let tables = self.tables().await?;
+        Ok(tables
             .iter()
             .any(|table| table.name == name && table.present))
     }

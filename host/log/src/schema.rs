@@ -199,7 +199,7 @@ pub(crate) const AEDILE_DIALECT: Table = Table {
 };
 
 /// PicoMQ's tables: what a log consists of.
-const LOG_TABLES: [&Table; 3] = [&META_LOG, &META_SNAPSHOT, &META_LEASE];
+pub(crate) const LOG_TABLES: [&Table; 3] = [&META_LOG, &META_SNAPSHOT, &META_LEASE];
 
 /// All required tables.
 const TABLES: [&Table; 7] = [
