@@ -66,7 +66,7 @@ pub(crate) fn public() -> Command {
         .subcommand(inspect::hold())
         .subcommands(recovery::commands())
         .subcommands(confirm::commands())
-        .subcommand(apply::command())
+        .subcommands(apply::commands())
         .subcommand(plugin())
         .subcommand(state())
         .subcommand(bench::command())

@@ -41,11 +41,13 @@ pub(crate) enum Exit {
     /// The admin address cannot be bound. The port may become free, so this is distinct
     /// from [`Exit::Usage`], after which the service is not restarted.
     Address = 13,
+    /// `apply --dry-run --exit-code`: applying the file would change something.
+    Drift = 14,
 }
 
 impl Exit {
     /// All exit codes, in numeric order.
-    pub(crate) const ALL: [Self; 14] = [
+    pub(crate) const ALL: [Self; 15] = [
         Self::Ok,
         Self::Internal,
         Self::Usage,
@@ -60,6 +62,7 @@ impl Exit {
         Self::Conflict,
         Self::Unhealthy,
         Self::Address,
+        Self::Drift,
     ];
 
     /// The process exit status.
@@ -88,6 +91,7 @@ impl Exit {
             Self::Conflict => "the plugin was changed concurrently; nothing was written",
             Self::Unhealthy => "probe: the node is unreachable or unhealthy",
             Self::Address => "the --admin address is in use or not assigned to this machine",
+            Self::Drift => "apply --dry-run --exit-code: applying the file would change something",
         }
     }
 }

@@ -25,7 +25,7 @@ pub struct Setting {
 impl Setting {
     /// Whether repeated flags, or an array in the file, are joined with commas.
     pub(crate) fn is_list(&self) -> bool {
-        [HTTP_ALLOW, ONLY, REDEPLOY].contains(self)
+        [HTTP_ALLOW, ONLY, REDEPLOY, ADOPT_FROM].contains(self)
     }
 }
 
@@ -525,6 +525,22 @@ settings! {
         "An instance has its own settings, grants, keys and files, and needs its own --http-allow.";
     REDEPLOY = "redeploy", "AEDILE_REDEPLOY", Some("NAME"), file: false, secret: false,
         "Deploy this job even if that undoes its rollback; repeatable",
+        "";
+    PRUNE = "prune", "AEDILE_PRUNE", None, file: false, secret: false,
+        "Remove the jobs of the file's group that are no longer in the file",
+        "The file needs a top-level `group`, and at least one job. The command removes those jobs, \
+         and waits for the end of their ticks, before it deploys any.";
+    ADOPT_FROM = "adopt-from", "AEDILE_ADOPT_FROM", Some("GROUP"), file: false, secret: false,
+        "Move the file's jobs that are in this other group to the file's; repeatable",
+        "";
+    CHECK = "check", "AEDILE_CHECK", None, file: false, secret: false,
+        "Only validate the file, without a cluster, a store or a database",
+        "";
+    EXIT_CODE = "exit-code", "AEDILE_EXIT_CODE", None, file: false, secret: false,
+        "With --dry-run, exit 14 if applying the file would change anything",
+        "";
+    GROUP = "group", "AEDILE_GROUP", Some("NAME"), file: false, secret: false,
+        "Export the jobs of this group",
         "";
     KEEP_LAST = "keep-last", "AEDILE_KEEP_LAST", Some("COUNT"), file: false, secret: false,
         "Number of revisions to keep [default: 10, or 1 of a removed plugin]",

@@ -27,8 +27,8 @@ pub(crate) enum Place {
     Autocommit,
 }
 
-const TRANSACTION_CONTROL: &str =
-    "a statement cannot control transactions or savepoints; use the SDK's transaction function";
+const TRANSACTION_CONTROL: &str = "a statement cannot control transactions or savepoints; remove it, and use the mode `transaction` \
+     of the job `sql`, or the SDK's transaction function";
 
 /// The statement's kind, if it may run in this place.
 pub(crate) fn admit(text: &str, dialect: Dialect, place: Place) -> Result<Kind, Error> {

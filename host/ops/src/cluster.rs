@@ -199,7 +199,7 @@ impl Cluster {
             });
         let ModuleRef::Stored(stored) = &record.module else {
             let command = match instance_of(name) {
-                Some(_) => "aedile apply".to_owned(),
+                Some(_) => format!("aedile export {name}` and `aedile apply"),
                 None => format!("aedile plugin set {name}"),
             };
             return Err(Error::Invalid(format!(

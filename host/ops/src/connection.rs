@@ -1,6 +1,6 @@
 //! Opens the metadata database for one piece of work, and closes it whether or not that succeeds.
 
-use aedile_log::{Log, Reader};
+use aedile_log::{Log, LogError, Reader};
 
 use crate::{Cluster, Error};
 
@@ -31,4 +31,33 @@ pub async fn with_log<T>(
     let result = Box::pin(work(&log)).await;
     log.close().await;
     result
+}
+
+/// The log of a command that has several steps. It is opened on first use, and must be closed.
+#[derive(Debug)]
+pub struct Connection<'a> {
+    pub(crate) cluster: &'a Cluster,
+    log: Option<Log>,
+}
+
+impl<'a> Connection<'a> {
+    /// Does not connect yet.
+    pub fn new(cluster: &'a Cluster) -> Self {
+        Self { cluster, log: None }
+    }
+
+    pub(crate) async fn log(&mut self) -> Result<&Log, LogError> {
+        let log = match self.log.take() {
+            Some(log) => log,
+            None => Box::pin(self.cluster.open_log()).await?,
+        };
+        Ok(self.log.insert(log))
+    }
+
+    /// Closes the log, at the end or before a wait for a person. A later step opens it again.
+    pub async fn close(&mut self) {
+        if let Some(log) = self.log.take() {
+            log.close().await;
+        }
+    }
 }

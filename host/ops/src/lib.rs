@@ -65,7 +65,7 @@ pub mod internal {
     pub use crate::change::repeats::new_run_warning;
     pub use crate::change::settings::split_grants;
     pub use crate::change::version_settings::VersionSettings;
-    pub use crate::connection::{with_log, with_reader};
+    pub use crate::connection::{Connection, with_log, with_reader};
     pub use crate::inspect::health::{HealthCounts, describe_counts, listed_jobs};
     pub use crate::inspect::listing::{Listing, Subject};
     pub use crate::inspect::overview::{
@@ -74,8 +74,8 @@ pub mod internal {
     pub use crate::inspect::schedule_preview::SchedulePreview;
     pub use crate::inspect::status::node_reports;
     pub use crate::jobs::{
-        ApplyOptions, Job, JobEntry, JobOutcome, JobsFile, JobsPlan, Kept, Mistake, Modules,
-        WaitFor,
+        ApplyOptions, CheckedFile, Ending, Export, Job, JobEntry, JobOutcome, JobsFile, JobsPlan,
+        Kept, Mistake, Modules, Progress, Removal, Selection, WaitFor,
     };
     pub use crate::node::plan_with_reports;
     pub use crate::removal::modules::{PrunedModules, prune_with_modules};

@@ -109,13 +109,14 @@ pub mod internal {
     // Revisions, and their settings and grants.
     pub use crate::control::approval::requested_grants;
     pub use crate::control::confirm::write_keys;
+    pub use crate::control::group::{Membership, is_pruning};
     pub use crate::control::instance::{instance_name, instance_of, is_plugin_name, module_of};
     pub use crate::control::node_config::configured_run_limits;
     pub use crate::control::probation::knows_state;
     pub use crate::control::prune::delete_keys;
     pub use crate::control::read::latest_number;
     pub use crate::control::read::not_exercised_by_canary;
-    pub use crate::control::rollback::withheld_rollback;
+    pub use crate::control::rollback::{may_roll_back, withheld_rollback};
     pub use crate::control::settings::{check_declared_lease, check_scope};
     pub use crate::control::stand_in::{NO_STAND_IN, has_effects, reconfigures_effects};
     pub use crate::control::state_version::{
@@ -177,7 +178,7 @@ pub mod internal {
 
     // Dry runs and plugin tests.
     pub use crate::model::not_exercised::PREPARED_WRITES;
-    pub use crate::plan::preflight::{Preflight, Unlisted, preflight_with};
+    pub use crate::plan::preflight::{Preflight, PreflightCause, PreflightParts, preflight_with};
     pub use crate::plan::run::{PlannedPass, plan_pass};
     pub use crate::trial::measure::measure_scenario;
     pub use crate::trial::records::TestRecords;

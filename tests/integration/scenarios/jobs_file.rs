@@ -36,6 +36,31 @@ fn a_signal_stops_between_two_jobs_and_the_report_says_where() {
 }
 
 #[test]
+fn waiting_ends_with_a_run_that_has_failed_for_good_unless_a_rollback_can_follow() {
+    let mut cluster = Cluster::new(Base, 1);
+    cluster.leading("anna", "");
+    let entry = |interval| {
+        format!(
+            "[[job]]\nname = 'job.{interval}'\nmodule = 'job.wasm'\ngrants = ['commands.put-kv']\n\
+             schedule = {{ interval = '{interval}', attempts = 1 }}\n"
+        )
+    };
+    let verdicts = |cluster: &mut Cluster, code, module: Module| {
+        cluster.write("job.wasm", &module.bytes);
+        cluster.write("jobs.toml", entry("10s") + &entry("1d"));
+        let started = cluster.now();
+        let report = cluster.json(code, &format!("{APPLY} --wait 10m"));
+        assert!(cluster.now().0 - started.0 < 60_000);
+        [0, 1].map(|job| report["jobs"][job]["verdict"]["state"].clone())
+    };
+    let broken = |version| Module::trapping("job", version);
+    assert_eq!(verdicts(&mut cluster, 6, broken("1.0.0")), ["failing"; 2]);
+    let sound = Module::noter("job", "2.0.0", "note", "a");
+    assert_eq!(verdicts(&mut cluster, 0, sound)[0], "accepted");
+    assert_eq!(verdicts(&mut cluster, 6, broken("3.0.0"))[0], "rolled-back");
+}
+
+#[test]
 fn an_idle_notifier_appends_and_sends_nothing() {
     let mut cluster = Cluster::new(Base, 1);
     // The origin is not listed, so any message would fail the tick.

@@ -1,4 +1,4 @@
-//! What the manual says that `aedile apply` does. The README lists the rules as A1 to A7.
+//! What the manual says that `aedile apply` does. The README lists the rules as A1 to A10.
 //!
 //! The model reads the stored revisions with a decoder of its own. `script::disaster::apply` drives it.
 
@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::jobs::probe::Kind;
 
 /// The events that a long campaign must include.
-pub(crate) const KINDS: [&str; 13] = [
+pub(crate) const KINDS: [&str; 22] = [
     "A1: a mistake stopped other changes",
     "A2: a grant was missing",
     "A2: a job kept its destructive grant",
@@ -24,7 +24,19 @@ pub(crate) const KINDS: [&str; 13] = [
     "A5: a fix replaced a rollback",
     "A6: a job was left out of the file",
     "A7: a changed job ran",
+    "A8: a job was pruned",
+    "A8: pruning left a job outside the group",
+    "A8: a deploy waited for a pruned job's tick",
+    "A8: a prune was interrupted",
+    "A9: a job only joined a group",
+    "A9: another group's job was refused",
+    "A9: another group's job was adopted",
+    "A10: a pruned job returned disabled",
+    "A10: a pruned job returned without a grant",
 ];
+
+/// Begins the reason of every `apply`, which the file's group completes.
+pub(crate) const APPLIED: &str = "applied:";
 
 /// The grant that no file can give.
 pub(crate) const DESTRUCTIVE: &str = "backup.prune";
@@ -83,6 +95,9 @@ pub(crate) type File = BTreeMap<&'static str, Entry>;
 pub(crate) struct Revision {
     pub(crate) action: String,
     pub(crate) is_automatic: bool,
+    /// The group of the file that wrote it, which is empty if that had none.
+    pub(crate) applied_under: Option<String>,
+    pub(crate) at_ms: i64,
     pub(crate) entry: Entry,
     pub(crate) enabled: bool,
     pub(crate) removed: bool,
@@ -103,6 +118,10 @@ impl History {
             Revision {
                 action: text(&record["action"]),
                 is_automatic: record["who"] != crate::script::OPERATOR,
+                applied_under: text(&record["why"])
+                    .strip_prefix(APPLIED)
+                    .map(str::to_owned),
+                at_ms: record["at_ms"].as_i64().expect("a time"),
                 entry: Entry {
                     module: text(&record["version"])[..1].parse().expect("a version"),
                     config: record["config"]["command"].as_u64().expect("a number"),
@@ -120,17 +139,37 @@ impl History {
         self.0.last().filter(|revision| !revision.removed)
     }
 
+    /// The revision whose disable and revocations bind the job: the live one, or its pruning.
+    pub(crate) fn binding(&self) -> Option<&Revision> {
+        let latest = self.0.last();
+        latest.filter(|revision| !revision.removed || revision.applied_under.is_some())
+    }
+
+    /// The name under which the deployed job was last applied.
+    pub(crate) fn group(&self) -> Option<&str> {
+        let deployment = self.0.iter().rev().take_while(|revision| !revision.removed);
+        let mut groups = deployment.filter_map(|revision| revision.applied_under.as_deref());
+        groups.find(|group| !group.is_empty())
+    }
+
+    /// Whether a file with this group gives the deployed job another.
+    pub(crate) fn joins(&self, group: Option<&str>) -> bool {
+        self.live().is_some() && group.is_some() && group != self.group()
+    }
+
     /// The rollbacks that no deploy has followed, each with what it gave up.
     pub(crate) fn rollbacks(&self) -> impl Iterator<Item = (&Entry, &Revision)> {
         let steps = self.0.iter().zip(self.0.iter().skip(1)).rev();
-        let recent = steps.take_while(|(_, step)| step.action != "deploy" && !step.removed);
+        let recent = steps.take_while(|(_, step)| {
+            step.action != "deploy" && (!step.removed || step.applied_under.is_some())
+        });
         let rollbacks = recent.filter(|(_, step)| step.action == "rollback");
         rollbacks.map(|(before, step)| (&before.entry, step))
     }
 
     /// The rollback that deploying an entry would undo.
     pub(crate) fn undone_by(&self, entry: &Entry) -> Option<&Revision> {
-        let changes = self.live()?.entry.differences(entry);
+        let changes = self.binding()?.entry.differences(entry);
         let is_undone = |(given_up, rollback): &(&Entry, &Revision)| {
             let [module, config, cron] = given_up.differences(&rollback.entry);
             let replaced = [module, config, cron && !module && !config];
@@ -140,7 +179,7 @@ impl History {
         self.rollbacks().find(is_undone).map(|(_, step)| step)
     }
 
-    /// The `outcome` of an entry in a command that ends normally.
+    /// The `outcome` of an entry in a command that ends normally, unless the job joins a group.
     pub(crate) fn outcome(&self, entry: &Entry, is_redeployed: bool) -> &'static str {
         if self.live().is_some_and(|live| live.entry == *entry) {
             "unchanged"
@@ -154,14 +193,17 @@ impl History {
     /// The grants of the job's module that it lacks. Here, only a revocation causes that.
     pub(crate) fn revoked(&self, name: &str) -> BTreeSet<String> {
         let mut grants = BTreeSet::from_iter(kind_of(name).grants());
-        grants.retain(|grant| self.live().is_some_and(|live| !live.grants.contains(grant)));
+        grants.retain(|grant| {
+            self.binding()
+                .is_some_and(|live| !live.grants.contains(grant))
+        });
         grants
     }
 
     /// The actions that a command must report as kept.
     pub(crate) fn kept(&self, name: &str, outcome: &str) -> BTreeSet<&'static str> {
         let decisions = [
-            ("disable", self.live().is_some_and(|live| !live.enabled)),
+            ("disable", self.binding().is_some_and(|live| !live.enabled)),
             ("revoke", !self.revoked(name).is_empty()),
             ("rollback", outcome == "skipped"),
         ];

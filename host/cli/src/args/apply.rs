@@ -1,14 +1,22 @@
-//! `aedile apply`.
+//! `aedile apply` and `aedile export`.
 
-use clap::{Arg, Command, builder::ValueParser};
+use clap::{Arg, ArgAction, Command, builder::ValueParser};
 
 use super::control::{PREFLIGHT, several, wait};
 use super::named;
 use crate::settings as s;
 
-pub(super) fn command() -> Command {
+pub(super) fn commands() -> [Command; 2] {
+    [apply(), export()]
+}
+
+fn apply() -> Command {
     let settings = [
         s::DRY_RUN,
+        s::EXIT_CODE,
+        s::CHECK,
+        s::PRUNE,
+        s::ADOPT_FROM,
         s::REDEPLOY,
         s::META_URL,
         s::STORAGE,
@@ -50,17 +58,43 @@ pub(super) fn command() -> Command {
              The command validates every job, shows the differences, preflights and next run times, \
              and asks before it writes. A mistake in any job changes nothing. Repeating the command \
              writes nothing, and completes an interrupted one.\n\n\
-             It removes no job, and leaves a disable, a revocation or a rollback in force.",
+             It leaves a disable, a revocation or a rollback in force. It removes a job only with \
+             --prune, and only if the job was last applied under the file's `group`.",
         )
         .after_long_help(
             "Example jobs.toml:\n  \
+             group = \"shop\"\n\n  \
              [[job]]\n  \
              name = \"row-ttl.sessions\"\n  \
              schedule = { cron = \"*/5 * * * *\" }\n  \
              config = { database = \"app\", table = \"sessions\", column = \"last_seen\", ttl = \"30d\" }\n\n\
              Examples:\n  \
-             aedile apply jobs.toml --dry-run\n  \
+             aedile apply jobs.toml --check\n  \
+             aedile apply jobs.toml --prune --dry-run --exit-code\n  \
              aedile apply jobs.toml --grant sql.execute\n  \
-             aedile apply jobs.toml --yes --wait --why \"release 42\"",
+             aedile apply jobs.toml --prune --yes --wait --why \"release 42\"",
+        )
+}
+
+fn export() -> Command {
+    named("export", &[s::GROUP, s::META_URL, s::JSON])
+        .arg(
+            Arg::new("names")
+                .value_name("NAME")
+                .action(ArgAction::Append)
+                .help("The jobs to export [default: all]"),
+        )
+        .about("Print the deployed jobs as a jobs file")
+        .long_about(
+            "Print the deployed jobs as a file for `aedile apply`, which then changes nothing. The \
+             file has a `group` only if it has all of that group's jobs, and no other.\n\n\
+             A job that a file cannot express, such as one whose module has no path, is commented \
+             out and named in a warning. Configurations are printed as they are stored.",
+        )
+        .after_long_help(
+            "Examples:\n  \
+             aedile export > jobs.toml\n  \
+             aedile export --group shop\n  \
+             aedile export row-ttl.sessions sql.vacuum",
         )
 }

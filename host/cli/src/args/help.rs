@@ -17,7 +17,9 @@ type Task = (&'static str, &'static [&'static str]);
 const TASKS: &[Task] = &[
     (
         "Run jobs",
-        &["sample", "demo", "check", "plan", "run", "apply", "plugin"],
+        &[
+            "sample", "demo", "check", "plan", "run", "apply", "export", "plugin",
+        ],
     ),
     (
         "Inspect",

@@ -9,7 +9,8 @@ use crate::{commands, settings};
 /// Invalid or missing settings are left for the command to report.
 pub(crate) async fn check(path: &[&str], config: &Config) -> anyhow::Result<()> {
     let checks_itself = matches!(path, ["run" | "check"]);
-    if checks_itself || needs_no_cluster(path) {
+    let only_validates = path == ["apply"] && config.switch(settings::CHECK)?;
+    if checks_itself || only_validates || needs_no_cluster(path) {
         return Ok(());
     }
     let mut config = config.clone();

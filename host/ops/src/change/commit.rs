@@ -1,19 +1,20 @@
 //! Says what a draft changes for the live version, and writes it.
 
 use aedile_clock::{Mutant, mutant};
+use aedile_log::internal::{HealthRows, HealthTable};
 use aedile_runtime::RunLimits;
 use aedile_runtime::control::{
     self, Action, ControlError, Record, Revision, WriteOutcome, missing_grants,
 };
 use aedile_runtime::internal::applicable_run_limits;
 use aedile_runtime::internal::{
-    Versions, WriteOptions, reconfigures_effects, record_cancellations, requested_grants,
-    rests_after_failure, write_revision,
+    KnownFacts, Versions, WriteOptions, reconfigures_effects, record_cancellations,
+    requested_grants, rests_after_failure, write_revision,
 };
 
 use crate::change::module_use::Reservation;
+use crate::change::repeats;
 use crate::change::version_settings::VersionSettings;
-use crate::change::{older_nodes, repeats};
 use crate::{Conflict, Editor, Error, Outcome, Report};
 
 impl Editor<'_> {
@@ -90,7 +91,8 @@ impl Editor<'_> {
                 .or(next.run_limits.attempts)
                 .is_some();
             let waits = report.rests || (has_attempts && next.record.schedule.cron.is_some());
-            if waits && next.record.enabled && !next.record.removed {
+            let is_running = next.record.enabled && !next.record.removed;
+            if waits && is_running && (report.rests || self.may_have_failed().await) {
                 let remedy = repeats::remedy(&self.log.view().state, self.name);
                 report.notes.push(format!(
                     "if the job's last run has failed, this change does not repeat it; {remedy}"
@@ -110,6 +112,20 @@ impl Editor<'_> {
                 "this withdraws the candidate {version} of revision {number}"
             ));
         }
+    }
+
+    /// Whether the job's latest attempt has failed, or its outcome is not known.
+    async fn may_have_failed(&self) -> bool {
+        let has_failed = |facts: &KnownFacts| facts.failure(self.name).is_some();
+        if repeats::advice_in_doubt(&self.log.view().state, self.name).is_some() {
+            return true;
+        }
+        if let Some(facts) = self.facts {
+            return has_failed(facts);
+        }
+        let mut health = HealthTable::new(self.log.clone());
+        let rows = health.read(HealthRows::Of(self.name)).await.ok();
+        rows.is_none() || has_failed(&KnownFacts::stored(rows))
     }
 
     /// Reserves a draft's module, unless the latest revision names it.
@@ -172,6 +188,7 @@ impl Editor<'_> {
             .as_ref()
             .map(|_| &report.requested[..]);
         options.reloads = report.reloads;
+        options.group = report.group.as_deref();
         options.run_limits = Some(report.run_limits);
         let written =
             write_revision(self.log, self.name, follows, report.record.clone(), options).await;
@@ -196,8 +213,11 @@ impl Editor<'_> {
                 return Err(ControlError::Unknown(reason).into());
             }
         };
-        if report.outcome == Outcome::Written {
-            self.complete(&mut report).await;
+        // The stored record has the database's timestamp.
+        if let (Outcome::Written, Some(number)) = (report.outcome, report.revision)
+            && let Some(Ok(stored)) = control::revision(&self.log.view().state, self.name, number)
+        {
+            report.record = stored.record;
         }
         if report.record.action == Action::Remove
             && let Err(error) = Box::pin(record_cancellations(self.log, self.name)).await
@@ -209,17 +229,6 @@ impl Editor<'_> {
         } else {
             Err(Error::StillGranted(Box::new(report)))
         }
-    }
-
-    /// Adds what is known only once a change is written.
-    async fn complete(&self, report: &mut Report) {
-        // The stored record has the database's timestamp.
-        let number = report.revision.unwrap_or_default();
-        if let Some(Ok(stored)) = control::revision(&self.log.view().state, self.name, number) {
-            report.record = stored.record;
-        }
-        let notes = older_nodes::notes(self.log, report).await;
-        report.notes.extend(notes);
     }
 }
 

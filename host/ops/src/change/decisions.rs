@@ -1,15 +1,21 @@
 //! Decides from a job's history what a file or a preflight may not undo. It has no clock or I/O.
 
+use std::collections::BTreeSet;
+
 use aedile_runtime::control::{self, Action, Record, Revision};
+use aedile_runtime::internal::is_pruning;
 use aedile_state::State;
 
 use crate::change::revoke::KEY_PREFIX;
 use crate::change::version_settings::VersionSettings;
 
-/// The revisions of a job's current deployment, newest first.
-#[derive(Debug)]
+/// The revisions of a job's current deployment, newest first. A removal ends a deployment, unless a
+/// jobs file made it.
+#[derive(Debug, Default)]
 pub(crate) struct History {
     revisions: Vec<(Revision, VersionSettings)>,
+    /// The permissions of each.
+    permissions: Vec<BTreeSet<String>>,
     /// Whether earlier ones are pruned or unreadable.
     is_incomplete: bool,
 }
@@ -31,11 +37,11 @@ pub(crate) fn permissions(grants: &[String], kv_prefixes: &[String]) -> Vec<Stri
     grants.iter().cloned().chain(prefixes).collect()
 }
 
-fn holds(record: &Record, permission: &str) -> bool {
-    match permission.strip_prefix(KEY_PREFIX) {
-        Some(prefix) => record.kv_prefixes.iter().any(|own| own == prefix),
-        None => record.grants.iter().any(|own| own == permission),
-    }
+/// Gives a pruned job that returns the disable and the revocations that its `removal` had.
+pub(crate) fn keep_restrictions(record: &mut Record, removal: &Record) {
+    record.enabled &= removal.enabled;
+    record.grants.retain(|grant| removal.grants.contains(grant));
+    (record.kv_prefixes).retain(|prefix| removal.kv_prefixes.contains(prefix));
 }
 
 impl History {
@@ -56,15 +62,17 @@ impl History {
                 VersionSettings::of(state, name, revision, None),
             ))
         });
-        Self::new(revisions, control::first_number(state, name))
+        let first = control::first_number(state, name);
+        Self::new(revisions, first, |number| is_pruning(state, name, number))
     }
 
     /// `None` stands for an unreadable revision, and `first` is the oldest one's number.
-    fn new(stored: impl Iterator<Item = Option<(Revision, VersionSettings)>>, first: u64) -> Self {
-        let mut history = Self {
-            revisions: Vec::new(),
-            is_incomplete: false,
-        };
+    fn new(
+        stored: impl Iterator<Item = Option<(Revision, VersionSettings)>>,
+        first: u64,
+        is_pruning: impl Fn(u64) -> bool,
+    ) -> Self {
+        let mut history = Self::default();
         let mut later = None;
         for entry in stored {
             let Some((revision, settings)) = entry else {
@@ -73,9 +81,13 @@ impl History {
             };
             let is_restored = later.replace(revision.record.action) == Some(Action::Rollback);
             match (revision.record.removed, is_restored) {
-                (true, false) => return history,
                 (true, true) => {}
-                (false, _) => history.revisions.push((revision, settings)),
+                (true, false) if !is_pruning(revision.number) => return history,
+                _ => {
+                    let held = permissions(&settings.record.grants, &settings.record.kv_prefixes);
+                    history.permissions.push(held.into_iter().collect());
+                    history.revisions.push((revision, settings));
+                }
             }
         }
         history.is_incomplete |= first > 1;
@@ -108,12 +120,16 @@ impl History {
     }
 
     pub(crate) fn lack(&self, permission: &str) -> Lack<'_> {
-        let takes = |(_, after, before): &(_, &VersionSettings, Option<&VersionSettings>)| {
-            !holds(&after.record, permission)
-                && before.is_some_and(|revision| holds(&revision.record, permission))
+        let holds = |position: usize| {
+            (self.permissions.get(position)).is_some_and(|held| held.contains(permission))
         };
-        match self.steps().find(takes) {
-            Some((revision, ..)) if revision.record.action == Action::Revoke => {
+        let latest = self.revisions.first();
+        if latest.is_some_and(|(latest, _)| latest.record.removed) && holds(0) {
+            return Lack::NotRevoked;
+        }
+        let mut revisions = self.revisions.iter().enumerate();
+        match revisions.find(|(position, _)| !holds(*position) && holds(position + 1)) {
+            Some((_, (revision, _))) if revision.record.action == Action::Revoke => {
                 Lack::Revoked(revision)
             }
             None if self.is_incomplete => Lack::Unknown,
@@ -131,10 +147,13 @@ impl History {
         (oldest.record.action == Action::Disable || !self.is_incomplete).then_some(oldest)
     }
 
-    /// The latest `set` since the last deploy.
+    /// The latest `set` since the last deploy. One that only joined a group does not count.
     pub(crate) fn last_set(&self) -> Option<&Revision> {
-        let mut revisions = self.steps_since_deploy().map(|(revision, ..)| revision);
-        revisions.find(|revision| revision.record.action == Action::Set)
+        let found = self.steps_since_deploy().find(|(revision, after, before)| {
+            revision.record.action == Action::Set
+                && before.is_none_or(|before| !before.same_setting(after))
+        });
+        found.map(|(revision, ..)| revision)
     }
 
     /// The latest rollback of a live version since the last deploy.
@@ -144,6 +163,14 @@ impl History {
             steps.filter(|(.., before)| before.is_none_or(|revision| revision.record.canary == 0));
         let mut revisions = of_live.map(|(revision, ..)| revision);
         revisions.find(|revision| revision.record.action == Action::Rollback)
+    }
+
+    /// The last settings of a job that is pruned.
+    pub(crate) fn before_pruning(&self) -> Option<&VersionSettings> {
+        match &self.revisions[..] {
+            [(latest, _), (_, settings), ..] if latest.record.removed => Some(settings),
+            _ => None,
+        }
     }
 
     /// Whether no earlier revision is known.
@@ -207,7 +234,7 @@ mod tests {
     use super::*;
 
     /// A word is an action, a colon, a TTL and an interval of one digit each, and marks: `g` for a
-    /// grant, `d` for disabled and `c` for a canary.
+    /// grant, `d` for disabled, `c` for a canary and `p` for a removal by a file.
     fn settings(word: &str) -> VersionSettings {
         let (action, rest) = word.split_once(':').unwrap_or(("deploy", word));
         let action = serde_json::from_value(action.into()).expect("an action");
@@ -230,7 +257,14 @@ mod tests {
             let record = settings.record.clone();
             Some((Revision { number, record }, settings))
         });
-        History::new(Vec::from_iter(revisions).into_iter().rev(), first)
+        let is_pruning = |number| {
+            (words.split(' ').zip(first..)).any(|(word, own)| own == number && word.ends_with('p'))
+        };
+        History::new(
+            Vec::from_iter(revisions).into_iter().rev(),
+            first,
+            is_pruning,
+        )
     }
 
     #[test]
@@ -283,6 +317,11 @@ mod tests {
             ("revoke:11 21", 5, Err(())),
             ("11g revoke:11", 5, Ok(Some(6))),
             ("remove:11 21", 5, Ok(None)),
+            ("11g revoke:11 remove:11p", 1, Ok(Some(2))),
+            ("11g revoke:11 remove:11p 21", 1, Ok(Some(2))),
+            ("11g revoke:11 grant:11g remove:11gp", 1, Ok(None)),
+            ("remove:11gp", 5, Ok(None)),
+            ("remove:11p", 5, Err(())),
         ] {
             let found = match history(words, first).lack("http.send") {
                 Lack::NotRevoked => Ok(None),
@@ -301,6 +340,7 @@ mod tests {
                 .map(|revision| revision.number)
         };
         assert_eq!(disabling("11 disable:11d 21d", 1), Some(2));
+        assert_eq!(disabling("11 disable:11d remove:11dp 21d", 1), Some(2));
         assert_eq!(disabling("21d", 3), None);
         assert_eq!(disabling("11d enable:11", 1), None);
     }

@@ -4,46 +4,25 @@ use std::path::Path;
 use std::sync::Arc;
 
 use aedile_engine::{EngineOptions, Grant};
-use aedile_runtime::control::{self, Action, ModuleRef, Record, grant_command, missing_grants};
+use aedile_runtime::control::{self, Action, ModuleRef, Record};
 use aedile_runtime::internal::{
-    Lineage, ListedService, Preflight, REHEARSAL, Unlisted, instance_name, instance_of,
-    preflight_with, state_version, waiting_runs,
+    Lineage, REHEARSAL, instance_name, instance_of, state_version, waiting_runs,
 };
-use aedile_runtime::{
-    Candidate, PlanParts, PreflightError, RunLimits, RuntimeOptions, Services, cron_warning,
-};
+use aedile_runtime::{RunLimits, cron_warning};
 use aedile_storage::Store;
 use aedile_supply::{Bundle, SupplyError, check_signature_text, sha256_hex};
 
-use crate::change::decisions::{History, Lack};
+use crate::change::decisions::keep_restrictions;
 use crate::change::file_settings::{self, FileSettings};
 use crate::change::module::{Location, Module, origin};
 use crate::change::module_use::await_deletions;
+use crate::change::nodes::LiveNodes;
+use crate::change::preflight::try_once;
 use crate::change::report::{VersionRole, added_destructive};
-use crate::change::validate::{check_manifest, revalidate};
+use crate::change::rollout;
 use crate::change::version_settings::VersionSettings;
-use crate::change::{local, rollout};
 use crate::standalone::admission::check_upload;
 use crate::{Cluster, Deploy, Editor, Error, Grants, Import, Outcome, Report};
-
-/// The result of a preflight that has found no mistake.
-pub(crate) enum Tried {
-    Passed(Box<Preflight>),
-    /// The tick needs these grants, and did not run.
-    Revoked(Vec<Grant>),
-}
-
-impl Tried {
-    pub(crate) fn add_to(self, report: &mut Report) {
-        match self {
-            Self::Passed(passed) => report.set_first_tick(*passed),
-            Self::Revoked(grants) => report.notes.push(format!(
-                "the first tick was not checked, because a revocation binds the preflight too: {}",
-                grant_command(&report.plugin, &grants)
-            )),
-        }
-    }
-}
 
 /// The field of an exported record that has an instance's suffix.
 pub(crate) const EXPORTED_INSTANCE: &str = "instance";
@@ -56,15 +35,17 @@ pub(crate) const SKIPPED_PREFLIGHT: &str = "--force has skipped the dry run of t
 /// A checked module, with the name and the settings to deploy it under.
 pub(crate) struct Upload {
     name: String,
-    module: Arc<Module>,
+    pub(super) module: Arc<Module>,
     /// The rest of the request.
     request: Deploy,
     /// The settings of a job in a jobs file, whose permissions are in `request`.
     entry: Option<FileSettings>,
+    /// The removal of a pruned job that returns.
+    pruned: Option<Record>,
     imported: Option<Record>,
     /// `None` unless a bundle has them.
     imported_run_limits: Option<RunLimits>,
-    store: Store,
+    pub(super) store: Store,
 }
 
 impl Upload {
@@ -121,7 +102,11 @@ impl Upload {
         mut request: Deploy,
         imported: Option<Record>,
     ) -> Result<Self, Error> {
-        let module = Arc::new(Module::take(cluster, &mut request)?);
+        let module = Arc::new(Module::take(
+            Arc::new(cluster.engine()?),
+            &cluster.trust,
+            &mut request,
+        )?);
         let name = match &request.instance {
             Some(instance) => {
                 instance_name(module.name(), instance).map_err(Error::setting("instance"))?
@@ -131,33 +116,40 @@ impl Upload {
         Ok(Self {
             request,
             imported,
-            ..Self::of(cluster, name, module)?
+            ..Self::of(name, module, cluster.store()?)
         })
     }
 
-    fn of(cluster: &Cluster, name: String, module: Arc<Module>) -> Result<Self, Error> {
-        Ok(Self {
+    fn of(name: String, module: Arc<Module>, store: Store) -> Self {
+        Self {
             name,
             module,
             request: Deploy::default(),
             entry: None,
+            pruned: None,
             imported: None,
             imported_run_limits: None,
-            store: cluster.store()?,
-        })
+            store,
+        }
     }
 
-    /// A job of a jobs file. `name` must fit the module.
+    /// A job of a jobs file. `name` must fit the module. `pruned` is its removal, if a file made that.
     pub(crate) fn entry(
-        cluster: &Cluster,
         name: &str,
         module: Arc<Module>,
+        store: Store,
         settings: FileSettings,
-    ) -> Result<Self, Error> {
-        Ok(Self {
+        pruned: Option<Record>,
+    ) -> Self {
+        Self {
             entry: Some(settings),
-            ..Self::of(cluster, name.to_owned(), module)?
-        })
+            pruned,
+            ..Self::of(name.to_owned(), module, store)
+        }
+    }
+
+    pub(crate) fn pruned(&self) -> Option<&Record> {
+        self.pruned.as_ref()
     }
 
     /// Sets the permissions that the deploy adds.
@@ -202,26 +194,30 @@ impl Upload {
         cluster: &Cluster,
         editor: &Editor<'_>,
     ) -> Result<Report, Error> {
-        rollout::check_name_is_free(cluster, self.name()).await?;
+        let nodes = LiveNodes::read(editor.log).await?;
+        nodes.check_name_is_free(self.name())?;
         let mut report = self.outline(editor)?;
         if self.request.force {
             self.validate(cluster, &report.record).await?;
             report.notes.push(SKIPPED_PREFLIGHT.to_owned());
         } else {
-            self.preflight(cluster, editor, &report.record)
+            try_once(cluster, editor.log, self, &report.record)
                 .await?
                 .add_to(&mut report);
         }
-        // Changes need no privilege on the heartbeats.
-        let services = ListedService::needed_by(self.requested());
-        if !services.is_empty() {
-            let nodes = local::live_nodes(editor.log).await.unwrap_or_default();
-            let warnings = services
-                .iter()
-                .filter_map(|service| service.warning(self.name(), &nodes));
-            report.notes.extend(warnings);
-        }
+        let warnings = nodes.service_warnings(self.name(), self.requested());
+        report.notes.extend(warnings);
         Ok(report)
+    }
+
+    /// What the deploy keeps of `before`, which is `None` for a new plugin.
+    pub(crate) fn inherited(&self, before: Option<&Record>) -> Record {
+        let fresh = || Record::new(Action::Deploy, ModuleRef::Embedded, String::new());
+        let mut record = before.cloned().unwrap_or_else(fresh);
+        if let Some(removal) = &self.pruned {
+            keep_restrictions(&mut record, removal);
+        }
+        record
     }
 
     /// The settings that the deploy starts from; `None` for a new plugin.
@@ -265,7 +261,7 @@ impl Upload {
         report.destructive = added_destructive(before, &report.record);
         report.destructive.retain(|grant| requested.contains(grant));
         let stored = state_version(&editor.log.view().state, name);
-        let version = self.module.engine.state_version(&self.module.bytes)?;
+        let version = self.module.state_version;
         if version < stored {
             report.notes.push(format!(
                 "the stored state has version {stored}, but the module knows only {version}, so its \
@@ -300,10 +296,9 @@ impl Upload {
     ) -> Result<VersionSettings, Error> {
         let before = base.map(|base| &base.record);
         let request = &self.request;
-        let fresh = || Record::new(Action::Deploy, ModuleRef::Embedded, String::new());
         let mut record = match self.imported.clone() {
             Some(imported) => editor.attribute(adopt(imported, before), Action::Import),
-            None => editor.attribute(before.cloned().unwrap_or_else(fresh), Action::Deploy),
+            None => editor.attribute(self.inherited(before), Action::Deploy),
         };
         record.of = None;
         // Redeploying the same module unsigned keeps its known signature and source.
@@ -344,80 +339,8 @@ impl Upload {
 
     /// Has the module validate a record, without a tick.
     pub(crate) async fn validate(&self, cluster: &Cluster, record: &Record) -> Result<(), Error> {
-        let Module { engine, bytes, .. } = &*self.module;
-        Box::pin(revalidate(
-            cluster,
-            engine,
-            &self.name,
-            bytes.clone(),
-            record,
-        ))
-        .await
-    }
-
-    /// Runs the first tick, unless it would get a grant that was revoked. Its reads are real.
-    pub(crate) async fn preflight(
-        &self,
-        cluster: &Cluster,
-        editor: &Editor<'_>,
-        record: &Record,
-    ) -> Result<Tried, Error> {
-        let mut revoked = missing_grants(self.requested(), record);
-        if !revoked.is_empty() {
-            let history = History::before(record.action, &editor.log.view().state, &self.name);
-            revoked.retain(|grant| history.lack(&grant.to_string()) != Lack::NotRevoked);
-        }
-        if revoked.is_empty() {
-            let passed = self.first_tick(cluster, record).await?;
-            return Ok(Tried::Passed(Box::new(passed)));
-        }
-        self.validate(cluster, record).await?;
-        Ok(Tried::Revoked(revoked))
-    }
-
-    /// Runs the first tick with every grant that the module requests.
-    pub(crate) async fn first_tick(
-        &self,
-        cluster: &Cluster,
-        record: &Record,
-    ) -> Result<Preflight, Error> {
-        let (inspection, workers) = (&self.module.inspection, cluster.clock.workers());
-        let candidate = Candidate {
-            bytes: self.module.bytes.clone(),
-            settings: check_manifest(&self.name, inspection, record, workers).await?,
-        };
-        let options = RuntimeOptions {
-            orphans: cluster.orphans,
-            ..RuntimeOptions::default()
-        };
-        let parts = PlanParts {
-            clock: cluster.clock.clone(),
-            engine: self.module.engine.clone(),
-            reader: cluster.reader().await?,
-            store: self.store.clone(),
-        };
-        let mut services = Services::default();
-        services.picomq.clone_from(&cluster.picomq);
-        services.databases.clone_from(&cluster.databases);
-        services.http.clone_from(&cluster.http);
-        services.secrets.clone_from(&cluster.secrets);
-        let unlisted = match self.entry {
-            Some(_) => Unlisted::Refused,
-            None => Unlisted::Invented,
-        };
-        let plan = preflight_with(
-            candidate,
-            Some(&self.name),
-            &options,
-            parts,
-            services,
-            unlisted,
-        )
-        .await;
-        plan.map_err(|error| match error {
-            PreflightError::Runtime(error) => error.into(),
-            error => Error::refused(&format!("`{}`", self.name()))(error),
-        })
+        let workers = cluster.clock.workers();
+        Box::pin(self.module.validate(&self.name, record, workers)).await
     }
 
     /// Checks that the module could be stored.

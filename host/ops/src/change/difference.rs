@@ -11,6 +11,9 @@ use crate::change::version_settings::VersionSettings;
 /// Fields that describe the change rather than the settings.
 const AUDIT_FIELDS: [&str; 5] = ["action", "who", "why", "at_ms", "of"];
 
+/// A table with a longer path is one value, because each of its keys would repeat the path.
+const MAX_TABLE_PATH: usize = 256;
+
 /// A setting that differs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[non_exhaustive]
@@ -64,7 +67,7 @@ fn settings(VersionSettings { record, run_limits }: &VersionSettings) -> BTreeMa
 
 fn flatten(path: String, value: Value, map: &mut BTreeMap<String, Value>) {
     match value {
-        Value::Object(fields) => {
+        Value::Object(fields) if path.len() <= MAX_TABLE_PATH => {
             for (key, value) in fields {
                 flatten(format!("{path}.{key}"), value, map);
             }

@@ -6,13 +6,14 @@ use aedile_runtime::control::{
     self, Action, ChangeError, ControlError, Current, Record, RequestedRun, Revision,
 };
 use aedile_runtime::internal::{
-    RetriedRun, is_plugin_name, requested_grants, submit_run, waiting_runs,
+    KnownFacts, RetriedRun, is_plugin_name, requested_grants, submit_run, waiting_runs,
 };
 use aedile_runtime::{PluginSettings, RunLimits};
 
+use crate::change::nodes::LiveNodes;
 use crate::change::report::{VersionRole, added_destructive};
 use crate::change::version_settings::VersionSettings;
-use crate::change::{local, rollback};
+use crate::change::{local, older_nodes, rollback};
 use crate::{Author, Edit, Error, Grants, Outcome, Report};
 
 /// Checks the syntax of a plugin name.
@@ -33,6 +34,8 @@ pub struct Editor<'a> {
     author: &'a Author,
     pub(crate) defaults: Option<Record>,
     default_run_limits: RunLimits,
+    /// The jobs' health, if the command has read it already.
+    pub(crate) facts: Option<&'a KnownFacts>,
 }
 
 impl<'a> Editor<'a> {
@@ -55,6 +58,7 @@ impl<'a> Editor<'a> {
             author,
             defaults,
             default_run_limits: RunLimits::default(),
+            facts: None,
         })
     }
 
@@ -74,7 +78,7 @@ impl<'a> Editor<'a> {
     pub async fn apply(&self, edit: &Edit) -> Result<Report, Error> {
         let mut report = self.draft_edit(edit)?;
         self.describe(&mut report).await;
-        self.write(report).await
+        older_nodes::add_to_written(self.log, self.write(report).await).await
     }
 
     /// Asks the leader to run the plugin now. Returns the request's time in Unix milliseconds.
@@ -185,6 +189,13 @@ impl<'a> Editor<'a> {
             }),
             _ => Ok(()),
         }
+    }
+
+    /// Refuses a name that a file in a live node's plugin directory uses.
+    pub(crate) async fn check_name_is_free(&self) -> Result<(), Error> {
+        LiveNodes::read(self.log)
+            .await?
+            .check_name_is_free(self.name)
     }
 
     pub(crate) fn attribute(&self, record: Record, action: Action) -> Record {

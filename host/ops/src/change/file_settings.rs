@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use aedile_engine::Grant;
+use aedile_engine::{Grant, Limits};
 use aedile_runtime::control::{self, Action, ModuleRef, Record};
 use aedile_runtime::internal::instance_of;
 use aedile_runtime::{PluginSettings, RunLimits};
@@ -114,7 +114,10 @@ impl FileSettings {
         record.lease = file.lease;
         record.schedule = file.schedule;
         record.config = file.config;
-        record.limits = file.limits;
+        // A command can store a default explicitly, which a file cannot.
+        if record.limits.over(Limits::default()) != file.limits.over(Limits::default()) {
+            record.limits = file.limits;
+        }
         version.run_limits = self.run_limits;
         Ok(())
     }
@@ -179,9 +182,14 @@ pub(crate) fn mark(record: &mut Record, from_file: bool) {
     if let ModuleRef::Stored(stored) = &mut record.module
         && let Some(source) = &mut stored.source
     {
-        source.truncate(source.trim_end_matches(SOURCE_SUFFIX).len());
+        source.truncate(unmarked(source).len());
         if from_file {
             source.push_str(SOURCE_SUFFIX);
         }
     }
+}
+
+/// A module's source without what [`mark`] adds.
+pub(crate) fn unmarked(source: &str) -> &str {
+    source.trim_end_matches(SOURCE_SUFFIX)
 }

@@ -9,7 +9,9 @@ pub(crate) mod file_settings;
 pub(crate) mod local;
 pub(crate) mod module;
 pub(crate) mod module_use;
+pub(crate) mod nodes;
 pub(crate) mod older_nodes;
+pub(crate) mod preflight;
 pub(crate) mod preview;
 pub(crate) mod prune;
 pub(crate) mod repeats;
@@ -70,14 +72,14 @@ impl Step {
         let disabled =
             builtins.any(|builtin| builtin.name == editor.name && !builtin.settings.enabled);
         if disabled && report.follows == Some(0) {
-            rollout::check_name_is_free(cluster, editor.name).await?;
+            editor.check_name_is_free().await?;
         }
         editor.describe(&mut report).await;
         report.listing = Listing::of(&editor.log.view().state);
         if let Some(record) = editor.reconfigured(&report) {
             report.needs_preview = true;
             if !self.has_own_preflight() {
-                preview::add(cluster, &record, &mut report).await;
+                preview::add(cluster, editor.log, &record, &mut report).await;
             }
         }
         Ok(report)
@@ -197,7 +199,7 @@ impl<'a> Draft<'a> {
                 _ => Box::pin(editor.write(self.report)).await,
             }
         };
-        let written = written.await;
+        let written = older_nodes::add_to_written(&log, written.await).await;
         finish(cluster, log, written).await
     }
 }
@@ -224,12 +226,7 @@ async fn finish(
     log: Log,
     mut result: Result<Report, Error>,
 ) -> Result<Report, Error> {
-    let report = match &mut result {
-        Ok(report) => Some(report),
-        Err(Error::StillGranted(report)) => Some(&mut **report),
-        Err(_) => None,
-    };
-    if let Some(report) = report {
+    if let Some(report) = Report::in_result(&mut result) {
         let notice = Box::pin(notice(cluster, &log, Effect::of(report.outcome))).await;
         report
             .notes

@@ -2,14 +2,16 @@
 
 use std::sync::{Arc, OnceLock};
 
+use aedile_clock::Workers;
 use aedile_engine::internal::check_deployable;
-use aedile_engine::{Engine, Inspection};
+use aedile_engine::{Engine, Inspection, Plugin};
 use aedile_runtime::RunLimits;
-use aedile_runtime::control::{ModuleRef, StoredModule};
+use aedile_runtime::control::{ModuleRef, Record, StoredModule};
 use aedile_runtime::internal::{instance_of, module_of};
 use aedile_supply::{Trust, Verdict};
 
-use crate::{Cluster, Deploy, Error};
+use crate::change::validate::{ask_plugin, check_manifest};
+use crate::{Deploy, Error};
 
 /// A scheduled run of a built-in job is not retried for ever, because it deletes or sends.
 const JOB_ATTEMPTS: u32 = 3;
@@ -31,22 +33,28 @@ pub(crate) struct Module {
     pub(crate) bytes: Arc<[u8]>,
     pub(crate) location: Location,
     pub(crate) inspection: Inspection,
+    pub(crate) state_version: u32,
     pub(crate) verdict: Verdict,
     pub(crate) engine: Arc<Engine>,
     /// Set once the store is known to be the right one, so that many instances cost one check.
     pub(crate) upload_checked: OnceLock<()>,
+    /// Set by the first validation, so that many instances cost one load.
+    loaded: OnceLock<Plugin>,
     source: String,
     signature: Option<String>,
 }
 
 impl Module {
     /// Takes the module out of a request, and checks it.
-    pub(crate) fn take(cluster: &Cluster, request: &mut Deploy) -> Result<Self, Error> {
+    pub(crate) fn take(
+        engine: Arc<Engine>,
+        trust: &Trust,
+        request: &mut Deploy,
+    ) -> Result<Self, Error> {
         let bytes: Arc<[u8]> = std::mem::take(&mut request.module).into();
         let origin = origin(&request.source);
-        let engine = Arc::new(cluster.engine()?);
         let trust = match request.location {
-            Location::Store => &cluster.trust,
+            Location::Store => trust,
             Location::Binary => &Trust::default(),
         };
         let verdict = trust.check(&bytes, request.signature.as_deref());
@@ -54,15 +62,37 @@ impl Module {
         let inspection = engine.inspect(&bytes).map_err(Error::refused(origin))?;
         check_deployable(&bytes).map_err(Error::refused(origin))?;
         Ok(Self {
+            state_version: engine.state_version(&bytes)?,
             bytes,
             location: request.location,
             inspection,
             verdict,
             engine,
             upload_checked: OnceLock::new(),
+            loaded: OnceLock::new(),
             source: request.source.clone(),
             signature: request.signature.clone(),
         })
+    }
+
+    /// Checks a plugin's settings against the manifest, and has the module validate them.
+    pub(crate) async fn validate(
+        &self,
+        plugin: &str,
+        record: &Record,
+        workers: Workers,
+    ) -> Result<(), Error> {
+        let settings = check_manifest(plugin, &self.inspection, record, workers).await?;
+        let loaded = match self.loaded.get() {
+            Some(loaded) => loaded,
+            None => {
+                let grants = self.inspection.manifest.grants.iter().copied().collect();
+                let loaded = self.engine.load(self.bytes.clone(), &grants).await?;
+                self.loaded.get_or_init(|| loaded)
+            }
+        };
+        let valid = ask_plugin(loaded, &settings).await;
+        valid.map_err(Error::refused(&format!("`{plugin}`")))
     }
 
     pub(crate) fn name(&self) -> &str {

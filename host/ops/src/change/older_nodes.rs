@@ -2,11 +2,12 @@
 
 use aedile_engine::Grant;
 use aedile_log::{Log, NodeRecord};
-use aedile_runtime::control::Action;
+use aedile_runtime::control::{Action, Record};
 use aedile_runtime::internal::{ListedService, instance_of, predates};
 
-use crate::Report;
 use crate::change::local;
+use crate::change::nodes::LiveNodes;
+use crate::{Error, Outcome, Report};
 
 type Release = [u64; 3];
 
@@ -23,25 +24,59 @@ const RETRIES: Release = [0, 1, 5];
 
 /// One note for each such node and each part that it does not honour.
 pub(crate) async fn notes(log: &Log, report: &Report) -> Vec<String> {
-    describe(log, &gaps(report)).await
+    read_and_describe(log, &gaps(report)).await
+}
+
+/// [`notes`] for nodes that have been read.
+pub(crate) fn notes_on(nodes: &LiveNodes, report: &Report) -> Vec<String> {
+    describe(nodes.records(), &gaps(report))
+}
+
+/// One note for each node on which joining a group can start a run.
+pub(crate) fn join_notes(nodes: &LiveNodes, record: &Record) -> Vec<String> {
+    let has_interval = record.schedule.cron.is_none() && !record.schedule.on_demand;
+    let gap = has_interval.then_some((JOB_RULES, "runs this job at once if it leads"));
+    describe(nodes.records(), gap.as_slice())
+}
+
+/// Adds the [`notes`] to the result of a change, if that has been written.
+pub(crate) async fn add_to_written(
+    log: &Log,
+    mut result: Result<Report, Error>,
+) -> Result<Report, Error> {
+    if let Some(report) = Report::in_result(&mut result)
+        && report.outcome == Outcome::Written
+    {
+        let notes = notes(log, report).await;
+        report.notes.extend(notes);
+    }
+    result
 }
 
 /// One note for each node that does not know retries.
 pub(crate) async fn retry_notes(log: &Log) -> Vec<String> {
-    describe(log, &[(RETRIES, "leaves a retry waiting while it leads")]).await
+    read_and_describe(log, &[(RETRIES, "leaves a retry waiting while it leads")]).await
 }
 
-async fn describe(log: &Log, gaps: &[(Release, &str)]) -> Vec<String> {
-    let mut notes = Vec::new();
+async fn read_and_describe(log: &Log, gaps: &[(Release, &str)]) -> Vec<String> {
     if gaps.is_empty() {
-        return notes;
+        return Vec::new();
     }
     // Changes need no privilege on the heartbeats.
-    for record in local::live_nodes(log).await.unwrap_or_default() {
-        let NodeRecord { node, version, .. } = &record;
+    let nodes = local::live_nodes(log).await.unwrap_or_default();
+    describe(nodes.iter(), gaps)
+}
+
+fn describe<'a>(
+    nodes: impl Iterator<Item = &'a NodeRecord>,
+    gaps: &[(Release, &str)],
+) -> Vec<String> {
+    let mut notes = Vec::new();
+    for record in nodes {
+        let NodeRecord { node, version, .. } = record;
         for (_, gap) in gaps
             .iter()
-            .filter(|(release, _)| predates(&record, *release))
+            .filter(|(release, _)| predates(record, *release))
         {
             notes.push(format!(
                 "node {node} runs Aedile {version}, which {gap}; upgrade it"

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use aedile_log::Log;
 use aedile_runtime::control::{Action, Record, grant_command, missing_grants};
-use aedile_runtime::internal::{Preflight, reconfigures_effects, requested_grants};
+use aedile_runtime::internal::{Preflight, PreflightCause, reconfigures_effects, requested_grants};
 
 use crate::change::deploy::Upload;
+use crate::change::preflight::Preflights;
 use crate::change::rollback;
 use crate::change::settings::add_missing;
 use crate::{Cluster, Edit, Editor, Error, Outcome, Report, describe, format};
@@ -78,8 +80,8 @@ pub fn no_preview(reason: &str) -> String {
 
 /// Adds the preflight of `record` to a draft. A failure is only a warning, because the change may
 /// be what an operator needs during an outage.
-pub(crate) async fn add(cluster: &Cluster, record: &Record, report: &mut Report) {
-    let attempt = Box::pin(preflight(cluster, &report.plugin, record));
+pub(crate) async fn add(cluster: &Cluster, log: &Log, record: &Record, report: &mut Report) {
+    let attempt = Box::pin(preflight(cluster, log, &report.plugin, record));
     let reason = match cluster.clock.timeout(TIMEOUT, attempt).await {
         Ok(Ok(passed)) => return report.set_first_tick(passed),
         Ok(Err(Error::NoStorage)) => "its preflight needs the object store; set `storage`".into(),
@@ -91,7 +93,12 @@ pub(crate) async fn add(cluster: &Cluster, record: &Record, report: &mut Report)
     report.notes.push(no_preview(&reason));
 }
 
-async fn preflight(cluster: &Cluster, name: &str, record: &Record) -> Result<Preflight, Error> {
+async fn preflight(
+    cluster: &Cluster,
+    log: &Log,
+    name: &str,
+    record: &Record,
+) -> Result<Preflight, Error> {
     let module = Upload::restore(cluster, name, &record.module).await?;
     // A preflight has every grant that the module requests, even a revoked one.
     let missing = missing_grants(module.requested(), record);
@@ -101,7 +108,10 @@ async fn preflight(cluster: &Cluster, name: &str, record: &Record) -> Result<Pre
             grant_command(name, &missing)
         )));
     }
-    module.first_tick(cluster, record).await
+    let preflights = Preflights::open(cluster, log, PreflightCause::Command).await?;
+    let passed = preflights.first_tick(&module, record).await;
+    preflights.close().await;
+    passed
 }
 
 #[cfg(test)]

@@ -52,17 +52,20 @@ pub(crate) fn recently_unsettled(state: &State, doubt: Doubt, now: i64) -> Optio
 
 /// How to make up for a failed run: by a new one, unless that could apply it twice.
 pub(crate) fn remedy(state: &State, plugin: &str) -> String {
+    advice_in_doubt(state, plugin)
+        .unwrap_or_else(|| format!("to start a new run: aedile plugin run {plugin}"))
+}
+
+/// How to settle a run that may have committed, if the plugin has one.
+pub(crate) fn advice_in_doubt(state: &State, plugin: &str) -> Option<String> {
     let mut unfinished = UnfinishedRun::possibly_committed(state, plugin, RunStage::Begun);
     if let Some(UnfinishedRun { id, .. }) = unfinished.next() {
-        return format!(
+        return Some(format!(
             "run {id} has not ended, and may have committed. It goes on under its id if the job \
              keeps its schedule and its key; otherwise settle it with `aedile runs retry {id}`"
-        );
+        ));
     }
-    match UnsettledRun::at_risk_of_repeat(state, plugin) {
-        Some(run) => retry_advice(&run.run_id),
-        None => format!("to start a new run: aedile plugin run {plugin}"),
-    }
+    UnsettledRun::at_risk_of_repeat(state, plugin).map(|run| retry_advice(&run.run_id))
 }
 
 /// The warning for a new run of a plugin whose last one may have committed.

@@ -8,9 +8,9 @@ use aedile_runtime::{Plan, RunLimits};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::Difference;
 use crate::change::version_settings::VersionSettings;
 use crate::inspect::listing::Listing;
+use crate::{Difference, Error};
 
 /// `written`: a revision was added. `unchanged`: the plugin already has these settings.
 /// `fits`: a dry run found no problem.
@@ -176,6 +176,9 @@ pub struct Report {
     /// Whether the nodes must load the module again, although no setting has changed.
     #[serde(skip)]
     pub(crate) reloads: bool,
+    /// The group of the jobs file that makes the change.
+    #[serde(skip)]
+    pub(crate) group: Option<String>,
 }
 
 impl Report {
@@ -185,6 +188,15 @@ impl Report {
         self.previous
             .is_some()
             .then(|| self.settings().differences_from(before.as_ref()))
+    }
+
+    /// The report of a change that took effect, even if its aim was not met.
+    pub(crate) fn in_result(result: &mut Result<Self, Error>) -> Option<&mut Self> {
+        match result {
+            Ok(report) => Some(report),
+            Err(Error::StillGranted(report)) => Some(report),
+            Err(_) => None,
+        }
     }
 
     /// Whether the change leaves the live version as it is, and starts no candidate: a withdrawal.
@@ -260,6 +272,7 @@ impl Report {
             had_live_version: false,
             live_draft: None,
             reloads: false,
+            group: None,
             listing: Listing::default(),
             stops_plugin: false,
             changes_lease: false,

@@ -4,7 +4,7 @@ use aedile_runtime::control::{self, Action, Record, grant_command, missing_grant
 use aedile_runtime::internal::{knows_state, state_version};
 
 use crate::change::deploy::Upload;
-use crate::change::rollout;
+use crate::change::preflight::try_once;
 use crate::{Cluster, Editor, Error, Outcome, Report};
 
 /// A failed preflight, with the way to override it.
@@ -63,7 +63,7 @@ async fn preflight(
 ) -> Result<(), Error> {
     let name = editor.name;
     if report.previous == Some(None) {
-        rollout::check_name_is_free(cluster, name).await?;
+        editor.check_name_is_free().await?;
     }
     let target = report.record.of.unwrap_or(0);
     let is_local = is_local(editor, report);
@@ -83,7 +83,7 @@ async fn preflight(
              with --to, or stop the plugin with `aedile plugin disable {name}`"
         )));
     }
-    let tried = module.preflight(cluster, editor, record).await?;
+    let tried = try_once(cluster, editor.log, &module, record).await?;
     let missing = missing_grants(module.requested(), record);
     tried.add_to(report);
     if !missing.is_empty() {

@@ -1,6 +1,6 @@
 //! Validates settings and grants, and applies them to a record.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 use aedile_engine::{Grant, Limits, UnknownGrant, value};
@@ -260,11 +260,9 @@ pub fn split_grants(list: &str) -> Vec<String> {
 }
 
 pub(crate) fn add_missing(list: &mut Vec<String>, items: &[impl ToString]) {
-    for item in items.iter().map(ToString::to_string) {
-        if !list.contains(&item) {
-            list.push(item);
-        }
-    }
+    let mut known: HashSet<String> = list.iter().cloned().collect();
+    let items = items.iter().map(ToString::to_string);
+    list.extend(items.filter(|item| known.insert(item.clone())));
 }
 
 #[cfg(test)]

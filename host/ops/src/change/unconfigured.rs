@@ -5,7 +5,6 @@ use aedile_runtime::control::{self, ModuleRef, Record};
 use aedile_runtime::{Builtin, PluginSettings};
 
 use crate::change::report::added_destructive;
-use crate::change::rollout;
 use crate::node::review;
 use crate::{Cluster, Editor, Error};
 
@@ -47,7 +46,7 @@ pub(crate) async fn configure(
         return Ok(report);
     };
     if record.version.is_empty() {
-        rollout::check_name_is_free(cluster, name).await?;
+        editor.check_name_is_free().await?;
         // See `Services::standby`.
         record.version = cluster.engine()?.inspect(module)?.manifest.version;
     }

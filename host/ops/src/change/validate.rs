@@ -78,7 +78,10 @@ pub(crate) async fn validate_config(
         .map_err(|error| error.to_string())
 }
 
-async fn ask_plugin(plugin: &Plugin, settings: &PluginSettings) -> Result<(), NotAccepted> {
+pub(crate) async fn ask_plugin(
+    plugin: &Plugin,
+    settings: &PluginSettings,
+) -> Result<(), NotAccepted> {
     if settings.lease.is_some() {
         check_declared_lease(&plugin.manifest().name, plugin.declarations())
             .map_err(NotAccepted::Lease)?;

@@ -7,9 +7,11 @@ use aedile_state::State;
 
 use super::Findings;
 use super::health::{NAMED, TOPIC};
+use crate::change::nodes;
 use crate::format;
 
 pub(super) fn check(state: &State, running: &[NodeRecord], findings: &mut Findings) {
+    let configs = nodes::configs(running);
     let mut warnings = Vec::new();
     for name in control::names(state) {
         let live = Versions::of(state, &name, None).live;
@@ -19,7 +21,7 @@ pub(super) fn check(state: &State, running: &[NodeRecord], findings: &mut Findin
         warnings.extend(
             services
                 .iter()
-                .filter_map(|service| service.warning(&name, running)),
+                .filter_map(|service| service.warning(&name, &configs)),
         );
     }
     let more = warnings.split_off(NAMED.min(warnings.len()));

@@ -1,29 +1,33 @@
-//! Drafts and checks the deploy of one entry.
+//! Drafts and checks the change to one job.
 
-use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::Arc;
 
-use aedile_log::{Log, NodeRecord};
-use aedile_runtime::control::{Action, DEFAULT_GRANTS, Revision, missing_grants};
-use aedile_runtime::internal::{ListedService, check_storable, module_of, requested_grants};
+use aedile_log::Log;
+use aedile_runtime::control::{Action, Revision, missing_grants};
+use aedile_runtime::internal::{KnownFacts, check_storable, requested_grants};
+use aedile_storage::Store;
 
-use super::grants::{Decision, Request};
-use super::report::attribution;
-use super::{ApplyOptions, Job, JobEntry, JobOutcome, Kept, Mistake, timetable};
+use super::check::{check_entry, check_listed};
+use super::deployed::KnownJob;
+use super::grants::{self, Decision, Request};
+use super::renames::Absentees;
+use super::report::{Fault, attribution};
+use super::{ApplyOptions, Job, JobEntry, JobOutcome, Kept, timetable};
 use crate::change::decisions::{History, permissions};
 use crate::change::deploy::{SKIPPED_PREFLIGHT, Upload};
 use crate::change::module::{Location, Module};
+use crate::change::nodes::LiveNodes;
+use crate::change::older_nodes;
+use crate::change::preflight::Preflights;
 use crate::change::version_settings::VersionSettings;
-use crate::change::{older_nodes, rollout};
-use crate::{
-    Author, Cluster, Edit, Editor, Error, FileSettings, Grants, Outcome, Report, describe,
-};
+use crate::{Author, Cluster, Edit, Editor, Error, Grants, Outcome, Report, describe};
 
 /// What remains to be done for a job.
 pub(super) enum JobStep {
     Deploy(Box<Upload>, Box<Report>),
-    Edit(Box<Report>),
+    Disable(Box<Report>),
+    /// Only its group changes.
+    Join(Box<Report>),
     /// Its revision is written, and the nodes can be waited for.
     Await(Box<Report>),
     None,
@@ -38,55 +42,24 @@ impl JobStep {
             Self::None
         }
     }
+
+    /// Makes a draft lose to any revision after `number`, even one that came while it was drafted.
+    fn follow(&mut self, number: u64) {
+        if let Self::Deploy(_, report) | Self::Disable(report) | Self::Join(report) = self {
+            report.follows = Some(number);
+        }
+    }
 }
 
 impl std::fmt::Debug for JobStep {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Deploy(..) => "Deploy",
-            Self::Edit(_) => "Edit",
+            Self::Disable(_) => "Disable",
+            Self::Join(_) => "Join",
             Self::Await(_) => "Await",
             Self::None => "None",
         })
-    }
-}
-
-/// Why an entry cannot be deployed.
-pub(super) struct Fault {
-    pub(super) error: Error,
-    /// The key that it is about. By default, the error's text decides.
-    key: Option<&'static str>,
-}
-
-impl Fault {
-    fn at(key: &'static str, text: String) -> Self {
-        Self {
-            error: Error::Invalid(text),
-            key: Some(key),
-        }
-    }
-
-    pub(super) fn locate(self, entry: &JobEntry) -> Mistake {
-        let message = match &self.error {
-            // The mistake names its job.
-            Error::Refused { source, .. } => describe(&**source),
-            error => describe(error),
-        };
-        let line = match (self.key, &self.error) {
-            (Some(key), _) => entry.lines.line(key),
-            (None, Error::Setting { name, .. }) => entry.lines.line(name),
-            (None, _) => entry.lines.blamed_by(&message, &entry.settings.config),
-        };
-        Mistake {
-            line,
-            ..entry.mistake("name", self.error.kind(), message)
-        }
-    }
-}
-
-impl From<Error> for Fault {
-    fn from(error: Error) -> Self {
-        Self { error, key: None }
     }
 }
 
@@ -94,43 +67,63 @@ impl From<Error> for Fault {
 pub(super) struct Drafter<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) log: &'a Log,
-    pub(super) nodes: &'a [NodeRecord],
-    /// The next run that the nodes have reported for each plugin.
-    pub(super) next_runs: BTreeMap<String, i64>,
+    pub(super) store: Store,
+    pub(super) nodes: &'a LiveNodes,
+    /// The jobs' health, unless that cannot be read.
+    pub(super) facts: Option<&'a KnownFacts>,
+    pub(super) preflights: &'a Preflights<'a>,
+    /// The file's group.
+    pub(super) group: Option<&'a str>,
     pub(super) options: &'a ApplyOptions,
     pub(super) author: &'a Author,
 }
 
 impl Drafter<'_> {
-    pub(super) async fn draft(&self, entry: &JobEntry, module: Arc<Module>) -> Result<Job, Fault> {
-        let (cluster, name) = (self.cluster, entry.name.as_str());
-        let defaults = cluster.builtin_defaults(name)?;
-        let editor = cluster
-            .editor(self.log, name, self.author, defaults)
-            .await?;
+    pub(super) async fn editor<'a>(&'a self, name: &'a str) -> Result<Editor<'a>, Error> {
+        let defaults = self.cluster.builtin_defaults(name)?;
+        let editor = self.cluster.editor(self.log, name, self.author, defaults);
+        let mut editor = editor.await?;
+        editor.facts = self.facts;
+        Ok(editor)
+    }
+
+    /// The job as it is now. Call it after [`Editor::current`], so that a later change loses the race.
+    pub(super) fn known(&self, name: &str) -> Option<KnownJob> {
+        KnownJob::named(&self.log.view().state, name.to_owned())
+    }
+
+    pub(super) async fn draft(
+        &self,
+        entry: &JobEntry,
+        module: Arc<Module>,
+        absentees: &Absentees<'_>,
+    ) -> Result<Job, Fault> {
+        let name = entry.name.as_str();
+        check_entry(entry, &module, self.group)?;
+        let editor = self.editor(name).await?;
         let current = editor.current()?;
+        let known = self.known(name);
+        let owner = known.as_ref().and_then(|job| job.membership.group());
+        self.check_owner(owner)?;
         let history = History::read(&self.log.view().state, name);
         let live = editor.versions().live;
         let live = live.map(|live| editor.settings(live.number, live.record));
-        check_module(entry, &module, live.as_ref())?;
+        check_replaceable(entry, &module, live.as_ref())?;
 
-        let settings = FileSettings::new(Path::new(name), entry.settings.clone(), true);
-        let settings = settings.with_run_limits(entry.run_limits);
-        let mut upload = Upload::entry(cluster, name, module.clone(), settings)?;
-        let grants = self.grants(entry, &module, upload.base(&editor)?.as_ref(), &history)?;
+        let pruned = known.as_ref().filter(|job| !job.is_deployed());
+        let pruned = pruned.and_then(|job| job.latest.clone());
+        let settings = entry.file_settings();
+        let mut upload = Upload::entry(name, module.clone(), self.store.clone(), settings, pruned);
+        let grants = self.grants(entry, &upload, &editor, &history)?;
         upload.grant(Grants::new(grants.added.clone(), Vec::new()));
         let mut report = upload.outline(&editor)?;
+        report.group = self.group.map(str::to_owned);
         editor.describe(&mut report).await;
 
         let mut kept = grants.kept;
         if entry.settings.enabled && !report.record.enabled {
-            let remedy = format!("aedile plugin enable {name}");
-            kept.push(Kept::new(
-                Action::Disable,
-                history.disabling(),
-                "it was disabled",
-                remedy,
-            ));
+            let (by, remedy) = (history.disabling(), format!("aedile plugin enable {name}"));
+            kept.push(Kept::new(Action::Disable, by, "it was disabled", remedy));
         }
         let obstacle = self.obstacle(&editor, &history, live.as_ref(), &report);
         let outcome = match (&obstacle, report.outcome) {
@@ -147,14 +140,11 @@ impl Drafter<'_> {
         }
         if outcome == JobOutcome::Valid {
             notes.extend(replaced(&history, current.removed.as_ref(), &report));
+            if live.is_none() {
+                notes.extend(absentees.warning(name, &report.record));
+            }
         }
-        if !grants.surplus.is_empty() {
-            notes.push(format!(
-                "it keeps permissions that the file does not list; to remove them: aedile plugin \
-                 revoke {name} {}",
-                grants.surplus.join(" ")
-            ));
-        }
+        notes.extend(surplus_note(name, &grants.surplus));
         let mut job = Job {
             plugin: name.to_owned(),
             line: entry.lines.line("name"),
@@ -170,23 +160,25 @@ impl Drafter<'_> {
             not_exercised: report.not_exercised.clone(),
             notes,
             rollout: None,
+            result: None,
             step: JobStep::None,
         };
         let runs_at_once = outcome == JobOutcome::Valid && !report.rests;
         let due = if runs_at_once {
-            Some(cluster.clock.unix().0)
+            Some(self.cluster.clock.unix().0)
         } else {
-            self.next_runs.get(name).copied()
+            self.nodes.next_run(name)
         };
         let in_force = match (outcome, live) {
             // The file can stop a job even if it may change nothing else.
             (JobOutcome::Skipped, Some(live)) if live.record.enabled && !entry.settings.enabled => {
                 let mut disable = editor.draft_edit(&Edit::Disable)?;
+                disable.group = report.group;
                 editor.describe(&mut disable).await;
                 job.outcome = JobOutcome::Valid;
                 job.changes.clone_from(&disable.live_changes);
                 let settings = disable.settings();
-                job.step = JobStep::Edit(Box::new(disable));
+                job.step = JobStep::Disable(Box::new(disable));
                 settings
             }
             (JobOutcome::Skipped, Some(live)) => live,
@@ -207,6 +199,8 @@ impl Drafter<'_> {
                 settings
             }
         };
+        self.add_group(&mut job, &editor, known.as_ref())?;
+        job.step.follow(current.previous);
         self.add_timetable(&mut job, &module, &in_force, due);
         Ok(job)
     }
@@ -214,41 +208,28 @@ impl Drafter<'_> {
     fn grants(
         &self,
         entry: &JobEntry,
-        module: &Module,
-        base: Option<&VersionSettings>,
+        upload: &Upload,
+        editor: &Editor<'_>,
         history: &History,
     ) -> Result<Decision, Fault> {
-        let requested = &module.inspection.manifest.grants;
-        let mut listed = permissions(&entry.settings.grants, &entry.settings.kv_prefixes);
-        if module.location == Location::Binary {
-            listed.extend(requested.iter().map(ToString::to_string));
-        }
-        let record = base.map(|base| &base.record);
-        let held = match record {
-            Some(record) => permissions(&record.grants, &record.kv_prefixes),
-            None => DEFAULT_GRANTS.map(str::to_owned).to_vec(),
-        };
+        let base = upload.base(editor)?.map(|base| base.record);
+        let held = upload.inherited(base.as_ref());
         let state = &self.log.view().state;
-        let before = record.and_then(|record| requested_grants(state, &entry.name, record));
+        let earlier = upload.pruned().or(base.as_ref());
+        let before = earlier.and_then(|record| requested_grants(state, &entry.name, record));
         let offered = &self.options.grants;
         let decision = Request {
             plugin: &entry.name,
-            listed: &listed,
+            listed: &grants::listed(entry, upload.requested()),
             offered: &permissions(&offered.names, &offered.kv_prefixes),
-            held: &held,
-            requested,
+            held: &permissions(&held.grants, &held.kv_prefixes),
+            requested: upload.requested(),
             requested_before: before.as_deref(),
             history,
         }
         .decide();
-        if decision.unlisted.is_empty() {
-            return Ok(decision);
-        }
-        let text = format!(
-            "its module needs more `grants`: add \"{}\"",
-            decision.unlisted.join("\", \"")
-        );
-        Err(Fault::at("grants", text))
+        check_listed(&decision)?;
+        Ok(decision)
     }
 
     /// The decision that keeps the entry from being deployed at all.
@@ -269,7 +250,8 @@ impl Drafter<'_> {
         if self.options.redeploy.iter().any(|given| given == name) {
             return None;
         }
-        let rollback = history.undone_rollback(live?, &report.settings())?;
+        let rollback =
+            history.undone_rollback(live.or(history.before_pruning())?, &report.settings())?;
         let what = if history.begins_with(rollback) {
             "this may be the pruned version that was rolled back"
         } else {
@@ -290,19 +272,18 @@ impl Drafter<'_> {
         let (cluster, name) = (self.cluster, editor.name);
         match outcome {
             JobOutcome::Valid => {
-                check_storable(&report.record, &report.requested, report.run_limits)?;
-                rollout::check_name_is_free(cluster, name).await?;
+                let group = self.group;
+                check_storable(&report.record, &report.requested, report.run_limits, group)?;
+                self.nodes.check_name_is_free(name)?;
                 upload.check_store(cluster, editor).await?;
                 if self.options.force {
                     upload.validate(cluster, &report.record).await?;
                     report.notes.push(SKIPPED_PREFLIGHT.to_owned());
                 } else {
-                    upload
-                        .preflight(cluster, editor, &report.record)
-                        .await?
-                        .add_to(report);
+                    let tried = self.preflights.run(upload, &report.record).await?;
+                    tried.add_to(report);
                 }
-                let notes = older_nodes::notes(self.log, report).await;
+                let notes = older_nodes::notes_on(self.nodes, report);
                 report.notes.extend(notes);
             }
             JobOutcome::Skipped => upload.validate(cluster, &report.record).await?,
@@ -310,17 +291,15 @@ impl Drafter<'_> {
                 // They describe a change.
                 report.notes.clear();
                 if self.options.previews_all && !self.options.force {
-                    match upload.preflight(cluster, editor, &report.record).await {
+                    match self.preflights.run(upload, &report.record).await {
                         Ok(tried) => tried.add_to(report),
                         Err(error) => report.notes.push(describe(&error)),
                     }
                 }
             }
         }
-        let services = ListedService::needed_by(&report.requested).into_iter();
-        report
-            .notes
-            .extend(services.filter_map(|service| service.warning(name, self.nodes)));
+        let warnings = self.nodes.service_warnings(name, &report.requested);
+        report.notes.extend(warnings);
         Ok(())
     }
 
@@ -340,24 +319,23 @@ impl Drafter<'_> {
         let state = &self.log.view().state;
         let requested = requested_grants(state, &job.plugin, &settings.record);
         let requested = requested.as_ref().unwrap_or(&manifest.grants);
-        if !settings.record.enabled || !missing_grants(requested, &settings.record).is_empty() {
+        let stays_removed = job.revision.is_none() && job.outcome == JobOutcome::Skipped;
+        if stays_removed
+            || !settings.record.enabled
+            || !missing_grants(requested, &settings.record).is_empty()
+        {
             job.next_runs.clear();
         }
     }
 }
 
-/// Checks that the entry's name fits its module, and does not take over the user's own plugin.
-fn check_module(
+/// Checks that a built-in job does not replace the user's own plugin.
+fn check_replaceable(
     entry: &JobEntry,
     module: &Module,
     live: Option<&VersionSettings>,
 ) -> Result<(), Fault> {
     let (name, own) = (&entry.name, module.name());
-    if module_of(name) != own {
-        let text =
-            format!("its module is called `{own}`, so name it \"{own}\" or \"{own}.SUFFIX\"");
-        return Err(Fault::at("name", text));
-    }
     let runs_own_module = live.is_some_and(|live| live.record.module.digest().is_some());
     if runs_own_module && module.location == Location::Binary {
         let text = format!(
@@ -367,6 +345,16 @@ fn check_module(
         return Err(Fault::at("name", text));
     }
     Ok(())
+}
+
+fn surplus_note(name: &str, surplus: &[String]) -> Option<String> {
+    (!surplus.is_empty()).then(|| {
+        format!(
+            "it keeps permissions that the file does not list; to remove them: aedile plugin \
+             revoke {name} {}",
+            surplus.join(" ")
+        )
+    })
 }
 
 /// Notes on the operators' earlier changes that a deploy replaces.

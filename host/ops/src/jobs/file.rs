@@ -1,12 +1,16 @@
-//! Parses a jobs file. Each `[[job]]` is a settings file with a name and, optionally, a module.
+//! Parses a jobs file: an optional group, and a `[[job]]` for each job, which is a settings file with a
+//! name and, optionally, a module.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 use aedile_builtins::internal::{find_job, jobs};
 use aedile_engine::Grant;
+use aedile_runtime::control::{self, Record};
 use aedile_runtime::internal::{
-    SETTINGS_KEYS, check_keys, check_scope, instance_of, module_of, settings_of, warnings_of,
+    SETTINGS_KEYS, check_keys, check_scope, instance_of, is_plugin_name, module_of, settings_of,
+    warnings_of,
 };
 use aedile_runtime::source::SettingsError;
 use aedile_runtime::{PluginSettings, RunLimits};
@@ -17,16 +21,19 @@ use super::Mistake;
 use super::lines::{KeyLines, LineIndex, decode};
 use crate::change::module::Location;
 use crate::change::settings::MIN_INTERVAL_MS;
-use crate::{ErrorKind, check_name};
+use crate::{ErrorKind, FileSettings, check_name};
 
+const GROUP: &str = "group";
 const JOB: &str = "job";
 const OWN_KEYS: [&str; 2] = ["name", "module"];
-const MAX_JOBS: usize = 10_000;
+pub(super) const MAX_JOBS: usize = 10_000;
 
 /// The entries of a jobs file.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct JobsFile {
+    /// The name under which its jobs are applied.
+    pub group: Option<String>,
     /// Its jobs, in order. No two have the same name.
     pub entries: Vec<JobEntry>,
 }
@@ -54,7 +61,8 @@ impl JobsFile {
     /// # Errors
     /// The first mistake of each entry, or the one that makes the file unreadable.
     pub fn parse(bytes: &[u8]) -> Result<Self, Vec<Mistake>> {
-        let tables = tables(bytes).map_err(|(line, message)| vec![mistake(line, None, message)])?;
+        let unreadable = |(line, message)| vec![Mistake::new(line, None, message)];
+        let Document { group, tables } = Document::parse(bytes).map_err(unreadable)?;
         let (mut entries, mut mistakes) = (Vec::new(), Vec::new());
         let mut first_lines = BTreeMap::new();
         for (table, lines) in tables {
@@ -63,75 +71,111 @@ impl JobsFile {
             let line = lines.line("name");
             if let Some(first) = name.and_then(|name| first_lines.insert(name.to_owned(), line)) {
                 let message = format!("the job in line {first} has the same name");
-                mistakes.push(mistake(line, name, message));
+                mistakes.push(Mistake::new(line, name, message));
                 continue;
             }
             match JobEntry::parse(&table, lines.clone()) {
                 Ok(entry) => entries.push(entry),
-                Err(error) => mistakes.push(mistake(lines.line(key_of(&error)), name, error)),
+                Err(error) => mistakes.push(Mistake::new(lines.line(key_of(&error)), name, error)),
             }
         }
         if mistakes.is_empty() {
-            Ok(Self { entries })
+            Ok(Self { group, entries })
         } else {
             Err(mistakes)
         }
     }
+}
 
-    pub(super) fn has(&self, name: &str) -> bool {
-        self.entries.iter().any(|entry| entry.name == name)
+/// A file that is valid TOML, and has the right keys at its top level.
+#[derive(Default)]
+struct Document {
+    group: Option<String>,
+    tables: Vec<(Table, KeyLines)>,
+}
+
+impl Document {
+    /// An error has a line and a message.
+    fn parse(bytes: &[u8]) -> Result<Self, (usize, String)> {
+        if bytes.len() > JobsFile::MAX_BYTES {
+            let limit = JobsFile::MAX_BYTES >> 20;
+            return Err((1, format!("the file is larger than {limit} MiB")));
+        }
+        let text = decode(bytes).map_err(|(line, reason)| (line, reason.to_owned()))?;
+        let index = LineIndex::new(&text);
+        // The parser's own text quotes the line, which may have a secret.
+        let syntax = |error: toml::de::Error| {
+            let at = error.span().map_or(0, |span| span.start);
+            let message = format!("not valid TOML: {}{}", error.message(), hint(&text, at));
+            (index.line(at), message)
+        };
+        let (mut document, mut lines) = (Self::default(), Vec::new());
+        for (key, value) in DeTable::parse(&text).map_err(syntax)?.get_ref() {
+            let fault = |message: String| (index.line(key.span().start), message);
+            match (&**key.get_ref(), value.get_ref()) {
+                (GROUP, DeValue::String(name)) => {
+                    check_group(name).map_err(fault)?;
+                    document.group = Some(name.to_string());
+                }
+                (GROUP, _) => {
+                    return Err(fault(
+                        "`group` must be a string: group = \"NAME\"".to_owned(),
+                    ));
+                }
+                (JOB, DeValue::Array(items)) if items.len() > MAX_JOBS => {
+                    return Err(fault(format!("the file has more than {MAX_JOBS} jobs")));
+                }
+                (JOB, DeValue::Array(items)) if items.iter().all(|it| it.get_ref().is_table()) => {
+                    lines.extend(items.iter().map(|item| KeyLines::of(item, &index)));
+                }
+                (JOB, _) => {
+                    return Err(fault(
+                        "start each job with [[job]], in two brackets".to_owned(),
+                    ));
+                }
+                (other, _) => {
+                    return Err(fault(format!(
+                        "unknown key `{}`; only `group` comes before the jobs. Start each job with \
+                         [[job]], and its tables with [job.schedule] or [job.config]",
+                        other.escape_debug()
+                    )));
+                }
+            }
+        }
+        let mut values: Table = text.parse().map_err(syntax)?;
+        if let Some(Value::Array(items)) = values.remove(JOB) {
+            let tables = items.into_iter().filter_map(|item| match item {
+                Value::Table(table) => Some(table),
+                _ => None,
+            });
+            document.tables = tables.zip(lines).collect();
+        }
+        Ok(document)
     }
 }
 
-/// The tables of the jobs. An error has a line and a message.
-fn tables(bytes: &[u8]) -> Result<Vec<(Table, KeyLines)>, (usize, String)> {
-    if bytes.len() > JobsFile::MAX_BYTES {
-        let limit = JobsFile::MAX_BYTES >> 20;
-        return Err((1, format!("the file is larger than {limit} MiB")));
+/// Checks the name of a group.
+pub(super) fn check_group(name: &str) -> Result<(), String> {
+    if control::is_name(name) {
+        return Ok(());
     }
-    let text = decode(bytes).map_err(|(line, reason)| (line, reason.to_owned()))?;
-    let index = LineIndex::new(&text);
-    // The parser's own text quotes the line, which may have a secret.
-    let syntax = |error: toml::de::Error| {
-        let at = error.span().map_or(0, |span| span.start);
-        let message = format!("not valid TOML: {}{}", error.message(), hint(&text, at));
-        (index.line(at), message)
-    };
-    let spanned = DeTable::parse(&text).map_err(syntax)?;
-    let mut values: Table = text.parse().map_err(syntax)?;
-    let mut lines = Vec::new();
-    for (key, value) in spanned.get_ref() {
-        let (name, line) = (key.get_ref().escape_debug(), index.line(key.span().start));
-        match value.get_ref() {
-            _ if key.get_ref() != JOB => {
-                let message = format!(
-                    "unknown key `{name}`; start each job with [[job]], and its tables with \
-                     [job.schedule] or [job.config]"
-                );
-                return Err((line, message));
-            }
-            DeValue::Array(items) if items.len() > MAX_JOBS => {
-                return Err((line, format!("the file has more than {MAX_JOBS} jobs")));
-            }
-            DeValue::Array(items) if items.iter().all(|item| item.get_ref().is_table()) => {
-                lines.extend(items.iter().map(|item| KeyLines::of(item, &index)));
-            }
-            _ => {
-                return Err((
-                    line,
-                    "start each job with [[job]], in two brackets".to_owned(),
-                ));
-            }
-        }
+    Err(format!(
+        "`{}` is not a valid group name: use 1 to 64 characters of a-z, 0-9 and `-`, beginning \
+         with a letter{}",
+        name.escape_debug(),
+        respelling(&name.replace('.', "-"), control::is_name)
+    ))
+}
+
+/// Suggests the spelling of a name that would be valid, if there is an obvious one.
+fn respelling(name: &str, is_valid: fn(&str) -> bool) -> String {
+    let plain = name.to_ascii_lowercase().replace(['_', ' '], "-");
+    let plain = plain.trim_matches('-');
+    if is_valid(plain) {
+        format!("; write \"{plain}\"")
+    } else {
+        String::new()
     }
-    let Some(Value::Array(items)) = values.remove(JOB) else {
-        return Ok(Vec::new());
-    };
-    let tables = items.into_iter().filter_map(|item| match item {
-        Value::Table(table) => Some(table),
-        _ => None,
-    });
-    Ok(tables.zip(lines).collect())
 }
 
 /// Names a character that word processors and web pages put in, if the line at `offset` has one.
@@ -150,15 +194,31 @@ fn hint(text: &str, offset: usize) -> &'static str {
 
 impl JobEntry {
     fn parse(table: &Table, lines: KeyLines) -> Result<Self, SettingsError> {
+        if table.contains_key(GROUP) {
+            return Err(invalid(
+                GROUP,
+                "it is the file's; move it above the first [[job]]",
+            ));
+        }
         check_keys(table, "", &[&OWN_KEYS[..], &SETTINGS_KEYS].concat())?;
         let name = text(table, "name")?.ok_or_else(|| invalid("name", "every job needs one"))?;
-        check_name(name).map_err(|error| invalid("name", error))?;
+        let misspelt = |error| {
+            invalid(
+                "name",
+                format!("{error}{}", respelling(name, is_plugin_name)),
+            )
+        };
+        check_name(name).map_err(misspelt)?;
         let module = text(table, "module")?;
         let location = match module {
             Some(_) => Location::Store,
             None => check_builtin(name).map(|()| Location::Binary)?,
         };
-        let (settings, run_limits) = settings_of(table, location.default_run_limits(name))?;
+        let (mut settings, run_limits) = settings_of(table, location.default_run_limits(name))?;
+        for permissions in [&mut settings.grants, &mut settings.kv_prefixes] {
+            permissions.sort();
+            permissions.dedup();
+        }
         let shortest = Duration::from_millis(MIN_INTERVAL_MS);
         if settings
             .schedule
@@ -184,6 +244,16 @@ impl JobEntry {
         })
     }
 
+    /// Its settings and the permissions that it lists, without its module.
+    pub(super) fn record(&self) -> Record {
+        control::builtin_record(self.settings.clone(), self.settings.grants.clone())
+    }
+
+    pub(super) fn file_settings(&self) -> FileSettings {
+        let settings = FileSettings::new(Path::new(&self.name), self.settings.clone(), true);
+        settings.with_run_limits(self.run_limits)
+    }
+
     /// What the entries with the same module have in common.
     pub(super) fn module_key(&self) -> String {
         match &self.module {
@@ -196,7 +266,7 @@ impl JobEntry {
     pub fn mistake(&self, key: &str, kind: ErrorKind, message: String) -> Mistake {
         Mistake {
             kind,
-            ..mistake(self.lines.line(key), Some(&self.name), message)
+            ..Mistake::new(self.lines.line(key), Some(&self.name), message)
         }
     }
 }
@@ -239,15 +309,6 @@ fn key_of(error: &SettingsError) -> &str {
     match error {
         SettingsError::UnknownKey { key, .. } | SettingsError::Value { key, .. } => key,
         _ => "name",
-    }
-}
-
-fn mistake(line: usize, plugin: Option<&str>, message: impl ToString) -> Mistake {
-    Mistake {
-        line,
-        plugin: plugin.map(str::to_owned),
-        message: message.to_string(),
-        kind: ErrorKind::Invalid,
     }
 }
 
@@ -331,6 +392,10 @@ grants = [\"sql.query\"]
     fn each_mistake_has_its_line() {
         for (old, new, expected) in [
             ("# Größe", "version = 1", &[1][..]),
+            ("# Größe", "group = 1", &[1]),
+            ("# Größe", "\ngroup = ''", &[2]),
+            ("# Größe", "[group]", &[1]),
+            ("module =", "group = 'a'\nmodule =", &[15]),
             ("[job.config]", "[config]", &[5]),
             ("sql.totals", "sql", &[3]),
             ("sql.totals", "squeal.totals", &[3]),
@@ -358,6 +423,17 @@ grants = [\"sql.query\"]
             lines_of(format!("job = {}", "[".repeat(100_000)).as_bytes()),
             [1]
         );
+    }
+
+    #[test]
+    fn an_invalid_name_gets_the_spelling_that_would_work() {
+        for (text, expected) in [
+            ("group = 'Team_A.jobs'", "\"team-a-jobs\""),
+            ("[[job]]\nname = 'sql.Daily_totals'", "\"sql.daily-totals\""),
+        ] {
+            let mistakes = JobsFile::parse(text.as_bytes()).expect_err(text);
+            assert!(mistakes[0].message.ends_with(expected), "{mistakes:?}");
+        }
     }
 
     #[test]

@@ -1,17 +1,19 @@
 //! Decides which permissions a job gets. It has no clock or I/O.
 
+use std::collections::BTreeSet;
+
 use aedile_engine::Grant;
 use aedile_runtime::control::{Action, DEFAULT_GRANTS};
 
-use super::Kept;
-use crate::change::decisions::{History, Lack};
+use super::{JobEntry, Kept};
+use crate::change::decisions::{History, Lack, permissions};
 use crate::change::file_settings::needs_consent;
 
 /// What the decision depends on. Permissions are written as for `plugin grant`.
 #[derive(Debug)]
 pub(super) struct Request<'a> {
     pub(super) plugin: &'a str,
-    /// What the entry lists. For a built-in job, that includes what its module requests.
+    /// What the entry has [`listed`].
     pub(super) listed: &'a [String],
     /// What the operator has given on the command line, for any job that asks for it.
     pub(super) offered: &'a [String],
@@ -38,6 +40,15 @@ pub(super) struct Decision {
     pub(super) surplus: Vec<String>,
 }
 
+/// The permissions that an entry asks for. A built-in job also asks for what its module has `requested`.
+pub(super) fn listed(entry: &JobEntry, requested: &[Grant]) -> Vec<String> {
+    let mut listed = permissions(&entry.settings.grants, &entry.settings.kv_prefixes);
+    if entry.module.is_none() {
+        listed.extend(requested.iter().map(ToString::to_string));
+    }
+    listed
+}
+
 impl Request<'_> {
     pub(super) fn decide(&self) -> Decision {
         let mut decision = Decision::default();
@@ -45,17 +56,10 @@ impl Request<'_> {
         let is_taken_up = |permission: &&String| {
             !needs_consent(permission) && is_among(permission, self.requested)
         };
-        let mut wanted: Vec<_> = self
-            .listed
-            .iter()
-            .chain(self.offered.iter().filter(is_taken_up))
-            .collect();
-        wanted.sort();
-        wanted.dedup();
-        for &permission in wanted
-            .iter()
-            .filter(|permission| !self.held.contains(permission))
-        {
+        let offered = self.offered.iter().filter(is_taken_up);
+        let wanted: BTreeSet<&String> = self.listed.iter().chain(offered).collect();
+        let held: BTreeSet<&String> = self.held.iter().collect();
+        for &permission in wanted.difference(&held) {
             if let Some(kept) = self.revocation(permission) {
                 decision.kept.push(kept);
                 continue;
@@ -80,7 +84,7 @@ impl Request<'_> {
         }
         decision.surplus = self.held.to_vec();
         decision.surplus.retain(|permission| {
-            !wanted.contains(&permission) && !DEFAULT_GRANTS.contains(&permission.as_str())
+            !wanted.contains(permission) && !DEFAULT_GRANTS.contains(&permission.as_str())
         });
         decision
     }
@@ -115,8 +119,6 @@ fn is_among(permission: &str, grants: &[Grant]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use aedile_state::State;
-
     use super::*;
 
     fn decide(listed: &str, offered: &str, held: &str) -> Decision {
@@ -132,7 +134,7 @@ mod tests {
             held: &words(held),
             requested: &[Grant::SQL_QUERY, Grant::SQL_EXECUTE],
             requested_before: None,
-            history: &History::read(&State::default(), "job"),
+            history: &History::default(),
         }
         .decide()
     }

@@ -1,12 +1,16 @@
 //! Decodes a jobs file, and finds the lines of its keys.
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde_json::Value;
 use toml::Spanned;
 use toml::de::DeValue;
 
 const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
+/// Later keys and items get the line of their table or list. A job has at most this many statements.
+const MAX_CHILDREN: usize = 1000;
+/// How much of a message is searched for a key.
+const SEARCHED_BYTES: usize = 1024;
 
 /// The file's text with plain line feeds, so that its jobs are the same on every system. An error
 /// has a line and a reason.
@@ -61,62 +65,76 @@ impl LineIndex {
     }
 }
 
-/// The lines of a table and of its keys, by their dotted paths. List items count from 0.
+/// The line of a value, and those of its keys or items. List items count from 0.
 #[derive(Clone, Debug)]
 pub(super) struct KeyLines {
-    start: usize,
-    keys: BTreeMap<String, usize>,
+    line: usize,
+    children: Arc<[(String, Self)]>,
 }
 
 impl KeyLines {
-    pub(super) fn of(table: &Spanned<DeValue<'_>>, index: &LineIndex) -> Self {
-        let mut lines = Self {
-            start: index.line(table.span().start),
-            keys: BTreeMap::new(),
-        };
-        lines.add("", table.get_ref(), index);
-        lines
+    pub(super) fn of(value: &Spanned<DeValue<'_>>, index: &LineIndex) -> Self {
+        Self::at(value.span().start, value.get_ref(), index)
     }
 
-    fn add(&mut self, prefix: &str, value: &DeValue<'_>, index: &LineIndex) {
-        let children: Vec<_> = match value {
-            DeValue::Table(table) => (table.iter())
-                .map(|(key, value)| (key.get_ref().to_string(), key.span(), value))
+    fn at(offset: usize, value: &DeValue<'_>, index: &LineIndex) -> Self {
+        let children = match value {
+            DeValue::Table(table) => (table.iter().take(MAX_CHILDREN))
+                .map(|(key, value)| {
+                    let lines = Self::at(key.span().start, value.get_ref(), index);
+                    (key.get_ref().to_string(), lines)
+                })
                 .collect(),
-            DeValue::Array(items) => (items.iter().enumerate())
-                .map(|(position, item)| (position.to_string(), item.span(), item))
+            DeValue::Array(items) => (items.iter().take(MAX_CHILDREN).enumerate())
+                .map(|(position, item)| (position.to_string(), Self::of(item, index)))
                 .collect(),
-            _ => return,
+            _ => Arc::default(),
         };
-        for (name, span, child) in children {
-            let path = format!("{prefix}{name}");
-            self.add(&format!("{path}."), child.get_ref(), index);
-            self.keys.insert(path, index.line(span.start));
+        Self {
+            line: index.line(offset),
+            children,
         }
     }
 
-    /// The line of a key or, if it is missing, of the nearest table that should have it.
-    pub(super) fn line(&self, mut path: &str) -> usize {
-        loop {
-            match (self.keys.get(path), path.rsplit_once('.')) {
-                (Some(&line), _) => return line,
-                (None, Some((parent, _))) => path = parent,
-                (None, None) => return self.start,
-            }
+    fn child(&self, key: &str) -> Option<&Self> {
+        let found = self.children.iter().find(|(name, _)| name == key);
+        found.map(|(_, child)| child)
+    }
+
+    /// The line of a dotted key or, if it is missing, of the nearest table that should have it.
+    pub(super) fn line(&self, path: &str) -> usize {
+        let (first, rest) = path.split_once('.').unwrap_or((path, ""));
+        match (self.child(path), self.child(first)) {
+            (Some(key), _) => key.line,
+            (None, Some(table)) => table.line(rest),
+            (None, None) => self.line,
         }
     }
 
     /// The line of the configuration that a plugin's or its schema's message is about. Those have no
     /// structure, so this is the line of the first key or value that the message names.
     pub(super) fn blamed_by(&self, message: &str, config: &Value) -> usize {
-        let mention = |(path, &line): (&String, &usize)| {
-            let names = names_of(path.strip_prefix("config.")?, config);
-            let first = names.iter().filter_map(|name| message.find(name)).min()?;
-            Some((first, line))
+        let Some(table) = self.child("config") else {
+            return self.line("name");
         };
-        let first = self.keys.iter().filter_map(mention).min();
-        let table = self.keys.get("config").copied();
-        (first.map(|(_, line)| line).or(table)).unwrap_or_else(|| self.line("name"))
+        let message = &message[..message.floor_char_boundary(SEARCHED_BYTES)];
+        let first = table.first_mention("", message, config);
+        first.map_or(table.line, |(_, line)| line)
+    }
+
+    /// Where `message` first names something below `prefix`, and that thing's line.
+    fn first_mention(&self, prefix: &str, message: &str, config: &Value) -> Option<(usize, usize)> {
+        let mentions = self.children.iter().flat_map(|(key, child)| {
+            let path = format!("{prefix}{key}");
+            if path.len() > message.len() {
+                return [None, None];
+            }
+            let names = names_of(&path, config);
+            let own = names.iter().filter_map(|name| message.find(name)).min();
+            let inner = child.first_mention(&format!("{path}."), message, config);
+            [own.map(|at| (at, child.line)), inner]
+        });
+        mentions.flatten().min()
     }
 }
 

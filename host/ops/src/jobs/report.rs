@@ -1,12 +1,17 @@
 //! What `aedile apply` reports.
 
+use aedile_runtime::Attempt;
 use aedile_runtime::control::{Action, Revision};
 use aedile_runtime::plan::{NotExercised, TickReport};
 use serde::Serialize;
 
+use super::JobEntry;
 use super::draft::JobStep;
 use crate::change::rollout::Rollout;
-use crate::{Difference, Error, ErrorKind, Outcome, Report};
+use crate::{Difference, Error, ErrorKind, Report, describe};
+
+/// The key of a job's group among its changes.
+pub(super) const GROUP_KEY: &str = "group";
 
 /// A fault of the file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -20,6 +25,56 @@ pub struct Mistake {
     pub message: String,
     /// The category, which decides the exit code.
     pub kind: ErrorKind,
+}
+
+impl Mistake {
+    pub(super) fn new(line: usize, plugin: Option<&str>, message: impl ToString) -> Self {
+        Self {
+            line,
+            plugin: plugin.map(str::to_owned),
+            message: message.to_string(),
+            kind: ErrorKind::Invalid,
+        }
+    }
+}
+
+/// Why an entry cannot be deployed.
+pub(super) struct Fault {
+    pub(super) error: Error,
+    /// The key that it is about. By default, the error's text decides.
+    key: Option<&'static str>,
+}
+
+impl Fault {
+    pub(super) fn at(key: &'static str, text: String) -> Self {
+        Self {
+            error: Error::Invalid(text),
+            key: Some(key),
+        }
+    }
+
+    pub(super) fn locate(self, entry: &JobEntry) -> Mistake {
+        let message = match &self.error {
+            // The mistake names its job.
+            Error::Refused { source, .. } => describe(&**source),
+            error => describe(error),
+        };
+        let line = match (self.key, &self.error) {
+            (Some(key), _) => entry.lines.line(key),
+            (None, Error::Setting { name, .. }) => entry.lines.line(name),
+            (None, _) => entry.lines.blamed_by(&message, &entry.settings.config),
+        };
+        Mistake {
+            line,
+            ..entry.mistake("name", self.error.kind(), message)
+        }
+    }
+}
+
+impl From<Error> for Fault {
+    fn from(error: Error) -> Self {
+        Self { error, key: None }
+    }
 }
 
 /// What becomes of a job. The first three are named as for a deploy.
@@ -108,24 +163,35 @@ pub struct Job {
     /// The result of waiting for the nodes.
     #[serde(flatten)]
     pub rollout: Option<Rollout>,
+    /// The latest attempt of the revision that was written, once one has succeeded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub result: Option<Attempt>,
     #[serde(skip)]
     pub(super) step: JobStep,
 }
 
 impl Job {
-    /// Notes the result of writing the job.
-    pub(super) fn note_write(&mut self, written: Result<Report, Error>) -> Result<(), Error> {
-        let report = written.inspect_err(|error| {
-            if error.kind() == ErrorKind::Conflict {
-                self.outcome = JobOutcome::Lost;
-            }
-        })?;
-        self.outcome = match report.outcome {
-            Outcome::Unchanged => JobOutcome::Unchanged,
-            _ => JobOutcome::Written,
-        };
-        self.revision = report.revision;
-        self.step = JobStep::awaiting(report);
-        Ok(())
+    /// Whether nothing but its group changes.
+    pub fn only_joins(&self) -> bool {
+        matches!(&self.changes[..], [change] if change.key == GROUP_KEY)
     }
+}
+
+/// A job of the file's group that is no longer in the file.
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct Removal {
+    /// Its name.
+    pub plugin: String,
+    /// What becomes of it. It is unchanged if an earlier command has removed it.
+    pub outcome: JobOutcome,
+    /// Its latest revision.
+    pub revision: u64,
+    /// Remarks for the operator.
+    pub notes: Vec<String>,
+    /// The result of waiting for the end of its ticks.
+    #[serde(flatten)]
+    pub rollout: Option<Rollout>,
+    #[serde(skip)]
+    pub(super) report: Box<Report>,
 }

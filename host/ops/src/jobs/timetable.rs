@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
-use aedile_log::NodeRecord;
-use aedile_runtime::internal::{Heartbeat, Recurrence};
+use aedile_runtime::internal::Recurrence;
 
 use crate::change::version_settings::VersionSettings;
 
@@ -33,14 +32,4 @@ pub(super) fn describe(
         text = format!("{text}, {run_limits}");
     }
     (text, times)
-}
-
-/// The next run that a node has reported for each plugin.
-pub(super) fn reported(nodes: &[NodeRecord]) -> std::collections::BTreeMap<String, i64> {
-    let plugins = nodes
-        .iter()
-        .flat_map(|node| Heartbeat::of(node).status.plugins);
-    plugins
-        .filter_map(|plugin| Some((plugin.name, plugin.next?)))
-        .collect()
 }

@@ -41,18 +41,19 @@ pub(crate) fn warning(state: &State, now: i64) -> Option<String> {
     Some(text)
 }
 
-/// The current view. Fails if the database may have lost revision `number` of a change.
-pub(crate) async fn view_with_change(
+/// The current view. Fails if the database may have lost the revision of one of these changes.
+pub(crate) async fn view_with_changes(
     log: &Log,
-    report: &Report,
-    number: u64,
+    changes: &[(&Report, u64)],
 ) -> Result<Arc<View>, LogError> {
     let view = log.catch_up(CATCH_UP_TIMEOUT).await;
-    let is_in_doubt = match &view {
-        Ok(view) => !has_change(&view.state, report, number),
+    let is_in_doubt = |(report, number): &&(&Report, u64)| match &view {
+        Ok(view) => !has_change(&view.state, report, *number),
         Err(_) => matches!(*log.health().borrow(), LogHealth::WentBack { .. }),
     };
-    if is_in_doubt && Mode::of(&log.view().state).reloads_after_lost_rows() {
+    if let Some((report, _)) = changes.iter().find(is_in_doubt)
+        && Mode::of(&log.view().state).reloads_after_lost_rows()
+    {
         return Err(LogError::Stopped(format!(
             "the database has lost rows, which may include this change; repeat it unless `aedile \
              plugin history {}` shows it",

@@ -53,6 +53,8 @@ pub struct Services {
     pub(crate) knows_databases: bool,
     /// The same for [`Services::secrets`].
     pub(crate) knows_secrets: bool,
+    /// Set in a dry run whose caller shows the plugin's warnings, so that the log need not.
+    pub(crate) reports_warnings: bool,
     /// Built-in modules that are loaded only for a revision that configures them or one of their
     /// instances; their own settings are only compared with it. Such a revision has a `version`. One
     /// without it depends on the node's configuration, so that a plugin disabled there stays stopped.

@@ -3,6 +3,7 @@
 
 use aedile_state::State;
 
+use super::group::is_pruning;
 use super::versions::Versions;
 use super::{
     Action, Damage, Damaged, LimitChanges, ModuleRef, Record, Revision, Schedule, before, history,
@@ -223,7 +224,9 @@ pub fn prepare_rollback(
         revisions.rfind(|revision| !revision.record.removed)
     });
     let mut record = current.as_ref().unwrap_or(&target).record.back_to(&target);
-    if !newest.is_ok_and(|newest| !newest.record.removed) {
+    // A pruned job keeps its disable, which an operator's removal ends.
+    let is_deployed = newest.is_ok_and(|newest| !newest.record.removed);
+    if !is_deployed && !is_pruning(state, name, number) {
         record.enabled = target.record.enabled;
     }
     let mut revoked = target.record.grants.clone();

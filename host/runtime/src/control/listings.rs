@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use aedile_engine::Grant;
-use aedile_log::NodeRecord;
 use serde::{Deserialize, Serialize};
 
 use super::NodeConfig;
@@ -68,12 +67,12 @@ impl ListedService {
         }
     }
 
-    /// Names those of `nodes` that can lead, and are known to have no entry for the plugin.
-    pub fn warning(self, plugin: &str, nodes: &[NodeRecord]) -> Option<String> {
+    /// Names those of the named `nodes` that can lead, and are known to have no entry for the plugin.
+    pub fn warning(self, plugin: &str, nodes: &[(String, NodeConfig)]) -> Option<String> {
         let lacking = nodes
             .iter()
-            .filter(|node| self.is_missing(plugin, &NodeConfig::reported(node)));
-        let names: Vec<_> = lacking.map(|node| node.node.as_str()).collect();
+            .filter(|(_, config)| self.is_missing(plugin, config));
+        let names: Vec<_> = lacking.map(|(node, _)| node.as_str()).collect();
         let subject = match names[..] {
             [] => return None,
             [name] => format!("node {name} lists"),

@@ -10,9 +10,10 @@ use serde::{Deserialize, Serialize};
 use super::{Action, ModuleRef, Record, first_number, history, revision, revision_key};
 
 /// Where a revision's settings come from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Source {
+    #[default]
     Revision,
     Local,
 }

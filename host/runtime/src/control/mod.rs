@@ -8,7 +8,7 @@
 //!
 //! # Keys below [`PREFIX`]
 //! - `<name>/rev/NNNNNNNNNN`: a [`Record`] as JSON, numbered consecutively from 1. It
-//!   contains the complete settings after the change, except the run limits, which are stored beside it.
+//!   contains the complete settings after the change, except the run limits and the group, which are stored beside it.
 //! - `<name>/run/…`: a [`RunRequest`], which is deleted once its [`RequestedRun`] has ended.
 //!
 //! [`StepDown`] requests are stored below `aedile/lease/`.
@@ -26,6 +26,7 @@ pub(crate) mod confirm;
 pub(crate) mod confirmed_write;
 pub(crate) mod decisions;
 mod freeze;
+pub(crate) mod group;
 pub(crate) mod instance;
 pub(crate) mod job_health;
 pub(crate) mod key_subject;

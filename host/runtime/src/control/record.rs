@@ -382,20 +382,16 @@ impl Record {
     }
 
     /// Serializes the record. Fails with its size if it is too large.
-    pub(super) fn encode(
-        &self,
-        settings: Source,
-        requests: Option<&[Grant]>,
-        not_exercised: &[NotExercised],
-        run_limits: RunLimits,
-    ) -> Result<Vec<u8>, usize> {
+    pub(super) fn encode(&self, annex: Annex<'_>) -> Result<Vec<u8>, usize> {
+        let names = |grants: &[Grant]| grants.iter().map(ToString::to_string).collect();
         let bytes = serde_json::to_vec(&StoredRecord {
             v: VERSION,
-            settings,
-            requests: requests.map(|grants| grants.iter().map(ToString::to_string).collect()),
-            not_exercised: not_exercised.to_vec(),
-            run_limits,
-            record: self.clone(),
+            settings: annex.settings,
+            requests: annex.requests.map(names),
+            not_exercised: annex.not_exercised,
+            run_limits: annex.run_limits,
+            group: annex.group,
+            record: self,
         })
         .unwrap_or_default();
         if bytes.is_empty() || bytes.len() > MAX_RECORD_BYTES {
@@ -419,20 +415,32 @@ impl Record {
     }
 }
 
+/// What is stored beside a record.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Annex<'a> {
+    pub(super) settings: Source,
+    pub(super) requests: Option<&'a [Grant]>,
+    pub(super) not_exercised: &'a [NotExercised],
+    pub(super) run_limits: RunLimits,
+    pub(super) group: Option<&'a str>,
+}
+
 /// A record with its format version. A field may be added to version 1 only if nodes can
 /// safely ignore it; any other change needs a new version.
 #[derive(Serialize)]
-struct StoredRecord {
+struct StoredRecord<'a> {
     v: u64,
     settings: Source,
     /// The grants that the module requests.
     #[serde(skip_serializing_if = "Option::is_none")]
     requests: Option<Vec<String>>,
     /// What a promoted canary could not exercise.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    not_exercised: Vec<NotExercised>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    not_exercised: &'a [NotExercised],
     /// Stored even if empty, because a revision without the field inherits them.
     run_limits: RunLimits,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    group: Option<&'a str>,
     #[serde(flatten)]
-    record: Record,
+    record: &'a Record,
 }

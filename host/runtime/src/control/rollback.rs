@@ -125,12 +125,21 @@ pub(crate) fn manual_rollback(
 /// Names the manual rollback, if the latest revision is on probation but would not be rolled back
 /// automatically.
 pub fn withheld_rollback(state: &State, name: &str) -> Option<String> {
+    manual_rollback(state, name, &target_on_probation(state, name)?, None)
+}
+
+/// Whether further failures would make the leader restore an earlier revision.
+pub fn may_roll_back(state: &State, name: &str) -> bool {
+    target_on_probation(state, name)
+        .is_some_and(|target| manual_rollback(state, name, &target, None).is_none())
+}
+
+fn target_on_probation(state: &State, name: &str) -> Option<Record> {
     let latest = control::latest(state, name)?.ok()?;
     if !is_on_probation(state, name, latest.number) {
         return None;
     }
-    let target = rollback_target(state, name, &latest, None, &[])?;
-    manual_rollback(state, name, &target, None)
+    rollback_target(state, name, &latest, None, &[])
 }
 
 /// Whether a revision has yet to complete any work. An operator's rollback is final, and has no

@@ -6,9 +6,7 @@ use aedile_engine::Grant;
 use aedile_state::{Command, State};
 use serde_json::json;
 
-use super::local::Source;
 use super::*;
-use crate::RunLimits;
 
 const DIGEST: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
@@ -31,9 +29,7 @@ fn put(state: &mut State, key: &str, value: &[u8]) {
 
 fn append(state: &mut State, name: &str, record: &Record) -> u64 {
     let number = history(state, name).len() as u64 + 1;
-    let value = record
-        .encode(Source::Revision, None, &[], RunLimits::default())
-        .expect("small");
+    let value = record.encode(record::Annex::default()).expect("small");
     put(state, &revision_key(name, number), &value);
     number
 }
@@ -53,9 +49,7 @@ fn a_record_is_read_back_as_it_was_written() {
     record.config.insert("keep".to_owned(), json!([1, "two"]));
     record.limits.memory = Some(1 << 20);
     record.canary = 5;
-    let value = record
-        .encode(Source::Revision, None, &[], RunLimits::default())
-        .expect("small");
+    let value = record.encode(record::Annex::default()).expect("small");
     assert_eq!(Record::decode(&value), Ok(record));
     let plain: serde_json::Value = serde_json::from_slice(&value).expect("JSON");
     assert_eq!(plain["v"], 1);
@@ -64,9 +58,7 @@ fn a_record_is_read_back_as_it_was_written() {
     assert_eq!(plain["schedule"], json!({"cron": "0 4 * * *"}));
     assert_eq!(plain["limits"], json!({"memory": 1 << 20}));
     let embedded = Record::new(Action::Reset, ModuleRef::Embedded, String::new());
-    let value = embedded
-        .encode(Source::Revision, None, &[], RunLimits::default())
-        .expect("small");
+    let value = embedded.encode(record::Annex::default()).expect("small");
     assert_eq!(Record::decode(&value), Ok(embedded));
     let plain: serde_json::Value = serde_json::from_slice(&value).expect("JSON");
     assert_eq!(plain["module"], json!({"embedded": true}));
@@ -76,7 +68,7 @@ fn a_record_is_read_back_as_it_was_written() {
 fn newer_formats_are_distinguished_from_damaged_values() {
     let good = String::from_utf8(
         deployed('a')
-            .encode(Source::Revision, None, &[], RunLimits::default())
+            .encode(record::Annex::default())
             .expect("small"),
     )
     .expect("text");
@@ -138,7 +130,7 @@ fn only_canonical_keys_are_revisions() {
     assert_eq!(append(&mut state, "kv-ttl", &deployed('b')), 2);
     assert_eq!(append(&mut state, "kv", &deployed('c')), 1);
     let value = deployed('d')
-        .encode(Source::Revision, None, &[], RunLimits::default())
+        .encode(record::Annex::default())
         .expect("small");
     for key in [
         "aedile/plugin/kv-ttl/rev/3",
@@ -395,7 +387,7 @@ fn a_record_is_bounded() {
         .insert("a".to_owned(), json!("x".repeat(MAX_RECORD_BYTES)));
     assert!(
         record
-            .encode(Source::Revision, None, &[], RunLimits::default())
+            .encode(record::Annex::default())
             .is_err_and(|found| found > MAX_RECORD_BYTES)
     );
 }

@@ -6,9 +6,11 @@ use aedile_log::{Answer, Log, LogError};
 use aedile_state::{Command, State, Value};
 
 use super::approval::requested_grants;
+use super::group::Membership;
 use super::local::Source;
 use super::lost_commits::current_wait;
 use super::read::{first_number, read};
+use super::record::Annex;
 use super::run_limits::{inherited, run_limits};
 use super::{
     Action, ChangeError, Damaged, MAX_RECORD_BYTES, MAX_REVISION, Record, Revision, is_plugin_name,
@@ -108,6 +110,8 @@ pub struct WriteOptions<'a> {
     pub not_exercised: &'a [NotExercised],
     /// The run limits. By default, those of the revision that the record is derived from.
     pub run_limits: Option<RunLimits>,
+    /// The group of the jobs file that makes the change. By default, the job stays in its group.
+    pub group: Option<&'a str>,
 }
 
 /// [`write()`] with options.
@@ -144,8 +148,12 @@ pub async fn write_revision(
         _ => inherited(state, name, previous + 1, &record),
     };
     let ends_wait = record.action == Action::Disable && current_wait(state, name).is_some();
+    let membership = Membership::of(state, name);
+    let group = options.group.or(membership.inherited_by(&record));
+    let changes_group = !record.removed && group != membership.group();
     if let Some(Ok(before)) = &before
         && is_newest
+        && !changes_group
         && !options.reloads
         && !ends_wait
         && uses_local_settings(state, name, previous) == (source == Source::Local)
@@ -167,8 +175,13 @@ pub async fn write_revision(
     let key = revision_key(name, number);
     let requests = options.requests.map(<[Grant]>::to_vec);
     let requests = requests.or_else(|| requested_grants(state, name, &record));
-    let value = record.encode(source, requests.as_deref(), options.not_exercised, limits);
-    let value = storable(value)?;
+    let value = storable(record.encode(Annex {
+        settings: source,
+        requests: requests.as_deref(),
+        not_exercised: options.not_exercised,
+        run_limits: limits,
+        group,
+    }))?;
     let put = Command::PutKvIfAbsent {
         key: key.clone(),
         value: value.clone(),
@@ -206,13 +219,20 @@ pub async fn write_revision(
 pub fn check_storable(
     record: &Record,
     requests: &[Grant],
-    limits: RunLimits,
+    run_limits: RunLimits,
+    group: Option<&str>,
 ) -> Result<(), ControlError> {
     let stamped = Record {
         at_ms: i64::MAX,
         ..record.clone()
     };
-    storable(stamped.encode(Source::Revision, Some(requests), &[], limits)).map(drop)
+    let annex = Annex {
+        requests: Some(requests),
+        run_limits,
+        group,
+        ..Annex::default()
+    };
+    storable(stamped.encode(annex)).map(drop)
 }
 
 fn storable(encoded: Result<Vec<u8>, usize>) -> Result<Vec<u8>, ControlError> {

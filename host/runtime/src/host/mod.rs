@@ -223,6 +223,10 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
                 tracing::info!(plugin, "{line}");
                 "info"
             }
+            Level::Warn if self.guards.services.reports_warnings => {
+                tracing::info!(plugin, dry_run = true, "{line}");
+                "warn"
+            }
             Level::Warn => {
                 tracing::warn!(plugin, "{line}");
                 "warn"

@@ -2,6 +2,11 @@
 
 use std::sync::Arc;
 
+use aedile_clock::SharedClock;
+use aedile_engine::Engine;
+use aedile_log::{Reader, View};
+use aedile_storage::Store;
+
 use super::run::{DryRun, PlanParts, close, report_of};
 use super::{NotExercised, Plan, TickReport};
 use crate::backend::services::Services;
@@ -51,14 +56,31 @@ pub struct Preflight {
     pub report: TickReport,
 }
 
-/// What a preflight makes of a database or an origin that its services do not list.
+/// What a preflight is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Unlisted {
-    /// The nodes may list it, so its answers are invented.
-    Invented,
-    /// It is a mistake, if the services list another for the plugin.
-    Refused,
+pub enum PreflightCause {
+    /// A change to one plugin. The nodes may list a database or an origin that the services do not,
+    /// so its answers are invented.
+    Command,
+    /// An entry of a jobs file. Using something unlisted is a mistake, if the services list another for
+    /// the plugin. Its warnings are in the report, and are not logged.
+    JobsFile,
+}
+
+/// [`PlanParts`] for a caller that has read the log, and may have further preflights.
+#[derive(Debug)]
+pub struct PreflightParts {
+    /// The clock.
+    pub clock: SharedClock,
+    /// The Wasm engine.
+    pub engine: Arc<Engine>,
+    /// The metadata log, which is left open.
+    pub reader: Arc<Reader>,
+    /// The state to tick on.
+    pub view: View,
+    /// The object store.
+    pub store: Store,
 }
 
 /// Loads a module as a node would, validates its configuration, and makes a dry run of one
@@ -71,9 +93,21 @@ pub async fn preflight(
     options: &RuntimeOptions,
     parts: PlanParts,
 ) -> Result<Plan, PreflightError> {
-    let (services, unlisted) = (Services::default(), Unlisted::Invented);
-    let passed = preflight_with(candidate, None, options, parts, services, unlisted).await?;
-    Ok(passed.plan)
+    let reader = Arc::new(parts.reader);
+    let tried = async {
+        let parts = PreflightParts {
+            clock: parts.clock,
+            engine: parts.engine,
+            view: reader.view().await.map_err(RuntimeError::Log)?,
+            reader: reader.clone(),
+            store: parts.store,
+        };
+        let (services, cause) = (Services::default(), PreflightCause::Command);
+        preflight_with(candidate, None, options, parts, services, cause).await
+    };
+    let tried = tried.await;
+    close(reader).await;
+    Ok(tried?.plan)
 }
 
 /// [`preflight`] under an instance's `name`, with real reads from `services`.
@@ -84,64 +118,58 @@ pub async fn preflight_with(
     candidate: Candidate,
     name: Option<&str>,
     options: &RuntimeOptions,
-    parts: PlanParts,
+    parts: PreflightParts,
     services: Services,
-    unlisted: Unlisted,
+    cause: PreflightCause,
 ) -> Result<Preflight, PreflightError> {
-    let PlanParts {
+    let PreflightParts {
         clock,
         engine,
         reader,
+        view,
         store,
     } = parts;
-    let reader = Arc::new(reader);
-    let tried = async {
-        options.validate()?;
-        let settings = PluginSettings {
-            enabled: true,
-            ..candidate.settings
-        };
-        let origin = "preflight".to_owned();
-        let mut loaded = load(
-            &engine,
-            candidate.bytes,
-            settings,
-            GrantSource::Builtin,
-            origin,
-        )
-        .await
-        .map_err(|failure| PreflightError::Refused(failure.text))?;
-        if let Some(name) = name {
-            name.clone_into(&mut Arc::make_mut(&mut loaded).name);
-        }
-        let view = reader.view().await.map_err(RuntimeError::Log)?;
-        let services = services.assuming_configured();
-        let services = match unlisted {
-            Unlisted::Invented => services,
-            Unlisted::Refused => services.trusting_lists_of(loaded.name()),
-        };
-        let mut run = DryRun::begin(view, options, &services, clock, &reader, store).await?;
-        let ticked = run.tick(&loaded).await;
-        let report = report_of(&loaded, &ticked);
-        let remarks = run.take_remarks(loaded.name());
-        let result = PluginPass {
-            loaded,
-            ticks: 1,
-            activity: Default::default(),
-            failure: ticked.end.failure.map(|_| ticked.end.text),
-        };
-        let (plan, not_exercised) = run.end(&[result]);
-        match plan.plugins.iter().find_map(|ticks| ticks.failure.clone()) {
-            Some(failure) => Err(PreflightError::Tick(failure)),
-            None => Ok(Preflight {
-                plan,
-                not_exercised,
-                remarks,
-                report,
-            }),
-        }
+    options.validate()?;
+    let settings = PluginSettings {
+        enabled: true,
+        ..candidate.settings
+    };
+    let origin = "preflight".to_owned();
+    let mut loaded = load(
+        &engine,
+        candidate.bytes,
+        settings,
+        GrantSource::Builtin,
+        origin,
+    )
+    .await
+    .map_err(|failure| PreflightError::Refused(failure.text))?;
+    if let Some(name) = name {
+        name.clone_into(&mut Arc::make_mut(&mut loaded).name);
     }
-    .await;
-    close(reader).await;
-    tried
+    let mut services = services.assuming_configured();
+    if cause == PreflightCause::JobsFile {
+        services = services.trusting_lists_of(loaded.name());
+        services.reports_warnings = true;
+    }
+    let mut run = DryRun::begin(view, options, &services, clock, &reader, store).await?;
+    let ticked = run.tick(&loaded).await;
+    let report = report_of(&loaded, &ticked);
+    let remarks = run.take_remarks(loaded.name());
+    let result = PluginPass {
+        loaded,
+        ticks: 1,
+        activity: Default::default(),
+        failure: ticked.end.failure.map(|_| ticked.end.text),
+    };
+    let (plan, not_exercised) = run.end(&[result]);
+    match plan.plugins.iter().find_map(|ticks| ticks.failure.clone()) {
+        Some(failure) => Err(PreflightError::Tick(failure)),
+        None => Ok(Preflight {
+            plan,
+            not_exercised,
+            remarks,
+            report,
+        }),
+    }
 }

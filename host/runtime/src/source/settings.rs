@@ -122,6 +122,9 @@ pub fn settings_of(
         }
     }
     if let Some(value) = table.get("schedule") {
+        if let Value::String(text) = value {
+            return Err(invalid("schedule", &schedule_as_table(text)));
+        }
         let table = subtable("schedule", value)?;
         check_keys(table, "schedule.", &SCHEDULE)?;
         settings.schedule.interval = duration(table, "schedule.interval", "interval")?;
@@ -162,6 +165,15 @@ pub fn settings_of(
     }
     let run_limits = run_limits(table, &settings.schedule, defaults)?;
     Ok((settings, run_limits))
+}
+
+/// Says how to write a schedule that was given as a string.
+fn schedule_as_table(text: &str) -> String {
+    let key = match value::duration(text) {
+        Ok(_) => "interval",
+        Err(_) => "cron",
+    };
+    format!("must be a table: schedule = {{ {key} = {text:?} }}")
 }
 
 fn run_limits(
@@ -398,6 +410,9 @@ mod tests {
                 "not a valid cron expression",
             ),
             ("[schedule]\ncron = 3", "must be a string"),
+            ("schedule = '0 3 * * *'", "{ cron = \"0 3 * * *\" }"),
+            ("schedule = '5m'", "{ interval = \"5m\" }"),
+            ("schedule.cron = '0 3 $ * *'", "`0 3 L * *`"),
             ("[schedule]\ninterval = \"366days\"", "longer than 365 days"),
             (
                 "[schedule]\njitter = \"18446744073709551615s\"",

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{GRANT, Project, each};
 
-const JOBS: &str = r#"[[job]]
+pub(super) const JOBS: &str = r#"[[job]]
 name = "http.ping"
 schedule = { cron = "0 3 1 1 *" }
 config = { url = "http://127.0.0.1:9/ping" }
@@ -24,7 +24,7 @@ statements = [
 ]
 "#;
 
-async fn project(config: &str) -> (Project, Database) {
+pub(super) async fn project(config: &str) -> (Project, Database) {
     let target = Database::create(Kind::Sqlite).await.unwrap();
     Ledger::create(&target.url()).await;
     let config = format!(
@@ -35,7 +35,7 @@ async fn project(config: &str) -> (Project, Database) {
     (Project::new(Kind::Sqlite, &config).await, target)
 }
 
-fn outcomes(applied: &Value) -> Value {
+pub(super) fn outcomes(applied: &Value) -> Value {
     each(&applied["jobs"], "outcome")
 }
 

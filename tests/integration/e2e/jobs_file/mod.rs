@@ -1,15 +1,19 @@
-//! `aedile apply`, and the built-in jobs `sql`, `http` and `notify`.
+//! `aedile apply` and `aedile export`, and the built-in jobs `sql`, `http` and `notify`.
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod apply;
+mod export;
+mod groups;
 mod http;
 mod notify;
+mod pipeline;
 mod previews;
 mod sql;
 
 use std::fs;
 
+use aedile_tests_support::binary;
 use aedile_tests_support::databases::Kind;
 use aedile_tests_support::environment::BOUND;
 use aedile_tests_support::ledger::Site;
@@ -18,6 +22,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 const GRANT: &str = "--grant=sql.execute";
+const YEARLY: &str = "cron = '0 3 1 1 *'";
 
 /// A standalone cluster without a running node, and the directory of its jobs file.
 struct Project {
@@ -45,6 +50,15 @@ impl Project {
         let file = self.write("jobs.toml", text);
         self.site
             .command(code, &[&["apply", &file], flags].concat())
+    }
+
+    /// The same without `--json`. Returns all that the command prints.
+    fn apply_as_text(&self, code: i32, text: &str, flags: &[&str]) -> String {
+        let (file, config) = (self.write("jobs.toml", text), self.site.config_flag());
+        let output = binary::run(&[&["apply", &file, &config], flags].concat());
+        let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert_eq!(output.status.code(), Some(code), "{printed}");
+        printed
     }
 
     fn plugin(&self, args: &[&str]) -> Value {

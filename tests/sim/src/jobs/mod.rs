@@ -21,7 +21,7 @@ use serde_json::json;
 
 pub(crate) use self::disturbances::{Disturbances, Harm};
 use self::probe::{EFFECTS, Kind};
-pub(crate) use self::trace::{Era, Journal, Revision, Wait};
+pub(crate) use self::trace::{Era, Journal, Revision, Wait, time_of};
 use crate::random::Random;
 
 /// The events that a long campaign must include.

@@ -25,7 +25,7 @@ const STORING: Duration = Duration::from_millis(100);
 /// How long an entry may take to reach the history.
 pub(super) const RECORDING: Duration = secs(6);
 
-pub(super) fn time_of(unix_ms: i64) -> Time {
+pub(crate) fn time_of(unix_ms: i64) -> Time {
     Duration::from_millis((unix_ms - EPOCH_MS).try_into().expect("a simulated time"))
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct Tick {
     pub(crate) machine: usize,
     pub(super) began: Time,
     /// The time of its last line.
-    pub(super) ended: Time,
+    pub(crate) ended: Time,
     /// `None` if it was interrupted, or is still running.
     pub(super) end: Option<End>,
     /// The delay that it asked for.

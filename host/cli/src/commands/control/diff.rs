@@ -5,14 +5,15 @@ use aedile_ops::{Difference, format};
 use aedile_runtime::control::{self, Revision, unreadable};
 use aedile_state::State;
 use clap::ArgMatches;
-use serde_json::{Value, json};
+use serde_json::json;
 
+use super::changes::{self, cell};
 use super::{name, refused};
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
 use crate::output::table::{Align, Table};
-use crate::{commands, output, secrets, settings};
+use crate::{commands, output, settings};
 
 /// Prints the differences between two revisions.
 pub(crate) async fn diff(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
@@ -73,85 +74,26 @@ fn find(state: &State, name: &str, number: u64, newest: u64) -> anyhow::Result<R
     }
 }
 
-/// Prints the changed settings as a table.
+/// Prints the changed settings as a table, and the longer ones below it.
 pub(super) fn print(changes: &[Difference]) {
     if changes.is_empty() {
         output::line("  no differences");
-        return;
     }
+    let (short, long): (Vec<_>, Vec<_>) = changes.iter().cloned().partition(changes::fits_one_line);
     let mut table = Table::new(&[
         ("setting", Align::Left),
         ("before", Align::Left),
         ("after", Align::Left),
     ]);
-    for Difference {
-        key, before, after, ..
-    } in changes
-    {
-        table.row([key.clone(), cell(before), cell(after)]);
+    for change in &short {
+        table.row([
+            change.key.clone(),
+            cell(&change.before),
+            cell(&change.after),
+        ]);
     }
-    commands::plugin::print_indented(&table);
-}
-
-fn cell(value: &Value) -> String {
-    match value {
-        Value::Null => "-".to_owned(),
-        Value::String(text) if text.is_empty() => "\"\"".to_owned(),
-        Value::String(text) if is_digest(text) => format::short(text).to_owned(),
-        Value::String(text) => String::from_iter(text.chars().map(|character| match character {
-            '\'' | '"' => character.to_string(),
-            _ => character.escape_debug().to_string(),
-        })),
-        other => other.to_string(),
+    if !short.is_empty() {
+        commands::plugin::print_indented(&table);
     }
-}
-
-fn is_digest(text: &str) -> bool {
-    text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
-}
-
-/// Masks the values that look like credentials.
-pub(super) fn mask_secrets(changes: &mut [Difference]) {
-    for change in changes {
-        let is_secret = secrets::secret(&change.key.replace('_', "-"));
-        for value in [&mut change.before, &mut change.after] {
-            match value {
-                Value::String(text) if is_secret => secrets::MASK.clone_into(text),
-                Value::String(text) if text.contains("://") => {
-                    secrets::register_url(text);
-                    *text = secrets::mask(text).into_owned();
-                }
-                _ => {}
-            }
-        }
-    }
-}
-
-/// Prints one line for each changed setting, after a label. A module is named by its digest alone.
-pub(crate) fn print_lines(label: &str, changes: &[Difference]) {
-    let is_detail = |key: &str| key.starts_with("module.") && key != "module.digest";
-    for Difference {
-        key, before, after, ..
-    } in changes.iter().filter(|change| !is_detail(&change.key))
-    {
-        let key = key.escape_debug();
-        output::line(&format!(
-            "{label}{key}: {} -> {}",
-            cell(before),
-            cell(after)
-        ));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_value_is_shown_as_written_but_on_one_line() {
-        let condition = format!("{:64}", "state = 'a' OR \"kind\" = 'b'");
-        assert_eq!(cell(&json!(condition)), condition);
-        assert_eq!(cell(&json!("a\n\u{1b}")), r"a\n\u{1b}");
-        assert!(cell(&json!("0f".repeat(32))).len() < 64);
-    }
+    changes::print_lines("  ", &long);
 }

@@ -2,7 +2,9 @@
 
 mod activity;
 mod apply;
-pub(crate) mod diff;
+pub(crate) mod changes;
+mod diff;
+mod export;
 pub(crate) mod flags;
 mod input;
 mod keys;
@@ -15,6 +17,7 @@ mod write;
 pub(crate) use activity::logs;
 pub(crate) use apply::apply;
 pub(crate) use diff::diff;
+pub(crate) use export::export_jobs;
 pub(crate) use keys::keys;
 pub(crate) use prune::prune;
 pub(crate) use show::{deployed, history, show};

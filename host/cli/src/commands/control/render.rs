@@ -13,7 +13,7 @@ use aedile_runtime::internal::{cron_local_time, cron_zone};
 use chrono::Datelike as _;
 use serde_json::{Value, json};
 
-use super::diff;
+use super::{changes, diff};
 use crate::commands::{self, proposed::Proposed};
 use crate::output::line;
 use crate::output::style::Style;
@@ -101,8 +101,8 @@ pub(super) fn preview(draft: &Report) {
             [] => ("  candidate ", draft.differences().unwrap_or_default()),
             changes => ("  ", changes.to_vec()),
         };
-        diff::mask_secrets(&mut changes);
-        diff::print_lines(label, &changes);
+        changes::mask_secrets(&mut changes);
+        changes::print_lines(label, &changes);
     }
     preflight(draft);
     for note in &draft.notes {
@@ -176,7 +176,7 @@ fn live_changes(report: &Report) {
     if report.live_changes.is_empty() {
         line("  live      unchanged");
     }
-    diff::print_lines("  live      ", &report.live_changes);
+    changes::print_lines("  live      ", &report.live_changes);
 }
 
 /// Prints a new module's grants, and anything that keeps it from running.
@@ -264,23 +264,31 @@ pub(super) fn waited(result: &Rollout, elapsed: Duration) {
 }
 
 /// Prints which nodes applied the change, and why the others did not.
-fn rollout(nodes: &[NodeProgress], elapsed: Duration) {
-    let style = Style::stdout();
+pub(super) fn rollout(nodes: &[NodeProgress], elapsed: Duration) {
     let elapsed = format::span(elapsed);
-    let mut done = Vec::new();
+    pending_nodes(nodes);
+    let done = nodes
+        .iter()
+        .filter(|node| matches!(node.progress, Progress::Done(_)));
+    let done: Vec<_> = done.map(|node| &node.node).collect();
+    if nodes.is_empty() {
+        line("  no node is running; nodes apply the change when they start");
+    } else if !done.is_empty() {
+        line(&format!("  applied by {} after {elapsed}", list(done)));
+    }
+}
+
+/// Prints why each node that has not applied a change has not.
+pub(super) fn pending_nodes(nodes: &[NodeProgress]) {
+    let style = Style::stdout();
     for NodeProgress { node, progress } in nodes {
         match progress {
-            Progress::Done(_) => done.push(node),
+            Progress::Done(_) => {}
             Progress::Waiting(text) => {
                 line(&style.warn(&format!("  timed out; pending on {node}: {text}")))
             }
             Progress::Refused(text) => line(&style.bad(&format!("  refused by {node}: {text}"))),
         }
-    }
-    if nodes.is_empty() {
-        line("  no node is running; nodes apply the change when they start");
-    } else if !done.is_empty() {
-        line(&format!("  applied by {} after {elapsed}", list(done)));
     }
 }
 

@@ -4,13 +4,13 @@ use aedile_log::NodeRecord;
 use aedile_ops::internal::{Candidate, Listing, Overview, PluginVersions, Subject};
 use aedile_ops::{Cluster, format, rollout};
 use aedile_runtime::control::{self, Damaged, ModuleRef, Record, Revision};
-use aedile_runtime::internal::{Heartbeat, state_version};
+use aedile_runtime::internal::{Heartbeat, Membership, state_version};
 use aedile_runtime::{PluginStatus, RunLimits, Wanted, WantedState};
 use aedile_state::State;
 use clap::ArgMatches;
 use serde_json::{Value, json};
 
-use super::{cluster, diff, name, refused, render};
+use super::{changes, cluster, name, refused, render};
 use crate::commands::status::word;
 use crate::commands::{self, LISTED};
 use crate::config::Config;
@@ -28,6 +28,7 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
     let in_cluster = overview.plugin(name);
     let on_probation = in_cluster.is_some_and(|running| running.is_on_probation(&view.state));
     let state_version = state_version(&view.state, name);
+    let membership = Membership::of(&view.state, name);
     let newest = control::latest(&view.state, name);
     let cluster = cluster(config, None)?;
     let defaults = cluster.builtin_defaults(name)?;
@@ -76,6 +77,7 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
             "health": overview.health(name),
             "on_probation": on_probation,
             "state_version": state_version,
+            "group": membership.group(),
             "refusal": overview.refusal,
         }))?;
     } else {
@@ -93,6 +95,9 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
             local,
             now,
         );
+        if let Some(group) = membership.group() {
+            output::line(&format!("group     {group}"));
+        }
         if state_version > 0 {
             output::line(&format!("state     version {state_version}"));
         }
@@ -270,7 +275,7 @@ fn print_candidate(name: &str, candidate: &Candidate, has_live_version: bool, no
         output::line(&style.warn(&format!("obstacle  {obstacle}")));
     }
     if has_live_version {
-        diff::print_lines("changes   ", &candidate.differences);
+        changes::print_lines("changes   ", &candidate.differences);
     }
 }
 

@@ -46,6 +46,11 @@ impl KnownFacts {
         }
     }
 
+    /// A job's latest attempt.
+    pub fn last_attempt(&self, job: &str) -> Option<&Attempt> {
+        self.by_job.get(job)?.last_attempt.as_ref()
+    }
+
     /// A job's latest attempt with the reason, if that has failed.
     pub fn failure(&self, job: &str) -> Option<(&Attempt, &str)> {
         let facts = self.by_job.get(job)?;

@@ -45,6 +45,13 @@ impl Cron {
                 interval_spelling(&interval)
             ));
         }
+        if text.split([' ', '\t', ',']).any(|item| item == "$") {
+            return Err(format!(
+                "`{}` is not a valid cron expression; write a month's last day as `L`: `{}`",
+                text.escape_debug(),
+                text.replace('$', "L").escape_debug()
+            ));
+        }
         let pattern = if text.eq_ignore_ascii_case("@midnight") {
             "@daily"
         } else {

@@ -1,14 +1,20 @@
 //! `aedile apply`: deploys a file of jobs.
 
+mod causes;
+mod preview;
 mod render;
 
 use std::io::Read as _;
-use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use aedile_ops::internal::{ApplyOptions, Job, JobsFile, JobsPlan, Modules, WaitFor};
+use aedile_engine::Engine;
+use aedile_ops::internal::{
+    ApplyOptions, CheckedFile, Connection, Ending, JobsFile, JobsPlan, Mistake, Modules, Progress,
+    WaitFor,
+};
 use aedile_ops::rollout::Rollout;
-use aedile_ops::{Author, Cluster, ErrorKind, describe, format};
+use aedile_ops::{Author, ErrorKind, describe, format};
 use clap::ArgMatches;
 
 use super::flags::{self, locate};
@@ -17,108 +23,244 @@ use crate::commands::author::build_deferred;
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::{self, progress};
-use crate::{settings, signals};
+use crate::{commands, settings, signals};
+
+/// How far the command goes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    /// It needs no cluster.
+    Check,
+    /// It exits with this code if the file would change something.
+    DryRun(Exit),
+    Write,
+}
+
+impl Mode {
+    fn of(config: &Config) -> anyhow::Result<Self> {
+        let [check, dry_run, exit_code] = [settings::CHECK, settings::DRY_RUN, settings::EXIT_CODE]
+            .map(|flag| config.switch(flag));
+        match (check?, dry_run?, exit_code?) {
+            (true, true, _) => Err(refused("choose either --check or --dry-run")),
+            (_, false, true) => Err(refused("--exit-code needs --dry-run")),
+            (true, false, false) => Ok(Self::Check),
+            (false, true, true) => Ok(Self::DryRun(Exit::Drift)),
+            (false, true, false) => Ok(Self::DryRun(Exit::Ok)),
+            (false, false, false) => Ok(Self::Write),
+        }
+    }
+}
+
+/// What the command line asks for.
+struct Request<'a> {
+    config: &'a Config,
+    path: &'a Path,
+    mode: Mode,
+    options: ApplyOptions,
+    author: Author,
+    /// How long to wait for the nodes after the writes.
+    timeout: Duration,
+    is_confirmed: bool,
+    json: bool,
+}
 
 /// Plans the file, shows the plan, and applies it if the operator agrees.
 pub(crate) async fn apply(config: &Config, leaf: &ArgMatches, path: &Path) -> anyhow::Result<Exit> {
-    let author = super::author(config, settings::WHY)?;
-    let timeout = flags::wait(config)?;
-    let json = config.switch(settings::JSON)?;
-    let dry_run = config.switch(settings::DRY_RUN)?;
-    let is_confirmed = config.switch(settings::YES)?;
-    let mut options = ApplyOptions::default();
-    options.grants = flags::grants(leaf)?;
-    options.redeploy = flags::values(leaf, settings::REDEPLOY)?;
-    options.force = config.switch(settings::FORCE)?;
-    options.previews_all = dry_run;
-
+    let request = Request::new(config, leaf, path)?;
     let file = match JobsFile::parse(&read(path)?) {
         Ok(file) => file,
-        Err(mistakes) => return render::mistakes(path, JobsPlan::refused(mistakes), json),
+        Err(mistakes) => return request.refuse(mistakes),
     };
+    if request.mode == Mode::Check {
+        return Box::pin(request.check(&file)).await;
+    }
     if config.text(settings::META_URL).is_none() {
         let text = "no cluster is known: start `aedile run --standalone` in this directory and wait \
-                    until it is up, or set `meta-url`";
+                    until it is up, or set `meta-url`. --check validates the file without one";
         return Err(refused(text.to_owned()));
     }
     let mut cluster = cluster(config, None)?;
     prepare_deploys(config, &mut cluster)?;
     let services = or_default(config.services());
     (cluster.http, cluster.secrets) = (services.http, services.secrets);
-    let clock = &cluster.clock;
-    let planning = Box::pin(plan(config, &cluster, (path, &file), &options, &author));
-    let mut plan = progress::during(clock, "checking the jobs", planning, || None).await?;
-    if !plan.mistakes.is_empty() {
-        return render::mistakes(path, plan, json);
-    }
-    render::mask_secrets(&mut plan);
-    if !json {
-        render::preview(&plan);
+    let mut connection = Connection::new(&cluster);
+    let exit = Box::pin(request.run(&mut connection, &file)).await;
+    connection.close().await;
+    exit
+}
+
+impl<'a> Request<'a> {
+    fn new(config: &'a Config, leaf: &ArgMatches, path: &'a Path) -> anyhow::Result<Self> {
+        let (mode, timeout) = (Mode::of(config)?, flags::wait(config)?);
+        let is_given = config.text(settings::WAIT).is_some() && !timeout.is_zero();
+        let mut options = ApplyOptions::default();
+        options.grants = flags::grants(leaf)?;
+        options.redeploy = flags::values(leaf, settings::REDEPLOY)?;
+        options.adopt_from = flags::values(leaf, settings::ADOPT_FROM)?;
+        options.prune = config.switch(settings::PRUNE)?;
+        options.removal_timeout = is_given.then_some(timeout);
+        options.force = config.switch(settings::FORCE)?;
+        options.previews_all = mode != Mode::Write;
+        Ok(Self {
+            config,
+            path,
+            mode,
+            options,
+            author: super::author(config, settings::WHY)?,
+            timeout,
+            is_confirmed: config.switch(settings::YES)?,
+            json: config.switch(settings::JSON)?,
+        })
     }
 
-    let mut started = clock.boot();
-    let result = async {
-        if dry_run {
-            return Ok(Exit::Ok);
+    fn refuse(&self, mistakes: Vec<Mistake>) -> anyhow::Result<Exit> {
+        render::mistakes(self.path, JobsPlan::refused(mistakes), self.json)
+    }
+
+    async fn check(&self, file: &JobsFile) -> anyhow::Result<Exit> {
+        let modules = match self.read_modules(file).await? {
+            Ok(modules) => modules,
+            Err(mistakes) => return self.refuse(mistakes),
+        };
+        let checked = CheckedFile::new(file, modules, &self.options, commands::clock().workers());
+        let checked = checked.await.map_err(locate(self.config))?;
+        if !checked.mistakes.is_empty() {
+            return self.refuse(checked.mistakes);
         }
+        if self.json {
+            output::json(&checked)?;
+        } else {
+            render::checked(self.path, &checked);
+        }
+        Ok(Exit::Ok)
+    }
+
+    async fn run(&self, connection: &mut Connection<'_>, file: &JobsFile) -> anyhow::Result<Exit> {
+        let planning = Box::pin(async {
+            match self.read_modules(file).await? {
+                Ok(modules) => {
+                    JobsPlan::new(connection, file, modules, &self.options, &self.author)
+                        .await
+                        .map_err(locate(self.config))
+                }
+                Err(mistakes) => Ok(JobsPlan::refused(mistakes)),
+            }
+        });
+        let clock = commands::clock();
+        let mut plan = progress::during(&clock, "checking the jobs", planning, || None).await?;
+        if !plan.mistakes.is_empty() {
+            return render::mistakes(self.path, plan, self.json);
+        }
+        render::mask_secrets(&mut plan);
+        if !self.json {
+            preview::print(&plan);
+        }
+        let exit = match self.mode {
+            Mode::DryRun(exit) if plan.pending() > 0 => Ok(exit),
+            Mode::DryRun(_) | Mode::Check => Ok(Exit::Ok),
+            Mode::Write => Box::pin(self.write(connection, &mut plan)).await,
+        };
+        if self.json {
+            output::json(&plan)?;
+        } else if self.mode != Mode::Write {
+            render::summary(&plan);
+        }
+        exit
+    }
+
+    async fn write(
+        &self,
+        connection: &mut Connection<'_>,
+        plan: &mut JobsPlan,
+    ) -> anyhow::Result<Exit> {
         plan.check()?;
-        if plan.pending() > 0 && !is_confirmed {
-            ask(plan.pending(), json)?;
+        if plan.pending() > 0 && !self.is_confirmed {
+            connection.close().await;
+            ask(plan, self.json)?;
         }
         // Until here, a signal can end the process, because nothing is written.
         let stop = signals::stop_token()?;
-        let on_write = |job: &Job| {
-            if !json {
-                render::written(job);
-            }
-            if stop.is_cancelled() {
-                ControlFlow::Break(())
-            } else {
-                ControlFlow::Continue(())
+        let show = |step: Progress<'_>| {
+            if !self.json {
+                render::progress(step);
             }
         };
-        let written = Box::pin(plan.apply(&cluster, &author, on_write)).await;
-        written.map_err(|error| locate(config)(error).context(render::progress(&plan)))?;
-        if plan.pending() > 0 {
-            output::stderr::line(&render::progress(&plan));
-            return Ok(Exit::Stopped);
-        }
-        if !json {
-            render::if_nothing_written(&plan);
-        }
-        if !timeout.is_zero() {
-            let scope = match config.text(settings::WAIT) {
-                Some(_) => WaitFor::All,
-                None => WaitFor::Written,
-            };
-            started = clock.boot();
-            let waiting = Box::pin(plan.wait(&cluster, scope, timeout));
-            let waiting = progress::during(clock, "waiting for the nodes", waiting, || None);
-            if stop
-                .run_until_cancelled(waiting)
-                .await
-                .transpose()?
-                .is_none()
-            {
+        let ending = Box::pin(plan.apply(connection, &self.author, &stop, show)).await;
+        let explain = |error| locate(self.config)(error).context(render::interruption(plan));
+        match ending.map_err(explain)? {
+            Ending::Complete => {}
+            Ending::Stopped => {
+                output::stderr::line(&render::interruption(plan));
                 return Ok(Exit::Stopped);
             }
+            Ending::RemovalPending => {
+                if !self.json {
+                    render::pending_removals(plan);
+                }
+                let text = "a removed job may still be running, so no job was deployed";
+                output::stderr::line(&format!("error: {text}; {}", render::interruption(plan)));
+                return Ok(Exit::Plugin);
+            }
+        }
+        if !self.json {
+            render::summary(plan);
+        }
+        let waiting = stop.run_until_cancelled(Box::pin(self.wait(connection, plan)));
+        waiting.await.unwrap_or(Ok(Exit::Stopped))
+    }
+
+    async fn wait(
+        &self,
+        connection: &mut Connection<'_>,
+        plan: &mut JobsPlan,
+    ) -> anyhow::Result<Exit> {
+        if self.timeout.is_zero() {
+            return Ok(Exit::Ok);
+        }
+        let scope = match self.config.text(settings::WAIT) {
+            Some(_) => WaitFor::All,
+            None => WaitFor::Written,
+        };
+        let clock = commands::clock();
+        let started = clock.boot();
+        let waiting = plan.wait(connection, scope, self.timeout);
+        progress::during(&clock, "waiting for the nodes", waiting, || None).await?;
+        if !self.json {
+            render::waited(plan, clock.boot().since(started));
         }
         let mut rollouts = plan.jobs.iter().filter_map(|job| job.rollout.as_ref());
-        anyhow::Ok(if rollouts.all(Rollout::succeeded) {
-            Exit::Ok
+        if rollouts.all(Rollout::succeeded) {
+            Ok(Exit::Ok)
         } else {
-            Exit::Plugin
-        })
-    };
-    let result = result.await;
-    if json {
-        output::json(&plan)?;
-    } else if dry_run {
-        render::if_nothing_written(&plan);
-    } else {
-        render::waited(&plan, clock.boot().since(started));
+            Ok(Exit::Plugin)
+        }
     }
-    result
+
+    /// Reads and checks the modules that the file names. The inner error is the file's.
+    async fn read_modules(&self, file: &JobsFile) -> anyhow::Result<Result<Modules, Vec<Mistake>>> {
+        let config = self.config;
+        let engine = Engine::with_compiler(config.engine()?, config.compile(), commands::clock())?;
+        let (mut modules, mut mistakes) = (Modules::new(engine, config.trust()?), Vec::new());
+        for entry in &file.entries {
+            let Some(module) = entry.module.as_deref().filter(|_| modules.lacks(entry)) else {
+                continue;
+            };
+            let added = async {
+                let module = resolve(self.path, module);
+                build_deferred(&module).await?;
+                let read = input::module(config, &module).await?;
+                anyhow::Ok(modules.add(entry, read)?)
+            };
+            if let Err(error) = added.await {
+                let kind = ErrorKind::of(&*error).unwrap_or(ErrorKind::Invalid);
+                mistakes.push(entry.mistake("module", kind, describe(&*error)));
+            }
+        }
+        Ok(if mistakes.is_empty() {
+            Ok(modules)
+        } else {
+            Err(mistakes)
+        })
+    }
 }
 
 /// Reads one byte more than a file may have, so that the parser refuses a larger one.
@@ -128,37 +270,6 @@ fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
     let read = input::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes));
     read.map_err(|error| refused(format!("{} cannot be read: {error}", path.display())))?;
     Ok(bytes)
-}
-
-/// Reads the file's modules, and then plans it.
-async fn plan(
-    config: &Config,
-    cluster: &Cluster,
-    (path, file): (&Path, &JobsFile),
-    options: &ApplyOptions,
-    author: &Author,
-) -> anyhow::Result<JobsPlan> {
-    let (mut modules, mut mistakes) = (Modules::default(), Vec::new());
-    for entry in &file.entries {
-        let Some(module) = entry.module.as_deref().filter(|_| modules.lacks(entry)) else {
-            continue;
-        };
-        let added = async {
-            let module = resolve(path, module);
-            build_deferred(&module).await?;
-            let read = input::module(config, &module).await?;
-            anyhow::Ok(modules.add(cluster, entry, read)?)
-        };
-        if let Err(error) = added.await {
-            let kind = ErrorKind::of(&*error).unwrap_or(ErrorKind::Invalid);
-            mistakes.push(entry.mistake("module", kind, describe(&*error)));
-        }
-    }
-    if !mistakes.is_empty() {
-        return Ok(JobsPlan::refused(mistakes));
-    }
-    let planned = JobsPlan::new(cluster, file, modules, options, author).await;
-    planned.map_err(locate(config))
 }
 
 /// A module's path is relative to the jobs file. It never means standard input.
@@ -171,12 +282,18 @@ fn resolve(file: &Path, module: &str) -> PathBuf {
 }
 
 /// Fails unless the operator agrees. JSON has no preview to agree to.
-fn ask(pending: usize, json: bool) -> anyhow::Result<()> {
-    let jobs = format::count(pending as u64, "job");
+fn ask(plan: &JobsPlan, json: bool) -> anyhow::Result<()> {
+    let jobs = |count: usize| format::count(count as u64, "job");
     if json || !output::is_interactive() {
+        let jobs = jobs(plan.pending());
         let text =
             format!("{jobs} would change, and nothing was written; to apply that, add --yes");
         return Err(refused(text));
     }
-    confirm(&format!("Deploy {jobs}?"))
+    let removed = plan.removals.len();
+    confirm(&match (removed, plan.pending() - removed) {
+        (0, deployed) => format!("Deploy {}?", jobs(deployed)),
+        (_, 0) => format!("Remove {}?", jobs(removed)),
+        (_, deployed) => format!("Remove {} and deploy {deployed}?", jobs(removed)),
+    })
 }

@@ -1,14 +1,14 @@
-//! Prints the plan of a jobs file, and its result.
+//! Prints a jobs file's mistakes, and the result of applying it.
 
 use std::path::Path;
 use std::time::Duration;
 
-use aedile_clock::UnixMillis;
-use aedile_ops::internal::{Job, JobOutcome, JobsPlan};
-use aedile_ops::{Difference, format};
+use aedile_ops::format;
+use aedile_ops::internal::{CheckedFile, JobOutcome, JobsPlan, Mistake, Progress};
+use aedile_ops::rollout::{Rollout, Verdict};
 
-use crate::commands;
-use crate::commands::control::{diff, input, render};
+use super::causes::{self, Cause, Message};
+use crate::commands::control::{changes, input, render};
 use crate::exit::Exit;
 use crate::output::style::Style;
 use crate::output::{self, line, stderr};
@@ -16,137 +16,173 @@ use crate::output::{self, line, stderr};
 /// More would scroll the first ones off the screen.
 const SHOWN_MISTAKES: usize = 20;
 
-/// Reports a file's mistakes, and returns the exit code of the first.
-pub(super) fn mistakes(path: &Path, mut plan: JobsPlan, json: bool) -> anyhow::Result<Exit> {
-    let file = match path {
+fn name_of(path: &Path) -> String {
+    match path {
         _ if input::is_stdio(path) => "standard input".to_owned(),
         _ => path.display().to_string(),
-    };
-    let label = Style::stderr().bad("error:");
-    for mistake in plan.mistakes.iter().take(SHOWN_MISTAKES) {
-        let job = mistake.plugin.as_ref().map(|name| format!("{name}: "));
-        let (number, job, message) = (mistake.line, job.unwrap_or_default(), &mistake.message);
-        stderr::line(&format!("{label} {file}, line {number}: {job}{message}"));
     }
-    let count = format::count(plan.mistakes.len() as u64, "mistake");
+}
+
+/// Reports a file's mistakes, and returns the exit code of the first.
+pub(super) fn mistakes(path: &Path, mut plan: JobsPlan, json: bool) -> anyhow::Result<Exit> {
+    let (file, mistakes) = (name_of(path), &plan.mistakes);
+    let label = Style::stderr().bad("error:");
+    let place = |Mistake { line, plugin, .. }: &Mistake| match plugin {
+        Some(job) => format!("line {line}: {job}"),
+        None => format!("line {line}"),
+    };
+    let messages = mistakes.iter().map(|mistake| Message {
+        job: mistake.plugin.as_deref().unwrap_or_default(),
+        text: &mistake.message,
+    });
+    let causes = causes::merge(&Vec::from_iter(messages));
+    let mut shown = 0;
+    for cause in causes.iter().take(SHOWN_MISTAKES) {
+        match cause {
+            Cause::Own(at) => {
+                let (place, message) = (place(&mistakes[*at]), &mistakes[*at].message);
+                stderr::line(&format!("{label} {file}, {place}: {message}"));
+                shown += 1;
+            }
+            Cause::Shared { text, cases } => {
+                stderr::line(&format!("{label} {file}, {} jobs: {text}", cases.len()));
+                for (at, words) in cases.iter().take(SHOWN_MISTAKES) {
+                    let separator = if words.is_empty() { "" } else { ": " };
+                    stderr::line(&format!("  {}{separator}{words}", place(&mistakes[*at])));
+                    shown += 1;
+                }
+            }
+        }
+    }
+    if let more @ 1.. = mistakes.len() - shown {
+        stderr::line(&format!("… {more} more; --json lists them"));
+    }
+    let count = format::count(mistakes.len() as u64, "mistake");
     stderr::line(&format!("{file} has {count}; nothing was written"));
+    let exit = mistakes
+        .first()
+        .map_or(Exit::Usage, |first| first.kind.into());
     if json {
         mask_secrets(&mut plan);
         output::json(&plan)?;
     }
-    Ok(plan
-        .mistakes
-        .first()
-        .map_or(Exit::Usage, |first| first.kind.into()))
+    Ok(exit)
+}
+
+/// Prints the result of `--check` for a file without mistakes.
+pub(super) fn checked(path: &Path, file: &CheckedFile) {
+    for job in &file.jobs {
+        for note in &job.notes {
+            line(&format!(
+                "warning: line {}: {}: {note}",
+                job.line, job.plugin
+            ));
+        }
+    }
+    let jobs = format::count(file.jobs.len() as u64, "job");
+    line(&format!(
+        "{} is valid, with {jobs}; only --dry-run checks their databases and URLs",
+        name_of(path)
+    ));
 }
 
 /// Masks the values that look like credentials, because this output often ends up in a CI log.
 pub(super) fn mask_secrets(plan: &mut JobsPlan) {
     for job in &mut plan.jobs {
-        diff::mask_secrets(&mut job.changes);
+        changes::mask_secrets(&mut job.changes);
     }
     for mistake in &mut plan.mistakes {
         mistake.message = output::diagnostic(&mistake.message);
     }
 }
 
-/// Prints what would become of each job.
-pub(super) fn preview(plan: &JobsPlan) {
-    for job in &plan.jobs {
-        preview_job(job);
-    }
-    if plan.jobs.is_empty() {
-        line("the file has no job");
-    }
-    if !plan.not_in_file.is_empty() {
-        let names = plan.not_in_file.join(", ");
-        line(&format!(
-            "deployed but not in the file, and left as they are: {names}"
-        ));
-    }
-}
-
-fn preview_job(job: &Job) {
-    let style = Style::stdout();
-    let state = match (job.outcome, job.revision) {
-        (JobOutcome::Valid, None) => "new".to_owned(),
-        (JobOutcome::Valid, Some(number)) => format!("changes revision {number}"),
-        (JobOutcome::Skipped, _) => style.warn("not applied"),
-        _ => "unchanged".to_owned(),
+/// Prints a step, unless a concurrent command has made the same change.
+pub(super) fn progress(step: Progress<'_>) {
+    let (verb, job, revision) = match step {
+        Progress::AwaitsRemovals => return line("waiting for the end of their ticks"),
+        Progress::Removed(job) if job.outcome == JobOutcome::Written => {
+            ("removed", &job.plugin, job.revision)
+        }
+        Progress::Deployed(job) if job.outcome == JobOutcome::Written => {
+            let verb = if job.only_joins() {
+                "added to the group"
+            } else {
+                "deployed"
+            };
+            (verb, &job.plugin, job.revision.unwrap_or_default())
+        }
+        Progress::Removed(_) | Progress::Deployed(_) => return,
     };
-    line(&format!("{}: {state}", style.bold(&job.plugin)));
-    let shown = job.changes.iter().filter(|change| !is_default(change));
-    diff::print_lines("  ", &shown.cloned().collect::<Vec<_>>());
-    let times = job.next_runs.iter().map(|&time| match &job.cron {
-        Some(cron) => render::run_time(cron, UnixMillis(time)),
-        None => format::time(time),
-    });
-    line(&format!("  schedule  {}", job.schedule));
-    if !job.next_runs.is_empty() {
-        line(&format!("  next runs {}", Vec::from_iter(times).join(", ")));
-    }
-    if let Some(tick) = &job.preflight {
-        commands::print_tick("  preflight ", tick);
-    }
-    for note in &job.notes {
-        line(&format!("  {note}"));
-    }
-    for kept in &job.kept {
-        let (text, remedy) = (&kept.text, &kept.remedy);
-        line(&style.warn(&format!("  kept      {text}; to undo that: {remedy}")));
-    }
-    for permission in &job.needs_approval {
-        line(&style.warn(&format!(
-            "  needs --grant {permission}, which is destructive"
-        )));
-    }
-    line("");
+    line(&format!(
+        "{} {job}: revision {revision}",
+        Style::stdout().good(verb)
+    ));
 }
 
-/// Whether a new job's setting has the value that goes without saying.
-fn is_default(change: &Difference) -> bool {
-    let is_usual = match change.key.as_str() {
-        "enabled" => change.after == true,
-        "fenced" | "removed" => change.after == false,
-        "canary" => change.after == 0,
-        "kv_prefixes" => change.after.as_array().is_some_and(Vec::is_empty),
-        _ => false,
+/// How many jobs have been written; `None` if none has.
+fn written(plan: &JobsPlan) -> Option<String> {
+    let count = |outcomes: Vec<JobOutcome>| {
+        let written = outcomes.iter().filter(|it| **it == JobOutcome::Written);
+        written.count() as u64
     };
-    change.before.is_null() && is_usual
-}
-
-fn written_jobs(plan: &JobsPlan) -> impl Iterator<Item = &Job> {
-    plan.jobs
-        .iter()
-        .filter(|job| job.outcome == JobOutcome::Written)
-}
-
-/// Prints a job's new revision, unless a concurrent command has made the same change.
-pub(super) fn written(job: &Job) {
-    if let (JobOutcome::Written, Some(number)) = (job.outcome, job.revision) {
-        let deployed = Style::stdout().good("deployed");
-        line(&format!("{deployed} {}: revision {number}", job.plugin));
+    let removed = count(plan.removals.iter().map(|job| job.outcome).collect());
+    let applied = count(plan.jobs.iter().map(|job| job.outcome).collect());
+    let jobs = |count| format::count(count, "job");
+    match (removed, applied) {
+        (0, 0) => None,
+        (0, _) => Some(format!("applied {}", jobs(applied))),
+        (_, 0) => Some(format!("removed {}", jobs(removed))),
+        _ => Some(format!("removed {} and applied {applied}", jobs(removed))),
     }
 }
 
-pub(super) fn if_nothing_written(plan: &JobsPlan) {
-    if written_jobs(plan).next().is_none() {
-        line("nothing was written");
-    }
+/// Prints the closing line.
+pub(super) fn summary(plan: &JobsPlan) {
+    line(written(plan).as_deref().unwrap_or("nothing was written"));
 }
 
 /// Says how far a command has come that cannot go on.
-pub(super) fn progress(plan: &JobsPlan) -> String {
-    let written = format::count(written_jobs(plan).count() as u64, "job");
-    format!("stopped after deploying {written}; repeat the command to complete it")
+pub(super) fn interruption(plan: &JobsPlan) -> String {
+    let written = written(plan).unwrap_or_else(|| "written nothing".to_owned());
+    format!("stopped, having {written}; repeat the command to complete it")
 }
 
-/// Prints the result of waiting for the nodes.
-pub(super) fn waited(plan: &JobsPlan, elapsed: Duration) {
-    for job in &plan.jobs {
-        if let Some(rollout) = &job.rollout {
-            line(&job.plugin);
-            render::waited(rollout, elapsed);
+/// Prints what holds up the removals.
+pub(super) fn pending_removals(plan: &JobsPlan) {
+    for removal in &plan.removals {
+        if let Some(rollout) = removal.rollout.as_ref().filter(|it| !it.succeeded()) {
+            line(&removal.plugin);
+            render::pending_nodes(&rollout.nodes);
         }
+    }
+}
+
+/// Prints the result of waiting for the nodes: what all jobs have in common, and then the rest.
+pub(super) fn waited(plan: &JobsPlan, elapsed: Duration) {
+    let jobs = plan.jobs.iter();
+    let awaited = jobs.filter_map(|job| Some((job, job.rollout.as_ref()?)));
+    let is_plain =
+        |rollout: &Rollout| rollout.succeeded() && rollout.verdict != Verdict::Superseded;
+    let (plain, notable): (Vec<_>, Vec<_>) = awaited.partition(|(_, rollout)| is_plain(rollout));
+    if let Some((_, rollout)) = plain.first() {
+        render::rollout(&rollout.nodes, elapsed);
+    }
+    let mut untried = Vec::new();
+    for (job, rollout) in plain {
+        match job.result.as_ref().map(|attempt| attempt.summary.as_str()) {
+            Some("") => line(&format!("{}: ran, and had nothing to report", job.plugin)),
+            Some(summary) => line(&format!("{}: {summary}", job.plugin)),
+            None if rollout.verdict == Verdict::Undecided && !rollout.nodes.is_empty() => {
+                untried.push(job.plugin.as_str());
+            }
+            None => {}
+        }
+    }
+    if !untried.is_empty() {
+        line(&format!("not run yet: {}", untried.join(", ")));
+    }
+    for (job, rollout) in notable {
+        line(&job.plugin);
+        render::waited(rollout, elapsed);
     }
 }

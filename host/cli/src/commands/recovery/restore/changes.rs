@@ -4,7 +4,7 @@ use aedile_ops::recovery::{
     Changes, NameChange, PluginChange, PluginChangeKind, ProducerReset, StreamRecords,
 };
 
-use crate::commands::control::diff::print_lines;
+use crate::commands::control::changes::print_lines;
 use crate::output::{self, format};
 
 /// Prints a line for each kind of change. Each names up to `limit` items, but no plugin is left out.

@@ -29,6 +29,7 @@ pub(crate) fn run(plan: &Plan) -> Outcome {
         let mut script = Script {
             scenario,
             file: File::new(),
+            group: None,
             serial: 0,
         };
         script.start();
@@ -39,6 +40,7 @@ pub(crate) fn run(plan: &Plan) -> Outcome {
 struct Script<'a> {
     scenario: &'a mut Scenario,
     file: File,
+    group: Option<&'static str>,
     /// The last number that has made a configuration unique.
     serial: u64,
 }
@@ -50,7 +52,8 @@ fn author() -> Author {
 impl Script<'_> {
     fn start(&mut self) {
         for (name, _) in JOBS {
-            let (key, contents) = Reply::at_once(End::Done).file(name);
+            // A removal can come during these ticks.
+            let (key, contents) = Reply::slow(End::Done, 1).file(name);
             self.scenario.picomq.store(&key, Some(contents));
             self.edit(name);
         }
@@ -63,7 +66,7 @@ impl Script<'_> {
         for (name, _) in JOBS {
             match self.scenario.random.below(10) {
                 0..=4 => self.edit(name),
-                5 => drop(self.file.remove(name)),
+                5 | 6 => drop(self.file.remove(name)),
                 _ => {}
             }
         }
@@ -76,18 +79,28 @@ impl Script<'_> {
         );
         let random = &mut self.scenario.random;
         let name = *random.pick(&names).expect("a job");
-        let can_race = histories[name].live().is_some_and(|live| live.enabled);
+        let (rival, _) = *random.pick(&JOBS).expect("a job");
+        let can_race = histories[rival].live().is_some_and(|live| live.enabled);
+        let groups = [
+            (6, Some("red")),
+            (1, Some("blue")),
+            (1, None),
+            (6, self.group),
+        ];
+        self.group = random.weighted(&groups);
         let fate = random.weighted(&[
             (5, Fate::Ends),
             (1, Fate::DryRun),
             (1, Fate::HasMistake),
             (4, Fate::IsKilled),
             (1, Fate::LosesMessages),
-            (usize::from(can_race), Fate::Races(name)),
+            (usize::from(can_race), Fate::Races(rival)),
         ]);
         let flags = Flags {
             grant: random.in_thousand(500),
             redeploy: random.in_thousand(200).then_some(name),
+            prune: random.in_thousand(600),
+            adopt: self.group.is_some() && random.in_thousand(700),
         };
         self.apply(flags, fate);
         self.settle();

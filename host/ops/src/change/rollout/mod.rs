@@ -2,31 +2,29 @@
 //!
 //! A node of another version that does not report a readable state counts as still waiting.
 
-use std::collections::HashSet;
+mod wait;
+
 use std::time::Duration;
 
-use aedile_clock::BootInstant;
-use aedile_log::internal::{HealthRows, HealthTable};
 use aedile_log::{Log, NodeRecord};
 use aedile_runtime::control::{self, Action, Record, Revision};
 use aedile_runtime::internal::{
-    Heartbeat, KnownFacts, NO_STAND_IN, Versions, not_exercised_by_canary, withheld_rollback,
+    Heartbeat, KnownFacts, NO_STAND_IN, RunOutcome, Versions, may_roll_back, withheld_rollback,
 };
 use aedile_runtime::plan::NotExercised;
 use aedile_runtime::status::is_gone;
-use aedile_runtime::{PluginState, PluginStatus, Role, WantedState};
+use aedile_runtime::{Attempt, PluginState, PluginStatus, Role, WantedState};
 use aedile_state::State;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::connection::{with_log, with_reader};
-use crate::{Cluster, Error, Outcome, Report, VersionRole};
+pub use self::wait::wait;
+pub(crate) use self::wait::wait_for_all;
+use crate::change::nodes::LiveNode;
+use crate::{Outcome, Report, VersionRole};
 
-/// A wait polls after a twentieth of the time that it has lasted, within these limits.
-const MIN_POLL: Duration = Duration::from_millis(50);
-const MAX_POLL: Duration = Duration::from_secs(1);
-/// A wait names a node whose heartbeat is this late.
-const OVERDUE_MS: u64 = 5_000;
+/// How long after a run has failed for good the leader may yet write its rollback.
+const ROLLBACK_DELAY_MS: i64 = 5_000;
 pub(crate) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A revision's state on a node, with an explanation.
@@ -110,39 +108,6 @@ pub fn live(nodes: &[NodeRecord], now: i64) -> impl Iterator<Item = &NodeRecord>
     nodes.iter().filter(move |record| {
         !is_gone(record, now) && Heartbeat::of(record).status.role != Role::Stopped
     })
-}
-
-/// Whether a node has missed a heartbeat at `now`.
-fn is_overdue(node: &NodeRecord, now: i64) -> bool {
-    let interval = Heartbeat::of(node).status.heartbeat_ms;
-    let silence = u64::try_from(now.saturating_sub(node.seen.0)).unwrap_or(0);
-    interval != 0 && silence > interval.saturating_add(OVERDUE_MS)
-}
-
-/// Refuses a name that a file in a live node's plugin directory uses.
-pub(crate) async fn check_name_is_free(cluster: &Cluster, name: &str) -> Result<(), Error> {
-    let (now, nodes) = with_reader(cluster.reader(), async |reader| {
-        Ok::<_, Error>((reader.database_now().await?, reader.nodes().await?))
-    })
-    .await?;
-    for heartbeat in live(&nodes, now.0).map(Heartbeat::of) {
-        let node = &heartbeat.status.node;
-        let problems = heartbeat.status.problems.iter();
-        let failed = problems.filter(|problem| problem.plugin.as_deref() == Some(name));
-        let file = heartbeat
-            .plugin(name)
-            .map(|plugin| &plugin.origin)
-            .into_iter()
-            .chain(failed.map(|problem| &problem.origin))
-            .find(|origin| origin.ends_with(".wasm"));
-        if let Some(file) = file {
-            return Err(Error::Invalid(format!(
-                "the name `{name}` is taken by {file} in the plugin directory of node {node}. \
-                 Remove that file, or change the name in the module's manifest; nothing was written"
-            )));
-        }
-    }
-    Ok(())
 }
 
 /// Whether a live node has failed to load a plugin's latest revision. It may not try again soon.
@@ -304,6 +269,8 @@ struct Course {
     is_obsolete: bool,
     /// How to roll it back, if the leader will not.
     manual_rollback: Option<String>,
+    /// Whether further failures would make the leader roll it back.
+    may_roll_back: bool,
     /// How to try the job again, if the command has changed nothing and so started no tick.
     remedy: Option<String>,
 }
@@ -330,6 +297,7 @@ fn follow(state: &State, report: &Report, written: u64) -> Course {
         carrier: written,
         is_obsolete: false,
         manual_rollback: None,
+        may_roll_back: false,
         remedy: (report.outcome != Outcome::Written)
             .then(|| crate::change::repeats::remedy(state, name)),
     };
@@ -365,6 +333,7 @@ fn follow(state: &State, report: &Report, written: u64) -> Course {
             && versions.all(|version| version.record.module.digest() != digest);
     } else {
         course.manual_rollback = withheld_rollback(state, name);
+        course.may_roll_back = may_roll_back(state, name);
     }
     course
 }
@@ -451,14 +420,26 @@ fn ticks_before(plugin: &PluginStatus, report: &Report, deadline: i64) -> bool {
     }
 }
 
-/// The state of a rollout, and whether waiting until `deadline` could change it.
-fn assess(
-    course: &Course,
-    report: &Report,
-    records: &[NodeRecord],
-    facts: &KnownFacts,
+/// What one poll has read. Times are Unix milliseconds.
+struct Poll {
+    nodes: Vec<LiveNode>,
+    facts: KnownFacts,
+    now: i64,
+    /// When the wait ends.
     deadline: i64,
-) -> (Rollout, bool) {
+}
+
+impl Poll {
+    /// Whether a rollback can follow a run that has failed for good, before the wait ends.
+    fn awaits_rollback(&self, course: &Course, last: &Attempt, plugin: &PluginStatus) -> bool {
+        let is_recent = self.now < last.result.started.saturating_add(ROLLBACK_DELAY_MS);
+        course.may_roll_back && (is_recent || plugin.next.is_some_and(|next| next <= self.deadline))
+    }
+}
+
+/// The state of a rollout, and whether waiting any longer could change it.
+fn assess(course: &Course, report: &Report, poll: &Poll) -> (Rollout, bool) {
+    let (facts, deadline) = (&poll.facts, poll.deadline);
     let (mut verdict, number, goal) = (course.verdict.clone(), course.carrier, Goal::of(report));
     let mut nodes = Vec::new();
     let mut pending = false;
@@ -467,16 +448,19 @@ fn assess(
     let stored_failure = facts.failure(&report.plugin).filter(|(attempt, _)| {
         attempt.revision == Some(course.subject(report)) && !report.only_withdraws()
     });
-    for record in records {
-        let heartbeat = Heartbeat::of(record);
+    let given_up = stored_failure.map(|(attempt, _)| attempt);
+    let given_up =
+        given_up.filter(|last| RunOutcome::parse(&last.result.outcome) == RunOutcome::Failed);
+    for live_node in &poll.nodes {
+        let (record, heartbeat) = (&live_node.record, &live_node.heartbeat);
         let node = &heartbeat.status.node;
-        let plugin = heartbeat.plugin(&report.plugin);
+        let plugin = live_node.plugin(&report.plugin);
         let progress = match &verdict {
             Verdict::RolledBack(reason) => Progress::Refused(reason.clone()),
             _ if course.is_obsolete => Progress::Done("need not load it".to_owned()),
             _ => match (
                 progress(plugin, record.seen.0, number, goal),
-                why_stopped(&heartbeat, &report.plugin),
+                why_stopped(heartbeat, &report.plugin),
             ) {
                 (Progress::Done(_), Some(reason)) if needs_live_version => {
                     Progress::Waiting(reason.to_owned())
@@ -484,12 +468,17 @@ fn assess(
                 (progress, _) => progress,
             },
         };
-        let progress = with_refusal(progress, &heartbeat);
+        let progress = with_refusal(progress, heartbeat);
         match (&progress, &verdict, plugin) {
             (Progress::Waiting(_), ..) => pending = true,
             (Progress::Done(_), Verdict::Undecided, Some(plugin)) if !report.only_withdraws() => {
-                if let Some(error) = failure(&heartbeat, plugin, Subject::of(report)) {
+                let error = failure(heartbeat, plugin, Subject::of(report));
+                if let Some(error) = error {
                     verdict = Verdict::Failing(explain_failure(report, course, node, error));
+                }
+                if let Some(last) = given_up {
+                    pending |= poll.awaits_rollback(course, last, plugin);
+                } else if error.is_some() {
                     // A new revision may yet be rolled back. An old failure lasts until the next tick.
                     pending |= report.outcome == Outcome::Written
                         || plugin.next.is_none_or(|next| next <= deadline);
@@ -515,83 +504,6 @@ fn assess(
         },
         pending,
     )
-}
-
-/// Waits up to `timeout` for every live node to apply or refuse a change, and for its first
-/// successful tick or its rollback. Does not wait for a tick that is not due in that time.
-///
-/// # Errors
-/// The database cannot be read. The change stays in effect.
-pub async fn wait(cluster: &Cluster, report: &Report, timeout: Duration) -> Result<Rollout, Error> {
-    let Some(number @ 1..) = report.revision else {
-        let nodes = Vec::new();
-        let verdict = Verdict::Undecided;
-        return Ok(Rollout {
-            nodes,
-            verdict,
-            not_exercised: Vec::new(),
-        });
-    };
-    let started = cluster.clock.boot();
-    with_log(cluster, async |log| {
-        wait_since(cluster, log, (report, number), started, timeout).await
-    })
-    .await
-}
-
-/// [`wait`] for the revision `number` of a change, until `timeout` after `started`.
-pub(crate) async fn wait_since(
-    cluster: &Cluster,
-    log: &Log,
-    (report, number): (&Report, u64),
-    started: BootInstant,
-    timeout: Duration,
-) -> Result<Rollout, Error> {
-    let left = timeout.saturating_sub(cluster.clock.boot().since(started));
-    let millis = i64::try_from(left.as_millis()).unwrap_or(i64::MAX);
-    let deadline = log.database_now().await?.0.saturating_add(millis);
-    let mut reported = HashSet::new();
-    let mut health = HealthTable::new(log.clone());
-    loop {
-        let now = log.database_now().await?.0;
-        // Heartbeats are read first, so the view has every revision that they mention.
-        let nodes: Vec<_> = live(&log.records().nodes().await?, now).cloned().collect();
-        let view = crate::standalone::lost_commits::view_with_change(log, report, number).await?;
-        let course = follow(&view.state, report, number);
-        let carrier = course.carrier;
-        let rows = match course.verdict {
-            // Without access to the table, the heartbeats decide.
-            Verdict::Undecided => health.read(HealthRows::Of(&report.plugin)).await.ok(),
-            _ => None,
-        };
-        let facts = KnownFacts::stored(rows);
-        let (mut rollout, pending) = assess(&course, report, &nodes, &facts, deadline);
-        let waited = cluster.clock.boot().since(started);
-        if !pending || waited >= timeout {
-            let state = &log.view().state;
-            rollout.not_exercised = not_exercised_by_canary(state, &report.plugin, carrier);
-            if !rollout.not_exercised.is_empty()
-                && let Some(Ok(promotion)) = control::revision(state, &report.plugin, carrier)
-            {
-                tracing::warn!("promoted after {}", promotion.record.why);
-            }
-            return Ok(rollout);
-        }
-        for (record, NodeProgress { node, progress }) in nodes.iter().zip(rollout.nodes) {
-            if matches!(progress, Progress::Waiting(_))
-                && is_overdue(record, now)
-                && reported.insert(node.clone())
-            {
-                tracing::warn!(
-                    "node {node} has missed a heartbeat; waiting until it reports or has missed three"
-                );
-            }
-        }
-        cluster
-            .clock
-            .sleep((waited / 20).clamp(MIN_POLL, MAX_POLL))
-            .await;
-    }
 }
 
 #[cfg(test)]
