@@ -49,14 +49,14 @@ pub struct Bench {
 impl Bench {
     /// Whether it measures only other processes, so that the harness's own build does not matter.
     pub fn is_external(&self) -> bool {
-        self.name == "jobs"
+        matches!(self.name, "jobs" | "apply")
     }
 
     /// The page that publishes its results, relative to the repository's root.
     pub fn page(&self) -> &'static str {
         match self.name {
             "pass" | "quota" | "recovery" | "foreground" | "takeover" | "deploy" | "redrive"
-            | "languages" | "jobs" | "sql" | "row-ttl" => "docs/design/benchmarks.md",
+            | "languages" | "jobs" | "apply" | "sql" | "row-ttl" => "docs/design/benchmarks.md",
             _ => "tests/bench/README.md",
         }
     }
@@ -178,6 +178,11 @@ pub const ALL: &[Bench] = &[
         name: "jobs",
         about: jobs::ABOUT,
         run: |context| Box::pin(jobs::run(context)),
+    },
+    Bench {
+        name: "apply",
+        about: jobs::apply::ABOUT,
+        run: |context| Box::pin(jobs::apply::run(context)),
     },
     Bench {
         name: "sql",

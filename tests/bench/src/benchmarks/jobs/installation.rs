@@ -77,7 +77,16 @@ impl Installation {
 
     /// A stopped cluster with `sql` jobs that each increment a row of `counter` on a schedule.
     pub(super) async fn of_statements(jobs: usize, cron: &str) -> anyhow::Result<Self> {
-        let mut cluster = Self::empty("sql").await?;
+        let mut cluster = Self::for_statements(jobs).await?;
+        cluster.write_jobs_file(jobs, cron)?;
+        cluster.apply(&["--force"])?;
+        cluster.jobs = jobs;
+        Ok(cluster)
+    }
+
+    /// A stopped cluster without jobs, whose `sql` jobs may use a table `counter` with this many rows.
+    pub(super) async fn for_statements(jobs: usize) -> anyhow::Result<Self> {
+        let cluster = Self::empty("sql").await?;
         let server = &cluster.server;
         server.create_counters(jobs).await?;
         for statement in [
@@ -89,28 +98,35 @@ impl Installation {
         }
         let url = server.url().replace("//postgres@", "//jobs@");
         let entry = format!("[databases.app]\nurl = {url:?}\nplugins = ['sql.*']\n");
+        std::fs::write(cluster.dir.path().join("aedile.toml"), entry)?;
+        Ok(cluster)
+    }
+
+    pub(super) fn write_jobs_file(&self, jobs: usize, cron: &str) -> std::io::Result<()> {
         let job = |id| {
             format!(
                 "[[job]]\nname = 'sql.{id}'\nschedule = {{ cron = '{cron}' }}\n\
                  config = {{ database = 'app', statements = '{INCREMENT}{id}' }}\n"
             )
         };
-        let directory = cluster.dir.path();
-        std::fs::write(directory.join("aedile.toml"), entry)?;
-        std::fs::write(
-            directory.join("jobs.toml"),
-            (0..jobs).map(job).collect::<String>(),
-        )?;
+        let entries: String = (0..jobs).map(job).collect();
+        let file = self.dir.path().join("jobs.toml");
+        std::fs::write(file, format!("group = 'bench'\n{entries}"))
+    }
+
+    /// Applies the jobs file, and returns the report.
+    pub(super) fn apply(&self, flags: &[&str]) -> anyhow::Result<Value> {
         let apply = [
             "apply",
             "jobs.toml",
             "--grant=sql.execute",
             "--yes",
-            "--force",
+            "--json",
         ];
-        tools::passes(cluster.command().args(apply));
-        cluster.jobs = jobs;
-        Ok(cluster)
+        let output = self.command().args(apply).args(flags).output()?;
+        let error = String::from_utf8_lossy(&output.stderr);
+        anyhow::ensure!(output.status.success(), "{error}");
+        Ok(serde_json::from_slice(&output.stdout)?)
     }
 
     /// A stopped cluster whose first leader has created the metadata.

@@ -1,5 +1,6 @@
 //! Measures what a job costs in an old or large cluster. `jobs/README.md` has the method.
 
+pub(super) mod apply;
 mod cost;
 mod cron;
 mod crowd;
