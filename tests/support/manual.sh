@@ -156,3 +156,40 @@ aws() { # s3 sync FLAG FROM TO
     local from=${4/#s3:\//${BUCKETS:?}} to=${5/#s3:\//$BUCKETS}
     [ ! -d "$from" ] || { mkdir -p "$to" && cp -R "$from/." "$to"; }
 }
+
+# The tables and pg_cron's jobs of "Moving from pg_cron and crontab". Some releases of pg_cron refuse
+# the last schedules, which are therefore written to its table.
+pg_cron_jobs() {
+    psql -Xq -v ON_ERROR_STOP=1 -o /dev/null <<'SQL'
+CREATE EXTENSION pg_cron;
+CREATE TABLE sales (amount int);
+CREATE TABLE totals (sales int, note text);
+CREATE TABLE ticks (minute timestamptz, client text);
+CREATE PROCEDURE close_month() LANGUAGE plpgsql AS $$ BEGIN COMMIT; END $$;
+SELECT cron.schedule('Daily totals', '10 0 * * *', $$DELETE FROM totals; INSERT INTO totals SELECT count(*), 'a;b' FROM sales;$$);
+SELECT cron.schedule('vacuum_sales', '0 4 * * 0', 'VACUUM ANALYZE sales');
+SELECT cron.schedule('* * * * *', $$INSERT INTO ticks VALUES (date_trunc('minute', now()), current_setting('application_name'))$$);
+SELECT cron.schedule('vacuum sales', '0 3 */2 * 1', E'DO $x$ BEGIN\n  PERFORM ''"\\'';\nEND $x$;');
+SELECT cron.schedule('月末', '0 0 1 1 *', 'CALL close_month()');
+SELECT cron.schedule('poll', '0 0 1 1 *', 'SELECT 1');
+SELECT cron.schedule('six', '0 0 1 1 *', $$INSERT INTO totals VALUES (0, 'index concurrently'); SELECT 1$$);
+SELECT cron.schedule('weekend', '0 0 * * sat-sun', E'-- weekly\nVACUUM sales');
+SELECT cron.schedule('remote', '0 0 1 1 *', 'SELECT 1');
+UPDATE cron.job SET nodename = '127.0.0.1';
+UPDATE cron.job SET schedule = '30 2 1 1 * *' WHERE jobname = 'six';
+UPDATE cron.job SET nodeport = 9 WHERE jobname = 'remote';
+UPDATE cron.job SET schedule = '0 0 $ * *' WHERE jobid = 5;
+UPDATE cron.job SET schedule = '30 seconds', active = false WHERE jobid = 6;
+SQL
+}
+
+# Both schedulers have run the job of every minute, never for the same one, and every entry works.
+expect_one_tick_a_minute() {
+    await_output '^2$' psql -Atc 'SELECT count(DISTINCT client) FROM ticks' &&
+        psql -Atc 'SELECT count(*) = count(DISTINCT minute) FROM ticks' | grep -x t &&
+        psql -Atc 'SELECT note FROM totals' | grep -x 'a;b' &&
+        aedile plugin run sql.vacuum-sales-job-2 --wait &&
+        aedile plugin run sql.job-5 --wait &&
+        aedile export sql.six | grep -c -F -e 'GMT 30 2 1 1 *"' -e 'mode = "transaction"' | grep -x 2 &&
+        aedile export | grep -c '^enabled = false' | grep -x 4
+}

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use aedile_tests_support::databases::{Database, Kind};
+use aedile_tests_support::databases::{Cluster, Database, Kind, Raw};
 use aedile_tests_support::manual::{follow, follow_until, follow_with};
 use aedile_tests_support::s3::S3Server;
 use aedile_tests_support::{binary, tools};
@@ -113,6 +113,26 @@ async fn moving_to_postgres_and_s3() {
     ];
     let variables = [&locations[..], &server.environment()].concat();
     follow_with("docs/operate/moving.md", &variables);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL with pg_cron"]
+async fn moving_from_cron() {
+    let mut server = Cluster::start().await.expect("a server");
+    let url = server.maintenance_url();
+    let mut admin = Raw::connect(&url).await.expect("a connection");
+    let preload = "ALTER SYSTEM SET shared_preload_libraries = 'pg_cron'";
+    admin.run(preload).await.expect("a setting");
+    admin.close().await.expect("closed");
+    server.stop();
+    server.restart().await.expect("pg_cron is installed");
+    let variables = [
+        ("PGHOST", "127.0.0.1"),
+        ("PGPORT", &server.port().to_string()),
+        ("PGUSER", "postgres"),
+        ("DATABASE_URL", &url),
+    ];
+    follow_with("docs/operate/from-cron.md", &variables);
 }
 
 #[test]
