@@ -13,8 +13,8 @@ use crate::format;
 
 /// The settings that say what a built-in job works on. For other modules, all of them do.
 const SUBJECTS: [(&str, &[&str]); 3] = [
-    ("http", &["url", "body"]),
-    ("row-ttl", &["database", "table"]),
+    ("http", &["method", "url", "body"]),
+    ("row-ttl", &["database", "table", "where"]),
     ("sql", &["database", "statements"]),
 ];
 

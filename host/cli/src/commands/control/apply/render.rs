@@ -25,6 +25,8 @@ fn name_of(path: &Path) -> String {
 
 /// Reports a file's mistakes, and returns the exit code of the first.
 pub(super) fn mistakes(path: &Path, mut plan: JobsPlan, json: bool) -> anyhow::Result<Exit> {
+    // Merging could part a secret from the words that mark it as one.
+    mask_secrets(&mut plan);
     let (file, mistakes) = (name_of(path), &plan.mistakes);
     let label = Style::stderr().bad("error:");
     let place = |Mistake { line, plugin, .. }: &Mistake| match plugin {
@@ -63,7 +65,6 @@ pub(super) fn mistakes(path: &Path, mut plan: JobsPlan, json: bool) -> anyhow::R
         .first()
         .map_or(Exit::Usage, |first| first.kind.into());
     if json {
-        mask_secrets(&mut plan);
         output::json(&plan)?;
     }
     Ok(exit)
