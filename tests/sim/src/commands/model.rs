@@ -212,12 +212,26 @@ impl Model {
             }
         };
         let now = self.now;
+        if let Some(stand_in) = self.stand_in(plugin) {
+            self.history(plugin).allowed_until.insert(stand_in, now);
+        }
         self.history(plugin).change(wanted, now);
         self.history(plugin).add_revision(revision, record);
         self.changed(plugin);
         if plugin == Plugin::Timed {
             self.probe_revised();
         }
+    }
+
+    /// The earlier variant that rightly ticks because a node cannot fetch the wanted one. Like that
+    /// one, it can go on until the node learns of a change.
+    fn stand_in(&self, plugin: Plugin) -> Option<Variant> {
+        let history = &self.plugins[&plugin];
+        let lacks_module = (0..self.nodes).any(|machine| self.may_lack_module(machine));
+        self.ticked.get(&plugin).copied().filter(|variant| {
+            let is_allowed = history.is_fallback(*variant) && !history.has_revoked_right(*variant);
+            lacks_module && is_allowed && history.running().is_some()
+        })
     }
 
     /// Checks a command's claim to have written this revision, or none.
