@@ -4,7 +4,6 @@ use aedile_log::{Log, NodeRecord};
 use aedile_runtime::control::{self, Action, revision_key};
 use aedile_state::Dialect::Base;
 use aedile_tests_support::guests::modules::Module;
-use aedile_tests_support::picomq::assert_contains;
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
@@ -61,7 +60,11 @@ fn a_limit_alone_is_a_change_that_can_be_rolled_back() {
     let set = "plugin set job --attempts 5";
     let report = cluster.json(0, set);
     assert_eq!(report["live_changes"], changes);
-    assert_contains(&report["notes"].to_string(), "aedile plugin run job");
+    assert_eq!(
+        report["notes"],
+        Value::Null,
+        "it has no failed run to repeat"
+    );
     assert_eq!(cluster.json(0, set)["outcome"], "unchanged");
     assert_eq!(deploy(&mut cluster, "1.0.0", "")["outcome"], "unchanged");
     assert_eq!(cluster.json(0, "plugin diff job")["changes"], changes);

@@ -120,6 +120,10 @@ async fn waiting_gives_each_jobs_verdict_and_result() {
             .contains("plugin run")
     };
     assert_eq!([0, 1].map(is_told), [false, true]);
+    for (name, is_told) in [("sql.good", false), ("sql.rare", true)] {
+        let notes = project.plugin(&["set", name, "--cron=@yearly"])["notes"].to_string();
+        assert_eq!(notes.contains("plugin run"), is_told, "{name}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
