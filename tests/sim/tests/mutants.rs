@@ -83,7 +83,7 @@ fn a_term_goes_on_past_its_end() {
 
 #[test]
 fn nobody_takes_over() {
-    let words = ["nobody"];
+    let words = ["nobody", "Aedile holds PicoMQ's lease: false"];
     caught(Mutant::NeverTakesOver, as_it_is, &words);
 }
 
