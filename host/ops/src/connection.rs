@@ -35,6 +35,7 @@ pub async fn with_log<T>(
 
 /// The log of a command that has several steps. It is opened on first use, and must be closed.
 #[derive(Debug)]
+#[non_exhaustive]
 pub struct Connection<'a> {
     pub(crate) cluster: &'a Cluster,
     log: Option<Log>,
@@ -47,11 +48,16 @@ impl<'a> Connection<'a> {
     }
 
     pub(crate) async fn log(&mut self) -> Result<&Log, LogError> {
-        let log = match self.log.take() {
-            Some(log) => log,
-            None => Box::pin(self.cluster.open_log()).await?,
-        };
+        let log = self.take().await?;
         Ok(self.log.insert(log))
+    }
+
+    /// Leaves closing the log to the caller.
+    pub(crate) async fn take(&mut self) -> Result<Log, LogError> {
+        match self.log.take() {
+            Some(log) => Ok(log),
+            None => Box::pin(self.cluster.open_log()).await,
+        }
     }
 
     /// Closes the log, at the end or before a wait for a person. A later step opens it again.

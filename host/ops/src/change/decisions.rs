@@ -261,7 +261,7 @@ mod tests {
             (words.split(' ').zip(first..)).any(|(word, own)| own == number && word.ends_with('p'))
         };
         History::new(
-            Vec::from_iter(revisions).into_iter().rev(),
+            revisions.collect::<Vec<_>>().into_iter().rev(),
             first,
             is_pruning,
         )

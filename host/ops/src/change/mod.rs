@@ -31,6 +31,7 @@ use aedile_log::Log;
 use aedile_runtime::control::Record;
 
 use crate::change::deploy::Upload;
+use crate::connection::Connection;
 use crate::inspect::listing::Listing;
 use crate::standalone::admission::notices::{Effect, notice};
 use crate::{Author, Change, Cluster, Edit, Editor, Error, Report, Settings, check_name};
@@ -90,12 +91,10 @@ impl Step {
 /// it is written as it was shown, or not at all.
 #[non_exhaustive]
 pub struct Draft<'a> {
-    cluster: &'a Cluster,
+    connection: Connection<'a>,
     author: &'a Author,
     step: Step,
     report: Report,
-    /// `None` after [`Self::disconnect`].
-    log: Option<Log>,
 }
 
 impl<'a> Draft<'a> {
@@ -116,21 +115,21 @@ impl<'a> Draft<'a> {
             Change::Edit(name, edit) => (name, Step::Edit(edit)),
         };
         let defaults = defaults(cluster, check_name(&name)?, &step)?;
-        let log = cluster.open_log().await?;
+        let mut connection = Connection::new(cluster);
+        let log = connection.log().await?;
         let drafted = async {
-            let editor = cluster.editor(&log, &name, author, defaults).await?;
+            let editor = cluster.editor(log, &name, author, defaults).await?;
             step.draft(cluster, &editor).await
         };
         match drafted.await {
             Ok(report) => Ok(Self {
-                cluster,
+                connection,
                 author,
                 step,
                 report,
-                log: Some(log),
             }),
             Err(error) => {
-                log.close().await;
+                connection.close().await;
                 Err(error)
             }
         }
@@ -154,16 +153,7 @@ impl<'a> Draft<'a> {
 
     /// Closes the connections, for a draft that is given up or waits for a person.
     pub async fn disconnect(&mut self) {
-        if let Some(log) = self.log.take() {
-            log.close().await;
-        }
-    }
-
-    async fn take_log(&mut self) -> Result<Log, Error> {
-        match self.log.take() {
-            Some(log) => Ok(log),
-            None => Ok(self.cluster.open_log().await?),
-        }
+        self.connection.close().await;
     }
 
     /// Reports the change's effect without writing it.
@@ -171,7 +161,7 @@ impl<'a> Draft<'a> {
     /// # Errors
     /// The database fails.
     pub async fn dry_run(mut self) -> Result<Report, Error> {
-        let log = self.take_log().await?;
+        let log = self.connection.take().await?;
         let mut report = self.report;
         if let Step::Install(_) = self.step {
             let notes = older_nodes::notes(&log, &report).await;
@@ -179,7 +169,7 @@ impl<'a> Draft<'a> {
         } else {
             report.follows = None;
         }
-        finish(self.cluster, log, Ok(report)).await
+        finish(self.connection.cluster, log, Ok(report)).await
     }
 
     /// Writes the change.
@@ -187,8 +177,8 @@ impl<'a> Draft<'a> {
     /// # Errors
     /// The plugin has changed since the draft, or the database or the store fails.
     pub async fn write(mut self) -> Result<Report, Error> {
-        let log = self.take_log().await?;
-        let (cluster, name) = (self.cluster, self.report.plugin.clone());
+        let log = self.connection.take().await?;
+        let (cluster, name) = (self.connection.cluster, self.report.plugin.clone());
         let written = async {
             // The draft already has the settings of a built-in plugin.
             let editor = Editor::new(&log, &name, self.author, None)?;

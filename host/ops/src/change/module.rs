@@ -4,13 +4,13 @@ use std::sync::{Arc, OnceLock};
 
 use aedile_clock::Workers;
 use aedile_engine::internal::check_deployable;
-use aedile_engine::{Engine, Inspection, Plugin};
+use aedile_engine::{Engine, Inspection, LoadError, Plugin};
 use aedile_runtime::RunLimits;
 use aedile_runtime::control::{ModuleRef, Record, StoredModule};
 use aedile_runtime::internal::{instance_of, module_of};
 use aedile_supply::{Trust, Verdict};
 
-use crate::change::validate::{ask_plugin, check_manifest};
+use crate::change::validate::validate;
 use crate::{Deploy, Error};
 
 /// A scheduled run of a built-in job is not retried for ever, because it deletes or sends.
@@ -82,17 +82,16 @@ impl Module {
         record: &Record,
         workers: Workers,
     ) -> Result<(), Error> {
-        let settings = check_manifest(plugin, &self.inspection, record, workers).await?;
-        let loaded = match self.loaded.get() {
-            Some(loaded) => loaded,
-            None => {
-                let grants = self.inspection.manifest.grants.iter().copied().collect();
-                let loaded = self.engine.load(self.bytes.clone(), &grants).await?;
-                self.loaded.get_or_init(|| loaded)
-            }
-        };
-        let valid = ask_plugin(loaded, &settings).await;
-        valid.map_err(Error::refused(&format!("`{plugin}`")))
+        validate(plugin, &self.inspection, record, workers, self.load()).await
+    }
+
+    async fn load(&self) -> Result<Plugin, LoadError> {
+        if let Some(loaded) = self.loaded.get() {
+            return Ok(loaded.clone());
+        }
+        let grants = self.inspection.manifest.grants.iter().copied().collect();
+        let loaded = self.engine.load(self.bytes.clone(), &grants).await?;
+        Ok(self.loaded.get_or_init(|| loaded).clone())
     }
 
     pub(crate) fn name(&self) -> &str {

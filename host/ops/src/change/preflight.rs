@@ -105,13 +105,13 @@ impl<'a> Preflights<'a> {
             orphans: cluster.orphans,
             ..RuntimeOptions::default()
         };
-        let parts = PreflightParts {
-            clock: cluster.clock.clone(),
-            engine: module.engine.clone(),
-            reader: self.reader.clone(),
-            view: View::clone(&self.log.view()),
-            store: upload.store.clone(),
-        };
+        let parts = PreflightParts::new(
+            cluster.clock.clone(),
+            module.engine.clone(),
+            self.reader.clone(),
+            View::clone(&self.log.view()),
+            upload.store.clone(),
+        );
         let mut services = Services::default();
         services.picomq.clone_from(&cluster.picomq);
         services.databases.clone_from(&cluster.databases);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use aedile_clock::Workers;
-use aedile_engine::{Engine, Inspection, Plugin, TickEnd};
+use aedile_engine::{Engine, Inspection, LoadError, Plugin, TickEnd};
 use aedile_runtime::PluginSettings;
 use aedile_runtime::control::Record;
 use aedile_runtime::internal::check_declared_lease;
@@ -51,9 +51,28 @@ pub(crate) async fn revalidate(
     record: &Record,
 ) -> Result<(), Error> {
     let inspection = engine.inspect(&module)?;
-    let settings = check_manifest(plugin, &inspection, record, cluster.clock.workers()).await?;
-    let grants = inspection.manifest.grants.into_iter().collect();
-    let valid = ask_plugin(&engine.load(module, &grants).await?, &settings).await;
+    let grants = inspection.manifest.grants.iter().copied().collect();
+    let loading = engine.load(module, &grants);
+    validate(
+        plugin,
+        &inspection,
+        record,
+        cluster.clock.workers(),
+        loading,
+    )
+    .await
+}
+
+/// Checks settings against a manifest, and only then loads the module to have it validate them.
+pub(crate) async fn validate(
+    plugin: &str,
+    inspection: &Inspection,
+    record: &Record,
+    workers: Workers,
+    loading: impl Future<Output = Result<Plugin, LoadError>>,
+) -> Result<(), Error> {
+    let settings = check_manifest(plugin, inspection, record, workers).await?;
+    let valid = ask_plugin(&loading.await?, &settings).await;
     valid.map_err(Error::refused(&format!("`{plugin}`")))
 }
 
@@ -78,10 +97,7 @@ pub(crate) async fn validate_config(
         .map_err(|error| error.to_string())
 }
 
-pub(crate) async fn ask_plugin(
-    plugin: &Plugin,
-    settings: &PluginSettings,
-) -> Result<(), NotAccepted> {
+async fn ask_plugin(plugin: &Plugin, settings: &PluginSettings) -> Result<(), NotAccepted> {
     if settings.lease.is_some() {
         check_declared_lease(&plugin.manifest().name, plugin.declarations())
             .map_err(NotAccepted::Lease)?;

@@ -50,7 +50,7 @@ impl CheckedFile {
         let mut checked = Self {
             group: file.group.clone(),
             jobs: Vec::new(),
-            mistakes: Vec::from_iter(options.check(file)?),
+            mistakes: options.check(file)?.into_iter().collect::<Vec<_>>(),
         };
         for entry in &file.entries {
             let valid = async {

@@ -125,7 +125,9 @@ impl Document {
                 (JOB, DeValue::Array(items)) if items.len() > MAX_JOBS => {
                     return Err(fault(format!("the file has more than {MAX_JOBS} jobs")));
                 }
-                (JOB, DeValue::Array(items)) if items.iter().all(|it| it.get_ref().is_table()) => {
+                (JOB, DeValue::Array(items))
+                    if items.iter().all(|item| item.get_ref().is_table()) =>
+                {
                     lines.extend(items.iter().map(|item| KeyLines::of(item, &index)));
                 }
                 (JOB, _) => {

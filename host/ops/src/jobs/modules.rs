@@ -11,6 +11,7 @@ use crate::change::module::{Module, builtin_job};
 use crate::{Deploy, Error};
 
 /// The modules that have been read so far.
+#[non_exhaustive]
 pub struct Modules {
     engine: Arc<Engine>,
     trust: Trust,

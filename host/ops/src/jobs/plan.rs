@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use aedile_log::Log;
 use aedile_log::internal::{HealthRows, HealthTable};
 use aedile_runtime::internal::{KnownFacts, PreflightCause};
 use serde::Serialize;
@@ -145,7 +144,7 @@ impl JobsPlan {
             options,
             author,
         };
-        let plan = Box::pin(Self::draft(&drafter, log, file, modules)).await;
+        let plan = Box::pin(Self::draft(&drafter, file, modules)).await;
         preflights.close().await;
         let plan = plan?;
         // A file that changes nothing needs no privilege on the heartbeats.
@@ -161,7 +160,6 @@ impl JobsPlan {
 
     async fn draft(
         drafter: &Drafter<'_>,
-        log: &Log,
         file: &JobsFile,
         mut modules: Modules,
     ) -> Result<Self, Error> {
@@ -171,7 +169,7 @@ impl JobsPlan {
             removal_timeout: options.removal_timeout.unwrap_or(DEFAULT_REMOVAL_TIMEOUT),
             ..Self::default()
         };
-        let view = log.view();
+        let view = drafter.log.view();
         let listed: BTreeSet<&String> = file.entries.iter().map(|entry| &entry.name).collect();
         let absent: Vec<_> = KnownJob::all(&view.state)
             .filter(|job| !listed.contains(&job.name))
@@ -243,7 +241,7 @@ impl JobsPlan {
              written; add --grant {}",
             job.plugin,
             job.line,
-            Vec::from_iter(needed).join(" --grant ")
+            needed.into_iter().collect::<Vec<_>>().join(" --grant ")
         )))
     }
 }

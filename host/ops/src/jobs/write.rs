@@ -31,6 +31,7 @@ pub enum WaitFor {
 
 /// A step that [`JobsPlan::apply`] has taken.
 #[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
 pub enum Progress<'a> {
     /// It has written a removal, unless a concurrent command made the same change.
     Removed(&'a Removal),
@@ -43,6 +44,7 @@ pub enum Progress<'a> {
 /// How [`JobsPlan::apply`] has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use = "some changes may not have been written"]
+#[non_exhaustive]
 pub enum Ending {
     /// Every change is written.
     Complete,

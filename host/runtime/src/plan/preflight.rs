@@ -70,17 +70,32 @@ pub enum PreflightCause {
 
 /// [`PlanParts`] for a caller that has read the log, and may have further preflights.
 #[derive(Debug)]
+#[non_exhaustive]
 pub struct PreflightParts {
-    /// The clock.
-    pub clock: SharedClock,
-    /// The Wasm engine.
-    pub engine: Arc<Engine>,
-    /// The metadata log, which is left open.
-    pub reader: Arc<Reader>,
-    /// The state to tick on.
-    pub view: View,
-    /// The object store.
-    pub store: Store,
+    clock: SharedClock,
+    engine: Arc<Engine>,
+    reader: Arc<Reader>,
+    view: View,
+    store: Store,
+}
+
+impl PreflightParts {
+    /// The tick runs on `view`, and `reader` is left open.
+    pub fn new(
+        clock: SharedClock,
+        engine: Arc<Engine>,
+        reader: Arc<Reader>,
+        view: View,
+        store: Store,
+    ) -> Self {
+        Self {
+            clock,
+            engine,
+            reader,
+            view,
+            store,
+        }
+    }
 }
 
 /// Loads a module as a node would, validates its configuration, and makes a dry run of one

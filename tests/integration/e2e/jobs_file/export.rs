@@ -82,11 +82,16 @@ fn any_value() -> impl Strategy<Value = Value> {
 /// Writes TOML without the product's code. JSON's escapes are TOML's, but leave out one control character.
 fn toml(value: &Value) -> String {
     match value {
-        Value::Array(items) => format!("[{}]", Vec::from_iter(items.iter().map(toml)).join(",")),
+        Value::Array(items) => {
+            format!("[{}]", items.iter().map(toml).collect::<Vec<_>>().join(","))
+        }
         Value::Object(pairs) => {
             let pair =
                 |(key, value): (&String, _)| format!("{} = {}", toml(&json!(key)), toml(value));
-            format!("{{{}}}", Vec::from_iter(pairs.iter().map(pair)).join(","))
+            format!(
+                "{{{}}}",
+                pairs.iter().map(pair).collect::<Vec<_>>().join(",")
+            )
         }
         scalar => scalar.to_string().replace('\u{7f}', "\\u007f"),
     }

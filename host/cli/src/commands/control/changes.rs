@@ -137,7 +137,9 @@ fn lines_of(value: &Value) -> Vec<String> {
     let headed = |head: &str, value| {
         let heads = std::iter::once(head).chain(std::iter::repeat("  "));
         let lines = heads.zip(lines_of(value));
-        Vec::from_iter(lines.map(|(head, line)| format!("{head}{line}")))
+        lines
+            .map(|(head, line)| format!("{head}{line}"))
+            .collect::<Vec<_>>()
     };
     match value {
         Value::String(text) => text.split('\n').map(typed).collect(),
@@ -176,7 +178,9 @@ fn hunks(before: &Value, after: &Value) -> Vec<Hunk> {
     };
     let operations = similar::capture_diff_slices(Algorithm::Myers, &old, &new);
     let hunk = |operations: Vec<DiffOp>| {
-        let mut changed = operations.iter().filter(|it| it.tag() != DiffTag::Equal);
+        let mut changed = operations
+            .iter()
+            .filter(|operation| operation.tag() != DiffTag::Equal);
         let first = match changed.next() {
             Some(change) if change.tag() == DiffTag::Delete => {
                 place(before, &old, change.old_range().start)
@@ -185,7 +189,9 @@ fn hunks(before: &Value, after: &Value) -> Vec<Hunk> {
         };
         let from = changed.next().map_or("", |_| "from ");
         let place = first.map_or(String::new(), |first| format!(", {from}{first}"));
-        let rows = operations.iter().flat_map(|it| rows(it, &old, &new));
+        let rows = operations
+            .iter()
+            .flat_map(|operation| rows(operation, &old, &new));
         Hunk {
             place,
             rows: rows.collect(),
@@ -221,7 +227,8 @@ fn rows(operation: &DiffOp, old: &[String], new: &[String]) -> Vec<(Mark, String
     let mut removed = old[operation.old_range()].to_vec();
     let mut added = new[operation.new_range()].to_vec();
     if operation.tag() == DiffTag::Equal {
-        let start = |line: &String| excerpt(&Vec::from_iter(line.chars()), 0, 2 * CONTEXT_CHARS);
+        let start =
+            |line: &String| excerpt(&line.chars().collect::<Vec<_>>(), 0, 2 * CONTEXT_CHARS);
         return added.iter().map(|line| (Mark::Same, start(line))).collect();
     }
     for (old, new) in removed.iter_mut().zip(&mut added) {
@@ -234,7 +241,7 @@ fn rows(operation: &DiffOp, old: &[String], new: &[String]) -> Vec<(Mark, String
 
 /// Shortens two long lines to where they differ.
 fn without_common_ends(old: &str, new: &str) -> (String, String) {
-    let (old, new) = (Vec::from_iter(old.chars()), Vec::from_iter(new.chars()));
+    let (old, new) = (old.chars().collect::<Vec<_>>(), Vec::from_iter(new.chars()));
     let is_same = |(one, other): &(&char, &char)| one == other;
     let start = old.iter().zip(&new).take_while(is_same).count();
     let ends = old[start..].iter().rev().zip(new[start..].iter().rev());

@@ -269,8 +269,6 @@ struct Course {
     is_obsolete: bool,
     /// How to roll it back, if the leader will not.
     manual_rollback: Option<String>,
-    /// Whether further failures would make the leader roll it back.
-    may_roll_back: bool,
     /// How to try the job again, if the command has changed nothing and so started no tick.
     remedy: Option<String>,
 }
@@ -297,7 +295,6 @@ fn follow(state: &State, report: &Report, written: u64) -> Course {
         carrier: written,
         is_obsolete: false,
         manual_rollback: None,
-        may_roll_back: false,
         remedy: (report.outcome != Outcome::Written)
             .then(|| crate::change::repeats::remedy(state, name)),
     };
@@ -333,7 +330,6 @@ fn follow(state: &State, report: &Report, written: u64) -> Course {
             && versions.all(|version| version.record.module.digest() != digest);
     } else {
         course.manual_rollback = withheld_rollback(state, name);
-        course.may_roll_back = may_roll_back(state, name);
     }
     course
 }
@@ -421,7 +417,8 @@ fn ticks_before(plugin: &PluginStatus, report: &Report, deadline: i64) -> bool {
 }
 
 /// What one poll has read. Times are Unix milliseconds.
-struct Poll {
+struct Poll<'a> {
+    state: &'a State,
     nodes: Vec<LiveNode>,
     facts: KnownFacts,
     now: i64,
@@ -429,16 +426,17 @@ struct Poll {
     deadline: i64,
 }
 
-impl Poll {
+impl Poll<'_> {
     /// Whether a rollback can follow a run that has failed for good, before the wait ends.
-    fn awaits_rollback(&self, course: &Course, last: &Attempt, plugin: &PluginStatus) -> bool {
+    fn awaits_rollback(&self, last: &Attempt, plugin: &PluginStatus) -> bool {
         let is_recent = self.now < last.result.started.saturating_add(ROLLBACK_DELAY_MS);
-        course.may_roll_back && (is_recent || plugin.next.is_some_and(|next| next <= self.deadline))
+        let is_due = plugin.next.is_some_and(|next| next <= self.deadline);
+        (is_recent || is_due) && may_roll_back(self.state, &plugin.name)
     }
 }
 
 /// The state of a rollout, and whether waiting any longer could change it.
-fn assess(course: &Course, report: &Report, poll: &Poll) -> (Rollout, bool) {
+fn assess(course: &Course, report: &Report, poll: &Poll<'_>) -> (Rollout, bool) {
     let (facts, deadline) = (&poll.facts, poll.deadline);
     let (mut verdict, number, goal) = (course.verdict.clone(), course.carrier, Goal::of(report));
     let mut nodes = Vec::new();
@@ -477,7 +475,7 @@ fn assess(course: &Course, report: &Report, poll: &Poll) -> (Rollout, bool) {
                     verdict = Verdict::Failing(explain_failure(report, course, node, error));
                 }
                 if let Some(last) = given_up {
-                    pending |= poll.awaits_rollback(course, last, plugin);
+                    pending |= poll.awaits_rollback(last, plugin);
                 } else if error.is_some() {
                     // A new revision may yet be rolled back. An old failure lasts until the next tick.
                     pending |= report.outcome == Outcome::Written

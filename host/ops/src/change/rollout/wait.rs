@@ -72,6 +72,7 @@ pub(crate) async fn wait_for_all(
             .map(|&(report, number)| follow(state, report, number))
             .collect();
         let poll = Poll {
+            state,
             nodes: live(&records, now).cloned().map(LiveNode::new).collect(),
             facts: read_facts(&mut health, &open, &courses).await,
             now,
@@ -121,7 +122,7 @@ fn add_canary_gaps(rollout: &mut Rollout, state: &State, plugin: &str, revision:
 }
 
 /// Names each node that holds up a rollout, and has missed a heartbeat, once.
-fn warn_of_overdue_nodes(poll: &Poll, rollout: &Rollout, reported: &mut HashSet<String>) {
+fn warn_of_overdue_nodes(poll: &Poll<'_>, rollout: &Rollout, reported: &mut HashSet<String>) {
     for (live_node, node) in poll.nodes.iter().zip(&rollout.nodes) {
         let interval = live_node.heartbeat.status.heartbeat_ms;
         let silence = u64::try_from(poll.now.saturating_sub(live_node.record.seen.0)).unwrap_or(0);

@@ -83,14 +83,18 @@ impl Export {
         }
         let group = export.group.as_deref().map(text::string);
         let group = group.map(|name| format!("group = {name}\n"));
-        let body = Vec::from_iter(group.into_iter().chain(entries)).join("\n");
+        let body = group
+            .into_iter()
+            .chain(entries)
+            .collect::<Vec<_>>()
+            .join("\n");
         if body.len() > JobsFile::MAX_BYTES || export.jobs.len() > MAX_JOBS {
             let note = "the file is too large for `aedile apply`; export it by group or by name";
             export.notes.push(note.to_owned());
         }
         let notes = comment(&export.notes.join("\n"));
         let parts = [notes, body].into_iter().filter(|part| !part.is_empty());
-        export.file = Vec::from_iter(parts).join("\n");
+        export.file = parts.collect::<Vec<_>>().join("\n");
         Ok(export)
     }
 
@@ -115,7 +119,7 @@ impl Export {
     /// With `group`, pruning by an incomplete file would remove the jobs that it lacks.
     fn add_group(&mut self, jobs: &[KnownJob], selection: &Selection) {
         let groups: BTreeSet<_> = jobs.iter().map(|job| job.membership.group()).collect();
-        let groups = Vec::from_iter(groups);
+        let groups = groups.into_iter().collect::<Vec<_>>();
         match (selection, &groups[..]) {
             (Selection::Names(_), _) | (_, [] | [None]) => {}
             (_, [Some(group)]) if self.omitted.is_empty() => self.group = Some((*group).to_owned()),
@@ -126,7 +130,7 @@ impl Export {
             _ => self.notes.push(format!(
                 "the file has no `group`, because its jobs are not all in the same one; to keep the \
                  groups, export each with --group: {}",
-                Vec::from_iter(groups.into_iter().flatten()).join(", ")
+                groups.into_iter().flatten().collect::<Vec<_>>().join(", ")
             )),
         }
     }
@@ -158,7 +162,7 @@ fn select(state: &State, selection: &Selection) -> Result<Vec<KnownJob>, Error> 
                 .iter()
                 .filter_map(|job| job.membership.group())
                 .collect();
-            let known = match Vec::from_iter(known).join(", ") {
+            let known = match known.into_iter().collect::<Vec<_>>().join(", ") {
                 none if none.is_empty() => "there is no group".to_owned(),
                 names => format!("the groups are: {names}"),
             };

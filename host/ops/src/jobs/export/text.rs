@@ -43,7 +43,10 @@ impl Entry<'_> {
             let _ = writeln!(text, "{name} = {}", value(setting));
         }
         for (name, keys) in [("schedule", self.schedule()), ("limits", self.limits())] {
-            let set: Vec<_> = keys.iter().filter(|(_, it)| !it.is_null()).collect();
+            let set: Vec<_> = keys
+                .iter()
+                .filter(|(_, setting)| !setting.is_null())
+                .collect();
             if !set.is_empty() {
                 let pairs = set.into_iter().map(|(key, value)| (*key, value));
                 let _ = writeln!(text, "{name} = {}", table(pairs));

@@ -44,7 +44,10 @@ pub(super) fn merge(messages: &[Message<'_>]) -> Vec<Cause> {
         if group.iter().all(|&other| messages[other].job == job) {
             group.into_iter().map(Cause::Own).collect()
         } else {
-            let texts = Vec::from_iter(group.iter().map(|&position| texts[position].as_str()));
+            let texts = group
+                .iter()
+                .map(|&position| texts[position].as_str())
+                .collect::<Vec<_>>();
             let (text, rests) = with_gap(&texts).unwrap_or_else(|| common_ending(&texts));
             let cases = group.into_iter().zip(rests).collect();
             vec![Cause::Shared { text, cases }]
@@ -125,7 +128,7 @@ fn common_start(lists: &[Vec<&str>]) -> usize {
 
 fn common_end(lists: &[Vec<&str>]) -> usize {
     let reversed = lists.iter().map(|own| own.iter().rev().copied().collect());
-    common_start(&Vec::from_iter(reversed))
+    common_start(&reversed.collect::<Vec<_>>())
 }
 
 #[cfg(test)]
@@ -162,7 +165,9 @@ mod tests {
             (["fix it", "it is x; fix it"], "fix it", ["", "it is x"]),
         ] {
             let messages = ["sql.a", "sql.b"].into_iter().zip(texts);
-            let messages = Vec::from_iter(messages.map(|(job, text)| Message { job, text }));
+            let messages = messages
+                .map(|(job, text)| Message { job, text })
+                .collect::<Vec<_>>();
             let cases = (0..).zip(rests.map(str::to_owned)).collect();
             let text = common.to_owned();
             assert_eq!(merge(&messages), [Cause::Shared { text, cases }]);

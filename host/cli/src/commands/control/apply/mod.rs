@@ -188,10 +188,6 @@ impl<'a> Request<'a> {
         let explain = |error| locate(self.config)(error).context(render::interruption(plan));
         match ending.map_err(explain)? {
             Ending::Complete => {}
-            Ending::Stopped => {
-                output::stderr::line(&render::interruption(plan));
-                return Ok(Exit::Stopped);
-            }
             Ending::RemovalPending => {
                 if !self.json {
                     render::pending_removals(plan);
@@ -199,6 +195,10 @@ impl<'a> Request<'a> {
                 let text = "a removed job may still be running, so no job was deployed";
                 output::stderr::line(&format!("error: {text}; {}", render::interruption(plan)));
                 return Ok(Exit::Plugin);
+            }
+            _ => {
+                output::stderr::line(&render::interruption(plan));
+                return Ok(Exit::Stopped);
             }
         }
         if !self.json {

@@ -85,7 +85,7 @@ impl<'a> Remarks<'a> {
                     };
                     let is_uniform = cases.iter().all(|(_, words)| words.is_empty());
                     let separator = if is_uniform { ", " } else { "\n  " };
-                    let cases = Vec::from_iter(cases.iter().map(case)).join(separator);
+                    let cases = cases.iter().map(case).collect::<Vec<_>>().join(separator);
                     sorted.shared.push(format!("{text}\n  {cases}"));
                 }
             }
@@ -117,7 +117,11 @@ fn print_job(job: &Job, remarks: &[&str]) {
     if job.preflight.is_some() || (job.outcome == JobOutcome::Valid && !job.only_joins()) {
         print_schedule(job);
     }
-    if let Some(tick) = job.preflight.as_ref().filter(|it| !it.summary.is_empty()) {
+    if let Some(tick) = job
+        .preflight
+        .as_ref()
+        .filter(|tick| !tick.summary.is_empty())
+    {
         line(&format!("  preflight {}", split_advice(&tick.summary).0));
     }
     remarks.iter().for_each(|text| line(&format!("  {text}")));
@@ -134,7 +138,10 @@ fn print_schedule(job: &Job) {
         None => format::time(time),
     });
     if !job.next_runs.is_empty() {
-        line(&format!("  next runs {}", Vec::from_iter(times).join(", ")));
+        line(&format!(
+            "  next runs {}",
+            times.collect::<Vec<_>>().join(", ")
+        ));
     }
 }
 

@@ -37,7 +37,7 @@ pub(super) fn mistakes(path: &Path, mut plan: JobsPlan, json: bool) -> anyhow::R
         job: mistake.plugin.as_deref().unwrap_or_default(),
         text: &mistake.message,
     });
-    let causes = causes::merge(&Vec::from_iter(messages));
+    let causes = causes::merge(&messages.collect::<Vec<_>>());
     let mut shown = 0;
     for cause in causes.iter().take(SHOWN_MISTAKES) {
         match cause {
@@ -112,7 +112,7 @@ pub(super) fn progress(step: Progress<'_>) {
             };
             (verb, &job.plugin, job.revision.unwrap_or_default())
         }
-        Progress::Removed(_) | Progress::Deployed(_) => return,
+        _ => return,
     };
     line(&format!(
         "{} {job}: revision {revision}",
@@ -123,7 +123,9 @@ pub(super) fn progress(step: Progress<'_>) {
 /// How many jobs have been written; `None` if none has.
 fn written(plan: &JobsPlan) -> Option<String> {
     let count = |outcomes: Vec<JobOutcome>| {
-        let written = outcomes.iter().filter(|it| **it == JobOutcome::Written);
+        let written = outcomes
+            .iter()
+            .filter(|outcome| **outcome == JobOutcome::Written);
         written.count() as u64
     };
     let removed = count(plan.removals.iter().map(|job| job.outcome).collect());
@@ -151,7 +153,11 @@ pub(super) fn interruption(plan: &JobsPlan) -> String {
 /// Prints what holds up the removals.
 pub(super) fn pending_removals(plan: &JobsPlan) {
     for removal in &plan.removals {
-        if let Some(rollout) = removal.rollout.as_ref().filter(|it| !it.succeeded()) {
+        if let Some(rollout) = removal
+            .rollout
+            .as_ref()
+            .filter(|rollout| !rollout.succeeded())
+        {
             line(&removal.plugin);
             render::pending_nodes(&rollout.nodes);
         }

@@ -73,7 +73,11 @@ fn modules(cluster: &Cluster, file: &JobsFile) -> Result<Modules, Error> {
 fn options(flags: Flags) -> ApplyOptions {
     let mut options = ApplyOptions::default();
     options.grants.names = Vec::from_iter(flags.grant.then(|| DESTRUCTIVE.to_owned()));
-    options.redeploy = Vec::from_iter(flags.redeploy.map(str::to_owned));
+    options.redeploy = flags
+        .redeploy
+        .map(str::to_owned)
+        .into_iter()
+        .collect::<Vec<_>>();
     options.prune = flags.prune;
     if flags.adopt {
         options.adopt_from = vec!["red".to_owned(), "blue".to_owned()];
@@ -236,7 +240,9 @@ impl Script<'_> {
             let earlier = &before[name];
             let (kept, added) = revisions.split_at(earlier.0.len());
             assert_eq!(kept, earlier.0, "A8: {name} keeps its history");
-            let added = added.iter().filter(|it| it.applied_under.is_some());
+            let added = added
+                .iter()
+                .filter(|revision| revision.applied_under.is_some());
             let added: Vec<_> = added.collect();
             let [revision] = added[..] else {
                 assert!(added.is_empty(), "A3: {name} got {added:?}");
@@ -251,8 +257,13 @@ impl Script<'_> {
                 }
                 Some(&"written") => self.check_deploy(name, revision, earlier),
                 Some(_) => {
-                    let settings =
-                        |it: &Revision| (it.entry.clone(), it.enabled, it.grants.clone());
+                    let settings = |revision: &Revision| {
+                        (
+                            revision.entry.clone(),
+                            revision.enabled,
+                            revision.grants.clone(),
+                        )
+                    };
                     let live = earlier.live().map(settings);
                     assert_eq!(Some(settings(revision)), live, "A9: {name}");
                     self.scenario.fired("A9: a job only joined a group");
@@ -276,11 +287,12 @@ impl Script<'_> {
         let deploy = histories[first]
             .0
             .iter()
-            .rfind(|it| it.applied_under.is_some());
+            .rfind(|revision| revision.applied_under.is_some());
         let deployed = time_of(deploy.expect("a revision").at_ms);
         for (name, history) in &histories {
-            let is_pruning =
-                |it: &&Revision| it.removed && it.applied_under.as_deref() == self.group;
+            let is_pruning = |revision: &&Revision| {
+                revision.removed && revision.applied_under.as_deref() == self.group
+            };
             let removal = history.0.last().filter(is_pruning);
             let Some(removal) = removal.filter(|_| !self.file.contains_key(name)) else {
                 continue;
@@ -289,7 +301,7 @@ impl Script<'_> {
             let tick = world
                 .journal
                 .as_ref()
-                .and_then(|it| it.latest(name, Duration::ZERO));
+                .and_then(|journal| journal.latest(name, Duration::ZERO));
             let ended = tick.map(|tick| tick.ended).unwrap_or_default();
             drop(world);
             assert!(
