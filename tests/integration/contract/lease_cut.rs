@@ -122,6 +122,8 @@ fn state(now: &Leadership) -> &'static str {
 async fn a_keeper_can_be_dropped_in_every_state(kind: Kind) {
     let database = Database::create(kind).await.expect("a database");
     let url = database.url();
+    // It comes first, because connections that race to give a new SQLite file its write-ahead log fail.
+    let mut raw = database.raw().await.expect("a connection");
     let mut states = BTreeSet::new();
     // Before it may contend; then it connects, makes the row, takes it, and renews
     // a few times.
@@ -162,7 +164,6 @@ async fn a_keeper_can_be_dropped_in_every_state(kind: Kind) {
             states.insert(case.expect("a case"));
         }
     }
-    let mut raw = database.raw().await.expect("a connection");
     gone(kind, &mut raw, "drop").await;
     for state in ["ineligible", "following", "holding"] {
         assert!(states.contains(state), "never dropped while {state}");
