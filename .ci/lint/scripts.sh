@@ -15,7 +15,7 @@ files '*.sh' | xargs -r shellcheck
 
 files '*.py' | xargs -r ruff check --quiet --no-cache
 # One file at a time, because several projects have a module named `plugin`.
-files '*.py' ':!tests/examples' ':!host/cli/templates/python/test_*' ':!*/vendor/*' | MYPYPATH=sdk/python:sdk/python/bindings \
+files '*.py' ':!tests/examples' ':!tests/integration' ':!host/cli/templates/python/test_*' ':!*/vendor/*' | MYPYPATH=sdk/python:sdk/python/bindings \
     xargs -r -n 1 mypy --strict --follow-imports silent --no-error-summary --cache-dir target/mypy
 
 # The configuration must be next to the packages that it imports.

@@ -1,10 +1,13 @@
 //! Deletes the expired rows of one window in one transaction.
 
+use aedile_plugin::Host;
 use aedile_plugin::sql::{Dialect, Error, ErrorKind, Transaction};
-use aedile_plugin::{Failure, Host};
 
+use crate::counts::Deleted;
 use crate::db::Statement;
-use crate::range::{Range, Subset};
+use crate::disposal::Disposal;
+use crate::obstacle::Setback;
+use crate::range::{Range, Subset, tuples};
 use crate::row_security::Watch;
 use crate::walk::Walker;
 
@@ -15,24 +18,6 @@ const TIME_LIMIT: &str = "set_config('statement_timeout', '3s', true)";
 const HAS_DEFERRED_WORK: &str =
     "EXISTS (SELECT FROM pg_trigger WHERE tgrelid = $1::text::regclass AND tginitdeferred)";
 const SHORT_LOCK_WAIT: &str = "set_config('lock_timeout', '50ms', true)";
-
-/// Why a batch has not committed, or is not known to have.
-#[derive(Debug)]
-pub(crate) enum Setback {
-    Refused(Error),
-    /// It has exceeded its own time limit.
-    TooSlow,
-    /// It would have deleted this many rows, which is more than it may.
-    TooLarge(u64),
-    /// The run cannot go on.
-    Fatal(Failure),
-}
-
-impl From<Error> for Setback {
-    fn from(error: Error) -> Self {
-        Self::Refused(error)
-    }
-}
 
 #[derive(Debug)]
 pub(crate) struct Batch<'a> {
@@ -45,55 +30,67 @@ pub(crate) struct Batch<'a> {
     /// The table's size as MySQL's planner has just seen it, or 0.
     pub(crate) table_rows: u64,
     pub(crate) watch: Option<&'a Watch<'a>>,
+    pub(crate) disposal: Option<&'a Disposal>,
 }
 
 impl Batch<'_> {
-    /// Deletes those of the rows that have expired, and returns their number.
+    /// Deletes those of the rows that have expired.
     pub(crate) fn delete(
         &self,
         host: &mut impl Host,
         walker: &Walker<'_>,
         rows: Subset<'_>,
-    ) -> Result<u64, Setback> {
+    ) -> Result<Deleted, Setback> {
         let Walker { db, statements } = walker;
-        match rows {
-            Subset::Range(window) if statements.deletes_by_key() => {
-                let keys = db.read(host, &statements.expired_keys(window))?;
-                let keys: Vec<_> = keys.iter().map(|row| row.values().to_vec()).collect();
+        let deletes_by_key = statements.target.deletes_by_key;
+        match (rows, self.disposal) {
+            (Subset::Range(_), _) if deletes_by_key => {
+                let keys = tuples(&db.read(host, &statements.expired_keys(rows))?);
                 self.delete(host, walker, Subset::Listed(&keys))
             }
-            Subset::Listed([]) => Ok(0),
-            // A table on MySQL may be unable to roll back.
-            Subset::Listed(keys) if statements.deletes_by_key() => {
-                self.admit(keys.len() as u64)?;
-                Ok(db.write(host, &statements.delete(rows, self.table_rows))?)
+            (Subset::Listed([]), _) => Ok(Deleted::default()),
+            (_, Some(disposal)) if db.dialect != Dialect::Postgres => {
+                self.in_transaction(host, walker, |transaction| {
+                    disposal.execute_in_steps(transaction, statements, rows, self.table_rows)
+                })
             }
-            _ => self.execute(host, walker, &statements.delete(rows, self.table_rows)),
+            // A table on MySQL may be unable to roll back.
+            (Subset::Listed(keys), _) if deletes_by_key => {
+                self.admit(keys.len() as u64)?;
+                Ok(db
+                    .write(host, &statements.delete(rows, self.table_rows))?
+                    .into())
+            }
+            _ => self.execute(host, walker, statements.delete(rows, self.table_rows)),
         }
     }
 
-    /// Deletes the expired rows of pages that have not been listed, and returns their number.
+    /// Deletes the expired rows of pages that have not been listed.
     pub(crate) fn delete_unlisted(
         &self,
         host: &mut impl Host,
         walker: &Walker<'_>,
         pages: &Range,
-    ) -> Result<u64, Setback> {
-        self.execute(host, walker, &walker.statements.delete_unlisted(pages))
+    ) -> Result<Deleted, Setback> {
+        self.execute(host, walker, walker.statements.delete_unlisted(pages))
     }
 
     fn execute(
         &self,
         host: &mut impl Host,
-        Walker { db, statements }: &Walker<'_>,
-        statement: &Statement,
-    ) -> Result<u64, Setback> {
-        let settings = self.settings(db.dialect);
-        if settings.is_empty() && self.max_rows.is_none() && self.watch.is_none() {
-            return Ok(db.write(host, statement)?);
+        walker: &Walker<'_>,
+        delete: Statement,
+    ) -> Result<Deleted, Setback> {
+        let Walker { db, statements } = walker;
+        let has_checks = self.max_rows.is_some() || self.watch.is_some() || self.disposal.is_some();
+        if !has_checks && self.settings(db.dialect).is_empty() {
+            return Ok(db.write(host, &delete)?.into());
         }
-        (db.handle).transaction(host, |transaction| {
-            self.delete_in(transaction, &statements.target.table, &settings, statement)
+        self.in_transaction(host, walker, |transaction| match self.disposal {
+            Some(disposal) => disposal.execute_at_once(transaction, statements, delete),
+            None => Ok(transaction
+                .execute(&delete.text, &delete.parameters)?
+                .into()),
         })
     }
 
@@ -107,42 +104,62 @@ impl Batch<'_> {
         settings.filter(|_| dialect == Dialect::Postgres).collect()
     }
 
-    fn delete_in(
+    /// Runs `delete` under the batch's settings, and commits if its checks pass.
+    fn in_transaction<H: Host>(
         &self,
-        transaction: &mut Transaction<'_, impl Host>,
-        table: &str,
-        settings: &[&str],
-        statement: &Statement,
-    ) -> Result<u64, Setback> {
-        let mut has_deferred_work = false;
-        if !settings.is_empty() {
-            let query = format!("SELECT {HAS_DEFERRED_WORK}, {}", settings.join(", "));
-            for row in transaction.query(&query, [table])? {
-                has_deferred_work = row.get_at(0)?;
+        host: &mut H,
+        Walker { db, statements }: &Walker<'_>,
+        delete: impl FnOnce(&mut Transaction<'_, H>) -> Result<Deleted, Setback>,
+    ) -> Result<Deleted, Setback> {
+        let settings = self.settings(db.dialect);
+        db.handle.transaction(host, |transaction| {
+            let mut has_deferred_work = false;
+            if !settings.is_empty() {
+                let query = format!("SELECT {HAS_DEFERRED_WORK}, {}", settings.join(", "));
+                for row in transaction.query(&query, [&statements.target.table])? {
+                    has_deferred_work = row.get_at(0)?;
+                }
             }
-        }
-        let mut result = transaction.execute(&statement.text, &statement.parameters);
-        if has_deferred_work && let Ok(deleted) = result {
-            let checked = transaction.execute("SET CONSTRAINTS ALL IMMEDIATE", ());
-            result = checked.map(|_| deleted);
-        }
-        let deleted = match result {
-            Err(error) if error.kind == ErrorKind::Timeout && settings.contains(&TIME_LIMIT) => {
-                return Err(Setback::TooSlow);
+            let result = delete(transaction).and_then(|deleted| {
+                if has_deferred_work {
+                    transaction.execute("SET CONSTRAINTS ALL IMMEDIATE", ())?;
+                }
+                Ok(deleted)
+            });
+            let deleted = match result {
+                Err(Setback::Refused(error))
+                    if error.kind == ErrorKind::Timeout && settings.contains(&TIME_LIMIT) =>
+                {
+                    return Err(Setback::TooSlow);
+                }
+                result => result?,
+            };
+            self.admit(deleted.rows)?;
+            // The batch's locks now keep the policies and the columns as they were while it ran.
+            if let Some(watch) = self.watch {
+                watch.check(transaction.host()).map_err(Setback::Fatal)?;
             }
-            result => self.admit(result?)?,
-        };
-        // The delete's locks now keep the policies as they were while it ran.
-        if let Some(watch) = self.watch {
-            watch.check(transaction.host()).map_err(Setback::Fatal)?;
-        }
-        Ok(deleted)
+            if let Some(archive) = self.disposal.and_then(|disposal| disposal.archive.as_ref()) {
+                (archive.check_unchanged(transaction.host(), *db)).map_err(Setback::Fatal)?;
+            }
+            Ok(deleted)
+        })
     }
 
-    fn admit(&self, rows: u64) -> Result<u64, Setback> {
+    fn admit(&self, rows: u64) -> Result<(), Setback> {
         match self.max_rows {
             Some(most) if rows > most => Err(Setback::TooLarge(rows)),
-            _ => Ok(rows),
+            _ => Ok(()),
         }
     }
+}
+
+/// Changes no row, but needs the same privileges and the same locks on tables as a batch.
+pub(crate) fn rehearse(
+    host: &mut impl Host,
+    walker: &Walker<'_>,
+    disposal: Option<&Disposal>,
+) -> Result<(), Error> {
+    walker.db.write(host, &walker.statements.delete_nothing())?;
+    disposal.map_or(Ok(()), |disposal| disposal.rehearse(host, walker))
 }

@@ -11,7 +11,7 @@ use crate::limit::Limit;
 use crate::unit::Unit;
 use crate::{condition, zone};
 
-const KEYS: [&str; 13] = [
+const KEYS: [&str; 17] = [
     "database",
     "schema",
     "table",
@@ -25,12 +25,23 @@ const KEYS: [&str; 13] = [
     "max-delete",
     "max-overdue",
     "row-security",
+    "children",
+    "archive",
+    "pause-while",
+    "pause-database",
 ];
 /// The keys that have no say in which rows a run deletes.
-const TUNING_KEYS: [&str; 3] = ["batch-size", "rate-limit", "max-overdue"];
+const TUNING_KEYS: [&str; 5] = [
+    "batch-size",
+    "rate-limit",
+    "max-overdue",
+    "pause-while",
+    "pause-database",
+];
 const DEFAULT_BATCH_SIZE: u64 = 1000;
 const MAX_BATCH_SIZE: u64 = 100_000;
 const MAX_RATE_LIMIT: u64 = 1_000_000_000;
+const MAX_CHILDREN: usize = 50;
 /// 100 years.
 const MAX_AGE: Duration = Duration::from_hours(36_525 * 24);
 
@@ -50,6 +61,10 @@ pub(crate) struct Config {
     pub(crate) max_delete: Option<Limit>,
     pub(crate) max_overdue: Option<Duration>,
     pub(crate) hidden_rows: HiddenRows,
+    pub(crate) children: Vec<String>,
+    pub(crate) archive: Option<String>,
+    pub(crate) pause_while: Option<String>,
+    pub(crate) pause_database: Option<String>,
     /// Identifies all the keys.
     pub(crate) fingerprint: u64,
     /// Identifies those that select and limit rows.
@@ -70,6 +85,9 @@ impl Config {
         if let Some(key) = keys.keys().find(|key| !KEYS.contains(&key.as_str())) {
             let known = KEYS.join(", ");
             return Err(format!("`{key}` is not a key of row-ttl; use {known}"));
+        }
+        if keys.contains_key("pause-database") && !keys.contains_key("pause-while") {
+            return Err("`pause-database` has no effect without `pause-while`".to_owned());
         }
         let scope = keys
             .iter()
@@ -96,7 +114,17 @@ impl Config {
             hidden_rows: keys
                 .optional("row-security", hidden_rows)?
                 .unwrap_or_default(),
+            children: keys.names("children", MAX_CHILDREN)?,
+            archive: keys.optional("archive", name)?,
+            pause_while: keys.optional("pause-while", query)?,
+            pause_database: keys.optional("pause-database", name)?,
         })
+    }
+
+    /// The first key that makes a batch write to other tables.
+    pub(crate) fn disposal_key(&self) -> Option<&'static str> {
+        let children = (!self.children.is_empty()).then_some("children");
+        children.or(self.archive.as_ref().map(|_| "archive"))
     }
 }
 
@@ -128,6 +156,20 @@ impl Keys<'_> {
         self.0.get(key).map(parse).transpose()
     }
 
+    fn names(&self, key: &str, max: usize) -> Result<Vec<String>, String> {
+        let malformed = || format!("`{key}` must be a list of up to {max} names");
+        let items = match self.0.get(key) {
+            None => &[][..],
+            Some(Value::Array(items)) if items.len() <= max => items,
+            Some(_) => return Err(malformed()),
+        };
+        let parse = |item: &Value| {
+            let text = item.as_str().ok_or_else(malformed)?;
+            name(text).map_err(|problem| format!("`{key}`: {problem}"))
+        };
+        items.iter().map(parse).collect()
+    }
+
     fn limit(&self, key: &str) -> Result<Option<Limit>, String> {
         let limit = self.0.get(key).map(|value| match value {
             Value::String(text) => text.parse(),
@@ -140,6 +182,13 @@ impl Keys<'_> {
 fn name(text: &str) -> Result<String, String> {
     if text.is_empty() || text.contains('\0') {
         return Err("a name cannot be empty or contain a NUL character".to_owned());
+    }
+    Ok(text.to_owned())
+}
+
+fn query(text: &str) -> Result<String, String> {
+    if text.trim().is_empty() || text.contains('\0') {
+        return Err("a query cannot be empty or contain a NUL character".to_owned());
     }
     Ok(text.to_owned())
 }
@@ -202,6 +251,13 @@ pub(crate) mod tests {
             ("max-overdue", json!("soon")),
             ("row-security", json!(true)),
             ("row-security", json!("ignore")),
+            ("children", json!("log")),
+            ("children", json!(["log", 1])),
+            ("children", json!([""])),
+            ("children", json!(vec!["log"; MAX_CHILDREN + 1])),
+            ("archive", json!(true)),
+            ("pause-while", json!(" ")),
+            ("pause-database", json!("replica")),
             ("batch_size", json!(5)),
         ] {
             let error = with(&json!({key: value})).unwrap_err();
@@ -219,5 +275,6 @@ pub(crate) mod tests {
         assert_eq!(properties["batch-size"]["default"], DEFAULT_BATCH_SIZE);
         assert_eq!(properties["batch-size"]["maximum"], MAX_BATCH_SIZE);
         assert_eq!(properties["rate-limit"]["maximum"], MAX_RATE_LIMIT);
+        assert_eq!(properties["children"]["maxItems"], MAX_CHILDREN);
     }
 }

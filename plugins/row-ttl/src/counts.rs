@@ -47,6 +47,48 @@ impl fmt::Display for Count {
     }
 }
 
+/// The rows of each child table, with its name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ChildRows(pub(crate) Vec<(String, u64)>);
+
+impl AddAssign for ChildRows {
+    fn add_assign(&mut self, other: Self) {
+        for (table, rows) in other.0 {
+            match self.0.iter_mut().find(|(known, _)| *known == table) {
+                Some((_, total)) => *total = total.saturating_add(rows),
+                None => self.0.push((table, rows)),
+            }
+        }
+    }
+}
+
+impl ChildRows {
+    pub(crate) fn total(&self) -> u64 {
+        (self.0.iter()).fold(0, |sum, &(_, rows)| sum.saturating_add(rows))
+    }
+
+    /// Each table's rows in words, if there are any tables.
+    pub(crate) fn describe(&self, count: impl Fn(u64) -> Count) -> Option<String> {
+        let table = |(table, rows): &(String, u64)| format!("{} from {table}", count(*rows));
+        let tables: Vec<_> = self.0.iter().map(table).collect();
+        (!tables.is_empty()).then(|| tables.join(", "))
+    }
+}
+
+/// What a batch has deleted.
+#[derive(Debug, Default)]
+pub(crate) struct Deleted {
+    pub(crate) rows: u64,
+    pub(crate) children: ChildRows,
+}
+
+impl From<u64> for Deleted {
+    fn from(rows: u64) -> Self {
+        let children = ChildRows::default();
+        Self { rows, children }
+    }
+}
+
 /// The rows that a run has kept although they are not known to be recent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -4,10 +4,11 @@ use aedile_plugin::{Failure, Host, TimestampMs};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::counts::Kept;
+use crate::counts::{ChildRows, Kept};
 use crate::faults::Faults;
 use crate::keys;
 use crate::pace::Pace;
+use crate::pause::Pause;
 use crate::route::Route;
 use crate::scan::Counter;
 use crate::stride::Stride;
@@ -41,6 +42,8 @@ pub(crate) struct Pass {
 /// What a run is doing. The stages are in order, and it skips those that it does not need.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Stage {
+    /// `pause-while` has kept it from starting. It has taken no approval, and will get a new cursor.
+    Held,
     /// It counts the expired rows for `max-delete`.
     Survey(Box<Survey>),
     #[default]
@@ -73,6 +76,8 @@ pub(crate) struct Cursor {
     /// The rows that all ticks have deleted.
     #[serde(default)]
     pub(crate) deleted: u64,
+    #[serde(default)]
+    pub(crate) deleted_children: ChildRows,
     /// The rows that the run had deleted before another configuration or index restarted it.
     #[serde(default)]
     pub(crate) deleted_earlier: u64,
@@ -84,6 +89,8 @@ pub(crate) struct Cursor {
     /// Whether the run takes several ticks, and the previous one has left overdue rows.
     #[serde(default)]
     pub(crate) is_catching_up: bool,
+    #[serde(default)]
+    pub(crate) pause: Pause,
 }
 
 /// Identifies a run, its configuration and its table's indexes. Another build may compute another
@@ -116,10 +123,12 @@ impl Cursor {
             precautions: Vec::new(),
             kept: Kept::default(),
             deleted: 0,
+            deleted_children: ChildRows::default(),
             deleted_earlier: replaced.map_or(0, |old| old.deleted_earlier + old.deleted),
             faults: Faults::default(),
             is_exhausted: false,
             is_catching_up: false,
+            pause: Pause::None,
         })
     }
 
@@ -142,6 +151,11 @@ impl Cursor {
     /// Whether the sweep has deleted nothing, and has met rows that would then fail the run.
     pub(crate) fn is_failing_so_far(&self) -> bool {
         self.deleted == 0 && (self.faults.first.is_some() || self.kept.are_only_unreadable())
+    }
+
+    /// Whether a long pause has ended the sweep, and only overdue rows remain to be counted.
+    pub(crate) fn has_given_up(&self) -> bool {
+        self.pause == Pause::TooLong && matches!(self.stage, Stage::FindOverdue(..))
     }
 
     pub(crate) fn save(&self, host: &mut impl Host) -> Result<(), Failure> {

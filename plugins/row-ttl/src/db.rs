@@ -83,6 +83,12 @@ impl<'a> Db<'a> {
     }
 }
 
+/// Starts an error's message with the key that has caused it.
+pub(crate) fn blame(key: &str, mut error: Error) -> Error {
+    error.message.insert_str(0, &format!("`{key}`: "));
+    error
+}
+
 /// The result of a statement that a run can do without, unless the database refuses it.
 pub(crate) fn tolerate<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
     match result {

@@ -5,17 +5,24 @@ use std::time::Duration;
 use aedile_plugin::sql::{Error, ErrorKind};
 use aedile_plugin::{Failure, Host, TimestampMs};
 
-use crate::catalog;
+use crate::catalog::Action;
 use crate::config::Config;
-use crate::counts::Count;
+use crate::counts::{ChildRows, Count};
+use crate::db::blame;
 use crate::deadline::Deadline;
+use crate::disposal::Disposal;
 use crate::guards::{Guards, Selection};
+use crate::pause::Gate;
 use crate::preview::{Preview, Size};
+use crate::range::Range;
 use crate::references::Reach;
 use crate::row_security::Security;
-use crate::scan::Counter;
+use crate::scan::{Counter, Scan};
+use crate::statements::Parents;
 use crate::tally::{Accuracy, Tally};
+use crate::target::CAUTIOUS_SPAN;
 use crate::walk::Walker;
+use crate::{catalog, children};
 
 /// How long it counts the expired rows, while an operator waits.
 const COUNTING_TIME: Duration = Duration::from_secs(3);
@@ -31,12 +38,27 @@ pub(crate) fn make<'a>(
     walker: &Walker<'a>,
     config: &'a Config,
     security: &Security<'_>,
+    disposal: Option<&'a Disposal>,
 ) -> Result<Preview<'a>, Failure> {
     let (db, target) = (walker.db, walker.statements.target);
     check_condition(host, walker)?;
-    let reach = Reach::explore(host, db, &target.name)?;
-    let tally = tally(host, walker, &Guards::new(host, walker, &reach)?)?;
+    let reach = match disposal {
+        Some(disposal) => disposal.reach.clone(),
+        None => Reach::explore(host, db, &target.name)?,
+    };
+    let guards = Guards::new(host, walker, &reach)?;
+    let (tally, selection) = tally(host, walker, &guards)?;
     let (expired, kept) = (tally.expired(), tally.kept(host, walker)?);
+    let guarded = guards.for_counting(walker.clone(), selection);
+    let count = |disposal| count_children(host, &guarded, disposal, expired);
+    let archive = disposal.and_then(Disposal::archive_name);
+    let may_have_protected_rows = kept.protected != Count::exactly(0)
+        || (expired.rows > 0 && !guards.cover(&reach, selection));
+    let advice = if may_have_protected_rows && !reach.tables(Action::Restrict).is_empty() {
+        children::advice(host, db, &target.name, &reach, archive)?
+    } else {
+        Vec::new()
+    };
     let is_newest_old = expired.is_partial
         && target.time_index.is_some()
         && !db
@@ -52,6 +74,13 @@ pub(crate) fn make<'a>(
         has_no_time: expired.rows == 0 && kept.are_only_unreadable() && has_no_time(host, walker)?,
         may_hide_keys: catalog::may_hide_references(host, db, &target.name)?,
         security: security.clauses().collect(),
+        children: disposal.map(count).transpose()?.flatten(),
+        archive,
+        advice,
+        // This comes last, because the host excuses failures that follow an invented answer.
+        pause: Gate::open(host, config, Duration::ZERO)?
+            .map(|gate| gate.clause(host))
+            .transpose()?,
         expired,
         kept,
         reach,
@@ -73,11 +102,9 @@ fn check_condition(host: &impl Host, walker: &Walker<'_>) -> Result<(), Error> {
     };
     let query = format!("SELECT 1 FROM {} WHERE ({condition}) LIMIT 0", target.table);
     let result = walker.db.query(host, &query, ());
-    result.map(drop).map_err(|mut error| {
-        if error.kind == ErrorKind::Statement {
-            error.message.insert_str(0, "`where`: ");
-        }
-        error
+    result.map(drop).map_err(|error| match error.kind {
+        ErrorKind::Statement => blame("where", error),
+        _ => error,
     })
 }
 
@@ -97,7 +124,11 @@ fn read_for(
 }
 
 /// Tests the keys without an index in a second pass, which counts only if it finishes.
-fn tally(host: &impl Host, walker: &Walker<'_>, guards: &Guards) -> Result<Tally, Failure> {
+fn tally(
+    host: &impl Host,
+    walker: &Walker<'_>,
+    guards: &Guards,
+) -> Result<(Tally, Selection), Failure> {
     let count = |tally: &mut Tally, selection, time| {
         let guarded = guards.for_counting(walker.clone(), selection);
         read_for(host, time, || {
@@ -112,10 +143,47 @@ fn tally(host: &impl Host, walker: &Walker<'_>, guards: &Guards) -> Result<Tally
         let mut exact = Tally::in_small_steps(host, walker)?;
         count(&mut exact, Selection::All, EXTRA_TIME)?;
         if !exact.expired().is_partial {
-            return Ok(exact);
+            return Ok((exact, Selection::All));
         }
     }
-    Ok(rough)
+    Ok((rough, Selection::Indexed))
+}
+
+/// Each child table's rows that would go with the expired ones, in words.
+fn count_children(
+    host: &impl Host,
+    walker: &Walker<'_>,
+    disposal: &Disposal,
+    expired: Count,
+) -> Result<Option<String>, Failure> {
+    let (Walker { db, statements }, children) = (walker, &disposal.children[..]);
+    let none = disposal.child_rows(std::iter::repeat(0));
+    if children.is_empty() || expired == Count::exactly(0) {
+        return Ok(none.describe(Count::exactly));
+    }
+    let in_window = |window: &Range| {
+        let count = |position| {
+            let query = statements.count_children(children, position, Parents::Expired(window));
+            db.count(host, &query)
+                .map_err(|error| blame("children", error))
+        };
+        let rows: Vec<_> = (0..children.len()).map(count).collect::<Result<_, _>>()?;
+        Ok(disposal.child_rows(rows))
+    };
+    let is_indexed = disposal.reach.keys().all(|key| key.is_indexed);
+    let span = if is_indexed {
+        statements.target.first_span()
+    } else {
+        CAUTIOUS_SPAN
+    };
+    let mut scan = Scan::<ChildRows>::new(walker.route_in_steps(host)?, span, walker);
+    read_for(host, COUNTING_TIME, || {
+        scan.step(host, walker, in_window)?;
+        Ok(scan.is_done())
+    })?;
+    let mut total = none;
+    total += scan.total.clone();
+    Ok(total.describe(|rows| scan.count(rows)))
 }
 
 /// Counts for longer while it could still be that no row would remain.

@@ -80,6 +80,11 @@ impl Guards {
         self.select(selection).count() < self.0.len()
     }
 
+    /// Whether these guards test every key that prevents a delete.
+    pub(crate) fn cover(&self, reach: &Reach, selection: Selection) -> bool {
+        self.select(selection).count() == reach.restrictions().count()
+    }
+
     fn select(&self, selection: Selection) -> impl Iterator<Item = &Guard> {
         (self.0.iter()).filter(move |guard| guard.is_indexed || selection == Selection::All)
     }

@@ -1,8 +1,8 @@
 //! Deletes the rows of a table that are older than a time-to-live.
 //!
 //! A run walks an index or the table's pages in windows, and deletes each window's expired rows in
-//! one transaction. Every `DELETE` repeats the whole test of expiry. The walk and its stored cursor
-//! therefore decide only when a row is deleted, never whether.
+//! one transaction. Every transaction repeats the whole test of expiry. The walk and its stored
+//! cursor therefore decide only when a row is deleted, never whether.
 //!
 //! | Subject | Modules |
 //! |---|---|
@@ -10,14 +10,17 @@
 //! | The table | `catalog`, `target`, `references`, `guards` |
 //! | Reading it | `route`, `explain`, `range`, `pages`, `statements`, `walk`, `stride`, `timing` |
 //! | Counting | `scan`, `tally`, `sample` |
-//! | A run | `run`, `cursor`, `outcome`, `overdue` |
+//! | A run | `run`, `cursor`, `outcome`, `overdue`, `pause` |
 //! | `max-delete` | `limit`, `survey`, `budget`, `epoch` |
 //! | Deleting | `sweep`, `listing`, `batch`, `pace`, `obstacle`, `faults` |
+//! | `children` and `archive` | `disposal`, `children`, `lineage`, `archive` |
 //! | A dry run | `forecast`, `preview` |
 
+mod archive;
 mod batch;
 mod budget;
 mod catalog;
+mod children;
 mod clocks;
 mod condition;
 mod config;
@@ -25,6 +28,7 @@ mod counts;
 mod cursor;
 mod db;
 mod deadline;
+mod disposal;
 mod epoch;
 mod expiry;
 mod explain;
@@ -33,12 +37,14 @@ mod forecast;
 mod guards;
 mod keys;
 mod limit;
+mod lineage;
 mod listing;
 mod obstacle;
 mod outcome;
 mod overdue;
 mod pace;
 mod pages;
+mod pause;
 mod preview;
 mod range;
 mod references;
@@ -60,14 +66,18 @@ mod walk;
 mod words;
 mod zone;
 
+use std::time::Duration;
+
 use aedile_plugin::{Failure, Host, Plugin, Report, TimestampMs};
 use aedile_turns::Turns;
 
 use self::budget::Budget;
 use self::clocks::Clocks;
 use self::config::Config;
-use self::cursor::Cursor;
+use self::cursor::{Cursor, Stage};
 use self::db::Db;
+use self::disposal::Disposal;
+use self::pause::Gate;
 use self::row_security::Security;
 use self::run::Run;
 use self::sweep::Sweep;
@@ -118,6 +128,8 @@ fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
         db.set(host, "time_zone = '+00:00'")?;
     }
     let security = Security::check(host, db, &target, config.hidden_rows)?;
+    let disposal = Disposal::plan(host, db, &config, &table, &target)?;
+    let disposal = disposal.as_ref();
     let walker_at = |now: TimestampMs| Walker::new(db, &target, now, config.ttl);
 
     let owner = cursor::owner(&run, keys, &target);
@@ -126,14 +138,15 @@ fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
     let now = if run == DRY_RUN {
         if stored.is_none() {
             let walker = walker_at(clocks.earlier())?;
-            let preview = forecast::make(host, &walker, &config, &security)?;
+            let preview = forecast::make(host, &walker, &config, &security, disposal)?;
             // These come last, because the host excuses failures that follow an invented answer.
-            db.write(host, &walker.statements.delete_nothing())?;
+            batch::rehearse(host, &walker, disposal)?;
             if !db.executes_writes(host)? {
                 clocks.warn_of_lag(host);
                 return Ok(preview.report(host));
             }
-            forecast::make(host, &walker_at(host.now())?, &config, &security)?.report(host);
+            forecast::make(host, &walker_at(host.now())?, &config, &security, disposal)?
+                .report(host);
         }
         // Only `plugin test` executes writes, and its `--at` is a time that no database shares.
         host.now()
@@ -142,33 +155,54 @@ fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
         clocks.earlier()
     };
 
+    let patience = if run == DRY_RUN {
+        Duration::ZERO
+    } else {
+        pause::PATIENCE
+    };
+    let mut gate = Gate::open(host, &config, patience)?;
+    let has_started = stored
+        .as_ref()
+        .is_some_and(|cursor| cursor.stage != Stage::Held);
+    let is_held = match &mut gate {
+        Some(gate) if !has_started => gate.is_closed(host)?,
+        _ => false,
+    };
+    // A run that was held starts afresh, with the present cutoff and approval.
+    let stored = stored.filter(|_| has_started || is_held);
+    let may_delete = !is_held && !stored.as_ref().is_some_and(Cursor::has_given_up);
+
     let mut began = stored.as_ref().map_or(now, |cursor| cursor.began);
     let mut budget = None;
-    if config.max_delete.is_some() {
+    if config.max_delete.is_none() {
+        budget::discard(host);
+    } else if may_delete {
         let budget = budget.insert(Budget::load(host, &run, config.scope, began));
         // An approval that is given during a run is meant for the next, unless it may be a used one.
         if stored.is_none() || budget.has_epoch_changed() {
             budget.take_approval(host)?;
         }
         began = budget.began();
-    } else {
-        budget::discard(host);
     }
     let walker = walker_at(began.min(now))?;
-    let cursor = match stored {
+    let mut cursor = match stored {
         Some(cursor) => cursor,
         None => Cursor::start(host, &run, owner, began, &walker)?,
     };
+    if is_held {
+        cursor.stage = Stage::Held;
+    }
     let sweep = Sweep {
         walker,
         cursor,
         budget,
         rate_limit: config.rate_limit,
         watch: security.watch.as_ref(),
+        disposal,
         turns,
-        reach: None,
+        reach: disposal.map(|disposal| disposal.reach.clone()),
         guards: None,
         listing: None,
     };
-    Run::resume(host, &config, &security, now, sweep)?.tick(host)
+    Run::resume(host, &config, &security, now, gate, sweep)?.tick(host)
 }

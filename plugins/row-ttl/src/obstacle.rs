@@ -1,9 +1,30 @@
 //! Decides whether a failed delete was prevented on purpose.
 
+use aedile_plugin::Failure;
 use aedile_plugin::sql::{Dialect, Error, ErrorKind};
 
 use crate::catalog::Action;
 use crate::references::Reach;
+
+/// Why a batch has not committed, or is not known to have.
+#[derive(Debug)]
+pub(crate) enum Setback {
+    Refused(Error),
+    /// The database has left out some of its rows without an error.
+    Obstructed(Obstacle, Error),
+    /// It has exceeded its own time limit.
+    TooSlow,
+    /// It would have deleted this many rows, which is more than it may.
+    TooLarge(u64),
+    /// The run cannot go on.
+    Fatal(Failure),
+}
+
+impl From<Error> for Setback {
+    fn from(error: Error) -> Self {
+        Self::Refused(error)
+    }
+}
 
 /// Why the database would not delete a window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,7 +129,9 @@ fn is_intended_on_sqlite(error: &Error, reach: &Reach) -> bool {
     match error.code {
         Some(TRIGGER) => true,
         // Without a key that restricts, a trigger's own write has violated one.
-        Some(FOREIGN_KEY) => !reach.tables(Action::Restrict).is_empty(),
+        Some(FOREIGN_KEY) => reach
+            .keys()
+            .any(|key| matches!(key.action, Action::Restrict | Action::Listed)),
         _ => false,
     }
 }

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 
 use crate::budget;
 use crate::catalog::Name;
-use crate::counts::{Count, Kept};
+use crate::counts::{ChildRows, Count, Kept};
 use crate::limit::{Approval, Limit};
 use crate::words;
 
@@ -41,11 +41,14 @@ pub(crate) struct Progress<'a> {
     pub(crate) ttl: Duration,
     pub(crate) cutoff: Timestamp,
     pub(crate) deleted: u64,
+    pub(crate) children: &'a ChildRows,
+    pub(crate) archive: Option<&'a Name>,
     /// The rows that it had deleted before it was restarted.
     pub(crate) deleted_earlier: u64,
     pub(crate) kept: Kept,
     pub(crate) first_fault: Option<&'a str>,
     pub(crate) is_catching_up: bool,
+    pub(crate) is_paused: bool,
     /// Further clauses for its summary.
     pub(crate) warnings: Vec<&'static str>,
 }
@@ -56,10 +59,16 @@ impl Progress<'_> {
     /// The host takes a tick with any item done for a recovery. So a job that was behind reports a
     /// failed item instead, and its rows only once the run has succeeded.
     pub(crate) fn unfinished(&self, done: u64) -> Report {
-        let (done, failed, state) = if self.is_catching_up {
-            (0, 1, "; still catching up with overdue rows")
+        let (done, failed) = if self.is_catching_up {
+            (0, 1)
         } else {
-            (done, 0, "; continuing")
+            (done, 0)
+        };
+        let state = match (self.is_paused, self.is_catching_up) {
+            (true, true) => "; waiting while `pause-while` is true, with overdue rows",
+            (true, false) => "; waiting while `pause-while` is true",
+            (false, true) => "; still catching up with overdue rows",
+            (false, false) => "; continuing",
         };
         Report {
             summary: self.deletion() + state,
@@ -144,7 +153,17 @@ impl Progress<'_> {
             Count::exactly(self.deleted),
             words::cutoff(self.ttl, self.cutoff),
         );
-        format!("deleted {rows} from {}; {cutoff}", self.table)
+        let own = format!("deleted {rows} from {}; {cutoff}", self.table);
+        let archive = self
+            .archive
+            .map(|archive| format!("archived {rows} in {archive}"));
+        let children = self.children.describe(Count::exactly);
+        let children = children.map(|tables| format!("also deleted {tables}"));
+        let clauses: Vec<_> = [Some(own), archive, children]
+            .into_iter()
+            .flatten()
+            .collect();
+        clauses.join("; ")
     }
 
     fn restart(&self) -> Option<String> {
@@ -198,6 +217,8 @@ mod tests {
                 ttl: Duration::ZERO,
                 cutoff: Timestamp::UNIX_EPOCH,
                 deleted,
+                children: &ChildRows::default(),
+                archive: None,
                 deleted_earlier: 0,
                 kept: Kept {
                     protected: Count::exactly(5),
@@ -205,6 +226,7 @@ mod tests {
                 },
                 first_fault,
                 is_catching_up: false,
+                is_paused: false,
                 warnings: Vec::new(),
             };
             let result = progress.finished(end, 0);

@@ -4,7 +4,7 @@ use aedile_plugin::{Host, Report};
 use jiff::Timestamp;
 
 use crate::budget::Budget;
-use crate::catalog::{Action, Reference};
+use crate::catalog::{Action, Name, Reference};
 use crate::config::Config;
 use crate::counts::{Count, Kept};
 use crate::limit::Judgement;
@@ -36,6 +36,12 @@ pub(crate) struct Preview<'a> {
     pub(crate) may_hide_keys: bool,
     /// Clauses about row security.
     pub(crate) security: Vec<String>,
+    /// The rows of each child table, in words.
+    pub(crate) children: Option<String>,
+    pub(crate) archive: Option<&'a Name>,
+    /// Clauses about releasing protected rows.
+    pub(crate) advice: Vec<String>,
+    pub(crate) pause: Option<&'static str>,
 }
 
 impl Preview<'_> {
@@ -50,6 +56,7 @@ impl Preview<'_> {
         if self.is_newest_old {
             clauses.push("even the newest row is older than that".to_owned());
         }
+        clauses.extend(self.disposal());
         if self.has_no_time {
             let column = &self.target.column.name;
             let reason = outcome::no_readable_time(table, column, self.kept.unreadable);
@@ -58,12 +65,33 @@ impl Preview<'_> {
             clauses.extend(self.kept.clauses());
         }
         clauses.extend(self.security.iter().cloned().chain(self.schema()));
+        clauses.extend(self.advice.iter().cloned());
+        clauses.extend(self.pause.map(str::to_owned));
         clauses.push(self.limit(host));
         clauses.iter().for_each(|clause| host.info(clause));
         Report {
             summary: clauses.join("; "),
             ..Report::idle()
         }
+    }
+
+    /// The clauses about `children` and `archive`.
+    fn disposal(&self) -> impl Iterator<Item = String> {
+        let children = (self.children.as_ref()).map(|tables| format!("would also delete {tables}"));
+        let archive = self.archive.map(|archive| {
+            let own = format!(
+                "would archive the rows of {} in {archive}",
+                self.target.name
+            );
+            match &self.reach.losing_tables()[..] {
+                [] => own,
+                others => format!(
+                    "{own}; the rows of {} are not archived",
+                    words::list(others)
+                ),
+            }
+        });
+        children.into_iter().chain(archive)
     }
 
     fn limit(&self, host: &impl Host) -> String {

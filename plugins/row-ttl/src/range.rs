@@ -2,7 +2,7 @@
 
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 
-use aedile_plugin::sql::{Dialect, Value};
+use aedile_plugin::sql::{Dialect, Rows, Value};
 use serde::{Deserialize, Serialize};
 
 use crate::db::Statement;
@@ -10,6 +10,10 @@ use crate::target::Field;
 
 /// A position in an order, with one value for each field.
 pub(crate) type Tuple = Vec<Value>;
+
+pub(crate) fn tuples(rows: &Rows) -> Vec<Tuple> {
+    rows.iter().map(|row| row.values().to_vec()).collect()
+}
 
 /// The rows and the order that a range refers to.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -144,6 +148,20 @@ impl Conditions {
     ) -> String {
         let marks: Vec<_> = values.map(|value| self.bind(value)).collect();
         format!("{} IN ({})", field.name, marks.join(", "))
+    }
+
+    /// The same for any fields on SQLite, which uses an index only for a `SELECT` of them.
+    pub(crate) fn among_rows<'a>(
+        &mut self,
+        fields: &[Field],
+        tuples: impl Iterator<Item = &'a [Value]>,
+    ) -> String {
+        let rows: Vec<_> = tuples.map(|tuple| self.row(tuple)).collect();
+        format!(
+            "({}) IN (SELECT * FROM (VALUES {}))",
+            names(fields),
+            rows.join(", ")
+        )
     }
 
     /// The same for any fields, with a comparison for each value.

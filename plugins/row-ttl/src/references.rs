@@ -7,25 +7,40 @@ use crate::catalog::{self, Action, Name, Reference};
 use crate::db::Db;
 
 /// The most tables whose foreign keys are read.
-const MAX_TABLES: usize = 100;
+pub(crate) const MAX_TABLES: usize = 100;
 
-/// Keys that lead from the job's table to another. All but the last are cascades.
+/// Keys that lead from the job's table to another. All but the last delete their rows.
 pub(crate) type Path = Vec<Reference>;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Reach {
-    /// One path to each key that a delete reaches.
-    paths: Vec<Path>,
+    /// One path to each key that a delete reaches, the shortest first.
+    pub(crate) paths: Vec<Path>,
     /// The source of the triggers on the tables that lose rows, in lower case.
     pub(crate) triggers: Vec<String>,
 }
 
 impl Reach {
+    /// For a job that deletes only from its own table.
     pub(crate) fn explore(host: &impl Host, db: Db<'_>, table: &Name) -> Result<Self, Error> {
+        Self::explore_with(host, db, table, &|_| false)
+    }
+
+    /// For a job that also deletes the rows behind the listed keys.
+    pub(crate) fn explore_with(
+        host: &impl Host,
+        db: Db<'_>,
+        table: &Name,
+        is_listed: &dyn Fn(&Reference) -> bool,
+    ) -> Result<Self, Error> {
         let mut triggers = Vec::new();
         let paths = follow(table, |parent| {
             triggers.extend(catalog::triggers(host, db, parent)?);
-            catalog::references(host, db, parent)
+            let mut keys = catalog::references(host, db, parent)?;
+            for key in keys.iter_mut().filter(|key| is_listed(key)) {
+                key.action = Action::Listed;
+            }
+            Ok(keys)
         })?;
         let triggers: Vec<_> = triggers
             .iter()
@@ -34,11 +49,21 @@ impl Reach {
         Ok(Self { paths, triggers })
     }
 
+    /// Whether the keys of all tables that lose rows have been read.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.losing_tables().len() < MAX_TABLES
+    }
+
+    /// The tables that lose rows to a cascade or to `children`.
+    pub(crate) fn losing_tables(&self) -> Vec<&Name> {
+        [self.tables(Action::Cascade), self.tables(Action::Listed)].concat()
+    }
+
     pub(crate) fn keys(&self) -> impl Iterator<Item = &Reference> {
         self.paths.iter().filter_map(|path| path.last())
     }
 
-    /// The tables with a key that has this action, directly or behind cascades.
+    /// The tables with a key that has this action, directly or behind those that lose rows.
     pub(crate) fn tables(&self, action: Action) -> Vec<&Name> {
         let mut tables = Vec::new();
         for key in self.keys().filter(|key| key.action == action) {
@@ -63,9 +88,9 @@ impl Reach {
     /// The paths to the keys that are sure to forbid a delete. Where a cascade or a trigger may
     /// remove the referring row in time, only the database can judge.
     pub(crate) fn restrictions(&self) -> impl Iterator<Item = &Path> {
-        let cascades = self.tables(Action::Cascade);
+        let losing = self.losing_tables();
         let may_lose_rows =
-            move |table: &Name| cascades.contains(&table) || self.is_changed_by_trigger(table);
+            move |table: &Name| losing.contains(&table) || self.is_changed_by_trigger(table);
         self.paths.iter().filter(move |path| {
             (path.last())
                 .is_some_and(|key| key.action == Action::Restrict && !may_lose_rows(&key.child))
@@ -85,7 +110,7 @@ fn follow(
         for key in references(&parent)? {
             let path = [&way[..], std::slice::from_ref(&key)].concat();
             let is_new = parents.iter().all(|(known, _)| *known != key.child);
-            if key.action == Action::Cascade && is_new {
+            if matches!(key.action, Action::Cascade | Action::Listed) && is_new {
                 parents.push((key.child, path.clone()));
             }
             paths.push(path);
@@ -114,19 +139,38 @@ fn changes(source: &str, table: &str) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
-    fn name(table: &str) -> Name {
+    pub(crate) fn name(table: &str) -> Name {
         Name {
             schema: "main".to_owned(),
             table: table.to_owned(),
         }
     }
 
+    /// What a delete from `a` reaches. Each key has a parent, a child and an action.
+    pub(crate) fn reach(keys: &[(&str, &str, Action)]) -> Reach {
+        let references = |parent: &Name| {
+            let own = keys.iter().filter(|(table, ..)| *table == parent.table);
+            let reference = |&(_, child, action)| Reference {
+                child: name(child),
+                action,
+                columns: Vec::new(),
+                is_indexed: true,
+                is_partial: false,
+            };
+            Ok(own.map(reference).collect())
+        };
+        Reach {
+            paths: follow(&name("a"), references).unwrap(),
+            triggers: Vec::new(),
+        }
+    }
+
     #[test]
     fn cascades_are_followed_through_cycles() {
-        let keys = [
+        let mut reach = reach(&[
             ("a", "b", Action::Cascade),
             ("a", "c", Action::Restrict),
             ("a", "d", Action::Restrict),
@@ -136,20 +180,8 @@ mod tests {
             ("c", "e", Action::Reset),
             ("c", "f", Action::Restrict),
             ("e", "g", Action::Cascade),
-        ];
-        let references = |parent: &Name| {
-            let own = keys.iter().filter(|(table, ..)| *table == parent.table);
-            Ok(Vec::from_iter(own.map(|&(_, child, action)| Reference {
-                child: name(child),
-                action,
-                columns: Vec::new(),
-                is_indexed: true,
-            })))
-        };
-        let reach = Reach {
-            paths: follow(&name("a"), references).unwrap(),
-            triggers: vec!["begin delete from h where a = old.id; end".to_owned()],
-        };
+        ]);
+        reach.triggers = vec!["begin delete from h where a = old.id; end".to_owned()];
         assert_eq!(reach.tables(Action::Cascade), [&name("b"), &name("c")]);
         assert_eq!(reach.tables(Action::Reset), [&name("e")]);
         let tables = |path: &Path| String::from_iter(path.iter().map(|key| &*key.child.table));

@@ -9,13 +9,16 @@ use crate::config::Config;
 use crate::counts::Kept;
 use crate::cursor::{Cursor, Stage};
 use crate::deadline::Deadline;
+use crate::disposal::Disposal;
 use crate::outcome::{End, Progress};
 use crate::overdue;
+use crate::pause::{self, Gate, Pause};
 use crate::row_security::{SEES_NO_ROW, Security};
 use crate::scan::Counter;
 use crate::survey::{Finding, Survey};
 use crate::sweep::Sweep;
 use crate::tally::{Accuracy, Tally};
+use crate::wait::wait;
 use crate::walk::Walker;
 
 /// How long a tick deletes. It is short because a corrected configuration waits for the tick's end.
@@ -23,7 +26,10 @@ const DELETING_TIME: Duration = Duration::from_secs(2);
 /// How long it works otherwise. A tick that continues a run counts as a success, so a job whose runs
 /// all fail would seem to recover in each that needs several ticks.
 const CHECKING_TIME: Duration = Duration::from_secs(20);
+/// How long it waits for `pause-while`. It has a connection meanwhile, for which other jobs may queue.
+const WAITING_TIME: Duration = Duration::from_secs(10);
 
+const PAUSED: &str = "stopped because `pause-while` stayed true, and left the rest to the next run";
 const EXHAUSTED: &str = "stopped at `max-delete`, and left the other expired rows to the next run";
 
 #[derive(Debug)]
@@ -31,6 +37,7 @@ pub(crate) struct Run<'a> {
     config: &'a Config,
     security: &'a Security<'a>,
     now: TimestampMs,
+    gate: Option<Gate<'a>>,
     sweep: Sweep<'a>,
 }
 
@@ -40,6 +47,7 @@ impl<'a> Run<'a> {
         config: &'a Config,
         security: &'a Security<'a>,
         now: TimestampMs,
+        gate: Option<Gate<'a>>,
         mut sweep: Sweep<'a>,
     ) -> Result<Self, Failure> {
         // The budget decides whether the run may delete, because a cursor can be lost or outdated.
@@ -59,6 +67,7 @@ impl<'a> Run<'a> {
             config,
             security,
             now,
+            gate,
             sweep,
         })
     }
@@ -70,6 +79,10 @@ impl<'a> Run<'a> {
         let done = self.sweep.cursor.deleted - first.deleted;
         if done > 0 {
             host.count("deleted_rows", done);
+        }
+        let children = self.sweep.cursor.deleted_children.total() - first.deleted_children.total();
+        if children > 0 {
+            host.count("deleted_child_rows", children);
         }
         let failure = match result {
             Ok(Some(end)) => return self.finish(host, end, done),
@@ -100,12 +113,15 @@ impl<'a> Run<'a> {
     /// Works until the run ends or the tick's time is up.
     fn work(&mut self, host: &mut impl Host, checking: Deadline) -> Result<Option<End>, Failure> {
         let deleting = Deadline::after(host, DELETING_TIME);
+        let waiting = Deadline::after(host, WAITING_TIME);
         loop {
             if let Some(end) = self.step(host)? {
                 return Ok(Some(end));
             }
             let cursor = &self.sweep.cursor;
             let deadline = match cursor.stage {
+                _ if cursor.pause.is_waiting() => waiting,
+                Stage::Held => return Ok(None),
                 Stage::Sweep if !cursor.is_failing_so_far() => deleting,
                 _ => checking,
             };
@@ -116,8 +132,35 @@ impl<'a> Run<'a> {
     }
 
     fn step(&mut self, host: &mut impl Host) -> Result<Option<End>, Failure> {
+        let Sweep {
+            walker,
+            cursor,
+            turns,
+            ..
+        } = &mut self.sweep;
+        let can_pause = matches!(cursor.stage, Stage::Held | Stage::Survey(_) | Stage::Sweep);
+        let Some(gate) = self.gate.as_mut().filter(|_| can_pause) else {
+            return self.advance(host);
+        };
+        let was_waiting = cursor.pause.is_waiting();
+        cursor.pause = (cursor.pause).after(gate.is_closed(host)?, turns.now(host), gate.patience);
+        match cursor.pause {
+            // The tick may be too old to start a batch.
+            Pause::None if was_waiting => Ok(None),
+            Pause::None => self.advance(host),
+            Pause::Waiting { .. } => {
+                wait(host, walker.db, pause::INTERVAL)?;
+                Ok(None)
+            }
+            Pause::TooLong => self.check_overdue(host),
+        }
+    }
+
+    /// Does a step of the present stage.
+    fn advance(&mut self, host: &mut impl Host) -> Result<Option<End>, Failure> {
         let Sweep { walker, cursor, .. } = &mut self.sweep;
         match &mut cursor.stage {
+            Stage::Held => Ok(None),
             Stage::Survey(_) => self.survey(host),
             Stage::Sweep => {
                 self.sweep.step(host)?;
@@ -213,12 +256,18 @@ impl<'a> Run<'a> {
         if cursor.is_exhausted {
             warnings.push(EXHAUSTED);
         }
+        if cursor.pause == Pause::TooLong {
+            warnings.push(PAUSED);
+        }
         if cursor.deleted == 0 && self.security.hides_all_rows(host)? {
             warnings.push(SEES_NO_ROW);
         }
         warnings.iter().for_each(|warning| host.warn(warning));
         if !matches!(end, End::OverLimit(_)) {
-            cursor.kept.publish(host, &walker.statements.target.name);
+            // Otherwise the gauges keep the figures of a run that has passed the table.
+            if cursor.pause != Pause::TooLong {
+                cursor.kept.publish(host, &walker.statements.target.name);
+            }
             if let Some(budget) = &mut self.sweep.budget {
                 budget.close(host)?;
             }
@@ -246,10 +295,13 @@ impl<'a> Run<'a> {
             ttl: self.config.ttl,
             cutoff: statements.cutoff,
             deleted: cursor.deleted,
+            children: &cursor.deleted_children,
+            archive: self.sweep.disposal.and_then(Disposal::archive_name),
             deleted_earlier: cursor.deleted_earlier,
             kept: cursor.kept,
             first_fault: cursor.faults.first.as_deref(),
             is_catching_up: cursor.is_catching_up,
+            is_paused: cursor.pause.is_waiting(),
             warnings: Vec::new(),
         }
     }

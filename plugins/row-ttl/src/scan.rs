@@ -38,7 +38,7 @@ impl<T: Default + std::ops::AddAssign> Scan<T> {
         }
     }
 
-    fn is_done(&self) -> bool {
+    pub(crate) fn is_done(&self) -> bool {
         self.route.next().is_none()
     }
 

@@ -72,6 +72,10 @@ pub(crate) struct Target {
     pub(crate) heap: Option<Heap>,
     /// The most rows that one transaction deletes.
     pub(crate) batch_size: u64,
+    /// Whether even a range's rows are deleted by their keys. A `DELETE` on MySQL locks every row
+    /// that it reads, and waits for those that it will keep. On SQLite, a batch of several statements
+    /// must not judge its rows again after the first.
+    pub(crate) deletes_by_key: bool,
     /// The most rows that one statement lists. `None` if the table's rows cannot be listed.
     pub(crate) capacity: Option<u64>,
     /// Whether a part of the key is MySQL's `TIME`.
@@ -99,18 +103,15 @@ impl Target {
         }
         let needs_utc_session = dialect == Dialect::Mysql
             && (key_columns.iter().chain([&column])).any(|column| column.kind == Kind::Instant);
-        if needs_utc_session
-            && config
-                .condition
-                .as_deref()
-                .is_some_and(condition::reads_clock)
-        {
-            return Err(
-                "`where`: the session for a TIMESTAMP column runs in UTC, which would \
-                change the local time; use UTC_TIMESTAMP(), with CONVERT_TZ for a local column"
-                    .to_owned(),
-            );
+        if needs_utc_session {
+            check_clocks(config)?;
         }
+        let deletes_by_key = key.is_some()
+            && match dialect {
+                Dialect::Postgres => false,
+                Dialect::Mysql => true,
+                _ => config.disposal_key().is_some(),
+            };
         Ok(Self {
             dialect,
             name: table.name.clone(),
@@ -122,13 +123,19 @@ impl Target {
             key: (key.as_ref())
                 .map(|(index, columns)| order(dialect, index, columns))
                 .transpose()?,
-            batch_size: batch_size(dialect, config, key_columns),
+            batch_size: batch_size(config, key_columns, deletes_by_key),
+            deletes_by_key,
             capacity: capacity(dialect, table, key_columns),
             has_time_of_day_key: key_columns.iter().any(|column| column.type_name == "time"),
             heap: table.heap.clone(),
             needs_utc_session,
             time_index,
         })
+    }
+
+    /// Whether a walk of an index lists the keys of several batches at once.
+    pub(crate) fn lists_index(&self) -> bool {
+        self.deletes_by_key && self.capacity.is_some()
     }
 
     /// The rows of the first window in which a walk tests `where`.
@@ -138,6 +145,25 @@ impl Target {
             None => FIRST_SPAN,
         }
     }
+}
+
+/// Refuses SQL that would read the local time of a session that is in UTC.
+fn check_clocks(config: &Config) -> Result<(), String> {
+    let shares_session =
+        (config.pause_database.as_ref()).is_none_or(|name| *name == config.database);
+    let pause_while = config.pause_while.as_ref().filter(|_| shares_session);
+    for (key, text) in [
+        ("where", config.condition.as_ref()),
+        ("pause-while", pause_while),
+    ] {
+        if text.is_some_and(|text| condition::reads_clock(text)) {
+            return Err(format!(
+                "`{key}`: the session for a TIMESTAMP column runs in UTC, which would change the \
+                 local time; use UTC_TIMESTAMP(), with CONVERT_TZ for a local time"
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn time_column<'a>(dialect: Dialect, table: &'a Table, name: &str) -> Result<&'a Column, String> {
@@ -156,7 +182,7 @@ fn time_column<'a>(dialect: Dialect, table: &'a Table, name: &str) -> Result<&'a
 }
 
 /// The primary key, or else the shortest unique index without nulls.
-fn best_key(table: &Table) -> Option<(&Index, Vec<&Column>)> {
+pub(crate) fn best_key(table: &Table) -> Option<(&Index, Vec<&Column>)> {
     let required = |name: &String| {
         (table.columns.iter()).find(|column| column.name == *name && !column.is_nullable)
     };
@@ -210,7 +236,7 @@ fn time_index(
     }))
 }
 
-fn order(dialect: Dialect, index: &Index, columns: &[&Column]) -> Result<Order, String> {
+pub(crate) fn order(dialect: Dialect, index: &Index, columns: &[&Column]) -> Result<Order, String> {
     let fields = columns.iter().map(|column| field(dialect, column));
     Ok(Order {
         fields: fields.collect::<Result<_, _>>()?,
@@ -234,11 +260,12 @@ fn quote(dialect: Dialect, name: &str) -> Result<String, String> {
     dialect.quote(name).map_err(|error| error.message)
 }
 
-/// A batch takes at most a second of the rate limit, and on MySQL its keys must fit a host call.
-fn batch_size(dialect: Dialect, config: &Config, key: &[&Column]) -> u64 {
+/// A batch takes at most a second of the rate limit, and if it lists its keys, they must fit a host
+/// call.
+fn batch_size(config: &Config, key: &[&Column], lists_keys: bool) -> u64 {
     let limits = [
         config.rate_limit,
-        fitting_keys(key, 0).filter(|_| dialect == Dialect::Mysql),
+        fitting_keys(key, 0).filter(|_| lists_keys),
     ];
     let limits = limits.into_iter().flatten();
     limits.fold(config.batch_size, u64::min).max(1)

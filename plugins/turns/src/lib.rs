@@ -55,10 +55,15 @@ impl Turns {
         }
     }
 
+    /// The present time.
+    pub fn now(self, host: &impl Job) -> TimestampMs {
+        let elapsed = milliseconds(self.stopwatch.elapsed(host));
+        self.began.saturating_add(elapsed)
+    }
+
     /// How long to rest after a batch that has just taken this long.
     pub fn rest_after(self, host: &impl Job, batch: Duration) -> Duration {
-        let elapsed = milliseconds(self.stopwatch.elapsed(host));
-        let rest = rest(self.began.saturating_add(elapsed), milliseconds(batch));
+        let rest = rest(self.now(host), milliseconds(batch));
         Duration::from_millis(rest.unsigned_abs()).min(host.wall_left() / 2)
     }
 }

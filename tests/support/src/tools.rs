@@ -47,6 +47,7 @@ pub fn program(name: &str) -> Command {
 fn advice(name: &str) -> &'static str {
     match name {
         "node" | "pt-archiver" => "run `.ci/setup jobs`",
+        "python" => "run `.ci/setup test`",
         "bash" | "chroot" | "cp" | "find" | "ldd" | "sh" | "unshare" => {
             "install the system's package"
         }

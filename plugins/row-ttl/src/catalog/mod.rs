@@ -1,5 +1,6 @@
 //! What a database says about its tables, in one form for all dialects.
 
+mod layout;
 mod mysql;
 mod postgres;
 mod sqlite;
@@ -9,7 +10,8 @@ use std::fmt;
 use aedile_plugin::sql::{Dialect, Error, Row};
 use aedile_plugin::{Failure, Host};
 
-pub(crate) use self::postgres::heap;
+pub(crate) use self::layout::{Definition, Filling, Layout, Nulls, Trait, traits};
+pub(crate) use self::postgres::{heap, relatives};
 use crate::config::Config;
 use crate::db::Db;
 
@@ -118,6 +120,8 @@ pub(crate) struct Reference {
     pub(crate) columns: Vec<(String, String)>,
     /// Whether an index of the child starts with one of those columns.
     pub(crate) is_indexed: bool,
+    /// Whether it refers to only some of the parent's partitions or inheriting tables.
+    pub(crate) is_partial: bool,
 }
 
 /// What deleting a row does to those that refer to it.
@@ -129,6 +133,8 @@ pub(crate) enum Action {
     Reset,
     /// MariaDB hides the rule from a login that can only read some of the child's columns.
     Unknown,
+    /// The job deletes them itself, whatever the key declares.
+    Listed,
 }
 
 impl Action {
@@ -147,13 +153,18 @@ struct Queries {
     /// Takes a schema or null, and a table. Gives `schema_name`, `table_name` and `is_table`.
     locate: &'static str,
     /// Takes a schema and a table. Gives a row for each column of each foreign key to it, with
-    /// `schema_name`, `table_name`, `id`, `on_delete`, `child_column`, `parent_column` and
-    /// `is_indexed`.
+    /// `schema_name`, `table_name`, `id`, `on_delete`, `child_column`, `parent_column`,
+    /// `is_indexed` and `is_partial`.
     references: &'static str,
     /// Takes a schema and a table. Gives the `source` of each trigger that a delete may fire.
     triggers: &'static str,
     /// Takes a schema and a table. Gives its number of rows by the statistics, if there are any.
     estimate: Option<&'static str>,
+    /// Takes a schema and a table. Gives each column's `name`, `type_name`, `charset`, `nulls` and
+    /// `filling`.
+    definitions: &'static str,
+    /// Takes a schema and a table. Gives the `name` of each [`Trait`] that it has.
+    traits: Option<&'static str>,
 }
 
 fn queries(dialect: Dialect) -> Queries {
@@ -166,15 +177,10 @@ fn queries(dialect: Dialect) -> Queries {
 
 /// Describes the table that the configuration names.
 pub(crate) fn find(host: &impl Host, db: Db<'_>, config: &Config) -> Result<Table, Failure> {
-    let mut found = Vec::new();
-    for reading in readings(config.schema.as_deref(), &config.table) {
-        for row in db.query(host, queries(db.dialect).locate, reading)? {
-            found.push((Name::of(&row)?, row.get::<bool>("is_table")?));
-        }
-    }
+    let found = locate(host, db, &readings(config.schema.as_deref(), &config.table))?;
     let problem = match &found[..] {
         [(name, true)] => return Ok(describe(host, db, name)?),
-        [(name, false)] => format!("`{name}` is not a table; for a view, name the table behind it"),
+        [(name, false)] => not_a_table(name),
         [] => format!(
             "the database `{}` has no table `{}`{} that this login can see; write the name without \
              quotes and in its exact case, and check `schema` and the login's privileges",
@@ -190,6 +196,53 @@ pub(crate) fn find(host: &impl Host, db: Db<'_>, config: &Config) -> Result<Tabl
     Err(Failure::Reject(format!("`table`: {problem}")))
 }
 
+/// Finds a further table that a key names. Without a schema, it is in that of the job's table.
+pub(crate) fn find_beside(
+    host: &impl Host,
+    db: Db<'_>,
+    own: &Name,
+    key: &str,
+    table: &str,
+) -> Result<Name, Failure> {
+    let mut readings = readings(None, table);
+    for (schema, _) in &mut readings {
+        schema.get_or_insert(&own.schema);
+    }
+    let problem = match &locate(host, db, &readings)?[..] {
+        [(name, true)] => return Ok(name.clone()),
+        [(name, false)] => not_a_table(name),
+        [] => format!(
+            "this login sees no table `{table}`; write the name without quotes and in its exact \
+             case, with its schema unless that is `{}`, and check the login's privileges",
+            own.schema
+        ),
+        [(one, _), (other, _), ..] => format!(
+            "`{table}` could be `{}` in `{}` or `{}` in `{}`",
+            one.table, one.schema, other.table, other.schema
+        ),
+    };
+    Err(Failure::Reject(format!("`{key}`: {problem}")))
+}
+
+/// Each relation that exists under one of these schemas and names, and whether it is a table.
+fn locate(
+    host: &impl Host,
+    db: Db<'_>,
+    readings: &[(Option<&str>, &str)],
+) -> Result<Vec<(Name, bool)>, Error> {
+    let mut found = Vec::new();
+    for &reading in readings {
+        for row in db.query(host, queries(db.dialect).locate, reading)? {
+            found.push((Name::of(&row)?, row.get("is_table")?));
+        }
+    }
+    Ok(found)
+}
+
+fn not_a_table(name: &Name) -> String {
+    format!("`{name}` is not a table; for a view, name the table behind it")
+}
+
 /// The schemas and tables that the configuration can mean. A dot can also be part of a name.
 fn readings<'a>(schema: Option<&'a str>, table: &'a str) -> Vec<(Option<&'a str>, &'a str)> {
     let splits = table
@@ -200,7 +253,7 @@ fn readings<'a>(schema: Option<&'a str>, table: &'a str) -> Vec<(Option<&'a str>
     std::iter::once((schema, table)).chain(splits).collect()
 }
 
-fn describe(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Table, Error> {
+pub(crate) fn describe(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Table, Error> {
     match db.dialect {
         Dialect::Postgres => postgres::describe(host, db, name),
         Dialect::Mysql => mysql::describe(host, db, name),
@@ -235,6 +288,7 @@ pub(crate) fn references(
                     action,
                     columns: vec![pair],
                     is_indexed,
+                    is_partial: row.get("is_partial")?,
                 };
                 found.push((id, reference));
             }
@@ -266,6 +320,19 @@ pub(crate) fn may_hide_references(
     table: &Name,
 ) -> Result<bool, Error> {
     Ok(db.dialect == Dialect::Mysql && mysql::may_hide_tables(host, db, &table.schema)?)
+}
+
+/// Fails if the catalog may have left out columns, as MySQL's does those without a privilege.
+pub(crate) fn check_columns_visible(
+    host: &impl Host,
+    db: Db<'_>,
+    table: &Name,
+) -> Result<(), Error> {
+    if db.dialect == Dialect::Mysql {
+        let query = format!("SELECT * FROM {} LIMIT 0", table.quote(db.dialect)?);
+        db.query(host, &query, ())?;
+    }
+    Ok(())
 }
 
 /// One column of an index.

@@ -16,7 +16,7 @@ pub(super) const QUERIES: Queries = Queries {
     references: "
         SELECT k.table_schema AS schema_name, k.table_name AS table_name, k.constraint_name AS id,
             r.delete_rule AS on_delete, k.column_name AS child_column,
-            k.referenced_column_name AS parent_column, TRUE AS is_indexed
+            k.referenced_column_name AS parent_column, TRUE AS is_indexed, FALSE AS is_partial
         FROM information_schema.key_column_usage k
         LEFT JOIN information_schema.referential_constraints r
             ON r.constraint_schema = k.constraint_schema AND r.table_name = k.table_name
@@ -29,6 +29,20 @@ pub(super) const QUERIES: Queries = Queries {
         WHERE event_object_schema = ? AND event_object_table = ? AND event_manipulation = 'DELETE'",
     estimate: Some(
         "SELECT table_rows FROM information_schema.tables WHERE table_schema = ? AND table_name = ?",
+    ),
+    definitions: "
+        SELECT column_name AS name, column_type AS type_name, character_set_name AS charset,
+            CASE WHEN extra LIKE '%auto_increment%' THEN 'replaced' WHEN is_nullable = 'YES' THEN 'kept'
+                WHEN data_type = 'timestamp' THEN 'replaced' END AS nulls,
+            CASE WHEN generation_expression <> '' THEN 'generated'
+                WHEN column_default IS NOT NULL OR extra LIKE '%auto_increment%' OR data_type = 'enum'
+                THEN 'default' END AS filling
+        FROM information_schema.columns WHERE table_schema = ? AND table_name = ?
+        ORDER BY ordinal_position",
+    traits: Some(
+        "SELECT 'no transactions' AS name FROM information_schema.tables
+        WHERE table_schema = ? AND table_name = ? AND engine <> 'InnoDB' AND engine NOT IN (
+            SELECT engine FROM information_schema.engines WHERE transactions = 'YES' AND xa = 'YES')",
     ),
 };
 

@@ -1,7 +1,7 @@
 //! PostgreSQL's catalog.
 
 use aedile_plugin::Host;
-use aedile_plugin::sql::{Error, Row};
+use aedile_plugin::sql::{Dialect, Error, Row};
 
 use super::{Column, Heap, IndexPart, Kind, Name, Queries, Role, Table, indexes};
 use crate::db::{Db, tolerate};
@@ -47,7 +47,11 @@ pub(super) const QUERIES: Queries = Queries {
                     SELECT FROM pg_index
                     WHERE indrelid = leaf.oid AND indkey[0] = a.attnum AND indisvalid
                     AND (indpred IS NULL OR pg_get_expr(indpred, indrelid)
-                        = '(' || quote_ident(a.attname) || ' IS NOT NULL)'))) AS is_indexed
+                        = '(' || quote_ident(a.attname) || ' IS NOT NULL)'))) AS is_indexed,
+            (SELECT count(*) FROM family) > 1 AND NOT EXISTS (
+                SELECT FROM pg_class whole JOIN pg_namespace s ON s.oid = whole.relnamespace
+                WHERE whole.oid = confrelid AND whole.relkind = 'p'
+                AND s.nspname = $1 AND whole.relname = $2) AS is_partial
         FROM keys k
         JOIN pg_class c ON c.oid = conrelid
         JOIN pg_namespace n ON n.oid = relnamespace
@@ -70,7 +74,57 @@ pub(super) const QUERIES: Queries = Queries {
         SELECT sum(reltuples::float8)::bigint FROM pg_class JOIN family USING (oid)
         WHERE relkind = 'r' AND reltuples > 0",
     )),
+    // A domain stands for its base type.
+    definitions: "
+        WITH RECURSIVE typed AS (
+            SELECT attnum, attname, attnotnull, attgenerated <> '' AS is_generated,
+                atthasdef OR attidentity <> '' AS has_default, atttypid AS type, atttypmod AS modifier
+            FROM pg_attribute
+            JOIN pg_class c ON c.oid = attrelid
+            JOIN pg_namespace n ON n.oid = relnamespace
+            WHERE nspname = $1 AND relname = $2 AND attnum > 0 AND NOT attisdropped
+            UNION ALL SELECT attnum, attname, attnotnull OR typnotnull, is_generated,
+                has_default OR typdefault IS NOT NULL, typbasetype, typtypmod
+            FROM typed JOIN pg_type t ON t.oid = type WHERE typtype = 'd')
+        SELECT attname AS name, format_type(type, modifier) AS type_name, '' AS charset,
+            CASE WHEN NOT attnotnull THEN 'kept' END AS nulls,
+            CASE WHEN is_generated THEN 'generated' WHEN has_default THEN 'default' END AS filling
+        FROM typed JOIN pg_type t ON t.oid = type WHERE typtype <> 'd' ORDER BY attnum",
+    // A rule's type 3 stands for `INSERT`, and 4 for `DELETE`. The role 0 is `PUBLIC`.
+    traits: Some(concat!(
+        with_family!(),
+        ",
+        parts AS (SELECT relkind, relpersistence FROM pg_class WHERE oid = ANY (ARRAY(TABLE family)))
+        SELECT name FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace, LATERAL (VALUES
+            ('no transactions', EXISTS (SELECT FROM parts WHERE relkind = 'f')),
+            ('unlogged', EXISTS (SELECT FROM parts WHERE relkind = 'r' AND relpersistence <> 'p')),
+            ('insert rules', EXISTS (SELECT FROM pg_rewrite WHERE ev_class = c.oid AND ev_type = '3')),
+            ('delete rules', EXISTS (SELECT FROM pg_rewrite WHERE ev_class = c.oid AND ev_type = '4')),
+            ('no insert policy', row_security_active(c.oid) AND NOT EXISTS (
+                SELECT FROM pg_policy, unnest(polroles) AS role
+                WHERE polrelid = c.oid AND polpermissive AND polcmd IN ('a', '*')
+                AND CASE WHEN role = 0 THEN true ELSE pg_has_role(role, 'USAGE') END)),
+            ('heirs', relkind = 'r' AND (SELECT count(*) FROM parts) > 1),
+            ('wider heirs', relkind = 'r' AND EXISTS (
+                SELECT attname FROM pg_attribute
+                WHERE attrelid = ANY (ARRAY(TABLE family)) AND attnum > 0 AND NOT attisdropped
+                EXCEPT SELECT attname FROM pg_attribute WHERE attrelid = c.oid))
+        ) AS traits (name, applies)
+        WHERE nspname = $1 AND relname = $2 AND applies",
+    )),
 };
+
+const RELATIVES: &str = concat!(
+    with_family!(),
+    ",
+    ancestors AS (
+        SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+        WHERE nspname = $1 AND relname = $2
+        UNION SELECT inhparent FROM pg_inherits JOIN ancestors ON inhrelid = ancestors.oid)
+    SELECT nspname AS schema_name, relname AS table_name
+    FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+    WHERE c.oid = ANY (ARRAY(TABLE family UNION TABLE ancestors))"
+);
 
 /// Follows domains to their base types.
 const COLUMNS: &str = "
@@ -149,6 +203,15 @@ pub(crate) fn heap(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Option<H
         has_large_values: row.get("has_large_values")?,
     };
     Ok((heap.pages >= MIN_PAGES).then_some(heap))
+}
+
+/// A table and those that share rows with it, through partitioning or inheritance.
+pub(crate) fn relatives(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Vec<Name>, Error> {
+    if db.dialect != Dialect::Postgres {
+        return Ok(vec![name.clone()]);
+    }
+    let rows = db.query(host, RELATIVES, (&name.schema, &name.table))?;
+    rows.iter().map(Name::of).collect()
 }
 
 fn column(row: &Row) -> Result<Column, Error> {

@@ -20,7 +20,8 @@ pub(super) const QUERIES: Queries = Queries {
             k.`from` COLLATE NOCASE IN (
                 SELECT name FROM pragma_table_info(t.name) WHERE pk = 1
                 UNION SELECT c.name FROM pragma_index_list(t.name) i, pragma_index_info(i.name) c
-                WHERE c.seqno = 0 AND c.name IS NOT NULL) AS is_indexed
+                WHERE c.seqno = 0 AND c.name IS NOT NULL) AS is_indexed,
+            FALSE AS is_partial
         FROM sqlite_schema t, pragma_foreign_key_list(t.name) k
         WHERE t.type = 'table' AND k.`table` = $2 COLLATE NOCASE
         ORDER BY t.name, k.id, k.seq",
@@ -29,6 +30,17 @@ pub(super) const QUERIES: Queries = Queries {
         WHERE $1 = 'main' AND type = 'trigger' AND tbl_name = $2 COLLATE NOCASE
             AND sql LIKE '%delete%'",
     estimate: None,
+    // A strict table's `ANY` converts nothing, like no type. A primary key without an index is the rowid.
+    definitions: "
+        SELECT c.name, CASE WHEN t.strict AND c.type = 'ANY' THEN '' ELSE lower(c.type) END AS type_name,
+            '' AS charset,
+            CASE WHEN c.pk AND has_rowid_key THEN 'replaced' WHEN NOT c.`notnull` THEN 'kept' END AS nulls,
+            CASE WHEN c.hidden THEN 'generated'
+                WHEN c.dflt_value IS NOT NULL OR c.pk AND has_rowid_key THEN 'default' END AS filling
+        FROM pragma_table_list($2) t, pragma_table_xinfo($2) c,
+            (SELECT count(*) = 0 AS has_rowid_key FROM pragma_index_list($2) WHERE origin = 'pk')
+        WHERE t.schema = $1 ORDER BY c.cid",
+    traits: None,
 };
 
 const COLUMNS: &str = "SELECT name, type, NOT `notnull` AS is_nullable FROM pragma_table_xinfo($1)";

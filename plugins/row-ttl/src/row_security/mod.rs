@@ -39,18 +39,17 @@ impl<'a> Security<'a> {
         target: &'a Target,
         hidden_rows: HiddenRows,
     ) -> Result<Self, Failure> {
-        let has_policies = db.dialect == Dialect::Postgres;
         let subject = Subject {
             db,
             target,
-            is_filtered: has_policies && check_own_table(host, db, &target.name)?,
+            is_filtered: check_table(host, db, "table", &target.name)?,
         };
         let mut security = Self {
             subject,
             accepted: None,
             watch: None,
         };
-        if !has_policies {
+        if db.dialect != Dialect::Postgres {
             return Ok(security);
         }
         match (follow(host, subject)?, hidden_rows) {
@@ -130,8 +129,16 @@ fn refusal(gap: &Gap) -> Failure {
     ))
 }
 
-/// Returns whether policies limit the job to some of its table's rows.
-fn check_own_table(host: &impl Host, db: Db<'_>, table: &Name) -> Result<bool, Failure> {
+/// Returns whether policies limit the job to some rows of a table that this key names.
+pub(crate) fn check_table(
+    host: &impl Host,
+    db: Db<'_>,
+    key: &str,
+    table: &Name,
+) -> Result<bool, Failure> {
+    if db.dialect != Dialect::Postgres {
+        return Ok(false);
+    }
     let name = [Mention {
         schema: Some(table.schema.clone()),
         name: table.table.clone(),
@@ -144,7 +151,7 @@ fn check_own_table(host: &impl Host, db: Db<'_>, table: &Name) -> Result<bool, F
         Some(_) => return Ok(true),
     };
     Err(Failure::Reject(format!(
-        "`table`: {table} has row security, and no policy lets this login {command} its rows, so \
+        "`{key}`: {table} has row security, and no policy lets this login {command} its rows, so \
          none can expire; give the login policies for SELECT and DELETE"
     )))
 }

@@ -1,7 +1,9 @@
 //! The statements on a job's table. Each reads a bounded part of it.
 //!
-//! Those here follow one index. `pages` and `lookup` have the other ways to find rows.
+//! Those here follow one index. `pages` and `lookup` have the other ways to find rows, and
+//! `disposal` the statements on children and the archive.
 
+mod disposal;
 mod lookup;
 mod pages;
 
@@ -11,6 +13,7 @@ use aedile_plugin::TimestampMs;
 use aedile_plugin::sql::Dialect;
 use jiff::Timestamp;
 
+pub(crate) use self::disposal::Parents;
 use crate::db::Statement;
 use crate::expiry::{self, Expiry};
 use crate::range::{Conditions, Range, Scope, Subset, Tuple, any, consecutive};
@@ -48,6 +51,7 @@ const ROWS_PER_UNHINTED_KEY: u64 = 50;
 
 /// The test of a job without `where`.
 const ALWAYS: &str = "1 = 1";
+const NEVER: &str = "1 = 0";
 
 /// Also stands in for an order that the table lacks. Only a damaged cursor asks for one, and the
 /// database then refuses the statement.
@@ -171,7 +175,10 @@ impl<'a> Statements<'a> {
             Subset::Listed(rows) if self.target.dialect == Dialect::Postgres => {
                 (self.at_locations(rows), "")
             }
-            Subset::Listed(keys) => (self.with_keys(keys), &self.order(&Scope::Keys).hint),
+            Subset::Listed(keys) => {
+                let Order { fields, hint } = self.order(&Scope::Keys);
+                (self.with_keys(fields, keys), hint)
+            }
         }
     }
 
@@ -181,14 +188,19 @@ impl<'a> Statements<'a> {
         self.order(&Scope::Keys).fields.len() == 1 && !self.target.has_time_of_day_key
     }
 
-    fn with_keys(&self, keys: &[Tuple]) -> Statement {
+    /// The condition for these keys, in the key's own fields or in those that refer to them.
+    fn with_keys(&self, fields: &[Field], keys: &[Tuple]) -> Statement {
         let mut conditions = Conditions::new(self.target.dialect);
         let tuples = keys.iter().map(Vec::as_slice);
-        let text = match &self.order(&Scope::Keys).fields[..] {
+        let text = match fields {
             [field] if self.has_simple_key() => match consecutive(keys) {
                 Some(ends) => conditions.between(field, ends),
                 None => conditions.among(field, tuples.flatten()),
             },
+            // SQLite limits the depth of a condition.
+            fields if self.target.dialect == Dialect::Sqlite => {
+                conditions.among_rows(fields, tuples)
+            }
             fields => conditions.equal_to_any(fields, tuples),
         };
         conditions.finish(text)
@@ -334,15 +346,9 @@ impl<'a> Statements<'a> {
         ))
     }
 
-    /// Whether even a range's rows are deleted by their keys. A `DELETE` on MySQL locks every row
-    /// that it reads, and waits for those that it will keep.
-    pub(crate) fn deletes_by_key(&self) -> bool {
-        self.target.dialect == Dialect::Mysql && self.target.key.is_some()
-    }
-
-    /// The keys of a window's expired rows.
-    pub(crate) fn expired_keys(&self, window: &Range) -> Statement {
-        let (table, (within, hint)) = (&self.target.table, self.within(Subset::Range(window)));
+    /// The keys of those of the rows that have expired.
+    pub(crate) fn expired_keys(&self, rows: Subset<'_>) -> Statement {
+        let (table, (within, hint)) = (&self.target.table, self.within(rows));
         let values = values(&self.order(&Scope::Keys).fields);
         let is_expired = self.is_expired(&self.guards);
         within.map(|within| {
@@ -354,32 +360,39 @@ impl<'a> Statements<'a> {
     /// table to have, or 0.
     pub(crate) fn delete(&self, rows: Subset<'_>, table_rows: u64) -> Statement {
         let (within, hint) = self.within(rows);
-        // A hint makes a delete a third more costly. It keeps MySQL from locking the whole table in
-        // a scan, which no planner prefers to so few values of a simple key.
-        let is_tiny_share = matches!(rows, Subset::Listed(keys)
-            if self.has_simple_key() && keys.len() as u64 * ROWS_PER_UNHINTED_KEY <= table_rows);
-        let hint = (!is_tiny_share).then_some(hint);
-        within.map(|within| self.delete_where(hint, &within))
+        let hint = self.needs_hint(rows, table_rows).then_some(hint);
+        within.map(|within| self.delete_expired(hint, &within))
+    }
+
+    /// A hint makes a delete a third more costly. It keeps MySQL from locking the whole table in a
+    /// scan, which no planner prefers to so few values of a simple key.
+    fn needs_hint(&self, rows: Subset<'_>, table_rows: u64) -> bool {
+        !matches!(rows, Subset::Listed(keys)
+            if self.has_simple_key() && keys.len() as u64 * ROWS_PER_UNHINTED_KEY <= table_rows)
     }
 
     /// Deletes no row, but needs the same privileges and the same lock on the table.
     pub(crate) fn delete_nothing(&self) -> Statement {
-        Statement::plain(self.delete_where(Some(""), "1 = 0"))
+        Statement::plain(self.delete_expired(Some(""), NEVER))
     }
 
-    fn delete_where(&self, hint: Option<&str>, rows: &str) -> String {
-        let table = &self.target.table;
+    fn delete_expired(&self, hint: Option<&str>, rows: &str) -> String {
         let is_expired = match self.target.dialect {
             // A guard would lock the child's rows.
             Dialect::Mysql => self.is_expired(&[]),
             _ => self.is_expired(&self.guards),
         };
+        self.delete_where(hint, &format!("{rows} AND {is_expired}"))
+    }
+
+    fn delete_where(&self, hint: Option<&str>, condition: &str) -> String {
+        let table = &self.target.table;
         match (self.target.dialect, hint) {
             // Only this form takes a hint.
             (Dialect::Mysql, Some(hint)) => {
-                format!("DELETE {table} FROM {table}{hint} WHERE {rows} AND {is_expired}")
+                format!("DELETE {table} FROM {table}{hint} WHERE {condition}")
             }
-            _ => format!("DELETE FROM {table} WHERE {rows} AND {is_expired}"),
+            _ => format!("DELETE FROM {table} WHERE {condition}"),
         }
     }
 }

@@ -8,13 +8,14 @@ use aedile_plugin::sql::{Dialect, Error, ErrorKind};
 use aedile_plugin::{Failure, Host};
 use aedile_turns::{SLEEP, Stopwatch, Turns};
 
-use crate::batch::{Batch, Setback};
+use crate::batch::{self, Batch};
 use crate::budget::Budget;
-use crate::counts::{Count, Kept};
+use crate::counts::{Count, Deleted, Kept};
 use crate::cursor::{Cursor, Pass, Precaution};
+use crate::disposal::Disposal;
 use crate::guards::{Guards, Selection};
 use crate::listing::Listing;
-use crate::obstacle::Obstacle;
+use crate::obstacle::{Obstacle, Setback};
 use crate::pace::{self, Aim, Search};
 use crate::pages;
 use crate::references::Reach;
@@ -38,6 +39,7 @@ pub(crate) struct Sweep<'a> {
     pub(crate) budget: Option<Budget>,
     pub(crate) rate_limit: Option<u64>,
     pub(crate) watch: Option<&'a Watch<'a>>,
+    pub(crate) disposal: Option<&'a Disposal>,
     pub(crate) turns: Turns,
     /// These two are read when they are first needed.
     pub(crate) reach: Option<Reach>,
@@ -149,6 +151,7 @@ impl<'a> Sweep<'a> {
         let has_missed = remaining > cursor.kept.expired()
             && cursor.route.next().is_none()
             && !cursor.is_exhausted
+            && !cursor.has_given_up()
             && self.walker.can_miss_rows(&cursor.route);
         if has_missed {
             self.restart(self.walker.route_by_index(host)?);
@@ -192,7 +195,7 @@ impl<'a> Sweep<'a> {
         let stopwatch = Stopwatch::start(host);
         let result = batch.delete(host, &self.walker, window.rows());
         let time = stopwatch.elapsed(host);
-        self.account(&result, batch.max_rows);
+        let result = self.account(result, batch.max_rows);
 
         let deleted = match result {
             Ok(deleted) => deleted,
@@ -240,7 +243,7 @@ impl<'a> Sweep<'a> {
         let stopwatch = Stopwatch::start(host);
         let result = batch.delete_unlisted(host, &self.walker, &window.range);
         let time = stopwatch.elapsed(host);
-        self.account(&result, batch.max_rows);
+        let result = self.account(result, batch.max_rows);
 
         let (stride, pages) = (self.cursor.stride, pages::count(&window.range));
         self.cursor.stride = match result {
@@ -271,22 +274,30 @@ impl<'a> Sweep<'a> {
             is_impatient: self.cursor.precautions.contains(&Precaution::ShortWaits),
             table_rows: (self.listing.as_ref()).map_or(0, |listing| listing.table_rows),
             watch: self.watch,
+            disposal: self.disposal,
         })
     }
 
     /// Counts what a batch has deleted. If that is unknown, the budget loses all that it could have.
-    fn account(&mut self, result: &Result<u64, Setback>, max_rows: Option<u64>) {
-        let (deleted, spent) = match result {
-            Ok(deleted) => (*deleted, *deleted),
+    fn account(
+        &mut self,
+        result: Result<Deleted, Setback>,
+        max_rows: Option<u64>,
+    ) -> Result<u64, Setback> {
+        let spent = match &result {
+            Ok(deleted) => deleted.rows,
             Err(Setback::Refused(error)) if error.kind == ErrorKind::OutcomeUnknown => {
-                (0, max_rows.unwrap_or_default())
+                max_rows.unwrap_or_default()
             }
-            Err(_) => (0, 0),
+            Err(_) => 0,
         };
-        self.cursor.deleted += deleted;
         if let Some(budget) = &mut self.budget {
             budget.spend(spent);
         }
+        let Deleted { rows, children } = result?;
+        self.cursor.deleted += rows;
+        self.cursor.deleted_children += children;
+        Ok(rows)
     }
 
     /// Responds to a failed batch of this many rows. Returns its obstacle if its window is to be
@@ -298,7 +309,17 @@ impl<'a> Sweep<'a> {
         rows: u64,
     ) -> Result<Option<Obstacle>, Failure> {
         match (setback, &mut self.budget) {
-            (Setback::Refused(error), _) => return Ok(self.adapt(host, error, rows)?),
+            (Setback::Refused(error), _) => {
+                let (known, walker) = (&mut self.reach, &self.walker);
+                return match Obstacle::of(&error, walker.db.dialect, || reach(known, host, walker))?
+                {
+                    Some(obstacle) => Ok(self.adapt(host, obstacle, &error, rows)?),
+                    None => Err(error.into()),
+                };
+            }
+            (Setback::Obstructed(obstacle, error), _) => {
+                return Ok(self.adapt(host, obstacle, &error, rows)?);
+            }
             (Setback::Fatal(failure), _) => return Err(failure),
             (Setback::TooSlow, _) => self.cursor.pace = self.cursor.pace.row_by_row(),
             (Setback::TooLarge(rows), Some(budget)) if Some(rows) <= budget.left() => {
@@ -315,14 +336,10 @@ impl<'a> Sweep<'a> {
     fn adapt(
         &mut self,
         host: &mut impl Host,
-        error: Error,
+        obstacle: Obstacle,
+        error: &Error,
         rows: u64,
     ) -> Result<Option<Obstacle>, Error> {
-        let dialect = self.walker.db.dialect;
-        let (known, walker) = (&mut self.reach, &self.walker);
-        let Some(obstacle) = Obstacle::of(&error, dialect, || reach(known, host, walker))? else {
-            return Err(error);
-        };
         let precaution = match obstacle {
             Obstacle::Protection => Some(Precaution::Guards),
             Obstacle::Lock => Some(Precaution::ShortWaits),
@@ -339,12 +356,11 @@ impl<'a> Sweep<'a> {
             return Ok(None);
         }
         if obstacle != Obstacle::Protection {
-            // If the cause is the whole table, this fails the tick rather than skip every row.
-            let Walker { db, statements } = &self.walker;
-            db.write(host, &statements.delete_nothing())?;
+            // If the cause is a whole table, this fails the tick rather than skip every row.
+            batch::rehearse(host, &self.walker, self.disposal)?;
         }
         if obstacle == Obstacle::Fault {
-            self.cursor.faults.record(&error);
+            self.cursor.faults.record(error);
             self.cursor.pace = self.cursor.pace.row_by_row();
         }
         Ok(Some(obstacle))

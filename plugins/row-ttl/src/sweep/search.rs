@@ -127,7 +127,7 @@ impl Sweep<'_> {
     /// keys and their ends.
     fn list_index(&mut self, host: &impl Host, range: &Range, capacity: u64) -> Result<(), Error> {
         let (Walker { db, statements }, pace) = (&self.walker, self.cursor.pace);
-        if !statements.deletes_by_key() || pace.search() != Search::Dense {
+        if !statements.target.lists_index() || pace.search() != Search::Dense {
             return Ok(());
         }
         let rows = db.read(host, &statements.list(range, pace.span() + 1, capacity + 1))?;
@@ -180,7 +180,7 @@ impl Sweep<'_> {
         range: &Range,
     ) -> Result<Option<Duration>, Failure> {
         let (statements, pace) = (&self.walker.statements, self.cursor.pace);
-        if pace.search() == Search::Dense && !statements.deletes_by_key() {
+        if pace.search() == Search::Dense && !statements.target.lists_index() {
             let query = statements.candidate_after(range, pace.limit(), pace.span());
             if let end @ Some(_) = self.walker.position(host, &query)? {
                 let window = self.window(host, end)?;

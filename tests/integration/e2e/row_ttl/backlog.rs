@@ -10,15 +10,6 @@ use super::fixture::{Fixture, OLD};
 aedile_tests_support::for_each_database!(a_backlog_continues_under_each_new_leader);
 
 impl Fixture {
-    fn cursor(&self) -> Option<Value> {
-        let output = self.output(&["plugin", "keys", "get", &self.job(), "cursor"]);
-        serde_json::from_slice(&output.stdout).ok()
-    }
-
-    fn set_cursor(&self, text: &str) {
-        self.json(0, &["plugin", "keys", "set", &self.job(), "cursor", text]);
-    }
-
     /// Kills the leader once it has stored another cursor, and returns the last one.
     async fn kill_after_progress(&mut self, earlier: &Value) -> Value {
         self.lead().await;

@@ -8,6 +8,7 @@ use aedile_tests_support::binary::{self, Node};
 use aedile_tests_support::chaos::nodes::offset_by;
 use aedile_tests_support::databases::{Database, Kind, Raw};
 use aedile_tests_support::environment::BOUND;
+use aedile_tests_support::tools;
 use aedile_tests_support::wait::until;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -99,15 +100,18 @@ impl Fixture {
         self.app.kind()
     }
 
-    /// Runs statements. Names are in double quotes, and `LOCAL_TIME` is a time without a zone.
+    /// Translates SQL whose names are in double quotes, and whose `LOCAL_TIME` is a time without a zone.
+    fn spell(&self, text: &str) -> String {
+        match self.kind() {
+            Kind::Postgres => text.replace("LOCAL_TIME", "timestamp"),
+            Kind::Mariadb => text.replace("LOCAL_TIME", "datetime").replace('"', "`"),
+            Kind::Sqlite => text.replace("LOCAL_TIME", "datetime"),
+        }
+    }
+
+    /// Runs statements, as [`Fixture::spell`] takes them.
     pub(super) async fn sql(&mut self, statements: &str) {
-        let statements = match self.kind() {
-            Kind::Postgres => statements.replace("LOCAL_TIME", "timestamp"),
-            Kind::Mariadb => statements
-                .replace("LOCAL_TIME", "datetime")
-                .replace('"', "`"),
-            Kind::Sqlite => statements.replace("LOCAL_TIME", "datetime"),
-        };
+        let statements = self.spell(statements);
         self.raw.run(&statements).await.expect(&statements);
     }
 
@@ -169,10 +173,7 @@ impl Fixture {
 
     /// The numbers of a table's rows.
     pub(super) async fn rows(&mut self, table: &str) -> Vec<i64> {
-        let mut query = format!("SELECT n FROM {table} ORDER BY n");
-        if self.kind() == Kind::Mariadb {
-            query = query.replace('"', "`");
-        }
+        let query = self.spell(&format!("SELECT n FROM {table} ORDER BY n"));
         self.raw.integers(&query).await.expect(&query)
     }
 
@@ -230,16 +231,58 @@ impl Fixture {
 
     /// Requires that a deploy is refused, and names this key.
     pub(super) async fn assert_refused(&mut self, changes: &Value, key: &str) {
+        self.assert_refused_for(changes, key, "").await;
+    }
+
+    /// The same, and requires these words in the error.
+    pub(super) async fn assert_refused_for(&mut self, changes: &Value, key: &str, cause: &str) {
         let errors = self.deploy(REFUSED, changes, &[]).await;
-        assert!(
-            errors.contains(&format!(": `{key}`")),
-            "{changes}: {errors}"
-        );
+        let has_cause = errors.contains(&format!(": `{key}`")) && errors.contains(cause);
+        assert!(has_cause, "{changes}, {cause}: {errors}");
     }
 
     /// Runs the latest job to its end, and returns the command's report.
     pub(super) fn run(&self) -> Value {
         self.json(0, &["plugin", "run", &self.job(), "--wait=3m"])
+    }
+
+    /// Requests a run of the latest job, and returns the request's id.
+    pub(super) fn request(&self) -> String {
+        let queued = self.json(0, &["plugin", "run", &self.job()]);
+        queued["request"]["id"].as_str().unwrap().to_owned()
+    }
+
+    /// Waits for a request, which must end with this exit code, and returns its run's summary.
+    pub(super) fn finish(&self, code: i32, request: &str) -> String {
+        let report = self.json(code, &["runs", "show", request, "--wait=3m"]);
+        report["run"]["summary"].as_str().unwrap().to_owned()
+    }
+
+    /// Waits until a statement of the job waits for a lock.
+    pub(super) async fn until_blocked(&self) {
+        let blocked = match self.kind() {
+            Kind::Postgres => {
+                "SELECT count(*) FROM pg_stat_activity \
+                 WHERE datname = current_database() AND wait_event_type = 'Lock'"
+            }
+            // InnoDB's list of transactions is not refreshed while it is polled.
+            _ => {
+                "SELECT count(*) FROM information_schema.processlist \
+                 WHERE db = DATABASE() AND info IS NOT NULL AND time_ms > 500"
+            }
+        };
+        let mut observer = self.app.raw().await.unwrap();
+        let is_blocked = async || (observer.integers(blocked).await.unwrap() == [1]).then_some(());
+        until("the job waits for a lock", BOUND, is_blocked).await;
+    }
+
+    /// Gives the job a login with only these privileges, unless the database is SQLite.
+    pub(super) async fn restrict(&mut self, grants: &[String]) {
+        if self.kind() != Kind::Sqlite {
+            let grants: Vec<_> = grants.iter().map(|grant| self.spell(grant)).collect();
+            let grants: Vec<_> = grants.iter().map(String::as_str).collect();
+            self.configure("", &self.app.role(&grants).await.unwrap(), "");
+        }
     }
 
     /// Runs the latest job, which must fail, and returns the reason that its health gives.
@@ -279,6 +322,15 @@ impl Fixture {
         until("the job has gauges", BOUND, gauges).await.0
     }
 
+    pub(super) fn cursor(&self) -> Option<Value> {
+        let output = self.output(&["plugin", "keys", "get", &self.job(), "cursor"]);
+        serde_json::from_slice(&output.stdout).ok()
+    }
+
+    pub(super) fn set_cursor(&self, text: &str) {
+        self.json(0, &["plugin", "keys", "set", &self.job(), "cursor", text]);
+    }
+
     /// The latest job's number of keys.
     pub(super) fn keys(&self) -> usize {
         let listed = self.json(0, &["plugin", "keys", "list", &self.job()]);
@@ -305,4 +357,13 @@ pub(super) fn config(changes: &Value) -> String {
     keys.extend(changes.as_object().unwrap().clone());
     keys.retain(|_, value| !value.is_null());
     config.to_string()
+}
+
+/// The blocks of SQL under a heading of the plugin's page.
+pub(super) fn documented(heading: &str) -> Vec<String> {
+    let page = tools::text("docs/reference/row-ttl.md");
+    let (_, rest) = page.split_once(&format!("# {heading}\n")).expect(heading);
+    let blocks = rest.split("\n#").next().unwrap().split("```sql\n").skip(1);
+    let text = |block: &str| block.split_once("\n```").unwrap().0.to_owned();
+    blocks.map(text).collect()
 }

@@ -2,8 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+mod archive;
 mod backlog;
+mod children;
 mod clocks;
+mod django;
 mod dry_runs;
 mod failures;
 mod fixture;
@@ -12,6 +15,8 @@ mod lookups;
 mod model;
 mod obstacles;
 mod pages;
+mod pauses;
+mod random_families;
 mod random_runs;
 mod row_security;
 mod tables;

@@ -1,8 +1,6 @@
 //! Rows that foreign keys, triggers and other transactions keep.
 
 use aedile_tests_support::databases::Kind;
-use aedile_tests_support::environment::BOUND;
-use aedile_tests_support::wait::until;
 use serde_json::json;
 
 use super::fixture::{FRESH, Fixture, Kept, OLD};
@@ -155,21 +153,9 @@ async fn a_row_that_is_refreshed_during_its_delete_is_kept(kind: Kind) {
             "BEGIN; UPDATE t SET seen = {FRESH} WHERE n = 2; UPDATE t SET pinned = 1 WHERE n = 3"
         ))
         .await;
-    let queued = fixture.json(0, &["plugin", "run", &fixture.job()]);
-    let deleting = if kind == Kind::Postgres {
-        "SELECT count(*) FROM pg_stat_activity \
-         WHERE datname = current_database() AND wait_event_type = 'Lock'"
-    } else {
-        "SELECT count(*) FROM information_schema.processlist \
-         WHERE db = DATABASE() AND info LIKE 'DELETE%'"
-    };
-    let mut observer = fixture.app.raw().await.unwrap();
-    until("the delete waits", BOUND, async || {
-        (observer.integers(deleting).await.unwrap() == [1]).then_some(())
-    })
-    .await;
+    let request = fixture.request();
+    fixture.until_blocked().await;
     fixture.sql("COMMIT").await;
-    let request = queued["request"]["id"].as_str().unwrap();
-    fixture.json(0, &["runs", "show", request, "--wait=2m"]);
+    fixture.finish(0, &request);
     assert_eq!(fixture.rows("t").await, [2, 3]);
 }

@@ -62,6 +62,8 @@ pub struct Cluster {
     durability: Durability,
     /// The port of its Galera cluster, if it has one.
     galera: Option<Port>,
+    /// Whether it is a MariaDB server that has replicas.
+    has_binary_log: bool,
     watch: Option<Child>,
 }
 
@@ -181,6 +183,7 @@ impl Cluster {
             connections,
             durability,
             galera: None,
+            has_binary_log: false,
             watch: None,
         };
         cluster.restart().await?;
@@ -230,6 +233,7 @@ impl Cluster {
             .arg(&self.program)
             .args(self.arguments())
             .args(self.durability_argument())
+            .args(self.has_binary_log.then_some("--log-bin=binary"))
             .args(self.galera.iter().flat_map(galera_arguments))
             // MariaDB stops on SIGTERM, whereas PostgreSQL would wait for its clients.
             .envs((self.kind == Kind::Mariadb).then_some(("STOP", "TERM")))
@@ -322,6 +326,48 @@ impl Cluster {
         self.stop();
         self.galera = Some(Port::reserve()?);
         self.restart().await
+    }
+
+    /// Starts a replica of this server. MariaDB restarts for that, and replicates only later changes.
+    ///
+    /// # Errors
+    /// Either server fails.
+    pub async fn replica(&mut self) -> Result<Self, DatabaseError> {
+        let port = self.port();
+        if self.kind == Kind::Mariadb {
+            self.stop();
+            self.has_binary_log = true;
+            self.restart().await?;
+            let replica = Self::mariadb().await?;
+            let mut raw = super::Raw::connect(&replica.maintenance_url()).await?;
+            raw.run(&format!(
+                "SET GLOBAL server_id = 2;
+                 CHANGE MASTER TO master_host = '127.0.0.1', master_port = {port}, master_user = 'root';
+                 START SLAVE"
+            ))
+            .await?;
+            return Ok(replica);
+        }
+        let copier = binaries::program(&["pg_basebackup"]).ok_or(DatabaseError::NotInstalled)?;
+        let copy = |user, directory: &Path| {
+            let mut command = binaries::command(copier, user);
+            command
+                .args(["--host=127.0.0.1", "--username=postgres", "--no-sync"])
+                .args(["--checkpoint=fast", "--write-recovery-conf"])
+                .arg(format!("--port={port}"))
+                .arg(format!("--pgdata={}/data", directory.display()));
+            command
+        };
+        let (program, connections) = (self.program.clone(), self.connections);
+        Self::make(
+            self.kind,
+            program,
+            connections,
+            self.durability,
+            "pg_basebackup",
+            copy,
+        )
+        .await
     }
 
     /// Restarts PostgreSQL with TLS.

@@ -43,7 +43,9 @@ due, so a stall also counts for the updates behind it. An updated row may be lef
 A **routine run** has a random key, and its figure is the buffers that all its statements touch, by \
 `pg_stat_statements`.\n\n\
 On **MariaDB**, CPU time is the server's, including its purge, plus that of the node or of \
-`pt-archiver --purge --bulk-delete --commit-each --primary-key-only --limit=1000`.";
+`pt-archiver --purge --bulk-delete --commit-each --primary-key-only --limit=1000`. For **archiving**, \
+both move the rows to a table with the same columns and indexes, and pt-archiver has `--bulk-insert` \
+in place of `--purge` and `--primary-key-only`. Its time includes starting the program.";
 
 /// The most rows that one transaction deletes, on both sides.
 const BATCH_SIZE: usize = 1000;

@@ -1,0 +1,176 @@
+//! `pause-while`: asks the query, and decides how long a run waits for it.
+
+use std::time::Duration;
+
+use aedile_plugin::sql::{Dialect, Error, ErrorKind, Row, Value};
+use aedile_plugin::{Host, TimestampMs};
+use aedile_turns::Stopwatch;
+use serde::{Deserialize, Serialize};
+
+use crate::config::Config;
+use crate::db::{Db, blame};
+
+const KEY: &str = "pause-while";
+/// How long an answer holds.
+pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
+/// After a pause this long, a run leaves the rest to the next.
+pub(crate) const PATIENCE: Duration = Duration::from_mins(5);
+
+/// How far a run is held back.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Pause {
+    #[default]
+    None,
+    /// The query was true each time from `since` to `until`. A tick that stores a later `until` has
+    /// done work, so the host starts the next without a delay.
+    Waiting {
+        since: TimestampMs,
+        until: TimestampMs,
+    },
+    TooLong,
+}
+
+impl Pause {
+    /// The state after another answer.
+    pub(crate) fn after(self, is_true: bool, now: TimestampMs, patience: Duration) -> Self {
+        let since = match self {
+            Self::Waiting { since, .. } => since.min(now),
+            Self::None | Self::TooLong => now,
+        };
+        if !is_true {
+            Self::None
+        } else if Duration::from_millis(now.abs_diff(since)) < patience {
+            Self::Waiting { since, until: now }
+        } else {
+            Self::TooLong
+        }
+    }
+
+    pub(crate) fn is_waiting(self) -> bool {
+        matches!(self, Self::Waiting { .. })
+    }
+}
+
+/// The query of a job that has one.
+#[derive(Debug)]
+pub(crate) struct Gate<'a> {
+    db: Db<'a>,
+    query: &'a str,
+    pub(crate) patience: Duration,
+    /// This tick's latest answer, and the time since.
+    latest: Option<(bool, Stopwatch)>,
+}
+
+impl<'a> Gate<'a> {
+    pub(crate) fn open(
+        host: &impl Host,
+        config: &'a Config,
+        patience: Duration,
+    ) -> Result<Option<Self>, Error> {
+        let Some(query) = &config.pause_while else {
+            return Ok(None);
+        };
+        let name = config.pause_database.as_ref().unwrap_or(&config.database);
+        Ok(Some(Self {
+            db: Db::open(host, name).map_err(|error| blame("pause-database", error))?,
+            query,
+            patience,
+            latest: None,
+        }))
+    }
+
+    /// Whether the query is true, or was a moment ago.
+    pub(crate) fn is_closed(&mut self, host: &impl Host) -> Result<bool, Error> {
+        if let Some((is_true, since)) = self.latest
+            && since.elapsed(host) < INTERVAL
+        {
+            return Ok(is_true);
+        }
+        let is_true = self.ask(host)? == Some(true);
+        self.latest = Some((is_true, Stopwatch::start(host)));
+        Ok(is_true)
+    }
+
+    /// What a preview says.
+    pub(crate) fn clause(&self, host: &impl Host) -> Result<&'static str, Error> {
+        if (self.db.invents_results(host)).map_err(|error| blame("pause-database", error))? {
+            return Ok("`pause-while` was not checked: this command has no such `pause-database`");
+        }
+        Ok(match self.ask(host)? {
+            Some(true) => "`pause-while` is true now, so a run would wait",
+            Some(false) => "`pause-while` is false now",
+            None => "`pause-while` is null now, which counts as false",
+        })
+    }
+
+    fn ask(&self, host: &impl Host) -> Result<Option<bool>, Error> {
+        let result = self.db.query(host, self.query, ()).and_then(|rows| {
+            let rows: Vec<_> = rows.iter().map(Row::values).collect();
+            answer(self.db.dialect, &rows)
+                .map_err(|problem| Error::new(ErrorKind::Statement, problem))
+        });
+        result.map_err(|error| blame(KEY, error))
+    }
+}
+
+/// A result of another shape is an error, because it may mean that the query watches nothing.
+fn answer(dialect: Dialect, rows: &[&[Value]]) -> Result<Option<bool>, String> {
+    let found = match rows {
+        [[Value::Null]] => return Ok(None),
+        [[Value::Boolean(is_true)]] => return Ok(Some(*is_true)),
+        [[Value::Integer(number @ (0 | 1))]] if dialect != Dialect::Postgres => {
+            return Ok(Some(*number == 1));
+        }
+        [[_]] => "another value; write a comparison".to_owned(),
+        [columns] => format!("{} columns", columns.len()),
+        _ => format!("{} rows; use an aggregate or EXISTS", rows.len()),
+    };
+    Err(format!("it must return one boolean, but returned {found}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MINUTE: TimestampMs = 60_000;
+
+    fn after(answers: &[(bool, TimestampMs)]) -> Pause {
+        let next = |pause: Pause, &(is_true, minute): &(bool, TimestampMs)| {
+            pause.after(is_true, minute * MINUTE, PATIENCE)
+        };
+        answers.iter().fold(Pause::None, next)
+    }
+
+    #[test]
+    fn only_five_minutes_without_a_break_are_too_long() {
+        assert!(after(&[(true, 1), (true, 5)]).is_waiting());
+        assert_eq!(after(&[(true, 1), (true, 5), (true, 6)]), Pause::TooLong);
+        assert_eq!(after(&[(true, 1), (false, 9)]), Pause::None);
+        assert!(after(&[(true, 1), (false, 2), (true, 3), (true, 7)]).is_waiting());
+    }
+
+    #[test]
+    fn a_clock_that_goes_back_does_not_prolong_the_wait() {
+        assert_eq!(after(&[(true, 999), (true, 1), (true, 6)]), Pause::TooLong);
+    }
+
+    #[test]
+    fn only_one_boolean_is_an_answer() {
+        let (yes, one) = (Value::Boolean(true), Value::Integer(1));
+        assert_eq!(answer(Dialect::Postgres, &[&[Value::Null]]), Ok(None));
+        assert_eq!(
+            answer(Dialect::Mysql, &[&[Value::Integer(1)]]),
+            Ok(Some(true))
+        );
+        assert!(answer(Dialect::Postgres, &[&[one]]).is_err());
+        for rows in [
+            &[][..],
+            &[&[yes.clone(), yes.clone()][..]],
+            &[&[Value::Null][..], &[yes]],
+            &[&[Value::Integer(2)][..]],
+            &[&[Value::Text("false".to_owned())][..]],
+        ] {
+            assert!(answer(Dialect::Sqlite, rows).is_err(), "{rows:?}");
+        }
+    }
+}

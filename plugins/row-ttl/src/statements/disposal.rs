@@ -1,0 +1,229 @@
+//! The statements that delete a batch's children, and copy its rows to the archive.
+
+use aedile_plugin::sql::Dialect;
+
+use super::{ALWAYS, NEVER, Statements, Verdict};
+use crate::archive::Archive;
+use crate::children::Child;
+use crate::db::Statement;
+use crate::range::{Range, Scope, Subset, Tuple, all};
+use crate::target::Field;
+
+/// The alias of the rows of the job's table.
+const ROWS: &str = "aedile_rows";
+const COPIES: &str = "aedile_copies";
+
+/// The rows of the job's table that a statement starts from.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Parents<'a> {
+    None,
+    /// Those with these keys, which the transaction has locked and judged.
+    Keys(&'a [Tuple]),
+    /// Those whose time has expired, whatever `where` says.
+    Old(Subset<'a>),
+    /// Those that a run would delete.
+    Expired(&'a Range),
+}
+
+impl<'a> Statements<'a> {
+    /// The condition for the rows, and the hint for their index.
+    fn select(&self, parents: Parents<'_>) -> (Statement, &'a str) {
+        let (rows, verdict) = match parents {
+            Parents::None => return (Statement::plain(NEVER.to_owned()), ""),
+            Parents::Keys(keys) => return self.within(Subset::Listed(keys)),
+            Parents::Old(rows) => (rows, self.verdict_under(ALWAYS, &[])),
+            Parents::Expired(range) => (Subset::Range(range), self.verdict(&self.guards)),
+        };
+        let ((within, hint), expired) = (self.within(rows), Verdict::Expired as u8);
+        let condition = within.map(|within| format!("{within} AND {verdict} = {expired}"));
+        (condition, hint)
+    }
+
+    /// `SELECT … FROM … WHERE …` for the rows.
+    fn read(&self, values: &str, parents: Parents<'_>) -> Statement {
+        let (table, (condition, hint)) = (&self.target.table, self.select(parents));
+        condition.map(|condition| format!("SELECT {values} FROM {table}{hint} WHERE {condition}"))
+    }
+
+    pub(crate) fn count_parents(&self, parents: Parents<'_>) -> Statement {
+        self.read("count(*)", parents)
+    }
+
+    /// Makes a query lock its rows. A transaction on SQLite has locked the whole file.
+    pub(crate) fn locking(&self, query: Statement) -> Statement {
+        match self.target.dialect {
+            Dialect::Mysql => query.map(|text| text + " FOR UPDATE"),
+            _ => query,
+        }
+    }
+
+    /// `table_rows` is as for [`Statements::delete`].
+    pub(crate) fn delete_parents(&self, parents: Parents<'_>, table_rows: u64) -> Statement {
+        let (condition, hint) = self.select(parents);
+        let hint = match parents {
+            Parents::Keys(keys) if !self.needs_hint(Subset::Listed(keys), table_rows) => None,
+            _ => Some(hint),
+        };
+        condition.map(|condition| self.delete_where(hint, &condition))
+    }
+
+    pub(crate) fn copy(&self, archive: &Archive, parents: Parents<'_>) -> Statement {
+        let (table, columns) = (&archive.table, archive.columns.join(", "));
+        let insert = match self.target.dialect {
+            // A constraint's own `ON CONFLICT` could replace an earlier row.
+            Dialect::Sqlite => "INSERT OR ABORT",
+            _ => "INSERT",
+        };
+        (self.read(&columns, parents))
+            .map(|rows| format!("{insert} INTO {table} ({columns}) {rows}"))
+    }
+
+    /// Counts the rows of `children[position]` that belong to the parents.
+    pub(crate) fn count_children(
+        &self,
+        children: &[Child],
+        position: usize,
+        parents: Parents<'_>,
+    ) -> Statement {
+        let rows = self.descend(children, position, parents);
+        rows.map(|rows| format!("SELECT count(*) {rows}"))
+    }
+
+    /// Deletes those rows on MySQL or SQLite.
+    pub(crate) fn delete_children(
+        &self,
+        children: &[Child],
+        position: usize,
+        parents: Parents<'_>,
+    ) -> Statement {
+        let Child { table, access, .. } = &children[position];
+        self.descend(children, position, parents).map(|rows| {
+            if self.target.dialect == Dialect::Mysql {
+                return format!("DELETE {table} {rows}");
+            }
+            let key = qualified(table, access.fields.iter().map(|field| &field.name));
+            format!("DELETE FROM {table} WHERE ({key}) IN (SELECT {key} {rows})")
+        })
+    }
+
+    /// `FROM …` with the joins from the parents down to a child.
+    fn descend(&self, children: &[Child], position: usize, parents: Parents<'_>) -> Statement {
+        let (mut top, mut joins) = (&children[position], String::new());
+        while let Some(parent) = top.parent.map(|position| &children[position]) {
+            joins.insert_str(0, &self.join(&parent.table, top));
+            top = parent;
+        }
+        if let (Parents::Keys(keys), Some(fields)) = (parents, self.fields_for_key(top)) {
+            let (table, hint) = (&top.table, &top.access.hint);
+            let condition = self.with_keys(&fields, keys);
+            return condition
+                .map(|condition| format!("FROM {table}{hint}{joins} WHERE {condition}"));
+        }
+        let referred: Vec<_> = top.columns.iter().map(|(_, name)| name.as_str()).collect();
+        let first = self.join(ROWS, top);
+        (self.read(&referred.join(", "), parents))
+            .map(|rows| format!("FROM ({rows}) AS {ROWS}{first}{joins}"))
+    }
+
+    /// On MySQL, the columns with which a child refers to the table's key. They spare a join, during
+    /// which the child's triggers could not update the parent.
+    fn fields_for_key(&self, child: &Child) -> Option<Vec<Field>> {
+        let key = &self.order(&Scope::Keys).fields;
+        if self.target.dialect != Dialect::Mysql || key.len() != child.columns.len() {
+            return None;
+        }
+        let referring = |field: &Field| {
+            let (own, _) = child.columns.iter().find(|(_, name)| *name == field.name)?;
+            let name = format!("{}.{own}", child.table);
+            let read = name.clone();
+            Some(Field { name, read })
+        };
+        key.iter().map(referring).collect()
+    }
+
+    fn join(&self, parent: &str, child: &Child) -> String {
+        let join = match self.target.dialect {
+            // In another order, it would lock the children of live rows.
+            Dialect::Mysql => "STRAIGHT_JOIN",
+            _ => "JOIN",
+        };
+        let (table, hint) = (&child.table, &child.access.hint);
+        format!(" {join} {table}{hint} ON {}", self.refers(parent, child))
+    }
+
+    /// SQLite's keys compare by the parent's collation, which the left side has, and by its affinity,
+    /// which `+` leaves as the only one. The plain term can use an index.
+    fn refers(&self, parent: &str, child: &Child) -> String {
+        let signs = match self.target.dialect {
+            Dialect::Sqlite => &["", "+"][..],
+            _ => &[""],
+        };
+        all(child.columns.iter().flat_map(|(own, referred)| {
+            let term = move |sign| format!("{parent}.{referred} = {sign}{}.{own}", child.table);
+            signs.iter().map(term)
+        }))
+    }
+
+    /// Extends PostgreSQL's `DELETE` to the children and the archive. Each part takes only the rows
+    /// that the one before it has deleted, so no row needs a lock, which would need `UPDATE`.
+    ///
+    /// It gives the numbers of deleted rows, of copies, and of each child's rows.
+    pub(crate) fn dispose_at_once(
+        &self,
+        delete: Statement,
+        children: &[Child],
+        archive: Option<&Archive>,
+    ) -> Statement {
+        let alias = |position: Option<usize>| match position {
+            None => ROWS.to_owned(),
+            Some(position) => format!("{ROWS}_{position}"),
+        };
+        let referred = |parent: Option<usize>| {
+            let own = children.iter().filter(move |child| child.parent == parent);
+            own.flat_map(|child| child.columns.iter().map(|(_, name)| name))
+        };
+        let copied = archive.iter().flat_map(|archive| &archive.columns);
+        let mut parts = returning(&self.target.table, copied.chain(referred(None))) + ")";
+        let mut counted = vec![ROWS.to_owned(), ROWS.to_owned()];
+        if let Some(archive) = archive {
+            let (table, columns) = (&archive.table, archive.columns.join(", "));
+            parts += &format!(
+                ", {COPIES} AS (INSERT INTO {table} ({columns}) OVERRIDING SYSTEM VALUE \
+                 SELECT {columns} FROM {ROWS} RETURNING 1)"
+            );
+            counted[1] = COPIES.to_owned();
+        }
+        for (position, child) in children.iter().enumerate() {
+            let (own, parent) = (alias(Some(position)), alias(child.parent));
+            parts += &format!(
+                ", {own} AS (DELETE FROM {} USING {parent} WHERE {} {})",
+                child.table,
+                self.refers(&parent, child),
+                returning(&child.table, referred(Some(position))),
+            );
+            counted.push(own);
+        }
+        let count = |part: &String| format!("(SELECT count(*) FROM {part})");
+        let counts = counted.iter().map(count).collect::<Vec<_>>().join(", ");
+        delete.map(|delete| format!("WITH {ROWS} AS ({delete} {parts} SELECT {counts}"))
+    }
+}
+
+/// A `RETURNING` clause that has each column once.
+fn returning<'c>(table: &str, columns: impl Iterator<Item = &'c String>) -> String {
+    let mut distinct = Vec::new();
+    for column in columns {
+        if !distinct.contains(&column) {
+            distinct.push(column);
+        }
+    }
+    if distinct.is_empty() {
+        return "RETURNING 1".to_owned();
+    }
+    format!("RETURNING {}", qualified(table, distinct.into_iter()))
+}
+
+fn qualified<'c>(table: &str, columns: impl Iterator<Item = &'c String>) -> String {
+    let names: Vec<_> = columns.map(|column| format!("{table}.{column}")).collect();
+    names.join(", ")
+}

@@ -1,0 +1,332 @@
+//! The key `archive`.
+
+use aedile_tests_support::databases::{Cluster, Kind, Raw};
+use aedile_tests_support::tools;
+use serde_json::{Value, json};
+
+use super::fixture::{FRESH, Fixture, OLD, REFUSED, documented};
+
+aedile_tests_support::for_each_database!(
+    rows_arrive_whole_and_by_column_name,
+    an_archive_that_could_lose_data_is_refused,
+    a_row_that_cannot_be_copied_stays,
+    a_migration_fails_the_run_until_the_archive_follows,
+    the_documented_statements_archive_rows_and_put_them_back,
+);
+aedile_tests_support::for_each_server!(
+    a_column_that_arrives_during_a_tick_is_not_lost,
+    a_login_must_read_every_column_and_insert,
+);
+
+const CREATE: &str = "CREATE TABLE old (n bigint PRIMARY KEY, seen LOCAL_TIME)";
+
+fn job() -> Value {
+    json!({"archive": "old"})
+}
+
+async fn with_archive(kind: Kind, rows: u64, is_old: &str) -> Fixture {
+    let mut fixture = Fixture::new(kind).await;
+    fixture.fill(rows, is_old).await;
+    fixture.sql(CREATE).await;
+    fixture
+}
+
+async fn rows_arrive_whole_and_by_column_name(kind: Kind) {
+    let mut fixture = Fixture::new(kind).await;
+    let (key, bytes, value) = match kind {
+        Kind::Postgres => ("bigint GENERATED ALWAYS AS IDENTITY", "bytea", r"'\xff00'"),
+        Kind::Mariadb => ("bigint AUTO_INCREMENT", "blob", "x'ff00'"),
+        Kind::Sqlite => ("integer", "blob", "x'ff00'"),
+    };
+    let (numbers, twice) = (
+        fixture.numbers(3000),
+        "twice int GENERATED ALWAYS AS (small * 2) STORED",
+    );
+    fixture
+        .sql(&format!(
+            r#"CREATE TABLE t (n bigint NOT NULL PRIMARY KEY, seen LOCAL_TIME, "select" varchar(9), small smallint,
+                   price decimal(30, 10), data {bytes}, {twice});
+               CREATE TABLE old (moved int NOT NULL DEFAULT 7, data {bytes}, price decimal(30, 10), small int,
+                   "select" text, {twice}, seen LOCAL_TIME, n {key} PRIMARY KEY);
+               CREATE TABLE part (n bigint PRIMARY KEY, FOREIGN KEY (n) REFERENCES t (n) ON DELETE CASCADE);
+               INSERT INTO t (n, seen, "select", small, price, data)
+                   SELECT n - 1, {OLD}, 'é ''; ', n, 12345678901234567890.0123456789, {value} FROM {numbers};
+               UPDATE t SET seen = {FRESH} WHERE n % 3 = 1;
+               CREATE TABLE expected AS SELECT * FROM t WHERE n % 3 <> 1"#
+        ))
+        .await;
+    (fixture
+        .restrict(&["SELECT, DELETE ON t", "INSERT ON old", "SELECT ON part"].map(String::from)))
+    .await;
+    let preview = fixture.preview(&job()).await;
+    assert!(preview.contains(".part are not archived"), "{preview}");
+    assert!(fixture.rows("old").await.is_empty());
+
+    assert_eq!(fixture.expire(&job()).await, 2000);
+    assert_eq!(fixture.rows("t").await.len(), 1000);
+    let same =
+        r#"old JOIN expected USING (n, seen, "select", small, price, data, twice) WHERE moved = 7"#;
+    assert_eq!(fixture.rows(same).await, fixture.rows("expected").await);
+    assert_eq!(fixture.rows("old").await.len(), 2000);
+}
+
+/// Each archive's definition, with the cause of its refusal.
+fn lossy_archives(kind: Kind) -> Vec<(&'static str, &'static str)> {
+    let common = [
+        ("TABLE old (n bigint)", "no column `seen`"),
+        ("TABLE old (n real, seen LOCAL_TIME)", "could lose"),
+        (
+            "TABLE old (n bigint, seen LOCAL_TIME, why int NOT NULL)",
+            "needs a value",
+        ),
+        (
+            "TABLE old (m bigint DEFAULT 1, n bigint GENERATED ALWAYS AS (m) STORED, seen LOCAL_TIME)",
+            "generated",
+        ),
+        (
+            "TABLE old (n bigint, seen LOCAL_TIME, FOREIGN KEY (n) REFERENCES t (n) ON DELETE CASCADE)",
+            "foreign key",
+        ),
+    ];
+    let own = match kind {
+        Kind::Postgres => &[
+            ("TABLE old (n int, seen timestamp)", "could lose"),
+            ("TABLE old (n bigint, seen timestamp(0))", "could lose"),
+            (
+                "DOMAIN day AS date; CREATE TABLE old (n bigint, seen day)",
+                "could lose",
+            ),
+            ("TABLE old () INHERITS (t)", "inheritance"),
+            ("UNLOGGED TABLE old (LIKE t)", "unlogged"),
+            (
+                "TABLE old (LIKE t); CREATE RULE lose AS ON INSERT TO old DO INSTEAD NOTHING",
+                "rule",
+            ),
+            (
+                "TABLE old (LIKE t); CREATE TABLE heir (more int) INHERITS (t)",
+                "further columns",
+            ),
+        ][..],
+        Kind::Mariadb => &[
+            ("TABLE old (n bigint unsigned, seen datetime)", "could lose"),
+            ("TABLE old (n bigint, seen date)", "could lose"),
+            (
+                "TABLE old (n bigint, seen datetime) ENGINE = MyISAM",
+                "transaction",
+            ),
+            (
+                "TABLE old (n bigint, seen datetime) ENGINE = Aria",
+                "transaction",
+            ),
+        ],
+        Kind::Sqlite => &[("TABLE old (n text, seen datetime)", "could lose")],
+    };
+    [&common, own].concat()
+}
+
+async fn an_archive_that_could_lose_data_is_refused(kind: Kind) {
+    let mut fixture = Fixture::new(kind).await;
+    fixture.fill(5, "true").await;
+    fixture.sql("CREATE VIEW seen AS SELECT * FROM t").await;
+    for (name, cause) in [
+        ("old", "no table"),
+        ("seen", "not a table"),
+        ("t", "own table"),
+    ] {
+        (fixture.assert_refused_for(&json!({"archive": name}), "archive", cause)).await;
+    }
+    for (definition, cause) in lossy_archives(kind) {
+        fixture.sql(&format!("CREATE {definition}")).await;
+        fixture.assert_refused_for(&job(), "archive", cause).await;
+        fixture.sql("DROP TABLE old").await;
+    }
+    assert_eq!(fixture.rows("t").await.len(), 5);
+
+    fixture
+        .sql(
+            "CREATE TABLE tree (n bigint PRIMARY KEY, seen LOCAL_TIME, up bigint,
+                 FOREIGN KEY (up) REFERENCES tree (n) ON DELETE CASCADE);
+             CREATE TABLE old AS SELECT * FROM tree",
+        )
+        .await;
+    let job = json!({"table": "tree", "archive": "old"});
+    (fixture.assert_refused_for(&job, "archive", "its own rows")).await;
+}
+
+async fn a_row_that_cannot_be_copied_stays(kind: Kind) {
+    let mut fixture = Fixture::new(kind).await;
+    fixture.fill(60, "true").await;
+    let (on_conflict, skip) = match kind {
+        Kind::Postgres => (
+            "",
+            "CREATE FUNCTION skip() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+             CREATE TRIGGER skip BEFORE INSERT ON old FOR EACH ROW WHEN (NEW.n = 50) EXECUTE FUNCTION skip()",
+        ),
+        Kind::Mariadb => ("", "ALTER TABLE old ADD CHECK (n <> 50)"),
+        Kind::Sqlite => (
+            "ON CONFLICT REPLACE",
+            "CREATE TRIGGER skip BEFORE INSERT ON old WHEN NEW.n = 50 BEGIN SELECT RAISE(IGNORE); END",
+        ),
+    };
+    fixture
+        .sql(&format!(
+            "ALTER TABLE t ADD note int;
+             UPDATE t SET note = 1 WHERE n <> 30;
+             CREATE TABLE child (n bigint PRIMARY KEY, FOREIGN KEY (n) REFERENCES t (n));
+             INSERT INTO child SELECT n FROM t;
+             CREATE TABLE old (n bigint PRIMARY KEY {on_conflict}, seen LOCAL_TIME, note int NOT NULL);
+             INSERT INTO old VALUES (10, {FRESH}, 2); {skip}"
+        ))
+        .await;
+    let job = json!({"archive": "old", "children": ["child"]});
+    assert_eq!(fixture.expire(&job).await, 57);
+    assert_eq!(fixture.rows("t").await, [10, 30, 50]);
+    assert_eq!(fixture.rows("child").await, [10, 30, 50]);
+    assert_eq!(fixture.rows("old WHERE note = 2").await, [10]);
+    assert_eq!(fixture.rows("old").await.len(), 58);
+    // Nothing else is left, so the faults now fail a run.
+    fixture.fail().await;
+}
+
+async fn a_migration_fails_the_run_until_the_archive_follows(kind: Kind) {
+    let mut fixture = with_archive(kind, 5, "true").await;
+    fixture.deploy(0, &job(), &["--on-demand"]).await;
+    fixture.sql("ALTER TABLE t ADD note int DEFAULT 3").await;
+    assert!(fixture.fail().await.contains("`note`"));
+    assert_eq!(fixture.rows("t").await.len(), 5);
+    fixture.sql("ALTER TABLE old ADD note int").await;
+    fixture.run();
+    assert_eq!(fixture.rows("old WHERE note = 3").await.len(), 5);
+}
+
+async fn a_column_that_arrives_during_a_tick_is_not_lost(kind: Kind) {
+    let mut fixture = with_archive(kind, 50, "true").await;
+    let entry = "lock-timeout = '1m'\nidle-transaction-timeout = '1m'";
+    fixture.configure("", &fixture.app.url(), entry);
+    // The query holds the tick after it has checked the tables, and before its first batch.
+    let (lock, unlock) = match kind {
+        Kind::Postgres => ("BEGIN; LOCK TABLE gate", "COMMIT"),
+        _ => ("LOCK TABLES gate WRITE", "UNLOCK TABLES"),
+    };
+    fixture.sql("CREATE TABLE gate (n int)").await;
+    let job = json!({"archive": "old", "pause-while": "SELECT count(*) > 0 FROM gate"});
+    fixture.deploy(0, &job, &["--on-demand"]).await;
+    let mut holder = fixture.app.raw().await.unwrap();
+    holder.run(lock).await.unwrap();
+    let request = fixture.request();
+    fixture.until_blocked().await;
+    fixture.sql("ALTER TABLE t ADD note int DEFAULT 3").await;
+    holder.run(unlock).await.unwrap();
+
+    let summary = fixture.finish(REFUSED, &request);
+    assert!(summary.contains("`note`"), "{summary}");
+    assert_eq!(fixture.rows("t").await.len(), 50);
+    assert!(fixture.rows("old").await.is_empty());
+}
+
+async fn a_login_must_read_every_column_and_insert(kind: Kind) {
+    for grants in [
+        ["SELECT, DELETE ON t", "SELECT ON old"],
+        ["SELECT (n, seen), DELETE ON t", "INSERT ON old"],
+    ] {
+        let mut fixture = with_archive(kind, 5, "true").await;
+        (fixture.sql("ALTER TABLE t ADD secret int; ALTER TABLE old ADD secret int")).await;
+        fixture.restrict(&grants.map(String::from)).await;
+        fixture
+            .assert_refused_for(&job(), "archive", "denied")
+            .await;
+    }
+}
+
+async fn the_documented_statements_archive_rows_and_put_them_back(kind: Kind) {
+    let mut fixture = Fixture::new(kind).await;
+    let (id, row, block) = match kind {
+        Kind::Postgres => ("GENERATED ALWAYS AS IDENTITY", "| PostgreSQL | `CREATE", 0),
+        Kind::Mariadb => ("AUTO_INCREMENT", "SQLite | `CREATE", 1),
+        Kind::Sqlite => ("", "SQLite | `CREATE", 1),
+    };
+    let page = tools::text("docs/reference/row-ttl.md");
+    let line = page.lines().find(|line| line.contains(row)).unwrap();
+    fixture
+        .sql(&format!(
+            "CREATE TABLE emails (id integer {id} PRIMARY KEY, created LOCAL_TIME, subject text);
+             INSERT INTO emails (created, subject)
+                 VALUES ('2026-09-01 00:00:00', 'old'), ('2026-10-02 00:00:00', 'wanted'); {}",
+            line.split('`').nth(1).unwrap()
+        ))
+        .await;
+    let job = json!({"table": "emails", "column": "created", "archive": "emails_archive"});
+    assert_eq!(fixture.expire(&job).await, 2);
+
+    fixture.sql(&documented("Putting rows back")[block]).await;
+    for (table, id, subject) in [("emails", 2, "wanted"), ("emails_archive", 1, "old")] {
+        let query = format!("SELECT subject FROM {table} WHERE id = {id}");
+        assert_eq!(fixture.raw.texts(&query).await.unwrap(), [subject]);
+        assert_eq!(
+            fixture
+                .number(&format!("SELECT count(*) FROM {table}"))
+                .await,
+            1
+        );
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_backlog_is_archived_by_page() {
+    let mut fixture = with_archive(Kind::Postgres, 60_000, "n % 2 = 0").await;
+    assert_eq!(fixture.expire(&job()).await, 30_000);
+    assert!(
+        fixture
+            .rows("t")
+            .await
+            .into_iter()
+            .eq((1..60_000).step_by(2))
+    );
+    assert!(
+        fixture
+            .rows("old")
+            .await
+            .into_iter()
+            .eq((2..=60_000).step_by(2))
+    );
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn a_table_without_a_key_is_archived_unless_it_has_a_condition() {
+    let mut fixture = with_archive(Kind::Mariadb, 3000, "n > 5").await;
+    fixture
+        .sql("UPDATE t SET seen = seen + INTERVAL n DIV 7 SECOND; ALTER TABLE t DROP PRIMARY KEY, ADD INDEX (seen)")
+        .await;
+    let narrowed = json!({"archive": "old", "where": "n > 9"});
+    (fixture.assert_refused_for(&narrowed, "archive", "primary key")).await;
+    assert_eq!(fixture.expire(&job()).await, 2995);
+    assert!(fixture.rows("old").await.into_iter().eq(6..=3000));
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn a_lax_server_changes_no_value() {
+    let server = Cluster::mariadb().await.unwrap();
+    let mut root = Raw::connect(&server.maintenance_url()).await.unwrap();
+    let setup = "SET GLOBAL sql_mode = ''; CREATE DATABASE app";
+    root.run(setup).await.unwrap();
+    let mut fixture = Fixture::new(Kind::Mariadb).await;
+    fixture.raw = Raw::connect(&server.url("app")).await.unwrap();
+    fixture.configure("", &server.url("app"), "");
+    fixture.fill(20, "true").await;
+    fixture
+        .sql(
+            "ALTER TABLE t ADD note varchar(9) CHARACTER SET utf8mb4;
+             UPDATE t SET note = 'ж' WHERE n <> 5;
+             CREATE TABLE old (n bigint, seen datetime, note varchar(9) CHARACTER SET latin1 NOT NULL)",
+        )
+        .await;
+    fixture
+        .assert_refused_for(&job(), "archive", "latin1")
+        .await;
+    (fixture.sql("ALTER TABLE old CONVERT TO CHARACTER SET utf8mb4")).await;
+    assert_eq!(fixture.expire(&job()).await, 19);
+    assert_eq!(fixture.rows("t").await, [5]);
+}
