@@ -123,7 +123,7 @@ SMOKE += sql_calls::
 # The built-in jobs and their file.
 SMOKE += manual::jobs jobs_file::
 # What keeps `row-ttl` from deleting the wrong rows.
-SMOKE += row_ttl::limits:: row_ttl::row_security::
+SMOKE += row_ttl::limits:: row_ttl::row_security:: row_ttl::random_families::
 # Named secrets.
 SMOKE += secrets::
 # Restores, standalone and beside PicoMQ.

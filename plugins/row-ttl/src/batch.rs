@@ -4,7 +4,7 @@ use aedile_plugin::Host;
 use aedile_plugin::sql::{Dialect, Error, ErrorKind, Transaction};
 
 use crate::counts::Deleted;
-use crate::db::Statement;
+use crate::db::{Statement, write_in};
 use crate::disposal::Disposal;
 use crate::obstacle::Setback;
 use crate::range::{Range, Subset, tuples};
@@ -57,9 +57,8 @@ impl Batch<'_> {
             // A table on MySQL may be unable to roll back.
             (Subset::Listed(keys), _) if deletes_by_key => {
                 self.admit(keys.len() as u64)?;
-                Ok(db
-                    .write(host, &statements.delete(rows, self.table_rows))?
-                    .into())
+                let deleted = db.write(host, &statements.delete(rows, self.table_rows))?;
+                Ok(deleted.into())
             }
             _ => self.execute(host, walker, statements.delete(rows, self.table_rows)),
         }
@@ -88,9 +87,7 @@ impl Batch<'_> {
         }
         self.in_transaction(host, walker, |transaction| match self.disposal {
             Some(disposal) => disposal.execute_at_once(transaction, statements, delete),
-            None => Ok(transaction
-                .execute(&delete.text, &delete.parameters)?
-                .into()),
+            None => Ok(write_in(transaction, &delete)?.into()),
         })
     }
 

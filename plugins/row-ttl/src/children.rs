@@ -3,12 +3,12 @@
 use aedile_plugin::sql::{Dialect, Error};
 use aedile_plugin::{Failure, Host};
 
-use crate::catalog::{self, Action, Name, Reference, Role, Table, Trait};
+use crate::catalog::{self, Name, Reference, Role, Table, Trait};
 use crate::db::Db;
 use crate::lineage::Lineage;
 use crate::references::Reach;
+use crate::row_security;
 use crate::target::{self, Order};
-use crate::{row_security, words};
 
 #[derive(Debug)]
 pub(crate) struct Child {
@@ -118,50 +118,4 @@ fn access(
             target::order(dialect, index, &columns)
         }
     }
-}
-
-/// What a preview says about releasing the rows that foreign keys protect.
-pub(crate) fn advice(
-    host: &impl Host,
-    db: Db<'_>,
-    root: &Name,
-    present: &Reach,
-    archive: Option<&Name>,
-) -> Result<Vec<String>, Error> {
-    let listed = present.tables(Action::Listed);
-    let is_wanted = |key: &Reference| {
-        let is_obstacle = key.action == Action::Restrict && Some(&key.child) != archive;
-        is_obstacle || listed.contains(&&key.child)
-    };
-    let reach = &Reach::explore_with(host, db, root, &is_wanted)?;
-    let (accepted, mut refused) = Lineage { root, reach }.judge();
-    let mut clauses = Vec::new();
-    if accepted.len() > listed.len() && listed.iter().all(|table| accepted.contains(table)) {
-        clauses.push(format!(
-            "to delete the referring rows with their parents, set {}",
-            setting(root, &accepted)
-        ));
-    }
-    refused.retain(|table| !listed.contains(table));
-    if !refused.is_empty() {
-        clauses.push(format!(
-            "`children` cannot list {}, whose rows have no single parent",
-            words::list(&refused)
-        ));
-    }
-    Ok(clauses)
-}
-
-/// A line of TOML. A string of JSON is one too.
-fn setting(root: &Name, tables: &[&Name]) -> String {
-    let literal = |name: &&Name| {
-        let text = if name.schema == root.schema {
-            name.table.clone()
-        } else {
-            name.to_string()
-        };
-        serde_json::Value::String(text).to_string()
-    };
-    let literals: Vec<_> = tables.iter().map(literal).collect();
-    format!("children = [{}]", literals.join(", "))
 }

@@ -41,7 +41,7 @@ const TUNING_KEYS: [&str; 5] = [
 const DEFAULT_BATCH_SIZE: u64 = 1000;
 const MAX_BATCH_SIZE: u64 = 100_000;
 const MAX_RATE_LIMIT: u64 = 1_000_000_000;
-const MAX_CHILDREN: usize = 50;
+pub(crate) const MAX_CHILDREN: usize = 50;
 /// 100 years.
 const MAX_AGE: Duration = Duration::from_hours(36_525 * 24);
 

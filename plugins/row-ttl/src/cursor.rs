@@ -153,6 +153,10 @@ impl Cursor {
         self.deleted == 0 && (self.faults.first.is_some() || self.kept.are_only_unreadable())
     }
 
+    pub(crate) fn has_started(&self) -> bool {
+        self.stage != Stage::Held
+    }
+
     /// Whether a long pause has ended the sweep, and only overdue rows remain to be counted.
     pub(crate) fn has_given_up(&self) -> bool {
         self.pause == Pause::TooLong && matches!(self.stage, Stage::FindOverdue(..))

@@ -1,7 +1,7 @@
 //! The job's database.
 
 use aedile_plugin::Host;
-use aedile_plugin::sql::{self, Database, Dialect, Error, Parameters, Rows, Value};
+use aedile_plugin::sql::{self, Database, Dialect, Error, Parameters, Rows, Transaction, Value};
 
 /// A statement with its parameters.
 #[derive(Debug)]
@@ -81,6 +81,14 @@ impl<'a> Db<'a> {
     pub(crate) fn executes_writes(self, host: &mut impl Host) -> Result<bool, Error> {
         Ok(!self.handle.autocommit(host, "SELECT 1", ())?.is_empty())
     }
+}
+
+/// Runs a statement in a transaction, and returns the number of changed rows.
+pub(crate) fn write_in(
+    transaction: &mut Transaction<'_, impl Host>,
+    statement: &Statement,
+) -> Result<u64, Error> {
+    transaction.execute(&statement.text, &statement.parameters)
 }
 
 /// Starts an error's message with the key that has caused it.

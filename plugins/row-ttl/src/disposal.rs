@@ -11,7 +11,7 @@ use crate::catalog::{self, Name, Reference, Table};
 use crate::children::{self, Child};
 use crate::config::Config;
 use crate::counts::{ChildRows, Deleted};
-use crate::db::{Db, Statement, blame};
+use crate::db::{Db, Statement, blame, write_in};
 use crate::obstacle::{Obstacle, Setback};
 use crate::range::{Subset, tuples};
 use crate::references::{MAX_TABLES, Reach};
@@ -51,10 +51,10 @@ impl Disposal {
         let find = |name: &String| catalog::find_beside(host, db, root, "children", name);
         let listed: Vec<_> = config.children.iter().map(find).collect::<Result<_, _>>()?;
         let is_listed = |key: &Reference| listed.contains(&key.child);
-        let reach = Reach::explore_with(host, db, root, &is_listed)?;
-        if !reach.is_complete() {
+        let reach = Reach::explore_with(host, db, root, &is_listed, None)?;
+        if !reach.is_complete {
             return Err(Failure::Reject(format!(
-                "`{key}`: a delete from {root} reaches {MAX_TABLES} tables or more, which is too \
+                "`{key}`: a delete from {root} reaches {MAX_TABLES} other tables or more, which is too \
                  many to check"
             )));
         }
@@ -149,12 +149,12 @@ impl Disposal {
                 transaction.execute(EXACT_VALUES, ())?;
             }
             check_copies(
-                write(transaction, &statements.copy(archive, parents))?,
+                write_in(transaction, &statements.copy(archive, parents))?,
                 rows,
             )?;
         }
         let children = self.delete_children(transaction, statements, parents)?;
-        if write(transaction, &statements.delete_parents(parents, table_rows))? != rows {
+        if write_in(transaction, &statements.delete_parents(parents, table_rows))? != rows {
             let error = Error::new(ErrorKind::Constraint, "a trigger has kept a row");
             return Err(Setback::Obstructed(Obstacle::Protection, error));
         }
@@ -180,7 +180,7 @@ impl Disposal {
         }
         let mut rows = vec![0; children.len()];
         for (position, rows) in rows.iter_mut().enumerate().rev() {
-            *rows = write(
+            *rows = write_in(
                 transaction,
                 &statements.delete_children(children, position, parents),
             )?;
@@ -198,13 +198,6 @@ fn lock(
     let query = statements.locking(count);
     let rows = transaction.query(&query.text, &query.parameters)?;
     rows.first().map_or(Ok(0), |row| row.get_at(0))
-}
-
-fn write(
-    transaction: &mut Transaction<'_, impl Host>,
-    statement: &Statement,
-) -> Result<u64, Error> {
-    transaction.execute(&statement.text, &statement.parameters)
 }
 
 fn check_copies(copies: u64, rows: u64) -> Result<(), Setback> {

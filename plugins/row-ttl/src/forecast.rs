@@ -5,7 +5,6 @@ use std::time::Duration;
 use aedile_plugin::sql::{Error, ErrorKind};
 use aedile_plugin::{Failure, Host, TimestampMs};
 
-use crate::catalog::Action;
 use crate::config::Config;
 use crate::counts::{ChildRows, Count};
 use crate::db::blame;
@@ -22,7 +21,7 @@ use crate::statements::Parents;
 use crate::tally::{Accuracy, Tally};
 use crate::target::CAUTIOUS_SPAN;
 use crate::walk::Walker;
-use crate::{catalog, children};
+use crate::{DRY_RUN, advice, catalog};
 
 /// How long it counts the expired rows, while an operator waits.
 const COUNTING_TIME: Duration = Duration::from_secs(3);
@@ -54,8 +53,8 @@ pub(crate) fn make<'a>(
     let archive = disposal.and_then(Disposal::archive_name);
     let may_have_protected_rows = kept.protected != Count::exactly(0)
         || (expired.rows > 0 && !guards.cover(&reach, selection));
-    let advice = if may_have_protected_rows && !reach.tables(Action::Restrict).is_empty() {
-        children::advice(host, db, &target.name, &reach, archive)?
+    let advice = if may_have_protected_rows {
+        advice::clauses(host, db, &target.name, &reach, archive)?
     } else {
         Vec::new()
     };
@@ -78,7 +77,7 @@ pub(crate) fn make<'a>(
         archive,
         advice,
         // This comes last, because the host excuses failures that follow an invented answer.
-        pause: Gate::open(host, config, Duration::ZERO)?
+        pause: Gate::open(host, config, DRY_RUN)?
             .map(|gate| gate.clause(host))
             .transpose()?,
         expired,

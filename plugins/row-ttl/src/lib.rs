@@ -14,8 +14,9 @@
 //! | `max-delete` | `limit`, `survey`, `budget`, `epoch` |
 //! | Deleting | `sweep`, `listing`, `batch`, `pace`, `obstacle`, `faults` |
 //! | `children` and `archive` | `disposal`, `children`, `lineage`, `archive` |
-//! | A dry run | `forecast`, `preview` |
+//! | A dry run | `forecast`, `preview`, `advice` |
 
+mod advice;
 mod archive;
 mod batch;
 mod budget;
@@ -65,8 +66,6 @@ mod wait;
 mod walk;
 mod words;
 mod zone;
-
-use std::time::Duration;
 
 use aedile_plugin::{Failure, Host, Plugin, Report, TimestampMs};
 use aedile_turns::Turns;
@@ -145,8 +144,8 @@ fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
                 clocks.warn_of_lag(host);
                 return Ok(preview.report(host));
             }
-            forecast::make(host, &walker_at(host.now())?, &config, &security, disposal)?
-                .report(host);
+            let walker = walker_at(host.now())?;
+            forecast::make(host, &walker, &config, &security, disposal)?.report(host);
         }
         // Only `plugin test` executes writes, and its `--at` is a time that no database shares.
         host.now()
@@ -155,35 +154,21 @@ fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
         clocks.earlier()
     };
 
-    let patience = if run == DRY_RUN {
-        Duration::ZERO
-    } else {
-        pause::PATIENCE
-    };
-    let mut gate = Gate::open(host, &config, patience)?;
-    let has_started = stored
-        .as_ref()
-        .is_some_and(|cursor| cursor.stage != Stage::Held);
+    let mut gate = Gate::open(host, &config, &run)?;
+    let has_started = stored.as_ref().is_some_and(Cursor::has_started);
     let is_held = match &mut gate {
         Some(gate) if !has_started => gate.is_closed(host)?,
         _ => false,
     };
     // A run that was held starts afresh, with the present cutoff and approval.
     let stored = stored.filter(|_| has_started || is_held);
-    let may_delete = !is_held && !stored.as_ref().is_some_and(Cursor::has_given_up);
-
-    let mut began = stored.as_ref().map_or(now, |cursor| cursor.began);
-    let mut budget = None;
-    if config.max_delete.is_none() {
-        budget::discard(host);
-    } else if may_delete {
-        let budget = budget.insert(Budget::load(host, &run, config.scope, began));
-        // An approval that is given during a run is meant for the next, unless it may be a used one.
-        if stored.is_none() || budget.has_epoch_changed() {
-            budget.take_approval(host)?;
-        }
-        began = budget.began();
-    }
+    let began = stored.as_ref().map_or(now, |cursor| cursor.began);
+    let budget = if is_held || stored.as_ref().is_some_and(Cursor::has_given_up) {
+        None
+    } else {
+        open_budget(host, &run, &config, stored.as_ref(), began)?
+    };
+    let began = budget.as_ref().map_or(began, Budget::began);
     let walker = walker_at(began.min(now))?;
     let mut cursor = match stored {
         Some(cursor) => cursor,
@@ -205,4 +190,24 @@ fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
         listing: None,
     };
     Run::resume(host, &config, &security, now, gate, sweep)?.tick(host)
+}
+
+/// The budget of a run that may delete, if the job has `max-delete`.
+fn open_budget(
+    host: &mut impl Host,
+    run: &str,
+    config: &Config,
+    stored: Option<&Cursor>,
+    began: TimestampMs,
+) -> Result<Option<Budget>, Failure> {
+    if config.max_delete.is_none() {
+        budget::discard(host);
+        return Ok(None);
+    }
+    let mut budget = Budget::load(host, run, config.scope, began);
+    // An approval that is given during a run is meant for the next, unless it may be a used one.
+    if stored.is_none() || budget.has_epoch_changed() {
+        budget.take_approval(host)?;
+    }
+    Ok(Some(budget))
 }

@@ -7,14 +7,14 @@ use aedile_plugin::{Host, TimestampMs};
 use aedile_turns::Stopwatch;
 use serde::{Deserialize, Serialize};
 
+use crate::DRY_RUN;
 use crate::config::Config;
 use crate::db::{Db, blame};
 
-const KEY: &str = "pause-while";
 /// How long an answer holds.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
 /// After a pause this long, a run leaves the rest to the next.
-pub(crate) const PATIENCE: Duration = Duration::from_mins(5);
+const PATIENCE: Duration = Duration::from_mins(5);
 
 /// How far a run is held back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,7 +65,7 @@ impl<'a> Gate<'a> {
     pub(crate) fn open(
         host: &impl Host,
         config: &'a Config,
-        patience: Duration,
+        run: &str,
     ) -> Result<Option<Self>, Error> {
         let Some(query) = &config.pause_while else {
             return Ok(None);
@@ -74,7 +74,11 @@ impl<'a> Gate<'a> {
         Ok(Some(Self {
             db: Db::open(host, name).map_err(|error| blame("pause-database", error))?,
             query,
-            patience,
+            patience: if run == DRY_RUN {
+                Duration::ZERO
+            } else {
+                PATIENCE
+            },
             latest: None,
         }))
     }
@@ -109,7 +113,7 @@ impl<'a> Gate<'a> {
             answer(self.db.dialect, &rows)
                 .map_err(|problem| Error::new(ErrorKind::Statement, problem))
         });
-        result.map_err(|error| blame(KEY, error))
+        result.map_err(|error| blame("pause-while", error))
     }
 }
 

@@ -5,6 +5,7 @@ use aedile_plugin::sql::Error;
 
 use crate::catalog::{self, Action, Name, Reference};
 use crate::db::Db;
+use crate::deadline::Deadline;
 
 /// The most tables whose foreign keys are read.
 pub(crate) const MAX_TABLES: usize = 100;
@@ -12,18 +13,20 @@ pub(crate) const MAX_TABLES: usize = 100;
 /// Keys that lead from the job's table to another. All but the last delete their rows.
 pub(crate) type Path = Vec<Reference>;
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(crate) struct Reach {
     /// One path to each key that a delete reaches, the shortest first.
     pub(crate) paths: Vec<Path>,
     /// The source of the triggers on the tables that lose rows, in lower case.
     pub(crate) triggers: Vec<String>,
+    /// Whether the keys to all tables that lose rows have been read.
+    pub(crate) is_complete: bool,
 }
 
 impl Reach {
     /// For a job that deletes only from its own table.
     pub(crate) fn explore(host: &impl Host, db: Db<'_>, table: &Name) -> Result<Self, Error> {
-        Self::explore_with(host, db, table, &|_| false)
+        Self::explore_with(host, db, table, &|_| false, None)
     }
 
     /// For a job that also deletes the rows behind the listed keys.
@@ -32,26 +35,25 @@ impl Reach {
         db: Db<'_>,
         table: &Name,
         is_listed: &dyn Fn(&Reference) -> bool,
+        deadline: Option<Deadline>,
     ) -> Result<Self, Error> {
         let mut triggers = Vec::new();
-        let paths = follow(table, |parent| {
+        let reach = follow(table, |parent| {
+            if deadline.is_some_and(|deadline| deadline.has_passed(host)) {
+                return Ok(None);
+            }
             triggers.extend(catalog::triggers(host, db, parent)?);
             let mut keys = catalog::references(host, db, parent)?;
             for key in keys.iter_mut().filter(|key| is_listed(key)) {
                 key.action = Action::Listed;
             }
-            Ok(keys)
+            Ok(Some(keys))
         })?;
-        let triggers: Vec<_> = triggers
+        let triggers = triggers
             .iter()
             .map(|source| source.to_lowercase())
             .collect();
-        Ok(Self { paths, triggers })
-    }
-
-    /// Whether the keys of all tables that lose rows have been read.
-    pub(crate) fn is_complete(&self) -> bool {
-        self.losing_tables().len() < MAX_TABLES
+        Ok(Self { triggers, ..reach })
     }
 
     /// The tables that lose rows to a cascade or to `children`.
@@ -98,16 +100,19 @@ impl Reach {
     }
 }
 
+/// `references` can end the search with `None`.
 fn follow(
     table: &Name,
-    mut references: impl FnMut(&Name) -> Result<Vec<Reference>, Error>,
-) -> Result<Vec<Path>, Error> {
+    mut references: impl FnMut(&Name) -> Result<Option<Vec<Reference>>, Error>,
+) -> Result<Reach, Error> {
     let (mut paths, mut parents) = (Vec::new(), vec![(table.clone(), Path::new())]);
-    for position in 0..MAX_TABLES {
-        let Some((parent, way)) = parents.get(position).cloned() else {
-            break;
-        };
-        for key in references(&parent)? {
+    let mut position = 0;
+    while position < MAX_TABLES
+        && let Some((parent, way)) = parents.get(position).cloned()
+        && let Some(keys) = references(&parent)?
+    {
+        position += 1;
+        for key in keys {
             let path = [&way[..], std::slice::from_ref(&key)].concat();
             let is_new = parents.iter().all(|(known, _)| *known != key.child);
             if matches!(key.action, Action::Cascade | Action::Listed) && is_new {
@@ -116,7 +121,11 @@ fn follow(
             paths.push(path);
         }
     }
-    Ok(paths)
+    Ok(Reach {
+        paths,
+        triggers: Vec::new(),
+        is_complete: position == parents.len(),
+    })
 }
 
 /// Whether a trigger seems to delete or update rows of a table.
@@ -160,12 +169,9 @@ pub(crate) mod tests {
                 is_indexed: true,
                 is_partial: false,
             };
-            Ok(own.map(reference).collect())
+            Ok(Some(own.map(reference).collect()))
         };
-        Reach {
-            paths: follow(&name("a"), references).unwrap(),
-            triggers: Vec::new(),
-        }
+        follow(&name("a"), references).unwrap()
     }
 
     #[test]
@@ -186,6 +192,16 @@ pub(crate) mod tests {
         assert_eq!(reach.tables(Action::Reset), [&name("e")]);
         let tables = |path: &Path| String::from_iter(path.iter().map(|key| &*key.child.table));
         assert!(reach.restrictions().map(tables).eq(["d", "bcf"]));
+    }
+
+    #[test]
+    fn a_search_says_whether_it_has_read_every_table() {
+        let names: Vec<_> = (0..MAX_TABLES).map(|number| number.to_string()).collect();
+        let keys: Vec<_> = (names.iter())
+            .map(|child| ("a", &**child, Action::Cascade))
+            .collect();
+        assert!(reach(&keys[1..]).is_complete);
+        assert!(!reach(&keys).is_complete);
     }
 
     #[test]

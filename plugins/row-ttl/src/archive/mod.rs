@@ -51,6 +51,11 @@ impl Archive {
         })
     }
 
+    /// Whether a column has the type that MySQL copies by way of the session's local time.
+    pub(crate) fn has_timestamp(&self) -> bool {
+        (self.source.columns.iter()).any(|column| column.type_name.starts_with("timestamp"))
+    }
+
     pub(crate) fn name(&self) -> &Name {
         &self.own.name
     }

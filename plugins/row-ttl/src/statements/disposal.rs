@@ -72,6 +72,10 @@ impl<'a> Statements<'a> {
         let insert = match self.target.dialect {
             // A constraint's own `ON CONFLICT` could replace an earlier row.
             Dialect::Sqlite => "INSERT OR ABORT",
+            // A local time is ambiguous when clocks go back. MariaDB needs no hint, and ignores it.
+            Dialect::Mysql if archive.has_timestamp() => {
+                "INSERT /*+ SET_VAR(time_zone = '+00:00') */"
+            }
             _ => "INSERT",
         };
         (self.read(&columns, parents))

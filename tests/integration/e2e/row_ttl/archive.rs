@@ -45,9 +45,9 @@ async fn rows_arrive_whole_and_by_column_name(kind: Kind) {
     fixture
         .sql(&format!(
             r#"CREATE TABLE t (n bigint NOT NULL PRIMARY KEY, seen LOCAL_TIME, "select" varchar(9), small smallint,
-                   price decimal(30, 10), data {bytes}, {twice});
+                   price decimal(30, 10), data {bytes}, sent timestamp NULL DEFAULT {OLD}, {twice});
                CREATE TABLE old (moved int NOT NULL DEFAULT 7, data {bytes}, price decimal(30, 10), small int,
-                   "select" text, {twice}, seen LOCAL_TIME, n {key} PRIMARY KEY);
+                   "select" text, sent timestamp NULL, {twice}, seen LOCAL_TIME, n {key} PRIMARY KEY);
                CREATE TABLE part (n bigint PRIMARY KEY, FOREIGN KEY (n) REFERENCES t (n) ON DELETE CASCADE);
                INSERT INTO t (n, seen, "select", small, price, data)
                    SELECT n - 1, {OLD}, 'é ''; ', n, 12345678901234567890.0123456789, {value} FROM {numbers};
@@ -64,8 +64,7 @@ async fn rows_arrive_whole_and_by_column_name(kind: Kind) {
 
     assert_eq!(fixture.expire(&job()).await, 2000);
     assert_eq!(fixture.rows("t").await.len(), 1000);
-    let same =
-        r#"old JOIN expected USING (n, seen, "select", small, price, data, twice) WHERE moved = 7"#;
+    let same = r#"old JOIN expected USING (n, seen, "select", small, price, data, sent, twice) WHERE moved = 7"#;
     assert_eq!(fixture.rows(same).await, fixture.rows("expected").await);
     assert_eq!(fixture.rows("old").await.len(), 2000);
 }
