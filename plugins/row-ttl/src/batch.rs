@@ -45,7 +45,8 @@ impl Batch<'_> {
         let deletes_by_key = statements.target.deletes_by_key;
         match (rows, self.disposal) {
             (Subset::Range(_), _) if deletes_by_key => {
-                let keys = tuples(&db.read(host, &statements.expired_keys(rows))?);
+                let keys =
+                    tuples(&db.read(host, &statements.expired_keys(rows, &statements.guards))?);
                 self.delete(host, walker, Subset::Listed(&keys))
             }
             (Subset::Listed([]), _) => Ok(Deleted::default()),

@@ -124,34 +124,40 @@ impl Disposal {
         candidates: Subset<'_>,
         table_rows: u64,
     ) -> Result<Deleted, Setback> {
-        let old = Parents::Old(candidates);
-        let locked = lock(transaction, statements, statements.count_parents(old))?;
+        let (old, is_time_decisive) = (
+            Parents::Old(candidates),
+            statements.target.condition.is_none(),
+        );
+        // Without `where`, the copy can do the locking, which saves a sixth of a batch's cost.
+        let (early_archive, late_archive) = match &self.archive {
+            archive if is_time_decisive => (archive.as_ref(), None),
+            archive => (None, archive.as_ref()),
+        };
+        let locked = match early_archive {
+            Some(archive) => copy(transaction, statements, archive, old)?,
+            None => lock(transaction, statements, statements.count_parents(old))?,
+        };
         let judged;
         let (parents, rows) = match candidates {
             Subset::Range(_) => (old, locked),
-            Subset::Listed(keys)
-                if keys.len() as u64 == locked && statements.target.condition.is_none() =>
-            {
+            Subset::Listed(keys) if is_time_decisive && keys.len() as u64 == locked => {
                 (Parents::Keys(keys), locked)
             }
             // `where` is tested after the wait for the locks, so it sees what their holders did.
             Subset::Listed(_) => {
-                let query = statements.locking(statements.expired_keys(candidates));
+                let query = statements.locking(statements.expired_keys(candidates, &[]));
                 judged = tuples(&transaction.query(&query.text, &query.parameters)?);
                 (Parents::Keys(&judged), judged.len() as u64)
             }
         };
+        if early_archive.is_some() {
+            check_copies(locked, rows)?;
+        }
         if rows == 0 {
             return Ok(Deleted::default());
         }
-        if let Some(archive) = &self.archive {
-            if statements.target.dialect == Dialect::Mysql {
-                transaction.execute(EXACT_VALUES, ())?;
-            }
-            check_copies(
-                write_in(transaction, &statements.copy(archive, parents))?,
-                rows,
-            )?;
+        if let Some(archive) = late_archive {
+            check_copies(copy(transaction, statements, archive, parents)?, rows)?;
         }
         let children = self.delete_children(transaction, statements, parents)?;
         if write_in(transaction, &statements.delete_parents(parents, table_rows))? != rows {
@@ -198,6 +204,19 @@ fn lock(
     let query = statements.locking(count);
     let rows = transaction.query(&query.text, &query.parameters)?;
     rows.first().map_or(Ok(0), |row| row.get_at(0))
+}
+
+/// Locks the rows and copies them, and returns the number of copies.
+fn copy(
+    transaction: &mut Transaction<'_, impl Host>,
+    statements: &Statements<'_>,
+    archive: &Archive,
+    parents: Parents<'_>,
+) -> Result<u64, Error> {
+    if statements.target.dialect == Dialect::Mysql {
+        transaction.execute(EXACT_VALUES, ())?;
+    }
+    write_in(transaction, &statements.copy(archive, parents))
 }
 
 fn check_copies(copies: u64, rows: u64) -> Result<(), Setback> {

@@ -64,7 +64,7 @@ impl Archive {
     /// locks keep both as they were for its statements.
     pub(crate) fn check_unchanged(&self, host: &impl Host, db: Db<'_>) -> Result<(), Failure> {
         for known in [&self.source, &self.own] {
-            if Layout::read(host, db, &known.name)? != *known {
+            if !known.is_current(host, db)? {
                 let reason = format!("`archive`: {} was altered during a batch", known.name);
                 return Err(Failure::retry(Duration::ZERO, reason));
             }

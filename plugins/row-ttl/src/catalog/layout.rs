@@ -1,16 +1,18 @@
 //! What decides whether a table can give its rows to another, or take them, without a loss.
 
 use aedile_plugin::Host;
-use aedile_plugin::sql::{Error, Row};
+use aedile_plugin::sql::{Dialect, Error, Row};
 
-use super::{Name, queries, text};
+use super::{Name, mysql, queries, text};
 use crate::db::Db;
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(crate) struct Layout {
     pub(crate) name: Name,
     pub(crate) columns: Vec<Definition>,
     pub(crate) traits: Vec<Trait>,
+    /// MySQL's `CREATE TABLE`, which is far cheaper to read than the others.
+    statement: Option<String>,
 }
 
 /// A column as it was declared.
@@ -92,13 +94,32 @@ impl Trait {
 
 impl Layout {
     pub(crate) fn read(host: &impl Host, db: Db<'_>, table: &Name) -> Result<Self, Error> {
+        // In this order, it is never newer than the others.
+        let statement = statement(host, db, table)?;
         let query = queries(db.dialect).definitions;
         let rows = db.query(host, query, (&table.schema, &table.table))?;
         Ok(Self {
             name: table.clone(),
             columns: rows.iter().map(definition).collect::<Result<_, _>>()?,
             traits: traits(host, db, table)?,
+            statement,
         })
+    }
+
+    /// Whether the table still has these columns and traits.
+    pub(crate) fn is_current(&self, host: &impl Host, db: Db<'_>) -> Result<bool, Error> {
+        if self.statement.is_some() && statement(host, db, &self.name)? == self.statement {
+            return Ok(true);
+        }
+        let now = Self::read(host, db, &self.name)?;
+        Ok(now.columns == self.columns && now.traits == self.traits)
+    }
+}
+
+fn statement(host: &impl Host, db: Db<'_>, table: &Name) -> Result<Option<String>, Error> {
+    match db.dialect {
+        Dialect::Mysql => mysql::definition(host, db, table),
+        _ => Ok(None),
     }
 }
 

@@ -4,7 +4,7 @@ use aedile_plugin::Host;
 use aedile_plugin::sql::{Error, Row};
 
 use super::{Action, Column, IndexPart, Kind, Name, Queries, Role, Table, indexes, text};
-use crate::db::Db;
+use crate::db::{Db, tolerate};
 
 pub(super) const QUERIES: Queries = Queries {
     locate: "
@@ -69,14 +69,24 @@ pub(super) fn declared_action(
     child: &Name,
     key: &str,
 ) -> Result<Action, Error> {
-    let show = format!("SHOW CREATE TABLE {}", child.quote(db.dialect)?);
-    let definition = match db.query(host, &show, ()) {
-        Ok(rows) => rows.first().map(|row| text(row, "Create Table")),
-        Err(error) if error.is_temporary() => return Err(error),
-        Err(_) => None,
-    };
-    let definition = definition.transpose()?.unwrap_or_default();
+    let definition = definition(host, db, child)?.unwrap_or_default();
     Ok(action_in(&definition, &db.dialect.quote(key)?))
+}
+
+/// A table's `CREATE TABLE` without its next number, if the login may see that.
+pub(super) fn definition(
+    host: &impl Host,
+    db: Db<'_>,
+    table: &Name,
+) -> Result<Option<String>, Error> {
+    let show = format!("SHOW CREATE TABLE {}", table.quote(db.dialect)?);
+    let rows = tolerate(db.query(host, &show, ()))?;
+    let Some(row) = rows.as_deref().and_then(<[Row]>::first) else {
+        return Ok(None);
+    };
+    let definition = text(row, "Create Table")?;
+    let words = (definition.split(' ')).filter(|word| !word.starts_with("AUTO_INCREMENT="));
+    Ok(Some(words.collect::<Vec<_>>().join(" ")))
 }
 
 fn action_in(definition: &str, quoted_key: &str) -> Action {

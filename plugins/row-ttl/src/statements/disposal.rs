@@ -78,8 +78,8 @@ impl<'a> Statements<'a> {
             }
             _ => "INSERT",
         };
-        (self.read(&columns, parents))
-            .map(|rows| format!("{insert} INTO {table} ({columns}) {rows}"))
+        let rows = self.locking(self.read(&columns, parents));
+        rows.map(|rows| format!("{insert} INTO {table} ({columns}) {rows}"))
     }
 
     /// Counts the rows of `children[position]` that belong to the parents.

@@ -346,11 +346,11 @@ impl<'a> Statements<'a> {
         ))
     }
 
-    /// The keys of those of the rows that have expired.
-    pub(crate) fn expired_keys(&self, rows: Subset<'_>) -> Statement {
+    /// The keys of those of the rows that have expired, and that these guards do not protect.
+    pub(crate) fn expired_keys(&self, rows: Subset<'_>, guards: &[String]) -> Statement {
         let (table, (within, hint)) = (&self.target.table, self.within(rows));
         let values = values(&self.order(&Scope::Keys).fields);
-        let is_expired = self.is_expired(&self.guards);
+        let is_expired = self.is_expired(guards);
         within.map(|within| {
             format!("SELECT {values} FROM {table}{hint} WHERE {within} AND {is_expired}")
         })

@@ -1,6 +1,6 @@
 //! The key `archive`.
 
-use aedile_tests_support::databases::{Cluster, Kind, Raw};
+use aedile_tests_support::databases::Kind;
 use aedile_tests_support::tools;
 use serde_json::{Value, json};
 
@@ -15,6 +15,7 @@ aedile_tests_support::for_each_database!(
 );
 aedile_tests_support::for_each_server!(
     a_column_that_arrives_during_a_tick_is_not_lost,
+    a_row_is_archived_as_its_last_writer_left_it,
     a_login_must_read_every_column_and_insert,
 );
 
@@ -223,6 +224,26 @@ async fn a_column_that_arrives_during_a_tick_is_not_lost(kind: Kind) {
     assert!(fixture.rows("old").await.is_empty());
 }
 
+async fn race_with_a_writer(mut fixture: Fixture) {
+    fixture.fill(6, "true").await;
+    (fixture.sql("ALTER TABLE t ADD note int; CREATE TABLE old AS SELECT * FROM t LIMIT 0")).await;
+    let updates =
+        format!("UPDATE t SET note = 1 WHERE n = 3; UPDATE t SET seen = {FRESH} WHERE n = 4");
+    fixture.race(&job(), &updates).await;
+    assert_eq!(fixture.rows("t").await, [4]);
+    assert_eq!(fixture.rows("old").await, [1, 2, 3, 5, 6]);
+    assert_eq!(fixture.rows("old WHERE note = 1").await, [3]);
+}
+
+async fn a_row_is_archived_as_its_last_writer_left_it(kind: Kind) {
+    race_with_a_writer(Fixture::new(kind).await).await;
+    if kind == Kind::Mariadb {
+        // At this level, a plain `INSERT … SELECT` locks nothing.
+        let (_server, fixture) = Fixture::on_mariadb_with("tx_isolation = 'READ-COMMITTED'").await;
+        race_with_a_writer(fixture).await;
+    }
+}
+
 async fn a_login_must_read_every_column_and_insert(kind: Kind) {
     for grants in [
         ["SELECT, DELETE ON t", "SELECT ON old"],
@@ -307,13 +328,7 @@ async fn a_table_without_a_key_is_archived_unless_it_has_a_condition() {
 #[tokio::test]
 #[ignore = "needs MariaDB"]
 async fn a_lax_server_changes_no_value() {
-    let server = Cluster::mariadb().await.unwrap();
-    let mut root = Raw::connect(&server.maintenance_url()).await.unwrap();
-    let setup = "SET GLOBAL sql_mode = ''; CREATE DATABASE app";
-    root.run(setup).await.unwrap();
-    let mut fixture = Fixture::new(Kind::Mariadb).await;
-    fixture.raw = Raw::connect(&server.url("app")).await.unwrap();
-    fixture.configure("", &server.url("app"), "");
+    let (_server, mut fixture) = Fixture::on_mariadb_with("sql_mode = ''").await;
     fixture.fill(20, "true").await;
     fixture
         .sql(

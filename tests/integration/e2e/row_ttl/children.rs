@@ -206,16 +206,9 @@ async fn a_parent_that_a_trigger_keeps_has_all_its_children(kind: Kind) {
     assert_eq!(fixture.kept().await.protected, 2);
 }
 
-/// Commits these statements while a batch waits for their locks.
 async fn race(kind: Kind, job: &Value, statements: &str) -> Fixture {
     let mut fixture = with_family(kind, 6, "n < 6").await;
-    fixture.configure("", &fixture.app.url(), "lock-timeout = '1m'");
-    fixture.deploy(0, job, &["--on-demand"]).await;
-    fixture.sql(&format!("BEGIN; {statements}")).await;
-    let request = fixture.request();
-    fixture.until_blocked().await;
-    fixture.sql("COMMIT").await;
-    fixture.finish(0, &request);
+    fixture.race(job, statements).await;
     fixture
 }
 

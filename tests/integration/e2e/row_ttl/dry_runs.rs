@@ -1,6 +1,6 @@
 //! Preflights and `plugin test`.
 
-use aedile_tests_support::databases::{Cluster, Kind, Raw};
+use aedile_tests_support::databases::Kind;
 use serde_json::json;
 
 use super::fixture::Fixture;
@@ -86,13 +86,7 @@ async fn a_preview_counts_the_rows_that_a_trigger_releases() {
 #[tokio::test]
 #[ignore = "needs MariaDB"]
 async fn a_preview_reads_where_in_the_zone_of_the_run() {
-    let server = Cluster::mariadb().await.unwrap();
-    let mut root = Raw::connect(&server.maintenance_url()).await.unwrap();
-    let setup = "SET GLOBAL time_zone = '+09:00'; CREATE DATABASE app";
-    root.run(setup).await.unwrap();
-    let mut fixture = Fixture::new(Kind::Mariadb).await;
-    fixture.raw = Raw::connect(&server.url("app")).await.unwrap();
-    fixture.configure("", &server.url("app"), "");
+    let (_server, mut fixture) = Fixture::on_mariadb_with("time_zone = '+09:00'").await;
     fixture
         .sql(
             "SET time_zone = '+09:00'; CREATE TABLE t (n int PRIMARY KEY, seen timestamp NULL);

@@ -6,7 +6,7 @@ use std::process::Output;
 
 use aedile_tests_support::binary::{self, Node};
 use aedile_tests_support::chaos::nodes::offset_by;
-use aedile_tests_support::databases::{Database, Kind, Raw};
+use aedile_tests_support::databases::{Cluster, Database, Kind, Raw};
 use aedile_tests_support::environment::BOUND;
 use aedile_tests_support::tools;
 use aedile_tests_support::wait::until;
@@ -34,6 +34,8 @@ pub(super) struct Fixture {
     pub(super) leader: Option<Node>,
     pub(super) raw: Raw,
     pub(super) app: Database,
+    /// The database that `raw` is connected to.
+    url: String,
     /// The number of the latest job.
     jobs: usize,
     /// The environment of the node and of every command.
@@ -47,6 +49,7 @@ impl Fixture {
         let fixture = Self {
             leader: None,
             raw: app.raw().await.unwrap(),
+            url: app.url(),
             app,
             jobs: 0,
             variables: Vec::new(),
@@ -54,6 +57,26 @@ impl Fixture {
         };
         fs::create_dir(fixture.dir.path().join("store")).unwrap();
         fixture.configure("", &fixture.app.url(), "");
+        fixture
+    }
+
+    /// For a MariaDB server of its own with these global settings, which the caller must keep.
+    pub(super) async fn on_mariadb_with(settings: &str) -> (Cluster, Self) {
+        let server = Cluster::mariadb().await.unwrap();
+        let mut root = Raw::connect(&server.maintenance_url()).await.unwrap();
+        root.run(&format!("SET GLOBAL {settings}")).await.unwrap();
+        let fixture = Self::on(&server, Kind::Mariadb).await;
+        (server, fixture)
+    }
+
+    /// For a new database `app` on a private server.
+    pub(super) async fn on(server: &Cluster, kind: Kind) -> Self {
+        let mut root = Raw::connect(&server.maintenance_url()).await.unwrap();
+        root.run("CREATE DATABASE app").await.unwrap();
+        let mut fixture = Self::new(kind).await;
+        fixture.url = server.url("app");
+        fixture.raw = Raw::connect(&fixture.url).await.unwrap();
+        fixture.configure("", &fixture.url, "");
         fixture
     }
 
@@ -258,6 +281,17 @@ impl Fixture {
         report["run"]["summary"].as_str().unwrap().to_owned()
     }
 
+    /// Runs a new job, and commits these statements while it waits for their locks.
+    pub(super) async fn race(&mut self, changes: &Value, statements: &str) {
+        self.configure("", &self.url, "lock-timeout = '1m'");
+        self.deploy(0, changes, &["--on-demand"]).await;
+        self.sql(&format!("BEGIN; {statements}")).await;
+        let request = self.request();
+        self.until_blocked().await;
+        self.sql("COMMIT").await;
+        self.finish(0, &request);
+    }
+
     /// Waits until a statement of the job waits for a lock.
     pub(super) async fn until_blocked(&self) {
         let blocked = match self.kind() {
@@ -271,7 +305,7 @@ impl Fixture {
                  WHERE db = DATABASE() AND info IS NOT NULL AND time_ms > 500"
             }
         };
-        let mut observer = self.app.raw().await.unwrap();
+        let mut observer = Raw::connect(&self.url).await.unwrap();
         let is_blocked = async || (observer.integers(blocked).await.unwrap() == [1]).then_some(());
         until("the job waits for a lock", BOUND, is_blocked).await;
     }

@@ -142,20 +142,12 @@ async fn no_batch_waits_for_a_live_row(kind: Kind) {
 
 async fn a_row_that_is_refreshed_during_its_delete_is_kept(kind: Kind) {
     let mut fixture = Fixture::new(kind).await;
-    fixture.configure("", &fixture.app.url(), "lock-timeout = '1m'");
     fixture.fill(4, "n > 0").await;
     fixture.sql("ALTER TABLE t ADD pinned int DEFAULT 0").await;
+    let updates =
+        format!("UPDATE t SET seen = {FRESH} WHERE n = 2; UPDATE t SET pinned = 1 WHERE n = 3");
     fixture
-        .deploy(0, &json!({"where": "pinned = 0"}), &["--on-demand"])
+        .race(&json!({"where": "pinned = 0"}), &updates)
         .await;
-    fixture
-        .sql(&format!(
-            "BEGIN; UPDATE t SET seen = {FRESH} WHERE n = 2; UPDATE t SET pinned = 1 WHERE n = 3"
-        ))
-        .await;
-    let request = fixture.request();
-    fixture.until_blocked().await;
-    fixture.sql("COMMIT").await;
-    fixture.finish(0, &request);
     assert_eq!(fixture.rows("t").await, [2, 3]);
 }

@@ -177,10 +177,7 @@ async fn a_run_waits_for_a_replica_whose_replay_is_stopped(kind: Kind) {
         .await
         .unwrap();
     let replica = primary.replica().await.unwrap();
-    let mut root = Raw::connect(&primary.maintenance_url()).await.unwrap();
-    root.run("CREATE DATABASE app").await.unwrap();
-    let mut fixture = Fixture::new(kind).await;
-    fixture.raw = Raw::connect(&primary.url("app")).await.unwrap();
+    let mut fixture = Fixture::on(&primary, kind).await;
     fixture.fill(100, "true").await;
 
     let (job, stop, resume) = if kind == Kind::Postgres {
