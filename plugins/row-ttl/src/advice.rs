@@ -56,7 +56,7 @@ fn advise(lineage: Lineage<'_>, listed: &[&Name]) -> Vec<String> {
     if !refused.is_empty() {
         let tables = words::list(&refused);
         clauses.push(format!(
-            "`children` cannot list {tables}, because of a cycle or several keys"
+            "`children` cannot list {tables}, whose keys are ambiguous or form a cycle"
         ));
     }
     clauses

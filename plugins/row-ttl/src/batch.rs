@@ -51,8 +51,13 @@ impl Batch<'_> {
             }
             (Subset::Listed([]), _) => Ok(Deleted::default()),
             (_, Some(disposal)) if db.dialect != Dialect::Postgres => {
+                if let Some(archive) = &disposal.archive {
+                    archive
+                        .prepare(host, *db)
+                        .map_err(|error| Setback::Fatal(error.into()))?;
+                }
                 self.in_transaction(host, walker, |transaction| {
-                    disposal.execute_in_steps(transaction, statements, rows, self.table_rows)
+                    disposal.execute_in_steps(transaction, walker, rows, self.table_rows)
                 })
             }
             // A table on MySQL may be unable to roll back.
@@ -81,13 +86,13 @@ impl Batch<'_> {
         walker: &Walker<'_>,
         delete: Statement,
     ) -> Result<Deleted, Setback> {
-        let Walker { db, statements } = walker;
+        let db = walker.db;
         let has_checks = self.max_rows.is_some() || self.watch.is_some() || self.disposal.is_some();
         if !has_checks && self.settings(db.dialect).is_empty() {
             return Ok(db.write(host, &delete)?.into());
         }
         self.in_transaction(host, walker, |transaction| match self.disposal {
-            Some(disposal) => disposal.execute_at_once(transaction, statements, delete),
+            Some(disposal) => disposal.execute_at_once(transaction, walker, delete),
             None => Ok(write_in(transaction, &delete)?.into()),
         })
     }
@@ -133,12 +138,9 @@ impl Batch<'_> {
                 result => result?,
             };
             self.admit(deleted.rows)?;
-            // The batch's locks now keep the policies and the columns as they were while it ran.
+            // The delete's locks now keep the policies as they were while it ran.
             if let Some(watch) = self.watch {
                 watch.check(transaction.host()).map_err(Setback::Fatal)?;
-            }
-            if let Some(archive) = self.disposal.and_then(|disposal| disposal.archive.as_ref()) {
-                (archive.check_unchanged(transaction.host(), *db)).map_err(Setback::Fatal)?;
             }
             Ok(deleted)
         })

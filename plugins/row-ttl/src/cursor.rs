@@ -91,6 +91,10 @@ pub(crate) struct Cursor {
     pub(crate) is_catching_up: bool,
     #[serde(default)]
     pub(crate) pause: Pause,
+    /// When `pause-while` was last consulted. A tick that has only waited thus changes the cursor.
+    /// Otherwise the host would delay the next, or take a requested run for finished.
+    #[serde(default)]
+    pub(crate) consulted_at: TimestampMs,
 }
 
 /// Identifies a run, its configuration and its table's indexes. Another build may compute another
@@ -129,6 +133,7 @@ impl Cursor {
             is_exhausted: false,
             is_catching_up: false,
             pause: Pause::None,
+            consulted_at: 0,
         })
     }
 

@@ -11,7 +11,7 @@ enum Flaw {
     /// These tables lose rows, and it has a key to each.
     SeveralKeys(Vec<Name>),
     Cycle,
-    PartialKey,
+    InexactKey,
 }
 
 /// The keys between a job's table and those that it lists.
@@ -60,7 +60,7 @@ impl<'a> Lineage<'a> {
             .collect();
         match keys[..] {
             [] => Err(Flaw::NoKey),
-            [(_, _, key)] if key.is_partial => Err(Flaw::PartialKey),
+            [(_, _, key)] if key.is_inexact => Err(Flaw::InexactKey),
             [(path, ..)] => Ok(path),
             _ => {
                 let parents = keys.iter().map(|&(_, parent, _)| parent.clone());
@@ -108,9 +108,9 @@ impl<'a> Lineage<'a> {
             ),
             Flaw::Cycle if table == self.root => format!("{table} is the job's own table"),
             Flaw::Cycle => format!("{table} is in a cycle of foreign keys"),
-            Flaw::PartialKey => format!(
+            Flaw::InexactKey => format!(
                 "the foreign key of {table} refers to only a part of a table that has partitions \
-                 or inheriting tables"
+                 or inheriting tables, or has another collation than its parent"
             ),
         }
     }

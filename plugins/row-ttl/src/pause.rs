@@ -21,11 +21,9 @@ const PATIENCE: Duration = Duration::from_mins(5);
 pub(crate) enum Pause {
     #[default]
     None,
-    /// The query was true each time from `since` to `until`. A tick that stores a later `until` has
-    /// done work, so the host starts the next without a delay.
+    /// The query has been true each time since then.
     Waiting {
         since: TimestampMs,
-        until: TimestampMs,
     },
     TooLong,
 }
@@ -34,13 +32,13 @@ impl Pause {
     /// The state after another answer.
     pub(crate) fn after(self, is_true: bool, now: TimestampMs, patience: Duration) -> Self {
         let since = match self {
-            Self::Waiting { since, .. } => since.min(now),
+            Self::Waiting { since } => since.min(now),
             Self::None | Self::TooLong => now,
         };
         if !is_true {
             Self::None
         } else if Duration::from_millis(now.abs_diff(since)) < patience {
-            Self::Waiting { since, until: now }
+            Self::Waiting { since }
         } else {
             Self::TooLong
         }

@@ -167,7 +167,7 @@ pub(crate) mod tests {
                 action,
                 columns: Vec::new(),
                 is_indexed: true,
-                is_partial: false,
+                is_inexact: false,
             };
             Ok(Some(own.map(reference).collect()))
         };

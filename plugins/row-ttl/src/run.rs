@@ -142,8 +142,9 @@ impl<'a> Run<'a> {
         let Some(gate) = self.gate.as_mut().filter(|_| can_pause) else {
             return self.advance(host);
         };
-        let was_waiting = cursor.pause.is_waiting();
-        cursor.pause = (cursor.pause).after(gate.is_closed(host)?, turns.now(host), gate.patience);
+        let (was_waiting, is_closed) = (cursor.pause.is_waiting(), gate.is_closed(host)?);
+        cursor.consulted_at = turns.now(host);
+        cursor.pause = (cursor.pause).after(is_closed, cursor.consulted_at, gate.patience);
         match cursor.pause {
             // The tick may be too old to start a batch.
             Pause::None if was_waiting => Ok(None),

@@ -1,10 +1,11 @@
 //! The table to which expired rows are moved, and the checks that it loses no part of them.
 
+mod exactness;
 mod types;
 
-use std::time::Duration;
+use std::cell::Cell;
 
-use aedile_plugin::sql::Dialect;
+use aedile_plugin::sql::{Dialect, Error};
 use aedile_plugin::{Failure, Host};
 
 use crate::catalog::{self, Action, Definition, Filling, Layout, Name, Nulls, Trait};
@@ -17,8 +18,11 @@ pub(crate) struct Archive {
     pub(crate) table: String,
     /// The quoted columns that are copied.
     pub(crate) columns: Vec<String>,
+    /// What follows `INSERT`.
+    pub(crate) modifier: &'static str,
     source: Layout,
     own: Layout,
+    needs_strict_mode: Cell<bool>,
 }
 
 impl Archive {
@@ -42,34 +46,53 @@ impl Archive {
             Layout::read(host, db, &name)?,
         );
         let columns = copied_columns(db.dialect, &source, &own).map_err(refusal)?;
+        if own.may_follow_deletes() && catalog::may_hide_references(host, db, &source.name)? {
+            return Err(refusal(format!(
+                "{name} has a foreign key that deletes or changes its rows, and this login cannot \
+                 see whether a delete from {} reaches it; drop that key",
+                source.name
+            )));
+        }
+        let modifier = match db.dialect {
+            Dialect::Postgres => "",
+            Dialect::Mysql => {
+                exactness::hint(&exactness::version(host, db)?, &source.columns).map_err(refusal)?
+            }
+            // A constraint's own `ON CONFLICT` could replace an earlier row.
+            _ => "OR ABORT",
+        };
         let quoted = columns.into_iter().map(|name| db.dialect.quote(name));
         Ok(Self {
             table: name.quote(db.dialect)?,
             columns: quoted.collect::<Result<_, _>>()?,
+            modifier,
             source,
             own,
+            needs_strict_mode: Cell::new(db.dialect == Dialect::Mysql),
         })
-    }
-
-    /// Whether a column has the type that MySQL copies by way of the session's local time.
-    pub(crate) fn has_timestamp(&self) -> bool {
-        (self.source.columns.iter()).any(|column| column.type_name.starts_with("timestamp"))
     }
 
     pub(crate) fn name(&self) -> &Name {
         &self.own.name
     }
 
-    /// Fails if a migration has changed either table. A batch calls it before it commits, when its
-    /// locks keep both as they were for its statements.
-    pub(crate) fn check_unchanged(&self, host: &impl Host, db: Db<'_>) -> Result<(), Failure> {
-        for known in [&self.source, &self.own] {
-            if !known.is_current(host, db)? {
-                let reason = format!("`archive`: {} was altered during a batch", known.name);
-                return Err(Failure::retry(Duration::ZERO, reason));
-            }
+    /// Prepares the tick's session for its first copy. Galera refuses this inside a transaction.
+    pub(crate) fn prepare(&self, host: &mut impl Host, db: Db<'_>) -> Result<(), Error> {
+        if self.needs_strict_mode.get() {
+            db.set(host, exactness::STRICT_MODE)?;
+            self.needs_strict_mode.set(false);
         }
         Ok(())
+    }
+
+    /// The one of the two tables that a migration has changed, if any.
+    pub(crate) fn altered(&self, host: &impl Host, db: Db<'_>) -> Result<Option<&Name>, Error> {
+        for known in [&self.source, &self.own] {
+            if !known.is_current(host, db)? {
+                return Ok(Some(&known.name));
+            }
+        }
+        Ok(None)
     }
 }
 

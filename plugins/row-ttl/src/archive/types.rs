@@ -5,6 +5,7 @@ use aedile_plugin::sql::Dialect;
 use crate::catalog::Definition;
 
 const UNLIMITED: u64 = u64::MAX;
+const MAX_CHARACTER_BYTES: u64 = 4;
 
 /// The values that a type holds.
 #[derive(Clone, Debug, PartialEq)]
@@ -24,6 +25,10 @@ enum Capacity<'a> {
     Text {
         length: u64,
         padding: Padding,
+    },
+    /// One of MySQL's `TEXT` types, which are limited in bytes.
+    LongText {
+        bytes: u64,
     },
     Bytes {
         length: u64,
@@ -49,8 +54,15 @@ enum Padding {
 }
 
 pub(super) fn holds(dialect: Dialect, from: &Definition, to: &Definition) -> bool {
-    let holds_characters = from.charset == to.charset || to.charset == "utf8mb4";
-    holds_characters && type_holds(dialect, &from.type_name, &to.type_name)
+    if from.charset == to.charset {
+        return type_holds(dialect, &from.type_name, &to.type_name);
+    }
+    // Each byte could become a character of any width.
+    let recoded = match Capacity::of(dialect, &from.type_name) {
+        Capacity::LongText { bytes } => Capacity::text(bytes),
+        capacity => capacity,
+    };
+    to.charset == "utf8mb4" && Capacity::of(dialect, &to.type_name).contains(&recoded)
 }
 
 fn type_holds(dialect: Dialect, from: &str, to: &str) -> bool {
@@ -148,7 +160,7 @@ impl<'a> Capacity<'a> {
         for (size, bits) in SIZES {
             let length = (1 << bits) - 1;
             match name.strip_prefix(size) {
-                Some("text") => return Self::text(length),
+                Some("text") => return Self::LongText { bytes: length },
                 Some("blob") => return Self::Bytes { length },
                 _ => {}
             }
@@ -197,7 +209,7 @@ impl<'a> Capacity<'a> {
     }
 
     fn contains(&self, other: &Self) -> bool {
-        use Capacity::{Bytes, Decimal, Float, Integer, Members, Text, Time};
+        use Capacity::{Bytes, Decimal, Float, Integer, LongText, Members, Text, Time};
         match (self, other) {
             (
                 Integer { least, most },
@@ -222,6 +234,8 @@ impl<'a> Capacity<'a> {
                     padding: own,
                 },
             ) => length >= needed && (*padding == Padding::None || padding == own),
+            (LongText { bytes }, Text { length, .. }) => *bytes >= length * MAX_CHARACTER_BYTES,
+            (LongText { bytes }, LongText { bytes: needed }) => bytes >= needed,
             (Bytes { length }, Bytes { length: needed }) => length >= needed,
             (
                 Time { name, digits },
@@ -240,7 +254,7 @@ impl<'a> Capacity<'a> {
                 name == own
                     && list
                         .strip_prefix(needed)
-                        .is_some_and(|rest| rest.starts_with(','))
+                        .is_some_and(|rest| rest.is_empty() || rest.starts_with(','))
             }
             _ => false,
         }
@@ -250,6 +264,7 @@ impl<'a> Capacity<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::catalog::{Filling, Nulls};
 
     /// Each type must hold those before it, and none after it.
     fn assert_widening(dialect: Dialect, chains: &[&[&str]]) {
@@ -339,9 +354,31 @@ mod tests {
                 ("timestamp", "timestamp(6)"),
                 ("binary(8)", "binary(16)"),
                 ("blob", "text"),
+                ("varchar(64)", "tinytext"),
                 ("enum('a')", "enum('a''s')"),
             ],
         );
+    }
+
+    #[test]
+    fn another_character_set_needs_room_for_the_widest_characters() {
+        let column = |type_name: &str, charset: &str| Definition {
+            name: String::new(),
+            type_name: type_name.to_owned(),
+            charset: charset.to_owned(),
+            nulls: Nulls::Kept,
+            filling: Filling::None,
+        };
+        for (from, to, is_enough) in [
+            ("text", "text", false),
+            ("text", "mediumtext", true),
+            ("varchar(9)", "varchar(9)", true),
+            ("enum('é')", "enum('é')", true),
+        ] {
+            let (from, to) = (column(from, "latin1"), column(to, "utf8mb4"));
+            assert_eq!(holds(Dialect::Mysql, &from, &to), is_enough, "{to:?}");
+            assert!(!holds(Dialect::Mysql, &to, &from));
+        }
     }
 
     #[test]

@@ -96,14 +96,18 @@ impl Layout {
     pub(crate) fn read(host: &impl Host, db: Db<'_>, table: &Name) -> Result<Self, Error> {
         // In this order, it is never newer than the others.
         let statement = statement(host, db, table)?;
-        let query = queries(db.dialect).definitions;
-        let rows = db.query(host, query, (&table.schema, &table.table))?;
         Ok(Self {
             name: table.clone(),
-            columns: rows.iter().map(definition).collect::<Result<_, _>>()?,
+            columns: columns(host, db, table)?,
             traits: traits(host, db, table)?,
             statement,
         })
+    }
+
+    /// Whether it is MySQL's, and has a foreign key that deletes or changes its rows.
+    pub(crate) fn may_follow_deletes(&self) -> bool {
+        let statement = self.statement.as_deref().unwrap_or_default();
+        statement.contains(" ON DELETE CASCADE") || statement.contains(" ON DELETE SET ")
     }
 
     /// Whether the table still has these columns and traits.
@@ -111,8 +115,8 @@ impl Layout {
         if self.statement.is_some() && statement(host, db, &self.name)? == self.statement {
             return Ok(true);
         }
-        let now = Self::read(host, db, &self.name)?;
-        Ok(now.columns == self.columns && now.traits == self.traits)
+        Ok(columns(host, db, &self.name)? == self.columns
+            && traits(host, db, &self.name)? == self.traits)
     }
 }
 
@@ -121,6 +125,12 @@ fn statement(host: &impl Host, db: Db<'_>, table: &Name) -> Result<Option<String
         Dialect::Mysql => mysql::definition(host, db, table),
         _ => Ok(None),
     }
+}
+
+fn columns(host: &impl Host, db: Db<'_>, table: &Name) -> Result<Vec<Definition>, Error> {
+    let query = queries(db.dialect).definitions;
+    let rows = db.query(host, query, (&table.schema, &table.table))?;
+    rows.iter().map(definition).collect()
 }
 
 pub(crate) fn traits(host: &impl Host, db: Db<'_>, table: &Name) -> Result<Vec<Trait>, Error> {

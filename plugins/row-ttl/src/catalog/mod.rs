@@ -120,8 +120,9 @@ pub(crate) struct Reference {
     pub(crate) columns: Vec<(String, String)>,
     /// Whether an index of the child starts with one of those columns.
     pub(crate) is_indexed: bool,
-    /// Whether it refers to only some of the parent's partitions or inheriting tables.
-    pub(crate) is_partial: bool,
+    /// Whether equal values need not mean a reference: it covers only some of the parent's
+    /// partitions or inheriting tables, or its collation conflicts with the parent's.
+    pub(crate) is_inexact: bool,
 }
 
 /// What deleting a row does to those that refer to it.
@@ -154,12 +155,14 @@ struct Queries {
     locate: &'static str,
     /// Takes a schema and a table. Gives a row for each column of each foreign key to it, with
     /// `schema_name`, `table_name`, `id`, `on_delete`, `child_column`, `parent_column`,
-    /// `is_indexed` and `is_partial`.
+    /// `is_indexed` and `is_inexact`.
     references: &'static str,
     /// Takes a schema and a table. Gives the `source` of each trigger that a delete may fire.
     triggers: &'static str,
     /// Takes a schema and a table. Gives its number of rows by the statistics, if there are any.
     estimate: Option<&'static str>,
+    /// Takes a schema and a table. Gives a text with its foreign keys, unless its definition serves.
+    own_keys: Option<&'static str>,
     /// Takes a schema and a table. Gives each column's `name`, `type_name`, `charset`, `nulls` and
     /// `filling`.
     definitions: &'static str,
@@ -272,11 +275,12 @@ pub(crate) fn references(
     for row in db.query(host, query, (&parent.schema, &parent.table))? {
         let (id, child) = (text(&row, "id")?, Name::of(&row)?);
         let pair = (text(&row, "child_column")?, text(&row, "parent_column")?);
-        let is_indexed = row.get("is_indexed")?;
+        let (is_indexed, is_inexact) = (row.get("is_indexed")?, row.get("is_inexact")?);
         match found.last_mut() {
             Some((last_id, last)) if *last_id == id && last.child == child => {
                 last.columns.push(pair);
                 last.is_indexed |= is_indexed;
+                last.is_inexact |= is_inexact;
             }
             _ => {
                 let action = match Action::of(&text(&row, "on_delete")?) {
@@ -288,7 +292,7 @@ pub(crate) fn references(
                     action,
                     columns: vec![pair],
                     is_indexed,
-                    is_partial: row.get("is_partial")?,
+                    is_inexact,
                 };
                 found.push((id, reference));
             }
@@ -320,6 +324,19 @@ pub(crate) fn may_hide_references(
     table: &Name,
 ) -> Result<bool, Error> {
     Ok(db.dialect == Dialect::Mysql && mysql::may_hide_tables(host, db, &table.schema)?)
+}
+
+/// A text that changes with a table's own foreign keys, and is cheap to read.
+pub(crate) fn own_keys(
+    host: &impl Host,
+    db: Db<'_>,
+    table: &Name,
+) -> Result<Option<String>, Error> {
+    let Some(query) = queries(db.dialect).own_keys else {
+        return mysql::definition(host, db, table);
+    };
+    let rows = db.query(host, query, (&table.schema, &table.table))?;
+    rows.first().map_or(Ok(None), |row| row.get_at(0))
 }
 
 /// Fails if the catalog may have left out columns, as MySQL's does those without a privilege.

@@ -16,7 +16,7 @@ pub(super) const QUERIES: Queries = Queries {
     references: "
         SELECT k.table_schema AS schema_name, k.table_name AS table_name, k.constraint_name AS id,
             r.delete_rule AS on_delete, k.column_name AS child_column,
-            k.referenced_column_name AS parent_column, TRUE AS is_indexed, FALSE AS is_partial
+            k.referenced_column_name AS parent_column, TRUE AS is_indexed, FALSE AS is_inexact
         FROM information_schema.key_column_usage k
         LEFT JOIN information_schema.referential_constraints r
             ON r.constraint_schema = k.constraint_schema AND r.table_name = k.table_name
@@ -30,6 +30,7 @@ pub(super) const QUERIES: Queries = Queries {
     estimate: Some(
         "SELECT table_rows FROM information_schema.tables WHERE table_schema = ? AND table_name = ?",
     ),
+    own_keys: None,
     definitions: "
         SELECT column_name AS name, column_type AS type_name, character_set_name AS charset,
             CASE WHEN extra LIKE '%auto_increment%' THEN 'replaced' WHEN is_nullable = 'YES' THEN 'kept'

@@ -51,7 +51,12 @@ pub(super) const QUERIES: Queries = Queries {
             (SELECT count(*) FROM family) > 1 AND NOT EXISTS (
                 SELECT FROM pg_class whole JOIN pg_namespace s ON s.oid = whole.relnamespace
                 WHERE whole.oid = confrelid AND whole.relkind = 'p'
-                AND s.nspname = $1 AND whole.relname = $2) AS is_partial
+                AND s.nspname = $1 AND whole.relname = $2)
+            OR child.attcollation <> parent.attcollation AND (
+                SELECT bool_and(collname <> 'default')
+                    OR bool_or(to_jsonb(o) @> '{\"collisdeterministic\": false}')
+                FROM pg_collation o WHERE o.oid IN (child.attcollation, parent.attcollation)
+                HAVING count(*) = 2) IS TRUE AS is_inexact
         FROM keys k
         JOIN pg_class c ON c.oid = conrelid
         JOIN pg_namespace n ON n.oid = relnamespace
@@ -74,6 +79,12 @@ pub(super) const QUERIES: Queries = Queries {
         SELECT sum(reltuples::float8)::bigint FROM pg_class JOIN family USING (oid)
         WHERE relkind = 'r' AND reltuples > 0",
     )),
+    own_keys: Some(
+        "SELECT string_agg(pg_get_constraintdef(k.oid), ', ' ORDER BY k.oid) FROM pg_constraint k
+        JOIN pg_class c ON c.oid = conrelid
+        JOIN pg_namespace n ON n.oid = relnamespace
+        WHERE nspname = $1 AND relname = $2 AND contype = 'f' AND conparentid = 0",
+    ),
     // A domain stands for its base type.
     definitions: "
         WITH RECURSIVE typed AS (

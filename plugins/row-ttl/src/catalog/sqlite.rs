@@ -21,7 +21,7 @@ pub(super) const QUERIES: Queries = Queries {
                 SELECT name FROM pragma_table_info(t.name) WHERE pk = 1
                 UNION SELECT c.name FROM pragma_index_list(t.name) i, pragma_index_info(i.name) c
                 WHERE c.seqno = 0 AND c.name IS NOT NULL) AS is_indexed,
-            FALSE AS is_partial
+            FALSE AS is_inexact
         FROM sqlite_schema t, pragma_foreign_key_list(t.name) k
         WHERE t.type = 'table' AND k.`table` = $2 COLLATE NOCASE
         ORDER BY t.name, k.id, k.seq",
@@ -30,6 +30,7 @@ pub(super) const QUERIES: Queries = Queries {
         WHERE $1 = 'main' AND type = 'trigger' AND tbl_name = $2 COLLATE NOCASE
             AND sql LIKE '%delete%'",
     estimate: None,
+    own_keys: Some("SELECT sql FROM sqlite_schema WHERE $1 = 'main' AND type = 'table' AND name = $2"),
     // A strict table's `ANY` converts nothing, like no type. A primary key without an index is the rowid.
     definitions: "
         SELECT c.name, CASE WHEN t.strict AND c.type = 'ANY' THEN '' ELSE lower(c.type) END AS type_name,

@@ -69,17 +69,9 @@ impl<'a> Statements<'a> {
 
     pub(crate) fn copy(&self, archive: &Archive, parents: Parents<'_>) -> Statement {
         let (table, columns) = (&archive.table, archive.columns.join(", "));
-        let insert = match self.target.dialect {
-            // A constraint's own `ON CONFLICT` could replace an earlier row.
-            Dialect::Sqlite => "INSERT OR ABORT",
-            // A local time is ambiguous when clocks go back. MariaDB needs no hint, and ignores it.
-            Dialect::Mysql if archive.has_timestamp() => {
-                "INSERT /*+ SET_VAR(time_zone = '+00:00') */"
-            }
-            _ => "INSERT",
-        };
+        let modifier = archive.modifier;
         let rows = self.locking(self.read(&columns, parents));
-        rows.map(|rows| format!("{insert} INTO {table} ({columns}) {rows}"))
+        rows.map(|rows| format!("INSERT {modifier} INTO {table} ({columns}) {rows}"))
     }
 
     /// Counts the rows of `children[position]` that belong to the parents.

@@ -1,10 +1,10 @@
 //! The key `archive`.
 
-use aedile_tests_support::databases::Kind;
+use aedile_tests_support::databases::{Cluster, Kind, Pooler};
 use aedile_tests_support::tools;
 use serde_json::{Value, json};
 
-use super::fixture::{FRESH, Fixture, OLD, REFUSED, documented};
+use super::fixture::{FRESH, Fixture, OLD, documented};
 
 aedile_tests_support::for_each_database!(
     rows_arrive_whole_and_by_column_name,
@@ -17,6 +17,7 @@ aedile_tests_support::for_each_server!(
     a_column_that_arrives_during_a_tick_is_not_lost,
     a_row_is_archived_as_its_last_writer_left_it,
     a_login_must_read_every_column_and_insert,
+    privileges_on_columns_are_enough,
 );
 
 const CREATE: &str = "CREATE TABLE old (n bigint PRIMARY KEY, seen LOCAL_TIME)";
@@ -200,28 +201,17 @@ async fn a_migration_fails_the_run_until_the_archive_follows(kind: Kind) {
 }
 
 async fn a_column_that_arrives_during_a_tick_is_not_lost(kind: Kind) {
-    let mut fixture = with_archive(kind, 50, "true").await;
-    let entry = "lock-timeout = '1m'\nidle-transaction-timeout = '1m'";
-    fixture.configure("", &fixture.app.url(), entry);
-    // The query holds the tick after it has checked the tables, and before its first batch.
-    let (lock, unlock) = match kind {
-        Kind::Postgres => ("BEGIN; LOCK TABLE gate", "COMMIT"),
-        _ => ("LOCK TABLES gate WRITE", "UNLOCK TABLES"),
-    };
-    fixture.sql("CREATE TABLE gate (n int)").await;
-    let job = json!({"archive": "old", "pause-while": "SELECT count(*) > 0 FROM gate"});
-    fixture.deploy(0, &job, &["--on-demand"]).await;
-    let mut holder = fixture.app.raw().await.unwrap();
-    holder.run(lock).await.unwrap();
-    let request = fixture.request();
-    fixture.until_blocked().await;
-    fixture.sql("ALTER TABLE t ADD note int DEFAULT 3").await;
-    holder.run(unlock).await.unwrap();
-
-    let summary = fixture.finish(REFUSED, &request);
-    assert!(summary.contains("`note`"), "{summary}");
-    assert_eq!(fixture.rows("t").await.len(), 50);
-    assert!(fixture.rows("old").await.is_empty());
+    let mut migrations = vec![("ALTER TABLE t ADD note int DEFAULT 3", "`note`")];
+    if kind == Kind::Mariadb {
+        migrations.push(("ALTER TABLE old ENGINE = MyISAM", "transaction"));
+    }
+    for (migration, cause) in migrations {
+        let mut fixture = with_archive(kind, 50, "true").await;
+        let summary = fixture.fail_through(job(), migration).await;
+        assert!(summary.contains(cause), "{summary}");
+        assert_eq!(fixture.rows("t").await.len(), 50);
+        assert!(fixture.rows("old").await.is_empty());
+    }
 }
 
 async fn race_with_a_writer(mut fixture: Fixture) {
@@ -256,6 +246,14 @@ async fn a_login_must_read_every_column_and_insert(kind: Kind) {
             .assert_refused_for(&job(), "archive", "denied")
             .await;
     }
+}
+
+async fn privileges_on_columns_are_enough(kind: Kind) {
+    let mut fixture = with_archive(kind, 5, "true").await;
+    let grants = ["SELECT (n, seen), DELETE ON t", "INSERT (n, seen) ON old"];
+    fixture.restrict(&grants.map(String::from)).await;
+    assert_eq!(fixture.expire(&job()).await, 5);
+    assert_eq!(fixture.rows("old").await.len(), 5);
 }
 
 async fn the_documented_statements_archive_rows_and_put_them_back(kind: Kind) {
@@ -343,4 +341,49 @@ async fn a_lax_server_changes_no_value() {
     (fixture.sql("ALTER TABLE old CONVERT TO CHARACTER SET utf8mb4")).await;
     assert_eq!(fixture.expire(&job()).await, 19);
     assert_eq!(fixture.rows("t").await, [5]);
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn a_cascade_from_a_hidden_table_is_refused() {
+    let mut fixture = with_archive(Kind::Mariadb, 5, "true").await;
+    fixture
+        .sql(
+            "CREATE TABLE part (n bigint PRIMARY KEY, FOREIGN KEY (n) REFERENCES t (n) ON DELETE CASCADE);
+             ALTER TABLE old ADD FOREIGN KEY (n) REFERENCES part (n) ON DELETE CASCADE",
+        )
+        .await;
+    (fixture.restrict(&["SELECT, DELETE ON t", "INSERT ON old"].map(String::from))).await;
+    (fixture.assert_refused_for(&job(), "archive", "foreign key")).await;
+}
+
+async fn archive_a_family(mut fixture: Fixture) {
+    fixture.fill(50, "n > 1").await;
+    let child = "CREATE TABLE child (n bigint PRIMARY KEY, FOREIGN KEY (n) REFERENCES t (n))";
+    (fixture.sql(&format!(
+        "{CREATE}; {child}; INSERT INTO child SELECT n FROM t"
+    )))
+    .await;
+    let job = json!({"archive": "old", "children": ["child"], "pause-while": "SELECT 1 = 0"});
+    assert_eq!(fixture.expire(&job).await, 49);
+    assert_eq!(fixture.rows("child").await, [1]);
+    assert_eq!(fixture.rows("old").await.len(), 49);
+}
+
+#[tokio::test]
+#[ignore = "needs Galera"]
+async fn all_keys_work_on_galera() {
+    let mut server = Cluster::mariadb().await.unwrap();
+    server.enable_galera().await.unwrap();
+    archive_a_family(Fixture::on(&server, Kind::Mariadb).await).await;
+}
+
+#[tokio::test]
+#[ignore = "needs PgBouncer"]
+async fn all_keys_work_behind_a_pooler() {
+    let server = Cluster::start().await.unwrap();
+    let fixture = Fixture::on(&server, Kind::Postgres).await;
+    let pooler = Pooler::start(&server, 2).await.unwrap();
+    fixture.configure("", &pooler.url("app"), "");
+    archive_a_family(fixture).await;
 }

@@ -17,13 +17,14 @@ aedile_tests_support::for_each_server!(
     a_parent_that_is_refreshed_during_its_batch_keeps_its_children,
     a_child_that_moves_to_a_live_parent_keeps_its_own,
     a_locked_child_keeps_its_family,
+    a_key_that_is_dropped_during_a_tick_is_not_followed,
     a_missing_privilege_is_refused,
 );
 
 /// Each child has the number of the row of `t` that it descends from.
 const FAMILY: &str = "
     CREATE TABLE child (n bigint PRIMARY KEY, up bigint, FOREIGN KEY (up) REFERENCES t (n));
-    CREATE TABLE grandchild (n bigint PRIMARY KEY, FOREIGN KEY (n) REFERENCES child (n));
+    CREATE TABLE grandchild (n bigint PRIMARY KEY, CONSTRAINT to_child FOREIGN KEY (n) REFERENCES child (n));
     CREATE INDEX by_parent ON child (up);
     INSERT INTO child SELECT n, n FROM t;
     INSERT INTO grandchild SELECT n FROM t";
@@ -242,6 +243,14 @@ async fn a_locked_child_keeps_its_family(kind: Kind) {
     assert_families(&mut fixture, &[25, 40]).await;
 }
 
+async fn a_key_that_is_dropped_during_a_tick_is_not_followed(kind: Kind) {
+    let mut fixture = with_family(kind, 3, "true").await;
+    let migration = "ALTER TABLE grandchild DROP CONSTRAINT to_child";
+    let summary = fixture.fail_through(family(), migration).await;
+    assert!(summary.contains("no foreign key"), "{summary}");
+    assert_families(&mut fixture, &[1, 2, 3]).await;
+}
+
 async fn a_missing_privilege_is_refused(kind: Kind) {
     for partial in ["SELECT ON grandchild", "DELETE ON grandchild"] {
         let mut fixture = with_family(kind, 5, "false").await;
@@ -298,6 +307,25 @@ async fn partitions_are_followed_unless_a_key_covers_only_one() {
     }
     assert_eq!(fixture.expire(&json!({"children": ["child"]})).await, 2);
     assert_eq!(fixture.rows("child").await, [1]);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_key_whose_collation_equates_other_values_is_refused() {
+    let mut fixture = Fixture::new(Kind::Postgres).await;
+    fixture
+        .sql(&format!(
+            r#"CREATE COLLATION loose (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
+               CREATE TABLE t (n int, code text PRIMARY KEY, seen timestamp);
+               CREATE TABLE word (n int, code text COLLATE loose REFERENCES t);
+               CREATE TABLE exact (n bigint, code text COLLATE "C" REFERENCES t);
+               INSERT INTO t VALUES (1, 'a', {OLD}), (2, 'A', {FRESH});
+               INSERT INTO exact SELECT n, code FROM t"#
+        ))
+        .await;
+    (fixture.assert_refused_for(&json!({"children": ["word"]}), "children", "collation")).await;
+    fixture.expire(&json!({"children": ["exact"]})).await;
+    assert_eq!(fixture.rows("exact").await, [2]);
 }
 
 #[tokio::test]

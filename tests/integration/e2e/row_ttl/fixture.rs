@@ -292,6 +292,26 @@ impl Fixture {
         self.finish(0, &request);
     }
 
+    /// Runs a new job, and migrates after its tick has checked the tables but before its first
+    /// batch. The run must fail, and this returns its summary.
+    pub(super) async fn fail_through(&mut self, mut changes: Value, migration: &str) -> String {
+        let (lock, unlock) = match self.kind() {
+            Kind::Postgres => ("BEGIN; LOCK TABLE gate", "COMMIT"),
+            _ => ("LOCK TABLES gate WRITE", "UNLOCK TABLES"),
+        };
+        self.configure("", &self.url, "lock-timeout = '1m'");
+        self.sql("CREATE TABLE gate (n int)").await;
+        changes["pause-while"] = json!("SELECT count(*) > 0 FROM gate");
+        self.deploy(0, &changes, &["--on-demand"]).await;
+        let mut holder = Raw::connect(&self.url).await.unwrap();
+        holder.run(lock).await.unwrap();
+        let request = self.request();
+        self.until_blocked().await;
+        self.sql(migration).await;
+        holder.run(unlock).await.unwrap();
+        self.finish(REFUSED, &request)
+    }
+
     /// Waits until a statement of the job waits for a lock.
     pub(super) async fn until_blocked(&self) {
         let blocked = match self.kind() {

@@ -70,7 +70,7 @@ async fn a_run_waits_at_its_start_and_midway(kind: Kind) {
     fixture.sql("INSERT INTO flag VALUES (1)").await;
     let paused = fixture.until_paused().await;
     let remaining = fixture.number(count).await;
-    let is_later = |cursor: &Value| cursor["pause"] != paused["pause"];
+    let is_later = |cursor: &Value| cursor["consulted_at"] != paused["consulted_at"];
     until("another tick", BOUND, async || {
         fixture.cursor().filter(is_later)
     })
@@ -97,6 +97,29 @@ async fn a_long_pause_ends_the_run_and_leaves_an_approval_to_the_next() {
     let request = fixture.request();
     fixture.until_paused().await;
     fixture.sql("UPDATE flag SET n = 0").await;
+    fixture.finish(0, &request);
+    assert!(fixture.rows("t").await.is_empty());
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_tick_that_only_waits_does_not_end_a_request() {
+    let mut fixture = with_flag(Kind::Postgres, 200).await;
+    fixture.sql("UPDATE flag SET n = 0").await;
+    // A new session is paused for longer than a tick deletes, once the run has started.
+    let query = "SELECT max(n) > 0 AND now() < (SELECT backend_start + interval '2.5 s' \
+        FROM pg_stat_activity WHERE pid = pg_backend_pid()) FROM flag";
+    let job = json!({"pause-while": query, "rate-limit": 20});
+    fixture.deploy(0, &job, &["--on-demand"]).await;
+    let request = fixture.request();
+    let is_deleting = |cursor: &Value| cursor["deleted"].as_u64() > Some(0);
+    until("it deletes", BOUND, async || {
+        fixture.cursor().filter(is_deleting)
+    })
+    .await;
+    fixture.leader.take().unwrap().crash();
+    fixture.sql("UPDATE flag SET n = 1").await;
+    fixture.lead().await;
     fixture.finish(0, &request);
     assert!(fixture.rows("t").await.is_empty());
 }
