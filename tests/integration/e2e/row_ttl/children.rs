@@ -317,13 +317,20 @@ async fn a_key_whose_collation_equates_other_values_is_refused() {
         .sql(&format!(
             r#"CREATE COLLATION loose (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
                CREATE TABLE t (n int, code text PRIMARY KEY, seen timestamp);
-               CREATE TABLE word (n int, code text COLLATE loose REFERENCES t);
                CREATE TABLE exact (n bigint, code text COLLATE "C" REFERENCES t);
                INSERT INTO t VALUES (1, 'a', {OLD}), (2, 'A', {FRESH});
                INSERT INTO exact SELECT n, code FROM t"#
         ))
         .await;
-    (fixture.assert_refused_for(&json!({"children": ["word"]}), "children", "collation")).await;
+    let loose = "CREATE TABLE word (code text COLLATE loose REFERENCES t)";
+    match fixture.raw.run(loose).await {
+        Ok(()) => {
+            let job = json!({"children": ["word"]});
+            (fixture.assert_refused_for(&job, "children", "collation")).await;
+        }
+        // PostgreSQL 18 refuses such a key itself.
+        Err(error) => assert_eq!(error.as_database_error().unwrap().code().unwrap(), "42P21"),
+    }
     fixture.expire(&json!({"children": ["exact"]})).await;
     assert_eq!(fixture.rows("exact").await, [2]);
 }
