@@ -104,13 +104,11 @@ fn access(
                     child.name, parent.name
                 ));
             }
-            let index = child
-                .indexes
-                .iter()
-                .find(|index| index.columns.starts_with(&own));
-            index.map_or(Ok(Order::default()), |index| {
-                target::order(dialect, index, &[])
-            })
+            let mut indexes = child.indexes.iter();
+            match indexes.find(|index| index.columns.starts_with(&own)) {
+                Some(index) => target::order(dialect, index, &[]),
+                None => Ok(Order::default()),
+            }
         }
         _ => {
             let missing = || format!("{} needs a primary key", child.name);

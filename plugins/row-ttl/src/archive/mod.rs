@@ -106,6 +106,7 @@ fn check_apart(
     (archive, archives): (&Name, &[Name]),
     reach: &Reach,
 ) -> Result<(), String> {
+    use Action::{Cascade, Listed, Reset, Unknown};
     let is_reached = |tables: &[Name], actions: &[Action]| {
         (reach.keys()).any(|key| actions.contains(&key.action) && tables.contains(&key.child))
     };
@@ -113,20 +114,12 @@ fn check_apart(
         format!("{archive} is the job's own table")
     } else if archives.contains(source) {
         format!("{archive} shares its rows with {source}, through inheritance or partitioning")
-    } else if is_reached(
-        archives,
-        &[
-            Action::Cascade,
-            Action::Listed,
-            Action::Reset,
-            Action::Unknown,
-        ],
-    ) {
+    } else if is_reached(archives, &[Cascade, Listed, Reset, Unknown]) {
         format!(
             "a delete from {source} would delete or change rows of {archive} through a foreign \
              key; drop that key"
         )
-    } else if is_reached(sources, &[Action::Cascade, Action::Unknown]) {
+    } else if is_reached(sources, &[Cascade, Unknown]) {
         format!("a delete from {source} cascades to its own rows, which would not be archived")
     } else {
         return Ok(());

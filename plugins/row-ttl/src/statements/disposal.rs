@@ -163,7 +163,8 @@ impl<'a> Statements<'a> {
     /// Extends PostgreSQL's `DELETE` to the children and the archive. Each part takes only the rows
     /// that the one before it has deleted, so no row needs a lock, which would need `UPDATE`.
     ///
-    /// It gives the numbers of deleted rows, of copies, and of each child's rows.
+    /// It gives the numbers of deleted rows, of copies, and of each child's rows. Without an archive,
+    /// the second is the first.
     pub(crate) fn dispose_at_once(
         &self,
         delete: Statement,
@@ -179,16 +180,18 @@ impl<'a> Statements<'a> {
             own.flat_map(|child| child.columns.iter().map(|(_, name)| name))
         };
         let copied = archive.iter().flat_map(|archive| &archive.columns);
-        let mut parts = returning(&self.target.table, copied.chain(referred(None))) + ")";
-        let mut counted = vec![ROWS.to_owned(), ROWS.to_owned()];
+        let returned = returning(&self.target.table, copied.chain(referred(None)));
+        let (mut parts, mut copies) = (String::new(), ROWS);
         if let Some(archive) = archive {
             let (table, columns) = (&archive.table, archive.columns.join(", "));
             parts += &format!(
                 ", {COPIES} AS (INSERT INTO {table} ({columns}) OVERRIDING SYSTEM VALUE \
                  SELECT {columns} FROM {ROWS} RETURNING 1)"
             );
-            counted[1] = COPIES.to_owned();
+            copies = COPIES;
         }
+        let count = |part: &str| format!("(SELECT count(*) FROM {part})");
+        let mut counts = vec![count(ROWS), count(copies)];
         for (position, child) in children.iter().enumerate() {
             let (own, parent) = (alias(Some(position)), alias(child.parent));
             parts += &format!(
@@ -197,11 +200,10 @@ impl<'a> Statements<'a> {
                 self.refers(&parent, child),
                 returning(&child.table, referred(Some(position))),
             );
-            counted.push(own);
+            counts.push(count(&own));
         }
-        let count = |part: &String| format!("(SELECT count(*) FROM {part})");
-        let counts = counted.iter().map(count).collect::<Vec<_>>().join(", ");
-        delete.map(|delete| format!("WITH {ROWS} AS ({delete} {parts} SELECT {counts}"))
+        let counts = counts.join(", ");
+        delete.map(|delete| format!("WITH {ROWS} AS ({delete} {returned}){parts} SELECT {counts}"))
     }
 }
 

@@ -311,11 +311,12 @@ impl<'a> Sweep<'a> {
         match (setback, &mut self.budget) {
             (Setback::Refused(error), _) => {
                 let (known, walker) = (&mut self.reach, &self.walker);
-                return match Obstacle::of(&error, walker.db.dialect, || reach(known, host, walker))?
-                {
-                    Some(obstacle) => Ok(self.adapt(host, obstacle, &error, rows)?),
-                    None => Err(error.into()),
+                let dialect = walker.db.dialect;
+                let Some(obstacle) = Obstacle::of(&error, dialect, || reach(known, host, walker))?
+                else {
+                    return Err(error.into());
                 };
+                return Ok(self.adapt(host, obstacle, &error, rows)?);
             }
             (Setback::Obstructed(obstacle, error), _) => {
                 return Ok(self.adapt(host, obstacle, &error, rows)?);

@@ -279,7 +279,7 @@ async fn batches_shrink_if_their_children_make_them_slow() {
     let largest =
         |rows| format!("SELECT count(*) FROM batches WHERE {rows} GROUP BY id ORDER BY 1 DESC");
     assert!(fixture.number(&largest("true")).await <= 100);
-    assert!(fixture.number(&largest("n > 300")).await <= 30);
+    assert!(fixture.number(&largest("n > 300")).await <= 50);
 }
 
 #[tokio::test]

@@ -7,7 +7,8 @@ use std::process::Output;
 use aedile_tests_support::binary::{self, Node};
 use aedile_tests_support::chaos::nodes::offset_by;
 use aedile_tests_support::databases::{Cluster, Database, Kind, Raw};
-use aedile_tests_support::environment::BOUND;
+use aedile_tests_support::environment::{BOUND, SHORT_TTL};
+use aedile_tests_support::proxy::Proxy;
 use aedile_tests_support::tools;
 use aedile_tests_support::wait::until;
 use serde_json::{Value, json};
@@ -91,6 +92,19 @@ impl Fixture {
              [databases.app]\nurl = {url:?}\nplugins = ['row-ttl.*']\n{entry}"
         );
         fs::write(self.dir.path().join("aedile.toml"), config).unwrap();
+    }
+
+    /// Shortens the lease, and puts a proxy that can lose commits before a server.
+    pub(super) async fn prepare_for_crashes(&mut self) -> Option<Proxy> {
+        let (proxy, url) = match self.kind() {
+            Kind::Sqlite => (None, self.app.url()),
+            _ => {
+                let (proxy, url) = Proxy::of_commits(&self.app).await.unwrap();
+                (Some(proxy), url)
+            }
+        };
+        self.configure(&format!("ttl = '{SHORT_TTL}'"), &url, "");
+        proxy
     }
 
     /// Offsets the cluster's clock, but not a database server's. Call it before a node starts.

@@ -4,8 +4,8 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use aedile_tests_support::databases::{Kind, Raw};
-use aedile_tests_support::environment::{BOUND, SHORT_TTL};
-use aedile_tests_support::proxy::{Lose, Proxy};
+use aedile_tests_support::environment::BOUND;
+use aedile_tests_support::proxy::Lose;
 use aedile_tests_support::wait::until;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -17,7 +17,8 @@ use super::fixture::{FRESH, Fixture};
 
 aedile_tests_support::for_each_database!(no_row_is_lost_or_doubled);
 
-const PARENTS: i64 = 6000;
+/// At the rate limit, they outlast the crashes.
+const PARENTS: i64 = 40_000;
 const CRASHES: usize = 3;
 /// The application works on this many of the next rows that the job will meet.
 const CONTESTED: i64 = 60;
@@ -135,14 +136,7 @@ impl Model {
 
 async fn no_row_is_lost_or_doubled(kind: Kind) {
     let mut fixture = Fixture::new(kind).await;
-    let (proxy, url) = match kind {
-        Kind::Sqlite => (None, fixture.app.url()),
-        _ => {
-            let (proxy, url) = Proxy::of_commits(&fixture.app).await.unwrap();
-            (Some(proxy), url)
-        }
-    };
-    fixture.configure(&format!("ttl = '{SHORT_TTL}'"), &url, "");
+    let proxy = fixture.prepare_for_crashes().await;
     fixture.fill(PARENTS as u64, "n % 10 > 0").await;
     let deferred = match kind {
         Kind::Mariadb => "",
@@ -161,7 +155,7 @@ async fn no_row_is_lost_or_doubled(kind: Kind) {
              INSERT INTO grandchild SELECT n FROM t"
         ))
         .await;
-    let job = json!({
+    let mut job = json!({
         "children": ["child", "grandchild"], "archive": "old", "pause-while": "SELECT 1 = 0",
         "where": "held = 0", "max-delete": "95%", "batch-size": 25, "rate-limit": 600,
     });
@@ -198,6 +192,8 @@ async fn no_row_is_lost_or_doubled(kind: Kind) {
     tokio::join!(model.write(&mut application, kind, &is_over), crash);
     assert!(model.survivors().len() as i64 > PARENTS / 10 + 20);
 
+    (job["batch-size"], job["rate-limit"]) = (json!(1000), json!(null));
+    fixture.set(&job);
     // The first may continue a run that has passed rows while they were locked.
     fixture.run();
     fixture.run();

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::{Duration, UNIX_EPOCH};
 
 use aedile_tests_support::databases::Kind;
-use aedile_tests_support::environment::{BOUND, SHORT_TTL};
-use aedile_tests_support::proxy::{Lose, Proxy};
+use aedile_tests_support::environment::BOUND;
+use aedile_tests_support::proxy::Lose;
 use aedile_tests_support::wait::{clock, until};
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -365,14 +365,7 @@ async fn previews_and_runs_follow_the_model(kind: Kind) {
 
 async fn the_limit_holds_through_crashes(kind: Kind) {
     let mut fixture = Fixture::new(kind).await;
-    let (proxy, url) = match kind {
-        Kind::Sqlite => (None, fixture.app.url()),
-        _ => {
-            let (proxy, url) = Proxy::of_commits(&fixture.app).await.unwrap();
-            (Some(proxy), url)
-        }
-    };
-    fixture.configure(&format!("ttl = '{SHORT_TTL}'"), &url, "");
+    let proxy = fixture.prepare_for_crashes().await;
     let is_long = |case: &Case| {
         let deletable = case.expired_with(&[Obstacle::None]).len();
         deletable >= 30
