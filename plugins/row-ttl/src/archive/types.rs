@@ -2,7 +2,7 @@
 
 use aedile_plugin::sql::Dialect;
 
-use crate::catalog::Definition;
+use crate::catalog::{Affinity, Definition};
 
 const UNLIMITED: u64 = u64::MAX;
 const MAX_CHARACTER_BYTES: u64 = 4;
@@ -68,7 +68,7 @@ pub(super) fn holds(dialect: Dialect, from: &Definition, to: &Definition) -> boo
 fn type_holds(dialect: Dialect, from: &str, to: &str) -> bool {
     match (dialect, from.strip_suffix("[]"), to.strip_suffix("[]")) {
         _ if from == to => true,
-        (Dialect::Sqlite, ..) => affinity(to).is_none_or(|kind| affinity(from) == Some(kind)),
+        (Dialect::Sqlite, ..) => keeps_values(Affinity::of(from), Affinity::of(to)),
         // Each of PostgreSQL's types can be read back from its text.
         (Dialect::Postgres, ..) if to == "text" => true,
         (Dialect::Postgres, Some(from), Some(to)) => type_holds(dialect, from, to),
@@ -76,20 +76,14 @@ fn type_holds(dialect: Dialect, from: &str, to: &str) -> bool {
     }
 }
 
-/// What SQLite converts a column's values to, by its rules in their order.
-fn affinity(type_name: &str) -> Option<&'static str> {
-    let has = |words: &[&str]| words.iter().any(|word| type_name.contains(word));
-    if has(&["int"]) {
-        Some("numeric")
-    } else if has(&["char", "clob", "text"]) {
-        Some("text")
-    } else if has(&["blob"]) || type_name.is_empty() {
-        None
-    } else if has(&["real", "floa", "doub"]) {
-        Some("real")
-    } else {
-        Some("numeric")
-    }
+fn keeps_values(from: Affinity, to: Affinity) -> bool {
+    use Affinity::{Blob, Integer, Numeric};
+    // These two differ only in a `CAST`.
+    from == to
+        || matches!(
+            (from, to),
+            (_, Blob) | (Integer | Numeric, Integer | Numeric)
+        )
 }
 
 impl<'a> Capacity<'a> {

@@ -12,6 +12,7 @@ use aedile_plugin::{Failure, Host};
 
 pub(crate) use self::layout::{Definition, Filling, Layout, Nulls, Trait, traits};
 pub(crate) use self::postgres::{heap, relatives};
+pub(crate) use self::sqlite::Affinity;
 use crate::config::Config;
 use crate::db::Db;
 

@@ -95,18 +95,41 @@ fn add_rowid(table: &mut Table) {
     });
 }
 
+/// What SQLite converts a column's values to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Affinity {
+    Integer,
+    Text,
+    /// It converts nothing.
+    Blob,
+    Real,
+    Numeric,
+}
+
+impl Affinity {
+    /// Applies SQLite's rules, in their order, to a type in lower case.
+    pub(crate) fn of(type_name: &str) -> Self {
+        let has = |words: &[&str]| words.iter().any(|word| type_name.contains(word));
+        if has(&["int"]) {
+            Self::Integer
+        } else if has(&["char", "clob", "text"]) {
+            Self::Text
+        } else if has(&["blob"]) || type_name.is_empty() {
+            Self::Blob
+        } else if has(&["real", "floa", "doub"]) {
+            Self::Real
+        } else {
+            Self::Numeric
+        }
+    }
+}
+
 fn column(row: &Row) -> Result<Column, Error> {
     let type_name = row.get::<String>("type")?.to_ascii_lowercase();
-    let has = |words: &[&str]| words.iter().any(|word| type_name.contains(word));
-    // SQLite's rules of affinity, in their order.
-    let kind = if has(&["int"]) {
-        Kind::Number
-    } else if has(&["char", "clob", "text"]) {
-        Kind::Text
-    } else if has(&["real", "floa", "doub"]) {
-        Kind::Number
-    } else {
-        Kind::Mixed
+    let kind = match Affinity::of(&type_name) {
+        Affinity::Integer | Affinity::Real => Kind::Number,
+        Affinity::Text => Kind::Text,
+        Affinity::Numeric | Affinity::Blob => Kind::Mixed,
     };
     Ok(Column {
         name: row.get("name")?,

@@ -12,12 +12,12 @@ use crate::counts::{ChildRows, Deleted};
 use crate::db::{Statement, write_in};
 use crate::obstacle::{Obstacle, Setback};
 use crate::range::{Subset, tuples};
-use crate::statements::{Parents, Statements};
+use crate::statements::Parents;
 use crate::walk::Walker;
 
 impl Disposal {
     /// Disposes of those of the rows that have expired. `table_rows` is as for
-    /// [`Statements::delete`].
+    /// `Statements::delete`.
     pub(crate) fn execute_in_steps(
         &self,
         transaction: &mut Transaction<'_, impl Host>,
@@ -35,7 +35,7 @@ impl Disposal {
         };
         let locked = match early_archive {
             Some(archive) => copy(transaction, walker, archive, old)?,
-            None => lock(transaction, statements, statements.count_parents(old))?,
+            None => lock(transaction, walker, statements.count_parents(old))?,
         };
         let judged;
         let (parents, rows) = match candidates {
@@ -47,7 +47,7 @@ impl Disposal {
             // `where` is tested after the wait for the locks, so it sees what their holders did.
             Subset::Listed(_) => {
                 let query = statements.locking(statements.expired_keys(candidates, &[]));
-                judged = tuples(&transaction.query(&query.text, &query.parameters)?);
+                judged = tuples(&walker.db.read(transaction.host(), &query)?);
                 (Parents::Keys(&judged), judged.len() as u64)
             }
         };
@@ -60,7 +60,7 @@ impl Disposal {
         if let Some(archive) = late_archive {
             check_copies(copy(transaction, walker, archive, parents)?, rows)?;
         }
-        let children = self.delete_children(transaction, statements, parents)?;
+        let children = self.delete_children(transaction, walker, parents)?;
         self.check_keys(transaction.host(), walker.db)?;
         if write_in(transaction, &statements.delete_parents(parents, table_rows))? != rows {
             let error = Error::new(ErrorKind::Constraint, "a trigger has kept a row");
@@ -74,16 +74,16 @@ impl Disposal {
     fn delete_children(
         &self,
         transaction: &mut Transaction<'_, impl Host>,
-        statements: &Statements<'_>,
+        walker: &Walker<'_>,
         parents: Parents<'_>,
     ) -> Result<ChildRows, Error> {
-        let children = &self.children[..];
+        let (statements, children) = (&walker.statements, &self.children[..]);
         let has_children =
             |&position: &usize| children.iter().any(|child| child.parent == Some(position));
         if statements.target.dialect == Dialect::Mysql {
             for position in (0..children.len()).filter(has_children) {
                 let count = statements.count_children(children, position, parents);
-                lock(transaction, statements, count)?;
+                lock(transaction, walker, count)?;
             }
         }
         let mut rows = vec![0; children.len()];
@@ -98,12 +98,10 @@ impl Disposal {
 /// Locks the rows that a query counts, and returns their number.
 fn lock(
     transaction: &mut Transaction<'_, impl Host>,
-    statements: &Statements<'_>,
+    Walker { db, statements }: &Walker<'_>,
     count: Statement,
 ) -> Result<u64, Error> {
-    let query = statements.locking(count);
-    let rows = transaction.query(&query.text, &query.parameters)?;
-    rows.first().map_or(Ok(0), |row| row.get_at(0))
+    db.count(transaction.host(), &statements.locking(count))
 }
 
 /// Locks the rows and copies them, and returns the number of copies.

@@ -94,7 +94,7 @@ impl Model {
         }
     }
 
-    /// Writes just ahead of the job until it is told to stop.
+    /// Writes just ahead of the job until `is_over` is set.
     async fn write(&mut self, raw: &mut Raw, kind: Kind, is_over: &Cell<bool>) {
         use Action::{AddChild, Hold, MoveChildren, Protect, Refresh, Reply};
         const ACTIONS: &[Action] = &[

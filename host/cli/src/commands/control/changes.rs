@@ -241,7 +241,7 @@ fn rows(operation: &DiffOp, old: &[String], new: &[String]) -> Vec<(Mark, String
 
 /// Shortens two long lines to where they differ.
 fn without_common_ends(old: &str, new: &str) -> (String, String) {
-    let (old, new) = (old.chars().collect::<Vec<_>>(), Vec::from_iter(new.chars()));
+    let (old, new): (Vec<_>, Vec<_>) = (old.chars().collect(), new.chars().collect());
     let is_same = |(one, other): &(&char, &char)| one == other;
     let start = old.iter().zip(&new).take_while(is_same).count();
     let ends = old[start..].iter().rev().zip(new[start..].iter().rev());
