@@ -91,7 +91,15 @@ impl Preview<'_> {
                 ),
             }
         });
-        children.into_iter().chain(archive)
+        let is_reset = self
+            .reach
+            .tables(Action::Reset)
+            .contains(&&self.target.name);
+        let resets = (self.archive.is_some() && is_reset).then(|| {
+            "a row that is archived after the one it refers to has already lost that reference"
+                .to_owned()
+        });
+        children.into_iter().chain(archive).chain(resets)
     }
 
     fn limit(&self, host: &impl Host) -> String {

@@ -3,7 +3,7 @@
 use aedile_plugin::Host;
 use aedile_plugin::sql::Error;
 
-use crate::catalog::{self, Action, Name, Reference};
+use crate::catalog::{self, Action, Event, Name, Reference};
 use crate::db::Db;
 use crate::deadline::Deadline;
 
@@ -42,7 +42,7 @@ impl Reach {
             if deadline.is_some_and(|deadline| deadline.has_passed(host)) {
                 return Ok(None);
             }
-            triggers.extend(catalog::triggers(host, db, parent)?);
+            triggers.extend(catalog::triggers(host, db, Event::Delete, parent)?);
             let mut keys = catalog::references(host, db, parent)?;
             for key in keys.iter_mut().filter(|key| is_listed(key)) {
                 key.action = Action::Listed;

@@ -1,6 +1,7 @@
 //! The table to which expired rows are moved, and the checks that it loses no part of them.
 
 mod exactness;
+mod triggers;
 mod types;
 
 use std::cell::Cell;
@@ -8,6 +9,7 @@ use std::cell::Cell;
 use aedile_plugin::sql::{Dialect, Error};
 use aedile_plugin::{Failure, Host};
 
+use self::triggers::{Bypass, find_bypass};
 use crate::catalog::{self, Action, Definition, Filling, Layout, Name, Nulls, Trait};
 use crate::db::{Db, blame};
 use crate::references::Reach;
@@ -39,6 +41,15 @@ impl Archive {
             catalog::relatives(host, db, &name)?,
         );
         check_apart((source, &sources), (&name, &archives), reach).map_err(refusal)?;
+        let guarded = [sources, archives].concat();
+        if let Some(Bypass { origin, victim }) =
+            find_bypass(host, db, (source, reach), &name, &guarded)?
+        {
+            return Err(refusal(format!(
+                "a trigger of {origin} can delete rows of {victim}, directly or through a foreign \
+                 key, which would then be in neither table"
+            )));
+        }
         catalog::check_columns_visible(host, db, source)
             .map_err(|error| blame("archive", error))?;
         let (source, own) = (
@@ -83,6 +94,24 @@ impl Archive {
             self.needs_strict_mode.set(false);
         }
         Ok(())
+    }
+
+    /// On PostgreSQL, a count that grows with each row that leaves either table.
+    pub(crate) fn count_deletes(&self, host: &impl Host, db: Db<'_>) -> Result<u64, Error> {
+        let count = |table: &Layout| catalog::deleted_rows(host, db, &table.name);
+        Ok(count(&self.source)? + count(&self.own)?)
+    }
+
+    /// Fails if a batch has deleted more rows than it has copied.
+    pub(crate) fn check_deletes(&self, deletes: u64, copies: u64) -> Result<(), Failure> {
+        if deletes <= copies {
+            return Ok(());
+        }
+        Err(refusal(format!(
+            "a trigger or a foreign key deletes further rows of {} or {}, which would then be in \
+             neither table; the batch was rolled back",
+            self.source.name, self.own.name
+        )))
     }
 
     /// The one of the two tables that a migration has changed, if any.

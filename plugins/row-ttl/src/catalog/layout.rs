@@ -3,7 +3,7 @@
 use aedile_plugin::Host;
 use aedile_plugin::sql::{Dialect, Error, Row};
 
-use super::{Name, mysql, queries, text};
+use super::{Event, Name, mysql, queries, text, triggers};
 use crate::db::Db;
 
 #[derive(Debug)]
@@ -11,6 +11,8 @@ pub(crate) struct Layout {
     pub(crate) name: Name,
     pub(crate) columns: Vec<Definition>,
     pub(crate) traits: Vec<Trait>,
+    /// Their source. Only on SQLite can they delete rows of this table unnoticed.
+    delete_triggers: Vec<String>,
     /// MySQL's `CREATE TABLE`, which is far cheaper to read than the others.
     statement: Option<String>,
 }
@@ -100,6 +102,7 @@ impl Layout {
             name: table.clone(),
             columns: columns(host, db, table)?,
             traits: traits(host, db, table)?,
+            delete_triggers: triggers(host, db, Event::Delete, table)?,
             statement,
         })
     }
@@ -110,13 +113,15 @@ impl Layout {
         statement.contains(" ON DELETE CASCADE") || statement.contains(" ON DELETE SET ")
     }
 
-    /// Whether the table still has these columns and traits.
+    /// Whether the table still has these columns and traits, and on SQLite these triggers.
     pub(crate) fn is_current(&self, host: &impl Host, db: Db<'_>) -> Result<bool, Error> {
         if self.statement.is_some() && statement(host, db, &self.name)? == self.statement {
             return Ok(true);
         }
         Ok(columns(host, db, &self.name)? == self.columns
-            && traits(host, db, &self.name)? == self.traits)
+            && traits(host, db, &self.name)? == self.traits
+            && (db.dialect != Dialect::Sqlite
+                || triggers(host, db, Event::Delete, &self.name)? == self.delete_triggers))
     }
 }
 

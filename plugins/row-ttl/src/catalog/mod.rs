@@ -4,6 +4,7 @@ mod layout;
 mod mysql;
 mod postgres;
 mod sqlite;
+mod trigger_text;
 
 use std::fmt;
 
@@ -11,7 +12,7 @@ use aedile_plugin::sql::{Dialect, Error, Row};
 use aedile_plugin::{Failure, Host};
 
 pub(crate) use self::layout::{Definition, Filling, Layout, Nulls, Trait, traits};
-pub(crate) use self::postgres::{heap, relatives};
+pub(crate) use self::postgres::{deleted_rows, heap, relatives};
 pub(crate) use self::sqlite::Affinity;
 use crate::config::Config;
 use crate::db::Db;
@@ -150,6 +151,26 @@ impl Action {
     }
 }
 
+/// What fires a trigger.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Event {
+    Insert,
+    Update,
+    Delete,
+}
+
+impl Event {
+    const ALL: [Self; 3] = [Self::Insert, Self::Update, Self::Delete];
+
+    fn verb(self) -> &'static str {
+        match self {
+            Self::Insert => "INSERT",
+            Self::Update => "UPDATE",
+            Self::Delete => "DELETE",
+        }
+    }
+}
+
 /// The queries of one dialect.
 struct Queries {
     /// Takes a schema or null, and a table. Gives `schema_name`, `table_name` and `is_table`.
@@ -158,7 +179,8 @@ struct Queries {
     /// `schema_name`, `table_name`, `id`, `on_delete`, `child_column`, `parent_column`,
     /// `is_indexed` and `is_inexact`.
     references: &'static str,
-    /// Takes a schema and a table. Gives the `source` of each trigger that a delete may fire.
+    /// Takes a schema and a table. Gives each trigger's `source`, and the verbs of its `events` unless
+    /// the source has them.
     triggers: &'static str,
     /// Takes a schema and a table. Gives its number of rows by the statistics, if there are any.
     estimate: Option<&'static str>,
@@ -302,11 +324,43 @@ pub(crate) fn references(
     Ok(found.into_iter().map(|(_, reference)| reference).collect())
 }
 
-/// The source of the triggers that a delete from the table may fire, as far as the login sees them.
-pub(crate) fn triggers(host: &impl Host, db: Db<'_>, table: &Name) -> Result<Vec<String>, Error> {
+/// The source of the table's triggers for an event, as far as the login sees them.
+pub(crate) fn triggers(
+    host: &impl Host,
+    db: Db<'_>,
+    event: Event,
+    table: &Name,
+) -> Result<Vec<String>, Error> {
     let query = queries(db.dialect).triggers;
-    let rows = db.query(host, query, (&table.schema, &table.table))?;
-    rows.iter().map(|row| text(row, "source")).collect()
+    let mut found = Vec::new();
+    for row in db.query(host, query, (&table.schema, &table.table))? {
+        let source = text(&row, "source")?;
+        let is_fired = match text(&row, "events")?.as_str() {
+            "" => trigger_text::event_of(&source) == Some(event),
+            verbs => verbs.contains(event.verb()),
+        };
+        found.extend(is_fired.then_some(source));
+    }
+    Ok(found)
+}
+
+/// The writes that the source of those triggers shows.
+pub(crate) fn triggered_writes(
+    host: &impl Host,
+    db: Db<'_>,
+    event: Event,
+    table: &Name,
+) -> Result<Vec<(Event, Name)>, Error> {
+    let mut found = Vec::new();
+    for source in triggers(host, db, event, table)? {
+        for (event, mut parts) in trigger_text::writes_in(&source, db.dialect) {
+            let written = parts.pop().unwrap_or_default();
+            let schema = parts.last().unwrap_or(&table.schema);
+            let names = locate(host, db, &[(Some(schema), &written)])?.into_iter();
+            found.extend(names.map(|(name, _)| (event, name)));
+        }
+    }
+    Ok(found)
 }
 
 /// The table's number of rows by the database's statistics, which can be far out of date.

@@ -25,8 +25,8 @@ pub(super) const QUERIES: Queries = Queries {
             AND CAST(k.referenced_table_name AS BINARY) = ?
         ORDER BY k.table_schema, k.table_name, k.constraint_name, k.ordinal_position",
     triggers: "
-        SELECT action_statement AS source FROM information_schema.triggers
-        WHERE event_object_schema = ? AND event_object_table = ? AND event_manipulation = 'DELETE'",
+        SELECT action_statement AS source, event_manipulation AS events
+        FROM information_schema.triggers WHERE event_object_schema = ? AND event_object_table = ?",
     estimate: Some(
         "SELECT table_rows FROM information_schema.tables WHERE table_schema = ? AND table_name = ?",
     ),

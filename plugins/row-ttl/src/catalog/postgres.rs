@@ -66,13 +66,15 @@ pub(super) const QUERIES: Queries = Queries {
         WHERE conparentid NOT IN (SELECT oid FROM keys)
         ORDER BY nspname, relname, k.oid"
     ),
-    // The bit 8 stands for `DELETE`.
     triggers: "
-        SELECT prosrc AS source FROM pg_trigger
+        SELECT prosrc AS source, concat('ON', CASE WHEN tgtype & 4 > 0 THEN ' INSERT' END,
+            CASE WHEN tgtype & 8 > 0 THEN ' DELETE' END,
+            CASE WHEN tgtype & 16 > 0 THEN ' UPDATE' END) AS events
+        FROM pg_trigger
         JOIN pg_class c ON c.oid = tgrelid
         JOIN pg_namespace n ON n.oid = relnamespace
         JOIN pg_proc p ON p.oid = tgfoid
-        WHERE nspname = $1 AND relname = $2 AND tgtype & 8 > 0 AND NOT tgisinternal",
+        WHERE nspname = $1 AND relname = $2 AND NOT tgisinternal",
     estimate: Some(concat!(
         with_family!(),
         "
@@ -135,6 +137,11 @@ const RELATIVES: &str = concat!(
     SELECT nspname AS schema_name, relname AS table_name
     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
     WHERE c.oid = ANY (ARRAY(TABLE family UNION TABLE ancestors))"
+);
+
+const DELETED_ROWS: &str = concat!(
+    with_family!(),
+    " SELECT coalesce(sum(pg_stat_get_xact_tuples_deleted(oid)), 0)::bigint FROM family"
 );
 
 /// Follows domains to their base types.
@@ -223,6 +230,13 @@ pub(crate) fn relatives(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Vec
     }
     let rows = db.query(host, RELATIVES, (&name.schema, &name.table))?;
     rows.iter().map(Name::of).collect()
+}
+
+/// Counts the session's deletes from a table, whatever has caused them. Only the difference within
+/// a transaction has a meaning, and it is 0 without `track_counts`.
+pub(crate) fn deleted_rows(host: &impl Host, db: Db<'_>, name: &Name) -> Result<u64, Error> {
+    let rows = db.query(host, DELETED_ROWS, (&name.schema, &name.table))?;
+    rows.first().map_or(Ok(0), |row| row.get_at(0))
 }
 
 fn column(row: &Row) -> Result<Column, Error> {

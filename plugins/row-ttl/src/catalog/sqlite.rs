@@ -26,9 +26,8 @@ pub(super) const QUERIES: Queries = Queries {
         WHERE t.type = 'table' AND k.`table` = $2 COLLATE NOCASE
         ORDER BY t.name, k.id, k.seq",
     triggers: "
-        SELECT sql AS source FROM sqlite_schema
-        WHERE $1 = 'main' AND type = 'trigger' AND tbl_name = $2 COLLATE NOCASE
-            AND sql LIKE '%delete%'",
+        SELECT sql AS source, '' AS events FROM sqlite_schema
+        WHERE $1 = 'main' AND type = 'trigger' AND tbl_name = $2 COLLATE NOCASE",
     estimate: None,
     own_keys: Some("SELECT sql FROM sqlite_schema WHERE $1 = 'main' AND type = 'table' AND name = $2"),
     // A strict table's `ANY` converts nothing, like no type. A primary key without an index is the rowid.

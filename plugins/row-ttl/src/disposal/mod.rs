@@ -120,13 +120,21 @@ impl Disposal {
         delete: Statement,
     ) -> Result<Deleted, Setback> {
         let statement = statements.dispose_at_once(delete, &self.children, self.archive.as_ref());
+        let count_deletes = |archive: &Archive| archive.count_deletes(transaction.host(), *db);
+        let earlier_deletes = self.archive.as_ref().map_or(Ok(0), count_deletes)?;
         let result = transaction.execute_returning(&statement.text, &statement.parameters)?;
         self.check_keys(transaction.host(), *db)?;
-        if let Some(archive) = &self.archive {
-            check_columns(transaction.host(), *db, archive)?;
-        }
         let count = |column| result.first().map_or(Ok(0), |row| row.get_at(column));
         let rows = count(0)?;
+        if let Some(archive) = &self.archive {
+            check_columns(transaction.host(), *db, archive)?;
+            // Deferred triggers must have run before the deletes are counted.
+            transaction.execute("SET CONSTRAINTS ALL IMMEDIATE", ())?;
+            let deletes = archive.count_deletes(transaction.host(), *db)?;
+            archive
+                .check_deletes(deletes.saturating_sub(earlier_deletes), rows)
+                .map_err(Setback::Fatal)?;
+        }
         check_copies(count(1)?, rows)?;
         let children = (0..self.children.len()).map(|position| count(2 + position));
         let children = self.child_rows(children.collect::<Result<Vec<_>, _>>()?);

@@ -9,6 +9,8 @@ use super::fixture::{FRESH, Fixture, OLD, documented};
 aedile_tests_support::for_each_database!(
     rows_arrive_whole_and_by_column_name,
     an_archive_that_could_lose_data_is_refused,
+    a_trigger_that_would_bypass_the_archive_is_refused,
+    other_triggers_and_keys_leave_the_archive_complete,
     a_row_that_cannot_be_copied_stays,
     a_migration_fails_the_run_until_the_archive_follows,
     the_documented_statements_archive_rows_and_put_them_back,
@@ -152,6 +154,114 @@ async fn an_archive_that_could_lose_data_is_refused(kind: Kind) {
         .await;
     let job = json!({"table": "tree", "archive": "old"});
     (fixture.assert_refused_for(&job, "archive", "its own rows")).await;
+}
+
+/// A trigger called `name` that runs a statement upon an event such as `DELETE ON t`.
+fn trigger(kind: Kind, name: &str, event: &str, statement: &str) -> String {
+    let trigger = format!("CREATE TRIGGER {name} AFTER {event} FOR EACH ROW");
+    match kind {
+        Kind::Postgres => format!(
+            "CREATE FUNCTION {name}() RETURNS trigger LANGUAGE plpgsql
+                 AS $$ BEGIN {statement}; RETURN NULL; END $$;
+             {trigger} EXECUTE FUNCTION {name}()"
+        ),
+        _ => format!("{trigger} BEGIN {statement}; END"),
+    }
+}
+
+/// The first of three rows has expired. Each belongs to the one row of `thread`, and has a child.
+async fn with_thread(kind: Kind) -> Fixture {
+    let mut fixture = Fixture::new(kind).await;
+    fixture
+        .sql(&format!(
+            "CREATE TABLE thread (n bigint PRIMARY KEY, size int);
+             CREATE TABLE t (n bigint PRIMARY KEY, seen LOCAL_TIME, up bigint,
+                 FOREIGN KEY (up) REFERENCES thread (n) ON DELETE CASCADE);
+             CREATE TABLE child (n bigint PRIMARY KEY, t int, FOREIGN KEY (n) REFERENCES t (n) ON DELETE CASCADE);
+             CREATE TABLE old AS SELECT * FROM t;
+             INSERT INTO thread VALUES (1, 3);
+             INSERT INTO t VALUES (1, {OLD}, 1), (2, {FRESH}, 1), (3, {FRESH}, 1);
+             INSERT INTO child (n) SELECT n FROM t"
+        ))
+        .await;
+    fixture
+}
+
+const DELETES_NEXT: &str = "DELETE FROM t WHERE n = OLD.n + 1";
+const SHRINKS_THREAD: &str = "UPDATE thread SET size = size - 1";
+
+/// Triggers whose delete takes more than one step.
+fn indirect_triggers(kind: Kind) -> Vec<String> {
+    vec![
+        trigger(kind, "one", "DELETE ON t", "DELETE FROM thread"),
+        [
+            trigger(kind, "one", "DELETE ON t", SHRINKS_THREAD),
+            trigger(kind, "two", "UPDATE ON thread", DELETES_NEXT),
+        ]
+        .join("; "),
+    ]
+}
+
+async fn a_trigger_that_would_bypass_the_archive_is_refused(kind: Kind) {
+    let mut triggers = vec![
+        trigger(kind, "one", "DELETE ON t", DELETES_NEXT),
+        trigger(kind, "one", "DELETE ON t", "DELETE FROM old"),
+        trigger(kind, "one", "DELETE ON child", DELETES_NEXT),
+        trigger(kind, "one", "INSERT ON old", "DELETE FROM t"),
+    ];
+    if kind != Kind::Postgres {
+        triggers.extend(indirect_triggers(kind));
+    }
+    for trigger in triggers {
+        let mut fixture = with_thread(kind).await;
+        fixture.sql(&trigger).await;
+        (fixture.assert_refused_for(&job(), "archive", "a trigger")).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_batch_with_a_hidden_delete_is_rolled_back() {
+    let kind = Kind::Postgres;
+    let hidden = |statement| {
+        trigger(
+            kind,
+            "one",
+            "DELETE ON t",
+            &format!("EXECUTE '{statement}'"),
+        )
+    };
+    let deferred = hidden("DELETE FROM t")
+        .replace("CREATE TRIGGER", "CREATE CONSTRAINT TRIGGER")
+        .replace("FOR EACH", "INITIALLY DEFERRED FOR EACH");
+    let own = [hidden("DELETE FROM t"), hidden("DELETE FROM old"), deferred];
+    for trigger in own.into_iter().chain(indirect_triggers(kind)) {
+        let mut fixture = with_thread(kind).await;
+        fixture.sql(&trigger).await;
+        fixture.deploy(0, &job(), &["--on-demand"]).await;
+        assert!(fixture.fail().await.contains("`archive`"), "{trigger}");
+        assert_eq!(fixture.rows("t").await, [1, 2, 3]);
+        assert!(fixture.rows("old").await.is_empty());
+    }
+}
+
+async fn other_triggers_and_keys_leave_the_archive_complete(kind: Kind) {
+    let mut fixture = with_thread(kind).await;
+    let statements = [
+        trigger(kind, "one", "DELETE ON t", SHRINKS_THREAD),
+        trigger(kind, "two", "DELETE ON thread", "DELETE FROM t"),
+        trigger(kind, "three", "INSERT ON t", "DELETE FROM old"),
+        trigger(kind, "four", "DELETE ON t", "DELETE FROM child WHERE t = 0"),
+        "CREATE TABLE tree (n bigint PRIMARY KEY, seen LOCAL_TIME, up bigint,
+             FOREIGN KEY (up) REFERENCES tree (n) ON DELETE SET NULL)"
+            .to_owned(),
+    ];
+    fixture.sql(&statements.join("; ")).await;
+    let tree = json!({"table": "tree", "archive": "old"});
+    assert!(fixture.preview(&tree).await.contains("lost that reference"));
+    assert_eq!(fixture.expire(&job()).await, 1);
+    assert_eq!(fixture.rows("t").await, [2, 3]);
+    assert_eq!(fixture.rows("old").await, [1]);
 }
 
 async fn a_row_that_cannot_be_copied_stays(kind: Kind) {

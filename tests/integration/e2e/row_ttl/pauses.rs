@@ -102,6 +102,24 @@ async fn a_long_pause_ends_the_run_and_leaves_an_approval_to_the_next() {
 }
 
 #[tokio::test]
+async fn a_trigger_that_arrives_during_a_pause_does_not_bypass_the_archive() {
+    let mut fixture = with_flag(Kind::Sqlite, 10).await;
+    (fixture.sql("CREATE TABLE old AS SELECT * FROM t LIMIT 0")).await;
+    let job = json!({"pause-while": QUERY, "archive": "old", "where": "n < 5"});
+    fixture.deploy_pausing(&job).await;
+    let request = fixture.request();
+    fixture.until_paused().await;
+    fixture
+        .sql(
+            "CREATE TRIGGER more AFTER DELETE ON t BEGIN DELETE FROM t WHERE n = OLD.n + 5; END;
+             UPDATE flag SET n = 0",
+        )
+        .await;
+    assert!(fixture.finish(REFUSED, &request).contains("`archive`"));
+    assert_eq!(fixture.rows("t").await.len(), 10);
+}
+
+#[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn a_tick_that_only_waits_does_not_end_a_request() {
     let mut fixture = with_flag(Kind::Postgres, 200).await;
