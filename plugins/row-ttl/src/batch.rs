@@ -160,6 +160,8 @@ pub(crate) fn rehearse(
     walker: &Walker<'_>,
     disposal: Option<&Disposal>,
 ) -> Result<(), Error> {
-    walker.db.write(host, &walker.statements.delete_nothing())?;
-    disposal.map_or(Ok(()), |disposal| disposal.rehearse(host, walker))
+    match disposal {
+        Some(disposal) => disposal.rehearse(host, walker),
+        None => (walker.db.write(host, &walker.statements.delete_nothing())).map(drop),
+    }
 }

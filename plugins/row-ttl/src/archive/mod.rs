@@ -10,7 +10,7 @@ use aedile_plugin::sql::{Dialect, Error};
 use aedile_plugin::{Failure, Host};
 
 use self::triggers::{Bypass, find_bypass};
-use crate::catalog::{self, Action, Definition, Filling, Layout, Name, Nulls, Trait};
+use crate::catalog::{self, Action, Definition, Filling, Layout, Name, Nulls, Removals, Trait};
 use crate::db::{Db, blame};
 use crate::references::Reach;
 
@@ -41,21 +41,22 @@ impl Archive {
             catalog::relatives(host, db, &name)?,
         );
         check_apart((source, &sources), (&name, &archives), reach).map_err(refusal)?;
-        let guarded = [sources, archives].concat();
-        if let Some(Bypass { origin, victim }) =
-            find_bypass(host, db, (source, reach), &name, &guarded)?
-        {
-            return Err(refusal(format!(
-                "a trigger of {origin} can delete rows of {victim}, directly or through a foreign \
-                 key, which would then be in neither table"
-            )));
-        }
         catalog::check_columns_visible(host, db, source)
             .map_err(|error| blame("archive", error))?;
         let (source, own) = (
             Layout::read(host, db, source)?,
             Layout::read(host, db, &name)?,
         );
+        // The layouts are older, so a batch notices any trigger that this misses.
+        let guarded = [sources, archives].concat();
+        if let Some(Bypass { origin, victim }) =
+            find_bypass(host, db, (&source.name, reach), &name, &guarded)?
+        {
+            return Err(refusal(format!(
+                "a trigger of {origin} can delete rows of {victim}, directly or through a foreign \
+                 key, which would then be in neither table"
+            )));
+        }
         let columns = copied_columns(db.dialect, &source, &own).map_err(refusal)?;
         if own.may_follow_deletes() && catalog::may_hide_references(host, db, &source.name)? {
             return Err(refusal(format!(
@@ -73,14 +74,19 @@ impl Archive {
             _ => "OR ABORT",
         };
         let quoted = columns.into_iter().map(|name| db.dialect.quote(name));
-        Ok(Self {
+        let archive = Self {
             table: name.quote(db.dialect)?,
             columns: quoted.collect::<Result<_, _>>()?,
             modifier,
             source,
             own,
             needs_strict_mode: Cell::new(db.dialect == Dialect::Mysql),
-        })
+        };
+        if db.dialect == Dialect::Postgres && archive.removals(host, db)?.is_none() {
+            let problem = "`track_counts` is off, so a trigger could delete rows unnoticed";
+            return Err(refusal(problem.to_owned()));
+        }
+        Ok(archive)
     }
 
     pub(crate) fn name(&self) -> &Name {
@@ -96,22 +102,9 @@ impl Archive {
         Ok(())
     }
 
-    /// On PostgreSQL, a count that grows with each row that leaves either table.
-    pub(crate) fn count_deletes(&self, host: &impl Host, db: Db<'_>) -> Result<u64, Error> {
-        let count = |table: &Layout| catalog::deleted_rows(host, db, &table.name);
-        Ok(count(&self.source)? + count(&self.own)?)
-    }
-
-    /// Fails if a batch has deleted more rows than it has copied.
-    pub(crate) fn check_deletes(&self, deletes: u64, copies: u64) -> Result<(), Failure> {
-        if deletes <= copies {
-            return Ok(());
-        }
-        Err(refusal(format!(
-            "a trigger or a foreign key deletes further rows of {} or {}, which would then be in \
-             neither table; the batch was rolled back",
-            self.source.name, self.own.name
-        )))
+    /// What PostgreSQL knows of the rows that leave either table.
+    pub(crate) fn removals(&self, host: &impl Host, db: Db<'_>) -> Result<Option<Removals>, Error> {
+        Removals::read(host, db, [&self.source.name, &self.own.name])
     }
 
     /// The one of the two tables that a migration has changed, if any.

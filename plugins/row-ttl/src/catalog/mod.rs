@@ -12,7 +12,7 @@ use aedile_plugin::sql::{Dialect, Error, Row};
 use aedile_plugin::{Failure, Host};
 
 pub(crate) use self::layout::{Definition, Filling, Layout, Nulls, Trait, traits};
-pub(crate) use self::postgres::{deleted_rows, heap, relatives};
+pub(crate) use self::postgres::{Removals, heap, relatives};
 pub(crate) use self::sqlite::Affinity;
 use crate::config::Config;
 use crate::db::Db;
@@ -356,8 +356,12 @@ pub(crate) fn triggered_writes(
         for (event, mut parts) in trigger_text::writes_in(&source, db.dialect) {
             let written = parts.pop().unwrap_or_default();
             let schema = parts.last().unwrap_or(&table.schema);
-            let names = locate(host, db, &[(Some(schema), &written)])?.into_iter();
-            found.extend(names.map(|(name, _)| (event, name)));
+            for (name, _) in locate(host, db, &[(Some(schema), &written)])? {
+                if db.dialect == Dialect::Sqlite && sqlite::replaces_rows(host, db, &name)? {
+                    found.push((Event::Delete, name.clone()));
+                }
+                found.push((event, name));
+            }
         }
     }
     Ok(found)

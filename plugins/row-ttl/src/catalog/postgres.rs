@@ -1,9 +1,11 @@
 //! PostgreSQL's catalog.
 
+use std::collections::BTreeSet;
+
 use aedile_plugin::Host;
 use aedile_plugin::sql::{Dialect, Error, Row};
 
-use super::{Column, Heap, IndexPart, Kind, Name, Queries, Role, Table, indexes};
+use super::{Column, Heap, IndexPart, Kind, Name, Queries, Role, Table, indexes, text};
 use crate::db::{Db, tolerate};
 
 /// Takes a schema and a table. `family` has that table, its partitions and its inheriting tables.
@@ -139,9 +141,13 @@ const RELATIVES: &str = concat!(
     WHERE c.oid = ANY (ARRAY(TABLE family UNION TABLE ancestors))"
 );
 
-const DELETED_ROWS: &str = concat!(
+const REMOVALS: &str = concat!(
     with_family!(),
-    " SELECT coalesce(sum(pg_stat_get_xact_tuples_deleted(oid)), 0)::bigint FROM family"
+    "
+    SELECT sum(pg_stat_get_xact_tuples_deleted(oid))::bigint AS rows,
+        string_agg(oid || ':' || pg_relation_filenode(oid), ' ') AS files,
+        current_setting('track_counts')::bool AS is_counted
+    FROM family"
 );
 
 /// Follows domains to their base types.
@@ -232,11 +238,42 @@ pub(crate) fn relatives(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Vec
     rows.iter().map(Name::of).collect()
 }
 
-/// Counts the session's deletes from a table, whatever has caused them. Only the difference within
-/// a transaction has a meaning, and it is 0 without `track_counts`.
-pub(crate) fn deleted_rows(host: &impl Host, db: Db<'_>, name: &Name) -> Result<u64, Error> {
-    let rows = db.query(host, DELETED_ROWS, (&name.schema, &name.table))?;
-    rows.first().map_or(Ok(0), |row| row.get_at(0))
+/// What shows the rows that leave some tables, whatever removes them. Only the difference within a
+/// transaction has a meaning.
+#[derive(Debug, Default)]
+pub(crate) struct Removals {
+    rows: u64,
+    /// `TRUNCATE` and `DROP` count no rows, but discard one of these.
+    files: BTreeSet<String>,
+}
+
+impl Removals {
+    /// `None` if the server does not count.
+    pub(crate) fn read(
+        host: &impl Host,
+        db: Db<'_>,
+        tables: [&Name; 2],
+    ) -> Result<Option<Self>, Error> {
+        let mut all = Self::default();
+        for Name { schema, table } in tables {
+            for row in db.query(host, REMOVALS, (schema, table))? {
+                if !row.get::<bool>("is_counted")? {
+                    return Ok(None);
+                }
+                all.rows += row.get::<Option<u64>>("rows")?.unwrap_or_default();
+                let files = text(&row, "files")?;
+                all.files
+                    .extend(files.split_whitespace().map(str::to_owned));
+            }
+        }
+        Ok(Some(all))
+    }
+
+    /// The number of rows deleted since then, or `None` if a table was emptied or rewritten.
+    pub(crate) fn since(&self, earlier: &Self) -> Option<u64> {
+        let is_intact = earlier.files.is_subset(&self.files);
+        is_intact.then(|| self.rows.saturating_sub(earlier.rows))
+    }
 }
 
 fn column(row: &Row) -> Result<Column, Error> {

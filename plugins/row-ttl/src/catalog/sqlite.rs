@@ -3,7 +3,9 @@
 use aedile_plugin::Host;
 use aedile_plugin::sql::{Error, Row};
 
-use super::{Column, Index, IndexPart, Kind, Name, Queries, Role, Table, indexes};
+use super::{
+    Column, Index, IndexPart, Kind, Name, Queries, Role, Table, indexes, own_keys, trigger_text,
+};
 use crate::db::Db;
 
 pub(super) const QUERIES: Queries = Queries {
@@ -71,6 +73,19 @@ pub(super) fn describe(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Tabl
         add_rowid(&mut table);
     }
     Ok(table)
+}
+
+/// Whether an insert or an update can delete the table's other rows.
+pub(super) fn replaces_rows(host: &impl Host, db: Db<'_>, table: &Name) -> Result<bool, Error> {
+    let definition = own_keys(host, db, table)?.unwrap_or_default();
+    Ok(trigger_text::replaces_on_conflict(&definition))
+}
+
+/// The source of all triggers in the file.
+pub(super) fn all_triggers(host: &impl Host, db: Db<'_>) -> Result<Option<String>, Error> {
+    let query = "SELECT group_concat(sql) FROM sqlite_schema WHERE type = 'trigger'";
+    let rows = db.query(host, query, ())?;
+    rows.first().map_or(Ok(None), |row| row.get_at(0))
 }
 
 /// The rowid is a better key than the declared one, which can hold nulls.

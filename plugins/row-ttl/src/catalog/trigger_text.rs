@@ -4,6 +4,19 @@ use aedile_plugin::sql::Dialect;
 
 use super::Event;
 
+const VERBS: [(&str, Event); 6] = [
+    ("insert", Event::Insert),
+    ("update", Event::Update),
+    ("delete", Event::Delete),
+    ("truncate", Event::Delete),
+    ("replace", Event::Delete),
+    ("replace", Event::Insert),
+];
+
+/// The words that can stand between a verb and its table.
+const MODIFIERS: &str = "abort delayed fail from high_priority ignore into low_priority only \
+                         or quick replace rollback table";
+
 #[derive(Debug, PartialEq, Eq)]
 enum Token {
     Word(String),
@@ -15,44 +28,48 @@ impl Token {
     fn is(&self, keyword: &str) -> bool {
         matches!(self, Self::Word(word) if word.eq_ignore_ascii_case(keyword))
     }
+
+    fn is_modifier(&self) -> bool {
+        MODIFIERS.split(' ').any(|word| self.is(word))
+    }
 }
 
-/// Each statement that seems to write, with the parts of its table's name.
+/// Each write that a source seems to have, with the parts of its table's name.
 pub(super) fn writes_in(source: &str, dialect: Dialect) -> Vec<(Event, Vec<String>)> {
-    const BEFORE_TABLE: [&str; 11] = [
-        "only",
-        "or",
-        "abort",
-        "fail",
-        "ignore",
-        "replace",
-        "rollback",
-        "low_priority",
-        "quick",
-        "from",
-        "into",
-    ];
-    let write_at = |tokens: &[Token]| {
-        let (verb, rest) = tokens.split_first()?;
-        let verbs = [
-            ("delete", Event::Delete),
-            ("update", Event::Update),
-            ("into", Event::Insert),
-        ];
-        let (_, event) = verbs.into_iter().find(|(word, _)| verb.is(word))?;
-        // MySQL's `DELETE alias FROM table`.
-        let rest = match rest {
-            [_, from, rest @ ..] if event == Event::Delete && from.is("from") => rest,
-            _ => rest,
-        };
-        let is_filler = |token: &Token| BEFORE_TABLE.iter().any(|word| token.is(word));
-        let start = rest.iter().position(|token| !is_filler(token))?;
-        let name = name_at(&rest[start..], dialect);
-        (!name.is_empty()).then_some((event, name))
-    };
-    let tokens = tokens(source);
-    (0..tokens.len())
-        .filter_map(|start| write_at(&tokens[start..]))
+    let (tokens, mut writes) = (tokens(source), Vec::new());
+    for (position, token) in tokens.iter().enumerate() {
+        for (verb, event) in VERBS.into_iter().filter(|(verb, _)| token.is(verb)) {
+            let rest = &tokens[position + 1..];
+            let names = match (dialect, verb) {
+                (Dialect::Mysql, "delete") => names_before_where(rest, dialect),
+                _ => vec![first_name(rest, dialect)],
+            };
+            let names = names.into_iter().filter(|name| !name.is_empty());
+            writes.extend(names.map(|name| (event, name)));
+        }
+    }
+    writes
+}
+
+/// Whether SQLite's `CREATE TABLE` lets any write replace rows.
+pub(super) fn replaces_on_conflict(definition: &str) -> bool {
+    let is_clause = |pair: &[Token]| pair[0].is("conflict") && pair[1].is("replace");
+    tokens(definition).windows(2).any(is_clause)
+}
+
+fn first_name(tokens: &[Token], dialect: Dialect) -> Vec<String> {
+    let start = tokens.iter().position(|token| !token.is_modifier());
+    name_at(&tokens[start.unwrap_or(tokens.len())..], dialect)
+}
+
+/// MySQL can delete from any table of a join, under an alias.
+fn names_before_where(tokens: &[Token], dialect: Dialect) -> Vec<Vec<String>> {
+    let is_end = |token: &Token| token.is("where") || *token == Token::Sign(';');
+    let clause = tokens.split(is_end).next().unwrap_or_default();
+    let follows_dot = |start: usize| clause[..start].last() == Some(&Token::Sign('.'));
+    (0..clause.len())
+        .filter(|&start| !follows_dot(start) && !clause[start].is_modifier())
+        .map(|start| name_at(&clause[start..], dialect))
         .collect()
 }
 
@@ -142,15 +159,25 @@ mod tests {
                 "Delete c",
             ),
             (Postgres, "RAISE 'do not delete from t'", ""),
-            (Mysql, "DELETE p FROM `Post` p JOIN q", "Delete Post"),
+            (
+                Postgres,
+                "TRUNCATE TABLE a; PERFORM replace(b, c, d)",
+                "Delete a",
+            ),
+            (Mysql, "DELETE FROM a WHERE b; SET c = 1", "Delete a"),
+            (
+                Mysql,
+                "DELETE p FROM q, s.`Post` p",
+                "Delete p, Delete q, Delete s/Post, Delete p",
+            ),
             (
                 Mysql,
                 "UPDATE IGNORE a SET b = 1; REPLACE INTO c SET d = 2",
-                "Update a, Insert c",
+                "Update a, Delete c, Insert c",
             ),
             (
                 Sqlite,
-                "update or replace [a b] set c = 1; delete from 'é'",
+                "update or ignore [a b] set c = 1; delete from 'é'",
                 "Update a b, Delete é",
             ),
             (Sqlite, "delete from \"open", "Delete open"),

@@ -14,10 +14,10 @@ use crate::catalog::{self, Name, Reference, Table};
 use crate::children::{self, Child};
 use crate::config::Config;
 use crate::counts::{ChildRows, Deleted};
-use crate::db::{Db, Statement, blame};
+use crate::db::{Db, Statement, blame, write_in};
 use crate::obstacle::{Obstacle, Setback};
 use crate::references::{MAX_TABLES, Reach};
-use crate::statements::Parents;
+use crate::statements::{ParentWrites, Parents, Statements};
 use crate::target::Target;
 use crate::walk::Walker;
 
@@ -89,7 +89,7 @@ impl Disposal {
         ChildRows(names.zip(rows).collect())
     }
 
-    /// Runs the statements on the other tables for no row.
+    /// Runs a batch's statements for no row. It rolls back, because they fire statement triggers.
     pub(crate) fn rehearse(&self, host: &mut impl Host, walker: &Walker<'_>) -> Result<(), Error> {
         let (Walker { db, statements }, children) = (walker, &self.children[..]);
         let at_once = |children, archive| {
@@ -97,7 +97,7 @@ impl Disposal {
         };
         let mut trials = Vec::new();
         if db.dialect != Dialect::Postgres {
-            let delete = |position| statements.delete_children(children, position, Parents::None);
+            let delete = |position| self.delete_child(statements, position, Parents::None);
             trials.extend((0..children.len()).map(|position| ("children", delete(position))));
         } else if !children.is_empty() {
             trials.push(("children", at_once(children, None)));
@@ -106,10 +106,27 @@ impl Disposal {
             Dialect::Postgres => ("archive", at_once(&[], Some(archive))),
             _ => ("archive", statements.copy(archive, Parents::None)),
         }));
-        for (key, trial) in trials {
-            db.write(host, &trial).map_err(|error| blame(key, error))?;
-        }
-        Ok(())
+        let rolled_back = db.handle.transaction(host, |transaction| {
+            write_in(transaction, &statements.delete_nothing())?;
+            for (key, trial) in trials {
+                write_in(transaction, &trial).map_err(|error| blame(key, error))?;
+            }
+            Err::<(), Option<Error>>(None)
+        });
+        rolled_back.err().flatten().map_or(Ok(()), Err)
+    }
+
+    fn delete_child(
+        &self,
+        statements: &Statements<'_>,
+        position: usize,
+        parents: Parents<'_>,
+    ) -> Statement {
+        let parent_writes = match self.archive {
+            Some(_) => ParentWrites::Forbidden,
+            None => ParentWrites::Allowed,
+        };
+        statements.delete_children(&self.children, position, parents, parent_writes)
     }
 
     /// Disposes of the rows that a `DELETE` on PostgreSQL selects.
@@ -120,8 +137,10 @@ impl Disposal {
         delete: Statement,
     ) -> Result<Deleted, Setback> {
         let statement = statements.dispose_at_once(delete, &self.children, self.archive.as_ref());
-        let count_deletes = |archive: &Archive| archive.count_deletes(transaction.host(), *db);
-        let earlier_deletes = self.archive.as_ref().map_or(Ok(0), count_deletes)?;
+        let earlier = match &self.archive {
+            Some(archive) => archive.removals(transaction.host(), *db)?,
+            None => None,
+        };
         let result = transaction.execute_returning(&statement.text, &statement.parameters)?;
         self.check_keys(transaction.host(), *db)?;
         let count = |column| result.first().map_or(Ok(0), |row| row.get_at(column));
@@ -130,10 +149,9 @@ impl Disposal {
             check_columns(transaction.host(), *db, archive)?;
             // Deferred triggers must have run before the deletes are counted.
             transaction.execute("SET CONSTRAINTS ALL IMMEDIATE", ())?;
-            let deletes = archive.count_deletes(transaction.host(), *db)?;
-            archive
-                .check_deletes(deletes.saturating_sub(earlier_deletes), rows)
-                .map_err(Setback::Fatal)?;
+            let later = archive.removals(transaction.host(), *db)?;
+            let removed = (later.zip(earlier)).and_then(|(later, earlier)| later.since(&earlier));
+            check_removed(removed, rows)?;
         }
         check_copies(count(1)?, rows)?;
         let children = (0..self.children.len()).map(|position| count(2 + position));
@@ -163,6 +181,25 @@ fn check_columns(host: &impl Host, db: Db<'_>, archive: &Archive) -> Result<(), 
 fn altered(key: &str, table: &Name) -> Setback {
     let reason = format!("`{key}`: {table} was altered during the run");
     Setback::Fatal(Failure::retry(Duration::ZERO, reason))
+}
+
+/// Fails unless only the batch's own rows have left the table and its archive.
+fn check_removed(removed: Option<u64>, rows: u64) -> Result<(), Setback> {
+    let failure = match removed {
+        Some(removed) if removed <= rows => return Ok(()),
+        Some(_) => Failure::Reject(
+            "`archive`: a batch was rolled back, because a trigger or a foreign key deleted \
+             further rows of the table or its archive"
+                .to_owned(),
+        ),
+        // Another session may have done it, just before the batch.
+        None => Failure::retry(
+            Duration::ZERO,
+            "`archive`: a batch was rolled back, because a part of the table or its archive was \
+             truncated, dropped or rewritten",
+        ),
+    };
+    Err(Setback::Fatal(failure))
 }
 
 fn check_copies(copies: u64, rows: u64) -> Result<(), Setback> {

@@ -88,7 +88,7 @@ impl Disposal {
         }
         let mut rows = vec![0; children.len()];
         for (position, rows) in rows.iter_mut().enumerate().rev() {
-            let delete = statements.delete_children(children, position, parents);
+            let delete = self.delete_child(statements, position, parents);
             *rows = write_in(transaction, &delete)?;
         }
         Ok(self.child_rows(rows))

@@ -25,6 +25,14 @@ pub(crate) enum Parents<'a> {
     Expired(&'a Range),
 }
 
+/// Whether the triggers of a child on MySQL may write to the job's table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ParentWrites {
+    Allowed,
+    /// The statement joins that table, so the server refuses any write, even by a hidden trigger.
+    Forbidden,
+}
+
 impl<'a> Statements<'a> {
     /// The condition for the rows, and the hint for their index.
     fn select(&self, parents: Parents<'_>) -> (Statement, &'a str) {
@@ -81,7 +89,7 @@ impl<'a> Statements<'a> {
         position: usize,
         parents: Parents<'_>,
     ) -> Statement {
-        let rows = self.descend(children, position, parents);
+        let rows = self.descend(children, position, parents, ParentWrites::Allowed);
         rows.map(|rows| format!("SELECT count(*) {rows}"))
     }
 
@@ -91,9 +99,11 @@ impl<'a> Statements<'a> {
         children: &[Child],
         position: usize,
         parents: Parents<'_>,
+        parent_writes: ParentWrites,
     ) -> Statement {
         let Child { table, access, .. } = &children[position];
-        self.descend(children, position, parents).map(|rows| {
+        let rows = self.descend(children, position, parents, parent_writes);
+        rows.map(|rows| {
             if self.target.dialect == Dialect::Mysql {
                 return format!("DELETE {table} {rows}");
             }
@@ -103,13 +113,21 @@ impl<'a> Statements<'a> {
     }
 
     /// `FROM …` with the joins from the parents down to a child.
-    fn descend(&self, children: &[Child], position: usize, parents: Parents<'_>) -> Statement {
+    fn descend(
+        &self,
+        children: &[Child],
+        position: usize,
+        parents: Parents<'_>,
+        parent_writes: ParentWrites,
+    ) -> Statement {
         let (mut top, mut joins) = (&children[position], String::new());
         while let Some(parent) = top.parent.map(|position| &children[position]) {
             joins.insert_str(0, &self.join(&parent.table, top));
             top = parent;
         }
-        if let (Parents::Keys(keys), Some(fields)) = (parents, self.fields_for_key(top)) {
+        if parent_writes == ParentWrites::Allowed
+            && let (Parents::Keys(keys), Some(fields)) = (parents, self.fields_for_key(top))
+        {
             let (table, hint) = (&top.table, &top.access.hint);
             let condition = self.with_keys(&fields, keys);
             return condition

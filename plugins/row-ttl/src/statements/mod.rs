@@ -13,7 +13,7 @@ use aedile_plugin::TimestampMs;
 use aedile_plugin::sql::Dialect;
 use jiff::Timestamp;
 
-pub(crate) use self::disposal::Parents;
+pub(crate) use self::disposal::{ParentWrites, Parents};
 use crate::db::Statement;
 use crate::expiry::{self, Expiry};
 use crate::range::{Conditions, Range, Scope, Subset, Tuple, any, consecutive};

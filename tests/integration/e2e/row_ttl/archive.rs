@@ -212,6 +212,24 @@ async fn a_trigger_that_would_bypass_the_archive_is_refused(kind: Kind) {
     if kind != Kind::Postgres {
         triggers.extend(indirect_triggers(kind));
     }
+    let statements = match kind {
+        Kind::Postgres => &["TRUNCATE old"][..],
+        Kind::Mariadb => &[
+            "REPLACE INTO old (n) VALUES (1)",
+            "DELETE x FROM child c JOIN old x ON c.n = x.n",
+            "DELETE FROM x USING thread AS x",
+        ],
+        Kind::Sqlite => &[
+            "INSERT OR REPLACE INTO t (n) VALUES (2)",
+            "UPDATE OR REPLACE t SET n = 2",
+        ],
+    };
+    let on_delete = |statement| trigger(kind, "one", "DELETE ON t", statement);
+    triggers.extend(statements.iter().copied().map(on_delete));
+    if kind == Kind::Sqlite {
+        let old = "DROP TABLE old; CREATE TABLE old (n bigint UNIQUE ON CONFLICT REPLACE, seen LOCAL_TIME, up bigint)";
+        triggers.push(format!("{old}; {}", on_delete("UPDATE old SET n = 0")));
+    }
     for trigger in triggers {
         let mut fixture = with_thread(kind).await;
         fixture.sql(&trigger).await;
@@ -234,15 +252,62 @@ async fn a_batch_with_a_hidden_delete_is_rolled_back() {
     let deferred = hidden("DELETE FROM t")
         .replace("CREATE TRIGGER", "CREATE CONSTRAINT TRIGGER")
         .replace("FOR EACH", "INITIALLY DEFERRED FOR EACH");
-    let own = [hidden("DELETE FROM t"), hidden("DELETE FROM old"), deferred];
+    let truncating = deferred.replace("DELETE FROM t", "TRUNCATE old");
+    let own = [
+        hidden("DELETE FROM t"),
+        hidden("DELETE FROM old"),
+        deferred,
+        truncating,
+    ];
     for trigger in own.into_iter().chain(indirect_triggers(kind)) {
         let mut fixture = with_thread(kind).await;
         fixture.sql(&trigger).await;
-        fixture.deploy(0, &job(), &["--on-demand"]).await;
+        (fixture.deploy(0, &job(), &["--on-demand", "--attempts=1"])).await;
         assert!(fixture.fail().await.contains("`archive`"), "{trigger}");
         assert_eq!(fixture.rows("t").await, [1, 2, 3]);
         assert!(fixture.rows("old").await.is_empty());
     }
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_statement_trigger_deletes_nothing_while_a_fault_is_examined() {
+    let kind = Kind::Postgres;
+    let mut fixture = with_thread(kind).await;
+    let hidden = "EXECUTE 'DELETE FROM t WHERE n = 2 AND NOT EXISTS (SELECT FROM old)'";
+    let trigger = trigger(kind, "one", "DELETE ON t", hidden).replace("EACH ROW", "EACH STATEMENT");
+    (fixture.sql(&format!("{trigger}; ALTER TABLE old ADD CHECK (n <> 1)"))).await;
+    fixture.deploy(0, &job(), &["--on-demand"]).await;
+    fixture.fail().await;
+    assert_eq!(fixture.rows("t").await, [1, 2, 3]);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_server_that_counts_no_deletes_is_refused() {
+    let mut fixture = with_archive(Kind::Postgres, 1, "true").await;
+    let alter = "format('ALTER DATABASE %I SET track_counts = off', current_database())";
+    (fixture.sql(&format!("DO $$ BEGIN EXECUTE {alter}; END $$"))).await;
+    (fixture.assert_refused_for(&job(), "archive", "track_counts")).await;
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn a_hidden_trigger_of_a_child_cannot_delete_from_the_table() {
+    let kind = Kind::Mariadb;
+    let mut fixture = with_thread(kind).await;
+    (fixture.sql(&trigger(kind, "one", "DELETE ON child", DELETES_NEXT))).await;
+    let grants = [
+        "SELECT, DELETE ON t",
+        "SELECT, DELETE ON child",
+        "INSERT ON old",
+    ];
+    fixture.restrict(&grants.map(String::from)).await;
+    let job = json!({"archive": "old", "children": ["child"]});
+    fixture.deploy(0, &job, &["--on-demand"]).await;
+    fixture.fail().await;
+    assert_eq!(fixture.rows("t").await, [1, 2, 3]);
+    assert!(fixture.rows("old").await.is_empty());
 }
 
 async fn other_triggers_and_keys_leave_the_archive_complete(kind: Kind) {

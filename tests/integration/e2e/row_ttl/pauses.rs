@@ -104,6 +104,7 @@ async fn a_long_pause_ends_the_run_and_leaves_an_approval_to_the_next() {
 #[tokio::test]
 async fn a_trigger_that_arrives_during_a_pause_does_not_bypass_the_archive() {
     let mut fixture = with_flag(Kind::Sqlite, 10).await;
+    fixture.add_trigger("false", "false").await;
     (fixture.sql("CREATE TABLE old AS SELECT * FROM t LIMIT 0")).await;
     let job = json!({"pause-while": QUERY, "archive": "old", "where": "n < 5"});
     fixture.deploy_pausing(&job).await;
@@ -111,7 +112,7 @@ async fn a_trigger_that_arrives_during_a_pause_does_not_bypass_the_archive() {
     fixture.until_paused().await;
     fixture
         .sql(
-            "CREATE TRIGGER more AFTER DELETE ON t BEGIN DELETE FROM t WHERE n = OLD.n + 5; END;
+            "CREATE TRIGGER more AFTER INSERT ON audit BEGIN DELETE FROM t WHERE n > 5; END;
              UPDATE flag SET n = 0",
         )
         .await;
