@@ -1,7 +1,9 @@
 //! The key `archive`.
 
 use aedile_tests_support::databases::{Cluster, Kind, Pooler};
+use aedile_tests_support::environment::BOUND;
 use aedile_tests_support::tools;
+use aedile_tests_support::wait::until;
 use serde_json::{Value, json};
 
 use super::fixture::{FRESH, Fixture, OLD, documented};
@@ -262,8 +264,15 @@ async fn a_batch_with_a_hidden_delete_is_rolled_back() {
     for trigger in own.into_iter().chain(indirect_triggers(kind)) {
         let mut fixture = with_thread(kind).await;
         fixture.sql(&trigger).await;
-        (fixture.deploy(0, &job(), &["--on-demand", "--attempts=1"])).await;
-        assert!(fixture.fail().await.contains("`archive`"), "{trigger}");
+        // A request would wait for its further attempts.
+        (fixture.deploy(0, &job(), &["--every=1h", "--attempts=1"])).await;
+        let is_failing = |health: &Value| health["state"] == "failing";
+        let failure = async || {
+            let shown = fixture.json(0, &["plugin", "show", &fixture.job()]);
+            Some(shown["health"].clone()).filter(is_failing)
+        };
+        let (health, _) = until("the job is failing", BOUND, failure).await;
+        assert!(health.to_string().contains("rolled back"), "{health}");
         assert_eq!(fixture.rows("t").await, [1, 2, 3]);
         assert!(fixture.rows("old").await.is_empty());
     }
