@@ -1,7 +1,9 @@
 //! The job's database.
 
 use aedile_plugin::Host;
-use aedile_plugin::sql::{self, Database, Dialect, Error, Parameters, Rows, Transaction, Value};
+use aedile_plugin::sql::{
+    self, Database, Dialect, Error, FromSql, Parameters, Rows, Transaction, Value,
+};
 
 /// A statement with its parameters.
 #[derive(Debug)]
@@ -52,6 +54,17 @@ impl<'a> Db<'a> {
 
     pub(crate) fn read(self, host: &impl Host, statement: &Statement) -> Result<Rows, Error> {
         self.query(host, &statement.text, &statement.parameters)
+    }
+
+    /// Reads a query's first value, unless that is null or it has no row.
+    pub(crate) fn value<T: FromSql>(
+        self,
+        host: &impl Host,
+        text: &str,
+        parameters: impl Parameters,
+    ) -> Result<Option<T>, Error> {
+        let rows = self.query(host, text, parameters)?;
+        rows.first().map_or(Ok(None), |row| row.get_at(0))
     }
 
     /// Reads the one number that a statement returns.

@@ -7,7 +7,7 @@
 //! | Subject | Modules |
 //! |---|---|
 //! | Which rows have expired | `config`, `condition`, `expiry`, `clocks`, `row_security` |
-//! | The table | `catalog`, `target`, `references`, `guards` |
+//! | The table | `catalog`, `target`, `references`, `guards`, `tokens` |
 //! | Reading it | `route`, `explain`, `range`, `pages`, `statements`, `walk`, `stride`, `timing` |
 //! | Counting | `scan`, `tally`, `sample` |
 //! | A run | `run`, `cursor`, `outcome`, `overdue`, `pause` |
@@ -61,6 +61,7 @@ mod sweep;
 mod tally;
 mod target;
 mod timing;
+mod tokens;
 mod unit;
 mod wait;
 mod walk;

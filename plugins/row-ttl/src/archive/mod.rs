@@ -24,6 +24,8 @@ pub(crate) struct Archive {
     pub(crate) modifier: &'static str,
     source: Layout,
     own: Layout,
+    /// All of SQLite's, where nothing but their source shows what a batch deletes.
+    triggers: Option<String>,
     needs_strict_mode: Cell<bool>,
 }
 
@@ -47,7 +49,8 @@ impl Archive {
             Layout::read(host, db, source)?,
             Layout::read(host, db, &name)?,
         );
-        // The layouts are older, so a batch notices any trigger that this misses.
+        // These are read first, so that a batch notices any trigger that the search misses.
+        let triggers = catalog::all_triggers(host, db)?;
         let guarded = [sources, archives].concat();
         if let Some(Bypass { origin, victim }) =
             find_bypass(host, db, (&source.name, reach), &name, &guarded)?
@@ -80,6 +83,7 @@ impl Archive {
             modifier,
             source,
             own,
+            triggers,
             needs_strict_mode: Cell::new(db.dialect == Dialect::Mysql),
         };
         if db.dialect == Dialect::Postgres && archive.removals(host, db)?.is_none() {
@@ -109,6 +113,9 @@ impl Archive {
 
     /// The one of the two tables that a migration has changed, if any.
     pub(crate) fn altered(&self, host: &impl Host, db: Db<'_>) -> Result<Option<&Name>, Error> {
+        if catalog::all_triggers(host, db)? != self.triggers {
+            return Ok(Some(&self.source.name));
+        }
         for known in [&self.source, &self.own] {
             if !known.is_current(host, db)? {
                 return Ok(Some(&known.name));

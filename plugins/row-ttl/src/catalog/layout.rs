@@ -3,7 +3,7 @@
 use aedile_plugin::Host;
 use aedile_plugin::sql::{Dialect, Error, Row};
 
-use super::{Name, mysql, queries, sqlite, text};
+use super::{Name, mysql, queries, text};
 use crate::db::Db;
 
 #[derive(Debug)]
@@ -11,8 +11,6 @@ pub(crate) struct Layout {
     pub(crate) name: Name,
     pub(crate) columns: Vec<Definition>,
     pub(crate) traits: Vec<Trait>,
-    /// All of SQLite's, where nothing but their source shows what a batch deletes.
-    triggers: Option<String>,
     /// MySQL's `CREATE TABLE`, which is far cheaper to read than the others.
     statement: Option<String>,
 }
@@ -102,7 +100,6 @@ impl Layout {
             name: table.clone(),
             columns: columns(host, db, table)?,
             traits: traits(host, db, table)?,
-            triggers: triggers(host, db)?,
             statement,
         })
     }
@@ -113,27 +110,19 @@ impl Layout {
         statement.contains(" ON DELETE CASCADE") || statement.contains(" ON DELETE SET ")
     }
 
-    /// Whether the table still has these columns and traits, and a SQLite file these triggers.
+    /// Whether the table still has these columns and traits.
     pub(crate) fn is_current(&self, host: &impl Host, db: Db<'_>) -> Result<bool, Error> {
         if self.statement.is_some() && statement(host, db, &self.name)? == self.statement {
             return Ok(true);
         }
         Ok(columns(host, db, &self.name)? == self.columns
-            && traits(host, db, &self.name)? == self.traits
-            && triggers(host, db)? == self.triggers)
+            && traits(host, db, &self.name)? == self.traits)
     }
 }
 
 fn statement(host: &impl Host, db: Db<'_>, table: &Name) -> Result<Option<String>, Error> {
     match db.dialect {
         Dialect::Mysql => mysql::definition(host, db, table),
-        _ => Ok(None),
-    }
-}
-
-fn triggers(host: &impl Host, db: Db<'_>) -> Result<Option<String>, Error> {
-    match db.dialect {
-        Dialect::Sqlite => sqlite::all_triggers(host, db),
         _ => Ok(None),
     }
 }

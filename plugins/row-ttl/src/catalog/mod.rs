@@ -13,7 +13,7 @@ use aedile_plugin::{Failure, Host};
 
 pub(crate) use self::layout::{Definition, Filling, Layout, Nulls, Trait, traits};
 pub(crate) use self::postgres::{Removals, heap, relatives};
-pub(crate) use self::sqlite::Affinity;
+pub(crate) use self::sqlite::{Affinity, all_triggers};
 use crate::config::Config;
 use crate::db::Db;
 
@@ -372,8 +372,7 @@ pub(crate) fn estimate(host: &impl Host, db: Db<'_>, table: &Name) -> Result<Opt
     let Some(query) = queries(db.dialect).estimate else {
         return Ok(None);
     };
-    let rows = db.query(host, query, (&table.schema, &table.table))?;
-    rows.first().map_or(Ok(None), |row| row.get_at(0))
+    db.value(host, query, (&table.schema, &table.table))
 }
 
 /// Whether the table can have foreign keys to it that the login does not see.
@@ -394,8 +393,7 @@ pub(crate) fn own_keys(
     let Some(query) = queries(db.dialect).own_keys else {
         return mysql::definition(host, db, table);
     };
-    let rows = db.query(host, query, (&table.schema, &table.table))?;
-    rows.first().map_or(Ok(None), |row| row.get_at(0))
+    db.value(host, query, (&table.schema, &table.table))
 }
 
 /// Fails if the catalog may have left out columns, as MySQL's does those without a privilege.

@@ -1,7 +1,7 @@
 //! SQLite's catalog.
 
 use aedile_plugin::Host;
-use aedile_plugin::sql::{Error, Row};
+use aedile_plugin::sql::{Dialect, Error, Row};
 
 use super::{
     Column, Index, IndexPart, Kind, Name, Queries, Role, Table, indexes, own_keys, trigger_text,
@@ -81,11 +81,13 @@ pub(super) fn replaces_rows(host: &impl Host, db: Db<'_>, table: &Name) -> Resul
     Ok(trigger_text::replaces_on_conflict(&definition))
 }
 
-/// The source of all triggers in the file.
-pub(super) fn all_triggers(host: &impl Host, db: Db<'_>) -> Result<Option<String>, Error> {
+/// The source of all triggers, if the database is SQLite's.
+pub(crate) fn all_triggers(host: &impl Host, db: Db<'_>) -> Result<Option<String>, Error> {
+    if db.dialect != Dialect::Sqlite {
+        return Ok(None);
+    }
     let query = "SELECT group_concat(sql) FROM sqlite_schema WHERE type = 'trigger'";
-    let rows = db.query(host, query, ())?;
-    rows.first().map_or(Ok(None), |row| row.get_at(0))
+    db.value(host, query, ())
 }
 
 /// The rowid is a better key than the declared one, which can hold nulls.

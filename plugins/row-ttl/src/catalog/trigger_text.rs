@@ -3,6 +3,7 @@
 use aedile_plugin::sql::Dialect;
 
 use super::Event;
+use crate::tokens::{Token, tokens};
 
 const VERBS: [(&str, Event); 6] = [
     ("insert", Event::Insert),
@@ -17,32 +18,24 @@ const VERBS: [(&str, Event); 6] = [
 const MODIFIERS: &str = "abort delayed fail from high_priority ignore into low_priority only \
                          or quick replace rollback table";
 
-#[derive(Debug, PartialEq, Eq)]
-enum Token {
-    Word(String),
-    Quoted(String),
-    Sign(char),
-}
-
-impl Token {
-    fn is(&self, keyword: &str) -> bool {
-        matches!(self, Self::Word(word) if word.eq_ignore_ascii_case(keyword))
-    }
-
-    fn is_modifier(&self) -> bool {
-        MODIFIERS.split(' ').any(|word| self.is(word))
-    }
+fn is_modifier(token: &Token) -> bool {
+    MODIFIERS.split(' ').any(|word| token.is(word))
 }
 
 /// Each write that a source seems to have, with the parts of its table's name.
 pub(super) fn writes_in(source: &str, dialect: Dialect) -> Vec<(Event, Vec<String>)> {
-    let (tokens, mut writes) = (tokens(source), Vec::new());
-    for (position, token) in tokens.iter().enumerate() {
+    let mut all: Vec<_> = tokens(source, dialect).collect();
+    if dialect == Dialect::Postgres && source.contains('$') {
+        // A dollar quote usually holds a statement for `EXECUTE`.
+        all.extend(tokens(&source.replace('$', " "), dialect));
+    }
+    let mut writes = Vec::new();
+    for (position, token) in all.iter().enumerate() {
         for (verb, event) in VERBS.into_iter().filter(|(verb, _)| token.is(verb)) {
-            let rest = &tokens[position + 1..];
+            let rest = &all[position + 1..];
             let names = match (dialect, verb) {
-                (Dialect::Mysql, "delete") => names_before_where(rest, dialect),
-                _ => vec![first_name(rest, dialect)],
+                (Dialect::Mysql, "delete") => names_before_where(rest),
+                _ => vec![first_name(rest)],
             };
             let names = names.into_iter().filter(|name| !name.is_empty());
             writes.extend(names.map(|name| (event, name)));
@@ -54,73 +47,44 @@ pub(super) fn writes_in(source: &str, dialect: Dialect) -> Vec<(Event, Vec<Strin
 /// Whether SQLite's `CREATE TABLE` lets any write replace rows.
 pub(super) fn replaces_on_conflict(definition: &str) -> bool {
     let is_clause = |pair: &[Token]| pair[0].is("conflict") && pair[1].is("replace");
-    tokens(definition).windows(2).any(is_clause)
+    let tokens: Vec<_> = tokens(definition, Dialect::Sqlite).collect();
+    tokens.windows(2).any(is_clause)
 }
 
-fn first_name(tokens: &[Token], dialect: Dialect) -> Vec<String> {
-    let start = tokens.iter().position(|token| !token.is_modifier());
-    name_at(&tokens[start.unwrap_or(tokens.len())..], dialect)
+fn first_name(tokens: &[Token]) -> Vec<String> {
+    let start = tokens.iter().position(|token| !is_modifier(token));
+    name_at(&tokens[start.unwrap_or(tokens.len())..])
 }
 
 /// MySQL can delete from any table of a join, under an alias.
-fn names_before_where(tokens: &[Token], dialect: Dialect) -> Vec<Vec<String>> {
-    let is_end = |token: &Token| token.is("where") || *token == Token::Sign(';');
+fn names_before_where(tokens: &[Token]) -> Vec<Vec<String>> {
+    let is_end = |token: &Token| token.is("where") || *token == Token::Symbol(';');
     let clause = tokens.split(is_end).next().unwrap_or_default();
-    let follows_dot = |start: usize| clause[..start].last() == Some(&Token::Sign('.'));
+    let follows_dot = |start: usize| clause[..start].last() == Some(&Token::Symbol('.'));
     (0..clause.len())
-        .filter(|&start| !follows_dot(start) && !clause[start].is_modifier())
-        .map(|start| name_at(&clause[start..], dialect))
+        .filter(|&start| !follows_dot(start) && !is_modifier(&clause[start]))
+        .map(|start| name_at(&clause[start..]))
         .collect()
 }
 
-fn name_at(tokens: &[Token], dialect: Dialect) -> Vec<String> {
+fn name_at(tokens: &[Token]) -> Vec<String> {
     let mut parts = Vec::new();
     for pair in tokens.chunks(2) {
         parts.push(match &pair[0] {
-            Token::Word(word) if dialect == Dialect::Postgres => word.to_ascii_lowercase(),
             Token::Word(name) | Token::Quoted(name) => name.clone(),
-            Token::Sign(_) => break,
+            Token::Symbol(_) => break,
         });
-        if pair.get(1) != Some(&Token::Sign('.')) {
+        if pair.get(1) != Some(&Token::Symbol('.')) {
             break;
         }
     }
     parts
 }
 
-/// Leaves out comments. A string counts as a name, as it can in SQLite.
-fn tokens(mut text: &str) -> Vec<Token> {
-    let is_in_word = |letter: char| letter.is_alphanumeric() || matches!(letter, '_' | '$');
-    let mut tokens = Vec::new();
-    while let Some(first) = text.chars().next() {
-        let rest = &text[first.len_utf8()..];
-        let split = |end| rest.split_once(end).unwrap_or((rest, ""));
-        text = match first {
-            '-' if rest.starts_with('-') => split("\n").1,
-            '/' if rest.starts_with('*') => split("*/").1,
-            '"' | '`' | '\'' | '[' => {
-                let (name, after) = split(if first == '[' { "]" } else { &text[..1] });
-                tokens.push(Token::Quoted(name.to_owned()));
-                after
-            }
-            _ if is_in_word(first) => {
-                let after = text.trim_start_matches(is_in_word);
-                tokens.push(Token::Word(text[..text.len() - after.len()].to_owned()));
-                after
-            }
-            _ => {
-                tokens.extend((!first.is_whitespace()).then_some(Token::Sign(first)));
-                rest
-            }
-        };
-    }
-    tokens
-}
-
 /// The event of SQLite's `CREATE TRIGGER`, which is its first verb.
 pub(super) fn event_of(source: &str) -> Option<Event> {
-    let event = |token: &Token| Event::ALL.into_iter().find(|event| token.is(event.verb()));
-    tokens(source).iter().find_map(event)
+    let event = |token: Token| Event::ALL.into_iter().find(|event| token.is(event.verb()));
+    tokens(source, Dialect::Sqlite).find_map(event)
 }
 
 #[cfg(test)]
@@ -181,6 +145,7 @@ mod tests {
                 "Update a b, Delete é",
             ),
             (Sqlite, "delete from \"open", "Delete open"),
+            (Mysql, "# don't\nDELETE /* /* */ FROM `a``b`", "Delete a`b"),
             (Sqlite, "delete from", ""),
         ] {
             assert_eq!(writes(source, dialect), expected, "{source}");

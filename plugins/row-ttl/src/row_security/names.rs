@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 use std::iter::Peekable;
 
+use aedile_plugin::sql::Dialect;
 use serde::Serialize;
+
+use crate::tokens::{Token, tokens};
 
 /// A name as the catalog spells it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -34,15 +37,6 @@ const TEXT_RUNNERS: [&str; 5] = [
     "dblink",
 ];
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Token {
-    /// A keyword or an unquoted name, in lower case.
-    Word(String),
-    Quoted(String),
-    /// A string is a `'`.
-    Symbol(char),
-}
-
 /// The place of a token within its parentheses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Place {
@@ -55,7 +49,8 @@ enum Place {
 pub(super) fn mentions(text: &str) -> Mentions {
     let mut found = Mentions::default();
     let (mut place, mut outer) = (Place::Elsewhere, Vec::new());
-    let (mut tokens, mut previous) = (tokens(text).peekable(), Token::Symbol(';'));
+    let mut tokens = tokens(text, Dialect::Postgres).peekable();
+    let mut previous = Token::Symbol(';');
     while let Some(token) = tokens.next() {
         let keyword = match &token {
             Token::Word(word) => word.as_str(),
@@ -121,79 +116,6 @@ fn qualified(first: String, tokens: &mut Peekable<impl Iterator<Item = Token>>) 
         schema = Some(std::mem::replace(&mut name, next));
     }
     Mention { schema, name }
-}
-
-fn tokens(mut text: &str) -> impl Iterator<Item = Token> {
-    std::iter::from_fn(move || {
-        let token;
-        (token, text) = next_token(skip_blanks(text))?;
-        Some(token)
-    })
-}
-
-fn next_token(text: &str) -> Option<(Token, &str)> {
-    const STRING: Token = Token::Symbol('\'');
-    let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_' || !c.is_ascii();
-    let first = text.chars().next()?;
-    let rest = &text[first.len_utf8()..];
-    Some(match first {
-        '\'' => (STRING, quoted(rest, first, None).1),
-        'e' | 'E' if rest.starts_with('\'') => (STRING, quoted(&rest[1..], '\'', Some('\\')).1),
-        '"' => {
-            let (name, rest) = quoted(rest, first, None);
-            (Token::Quoted(name), rest)
-        }
-        '$' => match rest.trim_start_matches(is_word).strip_prefix('$') {
-            Some(body) => {
-                let tag = &text[..text.len() - body.len()];
-                (STRING, body.split_once(tag).map_or("", |(_, rest)| rest))
-            }
-            None => (Token::Symbol(first), rest),
-        },
-        _ if is_word(first) => {
-            let rest = text.trim_start_matches(|c| is_word(c) || c == '$');
-            let word = &text[..text.len() - rest.len()];
-            (Token::Word(word.to_ascii_lowercase()), rest)
-        }
-        _ => (Token::Symbol(first), rest),
-    })
-}
-
-/// The text up to the closing quote, and the text after it.
-fn quoted(text: &str, quote: char, escape: Option<char>) -> (String, &str) {
-    let (mut inside, mut rest) = (String::new(), text.chars());
-    while let Some(character) = rest.next() {
-        let is_doubled = character == quote && rest.as_str().starts_with(quote);
-        if is_doubled || Some(character) == escape {
-            inside.extend(rest.next());
-        } else if character == quote {
-            break;
-        } else {
-            inside.push(character);
-        }
-    }
-    (inside, rest.as_str())
-}
-
-/// Skips white space and comments, which can be nested.
-fn skip_blanks(mut text: &str) -> &str {
-    let mut depth = 0_usize;
-    loop {
-        let mut rest = text.chars();
-        text = match (text.get(..2), rest.next()) {
-            (Some("/*"), _) => {
-                depth += 1;
-                &text[2..]
-            }
-            (Some("*/"), _) if depth > 0 => {
-                depth -= 1;
-                &text[2..]
-            }
-            (Some("--"), _) if depth == 0 => text.trim_start_matches(|c| c != '\n' && c != '\r'),
-            (_, Some(character)) if depth > 0 || character.is_ascii_whitespace() => rest.as_str(),
-            _ => return text,
-        };
-    }
 }
 
 #[cfg(test)]

@@ -1,9 +1,7 @@
 //! The key `archive`.
 
 use aedile_tests_support::databases::{Cluster, Kind, Pooler};
-use aedile_tests_support::environment::BOUND;
 use aedile_tests_support::tools;
-use aedile_tests_support::wait::until;
 use serde_json::{Value, json};
 
 use super::fixture::{FRESH, Fixture, OLD, documented};
@@ -215,7 +213,7 @@ async fn a_trigger_that_would_bypass_the_archive_is_refused(kind: Kind) {
         triggers.extend(indirect_triggers(kind));
     }
     let statements = match kind {
-        Kind::Postgres => &["TRUNCATE old"][..],
+        Kind::Postgres => &["TRUNCATE old", "EXECUTE $q$ DELETE FROM t $q$"][..],
         Kind::Mariadb => &[
             "REPLACE INTO old (n) VALUES (1)",
             "DELETE x FROM child c JOIN old x ON c.n = x.n",
@@ -266,13 +264,8 @@ async fn a_batch_with_a_hidden_delete_is_rolled_back() {
         fixture.sql(&trigger).await;
         // A request would wait for its further attempts.
         (fixture.deploy(0, &job(), &["--every=1h", "--attempts=1"])).await;
-        let is_failing = |health: &Value| health["state"] == "failing";
-        let failure = async || {
-            let shown = fixture.json(0, &["plugin", "show", &fixture.job()]);
-            Some(shown["health"].clone()).filter(is_failing)
-        };
-        let (health, _) = until("the job is failing", BOUND, failure).await;
-        assert!(health.to_string().contains("rolled back"), "{health}");
+        let reason = fixture.until_failing().await;
+        assert!(reason.contains("rolled back"), "{reason}");
         assert_eq!(fixture.rows("t").await, [1, 2, 3]);
         assert!(fixture.rows("old").await.is_empty());
     }

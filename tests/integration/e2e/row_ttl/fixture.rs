@@ -357,12 +357,17 @@ impl Fixture {
     pub(super) async fn fail(&self) -> String {
         let report = self.json(REFUSED, &["plugin", "run", &self.job(), "--wait=3m"]);
         assert_eq!(report["request"]["state"], "failed", "{report}");
-        let is_failing = async || {
-            let shown = self.json(0, &["plugin", "show", &self.job()]);
-            (shown["health"]["state"] == "failing").then_some(())
-        };
-        until("the job is failing", BOUND, is_failing).await;
+        self.until_failing().await;
         report["run"]["summary"].as_str().unwrap().to_owned()
+    }
+
+    /// Waits until the latest job is failing, and returns the reason.
+    pub(super) async fn until_failing(&self) -> String {
+        let failure = async || {
+            let health = &self.json(0, &["plugin", "show", &self.job()])["health"];
+            (health["state"] == "failing").then(|| health["reason"].to_string())
+        };
+        until("the job is failing", BOUND, failure).await.0
     }
 
     /// Lets the latest job's next run delete this many rows.

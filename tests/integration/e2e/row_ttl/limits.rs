@@ -164,11 +164,7 @@ async fn a_run_that_is_refused_after_a_change_reports_what_it_had_deleted() {
     let has_begun = async || (fixture.rows("t").await.len() < ROWS).then_some(());
     until("the run deletes", BOUND, has_begun).await;
     fixture.set(&json!({"max-delete": 1}));
-    let failure = async || {
-        let health = &fixture.json(0, &["plugin", "show", &job])["health"];
-        (health["state"] == "failing").then(|| health["reason"].to_string())
-    };
-    let reason = until("the run fails", BOUND, failure).await.0;
+    let reason = fixture.until_failing().await;
     let deleted = ROWS - fixture.rows("t").await.len();
     assert!(reason.contains(&format!(" {deleted} row")), "{reason}");
 }
