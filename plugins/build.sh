@@ -111,6 +111,7 @@ build aedile-row-ttl row_ttl.wasm
 build aedile-sql-job sql.wasm
 build aedile-http-job http.wasm
 build aedile-notify notify.wasm
+build aedile-pagerduty pagerduty.wasm
 build kv-ttl kv_ttl_next.wasm next
 build kv-ttl kv_ttl.wasm
 

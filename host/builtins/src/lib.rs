@@ -73,6 +73,7 @@ pub static PLUGINS: &[Plugin] = &[
 static JOBS: &[Plugin] = &[
     Plugin::job("http", include_bytes!("../modules/http.wasm")),
     Plugin::job("notify", include_bytes!("../modules/notify.wasm")),
+    Plugin::job("pagerduty", include_bytes!("../modules/pagerduty.wasm")),
     Plugin::job("row-ttl", include_bytes!("../modules/row_ttl.wasm")),
     Plugin::job("sql", include_bytes!("../modules/sql.wasm")),
 ];

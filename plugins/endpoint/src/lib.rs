@@ -50,3 +50,23 @@ fn date(text: &str) -> Option<Duration> {
     let time = httpdate::parse_http_date(text).ok()?;
     time.duration_since(UNIX_EPOCH).ok()
 }
+
+/// The start of a text from elsewhere, in at most `max_bytes`. A line break would let it pass for
+/// something else, such as the report of another job.
+pub fn one_line(text: &str, max_bytes: usize) -> String {
+    let is_directional = |c| matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    let words = text.split(|c: char| c.is_whitespace() || c.is_control() || is_directional(c));
+    let mut line = String::new();
+    for word in words.filter(|word| !word.is_empty()) {
+        if !line.is_empty() {
+            line.push(' ');
+        }
+        line.push_str(word);
+        if line.len() > max_bytes {
+            line.truncate(line.floor_char_boundary(max_bytes - '…'.len_utf8()));
+            line.push('…');
+            break;
+        }
+    }
+    line
+}

@@ -30,6 +30,9 @@ pub struct Config {
     pub(crate) timeout: Option<Duration>,
     #[serde(default)]
     pub(crate) accepted_statuses: Accepted,
+    expect_text: Option<String>,
+    #[serde(default)]
+    pub(crate) show_response: bool,
 }
 
 fn timeout<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::Error> {
@@ -51,6 +54,17 @@ impl Config {
         self.headers
             .keys()
             .any(|own| own.eq_ignore_ascii_case(name))
+    }
+
+    /// Whether the body lacks the text that it must have.
+    pub(crate) fn misses_text(&self, body: &[u8]) -> bool {
+        let expected = self.expect_text.as_deref();
+        expected.is_some_and(|text| !String::from_utf8_lossy(body).contains(text))
+    }
+
+    /// Whether the job reads the body of the response.
+    pub(crate) fn reads_body(&self) -> bool {
+        self.show_response || self.expect_text.is_some()
     }
 
     /// The request of the run with this id.
@@ -85,6 +99,15 @@ impl Config {
         }
         if self.body.is_some() && matches!(&*method, "GET" | "HEAD") {
             return Err(format!("`body` cannot be sent with {method}"));
+        }
+        match &self.expect_text {
+            Some(text) if text.trim().is_empty() => {
+                return Err("`expect-text` cannot be empty".to_owned());
+            }
+            Some(_) if method == "HEAD" => {
+                return Err("`expect-text` cannot be used with HEAD, which gets no body".to_owned());
+            }
+            _ => {}
         }
         if self.has_header(IDEMPOTENCY_KEY) {
             return Err(format!(

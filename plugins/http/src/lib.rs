@@ -1,6 +1,7 @@
 //! `http`: sends the request in its configuration, with the run's id as `Idempotency-Key`.
 
 mod config;
+mod excerpt;
 mod pause;
 mod status;
 #[cfg(test)]
@@ -9,13 +10,17 @@ mod tests;
 use std::time::Duration;
 
 use aedile_endpoint::DRY_RUN;
-use aedile_plugin::{Failure, Host, Plugin, Report, duration};
+use aedile_plugin::{Failure, Host, HttpOptions, Plugin, Redirects, Report, Retry, duration};
 
 pub use crate::config::Config;
 use crate::status::Verdict;
 
 /// A tick has used less than this of its wall limit when it starts, so a timeout may equal the limit.
 const START_UP: Duration = Duration::from_secs(5);
+const READABLE_BODY: HttpOptions = HttpOptions {
+    redirects: Redirects::Follow,
+    decompress: true,
+};
 
 /// The plugin.
 #[derive(Debug)]
@@ -42,27 +47,42 @@ impl Plugin for HttpJob {
             pause::observe(host, origin, started)?;
         }
 
-        let response = host.http_send(&config.request(&run.id))?;
+        let request = config.request(&run.id);
+        let response = if config.reads_body() {
+            host.http_exchange(&request, READABLE_BODY)?.response
+        } else {
+            host.http_send(&request)?
+        };
         let now = started + wall.saturating_sub(host.wall_left());
-        let request = format!("{} {origin}", config.method());
-        let answer = format!("{request} answered {}", response.status);
-        match status::judge(&response, &config.accepted_statuses, now) {
-            Verdict::Success => Ok(Report {
-                summary: if is_dry_run {
-                    format!("would send {request}")
-                } else {
-                    answer
-                },
-                done: 1,
-                failed: 0,
-                more: false,
-            }),
-            Verdict::RetryAfter(length) => Err(pause::begin(host, origin, now, length, &answer)),
-            Verdict::Retry => Err(Failure::retry(Duration::ZERO, answer)),
-            Verdict::Reject => Err(Failure::Reject(format!(
-                "{answer}, which is not in `accepted-statuses`"
-            ))),
+        let target = format!("{} {origin}", config.method());
+        let answer = format!("{target} answered {}", response.status);
+        let is_invented = is_dry_run && response.body.is_empty();
+        let mut failure = match status::judge(&response, &config.accepted_statuses, now) {
+            Verdict::Success if !is_invented && config.misses_text(&response.body) => {
+                Failure::Reject(format!("{answer}, but the body lacks `expect-text`"))
+            }
+            Verdict::Success => {
+                return Ok(Report {
+                    summary: if is_dry_run {
+                        format!("would send {target}")
+                    } else {
+                        answer
+                    },
+                    done: 1,
+                    ..Report::idle()
+                });
+            }
+            Verdict::RetryAfter(length) => pause::begin(host, origin, now, length, &answer),
+            Verdict::Retry => Failure::retry(Duration::ZERO, answer),
+            Verdict::Reject => {
+                Failure::Reject(format!("{answer}, which is not in `accepted-statuses`"))
+            }
+        };
+        if config.show_response {
+            let (Failure::Reject(reason) | Failure::Retry(Retry { reason, .. })) = &mut failure;
+            *reason += &excerpt::describe(&request, &response.body);
         }
+        Err(failure)
     }
 }
 

@@ -158,3 +158,59 @@ fn mistakes_in_the_configuration_name_their_key_but_no_secret() {
         assert!(!error.contains("s3cret"), "{error}");
     }
 }
+
+fn with_body(status: u16, body: impl Into<Vec<u8>>) -> Response {
+    Response {
+        body: body.into(),
+        ..response(status, &[])
+    }
+}
+
+#[test]
+fn expect_text_fails_an_accepted_response_without_it() {
+    let config = json!({"url": URL, "expect-text": "\"ok\": true"});
+    let result = |status, body| tick(&mut live_host(), &config, with_body(status, body));
+    assert!(result(200, "{\"ok\": true}").is_ok());
+    for body in ["<title>Sign in</title>", ""] {
+        assert!(matches!(result(200, body), Err(Failure::Reject(_))));
+    }
+    assert!(matches!(result(503, ""), Err(Failure::Retry(_))));
+    assert!(result(404, "{\"ok\": true}").is_err());
+
+    let dry_run = |body| tick(&mut Host::new("http.hook"), &config, with_body(200, body));
+    assert!(dry_run("").is_ok());
+    assert!(dry_run("a scripted login page").is_err());
+    for mut config in [
+        json!({"expect-text": " "}),
+        json!({"expect-text": "a", "method": "head"}),
+    ] {
+        config["url"] = URL.into();
+        let error = Host::validate::<HttpJob>(&config.to_string()).expect_err("a mistake");
+        assert!(error.contains("`expect-text`"), "{error}");
+    }
+}
+
+#[test]
+fn show_response_adds_one_short_line_without_the_requests_credentials() {
+    let long = "s3cret-".repeat(200);
+    let mut config = json!({
+        "url": "https://api.example.com/products/s3cret-path?key=s3cret-query",
+        "headers": {"Authorization": "Bearer s3cret-header", "X-Key": long},
+        "body": {"password": "s3cret-body"},
+        "expect-text": "done",
+    });
+    let body = format!(
+        "no index\r\n\u{1b}products: s3cret-path s3cret-query s3cret-header s3cret-body {long} end"
+    );
+    for shows in [false, true] {
+        config["show-response"] = shows.into();
+        for status in [200, 404, 503] {
+            let failure = tick(&mut live_host(), &config, with_body(status, &*body));
+            let text = failure.expect_err("a failure").to_string();
+            assert_eq!(text.contains("no index products"), shows, "{text}");
+            assert!(!text.contains("s3cret") && text.len() < 450, "{text}");
+        }
+    }
+    let report = tick(&mut live_host(), &config, with_body(200, *b"done \xff"));
+    assert!(!report.expect("a success").summary.contains("done"));
+}

@@ -16,6 +16,7 @@ const MODULES: [(&str, &str); 16] = [
     ("kv_ttl_next.wasm", "plugins/kv-ttl/manifest-next.json"),
     ("multipart.wasm", "plugins/multipart/manifest.json"),
     ("notify.wasm", "plugins/notify/manifest.json"),
+    ("pagerduty.wasm", "plugins/pagerduty/manifest.json"),
     ("orphans.wasm", "plugins/orphans/manifest.json"),
     ("parts.wasm", "plugins/parts/manifest.json"),
     ("retention.wasm", "plugins/retention/manifest.json"),

@@ -54,7 +54,7 @@ fn apply() -> Command {
         .long_about(
             "Deploy the jobs in a TOML file. Each [[job]] has a name and the keys of a settings \
              file. Without `module`, it is an instance of a built-in job: row-ttl.NAME, sql.NAME, \
-             http.NAME or notify.NAME.\n\n\
+             http.NAME, notify.NAME or pagerduty.NAME.\n\n\
              The command validates every job, shows the differences, preflights and next run times, \
              and asks before it writes. A mistake in any job changes nothing. Repeating the command \
              writes nothing, and completes an interrupted one.\n\n\

@@ -15,8 +15,8 @@ use crate::{Deploy, Error};
 
 /// A scheduled run of a built-in job is not retried for ever, because it deletes or sends.
 const JOB_ATTEMPTS: u32 = 3;
-/// This job must outlast its receiver's outage, and with `attempts` each idle tick would append to the log.
-const JOB_WITHOUT_ATTEMPTS: &str = "notify";
+/// These must outlast their receiver's outage, and with `attempts` each idle tick would append to the log.
+const JOBS_WITHOUT_ATTEMPTS: [&str; 2] = ["notify", "pagerduty"];
 
 /// Where the nodes find a module.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -120,7 +120,8 @@ impl Module {
 impl Location {
     /// The run limits of a module's first revision, and of a file that sets none.
     pub(crate) fn default_run_limits(self, plugin: &str) -> RunLimits {
-        let has_attempts = self == Self::Binary && module_of(plugin) != JOB_WITHOUT_ATTEMPTS;
+        let has_attempts =
+            self == Self::Binary && !JOBS_WITHOUT_ATTEMPTS.contains(&module_of(plugin));
         let mut limits = RunLimits::default();
         limits.attempts = has_attempts.then_some(JOB_ATTEMPTS);
         limits

@@ -1,8 +1,10 @@
 //! Decides what to report, and when. It makes no host call.
 
+use std::collections::VecDeque;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
-use aedile_plugin::{Condition, Incident, JobHealth, RunTrigger, TimestampMs};
+use aedile_plugin::{Condition, Incident, JobHealth, TimestampMs};
 
 use crate::record::{Kind, Record, Records};
 
@@ -10,8 +12,8 @@ use crate::record::{Kind, Record, Records};
 const QUIET: Duration = Duration::from_secs(10);
 /// It waits no longer than this in all.
 const MAX_GATHERING: Duration = Duration::from_mins(2);
-/// Keeps a message within the default `host-call-bytes`.
-const MAX_EVENTS: usize = 1000;
+/// The host begins the reason with this if only a freeze has made a job late.
+const AFTER_FREEZE: &str = "after a freeze, ";
 /// After this long, the host alerts on a failure that is not permanent.
 const HOST_WAIT: Duration = Duration::from_mins(5);
 /// A job can be missing for a while, for example because the leader lacks its file.
@@ -23,15 +25,16 @@ pub(crate) struct Context {
     /// What had ended by this time is old news.
     pub(crate) watching_since: TimestampMs,
     pub(crate) wait: Option<Duration>,
-    pub(crate) trigger: RunTrigger,
+    /// Whether events wait for others that could share their message.
+    pub(crate) gathers: bool,
 }
 
 #[derive(Debug)]
 pub(crate) struct Decision {
     /// With the new events.
     pub(crate) records: Records,
-    /// The jobs whose pending events are to be sent now.
-    pub(crate) due: Vec<String>,
+    /// The jobs whose pending events are to be sent now, in that order.
+    pub(crate) due: VecDeque<String>,
 }
 
 /// Compares the health of the watched jobs with what is known of them.
@@ -75,12 +78,19 @@ fn note_missed_problem(record: &mut Record, job: &JobHealth, context: Context) {
     let Some(kind) = problem(incident.condition) else {
         return;
     };
+    record.caught_up = Some(incident.since);
+    if is_after_freeze(incident.condition, &incident.reason) {
+        return;
+    }
     let has_worsened = (record.open, kind) == (Some(Kind::Late), Kind::Failing);
     if !has_worsened {
         record.end(Kind::Recovered);
     }
-    record.caught_up = Some(incident.since);
     record.begin(kind, incident.since, &incident.reason);
+}
+
+fn is_after_freeze(condition: Condition, reason: &str) -> bool {
+    condition == Condition::Late && reason.starts_with(AFTER_FREEZE)
 }
 
 /// Whether a failure alerted only because the host is less patient. A shorter one was permanent.
@@ -132,27 +142,33 @@ fn is_alerting(job: &JobHealth, context: Context) -> bool {
         (Condition::Failing, Some(since), Some(wait)) => {
             job.permanent || between(since, context.now) >= wait
         }
-        _ => job.alerting,
+        _ => job.alerting && !is_after_freeze(job.condition, &job.reason),
     }
 }
 
-fn due(records: &Records, context: Context) -> Vec<String> {
-    let waiting = records.values().filter_map(|record| record.waiting);
+/// The longest wait comes first, and jobs that have been refused come last.
+fn due(records: &Records, context: Context) -> VecDeque<String> {
+    let (mut refused, mut others): (Vec<_>, Vec<_>) = records
+        .iter()
+        .filter(|(_, record)| !record.pending.is_empty())
+        .partition(|(_, record)| record.is_refused);
+    let waiting = others.iter().filter_map(|(_, record)| record.waiting);
     let mut waits = waiting.map(|since| between(since, context.now));
     let is_gathering =
         waits.clone().any(|wait| wait < QUIET) && waits.all(|wait| wait < MAX_GATHERING);
-    if is_gathering && context.trigger == RunTrigger::Schedule {
-        return Vec::new();
+    // A tick that only gathers would succeed, which ends the notifier's own failure.
+    if is_gathering && context.gathers && refused.is_empty() {
+        return VecDeque::new();
     }
-    let mut events = 0;
-    let pending = records
-        .iter()
-        .filter(|(_, record)| !record.pending.is_empty());
-    let fitting = pending.take_while(|(_, record)| {
-        events += record.pending.len();
-        events <= MAX_EVENTS
+    others.sort_by_key(|(_, record)| record.waiting);
+    // A tick tries only some of them, and a varying order gives each its turn without a write.
+    refused.sort_by_cached_key(|(name, _)| {
+        let mut hasher = DefaultHasher::new();
+        (context.now, name).hash(&mut hasher);
+        hasher.finish()
     });
-    fitting.map(|(name, _)| name.clone()).collect()
+    let jobs = others.into_iter().chain(refused);
+    jobs.map(|(name, _)| name.clone()).collect()
 }
 
 /// In either direction, so that a clock that is set back cannot hold a message for long.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use aedile_endpoint::one_line;
 use aedile_plugin::TimestampMs;
 use serde::{Deserialize, Serialize};
 
@@ -12,26 +13,46 @@ const MAX_REASON_BYTES: usize = 300;
 /// By job. One that has had no event has no record.
 pub(crate) type Records = BTreeMap<String, Record>;
 
+/// What has happened to a job, the most serious first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Kind {
+pub enum Kind {
+    /// It has failed for good, or for too long.
     Failing,
+    /// A due run has not started.
     Late,
+    /// The leader has rolled back a revision.
     RolledBack,
+    /// It was failing or late, and is ok again.
     Recovered,
     /// An operator has disabled a job that was failing or late.
     Off,
 }
 
+impl Kind {
+    /// The words that follow `2 jobs`.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Failing => "failing",
+            Self::Late => "late",
+            Self::RolledBack => "rolled back",
+            Self::Recovered => "recovered",
+            Self::Off => "turned off",
+        }
+    }
+}
+
 /// A change in a job's health.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Event {
-    pub(crate) kind: Kind,
+pub struct Event {
+    /// What has happened.
+    pub kind: Kind,
     /// Its position among the job's events.
-    pub(crate) number: u64,
+    pub number: u64,
     /// When the problem that it reports or ends began.
-    pub(crate) since: TimestampMs,
-    pub(crate) reason: String,
+    pub since: TimestampMs,
+    /// One short line of the job's own text, or none.
+    pub reason: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,6 +78,9 @@ pub(crate) struct Record {
     pub(crate) waiting: Option<TimestampMs>,
     /// The events before those, for which there was no room.
     pub(crate) dropped: u64,
+    /// Whether one of the pending events has been refused even alone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_refused: bool,
 }
 
 impl Record {
@@ -88,13 +112,17 @@ impl Record {
             kind,
             number: self.events,
             since,
-            reason: one_line(reason),
+            reason: one_line(reason, MAX_REASON_BYTES),
         });
     }
 
-    pub(crate) fn mark_delivered(&mut self) {
-        self.pending.clear();
-        (self.waiting, self.dropped) = (None, 0);
+    /// Forgets the oldest `count` events.
+    pub(crate) fn mark_delivered(&mut self, count: usize) {
+        self.pending.drain(..count);
+        self.dropped = 0;
+        if self.pending.is_empty() {
+            (self.waiting, self.is_refused) = (None, false);
+        }
     }
 }
 
@@ -103,16 +131,4 @@ fn run_to_retry(reason: &str) -> Option<&str> {
     const ID_DIGITS: usize = 32;
     let (_, rest) = reason.split_once("`aedile runs retry ")?;
     rest.get(..ID_DIGITS)
-}
-
-/// A line break would let a job's text pass for the report of another job.
-fn one_line(text: &str) -> String {
-    let is_directional = |c| matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    let words = text.split(|c: char| c.is_whitespace() || c.is_control() || is_directional(c));
-    let mut line = Vec::from_iter(words.filter(|word| !word.is_empty())).join(" ");
-    if line.len() > MAX_REASON_BYTES {
-        line.truncate(line.floor_char_boundary(MAX_REASON_BYTES - '…'.len_utf8()));
-        line.push('…');
-    }
-    line
 }

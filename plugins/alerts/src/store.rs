@@ -8,8 +8,9 @@ use std::time::Duration;
 use aedile_plugin::{Answer, Failure, Host, Put, TimestampMs};
 use serde::{Deserialize, Serialize};
 
-use crate::config::Config;
+use crate::delivery::{Receiver, Size};
 use crate::record::Records;
+use crate::watch::Watch;
 
 const SETUP: &str = "setup";
 /// This many of the largest records fit in the default `host-call-bytes`.
@@ -17,12 +18,19 @@ const PAGE: u32 = 50;
 /// Of each kind, to stay within the default limit on commands. The next tick finds the rest again.
 const MAX_WRITES: usize = 4000;
 
-/// The settings whose change matters.
+/// The settings whose change matters, and what else concerns no single job.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Setup {
     origin: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    secret: Option<String>,
     jobs: Option<Vec<String>>,
     pub(crate) watching_since: TimestampMs,
+    /// The id of the run that created the key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) first_run: Option<String>,
+    #[serde(default)]
+    pub(crate) size: Size,
 }
 
 impl Setup {
@@ -33,12 +41,20 @@ impl Setup {
         })
     }
 
-    pub(crate) fn new(stored: Option<&Self>, config: &Config, now: TimestampMs) -> Self {
-        let unchanged = stored.filter(|stored| stored.jobs == config.jobs);
+    pub(crate) fn new(
+        stored: Option<&Self>,
+        watch: Watch<'_>,
+        receiver: &impl Receiver,
+        now: TimestampMs,
+    ) -> Self {
+        let unchanged = stored.filter(|stored| stored.jobs.as_deref() == watch.patterns);
         Self {
-            origin: config.origin().to_owned(),
-            jobs: config.jobs.clone(),
+            origin: receiver.origin().to_owned(),
+            secret: receiver.secret().map(str::to_owned),
+            jobs: watch.patterns.map(<[String]>::to_vec),
             watching_since: unchanged.map_or(now, |stored| stored.watching_since.min(now)),
+            first_run: stored.and_then(|stored| stored.first_run.clone()),
+            size: stored.map(|stored| stored.size).unwrap_or_default(),
         }
     }
 

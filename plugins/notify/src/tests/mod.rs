@@ -1,3 +1,5 @@
+mod formats;
+
 use std::time::Duration;
 
 use aedile_plugin::testing::Host;
@@ -8,11 +10,11 @@ use aedile_plugin::{
 use serde_json::{Value, json};
 
 use crate::Notify;
-use crate::record::MAX_PENDING;
 
 const OWN: &str = "notify.ops";
 const URL: &str = "https://hooks.example.com/s3cret";
 const INTERVAL: Duration = Duration::from_secs(10);
+const MAX_PENDING: usize = 20;
 const NOTHING: [&str; 0] = [];
 
 struct Cluster {
@@ -89,7 +91,7 @@ impl Cluster {
 
     /// Ticks while the receiver gives this status.
     fn tick_refused(&mut self, status: u16) -> Result<Report, Failure> {
-        self.host.external().responses = [response(status)].into();
+        self.host.external().responses = vec![response(status); 100].into();
         let result = self.tick();
         self.host.external().responses.clear();
         self.take_messages();
@@ -236,8 +238,9 @@ fn events_outlast_an_outage_during_which_retries_write_nothing() {
     let mut cluster = Cluster::started();
     cluster.change("a", Condition::Failing);
     cluster.tick().expect("it gathers");
+    cluster.tick_refused(400).expect_err("a refusal");
     cluster.host.calls.clear();
-    for status in [302, 400, 404, 413, 429, 503] {
+    for status in [302, 400, 401, 403, 404, 413, 429, 500, 503] {
         let Err(Failure::Retry(retry)) = cluster.tick_refused(status) else {
             panic!("no retry after {status}")
         };
@@ -318,26 +321,16 @@ fn a_trickle_of_failures_holds_a_message_for_two_minutes() {
 }
 
 #[test]
-fn a_thousand_jobs_with_the_longest_texts_fit_in_one_message() {
-    for (format, filler) in [("json", "\""), ("slack", "&"), ("slack", "€")] {
-        let mut cluster = Cluster::new(json!({"format": format, "title": filler.repeat(60)}));
-        for number in 0..1000 {
-            cluster
-                .change(&format!("j{number:063}"), Condition::Failing)
-                .reason = filler.repeat(2000);
-        }
-        let message = cluster.message();
-        if format == "json" {
-            assert_eq!(events_of(&message).len(), 1000);
-            assert!(message.to_string().len() < 1_000_000);
-            continue;
-        }
-        assert!(text(&message["text"]).len() <= 4000);
-        assert!(text(&message["text"]).contains("1000 jobs failing"));
-        for block in message["blocks"].as_array().expect("a list") {
-            assert!((1..=3000).contains(&text(&block["text"]["text"]).len()));
-        }
+fn a_thousand_jobs_with_the_longest_texts_fit_in_one_json_message() {
+    let mut cluster = Cluster::started();
+    for number in 0..1000 {
+        cluster
+            .change(&format!("j{number:063}"), Condition::Failing)
+            .reason = "\"".repeat(2000);
     }
+    let message = cluster.message();
+    assert_eq!(events_of(&message).len(), 1000);
+    assert!(message.to_string().len() < 1_000_000);
 }
 
 #[test]
@@ -352,37 +345,51 @@ fn events_that_do_not_fit_follow_in_further_messages() {
         .iter()
         .map(|message| events_of(message).len())
         .collect();
-    assert_eq!(sizes, [1000, 500, 1000, 100]);
+    assert_eq!(sizes, [1000, 500, 500, 600]);
 }
 
 #[test]
-fn a_jobs_text_cannot_mention_link_or_add_a_line() {
-    let markup = [
-        "<!channel>",
-        "<@U1>",
-        "<#C1>",
-        "@channel",
-        "@here",
-        "@everyone",
-        "https://a.example",
-        "www.a.example",
-        "[a](//a.example)",
-        "&lt;b",
-        "\u{202e}",
-        "\u{2028}",
-        "\u{1b}",
-    ];
-    let mut cluster = Cluster::new(json!({}));
-    cluster.change("a", Condition::Failing).reason = markup.join("\r\n");
-    let message = cluster.message();
-    let shown = text(&message["text"]);
-    assert_eq!(markup.iter().find(|text| shown.contains(**text)), None);
-    assert!(shown.contains("&lt;!channel&gt;"));
-    assert_eq!(shown.lines().count(), 2);
-    assert_eq!(
-        message["blocks"][0]["text"],
-        json!({"type": "plain_text", "text": shown, "emoji": false})
-    );
+fn only_a_status_that_a_message_could_cause_splits_it() {
+    for (statuses, requests) in [
+        (&[400, 403, 406, 413, 422, 500][..], 3),
+        (&[302, 401, 404, 410, 429, 502, 503], 1),
+    ] {
+        for &status in statuses {
+            let mut cluster = Cluster::started();
+            cluster.change("a", Condition::Failing);
+            cluster.change("b", Condition::Failing);
+            cluster.tick().expect("it gathers");
+            cluster.host.external().responses = [response(status)].into();
+            assert_eq!(cluster.tick().is_ok(), requests > 1);
+            assert_eq!(cluster.take_messages().len(), requests, "{status}");
+        }
+    }
+}
+
+#[test]
+fn lateness_that_only_a_freeze_has_caused_is_not_reported() {
+    let frozen = "after a freeze, a due run has not started";
+    let mut cluster = Cluster::started();
+    cluster.change("before", Condition::Late);
+    assert_eq!(cluster.events(), ["before late"]);
+    for name in ["quick", "slow", "stuck"] {
+        cluster.change(name, Condition::Late).reason = frozen.to_owned();
+    }
+    cluster.change("failing", Condition::Failing).reason = frozen.to_owned();
+    cluster.change("quick", Condition::Ok);
+    cluster.change("before", Condition::Ok);
+    assert_eq!(cluster.events(), ["before recovered", "failing failing"]);
+    cluster.change("slow", Condition::Ok);
+    assert_eq!(cluster.events(), NOTHING);
+
+    // Later, the host no longer blames the freeze, or no longer knows of it.
+    for job in &mut cluster.host.external().jobs {
+        job.reason.clear();
+        job.resolved
+            .iter_mut()
+            .for_each(|ended| ended.reason.clear());
+    }
+    assert_eq!(cluster.events(), ["stuck late"]);
 }
 
 #[test]
