@@ -25,7 +25,7 @@ pub struct Setting {
 impl Setting {
     /// Whether repeated flags, or an array in the file, are joined with commas.
     pub(crate) fn is_list(&self) -> bool {
-        [HTTP_ALLOW, ONLY, REDEPLOY, ADOPT_FROM].contains(self)
+        [HTTP_ALLOW, HTTP_PROXY_EXCEPT, ONLY, REDEPLOY, ADOPT_FROM].contains(self)
     }
 }
 
@@ -224,6 +224,17 @@ settings! {
          module's instances. To add a secret \
          header, follow the origin with a space and HEADER=file:PATH or HEADER=env:VARIABLE. The \
          plugin also needs the grant http.send. See docs/reference/outbound-http.md.";
+    HTTP_PROXY = "http-proxy", "AEDILE_HTTP_PROXY", Some("URL|env|off"), file: true, secret: true,
+        scope: Pass, heading: "Plugins",
+        "Send the plugins' HTTP requests through this proxy [default: none]",
+        "A URL such as http://USER:PASSWORD@proxy:3128, or env for HTTPS_PROXY, HTTP_PROXY and \
+         NO_PROXY. Pass a login in the environment, not on the command line. Origins must still \
+         be in --http-allow.";
+    HTTP_PROXY_EXCEPT = "http-proxy-except", "AEDILE_HTTP_PROXY_EXCEPT", Some("HOST"), file: true, secret: false,
+        scope: Pass, heading: "Plugins",
+        "Reach this host without --http-proxy; repeatable [default: none]",
+        "A comma-separated list of domains, which include their subdomains, and of addresses and \
+         networks such as 10.0.0.0/8.";
     REASON = "reason", "AEDILE_REASON", Some("TEXT"), file: false, secret: false,
         "Reason for the hold",
         "Up to 500 characters, such as a ticket number.";

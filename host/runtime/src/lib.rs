@@ -170,8 +170,9 @@ pub mod internal {
         refresh_facts,
     };
 
-    // Databases and secrets.
+    // Databases, HTTP and secrets.
     pub use crate::backend::databases::{check_databases, database_urls};
+    pub use crate::backend::http::{HttpProxy, set_http_proxy};
     pub use crate::backend::named_secrets::{TestSecrets, check_secret_name, check_secrets};
     pub use crate::control::listings::ListedService;
     pub use aedile_database::ErrorKind as DatabaseErrorKind;

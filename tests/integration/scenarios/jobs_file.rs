@@ -2,7 +2,7 @@
 
 use aedile_state::Dialect::Base;
 use aedile_tests_support::guests::modules::Module;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, secs};
 
@@ -82,4 +82,42 @@ fn an_idle_notifier_appends_and_sends_nothing() {
     cluster.advance(secs(120));
     assert!(cluster.plugin("notify.ops")[0].ticks >= 12);
     assert_eq!(traces(&cluster), before);
+}
+
+#[test]
+fn a_notifier_reports_lateness_unless_it_ends_with_a_freeze() {
+    let mut cluster = Cluster::new(Base, 1);
+    cluster.write("job.wasm", &Module::noter("job", "1.0.0", "k", "v").bytes);
+    // The origin is not listed, so an event stays in the notifier's keys.
+    let file = "[[job]]\nname = 'notify.ops'\nconfig.url = 'http://127.0.0.1:1'\n\
+                [[job]]\nname = 'job'\nmodule = 'job.wasm'\ngrants = ['commands.put-kv']\n\
+                schedule.interval = '1m'";
+    cluster.write("jobs.toml", file);
+    cluster.aedile(0, APPLY);
+    let mut node = cluster.leading("anna", "");
+    let events_soon = |cluster: &mut Cluster| {
+        cluster.advance(secs(200));
+        let record = cluster.get("aedile/kv/notify.ops/jobs/job");
+        let record: Value = record.map_or(Value::Null, |text| text.parse().unwrap());
+        let events = record["pending"].as_array().into_iter().flatten();
+        events.map(|event| event["kind"].clone()).collect::<Value>()
+    };
+    assert_eq!(events_soon(&mut cluster), json!([]));
+
+    cluster.aedile(0, "lease freeze --until 5m");
+    cluster.advance(secs(300));
+    assert_eq!(events_soon(&mut cluster), json!([]));
+
+    cluster.aedile(0, "lease freeze");
+    cluster.terminate(&node);
+    cluster.advance(secs(300));
+    cluster.aedile(0, "lease unfreeze");
+    node = cluster.leading("bert", "");
+    assert_eq!(events_soon(&mut cluster), json!([]));
+
+    cluster.aedile(0, "lease freeze --until 1m");
+    cluster.terminate(&node);
+    cluster.advance(secs(400));
+    cluster.leading("anna", "");
+    assert_eq!(events_soon(&mut cluster), json!(["late", "recovered"]));
 }

@@ -66,6 +66,7 @@ pub fn unconfigured(program: impl AsRef<OsStr>) -> Command {
         if ["AEDILE_", "AWS_", "PICO_"]
             .iter()
             .any(|prefix| text.starts_with(prefix))
+            || text.to_ascii_uppercase().ends_with("_PROXY")
         {
             command.env_remove(name);
         }

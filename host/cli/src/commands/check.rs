@@ -87,6 +87,7 @@ fn configuration(config: &Config, findings: &mut Findings) {
         let value = match setting.name {
             "meta-url" => config.meta_url().map(|url| url.to_string()),
             "storage" => config.storage().map(|storage| storage.to_string()),
+            "http-proxy" => config.http_proxy().map(|proxy| proxy.to_string()),
             // An entry of `http-allow` can contain a secret by mistake.
             "wal" | "admin-token" | "picomq-token" | "http-allow" => Ok("***".to_owned()),
             _ => Ok(config.text(*setting).unwrap_or_default().to_owned()),

@@ -7,6 +7,7 @@ mod admin;
 mod databases;
 mod error;
 mod file;
+mod http;
 mod local;
 mod machine;
 mod named_secrets;
@@ -344,15 +345,7 @@ impl Config {
             file_bytes.map_err(|reason| self.invalid(settings::FILE_BYTES, reason))?;
         services.picomq = self.picomq()?;
         services.secrets = SecretAccess::new(self.secret_entries()?);
-        let entries = self.text(settings::HTTP_ALLOW).unwrap_or_default();
-        for entry in entries.split(',').filter(|entry| !entry.trim().is_empty()) {
-            let allowed = services.http.allow(entry);
-            allowed.map_err(|error| self.invalid(settings::HTTP_ALLOW, error.to_string()))?;
-        }
-        // The commands that use the listener report an invalid address.
-        if let Ok(Some(address)) = self.admin_address() {
-            services.http.protect_admin(address);
-        }
+        services.http = self.http()?;
         Ok(services)
     }
 

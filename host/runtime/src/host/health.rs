@@ -9,12 +9,17 @@ use aedile_state::State;
 use super::PluginHost;
 use crate::backend::{Backend, BackendError};
 use crate::control::cluster_plugins::cluster_plugins;
+use crate::control::job_health::freezes::{Freeze, ended_freezes, explain_lateness};
 use crate::control::job_health::{HealthState, JobHealth};
+use crate::control::lease_history::terms;
 use crate::control::rollback::last_automatic_rollback;
 use crate::model::error::chain;
 use crate::model::lock;
-use crate::model::status::lease_statuses;
+use crate::model::status::{LeaseStatus, lease_statuses};
 use crate::tasks::health::HealthCache;
+
+/// The records of the lease history that are searched for freezes.
+const RECENT_TERM_RECORDS: u32 = 200;
 
 impl<B: Backend> PluginHost<B> {
     /// A page of the jobs, by name. A dry run sees none.
@@ -53,10 +58,37 @@ async fn read(cache: &HealthCache) -> Result<Arc<[JobHealth]>, BackendError> {
     }
     let now = cache.now();
     let plugins = cluster_plugins(None, &nodes, &leases, now);
-    Ok(cache
+    let mut jobs = cache
         .known()
-        .assess(&log.view().state, &nodes, &plugins, now)
-        .into())
+        .assess(&log.view().state, &nodes, &plugins, now);
+    let freezes = recent_freezes(cache, &leases).await;
+    for job in &mut jobs {
+        if let (HealthState::Late, Some(since), Some(reason)) =
+            (job.state, job.since, &mut job.reason)
+        {
+            *reason = explain_lateness(reason, since, now, &freezes);
+        }
+        let resolved = job.resolved.as_mut();
+        if let Some(late) = resolved.filter(|incident| incident.state == HealthState::Late) {
+            late.reason = explain_lateness(&late.reason, late.since, late.until, &freezes);
+        }
+    }
+    Ok(jobs.into())
+}
+
+/// A freeze changes the epochs, so the history is read once in a term. Without it, all lateness counts.
+async fn recent_freezes(cache: &HealthCache, leases: &[LeaseStatus]) -> Vec<Freeze> {
+    let epochs: Vec<u64> = leases.iter().map(|lease| lease.epoch).collect();
+    let (read_at, known) = lock(&cache.freezes).clone();
+    if read_at == epochs {
+        return known;
+    }
+    let Ok(records) = cache.log().records().terms(RECENT_TERM_RECORDS).await else {
+        return known;
+    };
+    let freezes = ended_freezes(&terms(&records, leases), cache.now());
+    *lock(&cache.freezes) = (epochs, freezes.clone());
+    freezes
 }
 
 fn convert(job: &JobHealth, state: &State) -> wit::JobHealth {

@@ -304,19 +304,19 @@ impl PluginTask {
             _ if let Some(Waiting { wait, .. }) = &self.runner.waiting
                 && ending != Ending::Exhausted =>
             {
-                format!(" (it waited for {})", wait.text)
+                format!("{reason} (it waited for {})", wait.text)
             }
-            (Ending::Missed, _) => String::new(),
+            (Ending::Missed, _) => reason.to_owned(),
             // An earlier leader may have come to this end, too late to record it.
-            (_, Some(error)) if !error.contains(reason) => format!(" ({error})"),
-            _ if run.may_have_committed => String::new(),
-            _ => ", but may have done some of its work".to_owned(),
+            (_, Some(error)) if !error.contains(reason) => format!("{error}; {reason}"),
+            _ if run.may_have_committed => reason.to_owned(),
+            _ => format!("{reason}, but may have done some of its work"),
         };
         let summary = if run.may_have_committed {
             // The command comes first, because notifications shorten a reason.
-            format!("{}: {reason}{cause}", retry_advice(run_id))
+            format!("{}: {cause}", retry_advice(run_id))
         } else {
-            format!("{reason}{cause}; to run the job now, use `aedile plugin run {plugin}`")
+            format!("{cause}; to run the job now, use `aedile plugin run {plugin}`")
         };
         health
             .given_up(loaded, Some(run_id), ending.outcome(), summary.clone())

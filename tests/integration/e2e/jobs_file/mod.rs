@@ -1,4 +1,4 @@
-//! `aedile apply` and `aedile export`, and the built-in jobs `sql`, `http` and `notify`.
+//! `aedile apply` and `aedile export`, and the built-in jobs `sql`, `http`, `notify` and `pagerduty`.
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
@@ -9,6 +9,8 @@ mod http;
 mod notify;
 mod pipeline;
 mod previews;
+mod proxy;
+mod receivers;
 mod sql;
 
 use std::fs;

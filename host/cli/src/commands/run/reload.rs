@@ -1,4 +1,4 @@
-//! Reloads the allowed origins, the databases and the secrets of a running node.
+//! Reloads the allowed origins, the proxy, the databases and the secrets of a running node.
 
 use std::convert::Infallible;
 use std::path::PathBuf;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use aedile_clock::Workers;
 use aedile_log::MetaUrl;
 use aedile_ops::Node;
-use aedile_runtime::internal::{check_secrets, database_urls};
+use aedile_runtime::internal::{HttpProxy, check_secrets, database_urls};
 use aedile_runtime::{DatabaseAccess, DatabaseEntry, HttpAccess, SecretAccess, SecretEntry};
 use clap::ArgMatches;
 use tokio::signal::unix::Signal;
@@ -21,6 +21,7 @@ const POLL: Duration = Duration::from_secs(1);
 #[derive(PartialEq)]
 struct Entries {
     origins: Option<String>,
+    proxy: HttpProxy,
     databases: Vec<DatabaseEntry>,
     secrets: Vec<SecretEntry>,
 }
@@ -29,6 +30,7 @@ impl Entries {
     fn of(config: &Config) -> Result<Self, ConfigError> {
         Ok(Self {
             origins: config.text(settings::HTTP_ALLOW).map(str::to_owned),
+            proxy: config.http_proxy()?,
             databases: config.database_entries()?,
             secrets: config.secret_entries()?,
         })
@@ -59,7 +61,7 @@ impl Access {
     /// Applies all entries or none. Returns whether any has changed.
     fn reload(&mut self, config: &Config) -> Result<bool, ConfigError> {
         let (new, services) = (Entries::of(config)?, config.services()?);
-        if new.origins != self.entries.origins {
+        if new.origins != self.entries.origins || new.proxy != self.entries.proxy {
             self.http.reload(&services.http);
         }
         if new.databases != self.entries.databases {
@@ -126,12 +128,12 @@ pub(super) async fn follow(
             Ok(false) if !signalled => {}
             Ok(_) => {
                 tracing::info!(
-                    "reloaded http-allow, databases and secrets; other settings need a restart"
+                    "reloaded http-allow, http-proxy, databases and secrets; other settings need a restart"
                 );
                 warn_of_unreadable_secrets(&access.secrets).await;
             }
             Err(error) => tracing::warn!(
-                "keeping the allowed origins, databases and secrets, because the configuration is invalid: {error}"
+                "keeping the allowed origins, the proxy, databases and secrets, because the configuration is invalid: {error}"
             ),
         }
     }

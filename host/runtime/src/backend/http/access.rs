@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use aedile_clock::SharedClock;
 use reqwest::{Client, Url};
 
+use super::proxy::{HttpProxy, Server};
 use super::secret::{Secret, Secrets};
 use crate::backend::named_secrets::SecretValue;
 use crate::backend::secret::READ_TIMEOUT;
@@ -17,10 +18,22 @@ use crate::model::error::{RuntimeError, chain};
 /// The origins that each plugin may call, with their secret headers. The default lists none.
 #[derive(Clone, Debug, Default)]
 pub struct HttpAccess {
-    rules: Rules,
-    /// What a reload has put in their place. Clones share it.
-    reloaded: Arc<Mutex<Option<Rules>>>,
+    policy: Policy,
+    /// What a reload has put in its place. Clones share it.
+    reloaded: Arc<Mutex<Option<Policy>>>,
     pub(super) admin: Option<SocketAddr>,
+}
+
+/// What a reload replaces.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Policy {
+    pub(super) rules: Vec<Arc<Rule>>,
+    pub(super) proxy: Arc<HttpProxy>,
+}
+
+/// Sets the proxy for all origins.
+pub fn set_http_proxy(access: &mut HttpAccess, proxy: HttpProxy) {
+    access.policy.proxy = Arc::new(proxy);
 }
 
 impl HttpAccess {
@@ -34,13 +47,13 @@ impl HttpAccess {
     /// The entry is malformed or repeats an earlier one. The error does not quote the entry,
     /// which may contain a secret by mistake.
     pub fn allow(&mut self, entry: &str) -> Result<(), RuntimeError> {
+        let rules = &mut self.policy.rules;
         let invalid = |reason: &str| RuntimeError::Option {
             option: "http-allow",
-            reason: format!("entry {}: {reason}", self.rules.len() + 1),
+            reason: format!("entry {}: {reason}", rules.len() + 1),
         };
         let rule = Rule::parse(entry).map_err(invalid)?;
-        if self
-            .rules
+        if rules
             .iter()
             .any(|other| other.plugin == rule.plugin && other.origin == rule.origin)
         {
@@ -48,7 +61,7 @@ impl HttpAccess {
                 "the origin is already listed for this plugin; put all its headers in one entry",
             ));
         }
-        self.rules.push(Arc::new(rule));
+        rules.push(Arc::new(rule));
         Ok(())
     }
 
@@ -60,22 +73,20 @@ impl HttpAccess {
     /// Replaces the origins with those of `new`, also in every clone that a running node has.
     /// Requests in flight keep the old ones.
     pub fn reload(&self, new: &Self) {
-        let rules = new.rules();
-        *self.reloaded.lock().unwrap_or_else(PoisonError::into_inner) = Some(rules);
+        let policy = new.policy();
+        *self.reloaded.lock().unwrap_or_else(PoisonError::into_inner) = Some(policy);
     }
 
     /// The plugins that have an origin.
     pub(crate) fn plugins(&self) -> BTreeSet<PluginPattern> {
-        self.rules()
-            .iter()
-            .map(|rule| rule.plugin.clone())
-            .collect()
+        let rules = self.policy().rules;
+        rules.iter().map(|rule| rule.plugin.clone()).collect()
     }
 
     /// The current secrets of the plugin's origins, to mask them in its text. One that cannot be
     /// read is left out: no request can send it either.
     pub(crate) async fn secrets_of(&self, plugin: &str, clock: &SharedClock) -> Vec<SecretValue> {
-        let mut rules = self.rules();
+        let mut rules = self.policy().rules;
         rules.retain(|rule| rule.plugin.matches(plugin) && !rule.secrets.is_empty());
         if rules.is_empty() {
             return Vec::new();
@@ -95,13 +106,19 @@ impl HttpAccess {
         read.ok().and_then(Result::ok).unwrap_or_default()
     }
 
-    pub(super) fn rules(&self) -> Rules {
+    pub(super) fn policy(&self) -> Policy {
         let reloaded = self.reloaded.lock().unwrap_or_else(PoisonError::into_inner);
-        reloaded.as_ref().unwrap_or(&self.rules).clone()
+        reloaded.as_ref().unwrap_or(&self.policy).clone()
     }
 }
 
-pub(super) type Rules = Vec<Arc<Rule>>;
+/// Where a client connects.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Route {
+    pub(super) proxy: Option<Server>,
+    /// Those of the proxy, or else of the origin.
+    pub(super) addresses: Vec<SocketAddr>,
+}
 
 /// The access of one plugin, or of a module's instances, to one origin.
 #[derive(Debug)]
@@ -111,8 +128,8 @@ pub(super) struct Rule {
     /// The origin as listed. Its trailing dot, if any, turns off DNS search domains.
     pub(super) listed: Url,
     pub(super) secrets: Vec<Secret>,
-    /// The latest client and its addresses. Building one reads the system's certificates.
-    client: Mutex<Option<(Vec<SocketAddr>, Client)>>,
+    /// The latest client and its route. Building one reads the system's certificates.
+    client: Mutex<Option<(Route, Client)>>,
 }
 
 impl Rule {
@@ -127,15 +144,10 @@ impl Rule {
             .and_then(|word| word.split_once('='))
             .and_then(|(plugin, origin)| Some((PluginPattern::parse(plugin)?, origin)))
             .ok_or("expected PLUGIN=ORIGIN, such as http.*=https://hooks.example.com")?;
-        let (origin, listed) = Url::parse(origin)
-            .ok()
-            .filter(|url| url.as_str() == format!("{}/", url.origin().ascii_serialization()))
-            .and_then(|url| Some((Origin::of(&url)?, url)))
-            .filter(|(origin, _)| !origin.host.contains('*'))
-            .ok_or(
-                "expected http://HOST[:PORT] or https://HOST[:PORT] as the origin, with no path, \
+        let (origin, listed) = Origin::parse(origin).ok_or(
+            "expected http://HOST[:PORT] or https://HOST[:PORT] as the origin, with no path, \
                  query, login or wildcard",
-            )?;
+        )?;
         let mut secrets: Vec<Secret> = Vec::new();
         for word in words {
             let secret = Secret::parse(word)?;
@@ -153,24 +165,29 @@ impl Rule {
         })
     }
 
-    /// A client that connects only to `addresses`, so that DNS cannot change the destination
-    /// after it was checked. Blocks.
-    pub(super) fn client(&self, addresses: Vec<SocketAddr>) -> Result<Client, String> {
+    /// A client that connects only to the route's addresses, so that DNS cannot change the
+    /// destination after it was checked. Blocks.
+    pub(super) fn client(&self, route: Route) -> Result<Client, String> {
         let mut cached = self.client.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, client)) = cached.as_ref().filter(|(known, _)| *known == addresses) {
+        if let Some((_, client)) = cached.as_ref().filter(|(known, _)| *known == route) {
             return Ok(client.clone());
         }
+        let proxy = route.proxy.as_ref();
+        let peer = proxy.map_or(&self.origin, |proxy| &proxy.origin);
         let mut builder = super::direct_client()
-            .resolve_to_addrs(&self.origin.host, &addresses)
+            .resolve_to_addrs(&peer.host, &route.addresses)
             .user_agent(concat!("aedile/", env!("CARGO_PKG_VERSION")))
             // Without retries, a connection that the server has closed would fail a request.
             .pool_max_idle_per_host(0);
-        if !self.origin.tls {
+        if let Some(proxy) = proxy {
+            builder = builder.proxy(proxy.for_client().map_err(|error| chain(&error))?);
+        }
+        if !self.origin.tls && !peer.tls {
             // Plain HTTP must work on a machine without root certificates.
             builder = builder.tls_certs_only([]);
         }
         let client = builder.build().map_err(|error| chain(&error))?;
-        *cached = Some((addresses, client.clone()));
+        *cached = Some((route, client.clone()));
         Ok(client)
     }
 }
@@ -185,6 +202,14 @@ pub(super) struct Origin {
 }
 
 impl Origin {
+    /// Returns `None` for a text with a path, a query, a login or a wildcard.
+    pub(super) fn parse(text: &str) -> Option<(Self, Url)> {
+        let url = Url::parse(text).ok()?;
+        let is_bare = url.as_str() == format!("{}/", url.origin().ascii_serialization());
+        let origin = Self::of(&url).filter(|origin| is_bare && !origin.host.contains('*'))?;
+        Some((origin, url))
+    }
+
     /// Returns `None` unless the URL is `http` or `https`.
     pub(super) fn of(url: &Url) -> Option<Self> {
         let tls = match url.scheme() {

@@ -7,10 +7,11 @@ use aedile_clock::SharedClock;
 use aedile_engine::wit::{CallError, ErrorKind, Exchanged, HttpOptions, Redirects, Response};
 use aedile_state::State;
 use reqwest::header::{self, HeaderValue};
-use reqwest::{Client, Url};
+use reqwest::{Client, StatusCode, Url};
 
-use super::access::{HttpAccess, Origin, Rule, Rules};
+use super::access::{HttpAccess, Origin, Policy, Route, Rule};
 use super::protected::Protected;
+use super::proxy::HttpProxy;
 use super::redirect::{LastRedirect, Redirect};
 use super::request::{CheckedRequest, Chooser, invalid};
 use super::response::receive;
@@ -29,14 +30,17 @@ pub(crate) struct Handling {
 /// A node's HTTP policy for one state of the catalog.
 #[derive(Debug)]
 pub(crate) struct Outbound {
-    rules: Rules,
+    rules: Vec<Arc<Rule>>,
+    proxy: Arc<HttpProxy>,
     protected: Protected,
 }
 
 impl Outbound {
     pub(crate) fn new(access: &HttpAccess, picomq: Option<&Url>, state: &State) -> Self {
+        let Policy { rules, proxy } = access.policy();
         Self {
-            rules: access.rules(),
+            rules,
+            proxy,
             protected: Protected::new(picomq, access.admin, state),
         }
     }
@@ -56,7 +60,9 @@ impl Outbound {
                 rule.plugin, rule.origin
             ))
         };
-        self.rules.iter().filter_map(warning).collect()
+        let hint = (self.rules.iter()).find_map(|rule| self.proxy.hint(&rule.origin));
+        let warnings = self.rules.iter().filter_map(warning);
+        warnings.chain(hint.map(str::to_owned)).collect()
     }
 
     /// Makes the checks that need neither the network nor the secrets. With `assume_listed`,
@@ -118,11 +124,12 @@ impl Outbound {
         let origin = request.origin.clone();
         let rule = self.rule(plugin, &origin)?;
         let exchange = async {
-            let secrets = blocking(move || {
+            let mut secrets = blocking(move || {
                 Secrets::read(&rule.secrets, &rule.origin)
                     .map_err(|reason| failed(&rule.origin, &reason))
             })
             .await?;
+            secrets.proxy_logins = self.proxy.logins();
             if let Some(url) = secrets.url.as_ref()
                 && request.chooser == Chooser::Plugin
                 && request.url.path() == "/"
@@ -153,26 +160,44 @@ impl Outbound {
             CallError::new(
                 ErrorKind::Timeout,
                 format!(
-                    "no complete response from {origin} within {} ms",
-                    timeout.as_millis()
+                    "no complete response from {origin} within {} ms{}",
+                    timeout.as_millis(),
+                    self.route_note(&origin)
                 ),
             )
         })?
     }
 
-    /// Resolves the origin and returns a client for its addresses, unless one is protected.
+    /// Resolves the origin or its proxy, and returns a client for those addresses, unless one is protected.
     async fn client(&self, rule: Arc<Rule>) -> Result<Client, CallError> {
-        let protected = self.protected.clone();
+        let (protected, note) = (self.protected.clone(), self.route_note(&rule.origin));
+        let proxy = self.proxy.server(&rule.origin).cloned();
         blocking(move || {
-            let addresses = rule
-                .listed
+            let origin = &rule.origin;
+            // Behind a proxy, a node may be unable to resolve outside names, or slow to find that out.
+            if proxy.is_some() && protected.has_port_of(origin) {
+                let addresses = rule.listed.socket_addrs(|| None).unwrap_or_default();
+                protected.check_addresses(origin, &addresses)?;
+            }
+            let (peer, url) = (proxy.as_ref())
+                .map_or((origin, &rule.listed), |proxy| (&proxy.origin, &proxy.url));
+            let addresses = url
                 .socket_addrs(|| None)
-                .map_err(|error| unreachable(&rule.origin, &error.to_string()))?;
-            protected.check_addresses(&rule.origin, &addresses)?;
-            rule.client(addresses)
-                .map_err(|reason| failed(&rule.origin, &reason))
+                .map_err(|error| unreachable(origin, &format!("{error}{note}")))?;
+            protected.check_addresses(peer, &addresses)?;
+            rule.client(Route { proxy, addresses })
+                .map_err(|reason| failed(origin, &reason))
         })
         .await
+    }
+
+    /// Ends the error of a request that got no response.
+    fn route_note(&self, origin: &Origin) -> String {
+        match (self.proxy.server(origin), self.proxy.hint(origin)) {
+            (Some(proxy), _) => format!(" (through the proxy {})", proxy.origin),
+            (None, Some(hint)) => format!("; {hint}"),
+            (None, None) => String::new(),
+        }
     }
 }
 
@@ -246,7 +271,16 @@ impl<L: Fn() -> bool> Exchange<'_, L> {
             return Err(failed(origin, "the lease has ended"));
         }
         let sent = client.execute(build(request, self.secrets, self.handling));
-        sent.await.map_err(|error| transport(origin, error))
+        let response = sent
+            .await
+            .map_err(|error| transport(origin, error, &outbound.route_note(origin)))?;
+        match outbound.proxy.server(origin) {
+            Some(proxy) if response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED => {
+                let reason = format!("the proxy {} needs a valid login", proxy.origin);
+                Err(unreachable(origin, &reason))
+            }
+            _ => Ok(response),
+        }
     }
 }
 
@@ -291,13 +325,13 @@ pub(super) async fn blocking<T: Send + 'static>(
         .map_err(|error| CallError::new(ErrorKind::Unavailable, error.to_string()))?
 }
 
-fn transport(origin: &Origin, error: reqwest::Error) -> CallError {
+fn transport(origin: &Origin, error: reqwest::Error, note: &str) -> CallError {
     let describe = if error.is_connect() {
         unreachable
     } else {
         failed
     };
-    describe(origin, &chain(&error.without_url()))
+    describe(origin, &(chain(&error.without_url()) + note))
 }
 
 /// Nothing was sent, so a library may retry with any method.

@@ -7,6 +7,7 @@ mod access;
 mod encoding;
 mod exchange;
 mod protected;
+mod proxy;
 mod redirect;
 mod request;
 mod response;
@@ -15,8 +16,9 @@ mod secret;
 #[cfg(test)]
 mod tests;
 
-pub use self::access::HttpAccess;
+pub use self::access::{HttpAccess, set_http_proxy};
 pub(crate) use self::exchange::{Handling, Outbound};
+pub use self::proxy::HttpProxy;
 pub(crate) use self::redirect::LastRedirect;
 pub(crate) use self::request::CheckedRequest;
 pub(crate) use self::response::decode_scripted;

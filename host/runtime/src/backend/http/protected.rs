@@ -59,6 +59,12 @@ impl Protected {
         })
     }
 
+    /// Whether an address could make the origin protected.
+    pub(super) fn has_port_of(&self, target: &Origin) -> bool {
+        let mut ports = self.0.iter().map(|(url, _)| url.port_or_known_default());
+        ports.any(|port| port == Some(target.port))
+    }
+
     fn check(&self, target: &Origin, same_host: impl Fn(&Url) -> bool) -> Result<(), CallError> {
         for (url, listener) in &self.0 {
             if url.port_or_known_default() == Some(target.port) && same_host(url) {

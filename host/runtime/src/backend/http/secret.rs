@@ -68,6 +68,8 @@ pub(super) struct Secrets {
     pub(super) headers: HeaderMap,
     /// Where a request for the bare origin goes.
     pub(super) url: Option<Url>,
+    /// They are only masked.
+    pub(super) proxy_logins: Vec<Vec<u8>>,
 }
 
 impl Secrets {
@@ -105,7 +107,7 @@ impl Secrets {
     /// The values, and the pieces of them that a server may quote separately.
     pub(super) fn parts(&self) -> Vec<&[u8]> {
         let is_long = |part: &&[u8]| part.len() >= MIN_WORD_BYTES;
-        let mut parts = Vec::new();
+        let mut parts: Vec<_> = self.proxy_logins.iter().map(Vec::as_slice).collect();
         for value in self
             .headers
             .values()

@@ -32,6 +32,11 @@ pub struct RunResult {
     pub outcome: String,
     /// Whether it succeeded. With `items-failed`, other items were done.
     pub succeeded: bool,
+    /// The id of its entries in the run history, of which an idle run has none. Absent in
+    /// `last_attempt`, and if an older version ran it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub run_id: Option<String>,
 }
 
 /// A job's latest attempt.
@@ -316,7 +321,10 @@ impl Facts {
             ITEMS_FAILED.clone_into(&mut attempt.result.outcome);
         }
         attempt.result.succeeded = failure.is_none();
-        let mut whole = attempt.result.clone();
+        let mut whole = RunResult {
+            run_id: self.run.clone(),
+            ..attempt.result.clone()
+        };
         if let Some(earlier) = earlier {
             whole.started = earlier.started;
             whole.took_ms = whole.took_ms.saturating_add(earlier.took_ms);
@@ -369,6 +377,7 @@ impl RunResult {
             took_ms,
             outcome: outcome.to_owned(),
             succeeded,
+            run_id: None,
         })
     }
 }

@@ -6,6 +6,7 @@
 
 pub(crate) mod due;
 pub(crate) mod facts;
+pub(crate) mod freezes;
 mod history;
 pub(crate) mod roster;
 #[cfg(test)]

@@ -20,6 +20,7 @@ use crate::backend::ClockGuard;
 use crate::control::job_health::JobHealth;
 use crate::control::job_health::due::last_recorded_run;
 use crate::control::job_health::facts::{Event, Facts, Urgency};
+use crate::control::job_health::freezes::Freeze;
 use crate::control::job_health::roster::KnownFacts;
 use crate::model::lock;
 
@@ -42,6 +43,8 @@ pub(crate) struct HealthCache {
     ended: watch::Sender<u64>,
     /// The last answer to `health.jobs` with the time of its tick, which reads it page by page.
     pub(crate) last_answer: Mutex<Option<(i64, Arc<[JobHealth]>)>>,
+    /// The recent freezes, as read when the leases had these epochs.
+    pub(crate) freezes: Mutex<(Vec<u64>, Vec<Freeze>)>,
 }
 
 #[derive(Debug, Default)]
@@ -67,6 +70,7 @@ impl HealthCache {
             awaited: watch::Sender::new(0),
             ended: watch::Sender::new(0),
             last_answer: Mutex::default(),
+            freezes: Mutex::default(),
         }
     }
 
