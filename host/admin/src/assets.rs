@@ -30,7 +30,10 @@ const FILES: &[(&str, &str, &str)] = files! {
     "/assets/operations.js", SCRIPT, "operations.js";
     "/assets/plugin.js", SCRIPT, "plugin.js";
     "/assets/rollout.js", SCRIPT, "rollout.js";
+    "/assets/refresh.js", SCRIPT, "refresh.js";
     "/assets/requested.js", SCRIPT, "requested.js";
+    "/assets/run.js", SCRIPT, "run.js";
+    "/assets/runs.js", SCRIPT, "runs.js";
     "/assets/schedule.js", SCRIPT, "schedule.js";
     "/assets/storage.js", SCRIPT, "storage.js";
     "/assets/tasks.js", SCRIPT, "tasks.js";

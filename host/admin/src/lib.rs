@@ -36,6 +36,7 @@ mod assets;
 mod cluster_cache;
 mod connection_limit;
 
+mod feeds;
 mod history;
 pub mod metrics;
 mod middleware;

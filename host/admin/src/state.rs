@@ -7,11 +7,11 @@ use aedile_clock::{SharedClock, watch};
 use aedile_ops::internal::{RunSearch, listed_jobs};
 use aedile_runtime::internal::{ClusterPlugin, JobHealth, cluster_plugins, known_facts};
 use aedile_runtime::{Observer, Status};
-use bytes::Bytes;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster_cache::ClusterCache;
+use crate::feeds::Feeds;
 use crate::history::History;
 use crate::options::AdminOptions;
 use crate::rate_limit::RateLimit;
@@ -44,8 +44,7 @@ pub(crate) struct AppState {
     /// The result of the latest database poll.
     pub(crate) cache: watch::Sender<Arc<ClusterCache>>,
     run_searches: RunSearches,
-    /// The latest server-sent event.
-    pub(crate) events: watch::Sender<Bytes>,
+    pub(crate) events: Feeds,
     pub(crate) usage: watch::Sender<UsageRefresh>,
     history: Mutex<History>,
     pub(crate) requests: Semaphore,
@@ -70,7 +69,7 @@ impl AppState {
             options,
             cache: watch::Sender::default(),
             run_searches: RunSearches::new(),
-            events: watch::Sender::default(),
+            events: Feeds::default(),
             usage: watch::Sender::default(),
             history: Mutex::default(),
             requests: Semaphore::new(REQUESTS),

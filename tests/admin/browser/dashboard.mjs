@@ -70,11 +70,9 @@ await happen('break a plugin');
 await has('.concerns', 'broken');
 await has('#verdict.bad', 'broken');
 await has('#job-list li:first-child .reason', 'the tape has ended');
-await has('.group .chip.bad', /\d+ × trapped/);
+await has('.run.failed', /trapped.*\d+ attempts/);
 await page.locator('#plugin-broken .name').click();
 await has('#plugin-log .error', 'the tape has ended');
-await page.locator('.group button').first().click();
-// It may go on failing meanwhile: whichever was newest opens.
 await page.locator('.run.failed button').first().click();
 await has('.run.failed .last', 'the tape has ended');
 await has('.run.failed .more .log .error', 'the tape has ended');

@@ -61,6 +61,42 @@ async function checkFailure() {
   await shoot('jobs');
 }
 
+async function checkRunPage() {
+  // Its attempt and the entry that gives it up share a row, which starts with the cause.
+  await has('#run-list .chip', /^failed$/);
+  const rows = page.locator('#run-list > .run', { hasText: 'sql.totals' });
+  assert.equal(await rows.count(), 1);
+  assert.match(await rows.locator('.last').innerText(), /no such table.*no attempt left/);
+  assert.deepEqual(await page.locator('#runs, #lease').allTextContents(), ['Runs', 'Lease']);
+
+  const mark = page.locator(`${row('sql.totals')} .mark`);
+  await mark.click();
+  for (const text of [/Attempts1/, /Duration\d/, /SqlStatement: 1 rejected/, /no such table/]) await has('#run', text);
+  await has('#sql pre', 'DELETE FROM `<img src=x>`');
+  await shoot('run');
+
+  // A mark of an older version has only its time.
+  const { jobs } = await (await page.request.get(`${new URL('/api/v1/jobs?search=totals', page.url())}`)).json();
+  await visit('#/plugins/sql.totals/runs/1');
+  await has('#run', 'no entry');
+  await visit(`#/plugins/sql.totals/runs/${jobs[0].recent[0].started}`);
+  await has('#run', jobs[0].recent[0].run_id);
+
+  await visit('#/plugins/sql.yearly');
+  await has('#sql pre', 'SELECT "a",');
+  const sql = page.locator('#sql pre');
+  assert.equal((await sql.textContent())?.split('\n').length, 2);
+  assert.ok(await sql.evaluate((pre) => pre.scrollWidth <= pre.clientWidth && pre.scrollHeight <= pre.clientHeight));
+
+  await visit('#/');
+  await page.getByLabel('Order of jobs').selectOption('next-run');
+  await has('#job-list li:first-child', 'backup');
+  assert.deepEqual((await names()).slice(0, 2), ['backup', 'sql.totals']);
+  await page.reload();
+  await has('#job-list li:first-child', 'backup');
+  await page.getByLabel('Order of jobs').selectOption('');
+}
+
 async function checkSearchAndPages() {
   await search.pressSequentially(' LEAP');
   await has('#job-range', '1–20 of 25');
@@ -150,7 +186,7 @@ async function checkVerdicts() {
   }
 }
 
-/** Retries the first run of `sql.totals` from the history, and a failed request from its list. */
+/** Retries the first run of `sql.totals` from its page, and a failed request from its list. */
 async function checkRetries() {
   const confirmRetry = async () => {
     await has('#dialog', 'same run id');
@@ -159,12 +195,14 @@ async function checkRetries() {
   };
 
   await visit('#/plugins/sql.totals');
-  const failed = page.locator('#run-list > .run', { has: page.locator('.chip', { hasText: /^failed$/ }) });
-  await failed.locator('button.row').click();
-  const id = await failed.locator('dt:text-is("Run id") + dd').textContent();
-  await failed.getByRole('button', { name: 'Retry', exact: true }).click();
+  await page.locator('.strip .mark').nth(1).press('ArrowLeft');
+  await page.locator('.strip .mark.failed:focus').press('Enter');
+  const id = await page.locator('#run dt:text-is("Run id") + dd').textContent();
+  await page.locator('#run').getByRole('button', { name: 'Retry', exact: true }).click();
   await confirmRetry();
   await has('#toast', 'transaction key');
+  await has('#run', /done.*Attempts2/);
+  await visit('#/plugins/sql.totals');
   await has('#requested-list li', new RegExp(`succeeded.*Retry of run ${id}`));
   const retry = page.locator('#requested-list').getByRole('button', { name: 'Retry', exact: true });
   assert.equal(await retry.count(), 0);
@@ -180,6 +218,7 @@ async function checkRetries() {
 
 try {
   await checkFailure();
+  await checkRunPage();
   await checkSearchAndPages();
   await checkRefreshes();
   await checkRecovery();

@@ -103,7 +103,7 @@ async function checkFailures({ page, has, shoot }) {
 async function checkBackup({ page, has }) {
   const healthy = { current_at: null, bytes: 0, failing: false, stale: false, off: false };
   for (const [field, text] of [['off', 'Off'], ['stale', 'Stale'], ['failing', 'Failing']]) {
-    await page.route('**/api/v1/nodes', async (route) => {
+    await page.route('**/api/v1/nodes?*', async (route) => {
       const json = await (await route.fetch()).json();
       await route.fulfill({ json: { ...json, backup: { ...healthy, [field]: true } } });
     });

@@ -109,8 +109,10 @@ async fn every_response_matches_the_openapi_document() {
 
     let bad = client.ask("GET", "/api/v1/objects/x", &[], None).await;
     assert_eq!(bad.status, 400);
-    let bad = client.ask("GET", "/api/v1/runs?limit=0", &[], None).await;
-    assert_eq!(bad.status, 400);
+    for query in ["limit=0", "run_id=ab", "plugin=a&run_id=%25"] {
+        let path = format!("/api/v1/runs?{query}");
+        assert_eq!(client.ask("GET", &path, &[], None).await.status, 400);
+    }
     let bad = client.ask("GET", "/api/v1/runs?plugn=a", &[], None).await;
     assert!(
         bad.status == 400 && bad.body.contains("plugn"),
@@ -135,7 +137,7 @@ async fn every_response_matches_the_openapi_document() {
         for method in operations.as_object().unwrap().keys() {
             let operation = format!("{method} {path} 200");
             assert!(
-                seen.contains(&operation) || ["/metrics", "/api/v1/events"].contains(&&**path),
+                seen.contains(&operation) || path == "/metrics" || path.ends_with("events"),
                 "{operation} was never answered"
             );
         }

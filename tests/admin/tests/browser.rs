@@ -112,6 +112,11 @@ fn jobs_file() -> String {
     let once = "interval = '12h', attempts = 1";
     let mut jobs = vec![
         job("totals", once, "DELETE FROM `<img src=x>`"),
+        job(
+            "yearly",
+            "cron = '0 3 1 1 *'",
+            &format!("''SELECT \"a\",\n  {}1''", "1 + ".repeat(80)),
+        ),
         job("create", leap_day, "CREATE TABLE `<img src=x>` (n)"),
         job(&"wide".repeat(12), leap_day, "SELECT 1"),
     ];
@@ -121,6 +126,27 @@ fn jobs_file() -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_dashboard_follows_the_health_of_jobs_and_changes_a_schedule() {
+    browse_jobs(&jobs_file(), "jobs.mjs").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_tab_with_a_thousand_jobs_downloads_under_a_megabyte_a_minute() {
+    // The first page has full strips, and there is a new run all the time.
+    let job = |number| {
+        let schedule = match number {
+            0..20 => "interval = '2s'",
+            _ => "cron = '0 3 29 2 *'",
+        };
+        format!(
+            "[[job]]\nname = 'sql.tenant-{number:04}'\nschedule = {{ {schedule} }}\n\
+             config = {{ database = 'app', mode = 'autocommit', statements = 'SELECT 1' }}\n"
+        )
+    };
+    browse_jobs(&(0..1000).map(job).collect::<String>(), "traffic.mjs").await;
+}
+
+/// Runs a script against a standalone node with these jobs.
+async fn browse_jobs(jobs: &str, script: &str) {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().display();
     let write = |name: &str, text: &str| {
@@ -131,7 +157,7 @@ async fn the_dashboard_follows_the_health_of_jobs_and_changes_a_schedule() {
     let database = write("app.db", "");
     let settings = format!("[databases.app]\nurl = 'sqlite:{database}'\nplugins = ['sql.*']\n");
     let config = write("aedile.toml", &settings);
-    let jobs = write("jobs.toml", &jobs_file());
+    let jobs = write("jobs.toml", jobs);
     let (url, storage) = (format!("sqlite:{path}/meta.db"), format!("file://{path}"));
     let variables = [
         ("AEDILE_META_URL", &*url),
@@ -145,7 +171,7 @@ async fn the_dashboard_follows_the_health_of_jobs_and_changes_a_schedule() {
     let flags = ["--grant=sql.execute", "--force", "--yes", "--json"];
     binary::json_with(0, &[&["apply", &jobs], &flags[..]].concat(), &variables);
 
-    let mut browser = steps("jobs.mjs", &admin_url(&node));
+    let mut browser = steps(script, &admin_url(&node));
     let status = browser.env("TOKEN", TOKEN).status().await;
     let status = status.expect("node on PATH: run `.ci/setup deployment`");
     assert!(status.success(), "the browser's steps failed: {status}");

@@ -66,7 +66,7 @@ async fn malformed_values_cause_no_server_errors() {
     let mut asked = 0;
     for (path, operations) in contract.document()["paths"].as_object().unwrap() {
         for (method, operation) in operations.as_object().unwrap() {
-            if path == "/api/v1/events" {
+            if path.ends_with("events") {
                 continue;
             }
             let method = method.to_uppercase();

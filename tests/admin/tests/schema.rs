@@ -24,8 +24,8 @@ async fn generated_requests_cause_no_server_errors() {
         .args(["--header", &format!("Authorization:Bearer {TOKEN}")])
         .args(["--checks", CHECKS])
         .args(["--phases", "coverage,fuzzing"])
-        // The stream of events does not end.
-        .args(["--exclude-path", "/api/v1/events"])
+        // A stream of events does not end.
+        .args(["--exclude-path-regex", "events$"])
         .args(["--max-examples", EACH, "--max-time", "30", "--seed", "1"])
         .args(["--request-timeout", "20", "--warnings", "off", "--no-color"]);
     let printed = tokio::task::spawn_blocking(move || passes(&mut tool)).await;

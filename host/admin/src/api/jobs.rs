@@ -1,10 +1,13 @@
 //! The jobs' health, and the preview of a schedule.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aedile_clock::UnixMillis;
 use aedile_ops::internal::{HealthCounts, SchedulePreview};
-use aedile_runtime::internal::{HealthState, JobHealth};
+use aedile_runtime::control::WaitReason;
+use aedile_runtime::internal::{ClusterPlugin, HealthState, JobHealth, latest_number};
+use aedile_runtime::{PluginState, Wanted};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use serde::{Deserialize, Serialize};
@@ -25,6 +28,10 @@ pub(super) struct JobsQuery {
     /// Only jobs in this state.
     #[param(inline)]
     state: Option<HealthState>,
+    /// The order of the matches.
+    #[serde(default)]
+    #[param(inline)]
+    sort: Order,
     /// The number of matches to skip.
     offset: Option<usize>,
     /// Maximum number of jobs. Default: 50.
@@ -32,7 +39,45 @@ pub(super) struct JobsQuery {
     limit: Option<usize>,
 }
 
-/// A page of jobs: the failing ones, the late ones and then the others, each by name.
+/// `health` has the failing jobs, the late ones and then the others, each by name. `next-run` has
+/// the earliest first, and the jobs without one last.
+#[derive(Clone, Copy, Debug, Default, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+enum Order {
+    #[default]
+    Health,
+    NextRun,
+}
+
+/// What the holder of a job's lease is doing with it.
+#[derive(Debug, Serialize, ToSchema)]
+struct Activity {
+    /// The newest revision that this node has read, or 0. A change can require it.
+    newest: u64,
+    version: String,
+    #[schema(inline)]
+    state: PluginState,
+    #[schema(required)]
+    wanted: Option<Wanted>,
+    #[schema(required)]
+    waits_for: Option<WaitReason>,
+}
+
+impl Activity {
+    fn of(plugin: ClusterPlugin, state: &aedile_state::State) -> (String, Self) {
+        let status = plugin.status;
+        let activity = Self {
+            newest: latest_number(state, &status.name),
+            version: status.version,
+            state: status.state,
+            wanted: status.wanted,
+            waits_for: plugin.waits_for,
+        };
+        (status.name, activity)
+    }
+}
+
+/// A page of jobs.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Jobs {
     /// Unix milliseconds by the database clock.
@@ -43,6 +88,8 @@ pub(super) struct Jobs {
     /// The number of matches on all pages.
     total: usize,
     jobs: Vec<JobHealth>,
+    /// By name, for those of `jobs` that a node reports.
+    activity: BTreeMap<String, Activity>,
 }
 
 /// `GET /api/v1/jobs`.
@@ -53,21 +100,31 @@ pub(super) async fn list(
     let Query(query) = query?;
     let limit = limit(query.limit)?;
     let search = query.search.unwrap_or_default().trim().to_lowercase();
-    let mut jobs = app.listed_jobs(&app.plugins(&app.observer.status()));
+    let mut plugins = app.plugins(&app.observer.status());
+    let mut jobs = app.listed_jobs(&plugins);
     let counts = HealthCounts::of(&jobs);
     jobs.retain(|job| {
         job.plugin.contains(&search) && query.state.is_none_or(|state| state == job.state)
     });
+    match query.sort {
+        Order::Health => {}
+        Order::NextRun => jobs.sort_by_key(|job| (job.next_run.is_none(), job.next_run)),
+    }
+    let total = jobs.len();
+    let page = jobs.into_iter().skip(query.offset.unwrap_or(0)).take(limit);
+    let jobs: Vec<_> = page.collect();
+    plugins.retain(|plugin| jobs.iter().any(|job| job.plugin == plugin.status.name));
+    let state = &app.observer.log().view().state;
+    let activity = plugins
+        .into_iter()
+        .map(|plugin| Activity::of(plugin, state));
     Ok(Json(Jobs {
         now: app.database_now(),
         database: freshness(&app),
         counts,
-        total: jobs.len(),
-        jobs: jobs
-            .into_iter()
-            .skip(query.offset.unwrap_or(0))
-            .take(limit)
-            .collect(),
+        total,
+        jobs,
+        activity: activity.collect(),
     }))
 }
 

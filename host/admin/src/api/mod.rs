@@ -16,6 +16,7 @@ mod plugins;
 mod read;
 mod recovery;
 mod requested;
+mod roster;
 mod routes;
 mod runs;
 mod tasks;

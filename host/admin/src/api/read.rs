@@ -24,6 +24,9 @@ use crate::ready::{Ready, ready};
 use crate::response::{Json, Problem};
 use crate::state::AppState;
 
+/// The problems that a brief list has of each node.
+const BRIEF_PROBLEMS: usize = 50;
+
 /// Freshness of the cached database data, which is polled at a fixed interval.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 #[schema(as = Asked)]
@@ -87,11 +90,11 @@ pub(crate) struct Leader {
 pub(crate) struct Overview {
     /// Unix milliseconds by this node's clock.
     now: i64,
-    node: Status,
+    pub(super) node: Status,
     /// Each plugin as the holder of its lease reports it.
-    plugins: Vec<ClusterPlugin>,
+    pub(super) plugins: Vec<ClusterPlugin>,
     /// The built-in plugins that lists leave out, because this standalone cluster does not use them.
-    unlisted_plugins: Vec<String>,
+    pub(super) unlisted_plugins: Vec<String>,
     health: HealthCounts,
     leader: Leader,
     reclaimed: ReclaimedTotals,
@@ -123,7 +126,7 @@ pub(crate) struct Overview {
     last_run: Option<String>,
     /// Runs that have been in progress for a second or more. Other nodes' are as of the last poll.
     #[schema(inline)]
-    running: Vec<Running>,
+    pub(super) running: Vec<Running>,
 }
 
 pub(crate) fn overview(app: &AppState) -> Overview {
@@ -233,6 +236,8 @@ struct Node {
     #[schema(inline)]
     role: NodeRole,
     applied_index: u64,
+    /// The number of plugins in its status, apart from the built-in ones that the cluster does not use.
+    listed_plugins: usize,
     /// The reported status, without the leases that the node has lost since; null if another version wrote it in an unknown format.
     #[schema(required)]
     status: Option<Status>,
@@ -250,8 +255,21 @@ pub(super) struct Nodes {
     backup: Option<BackupStatus>,
 }
 
+/// Query parameters of `GET /api/v1/nodes`.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct NodesQuery {
+    /// Whether each status has no `plugins`, and only its first `problems`.
+    #[serde(default)]
+    brief: bool,
+}
+
 /// `GET /api/v1/nodes`.
-pub(super) async fn nodes(State(app): State<Arc<AppState>>) -> Json<Nodes> {
+pub(super) async fn nodes(
+    State(app): State<Arc<AppState>>,
+    query: Result<Query<NodesQuery>, QueryRejection>,
+) -> Result<Json<Nodes>, Problem> {
+    let Query(query) = query?;
     let cache = app.cache();
     let own = app.observer.status();
     let mut records = cache.nodes.clone();
@@ -282,24 +300,37 @@ pub(super) async fn nodes(State(app): State<Arc<AppState>>) -> Json<Nodes> {
         status: serde_json::json!(own),
     });
     records.sort_by(|a, b| a.node.cmp(&b.node));
+    let jobs = app.listed_jobs(&app.plugins(&own));
+    let listing = Listing::of(&app.observer.log().view().state).with_jobs(&jobs);
+    let unlisted = listing.unlisted_plugins();
     let nodes = node_reports(&records, &leases, cache.now)
         .into_iter()
-        .map(|report| Node {
-            node: report.node,
-            version: report.version,
-            started: report.started,
-            seen: report.seen,
-            gone: report.gone,
-            role: report.role,
-            applied_index: report.applied_index,
-            status: report.status,
+        .map(|mut report| {
+            let plugins = report.status.iter().flat_map(|status| &status.plugins);
+            let listed = plugins.filter(|plugin| !unlisted.contains(&plugin.name.as_str()));
+            let listed_plugins = listed.count();
+            if let Some(status) = report.status.as_mut().filter(|_| query.brief) {
+                status.plugins.clear();
+                status.problems.truncate(BRIEF_PROBLEMS);
+            }
+            Node {
+                node: report.node,
+                version: report.version,
+                started: report.started,
+                seen: report.seen,
+                gone: report.gone,
+                role: report.role,
+                applied_index: report.applied_index,
+                listed_plugins,
+                status: report.status,
+            }
         });
-    Json(Nodes {
+    Ok(Json(Nodes {
         backup: backup_status(&cache.nodes, cache.now),
         nodes: nodes.collect(),
         now: cache.now,
         database: freshness(&app),
-    })
+    }))
 }
 
 /// All leases.

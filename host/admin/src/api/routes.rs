@@ -98,6 +98,15 @@ fn cluster() -> Vec<Route> {
             ),
         ),
         route(
+            "/api/v1/dashboard-events",
+            events::dashboard_events,
+            Op::text(
+                "dashboardEvents",
+                "Stream smaller events for the dashboard, whose format can change in any release",
+                "text/event-stream",
+            ),
+        ),
+        route(
             "/api/v1/status",
             read::status,
             Op::get::<read::Overview>("status", "Get the leader, backlog and plugin status"),
@@ -117,7 +126,7 @@ fn cluster() -> Vec<Route> {
         route(
             "/api/v1/nodes",
             read::nodes,
-            Op::get::<read::Nodes>("nodes", "List nodes"),
+            Op::get::<read::Nodes>("nodes", "List nodes").query::<read::NodesQuery>(),
         ),
         route(
             "/api/v1/nodes/{node}/clear-divergence",

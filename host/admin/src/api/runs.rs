@@ -40,6 +40,8 @@ pub(super) fn limit(given: Option<usize>) -> Result<usize, Problem> {
 pub(super) struct RunsQuery {
     /// Only runs of this plugin.
     plugin: Option<String>,
+    /// Only the entries of the run with this id. It needs `plugin`, and excludes `failed` and `since`.
+    run_id: Option<String>,
     /// Only failed runs.
     #[serde(default)]
     failed: bool,
@@ -48,6 +50,26 @@ pub(super) struct RunsQuery {
     /// Maximum number of runs. Default: 50.
     #[param(minimum = 1, maximum = 1000)]
     limit: Option<usize>,
+}
+
+impl RunsQuery {
+    fn search(self) -> Result<RunSearch, Problem> {
+        let is_id = |id: &str| !id.is_empty() && id.bytes().all(|digit| digit.is_ascii_hexdigit());
+        match (self.run_id, self.plugin, self.failed, self.since) {
+            (None, plugin, failed, since) => Ok(RunSearch::Chosen(Choice {
+                plugin,
+                failed,
+                since,
+            })),
+            (Some(run_id), Some(plugin), false, None) if is_id(&run_id) => {
+                Ok(RunSearch::Entries { plugin, run_id })
+            }
+            _ => Err(Problem::bad(
+                "`run_id` must be hexadecimal, needs `plugin`, and excludes `failed` and `since`"
+                    .to_owned(),
+            )),
+        }
+    }
 }
 
 /// A run with the storage that it reclaimed.
@@ -102,12 +124,7 @@ pub(super) async fn list(
 ) -> Result<Json<Runs>, Problem> {
     let Query(query) = query?;
     let limit = limit(query.limit)?;
-    let choice = Choice {
-        plugin: query.plugin,
-        failed: query.failed,
-        since: query.since,
-    };
-    let found = app.find_runs(&RunSearch::Chosen(choice), limit).await;
+    let found = app.find_runs(&query.search()?, limit).await;
     Ok(Json(Runs {
         runs: found.runs.iter().map(|run| ListedRun::new(run)).collect(),
         database: freshness(&app).or_error(found.error),

@@ -3,7 +3,9 @@
 import { confirm, toast, token } from './dialog.js';
 import { draw, h } from './dom.js';
 import { createJobs } from './jobs.js';
+import { createRefresher } from './refresh.js';
 import { createRequested, parseSelection } from './requested.js';
+import { createRunPage } from './run.js';
 import { createSchedule } from './schedule.js';
 import { createTasks } from './tasks.js';
 import { databaseNow, page, top } from './view.js';
@@ -20,6 +22,7 @@ const state = {
   page: '',
   plugin: null,
   overview: null,
+  roster: null,
   at: 0,
   usage: null,
   usageError: null,
@@ -40,6 +43,8 @@ const state = {
   token: sessionStorage.getItem('token'),
 };
 
+const refresh = createRefresher();
+
 function show() {
   draw(document.getElementById('top'), top(state, act));
   draw(document.getElementById('main'), page(state, act));
@@ -53,7 +58,9 @@ const headers = (more) => (state.token ? { Authorization: `Bearer ${state.token}
 async function ask(path, signal) {
   const response = await fetch(`/api/v1/${path}`, { headers: headers(), signal });
   if (response.status === 401) locked();
-  const body = await response.json();
+  const text = await response.text();
+  refresh.spend(text.length);
+  const body = JSON.parse(text);
   if (!response.ok) throw new Error(body.message);
   return body;
 }
@@ -75,7 +82,7 @@ const loadRuns = () => quietly((async () => {
   if (query !== runsQuery()) return;
   state.runs = runs;
   show();
-  if (state.plugin) await Promise.all(runs.slice(0, LOG_RUNS).map(({ run }) => loadDetail(run)));
+  if (state.plugin) await Promise.all(runs.slice(0, LOG_RUNS).map(loadDetail));
 })());
 
 function runsQuery() {
@@ -83,12 +90,22 @@ function runsQuery() {
   return `${new URLSearchParams({ limit: 100, failed: state.filter.failed, ...(plugin && { plugin }) })}`;
 }
 
-const loadDetail = (run) => quietly((async () => {
-  state.details.set(run, await ask(`runs/${encodeURIComponent(run)}`));
+// An entry is read again only if it has grown, or a while after a failure.
+const requestedDetails = new Map();
+
+const loadDetail = ({ run, ended }) => quietly((async () => {
+  if (requestedDetails.get(run) === ended) return;
+  requestedDetails.set(run, ended);
+  try {
+    state.details.set(run, await ask(`runs/${encodeURIComponent(run)}`));
+  } catch {
+    setTimeout(() => requestedDetails.delete(run), SILENCE);
+  }
   show();
 })());
 
 const loadCurve = () => quietly((async () => {
+  if (state.overview.standalone) return;
   state.curve = (await ask(`backlog?span=${state.span}`)).points;
   show();
 })());
@@ -104,7 +121,7 @@ async function loadUsage() {
 }
 
 const loadNodes = () => quietly((async () => {
-  state.nodes = await ask('nodes');
+  state.nodes = await ask('nodes?brief=true');
   state.nodesAt = performance.now();
   show();
 })());
@@ -129,8 +146,14 @@ async function loadPlugin(name) {
 
 // Idle runs and the passing of time change a job's row without an event.
 function loadHealth() {
-  if (state.plugin) loadPlugin(state.plugin);
-  else if (state.page === '') act.jobs.load();
+  if (state.plugin) return loadPlugin(state.plugin);
+  return state.page === '' && act.jobs.load();
+}
+
+function loadHistory() {
+  if (state.page === 'operations') return act.tasks.load();
+  if (state.page === 'run') return act.run.load();
+  return state.page !== 'requests' && loadRuns();
 }
 
 function loadAll() {
@@ -141,24 +164,24 @@ function loadAll() {
   loadPage();
 }
 
-function loadPage() {
-  act.requested.load();
-  if (state.page === 'operations') act.tasks.load();
-  else if (state.page !== 'requests') loadRuns();
-  loadHealth();
-}
+const pageLoads = () => [loadHealth, loadHistory, act.requested.load];
 
-// Pages are `#/`, `#/operations`, `#/requests` and `#/plugins/NAME`. Other fragments are anchors.
+const loadPage = () => pageLoads().forEach((load) => load());
+
+// Pages are `#/`, `#/operations`, `#/requests`, `#/plugins/NAME` and `#/plugins/NAME/runs/RUN`.
+// Other fragments are anchors.
 function route() {
-  const [, name = '', plugin = null] = location.hash.match(/^#\/(?:(operations)|plugins\/([\w.-]+))$/) ?? [];
+  const [, name = '', plugin = null, key] = location.hash.match(/^#\/(?:(operations)|plugins\/([\w.-]+)(?:\/runs\/(\w+))?)$/) ?? [];
   if (location.hash && !location.hash.startsWith('#/')) return;
   const requests = parseSelection(location.hash);
-  act.requested.select(plugin ? { plugin } : requests);
+  act.requested.select(plugin && !key ? { plugin } : requests);
+  act.run.select(key ? { plugin, key } : null);
   act.jobs.select(location.hash);
   act.schedule.discard();
-  state.settings.clear();
+  // The strip keeps the focus from one run to the next.
+  if (plugin !== state.plugin) state.settings.clear();
   const other = requests ? 'requests' : name;
-  Object.assign(state, { page: plugin ? 'plugin' : other, plugin, runs: [], filter: { plugin: '', failed: false } });
+  Object.assign(state, { page: (key && 'run') || (plugin && 'plugin') || other, plugin, runs: [], filter: { plugin: '', failed: false } });
   show();
   window.scrollTo(0, 0);
   if (state.link === 'live') loadPage();
@@ -221,6 +244,7 @@ const act = {
   schedule: createSchedule(api, loadPlugin),
   tasks: createTasks(api),
   requested: createRequested(api),
+  run: createRunPage(api),
   unlock,
   lock() {
     sessionStorage.removeItem('token');
@@ -260,14 +284,11 @@ const act = {
     }, (by) => change('lease/step-down', { ...by, epoch }));
     if (done) toast(done.notes.join(' '));
   },
-  openRun(run) {
-    if (!state.open.delete(run)) {
-      state.open.add(run);
-      loadDetail(run);
-    }
-    show();
+  detail(entry) {
+    loadDetail(entry);
+    return state.details.get(entry.run)?.detail;
   },
-  openGroup(key, runs) {
+  toggle(key, runs = []) {
     if (state.open.delete(key)) runs.forEach(({ run }) => state.open.delete(run));
     else state.open.add(key);
     show();
@@ -287,11 +308,13 @@ const act = {
   },
 };
 
-const revisions = (overview) => overview?.plugins.map(({ status: { revision, wanted } }) =>
-  [revision, wanted?.number, wanted?.state]).join();
+function heardRoster(roster) {
+  state.roster = { ...roster, byName: new Map(roster.plugins.map((plugin) => [plugin.name, plugin])) };
+  if (state.link === 'live') refresh.soon(...pageLoads());
+}
 
 function heard(overview) {
-  const news = overview.last_run !== state.overview?.last_run || revisions(overview) !== revisions(state.overview)
+  const news = overview.last_run !== state.overview?.last_run
     || JSON.stringify(overview.health) !== JSON.stringify(state.overview?.health);
   const hasNewLeader = state.overview && overview.leader.holder !== state.overview.leader.holder;
   const again = state.link !== 'live';
@@ -301,7 +324,7 @@ function heard(overview) {
   state.link = 'live';
   show();
   if (again) loadAll();
-  else if (news) loadPage();
+  else if (news) refresh.soon(...pageLoads());
   if (hasNewLeader) loadNodes();
 }
 
@@ -309,7 +332,7 @@ let listening = null;
 
 // Listen until the node is silent for too long; then begin anew.
 async function listen(control) {
-  const response = await fetch('/api/v1/events', { headers: headers(), signal: control.signal });
+  const response = await fetch('/api/v1/dashboard-events', { headers: headers(), signal: control.signal });
   if (response.status === 401) return locked();
   if (!response.ok) {
     state.why = (await response.json()).message;
@@ -326,7 +349,7 @@ async function listen(control) {
     text = events.pop();
     for (const event of events) {
       const data = event.split('\n').find((line) => line.startsWith('data: '));
-      if (data) heard(JSON.parse(data.slice(6)));
+      if (data) (event.startsWith('event: roster') ? heardRoster : heard)(JSON.parse(data.slice(6)));
     }
   }
 }
@@ -347,16 +370,14 @@ async function connect() {
 
 setInterval(() => state.overview && show(), STEP);
 // Whoever is not let in does not go on asking.
-const regularly = (work, ms) => setInterval(() => state.link === 'live' && work(), ms);
-regularly(loadCurve, 10_000);
-regularly(loadUsage, 15_000);
-regularly(() => state.usage?.refreshing && loadUsage(), 1000);
-regularly(loadNodes, 15_000);
-regularly(loadLeases, 15_000);
-regularly(loadPage, 15_000);
-regularly(() => act.tasks.slots.parked.value?.requests.length && act.tasks.load(), 1000);
-regularly(() => act.requested.hasUnfinished() && act.requested.load(), 1000);
-regularly(() => !document.hidden && loadHealth(), 3000);
+const regularly = (ms, loads, isWanted = () => true) =>
+  setInterval(() => state.link === 'live' && isWanted() && refresh.soon(...loads), ms);
+regularly(10_000, [loadCurve], () => state.page === '');
+regularly(15_000, [loadUsage, loadNodes, loadLeases, ...pageLoads()]);
+regularly(1000, [loadUsage], () => state.usage?.refreshing);
+regularly(1000, [act.tasks.load], () => act.tasks.slots.parked.value?.requests.length);
+regularly(1000, [act.requested.load], act.requested.hasUnfinished);
+regularly(3000, [loadHealth], () => !document.hidden);
 window.onhashchange = route;
 route();
 connect();

@@ -1,20 +1,62 @@
-// Collapses repeated runs.
+// Collapses the attempts of a run, and repeated runs.
 
 /**
- * @typedef {object} Run
- * @property {string} run
+ * An entry of the run history.
+ * @typedef {object} Entry
+ * @property {string} run Its name.
+ * @property {string | null} run_id
  * @property {string} plugin
  * @property {string} node
  * @property {string} digest
+ * @property {number} started
+ * @property {number} ended
  * @property {string} outcome
  * @property {string} summary
  * @property {string | null} trigger
  * @property {boolean} routine
  * @property {boolean} failed
  * @property {number} failed_items
+ * @property {{objects: number} | null} reclaimed
  */
 
+/** @typedef {Entry & {entries: Entry[]}} Run Its latest entry stands for it. `entries` are newest first. */
+
 /** @typedef {{key: string, runs: Run[]}} Group */
+
+/**
+ * Whether an entry only records that its run was given up.
+ * @param {Entry} entry
+ */
+export const isVerdict = ({ outcome }) => outcome === 'failed' || outcome === 'missed';
+
+/**
+ * The failed attempts, and the one that has not failed, if there is one.
+ * @param {Run} run
+ */
+export function attemptsOf({ entries }) {
+  const made = entries.filter((entry) => !isVerdict(entry) && entry.outcome !== 'waiting');
+  return made.filter((entry, at) => entry.failed || at === 0).length;
+}
+
+/**
+ * Joins the entries that share a run id.
+ * @param {Entry[]} entries Newest first.
+ * @returns {Run[]} Ordered by their newest entry.
+ */
+export function joinAttempts(entries) {
+  /** @type {Map<string, Run>} */
+  const runs = new Map();
+  for (const entry of entries) {
+    const key = entry.run_id ? `${entry.plugin}/${entry.run_id}` : entry.run;
+    const run = runs.get(key) ?? { ...entry, run: key, entries: [] };
+    if (run.entries.length > 0 && !entry.failed) run.failed_items += entry.failed_items;
+    run.entries.push(entry);
+    run.started = Math.min(run.started, entry.started);
+    run.routine &&= entry.routine;
+    runs.set(key, run);
+  }
+  return [...runs.values()];
+}
 
 /**
  * What the runs of a group have in common. Null for a run that stays alone.

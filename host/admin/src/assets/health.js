@@ -5,7 +5,7 @@ import { count, moment, number, span } from './text.js';
 
 /** @typedef {'failing' | 'late' | 'ok' | 'new' | 'off'} State */
 /** @typedef {Record<State, number>} Counts */
-/** @typedef {{started: number, took_ms: number, outcome: string, succeeded: boolean}} Attempt */
+/** @typedef {{started: number, took_ms: number, outcome: string, succeeded: boolean, run_id?: string}} Attempt */
 
 /**
  * Times are by the database clock.
@@ -101,15 +101,46 @@ export function describeRun(run) {
 }
 
 /**
- * A mark for each recent run, with the newest on the right.
- * @param {Attempt[]} runs
+ * The host puts its advice first, because a notification cuts a long reason.
+ * @param {string} reason
  */
-export function strip(runs) {
+export const causeFirst = (reason) => reason.replace(/^(a run may have committed, so [^:]*): (.*)$/s, '$2; $1');
+
+/**
+ * The address of a run's page. A run without an id is known by its start.
+ * @param {string} plugin
+ * @param {{run_id?: string | null, started: number}} run
+ */
+export const runLink = (plugin, run) => `#/plugins/${plugin}/runs/${run.run_id ?? run.started}`;
+
+/**
+ * A strip is one stop for the Tab key, and the arrows move within it.
+ * @param {KeyboardEvent} event
+ */
+function moveFocus({ key, target }) {
+  const mark = /** @type {Element} */ (target);
+  const next = { ArrowLeft: mark.previousElementSibling, ArrowRight: mark.nextElementSibling }[key];
+  if (next instanceof HTMLAnchorElement) next.focus();
+}
+
+/**
+ * A link to each recent run, with the newest on the right.
+ * @param {Health} job
+ */
+export function strip({ plugin, recent: runs }) {
   const successes = runs.filter((run) => run.succeeded).length;
   const label = runs.length === 0 ? 'No recent runs' : `${successes} of ${count(runs.length, 'recent run')} succeeded`;
-  return h('div', { class: 'strip', role: 'img', 'aria-label': label },
+  return h('div', { class: 'strip', role: 'group', 'aria-label': label, onkeydown: moveFocus },
     Array.from({ length: RECENT_RUNS - runs.length }, () => h('span', { class: 'unused' })),
-    runs.map((run) => h('span', { class: `mark ${markOf(run)}`, title: describeRun(run) })));
+    runs.map((run, at) => h('a', {
+      key: `${run.started}`,
+      class: `mark ${markOf(run)}`,
+      href: runLink(plugin, run),
+      title: describeRun(run),
+      'aria-label': describeRun(run),
+      'aria-current': location.hash === runLink(plugin, run) && 'page',
+      tabindex: at < runs.length - 1 && -1,
+    })));
 }
 
 export const legend = () => h('p', { class: 'legend', 'aria-hidden': 'true' },

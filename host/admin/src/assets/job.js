@@ -1,7 +1,7 @@
 // One job's row, in the list and at the top of its page.
 
 import { h } from './dom.js';
-import { healthChip, needsAttention, strip } from './health.js';
+import { causeFirst, healthChip, needsAttention, strip } from './health.js';
 import { canaryNote } from './rollout.js';
 import { ago, dayAndTime, moment, nearestSecond, span } from './text.js';
 
@@ -10,7 +10,9 @@ import { ago, dayAndTime, moment, nearestSecond, span } from './text.js';
 /**
  * What the holder of a job's lease is doing with it.
  * @typedef {object} Report
- * @property {{version: string, state: string, wanted: Parameters<typeof canaryNote>[0]}} status
+ * @property {string} version
+ * @property {string} state
+ * @property {Parameters<typeof canaryNote>[0]} wanted
  * @property {{kind: string, text: string} | null} waits_for
  */
 
@@ -45,7 +47,7 @@ const lastSuccess = ({ last_success: at }, now) => (at === null
 function nextRun({ next_run: at }, report, now) {
   const waits = report?.waits_for;
   if (waits && WAITS[waits.kind]) return h('span', { class: 'calm', title: `Waits for ${waits.text}` }, WAITS[waits.kind]);
-  if (report?.status.state === 'running') return h('span', null, 'running now');
+  if (report?.state === 'running') return h('span', null, 'running now');
   if (at === null) return h('span', { class: 'calm' }, '–');
   return [h('span', null, at - now < 1000 ? 'due' : `in ${span(at - now)}`), time(nearestSecond(at), now)];
 }
@@ -63,18 +65,18 @@ export const columnTitles = () => h('div', { class: 'job titles', 'aria-hidden':
  */
 export function jobRow(job, { report, now, buttons }) {
   const latest = job.last_attempt ? job.last_attempt.summary || job.last_attempt.outcome : 'no run yet';
-  const reason = needsAttention(job) && job.reason;
-  const canary = report && canaryNote(report.status.wanted);
+  const reason = needsAttention(job) && job.reason && causeFirst(job.reason);
+  const canary = report && canaryNote(report.wanted);
   return h('div', { class: `job ${job.state}`, key: 'job' },
     h('div', { class: 'health' }, healthChip(job.state),
       needsAttention(job) && job.since !== null && h('time', { title: `Since ${moment(job.since)}` }, `for ${span(now - job.since)}`),
-      job.state === 'off' && ['disabled', 'stopped'].includes(report?.status.state ?? '') && h('small', null, report?.status.state)),
+      job.state === 'off' && ['disabled', 'stopped'].includes(report?.state ?? '') && h('small', null, report?.state)),
     h('div', { class: 'identity' },
-      h('a', { class: 'name', href: `#/plugins/${job.plugin}` }, h('strong', null, job.plugin), ' ', h('span', null, report?.status.version)),
+      h('a', { class: 'name', href: `#/plugins/${job.plugin}` }, h('strong', null, job.plugin), ' ', h('span', null, report?.version)),
       h('small', { class: 'schedule' }, job.schedule)),
     cell('success', 'Last success', lastSuccess(job, now)),
     cell('upcoming', 'Next run', nextRun(job, report, now)),
-    cell('recent', 'Recent runs', strip(job.recent), job.state !== 'failing' && h('small', { class: 'last', title: latest }, latest)),
+    cell('recent', 'Recent runs', strip(job), job.state !== 'failing' && h('small', { class: 'last', title: latest }, latest)),
     buttons,
     (reason || canary) && h('p', { class: 'reason' }, canary, reason));
 }

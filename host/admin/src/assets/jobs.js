@@ -8,17 +8,19 @@ import { ZONE, count, number } from './text.js';
 /** @typedef {import('./health.js').Health} Health */
 /** @typedef {import('./health.js').Counts} Counts */
 /** @typedef {import('./health.js').State} State */
-/** @typedef {{search: string, state: string, page: number}} Selection Pages count from 1. */
-/** @typedef {{counts: Counts, total: number, jobs: Health[]}} Listing */
+/** @typedef {import('./job.js').Report} Report */
+/** @typedef {{search: string, state: string, sort: string, page: number}} Selection Pages count from 1. */
+/** @typedef {{counts: Counts, total: number, jobs: Health[], activity: Record<string, Report>}} Listing */
 
 const PAGE_SIZE = 20;
 const NAMED_IN_VERDICT = 3;
 const TYPING_PAUSE_MS = 150;
 const TIMEOUT_MS = 10_000;
+const NEXT_RUN = 'next-run';
 const EVERY_STATE = /** @type {State[]} */ (Object.keys(STATES));
 
 /** @type {Selection} */
-const FIRST_PAGE = { search: '', state: '', page: 1 };
+const FIRST_PAGE = { search: '', state: '', sort: '', page: 1 };
 
 /**
  * The selection in a URL fragment such as `#/?state=failing&page=2`.
@@ -31,12 +33,13 @@ function parseSelection(fragment) {
   return {
     search: query.get('search') ?? '',
     state: EVERY_STATE.find((state) => state === query.get('state')) ?? '',
+    sort: query.get('sort') === NEXT_RUN ? NEXT_RUN : '',
     page: /^[1-9]\d{0,5}$/.test(page) ? Number(page) : 1,
   };
 }
 
 /** @param {Selection} selection */
-const filters = ({ search, state }) => ({ ...(search.trim() && { search: search.trim() }), ...(state && { state }) });
+const filters = ({ search, state, sort }) => ({ ...(search.trim() && { search: search.trim() }), ...(state && { state }), ...(sort && { sort }) });
 
 /** @param {Selection} selection */
 function link(selection) {
@@ -74,7 +77,7 @@ export function createJobs(api) {
     const asked = selection;
     loading = asked;
     try {
-      const paths = [...new Set([path(asked), path(FIRST_PAGE)])];
+      const paths = [path(asked), ...(path(asked) === path(FIRST_PAGE) ? [] : [`jobs?limit=${NAMED_IN_VERDICT}`])];
       /** @type {Listing[]} */
       const [listing, first = listing] = await Promise.all(paths.map((of) => api.get(of, AbortSignal.timeout(TIMEOUT_MS))));
       if (asked !== selection) return;
@@ -121,6 +124,10 @@ export function createJobs(api) {
     h('div', { class: 'choice states', role: 'group', 'aria-label': 'Health' },
       stateButton('', 'All', total()),
       EVERY_STATE.map((state) => stateButton(state, STATES[state].label, counts[state]))),
+    h('select', {
+      id: 'job-sort', 'aria-label': 'Order of jobs',
+      onchange: (/** @type {{target: HTMLSelectElement}} */ event) => choose({ sort: event.target.value }),
+    }, [['', 'By health'], [NEXT_RUN, 'By next run']].map(([value, label]) => h('option', { value, selected: value === selection.sort }, label))),
     h('input', {
       type: 'search', id: 'job-search', placeholder: 'Search by name', 'aria-label': 'Search jobs by name',
       autocomplete: 'off', autocapitalize: 'none', spellcheck: 'false', maxlength: 128, value: selection.search,
@@ -131,7 +138,7 @@ export function createJobs(api) {
     if (!shown) return error ? 'The list is not available.' : 'Loading…';
     if (total() === 0) return ['No jobs yet. Deploy some with ', h('code', null, 'aedile apply'), '.'];
     const showAll = () => {
-      choose(FIRST_PAGE);
+      choose({ search: '', state: '' });
       document.getElementById('job-search')?.focus();
     };
     return ['No job matches. ', h('button', { class: 'quiet', onclick: showAll }, 'Show all jobs')];
@@ -185,13 +192,13 @@ export function createJobs(api) {
           h('p', null, (overall.brief && worstLinks()) || tally),
           overall.brief && doubt && h('p', null, `${doubt}.`)));
     },
-    /** @type {(row: (job: Health) => unknown, note: string | false) => unknown} */
+    /** @type {(row: (job: Health, report?: Report) => unknown, note: string | false) => unknown} */
     view: (row, note) => h('section', { id: 'jobs', key: 'jobs', 'aria-labelledby': 'jobs-title' },
       controls(),
       error && h('p', { class: 'notice warn', key: 'error', role: 'alert' }, `Cannot update the list: ${error}`),
       h('div', { class: 'panel jobs' }, columnTitles(),
         h('ul', { class: 'list', id: 'job-list' }, shown?.jobs.length
-          ? shown.jobs.map((job) => h('li', { key: job.plugin, id: `plugin-${job.plugin}` }, row(job)))
+          ? shown.jobs.map((job) => h('li', { key: job.plugin, id: `plugin-${job.plugin}` }, row(job, shown?.activity[job.plugin])))
           : h('li', { class: 'calm none' }, placeholder()))),
       h('div', { class: 'foot' }, legend(), h('span', null, `Times in ${ZONE}`, note && `. ${note}.`), shown && pager(shown))),
   };

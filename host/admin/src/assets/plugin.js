@@ -5,7 +5,7 @@ import { bytes, count, number } from './text.js';
 
 /**
  * @typedef {object} Settings
- * @property {object | null} config
+ * @property {Record<string, unknown> | null} config
  * @property {string[]} grants
  * @property {string[]} destructive
  * @property {string[]} kv_prefixes
@@ -14,6 +14,8 @@ import { bytes, count, number } from './text.js';
 /** @typedef {{ plugin: string, state_version: number, keys: { key: string, bytes: number }[], more: number }} Keys */
 
 const MAX_KEYS = 10;
+/** The settings of the built-in jobs that hold SQL. */
+const SQL_KEYS = ['statements', 'where'];
 
 /** @type {(id: string, title: string, ...content: unknown[]) => unknown} */
 export const card = (id, title, ...content) =>
@@ -23,12 +25,43 @@ export const card = (id, title, ...content) =>
 /** @param {unknown[]} text */
 const remark = (...text) => h('p', { class: 'calm' }, text);
 
+/** @param {string} text */
+const block = (text) => h('pre', { class: 'log' }, text);
+
+/**
+ * A statement's text and parameters, unless the value is something else.
+ * @param {any} value
+ * @returns {{sql: string, with?: unknown} | null}
+ */
+function statement(value) {
+  if (typeof value === 'string') return { sql: value };
+  return typeof value?.sql === 'string' ? value : null;
+}
+
+/** @param {[key: string, value: unknown]} setting */
+const isSql = ([key, value]) => SQL_KEYS.includes(key) && [value].flat().every(statement);
+
+/**
+ * Each statement as it was written, or nothing for a job without SQL.
+ * @param {Plugin} plugin
+ */
+export function sqlCard({ settings }) {
+  const found = Object.entries(settings?.config ?? {}).filter(isSql);
+  return found.length > 0 && card('sql', 'SQL', found.map(([key, value]) => [
+    h('h3', null, key),
+    [value].flat().map(statement).map((entry) => entry && [
+      block(entry.sql.replace(/^\s*\n|\s+$/g, '')),
+      entry.with !== undefined && remark('with ', h('code', null, JSON.stringify(entry.with))),
+    ]),
+  ]));
+}
+
 /** @param {Plugin} plugin */
 function configuration({ settings, cluster }) {
   if (!settings) return remark('No node reports it.');
   if (settings.config === null) return remark(`See the settings file on ${cluster.node}.`);
-  if (Object.keys(settings.config).length === 0) return remark('The defaults.');
-  return h('pre', { class: 'log', tabindex: 0 }, JSON.stringify(settings.config, null, 2));
+  const others = Object.entries(settings.config).filter((setting) => !isSql(setting));
+  return others.length === 0 ? remark('The defaults.') : block(JSON.stringify(Object.fromEntries(others), null, 2));
 }
 
 /** @param {Plugin} plugin */

@@ -277,12 +277,13 @@ export function createRequested(api) {
       list(writes)),
     /**
      * The page of all requests, or of one.
-     * @param {{writes: boolean, plugins: {status: {name: string}}[]}} overview
+     * @param {boolean} writes
+     * @param {string[]} plugins
      */
-    page: ({ writes, plugins }) => h('section', { 'aria-labelledby': 'requested' }, shown.selection?.id
+    page: (writes, plugins) => h('section', { 'aria-labelledby': 'requested' }, shown.selection?.id
       ? [heading('Requested run', h('a', { href: link({}) }, 'All requests')), list(writes), shown.runs?.map(facts)]
       : [
-        heading('Requested runs', filter('plugin', 'Plugin', plugins.map(({ status }) => status.name)), filter('state', 'State', STATES)),
+        heading('Requested runs', filter('plugin', 'Plugin', plugins), filter('state', 'State', STATES)),
         list(writes),
         pager(),
       ]),

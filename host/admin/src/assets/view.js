@@ -3,14 +3,15 @@
 import { BYTES, curve } from './chart.js';
 import { h } from './dom.js';
 import { durationsCard } from './durations.js';
-import { groupRuns, groupSummary } from './groups.js';
-import { OUTCOMES, symbol } from './health.js';
+import { symbol } from './health.js';
 import { columnTitles, jobRow } from './job.js';
 import { operations } from './operations.js';
-import { pluginCards } from './plugin.js';
+import { pluginCards, sqlCard } from './plugin.js';
 import { rolloutCard } from './rollout.js';
-import { backup, freed, storage } from './storage.js';
-import { ago, bytes, clock, count, moment, nearestSecond, number, span } from './text.js';
+import { logLine } from './run.js';
+import { runRows, runningRow } from './runs.js';
+import { backup, storage } from './storage.js';
+import { ago, bytes, count, moment, nearestSecond, number, span } from './text.js';
 
 const chip = (kind, text, title) => h('span', { class: `chip ${kind}`, title }, text);
 
@@ -25,13 +26,6 @@ const ROLES = {
   'former-holder': ['warn', 'former leader'],
   gone: ['bad', 'offline'],
 };
-
-function outcome(run) {
-  if (['done', 'more'].includes(run.outcome) && run.failed_items > 0) {
-    return run.failed ? ['bad', 'all items failed'] : ['warn', 'items failed'];
-  }
-  return OUTCOMES[run.outcome] ?? ['calm', run.outcome];
-}
 
 // The time of the node that tells, now.
 export const now = (s) => s.overview.now + (performance.now() - s.at);
@@ -111,8 +105,8 @@ function lease(s) {
 
 // The status of the node that runs a plugin. Only it knows what that plugin's work has found.
 function runner(s, name) {
-  const report = s.overview.plugins.find(({ status }) => status.name === name);
-  const other = report?.leads && report.seen !== null && s.nodes?.nodes.find(({ node }) => node === report.node);
+  const entry = s.roster.byName.get(name);
+  const other = entry?.leads && entry.node && s.nodes?.nodes.find(({ node }) => node === entry.node);
   return other?.status ?? s.overview.node;
 }
 
@@ -126,7 +120,8 @@ function problems(s) {
   for (const held of s.overview.lost_holds) add('bad', 'Hold', `${held} has disappeared from the store`);
   if (s.overview.standalone_warning) add('warn', 'Database', s.overview.standalone_warning);
   if (s.overview.dialect.restriction) add('warn', 'Dialect', s.overview.dialect.restriction);
-  for (const { node: where, status: plugin } of s.overview.plugins) {
+  for (const plugin of s.roster.plugins) {
+    const where = plugin.node ?? node.node;
     const wanted = plugin.wanted;
     if (wanted?.state === 'needs-approval') {
       add('warn', plugin.name, `revision ${wanted.number} needs grants: ${wanted.command}`);
@@ -134,8 +129,8 @@ function problems(s) {
     const back = plugin.rolled_back_from;
     if (back) add('warn', plugin.name, `revision ${back.number} was rolled back by ${back.by}: ${back.why}`);
   }
-  const told = new Set(node.plugins.filter(({ wanted }) => wanted?.state === 'needs-approval').map(({ name }) => name));
-  for (const problem of node.problems.filter(({ plugin }) => !told.has(plugin))) {
+  const told = new Set(s.roster.plugins.filter(({ wanted }) => wanted?.state === 'needs-approval').map(({ name }) => name));
+  for (const problem of s.roster.problems.filter(({ plugin }) => !told.has(plugin))) {
     add('warn', [problem.plugin, problem.origin].filter(Boolean).join(', '), problem.text);
   }
   for (const problem of node.parked_problems) add('warn', problem.key, problem.text);
@@ -145,7 +140,7 @@ function problems(s) {
   const leader = runner(s, s.overview.standalone ? 'backup' : 'cleaner');
   if (leader !== node) {
     if (leader.store_suspect) add('bad', `Storage on ${leader.node}`, leader.store_suspect);
-    for (const problem of leader.problems.filter(({ text }) => node.problems.every((own) => own.text !== text))) {
+    for (const problem of leader.problems.filter(({ text }) => s.roster.problems.every((own) => own.text !== text))) {
       add('warn', `${problem.plugin ?? problem.origin} on ${leader.node}`, problem.text);
     }
   }
@@ -275,11 +270,6 @@ function history(s, act, report) {
     })));
 }
 
-// The names of those plugins that this cluster has a use for.
-const listed = (s, plugins) => plugins.map(({ name }) => name).filter((name) => !s.overview.unlisted_plugins.includes(name));
-
-const reportOf = (s, name) => s.overview.plugins.find(({ status }) => status.name === name);
-
 function scheduleFacts({ health, live }, report) {
   const { attempts, deadline_ms: deadline } = live?.run_limits ?? {};
   const next = [health.next_run !== null && moment(nearestSecond(health.next_run)), report?.waits_for && `waits for ${report.waits_for.text}`];
@@ -289,20 +279,18 @@ function scheduleFacts({ health, live }, report) {
     deadline !== undefined && h('div', null, h('dt', null, 'Deadline'), h('dd', null, span(deadline))));
 }
 
-function job(s, act, health) {
+function job(s, act, health, report) {
   const name = health.plugin;
-  const report = reportOf(s, name);
-  const isDisabled = report?.status.state === 'disabled';
-  // This node reads a new revision sooner than the leader's report of it.
-  const newest = () => s.overview.node.plugins.find((plugin) => plugin.name === name)?.wanted?.number ?? 0;
+  const isDisabled = report?.state === 'disabled';
+  const newest = report?.newest ?? 0;
   const buttons = s.overview.writes && h('div', { class: 'acts', role: 'group', 'aria-label': name },
-    h('button', { onclick: () => act.requested.start(name, newest()), disabled: isDisabled }, 'Run now'),
-    h('button', { onclick: () => act.change(name, isDisabled ? 'enable' : 'disable', newest()) }, isDisabled ? 'Enable' : 'Disable'));
+    h('button', { onclick: () => act.requested.start(name, newest), disabled: isDisabled }, 'Run now'),
+    h('button', { onclick: () => act.change(name, isDisabled ? 'enable' : 'disable', newest) }, isDisabled ? 'Enable' : 'Disable'));
   return jobRow(health, { report, now: databaseNow(s), buttons });
 }
 
-const jobs = (s, act) => act.jobs.view((health) => job(s, act, health),
-  s.overview.plugins.some(({ seen }) => seen !== null) && 'Runs on other nodes can take a minute to appear');
+const jobs = (s, act) => act.jobs.view((health, report) => job(s, act, health, report),
+  s.roster.plugins.some(({ node }) => node) && 'Runs on other nodes can take a minute to appear');
 
 // Why the verdict must not be green even if no job is known to fail.
 function doubt(s) {
@@ -316,102 +304,12 @@ function doubt(s) {
   return leader.holder ? null : 'There is no leader to run jobs';
 }
 
-const tallied = (of) => Object.entries(of).map(([word, times]) => `${number(times)} ${word}`).join(', ');
-
-function tally(title, of) {
-  return Object.keys(of ?? {}).length > 0 && h('div', null, h('dt', null, title), h('dd', null, tallied(of)));
-}
-
-// Each kind with what the log answered; of an older run only the answers are known.
-function commands(of) {
-  const kinds = Object.entries(of.commands ?? {});
-  if (kinds.length === 0) return tally('Commands', of.answers);
-  return h('div', null, h('dt', null, 'Commands'), kinds.map(([name, answers]) =>
-    h('dd', null, `${name}: ${tallied(answers)}`)));
-}
-
-const logLine = (line) => h('li', { class: line.level }, h('time', { title: moment(line.at) }, clock(line.at)), h('span', null, line.text));
-
-function detail(s, act, run) {
-  const found = s.details.get(run.run);
-  if (!found) return h('div', { class: 'more' }, h('p', { class: 'calm' }, 'Loading…'));
-  const of = found.detail;
-  return h('div', { class: 'more' },
-    h('p', { class: 'summary' }, run.summary),
-    s.overview.writes && run.run_id && ['failed', 'missed'].includes(run.outcome)
-      && h('p', null, h('button', { onclick: () => act.requested.retry(run.run_id) }, 'Retry')),
-    h('dl', { class: 'facts' },
-      run.trigger && h('div', null, h('dt', null, 'Trigger'), h('dd', null, run.trigger)),
-      run.run_id && h('div', null, h('dt', null, 'Run id'), h('dd', null, run.run_id)),
-      h('div', null, h('dt', null, 'Started'), h('dd', null, moment(run.started))),
-      h('div', null, h('dt', null, 'Duration'), h('dd', null, span(run.ended - run.started))),
-      of.ticks !== undefined && h('div', null, h('dt', null, 'Ticks'), h('dd', null, number(of.ticks))),
-      of.failed > 0 && h('div', null, h('dt', null, 'Items failed'), h('dd', null, `${number(of.failed)} of ${number(of.done + of.failed)}`)),
-      of.cpu_ms !== undefined && h('div', null, h('dt', null, 'CPU time'), h('dd', null, span(of.cpu_ms))),
-      of.peak_memory !== undefined && h('div', null, h('dt', null, 'Memory'), h('dd', null, bytes(of.peak_memory))),
-      commands(of),
-      of.changed_rows > 0 && h('div', null, h('dt', null, 'Rows changed'), h('dd', null, number(of.changed_rows))),
-      of.sql_warnings > 0 && h('div', null, h('dt', null, 'SQL warnings'), h('dd', null, number(of.sql_warnings))),
-      tally('Deletes', of.deletions),
-      of.asked_by && h('div', null, h('dt', null, 'Requested by'), h('dd', null, of.asked_by.join(', '))),
-      of.requests && h('div', null, h('dt', null, 'Requests'), of.requests.map((id) => h('dd', null, h('a', { href: `#/requests/${id}` }, id)))),
-      h('div', null, h('dt', null, 'Module'), h('dd', null, h('code', { title: run.digest }, run.digest.slice(0, 12))))),
-    of.log?.length > 0
-      ? h('ol', { class: 'log' },
-        of.log_left_out > 0 && h('li', { class: 'calm' }, `${count(of.log_left_out, 'earlier line')} omitted`),
-        of.log.map(logLine))
-      : h('p', { class: 'calm' }, 'No log output.'));
-}
-
-const origin = (run) => (run.trigger ? `${run.trigger}, ${run.node}` : run.node);
-
-function runCells(s, all, summary) {
-  const [run] = all;
-  const [kind, word] = outcome(run);
-  const trouble = run.failed || run.failed_items > 0;
-  const amounts = all.map((of) => of.reclaimed).filter((amount) => amount?.objects > 0);
-  return [
-    h('time', { title: moment(run.ended) }, ago(run.ended, now(s))),
-    h('strong', null, run.plugin),
-    all.length === 1 ? chip(kind, word) : chip(trouble ? kind : 'calm', trouble ? `${all.length} × ${word}` : count(all.length, 'run')),
-    h('span', { class: 'last' }, summary),
-    h('span', { class: 'freed' }, amounts.length > 0 && `Freed: ${freed(amounts)}`),
-    h('span', { class: 'next' }, origin(run)),
-  ];
-}
-
-function runRow(s, act, run) {
-  return h('li', { key: run.run, class: run.failed ? 'run failed' : 'run' },
-    h('button', { class: 'row', 'aria-expanded': `${s.open.has(run.run)}`, onclick: () => act.openRun(run.run) },
-      runCells(s, [run], run.summary)),
-    s.open.has(run.run) && detail(s, act, run));
-}
-
-function groupRow(s, act, { key, runs: all }) {
-  const open = s.open.has(key);
-  // A run that is being read stays visible when it joins a group.
-  const shown = all.filter((run) => open || s.open.has(run.run));
-  const { label, text } = groupSummary(all);
-  return h('li', { key, class: 'run group' },
-    h('button', { class: 'row', 'aria-expanded': `${open}`, onclick: () => act.openGroup(key, all) },
-      runCells(s, all, [h('span', { class: 'when' }, `over ${span(all[0].ended - all.at(-1).started)}${label && `, ${label}: `}`), text])),
-    shown.length > 0 && h('ul', { class: 'list' }, shown.map((run) => runRow(s, act, run))));
-}
-
-function runningRow(run) {
-  const progress = [span(run.elapsed_ms), count(run.ticks, 'tick'), `${number(run.done)} done`, count(run.changes, 'change')];
-  return h('li', { key: `${run.plugin}.${run.node}`, class: 'run running' },
-    h('div', { class: 'row' },
-      h('time', { title: moment(run.started) }, 'now'),
-      h('strong', null, run.plugin),
-      chip('good', 'running'),
-      h('span', { class: 'last' }, h('span', { class: 'when' }, progress.join(', ')), ' ', run.latest),
-      h('span', { class: 'freed' }),
-      h('span', { class: 'next' }, origin(run))));
-}
+const runContext = (s, act) => ({
+  now: now(s), open: s.open, toggle: act.toggle, detail: act.detail, retry: s.overview.writes ? act.requested.retry : null,
+});
 
 function runs(s, act) {
-  const names = listed(s, s.overview.plugins.map(({ status }) => status));
+  const names = s.roster.plugins.map(({ name }) => name);
   const running = s.overview.running.filter((run) => !s.filter.failed && [run.plugin, ''].includes(s.plugin ?? s.filter.plugin));
   return h('section', { 'aria-labelledby': 'runs' },
     h('div', { class: 'head' }, h('h2', { id: 'runs' }, 'Runs'),
@@ -425,8 +323,7 @@ function runs(s, act) {
     h('ul', { class: 'panel list', id: 'run-list' },
       running.map(runningRow),
       s.runs.length + running.length === 0 && h('li', { class: 'calm none' }, 'No runs. Idle ticks are not recorded.'),
-      groupRuns(s.runs).slice(0, s.plugin ? 50 : 15).map((group) =>
-        (group.runs.length === 1 ? runRow(s, act, group.runs[0]) : groupRow(s, act, group)))));
+      runRows(s.runs, s.plugin ? 50 : 15, runContext(s, act))));
 }
 
 // This node's role is streamed, so it is newer than the list's.
@@ -451,7 +348,7 @@ function nodes(s, act) {
       h('li', { key: node.node, class: 'row' },
         h('strong', null, node.node),
         chip(...role(s, node)),
-        h('span', { class: 'last' }, node.status?.detail || `${count(listed(s, node.status?.plugins ?? []).length, 'plugin')}, log row ${number(node.applied_index)}`),
+        h('span', { class: 'last' }, node.status?.detail || `${count(node.listed_plugins, 'plugin')}, log row ${number(node.applied_index)}`),
         h('span', { class: 'next' }, `${node.version}, seen ${ago(node.seen, at)}`)))),
     s.overview.writes && s.overview.leader.holder && !s.overview.leader.native && h('p', { class: 'under' },
       h('button', { onclick: act.stepDown, id: 'step-down' }, 'Ask the leader to step down…')));
@@ -476,25 +373,38 @@ function named(s) {
     })));
 }
 
-function pluginPage(s, act) {
-  const report = reportOf(s, s.plugin);
+// The top of a job's page and of its runs' pages, followed by `rest`.
+function jobPage(s, act, rest) {
   const settings = s.settings.get(s.plugin);
   const error = s.pluginErrors.get(s.plugin);
   if (!settings && !error) return h('p', { class: 'loading', key: 'loading' }, 'Loading…');
-  const health = settings?.plugin.health;
-  const selected = s.over?.id === 'durations' ? s.over.point : null;
-  const lines = s.runs.flatMap(({ run }) => [...s.details.get(run)?.detail.log ?? []].reverse()).slice(0, 50).reverse();
+  const { health, cluster: report } = settings?.plugin ?? {};
   return [
     h('h1', { class: 'hidden' }, s.plugin),
     error && h('p', { class: 'banner', role: 'alert', key: 'error' }, `Cannot ${settings ? 'update' : 'load'} this page: ${error}`),
     !report && !error && h('p', { class: 'panel calm none', key: 'absent' }, `${s.plugin} is not loaded on any node.`),
+    health && h('section', { class: 'panel jobs single', id: `plugin-${s.plugin}`, key: 'health', 'aria-label': 'Health' },
+      columnTitles(), job(s, act, health, report && { ...report.status, waits_for: report.waits_for, newest: settings.plugin.newest?.revision })),
+    rest(settings, health, report),
+  ];
+}
+
+const runPage = (s, act) => jobPage(s, act, (settings, health) => [
+  act.run.view(health?.recent ?? [], runContext(s, act)),
+  settings && sqlCard(settings.plugin),
+]);
+
+function pluginPage(s, act) {
+  const selected = s.over?.id === 'durations' ? s.over.point : null;
+  const lines = s.runs.flatMap(({ run }) => [...s.details.get(run)?.detail.log ?? []].reverse()).slice(0, 50).reverse();
+  return jobPage(s, act, (settings, health, report) => [
     health && [
-      h('section', { class: 'panel jobs single', id: `plugin-${s.plugin}`, key: 'health', 'aria-label': 'Health' }, columnTitles(), job(s, act, health)),
       h('div', { class: 'cards', key: 'timing' },
         durationsCard(health.recent, databaseNow(s), selected, (point) => act.over(point && { id: 'durations', point })),
         act.schedule.view(settings.plugin, s.overview.writes, scheduleFacts(settings.plugin, report))),
     ],
     settings && rolloutCard(settings.plugin, databaseNow(s), s.overview.writes ? (what, revision) => act.change(s.plugin, what, revision) : null),
+    settings && sqlCard(settings.plugin),
     report && history(s, act, report),
     settings && pluginCards(settings),
     act.requested.view(s.overview),
@@ -502,7 +412,7 @@ function pluginPage(s, act) {
       h('div', { class: 'head' }, h('h2', { id: 'log' }, 'Recent log')),
       h('ol', { class: 'panel log', id: 'plugin-log' }, lines.length > 0 ? lines.map(logLine) : h('li', { class: 'calm' }, 'The latest runs logged nothing.'))),
     runs(s, act),
-  ];
+  ]);
 }
 
 // Without PicoMQ there is no storage to reclaim, so the jobs come first.
@@ -510,8 +420,8 @@ function jobsPage(s, act) {
   return [
     act.jobs.banner(doubt(s)),
     jobs(s, act),
-    h('div', { class: 'first' }, lease(s), concerns(s, act)),
     runs(s, act),
+    h('div', { class: 'first' }, lease(s), concerns(s, act)),
     s.leases && named(s),
     s.nodes && nodes(s, act),
     backup({ archive: s.nodes?.backup ?? null, now: databaseNow(s) }),
@@ -523,15 +433,16 @@ const PAGES = {
     act.jobs.banner(doubt(s)),
     results(s, act),
     jobs(s, act),
+    runs(s, act),
     h('div', { class: 'first' }, lease(s), concerns(s, act)),
     backlog(s, act),
-    runs(s, act),
     s.leases && named(s),
     s.nodes && nodes(s, act),
   ],
   operations: (s, act) => operations({ tasks: act.tasks, writes: s.overview.writes, frozen: s.overview.leader.frozen, standalone: s.overview.standalone }),
-  requests: (s, act) => act.requested.page(s.overview),
+  requests: (s, act) => act.requested.page(s.overview.writes, s.roster.plugins.map(({ name }) => name)),
   plugin: pluginPage,
+  run: runPage,
 };
 
 export function page(s, act) {

@@ -31,6 +31,13 @@ pub enum RunSearch {
     Numbered(i64),
     /// The entry with this name, or the entries of the run with this id.
     Named(String),
+    /// All entries of one run.
+    Entries {
+        /// The run's plugin.
+        plugin: String,
+        /// The id that its ticks can read, in hexadecimal.
+        run_id: String,
+    },
     /// The runs that have tried to delete an object.
     Deleting,
 }
@@ -50,6 +57,7 @@ impl RunSearch {
             Self::Chosen(choice) => choice.takes(run),
             Self::Numbered(id) => run.id == *id,
             Self::Named(wanted) => is_run(run, wanted),
+            Self::Entries { plugin, run_id } => run.plugin == *plugin && is_run(run, run_id),
             Self::Deleting => !RunDetail::of(run).objects.is_empty(),
         }
     }
@@ -97,6 +105,9 @@ impl RunSearch {
             Self::Named(name) => readings(name)
                 .map(|(plugin, started)| (Some(plugin), vec![Condition::StartedAt(started)]))
                 .collect(),
+            Self::Entries { plugin, run_id } => {
+                vec![(Some(plugin), vec![Condition::DetailContains(run_id)])]
+            }
             Self::Deleting => vec![(None, vec![HAS_DELETIONS])],
         }
     }

@@ -1,0 +1,17 @@
+//! The latest server-sent events of each stream, already serialized.
+
+use bytes::Bytes;
+use tokio::sync::watch;
+
+#[derive(Debug, Default)]
+pub(crate) struct Feeds {
+    pub(crate) complete: watch::Sender<Update>,
+    pub(crate) dashboard: watch::Sender<Update>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Update {
+    /// A client gets it only if it has changed.
+    pub(crate) roster: Bytes,
+    pub(crate) overview: Bytes,
+}
