@@ -117,12 +117,12 @@ impl Size {
         }
     }
 
-    /// The next size after a message was accepted. One that has just been refused is not tried at once.
-    fn after_success(self, just_refused: Option<Self>) -> Self {
+    /// The next size after a message was accepted.
+    fn grown(self) -> Self {
         match self {
+            Self::Any => Self::Any,
+            Self::Events(count) => Self::Events(count.saturating_mul(2)),
             Self::Bare => Self::Events(1),
-            Self::Events(count) if just_refused.is_none() => Self::Events(count.saturating_mul(2)),
-            unchanged => unchanged,
         }
     }
 }
@@ -146,7 +146,8 @@ pub(crate) fn deliver<R: Receiver>(
     mut size: Size,
 ) -> Outcome {
     let (mut accepted, mut refused, mut failure) = (Vec::new(), Vec::new(), None);
-    let mut just_refused = None;
+    // The answer to the latest message, while a smaller one is being tried.
+    let mut open_refusal = None;
     while message.is_test || !queue.is_empty() {
         let mut jobs = next_jobs(records, &queue, size, R::MAX_EVENTS);
         jobs.truncate(receiver.capacity(&jobs).max(1));
@@ -162,13 +163,15 @@ pub(crate) fn deliver<R: Receiver>(
                     record.mark_delivered(entry.events.len());
                 }
                 queue.retain(|job| !records[job].pending.is_empty());
-                size = size.after_success(just_refused.take());
+                // The size that has just been refused is not tried again at once.
+                if open_refusal.take().is_none() || size == Size::Bare {
+                    size = size.grown();
+                }
             }
             Err(error) if error.cause == Cause::PossiblyContent && !queue.is_empty() => {
-                just_refused = Some(size);
                 let was_refused = records[&queue[0]].is_refused;
                 if let Some(smaller) = size.after_refusal(&message.jobs, was_refused) {
-                    size = smaller;
+                    (size, open_refusal) = (smaller, Some(error));
                 } else {
                     refused.extend(queue.pop_front());
                     (size, failure) = (Size::Events(1), Some(error));
@@ -180,10 +183,11 @@ pub(crate) fn deliver<R: Receiver>(
             }
         }
         let is_enough = accepted.len() >= MAX_MESSAGES || refused.len() >= MAX_REFUSED_JOBS;
-        if is_enough || host.wall_left() < TIME_FOR_MESSAGE {
+        if is_enough || host.should_stop() || host.wall_left() < TIME_FOR_MESSAGE {
             break;
         }
     }
+    let mut failure = failure.or(open_refusal);
     if let Some(failure) = &mut failure {
         failure.reason += &kept_events(&refused);
     }

@@ -182,3 +182,13 @@ fn a_wrong_token_drops_nothing_and_its_retries_write_nothing() {
     assert_eq!(cluster.count(Kind::Failing, REASON), 100);
     cluster.assert_each_failed_once_and_then_recovered();
 }
+
+#[test]
+fn a_tick_that_must_stop_after_a_refusal_fails_and_the_next_one_continues() {
+    let mut cluster = Cluster::new(usize::MAX, |sent| sent.events().count() <= 50);
+    cluster.host.stop_after = Some(0);
+    assert!(!cluster.run(2));
+    assert!(cluster.run(1));
+    assert_eq!(cluster.receiver.requests.get(), 1);
+    assert_eq!(cluster.count(Kind::Failing, REASON), 50);
+}

@@ -25,7 +25,7 @@ pub(crate) fn describe(request: &Request, body: &[u8]) -> String {
     if text.is_empty() {
         "; the response is empty".to_owned()
     } else {
-        format!("; the response is: {}", one_line(&text, MAX_BYTES))
+        format!("; the response is \"{}\"", one_line(&text, MAX_BYTES))
     }
 }
 

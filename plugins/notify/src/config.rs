@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use aedile_alerts::{Watch, deserialize_wait};
-use serde::Deserialize;
+use serde::de::{Error as _, IntoDeserializer as _};
+use serde::{Deserialize, Deserializer};
 
 use crate::format::Format;
 
@@ -12,12 +13,21 @@ use crate::format::Format;
 #[serde(deny_unknown_fields)]
 pub struct Config {
     url: String,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "format")]
     pub(crate) format: Format,
     title: Option<String>,
     #[serde(default, deserialize_with = "deserialize_wait")]
     wait: Option<Duration>,
     jobs: Option<Vec<String>>,
+}
+
+fn format<'de, D: Deserializer<'de>>(from: D) -> Result<Format, D::Error> {
+    match &*String::deserialize(from)? {
+        "pagerduty" => Err(D::Error::custom(
+            "PagerDuty is no `format`, but a job of its own; name the job pagerduty.NAME",
+        )),
+        name => Format::deserialize(name.into_deserializer()),
+    }
 }
 
 impl Config {

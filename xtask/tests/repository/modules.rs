@@ -7,7 +7,7 @@ use xtask::{files, read, sha256, text};
 const FOLDER: &str = "host/builtins/modules";
 
 /// Each module and the manifest that it was built with.
-const MODULES: [(&str, &str); 16] = [
+const MODULES: [(&str, &str); 17] = [
     ("backup.wasm", "plugins/backup/manifest.json"),
     ("cleaner.wasm", "plugins/cleaner/manifest.json"),
     ("expiry.wasm", "plugins/expiry/manifest.json"),

@@ -16,7 +16,7 @@
  * @property {boolean} routine
  * @property {boolean} failed
  * @property {number} failed_items
- * @property {{objects: number} | null} reclaimed
+ * @property {import('./storage.js').Reclaimed | null} reclaimed
  */
 
 /** @typedef {Entry & {entries: Entry[]}} Run Its latest entry stands for it. `entries` are newest first. */

@@ -70,7 +70,7 @@ function groupRow({ key, runs }, context) {
   const summary = runs[0].failed
     ? [causeFirst(text), h('span', { class: 'when' }, ` (${period})`)]
     : [h('span', { class: 'when' }, `${period}${label && `, ${label}: `}`), text];
-  return h('li', { key, class: 'run group' },
+  return h('li', { key, class: runs[0].failed ? 'run group failed' : 'run group' },
     h('button', { class: 'row', 'aria-expanded': `${isOpen}`, onclick: () => context.toggle(key, runs) }, cells(runs, summary, context.now)),
     shown.length > 0 && h('ul', { class: 'list' }, shown.map((run) => runRow(run, context))));
 }

@@ -443,6 +443,7 @@ fn mistakes_in_the_configuration_name_their_key_but_no_secret() {
     for (key, value) in [
         ("url", json!("hooks.slack.com/s3cret")),
         ("url", json!("https://user:s3cret@example.com")),
+        ("format", json!("pagerduty")),
         ("title", json!(" ")),
         ("title", json!("a\nb")),
         ("wait", json!("5")),

@@ -164,7 +164,7 @@ fn escaped_secrets_are_masked() {
     let header = (AUTHORIZATION, "Bearer a/B+c=".parse().unwrap());
     let secrets = Secrets {
         headers: [header].into_iter().collect(),
-        url: None,
+        ..Secrets::default()
     };
     for echo in [
         "Bearer a/B+c=",
@@ -186,7 +186,7 @@ fn short_value_is_reported_and_left_in_the_response() {
         headers: [(AUTHORIZATION, "1".parse().unwrap())]
             .into_iter()
             .collect(),
-        url: None,
+        ..Secrets::default()
     };
     assert_eq!(secrets.mask_text(r#"{"count":1201}"#), r#"{"count":1201}"#);
     assert!(secrets.warning().unwrap().contains("authorization"));
@@ -203,7 +203,7 @@ fn secret_url_is_masked_and_outlasts_an_invalid_value() {
             file.path().display()
         ))
         .unwrap();
-    let rule = access.rules().remove(0);
+    let rule = access.policy().rules.remove(0);
     let read = |value: &str| {
         std::fs::write(&file, value).unwrap();
         Secrets::read(&rule.secrets, &rule.origin)
