@@ -1,7 +1,7 @@
 //! The latest server-sent events of each stream, already serialized.
 
+use aedile_clock::watch;
 use bytes::Bytes;
-use tokio::sync::watch;
 
 #[derive(Debug, Default)]
 pub(crate) struct Feeds {

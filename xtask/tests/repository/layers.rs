@@ -30,7 +30,7 @@ const ADMIN: Layers = &[
         "response",
         "program",
     ],
-    &["options", "cluster_cache", "history"],
+    &["options", "cluster_cache", "feeds", "history"],
     &["run_searches"],
     &["state"],
     &["ready"],
