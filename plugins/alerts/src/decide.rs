@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
-use aedile_plugin::{Condition, Incident, JobHealth, TimestampMs};
+use aedile_plugin::{Condition, Incident, JobHealth, RunTrigger, TimestampMs};
 
 use crate::record::{Kind, Record, Records};
 
@@ -18,6 +18,17 @@ const AFTER_FREEZE: &str = "after a freeze, ";
 const HOST_WAIT: Duration = Duration::from_mins(5);
 /// A job can be missing for a while, for example because the leader lacks its file.
 const FORGET_AFTER: Duration = Duration::from_hours(24);
+/// The incident of a job that has been missing for this long is resolved.
+const RESOLVE_AFTER: Duration = Duration::from_mins(5);
+
+/// What a receiver makes of events.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Medium {
+    /// It shows them, several in a message.
+    Messages,
+    /// It takes them one by one. A problem pages someone, and stays open until its end is sent.
+    Incidents,
+}
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Context {
@@ -25,8 +36,8 @@ pub(crate) struct Context {
     /// What had ended by this time is old news.
     pub(crate) watching_since: TimestampMs,
     pub(crate) wait: Option<Duration>,
-    /// Whether events wait for others that could share their message.
-    pub(crate) gathers: bool,
+    pub(crate) medium: Medium,
+    pub(crate) trigger: RunTrigger,
 }
 
 #[derive(Debug)]
@@ -54,8 +65,11 @@ pub(crate) fn decide(mut known: Records, jobs: &[JobHealth], context: Context) -
         }
     }
     for (name, mut record) in known {
-        let missing = *record.missing.get_or_insert(context.now);
-        if !record.pending.is_empty() || between(missing, context.now) < FORGET_AFTER {
+        let absence = between(*record.missing.get_or_insert(context.now), context.now);
+        if context.medium == Medium::Incidents && absence >= RESOLVE_AFTER {
+            record.end(Kind::Off);
+        }
+        if !record.pending.is_empty() || absence < FORGET_AFTER {
             records.insert(name, record);
         }
     }
@@ -79,7 +93,8 @@ fn note_missed_problem(record: &mut Record, job: &JobHealth, context: Context) {
         return;
     };
     record.caught_up = Some(incident.since);
-    if is_after_freeze(incident.condition, &incident.reason) {
+    let would_page_for_nothing = (context.medium, kind) == (Medium::Incidents, Kind::Late);
+    if would_page_for_nothing || is_after_freeze(incident.condition, &incident.reason) {
         return;
     }
     let has_worsened = (record.open, kind) == (Some(Kind::Late), Kind::Failing);
@@ -100,8 +115,10 @@ fn is_waited_out(incident: &Incident, wait: Option<Duration>) -> bool {
         && wait.is_some_and(|wait| (HOST_WAIT..wait).contains(&length))
 }
 
+/// Nothing would resolve the incident of a rollback, and it would absorb the job's next failure.
 fn note_rollback(record: &mut Record, job: &JobHealth, context: Context) {
     if let Some(rollback) = &job.rollback
+        && context.medium == Medium::Messages
         && rollback.at > context.watching_since
         && record.rolled_back != Some(rollback.at)
     {
@@ -156,8 +173,9 @@ fn due(records: &Records, context: Context) -> VecDeque<String> {
     let mut waits = waiting.map(|since| between(since, context.now));
     let is_gathering =
         waits.clone().any(|wait| wait < QUIET) && waits.all(|wait| wait < MAX_GATHERING);
+    let may_gather = (context.medium, context.trigger) == (Medium::Messages, RunTrigger::Schedule);
     // A tick that only gathers would succeed, which ends the notifier's own failure.
-    if is_gathering && context.gathers && refused.is_empty() {
+    if is_gathering && may_gather && refused.is_empty() {
         return VecDeque::new();
     }
     others.sort_by_key(|(_, record)| record.waiting);

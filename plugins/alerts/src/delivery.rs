@@ -10,10 +10,13 @@ use std::time::Duration;
 use aedile_plugin::{CallError, Host};
 use serde::{Deserialize, Serialize};
 
+use crate::decide::Medium;
 use crate::message::{Entry, Message};
 use crate::record::Records;
 use crate::webhook::TIMEOUT;
 
+/// Keeps a message within the default `host-call-bytes`.
+const MAX_EVENTS: usize = 1000;
 /// A tick ends once this many jobs have been refused alone, to spare a receiver that refuses all.
 const MAX_REFUSED_JOBS: usize = 15;
 /// A tick ends after this many accepted messages, so that few are repeated if its leader fails.
@@ -24,10 +27,8 @@ const OMITTED_REASON: &str = "the receiver has refused its error, which `aedile 
 
 /// Where messages go.
 pub trait Receiver {
-    /// The most events in a message.
-    const MAX_EVENTS: usize;
-    /// Whether a rollback is an event.
-    const TAKES_ROLLBACKS: bool = true;
+    /// What it makes of events.
+    const MEDIUM: Medium;
 
     /// The scheme, host and port.
     fn origin(&self) -> &str;
@@ -149,7 +150,7 @@ pub(crate) fn deliver<R: Receiver>(
     // The answer to the latest message, while a smaller one is being tried.
     let mut open_refusal = None;
     while message.is_test || !queue.is_empty() {
-        let mut jobs = next_jobs(records, &queue, size, R::MAX_EVENTS);
+        let mut jobs = next_jobs(records, &queue, size, R::MEDIUM);
         jobs.truncate(receiver.capacity(&jobs).max(1));
         jobs.sort_by(|one, other| one.job.cmp(&other.job));
         message.remaining = queue.len() - jobs.len();
@@ -190,6 +191,13 @@ pub(crate) fn deliver<R: Receiver>(
     let mut failure = failure.or(open_refusal);
     if let Some(failure) = &mut failure {
         failure.reason += &kept_events(&refused);
+    } else if let Some(job) = queue.iter().find(|job| records[*job].is_refused) {
+        // The tick has ended before their turn, and a success would report a recovery.
+        failure = Some(Undelivered {
+            reason: format!("an event of {job} was refused, and waits to be sent again"),
+            pause: Duration::ZERO,
+            cause: Cause::Receiver,
+        });
     }
     for job in refused {
         records.entry(job).or_default().is_refused = true;
@@ -202,9 +210,17 @@ pub(crate) fn deliver<R: Receiver>(
 }
 
 /// The first events in the queue. Jobs that have been refused share no message with the others.
-fn next_jobs(records: &Records, queue: &VecDeque<String>, size: Size, most: usize) -> Vec<Entry> {
+fn next_jobs(
+    records: &Records,
+    queue: &VecDeque<String>,
+    size: Size,
+    medium: Medium,
+) -> Vec<Entry> {
     let is_refused = queue.front().is_some_and(|job| records[job].is_refused);
-    let mut room = size.events().min(most);
+    let mut room = match medium {
+        Medium::Messages => size.events().min(MAX_EVENTS),
+        Medium::Incidents => 1,
+    };
     let mut jobs = Vec::new();
     for job in queue {
         let record = &records[job];

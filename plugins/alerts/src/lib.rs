@@ -15,6 +15,7 @@ mod webhook;
 use aedile_endpoint::DRY_RUN;
 use aedile_plugin::{Failure, Host, Report, RunTrigger};
 
+pub use crate::decide::Medium;
 use crate::decide::{Context, Decision, decide};
 pub use crate::delivery::{Cause, Receiver, Undelivered};
 use crate::delivery::{Outcome, deliver};
@@ -48,10 +49,7 @@ pub fn tick<R: Receiver>(
             return rehearse(host, watch, receiver);
         }
     }
-    let mut jobs = watch.jobs(host)?;
-    if !R::TAKES_ROLLBACKS {
-        jobs.iter_mut().for_each(|job| job.rollback = None);
-    }
+    let jobs = watch.jobs(host)?;
     if has_changed || trigger == RunTrigger::Request {
         watch.warn_of_unmatched_patterns(host, &jobs);
     }
@@ -61,7 +59,8 @@ pub fn tick<R: Receiver>(
         now,
         watching_since: setup.watching_since,
         wait: watch.wait,
-        gathers: trigger == RunTrigger::Schedule && R::MAX_EVENTS > 1,
+        medium: R::MEDIUM,
+        trigger,
     };
     let Decision { mut records, due } = decide(stored.clone(), &jobs, context);
     let template = Message {
@@ -74,6 +73,14 @@ pub fn tick<R: Receiver>(
     };
     let is_gathering = due.is_empty();
     let outcome = deliver(host, receiver, template, &mut records, due, setup.size);
+    let has_test_failed = trigger == RunTrigger::Request && outcome.accepted.is_empty();
+    if has_test_failed && R::MEDIUM == Medium::Incidents {
+        // It may have opened its incident, which has the notifier's own name.
+        let own = records.entry(host.plugin()).or_default();
+        if own.pending.is_empty() {
+            own.push(Kind::Recovered, now, "");
+        }
+    }
     store::save(host, &stored, &records)?;
     if outcome.size != setup.size {
         setup.size = outcome.size;

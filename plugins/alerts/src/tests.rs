@@ -6,7 +6,7 @@ use std::time::Duration;
 use aedile_plugin::testing::Host;
 use aedile_plugin::{Condition, Job as _, JobHealth};
 
-use crate::{Cause, Kind, Message, Receiver, Undelivered, Watch, tick};
+use crate::{Cause, Kind, Medium, Message, Receiver, Undelivered, Watch, tick};
 
 const REASON: &str = "no such table";
 
@@ -19,7 +19,7 @@ struct Picky {
 }
 
 impl Receiver for Picky {
-    const MAX_EVENTS: usize = 1000;
+    const MEDIUM: Medium = Medium::Messages;
 
     fn origin(&self) -> &str {
         "https://example.com"
@@ -191,4 +191,16 @@ fn a_tick_that_must_stop_after_a_refusal_fails_and_the_next_one_continues() {
     assert!(cluster.run(1));
     assert_eq!(cluster.receiver.requests.get(), 1);
     assert_eq!(cluster.count(Kind::Failing, REASON), 50);
+}
+
+#[test]
+fn a_tick_that_ends_before_a_refused_event_is_no_success() {
+    let mut cluster = Cluster::new(usize::MAX, |sent| {
+        !sent.events().any(|(job, _)| job == "j57")
+    });
+    assert!(!cluster.run(4));
+    cluster.recover();
+    cluster.host.stop_after = Some(0);
+    assert!(!cluster.run(1));
+    assert_eq!(cluster.count(Kind::Recovered, ""), 99);
 }

@@ -1,8 +1,12 @@
 //! Writes a message as lines of text that name each of its jobs.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use aedile_alerts::{Entry, Kind, Message, inert};
+
+/// Reasons that agree this far count as one cause, because their ends often name the job.
+const CAUSE_BYTES: usize = 40;
 
 /// The room in a message, in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -36,22 +40,42 @@ impl Layout {
         let mut first = escape(&headline(message));
         let mut jobs: Vec<_> = message.jobs.iter().collect();
         jobs.sort_by_key(|entry| entry.events.last().map(|event| event.kind));
-        let details: Vec<_> = (jobs.iter())
-            .map(|entry| escape(&details(message, entry)))
-            .collect();
-        if first.len() + details.iter().map(String::len).sum::<usize>() <= self.details {
-            return vec![first + &details.concat()];
+        let lines_of = |entry: &Entry| escape(&details(message, entry));
+        let all: String = jobs.iter().copied().map(lines_of).collect();
+        if first.len() + all.len() <= self.details {
+            return vec![first + &all];
         }
         let mut others = Vec::new();
-        for (entry, lines) in jobs.into_iter().zip(details) {
+        for entry in by_cause(jobs) {
+            let lines = lines_of(entry);
             if first.len() + lines.len() < self.examples {
                 first += &lines;
             } else {
                 others.push(entry);
             }
         }
+        others.sort_by_key(|entry| &entry.job);
         vec![first, names(&others)]
     }
+}
+
+/// Among the jobs in the same state, one for each cause comes first, beginning with the most common.
+fn by_cause(jobs: Vec<&Entry>) -> Vec<&Entry> {
+    let mut causes = BTreeMap::<(Option<Kind>, &str), Vec<&Entry>>::new();
+    for entry in jobs {
+        let latest = entry.events.last();
+        let reason = latest.map_or("", |event| &event.reason);
+        let start = &reason[..reason.floor_char_boundary(CAUSE_BYTES)];
+        let cause = (latest.map(|event| event.kind), start);
+        causes.entry(cause).or_default().push(entry);
+    }
+    let mut ranked = Vec::new();
+    for ((kind, _), alike) in &causes {
+        let rank = |position| (kind, position, Reverse(alike.len()));
+        ranked.extend((0_usize..).map(rank).zip(alike));
+    }
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.into_iter().map(|(_, entry)| *entry).collect()
 }
 
 fn headline(message: &Message<'_>) -> String {

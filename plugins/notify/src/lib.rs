@@ -6,7 +6,7 @@ mod layout;
 #[cfg(test)]
 mod tests;
 
-use aedile_alerts::{Entry, Message, Receiver, Undelivered, Webhook};
+use aedile_alerts::{Entry, Medium, Message, Receiver, Undelivered, Webhook};
 use aedile_plugin::{Failure, Host, Plugin, Report};
 
 pub use crate::config::Config;
@@ -32,8 +32,7 @@ impl Plugin for Notify {
 aedile_plugin::export!(Notify);
 
 impl Receiver for Config {
-    /// Keeps a message within the default `host-call-bytes`.
-    const MAX_EVENTS: usize = 1000;
+    const MEDIUM: Medium = Medium::Messages;
 
     fn origin(&self) -> &str {
         aedile_endpoint::origin(self.url()).unwrap_or_default()

@@ -5,7 +5,7 @@ mod config;
 #[cfg(test)]
 mod tests;
 
-use aedile_alerts::{Kind, Message, Receiver, Undelivered, Webhook, inert};
+use aedile_alerts::{Kind, Medium, Message, Receiver, Undelivered, Webhook, inert};
 use aedile_endpoint::one_line;
 use aedile_plugin::{Failure, Host, Plugin, Report};
 use serde_json::{Value, json};
@@ -36,9 +36,7 @@ impl Plugin for PagerDuty {
 aedile_plugin::export!(PagerDuty);
 
 impl Receiver for Config {
-    const MAX_EVENTS: usize = 1;
-    /// Nothing would resolve the incident of a rollback, and it would absorb the job's next failure.
-    const TAKES_ROLLBACKS: bool = false;
+    const MEDIUM: Medium = Medium::Incidents;
 
     fn origin(&self) -> &str {
         aedile_endpoint::origin(self.given_url()).unwrap_or_default()

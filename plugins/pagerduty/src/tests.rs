@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use aedile_plugin::testing::Host;
-use aedile_plugin::{Condition, Job as _, JobHealth, Response, Rollback, RunTrigger};
+use aedile_plugin::{Condition, Incident, Job as _, JobHealth, Response, Rollback, RunTrigger};
 use serde_json::{Value, json};
 
 use crate::PagerDuty;
@@ -30,6 +30,14 @@ fn set(host: &mut Host, condition: Condition) -> &mut JobHealth {
     };
     host.external().jobs = vec![job];
     &mut host.external().jobs[0]
+}
+
+fn answer(status: u16) -> Response {
+    Response {
+        status,
+        headers: Vec::new(),
+        body: KEY.into(),
+    }
 }
 
 fn sent(host: &mut Host, title: &str) -> Vec<Value> {
@@ -99,12 +107,7 @@ fn a_missing_or_wrong_key_drops_nothing_and_is_not_quoted() {
     let secrets = std::mem::take(&mut host.external().secrets);
     host.tick::<PagerDuty>(&config).expect_err("no key");
     host.external().secrets = secrets;
-    host.external().responses = [Response {
-        status: 400,
-        headers: Vec::new(),
-        body: KEY.into(),
-    }]
-    .into();
+    host.external().responses = [answer(400)].into();
     let failure = host.tick::<PagerDuty>(&config).expect_err("a wrong key");
     assert!(!failure.to_string().contains(KEY));
     host.external().requests.clear();
@@ -113,4 +116,50 @@ fn a_missing_or_wrong_key_drops_nothing_and_is_not_quoted() {
     let pasted = json!({"secret": format!(" {KEY}")}).to_string();
     let error = Host::validate::<PagerDuty>(&pasted).expect_err("a key");
     assert!(error.contains("`secret`") && !error.contains(KEY));
+}
+
+#[test]
+fn the_incident_of_a_test_that_fails_halfway_is_resolved_later() {
+    for status in [400, 429] {
+        let mut host = host("run-1");
+        host.current_run.trigger = RunTrigger::Request;
+        host.external().responses = [answer(202), answer(status)].into();
+        let trigger = sent(&mut host, "A").remove(0);
+        host.current_run.trigger = RunTrigger::Schedule;
+        let [resolve] = sent(&mut host, "A").try_into().expect("one event");
+        assert_eq!(resolve["event_action"], "resolve");
+        assert_eq!(resolve["dedup_key"], trigger["dedup_key"]);
+        assert!(sent(&mut host, "A").is_empty());
+    }
+}
+
+#[test]
+fn the_incident_of_a_removed_job_is_resolved_after_five_minutes() {
+    let mut host = host("run-1");
+    set(&mut host, Condition::Failing);
+    let trigger = sent(&mut host, "A").remove(0);
+    let jobs = std::mem::take(&mut host.external().jobs);
+    assert!((0..30).all(|_| sent(&mut host, "A").is_empty()));
+    let [resolve] = sent(&mut host, "A").try_into().expect("one event");
+    assert_eq!(resolve["event_action"], "resolve");
+    assert_eq!(resolve["dedup_key"], trigger["dedup_key"]);
+
+    host.external().jobs = jobs;
+    assert_eq!(sent(&mut host, "A")[0]["event_action"], "trigger");
+}
+
+#[test]
+fn of_the_problems_that_are_already_over_only_a_failure_pages() {
+    for (condition, events) in [(Condition::Late, 0), (Condition::Failing, 2)] {
+        let mut host = host("run-1");
+        assert!(sent(&mut host, "A").is_empty());
+        let since = host.now() + 1;
+        set(&mut host, Condition::Ok).resolved = Some(Incident {
+            condition,
+            since,
+            until: since + 1,
+            reason: String::new(),
+        });
+        assert_eq!(sent(&mut host, "A").len(), events);
+    }
 }

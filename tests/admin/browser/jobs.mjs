@@ -75,6 +75,11 @@ async function checkRunPage() {
   await has('#sql pre', 'DELETE FROM `<img src=x>`');
   await shoot('run');
 
+  // A clipped row keeps the warning.
+  const advised = 'a run may have committed, so settle it with `aedile runs retry 1`: cause';
+  const reordered = await page.evaluate(async (text) => (await import('/assets/health.js')).causeFirst(text), advised);
+  assert.match(reordered, /^may have committed: cause; settle/);
+
   // A mark of an older version has only its time.
   const { jobs } = await (await page.request.get(`${new URL('/api/v1/jobs?search=totals', page.url())}`)).json();
   await visit('#/plugins/sql.totals/runs/1');
@@ -198,10 +203,14 @@ async function checkRetries() {
   await page.locator('.strip .mark').nth(1).press('ArrowLeft');
   await page.locator('.strip .mark.failed:focus').press('Enter');
   const id = await page.locator('#run dt:text-is("Run id") + dd').textContent();
+  // Its schedule has changed since, and it writes without a key.
+  await has('#run .notice', 'had revision 1');
   await page.locator('#run').getByRole('button', { name: 'Retry', exact: true }).click();
+  for (const text of ['had revision 1', 'without a transaction key']) await has('#dialog .notice', text);
+  await shoot('retry-warnings');
   await confirmRetry();
   await has('#toast', 'transaction key');
-  await has('#run', /done.*Attempts2/);
+  await has('#run', /done.*Triggerschedule.*Attempts2/);
   await visit('#/plugins/sql.totals');
   await has('#requested-list li', new RegExp(`succeeded.*Retry of run ${id}`));
   const retry = page.locator('#requested-list').getByRole('button', { name: 'Retry', exact: true });

@@ -172,12 +172,16 @@ export function createRequested(api) {
       : [],
   }, (by) => api.post(`requested-runs/${run.id}/repeat`, by));
 
-  /** @param {string} id The id of a run or of its request. */
-  const retry = (id) => change({
+  /**
+   * @param {string} id The id of a run or of its request.
+   * @param {string[]} warnings
+   */
+  const retry = (id, warnings = []) => change({
     title: `Retry run ${id}?`,
     text: 'It runs again under the same run id, so a transaction with a key is not applied twice. Work without a key may be repeated.',
     button: 'Retry',
     reason: false,
+    fields: warnings.map((text) => h('p', { class: 'notice warn' }, text)),
   }, (by) => api.post(`runs/${encodeURIComponent(id)}/retry`, by));
 
   /** @param {RequestedRun} run */

@@ -13,7 +13,8 @@ import { bytes, clock, count, moment, number, span } from './text.js';
 /**
  * @typedef {object} Context
  * @property {(entry: Entry) => Record<string, any> | undefined} detail Loads it if necessary.
- * @property {((id: string) => void) | null} retry Null if the node accepts no changes.
+ * @property {(plugin: string) => number | null | undefined} revision The one that runs now.
+ * @property {((id: string, warnings: string[]) => void) | null} retry Null if the node accepts no changes.
  */
 
 /** The latest entries of a run that are shown. */
@@ -71,6 +72,7 @@ const entryFacts = (entry, detail) => h('dl', { class: 'facts' },
   tallyFact('Deletes', detail.deletions),
   detail.asked_by && fact('Requested by', detail.asked_by.join(', ')),
   detail.requests && fact('Requests', ...detail.requests.map((/** @type {string} */ id) => h('a', { href: `#/requests/${id}` }, id))),
+  detail.revision !== undefined && fact('Revision', number(detail.revision)),
   fact('Module', h('code', { title: entry.digest }, entry.digest.slice(0, 12))));
 
 /** @param {{log?: Line[], log_left_out?: number}} detail */
@@ -100,26 +102,45 @@ function attempt(entry, run, context) {
 const canRetry = (run) => isVerdict(run) || (run.failed && run.trigger === 'request');
 
 /**
+ * What an operator must know before a retry, as far as these details of the run's entries show it.
+ * @param {Record<string, any>[]} details
+ * @param {number | null | undefined} current The job's revision.
+ */
+function cautions(details, current) {
+  const first = Math.min(...details.map((detail) => detail.revision ?? Infinity));
+  return {
+    changed: current && first < current
+      && `The job has changed since: this run had revision ${first}. The job's SQL and settings are now those of revision ${current}.`,
+    keyless: details.some((detail) => detail.has_keyless_write)
+      && 'This run has written without a transaction key. A retry repeats whatever it has committed, so check the data first.',
+  };
+}
+
+/**
  * @param {Run} run
  * @param {Context} context
  */
 export function runDetails(run, context) {
   const { run_id: id, entries } = run;
   const attempts = entries.filter((entry) => !isVerdict(entry));
+  const shown = attempts.slice(0, MAX_ENTRIES);
+  const { changed, keyless } = cautions(shown.map((entry) => context.detail(entry) ?? {}), context.revision(run.plugin));
+  const { trigger } = entries[entries.length - 1];
   const { retry } = context;
   return h('div', { class: 'more' },
     run.summary && h('p', { class: run.failed ? 'summary bad' : 'summary' }, causeFirst(run.summary)),
+    changed && h('p', { class: 'notice warn' }, changed),
     id && canRetry(run) && (retry
-      ? h('p', null, h('button', { onclick: () => retry(id) }, 'Retry'))
+      ? h('p', null, h('button', { onclick: () => retry(id, [keyless, changed].filter((text) => typeof text === 'string')) }, 'Retry'))
       : h('p', { class: 'calm' }, 'To retry it: ', h('code', null, `aedile runs retry ${id}`))),
     h('dl', { class: 'facts' },
-      run.trigger && fact('Trigger', run.trigger),
+      trigger && fact('Trigger', trigger),
       id && fact('Run id', h('a', { href: runLink(run.plugin, run) }, id)),
       fact('Started', moment(run.started)),
-      fact('Duration', span(run.ended - run.started)),
+      fact('Duration', span(attempts.reduce((sum, entry) => sum + entry.ended - entry.started, 0))),
       fact('Attempts', number(attemptsOf(run)))),
     attempts.length > 0 && h('ol', { class: 'attempts', 'aria-label': 'Attempts, newest first' },
-      attempts.slice(0, MAX_ENTRIES).map((entry) => attempt(entry, run, context)),
+      shown.map((entry) => attempt(entry, run, context)),
       attempts.length > MAX_ENTRIES && h('li', { class: 'calm' }, `${number(attempts.length - MAX_ENTRIES)} earlier ones are not shown.`)));
 }
 

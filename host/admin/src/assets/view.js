@@ -306,6 +306,7 @@ function doubt(s) {
 
 const runContext = (s, act) => ({
   now: now(s), open: s.open, toggle: act.toggle, detail: act.detail, retry: s.overview.writes ? act.requested.retry : null,
+  revision: (plugin) => s.roster.byName.get(plugin)?.revision,
 });
 
 function runs(s, act) {

@@ -101,3 +101,21 @@ fn a_jobs_text_cannot_mention_link_or_add_a_line() {
         assert_eq!(shown.contains(r"a\_b\_c"), format == "discord");
     }
 }
+
+#[test]
+fn a_message_without_room_for_every_error_has_the_most_common_one_and_then_another() {
+    for format in FORMATS {
+        let mut cluster = Cluster::new(json!({"format": format}));
+        for number in 0..100 {
+            let cause = match number {
+                0..5 => "timeout",
+                _ => "deadlock",
+            };
+            let job = cluster.change(&format!("j{number:02}"), Condition::Failing);
+            job.reason = format!("{cause:-<290}{number}");
+        }
+        let shown = run(&mut cluster, format).remove(0);
+        let lines: Vec<_> = shown.lines().collect();
+        assert!(lines[1].contains("deadlock") && lines[2].contains("timeout"));
+    }
+}

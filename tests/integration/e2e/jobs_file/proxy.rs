@@ -124,7 +124,8 @@ async fn requests_go_through_a_proxy_with_a_login_unless_their_host_is_excepted(
     let anonymous = proxy_port.address().to_string();
     let _node = start(&project, &[("AEDILE_HTTP_PROXY", &anonymous)]).await;
     for job in ["http.plain", "http.secure"] {
-        fails_with(&project, job, &anonymous).await;
+        let error = fails_with(&project, job, &anonymous).await;
+        assert!(error.contains("login"));
     }
     api.assert_idle();
 }

@@ -194,7 +194,7 @@ impl Outbound {
     /// Ends the error of a request that got no response.
     fn route_note(&self, origin: &Origin) -> String {
         match (self.proxy.server(origin), self.proxy.hint(origin)) {
-            (Some(proxy), _) => format!(" (through the proxy {})", proxy.origin),
+            (Some(proxy), _) => format!(" ({})", proxy.note()),
             (None, Some(hint)) => format!("; {hint}"),
             (None, None) => String::new(),
         }
@@ -219,7 +219,7 @@ impl<L: Fn() -> bool> Exchange<'_, L> {
             let origin = request.origin.clone();
             let response = self.hop(&request).await?;
             let Some(location) = location(&response) else {
-                let response = receive(response, &origin, self.secrets, self.handling).await?;
+                let response = self.receive(response, &origin).await?;
                 return Ok(Exchanged {
                     response,
                     redirected_to,
@@ -251,7 +251,7 @@ impl<L: Fn() -> bool> Exchange<'_, L> {
     ) -> Result<Response, CallError> {
         let received = self.hop(&request).await?;
         let (status, location) = (received.status(), location(&received));
-        let mut response = receive(received, &request.origin, self.secrets, self.handling).await?;
+        let mut response = self.receive(received, &request.origin).await?;
         if let Some(location) = location.filter(|location| request.target(location).is_some()) {
             let redirect = Redirect::new(request, status, &location, self.secrets)?;
             for header in &mut response.headers {
@@ -262,6 +262,24 @@ impl<L: Fn() -> bool> Exchange<'_, L> {
             last.set(redirect);
         }
         Ok(response)
+    }
+
+    async fn receive(
+        &self,
+        response: reqwest::Response,
+        origin: &Origin,
+    ) -> Result<Response, CallError> {
+        let status = response.status().as_u16();
+        let received = receive(response, origin, self.secrets, self.handling).await;
+        // A proxy that refuses a request may close the connection before its page has been read.
+        received.map_err(|mut error| {
+            if let Some(proxy) = self.outbound.proxy.server(origin)
+                && error.kind == ErrorKind::Unavailable
+            {
+                error.message += &format!(" (status {status}, {})", proxy.note());
+            }
+            error
+        })
     }
 
     async fn hop(&self, request: &CheckedRequest) -> Result<reqwest::Response, CallError> {

@@ -184,6 +184,12 @@ impl Server {
         Ok(Self { origin, url, login })
     }
 
+    /// For the error of a request. Some proxies answer a wrong login with another status than 407.
+    pub(super) fn note(&self) -> String {
+        let origin = &self.origin;
+        format!("through the proxy {origin}; check it, its login and its rules")
+    }
+
     pub(super) fn for_client(&self) -> reqwest::Result<reqwest::Proxy> {
         let proxy = reqwest::Proxy::all(self.url.clone())?;
         let Some(login) = &self.login else {
