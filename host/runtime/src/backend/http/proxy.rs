@@ -62,7 +62,7 @@ impl HttpProxy {
             Some(word) if word.eq_ignore_ascii_case("env") => {
                 (proxy.http, proxy.https) = (server(&http)?, server(&https)?);
                 let listed = first(&FOR_EXCEPTIONS).unwrap_or_default().1;
-                proxy.exceptions = exceptions(&listed).collect();
+                proxy.exceptions = exceptions(&listed.replace(char::is_whitespace, ",")).collect();
                 let unset = match (http, https) {
                     (Some(_), Some(_)) => None,
                     (None, Some(_)) => Some("HTTP_PROXY is"),
@@ -89,7 +89,7 @@ impl HttpProxy {
             if !is_exception(&entry) {
                 return Err(
                     "expected domains, addresses or networks without a scheme or port, such as \
-                     example.com or 10.0.0.0/8"
+                     example.com,10.0.0.0/8"
                         .to_owned(),
                 );
             }
@@ -145,8 +145,8 @@ impl fmt::Display for HttpProxy {
 
 /// `*.example.com`, `.example.com` and `example.com` all cover that domain and those below it.
 fn exceptions(list: &str) -> impl Iterator<Item = String> {
-    let entries = list.split(|c: char| c == ',' || c.is_whitespace());
-    entries
+    list.split(',')
+        .map(str::trim)
         .map(|entry| entry.strip_prefix("*.").unwrap_or(entry))
         .map(|entry| entry.trim_matches(['.', '[', ']']).to_owned())
         .filter(|entry| !entry.is_empty())
@@ -233,7 +233,7 @@ mod tests {
     fn variables_apply_only_with_env() {
         let https = [("HTTPS_PROXY", "s:3128"), ("http_proxy", " ")];
         let all = [("ALL_PROXY", "http://a"), ("https_proxy", "http://s")];
-        let none = [("ALL_PROXY", "http://a"), ("NO_PROXY", "x:80, *")];
+        let none = [("ALL_PROXY", "http://a"), ("NO_PROXY", "x:80, y *")];
         for (setting, variables, expected) in [
             (None, &[][..], ["direct", "direct"]),
             (None, &https, ["hint", "hint"]),
@@ -253,14 +253,20 @@ mod tests {
     #[test]
     fn exceptions_cover_subdomains_and_networks() {
         let mut proxy = proxy(Some("p:3128"), &[]).unwrap();
-        proxy.except("*.Corp, a.example. 10.0.0.0/8,[::1]").unwrap();
+        proxy.except("*.Corp, a.example.,10.0.0.0/8,[::1]").unwrap();
         for host in ["corp", "x.y.corp.", "b.a.example", "10.1.2.3:8080", "[::1]"] {
             assert_eq!(route(&proxy, &format!("https://{host}")), "direct");
         }
         for host in ["notcorp", "example", "11.0.0.1", "localhost"] {
             assert_eq!(route(&proxy, &format!("https://{host}")), "p");
         }
-        for entry in ["https://a.example", "a.example:443", "10.*", "10.0.0.0/x"] {
+        for entry in [
+            "https://a.example",
+            "a.example:443",
+            "10.*",
+            "10.0.0.0/x",
+            "a b",
+        ] {
             proxy.except(entry).expect_err(entry);
         }
     }
