@@ -28,6 +28,7 @@ const FILES: &[(&str, &str, &str)] = files! {
     "/assets/job.js", SCRIPT, "job.js";
     "/assets/jobs.js", SCRIPT, "jobs.js";
     "/assets/operations.js", SCRIPT, "operations.js";
+    "/assets/parts.js", SCRIPT, "parts.js";
     "/assets/plugin.js", SCRIPT, "plugin.js";
     "/assets/rollout.js", SCRIPT, "rollout.js";
     "/assets/refresh.js", SCRIPT, "refresh.js";

@@ -2,6 +2,7 @@
 
 import { confirm, toast } from './dialog.js';
 import { h } from './dom.js';
+import { chip, fact } from './parts.js';
 import { ago, count, moment, number } from './text.js';
 
 /**
@@ -201,7 +202,7 @@ export function createRequested(api) {
   const list = (writes) => h('ul', { class: 'panel list requested', id: 'requested-list' },
     !shown.runs?.length && h('li', { class: 'calm none' }, shown.runs ? 'No requested runs.' : shown.error ?? 'Loading…'),
     shown.runs?.map((run) => h('li', { key: run.id, class: 'row' },
-      h('span', { class: `chip ${colour(run)}` }, run.state),
+      chip(colour(run), run.state),
       description(run),
       writes && h('div', { class: 'acts' },
         run.suspended && h('button', { onclick: () => resume(run) }, 'Resume'),
@@ -241,8 +242,6 @@ export function createRequested(api) {
 
   /** @param {RequestedRun} run */
   function facts(run) {
-    /** @type {(name: string, value: unknown) => unknown} */
-    const fact = (name, value) => h('div', null, h('dt', null, name), h('dd', null, value));
     return h('div', { class: 'panel more', id: 'request-facts' }, h('dl', { class: 'facts' },
       fact('Plugin', h('a', { href: `#/plugins/${run.plugin}` }, run.plugin)),
       run.run_id && fact('Run id', run.run_id),

@@ -3,6 +3,7 @@
 import { h } from './dom.js';
 import { attemptsOf, isVerdict, joinAttempts } from './groups.js';
 import { OUTCOMES, causeFirst, describeRun, runLink } from './health.js';
+import { chip, fact } from './parts.js';
 import { bytes, clock, count, moment, number, span } from './text.js';
 
 /** @typedef {import('./groups.js').Entry} Entry */
@@ -33,14 +34,8 @@ export function outcomeOf({ outcome, failed, failed_items: failedItems }) {
   return OUTCOMES[outcome] ?? ['calm', outcome];
 }
 
-/** @param {[colour: string, word: string]} outcome */
-export const chip = ([colour, word]) => h('span', { class: `chip ${colour}` }, word);
-
 /** @param {Line} line */
 export const logLine = (line) => h('li', { class: line.level }, h('time', { title: moment(line.at) }, clock(line.at)), h('span', null, line.text));
-
-/** @type {(name: string, ...values: unknown[]) => unknown} */
-const fact = (name, ...values) => h('div', null, h('dt', null, name), values.map((value) => h('dd', null, value)));
 
 /** @param {Tally} tally */
 const tallied = (tally) => Object.entries(tally).map(([word, times]) => `${number(times)} ${word}`).join(', ');
@@ -89,7 +84,7 @@ function attempt(entry, run, context) {
   const detail = context.detail(entry);
   const isLatest = entry === run.entries[0];
   return h('li', { key: entry.run },
-    run.entries.length > 1 && h('p', null, chip(!isLatest && entry.outcome === 'retry' ? ['warn', 'failed'] : outcomeOf(entry)), ' ',
+    run.entries.length > 1 && h('p', null, !isLatest && entry.outcome === 'retry' ? chip('warn', 'failed') : chip(...outcomeOf(entry)), ' ',
       h('small', { class: 'calm' }, `${moment(entry.started)} on ${entry.node}, for ${span(entry.ended - entry.started)}`)),
     !isLatest && entry.summary && h('p', { class: 'summary' }, entry.summary),
     detail ? [entryFacts(entry, detail), log(detail)] : h('p', { class: 'calm' }, 'Loading…'));
@@ -186,7 +181,7 @@ export function createRunPage(api) {
       const { plugin, key, run, error } = shown;
       const mark = recent.find((other) => runLink(plugin, other) === runLink(plugin, { run_id: key, started: 0 }));
       return h('section', { id: 'run', key: 'run', 'aria-labelledby': 'run-title' },
-        h('div', { class: 'head' }, h('h2', { id: 'run-title' }, 'Run ', run && chip(outcomeOf(run))),
+        h('div', { class: 'head' }, h('h2', { id: 'run-title' }, 'Run ', run && chip(...outcomeOf(run))),
           run && error && h('span', { class: 'warn' }, `not updated: ${error}`),
           h('a', { href: `#/plugins/${plugin}` }, 'All runs of this job')),
         h('div', { class: 'panel' }, run

@@ -3,7 +3,8 @@
 import { h } from './dom.js';
 import { attemptsOf, groupRuns, groupSummary, joinAttempts } from './groups.js';
 import { causeFirst } from './health.js';
-import { chip, outcomeOf, runDetails } from './run.js';
+import { chip } from './parts.js';
+import { outcomeOf, runDetails } from './run.js';
 import { freed } from './storage.js';
 import { ago, count, moment, number, span } from './text.js';
 
@@ -44,7 +45,7 @@ function cells(runs, summary, now) {
   return [
     h('time', { title: moment(run.ended) }, ago(run.ended, now)),
     h('strong', null, run.plugin),
-    chip(runs.length === 1 ? [colour, word] : series),
+    runs.length === 1 ? chip(colour, word) : chip(...series),
     h('span', { class: 'last' }, summary),
     h('span', { class: 'freed' }, amounts.length > 0 && `Freed: ${freed(amounts)}`),
     h('span', { class: 'next' }, runs.length === 1 && attemptsOf(run) > 1 && `${count(attemptsOf(run), 'attempt')}, `, origin(run)),
@@ -82,7 +83,7 @@ export function runningRow(run) {
     h('div', { class: 'row' },
       h('time', { title: moment(run.started) }, 'now'),
       h('strong', null, run.plugin),
-      chip(['good', 'running']),
+      chip('good', 'running'),
       h('span', { class: 'last' }, h('span', { class: 'when' }, progress.join(', ')), ' ', run.latest),
       h('span', { class: 'freed' }),
       h('span', { class: 'next' }, origin(run))));

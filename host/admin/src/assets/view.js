@@ -6,14 +6,13 @@ import { durationsCard } from './durations.js';
 import { symbol } from './health.js';
 import { columnTitles, jobRow } from './job.js';
 import { operations } from './operations.js';
+import { chip } from './parts.js';
 import { pluginCards, sqlCard } from './plugin.js';
 import { rolloutCard } from './rollout.js';
 import { logLine } from './run.js';
 import { runRows, runningRow } from './runs.js';
 import { backup, storage } from './storage.js';
 import { ago, bytes, count, moment, nearestSecond, number, span } from './text.js';
-
-const chip = (kind, text, title) => h('span', { class: `chip ${kind}`, title }, text);
 
 const ROLES = {
   holder: ['good', 'leader'],

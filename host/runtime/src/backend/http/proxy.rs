@@ -106,8 +106,8 @@ impl HttpProxy {
 
     /// What an operator should know if the origin cannot be reached directly.
     pub(super) fn hint(&self, origin: &Origin) -> Option<&str> {
-        let is_direct = self.for_scheme(origin).is_none() && !self.is_excepted(origin);
-        self.hint.as_deref().filter(|_| is_direct)
+        let hint = self.hint.as_deref()?;
+        (self.for_scheme(origin).is_none() && !self.is_excepted(origin)).then_some(hint)
     }
 
     /// The text to mask in responses, because a proxy's error page can quote the request.
