@@ -8,7 +8,6 @@ use aedile_clock::BootInstant;
 use aedile_lease::{Leadership, Seen};
 use aedile_runtime::LeaseStatus;
 use serde::Serialize;
-use utoipa::ToSchema;
 
 /// Number of samples in the one-hour series.
 const HOUR_SAMPLES: usize = 360;
@@ -20,7 +19,8 @@ const DAY_STRIDE: u64 = 12;
 const MAX_POSITIONS: usize = 4096;
 
 /// A sample of the backlog.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub(crate) struct Point {
     /// Unix milliseconds by this node's clock.
     pub(crate) at: i64,

@@ -55,6 +55,7 @@ mod state;
 mod waiting;
 mod write_timeout;
 
+#[cfg(feature = "openapi")]
 pub use api::generate_openapi;
 pub use openapi::OPENAPI;
 pub use options::{AdminError, AdminOptions, Token};

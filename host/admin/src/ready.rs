@@ -4,38 +4,41 @@ use aedile_lease::Leadership;
 use aedile_log::LogHealth;
 use aedile_runtime::{Role, Status};
 use serde::Serialize;
-use utoipa::ToSchema;
-use utoipa::openapi::ObjectBuilder;
 
-use crate::response::{always_true, string_enum};
+#[cfg(feature = "openapi")]
+use crate::openapi::schemas::{always_true, string_enum};
 use crate::state::AppState;
 
 /// The response to a successful liveness probe.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub(crate) struct Alive {
-    #[schema(schema_with = always_true)]
+    #[cfg_attr(feature = "openapi", schema(schema_with = always_true))]
     alive: bool,
 }
 
 pub(crate) const ALIVE: Alive = Alive { alive: true };
 
-fn check_names() -> ObjectBuilder {
+#[cfg(feature = "openapi")]
+fn check_names() -> utoipa::openapi::ObjectBuilder {
     string_enum(&["database", "log", "storage", "lease"])
 }
 
 /// The result of one readiness check.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub(crate) struct Check {
-    #[schema(schema_with = check_names)]
+    #[cfg_attr(feature = "openapi", schema(schema_with = check_names))]
     pub(crate) name: &'static str,
     pub(crate) ok: bool,
     /// Why the check failed; null if it passed or the client is not authorized to see it.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub(crate) reason: Option<String>,
 }
 
 /// Whether the node is ready to run maintenance.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub(crate) struct Ready {
     pub(crate) ready: bool,
     pub(crate) checks: Vec<Check>,

@@ -10,8 +10,6 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use utoipa::ToSchema;
-use utoipa::openapi::{ObjectBuilder, Type};
 
 /// Maximum request body size in bytes.
 pub(crate) const MAX_BODY: usize = 16 << 10;
@@ -58,7 +56,8 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Json<T> {
 }
 
 /// An error response.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub(crate) struct Problem {
     #[serde(skip)]
     status: u16,
@@ -173,18 +172,4 @@ impl From<ControlError> for Problem {
             other => Self::conflict(other.to_string()),
         }
     }
-}
-
-/// The schema of a string with a fixed set of values.
-pub(crate) fn string_enum(values: &[&str]) -> ObjectBuilder {
-    ObjectBuilder::new()
-        .schema_type(Type::String)
-        .enum_values(Some(values.iter().copied()))
-}
-
-/// The schema of a boolean that must be true.
-pub(crate) fn always_true() -> ObjectBuilder {
-    ObjectBuilder::new()
-        .schema_type(Type::Boolean)
-        .enum_values(Some([true]))
 }

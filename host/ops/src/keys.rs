@@ -12,7 +12,6 @@ use aedile_runtime::internal::{
 use aedile_state::internal::Mode;
 use aedile_state::{Command, State};
 use serde::Serialize;
-use utoipa::ToSchema;
 
 use crate::change::{local, rollout};
 use crate::{Error, Outcome, check_name, format};
@@ -21,7 +20,8 @@ use crate::{Error, Outcome, check_name, format};
 pub const MAX_VALUE_BYTES: usize = 1 << 20;
 
 /// A page of a plugin's keys.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct KeyList {
     /// The plugin's name.
@@ -35,7 +35,8 @@ pub struct KeyList {
 }
 
 /// A key and the size of its value.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct KeyEntry {
     /// The key, without the plugin's prefix.
@@ -45,17 +46,18 @@ pub struct KeyEntry {
 }
 
 /// A key and its value.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct KeyValue {
     /// The key, without the plugin's prefix.
     pub key: String,
     /// The value as text; null unless it is UTF-8.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub text: Option<String>,
     /// The value's bytes.
     #[serde(rename = "base64", with = "crate::change::request::base64_bytes")]
-    #[schema(value_type = String, content_encoding = "base64")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String, content_encoding = "base64"))]
     pub value: Vec<u8>,
 }
 

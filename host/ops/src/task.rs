@@ -57,60 +57,64 @@ pub struct Failure {
 }
 
 /// The findings of a check.
-#[derive(Debug, Serialize, utoipa::ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Checked {
     /// The exit code of `aedile check`: that of the first failure, or 0.
     pub exit_code: u8,
     /// The findings, in the order of their checks.
-    #[schema(inline)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub items: Vec<Finding>,
 }
 
 /// An exported plugin.
-#[derive(Debug, Serialize, utoipa::ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Exported {
     /// The plugin's name.
     pub plugin: String,
     /// A tar archive in base64. `aedile plugin import` accepts the decoded archive.
     #[serde(with = "crate::change::request::base64_bytes")]
-    #[schema(value_type = String, content_encoding = "base64")]
+    #[cfg_attr(feature = "openapi", schema(value_type = String, content_encoding = "base64"))]
     pub bundle: Vec<u8>,
 }
 
 /// An object's current state and its history in the log.
-#[derive(Debug, Serialize, utoipa::ToSchema)]
-#[schema(as = Explained)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Explained))]
 pub struct Explanation {
     /// The current state.
     #[serde(flatten)]
-    #[schema(inline)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub state: Explained,
     /// The object's storage key.
     pub key: String,
     /// The log rows that changed the object.
-    #[schema(inline)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub history: Timeline,
 }
 
 /// The events in an object's history.
-#[derive(Debug, Serialize, utoipa::ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Timeline {
     /// The available log starts after this row.
     pub since: u64,
     /// The events, oldest first.
-    #[schema(inline)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub steps: Vec<Step>,
 }
 
 /// An event in an object's history.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, utoipa::ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Step {
     /// Index of the log row.
     pub index: u64,
     /// Time in Unix milliseconds, if any command up to this row has a timestamp.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub time: Option<i64>,
     /// Whether `time` comes from this command. Otherwise it is a lower bound.
     pub exact: bool,

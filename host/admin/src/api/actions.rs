@@ -7,11 +7,10 @@ use aedile_ops::task::{Failure, Task};
 use aedile_ops::{Author, Change, Difference, Edit, Editor, Error, Outcome};
 use aedile_runtime::control;
 use aedile_runtime::internal::{own_heartbeat, own_run_limits};
-use aedile_runtime::plan::{NotExercised, TickReport};
+use aedile_runtime::plan::NotExercised;
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use utoipa::ToSchema;
 
 use super::name::Name;
 use super::plugins::{near, require_plugin};
@@ -22,21 +21,21 @@ const DEFAULT_AUTHOR: &str = "admin API";
 
 // The other edits accept this body too. They ignore `to` and `force`, and refuse `dry_run`.
 /// A rollback to an earlier revision.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Rollback))]
 #[serde(deny_unknown_fields)]
-#[schema(as = Rollback)]
 pub(super) struct EditRequest {
     /// The name to record in the history: 1 to 128 characters.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     who: Option<String>,
     /// The reason to record in the history: up to 500 characters.
     #[serde(default)]
     why: String,
     /// The latest revision that you have seen. If another is the latest, nothing is written.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     revision: Option<u64>,
     /// The revision to restore; by default the one that ran before the latest.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     to: Option<u64>,
     /// Skip the preflight, which checks the revision like a deploy.
     #[serde(default)]
@@ -61,26 +60,27 @@ impl EditRequest {
 }
 
 /// The result of an action.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub(super) struct Done {
-    #[schema(schema_with = outcomes)]
+    #[cfg_attr(feature = "openapi", schema(schema_with = outcomes))]
     pub(super) outcome: &'static str,
     /// The plugin's latest revision; null if the action does not concern one.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub(super) revision: Option<u64>,
     /// Remarks for the operator.
     pub(super) notes: Vec<String>,
     /// What a change to a plugin alters for its live version.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(inline, nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(inline, nullable = false))]
     pub(super) live_changes: Option<Vec<Difference>>,
     /// Rollback and promotion: what the first tick has said in the preflight, if one has run.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<TickReport>, inline, nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<aedile_runtime::plan::TickReport>, inline, nullable = false))]
     preflight: Option<Value>,
     /// What that preflight could not exercise.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schema(inline)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     not_exercised: Vec<NotExercised>,
 }
 
@@ -108,8 +108,9 @@ impl Preview {
     }
 }
 
+#[cfg(feature = "openapi")]
 fn outcomes() -> utoipa::openapi::ObjectBuilder {
-    crate::response::string_enum(&[
+    crate::openapi::schemas::string_enum(&[
         "written",
         "unchanged",
         "asked",

@@ -7,7 +7,6 @@ use aedile_runtime::hold::{self, Hold};
 use aedile_state::Registry;
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::actions::{ApiResult, Done, author};
 use super::name::Name;
@@ -16,9 +15,10 @@ use crate::response::Json;
 use crate::state::AppState;
 
 /// All holds, ordered by target.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub(super) struct Holds {
-    #[schema(inline)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     holds: Vec<Hold>,
 }
 
@@ -31,12 +31,12 @@ pub(super) async fn list(State(app): State<Arc<AppState>>) -> Json<Holds> {
 }
 
 /// A request to place a hold.
-#[derive(Debug, Default, Deserialize, ToSchema)]
-#[schema(as = HoldOrder)]
+#[derive(Debug, Default, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = HoldOrder))]
 #[serde(deny_unknown_fields)]
 pub(super) struct AddHold {
     /// The name to record in the history: 1 to 128 characters.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     who: Option<String>,
     /// The reason to record in the history: up to 500 characters.
     #[serde(default)]

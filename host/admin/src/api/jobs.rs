@@ -11,7 +11,6 @@ use aedile_runtime::{PluginState, Wanted};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
 
 use super::read::{Freshness, freshness};
 use super::runs::limit;
@@ -19,29 +18,30 @@ use crate::response::{Json, Problem};
 use crate::state::AppState;
 
 /// Query parameters of `GET /api/v1/jobs`.
-#[derive(Debug, Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
 pub(super) struct JobsQuery {
     /// Only jobs whose name contains this text, in any letter case.
     search: Option<String>,
     /// Only jobs in this state.
-    #[param(inline)]
+    #[cfg_attr(feature = "openapi", param(inline))]
     state: Option<HealthState>,
     /// The order of the matches.
     #[serde(default)]
-    #[param(inline)]
+    #[cfg_attr(feature = "openapi", param(inline))]
     sort: Order,
     /// The number of matches to skip.
     offset: Option<usize>,
     /// Maximum number of jobs. Default: 50.
-    #[param(minimum = 1, maximum = 1000)]
+    #[cfg_attr(feature = "openapi", param(minimum = 1, maximum = 1000))]
     limit: Option<usize>,
 }
 
 /// `health` has the failing jobs, the late ones and then the others, each by name. `next-run` has
 /// the earliest first, and the jobs without one last.
-#[derive(Clone, Copy, Debug, Default, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
 enum Order {
     #[default]
@@ -50,16 +50,17 @@ enum Order {
 }
 
 /// What the holder of a job's lease is doing with it.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 struct Activity {
     /// The newest revision that this node has read, or 0. A change can require it.
     newest: u64,
     version: String,
-    #[schema(inline)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     state: PluginState,
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     wanted: Option<Wanted>,
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     waits_for: Option<WaitReason>,
 }
 
@@ -78,7 +79,8 @@ impl Activity {
 }
 
 /// A page of jobs.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub(super) struct Jobs {
     /// Unix milliseconds by the database clock.
     now: i64,
@@ -129,8 +131,8 @@ pub(super) async fn list(
 }
 
 /// Query parameters of `GET /api/v1/schedule`. Exactly one is required.
-#[derive(Debug, Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
 pub(super) struct ScheduleQuery {
     /// A cron expression, such as `CRON_TZ=Europe/Berlin 0 3 * * *`.

@@ -8,7 +8,6 @@ use aedile_ops::keys::{self, KeyChange, KeyList, KeyValue, Keys};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use serde::Deserialize;
-use utoipa::{IntoParams, ToSchema};
 
 use super::actions::{ApiResult, Done};
 use super::name::Name;
@@ -23,8 +22,8 @@ const PAGE: usize = 1000;
 type App = State<Arc<AppState>>;
 
 /// Query parameters of `GET /api/v1/plugins/{plugin}/keys`.
-#[derive(Debug, Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
 pub(super) struct KeysQuery {
     /// List only the keys that begin with this.
@@ -35,7 +34,8 @@ pub(super) struct KeysQuery {
 }
 
 /// One of a plugin's keys.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct KeyName {
     /// The key, without the plugin's prefix.
@@ -43,21 +43,23 @@ pub(super) struct KeyName {
 }
 
 /// A key's new value, as either text or bytes.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct PutKey {
     /// The key, without the plugin's prefix.
     key: String,
     /// The value as text.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     text: Option<String>,
     /// The value in base64.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     base64: Option<String>,
 }
 
 /// The version of a plugin's state.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct StateVersion {
     /// The version that the state now has.

@@ -8,7 +8,6 @@ use aedile_runtime::control::{COOL_DOWN, LONGEST_COOL_DOWN};
 use aedile_runtime::{TermStatus, terms};
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::actions::{ApiResult, Done, author};
 use super::read::{Freshness, freshness};
@@ -16,8 +15,8 @@ use crate::response::{Json, Problem};
 use crate::state::AppState;
 
 /// Lease terms, newest first.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = LeaseHistory)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = LeaseHistory))]
 pub(super) struct History {
     database: Freshness,
     now: i64,
@@ -35,23 +34,24 @@ pub(super) async fn history(State(app): State<Arc<AppState>>) -> Json<History> {
 }
 
 /// A request for a lease holder to step down.
-#[derive(Debug, Default, Deserialize, ToSchema)]
+#[derive(Debug, Default, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct StepDown {
     /// The name to record in the history: 1 to 128 characters.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     who: Option<String>,
     /// The reason to record in the history: up to 500 characters.
     #[serde(default)]
     why: String,
     /// The lease name. Default: `shared`.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     lease: Option<String>,
     /// The expected epoch. The request fails with 409 if the current epoch differs.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     epoch: Option<u64>,
     /// How long the node waits before competing for the lease again. Default: one minute.
-    #[schema(nullable = false, maximum = 3600000)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, maximum = 3600000))]
     cool_down_ms: Option<u64>,
 }
 
@@ -86,17 +86,18 @@ pub(super) async fn step_down(
 }
 
 /// A request to freeze all leases.
-#[derive(Debug, Default, Deserialize, ToSchema)]
+#[derive(Debug, Default, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct Freeze {
     /// The name to record in the history: 1 to 128 characters.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     who: Option<String>,
     /// The reason to record in the history: up to 500 characters.
     #[serde(default)]
     why: String,
     /// Duration of the freeze in milliseconds. Default: until unfrozen.
-    #[schema(nullable = false, minimum = 1)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1))]
     for_ms: Option<u64>,
 }
 
@@ -125,11 +126,12 @@ pub(super) async fn freeze(
 }
 
 /// A request to unfreeze all leases.
-#[derive(Debug, Default, Deserialize, ToSchema)]
+#[derive(Debug, Default, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct Unfreeze {
     /// The name to record in the history: 1 to 128 characters.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     who: Option<String>,
     /// The reason to record in the history: up to 500 characters.
     #[serde(default)]

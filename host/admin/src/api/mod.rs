@@ -60,6 +60,7 @@ pub(crate) fn router(app: Arc<AppState>) -> Router {
 }
 
 /// Generates the OpenAPI 3.1 document. [`OPENAPI`] holds the same text.
+#[cfg(feature = "openapi")]
 pub fn generate_openapi() -> String {
     crate::openapi::document(routes().map(|route| (route.path, route.operation)))
 }

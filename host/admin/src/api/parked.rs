@@ -6,7 +6,6 @@ use aedile_ops::Controls;
 use aedile_runtime::parked::{Asked, ParkedList};
 use axum::extract::State;
 use serde::Deserialize;
-use utoipa::ToSchema;
 
 use super::actions::{ApiResult, Done, author};
 use crate::response::{Json, Problem};
@@ -18,12 +17,12 @@ pub(super) async fn list(State(app): State<Arc<AppState>>) -> Json<ParkedList> {
 }
 
 /// A request to retry deletion. Set either `objects` or `all`.
-#[derive(Debug, Default, Deserialize, ToSchema)]
-#[schema(as = ParkedRetry)]
+#[derive(Debug, Default, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = ParkedRetry))]
 #[serde(deny_unknown_fields)]
 pub(super) struct Retry {
     /// The name to record in the history: 1 to 128 characters.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     who: Option<String>,
     /// IDs of the parked objects to retry.
     #[serde(default)]
@@ -49,20 +48,20 @@ pub(super) async fn retry(State(app): State<Arc<AppState>>, Json(body): Json<Ret
 }
 
 /// A request to drop deletion marks. `leave_bytes` confirms that the data stays in storage.
-#[derive(Debug, Default, Deserialize, ToSchema)]
-#[schema(as = ParkedForget)]
+#[derive(Debug, Default, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = ParkedForget))]
 #[serde(deny_unknown_fields)]
 pub(super) struct Forget {
     /// The name to record in the history: 1 to 128 characters.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     who: Option<String>,
     /// IDs of parked objects, or of objects that are marked but still in use.
     #[serde(default)]
-    #[schema(required, min_items = 1)]
+    #[cfg_attr(feature = "openapi", schema(required, min_items = 1))]
     objects: Vec<u64>,
     /// Must be true, to confirm that the data stays in storage.
     #[serde(default)]
-    #[schema(required, schema_with = crate::response::always_true)]
+    #[cfg_attr(feature = "openapi", schema(required, schema_with = crate::openapi::schemas::always_true))]
     leave_bytes: bool,
 }
 

@@ -11,7 +11,6 @@ use aedile_runtime::internal::{
 use aedile_runtime::{PluginStatus, RunLimits};
 use axum::extract::State;
 use serde::Serialize;
-use utoipa::ToSchema;
 
 use super::name::Name;
 use crate::response::{Json, Problem};
@@ -21,16 +20,17 @@ use crate::state::AppState;
 const MAX_SUGGESTIONS: usize = 3;
 
 /// A revision. If it is unreadable, `damaged` gives the reason.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 struct Revision {
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     revision: Option<u64>,
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     record: Option<Record>,
     /// The `attempts` and `deadline` of its schedule.
     #[serde(skip_serializing_if = "RunLimits::is_empty")]
     run_limits: RunLimits,
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     damaged: Option<String>,
 }
 
@@ -58,31 +58,32 @@ impl Revision {
 }
 
 /// A plugin's desired revision and its status.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub(super) struct Plugin {
     plugin: String,
     /// The newest revision; null if the plugin was never deployed or configured.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     newest: Option<Revision>,
     /// The version that ticks; null for a removed plugin or a plugin file.
-    #[schema(required, inline)]
+    #[cfg_attr(feature = "openapi", schema(required, inline))]
     live: Option<Version>,
     /// The version that is to replace it; null if there is none.
-    #[schema(required, inline)]
+    #[cfg_attr(feature = "openapi", schema(required, inline))]
     candidate: Option<Candidate>,
     /// The status on this node; null if the node does not have the plugin.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     here: Option<PluginStatus>,
     /// The status on the holder of its lease; null if no running node has the plugin.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     cluster: Option<ClusterPlugin>,
     /// The settings on that node; null if it has not loaded the plugin or does not report them.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     settings: Option<RunningSettings>,
     /// Whether the running revision has yet to complete any work.
     on_probation: bool,
     /// Its health; null if it has been removed.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     health: Option<JobHealth>,
 }
 
@@ -130,7 +131,8 @@ fn describe(app: &AppState, wanted: impl Fn(&str) -> bool) -> Vec<Plugin> {
 }
 
 /// All plugins.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub(super) struct Plugins {
     plugins: Vec<Plugin>,
 }
@@ -152,7 +154,8 @@ pub(super) async fn one(
 }
 
 /// The revisions of a plugin.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub(super) struct History {
     plugin: String,
     /// Newest first.

@@ -17,7 +17,6 @@ use aedile_state::internal::{Mode, RestoreActivation};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
 
 use crate::history::Point;
 use crate::ready::{Ready, ready};
@@ -28,14 +27,14 @@ use crate::state::AppState;
 const BRIEF_PROBLEMS: usize = 50;
 
 /// Freshness of the cached database data, which is polled at a fixed interval.
-#[derive(Clone, Debug, Serialize, ToSchema)]
-#[schema(as = Asked)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Asked))]
 pub(crate) struct Freshness {
     /// Milliseconds since the last successful poll; null if there was none.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     ago_ms: Option<u64>,
     /// The error from the last poll; null if it succeeded.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     error: Option<String>,
 }
 
@@ -62,10 +61,11 @@ pub(crate) fn millis(time: std::time::Duration) -> u64 {
 }
 
 /// The holder of the shared lease.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub(crate) struct Leader {
     /// The holder name in the lease row; null if there is no leader.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     holder: Option<String>,
     /// The fencing token.
     epoch: u64,
@@ -75,18 +75,19 @@ pub(crate) struct Leader {
     here: bool,
     /// Milliseconds until the lease expires or, if this node leads, until its authority
     /// ends; null if this node is not tracking the lease.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     left_ms: Option<u64>,
     /// Milliseconds without a leader, as observed by this node.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     leaderless_ms: Option<u64>,
     /// Who froze the leases; null if they are not frozen.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     frozen: Option<String>,
 }
 
 /// A summary of this node and the cluster, as shown on the dashboard.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub(crate) struct Overview {
     /// Unix milliseconds by this node's clock.
     now: i64,
@@ -98,34 +99,34 @@ pub(crate) struct Overview {
     health: HealthCounts,
     leader: Leader,
     reclaimed: ReclaimedTotals,
-    #[schema(inline)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     dialect: DialectStatus,
     /// Whether the cluster runs without PicoMQ.
     standalone: bool,
     /// Why a standalone database needs an operator: it was restored, or PicoMQ has started on it.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     standalone_warning: Option<String>,
     /// Held objects and streams whose data has disappeared.
     lost_holds: Vec<String>,
     ready: Ready,
     database: Freshness,
     /// Milliseconds by which the database clock is ahead of this node's clock.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     clock_offset_ms: Option<i64>,
     /// Log rows seen by the last database poll that this node has not applied yet; null
     /// before the first poll.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     log_lag: Option<u64>,
     /// A lower bound on how long the oldest deletable mark has waited, in milliseconds.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     oldest_ms: Option<u64>,
     /// Whether this node has an admin token and therefore accepts changes.
     writes: bool,
     /// ID of the newest run known to this node.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     last_run: Option<String>,
     /// Runs that have been in progress for a second or more. Other nodes' are as of the last poll.
-    #[schema(inline)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub(super) running: Vec<Running>,
 }
 
@@ -224,7 +225,8 @@ pub(super) async fn status(State(app): State<Arc<AppState>>) -> Json<Overview> {
 }
 
 /// A node's last heartbeat.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 struct Node {
     node: String,
     version: String,
@@ -233,31 +235,32 @@ struct Node {
     /// Time of the last heartbeat in Unix milliseconds (database clock).
     seen: i64,
     gone: bool,
-    #[schema(inline)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     role: NodeRole,
     applied_index: u64,
     /// The number of plugins in its status, apart from the built-in ones that the cluster does not use.
     listed_plugins: usize,
     /// The reported status, without the leases that the node has lost since; null if another version wrote it in an unknown format.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     status: Option<Status>,
 }
 
 /// All nodes.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub(super) struct Nodes {
     database: Freshness,
     /// Database time at the last poll, in Unix milliseconds.
     now: i64,
     nodes: Vec<Node>,
     /// The state of the backups, as the nodes report it; null if none does.
-    #[schema(required, inline)]
+    #[cfg_attr(feature = "openapi", schema(required, inline))]
     backup: Option<BackupStatus>,
 }
 
 /// Query parameters of `GET /api/v1/nodes`.
-#[derive(Debug, Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub(super) struct NodesQuery {
     /// Whether each status has no `plugins`, and only its first `problems`.
     #[serde(default)]
@@ -334,7 +337,8 @@ pub(super) async fn nodes(
 }
 
 /// All leases.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub(super) struct Leases {
     database: Freshness,
     now: i64,
@@ -358,7 +362,8 @@ pub(super) async fn state(State(app): State<Arc<AppState>>) -> Json<Counted> {
 }
 
 /// The time range of the backlog history.
-#[derive(Clone, Copy, Debug, Default, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
 enum Span {
     #[default]
@@ -367,19 +372,19 @@ enum Span {
 }
 
 /// Query parameters of `GET /api/v1/backlog`.
-#[derive(Debug, Default, Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Debug, Default, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
 pub(super) struct BacklogQuery {
     /// `hour` (default) has a sample every 10 seconds, `day` one every 2 minutes.
     #[serde(default)]
-    #[param(inline)]
+    #[cfg_attr(feature = "openapi", param(inline))]
     span: Span,
 }
 
 /// Backlog samples, oldest first.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Curve)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Curve))]
 pub(super) struct Backlog {
     points: Vec<Point>,
 }

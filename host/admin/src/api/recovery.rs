@@ -7,7 +7,6 @@ use aedile_ops::task::Task;
 use axum::extract::State;
 use axum::response::Response;
 use serde::Deserialize;
-use utoipa::ToSchema;
 
 use super::tasks::{self, Empty};
 use crate::response::{Json, Problem};
@@ -19,11 +18,12 @@ type App = State<Arc<AppState>>;
 type ApiResult = Result<Response, Problem>;
 
 /// Options for a list of deleted streams.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct DeletedRequest {
     /// How many of the latest deletions to list; 20 by default.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     limit: Option<usize>,
 }
 

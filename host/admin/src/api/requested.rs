@@ -9,7 +9,6 @@ use aedile_runtime::internal::RequestFilter;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
 
 use super::actions::{Done, author, editor};
 use super::name::Name;
@@ -20,34 +19,37 @@ use crate::state::AppState;
 type App = State<Arc<AppState>>;
 
 /// A request for a run.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct RunNow {
     /// Any value of up to 16 KiB, for a plugin with the grant `run.input`.
     input: Option<serde_json::Value>,
     /// The name to record in the history: 1 to 128 characters.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     who: Option<String>,
     /// The latest revision that you have seen. If another is the latest, nothing is written.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     revision: Option<u64>,
 }
 
 /// A request to repeat, retry or resume a run.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct RepeatRun {
     /// The name to record in the history: 1 to 128 characters.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     who: Option<String>,
 }
 
 /// A request to cancel a run.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct CancelRun {
     /// The name to record in the history: 1 to 128 characters.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     who: Option<String>,
     /// The reason to record in the history: up to 500 characters.
     #[serde(default)]
@@ -55,16 +57,18 @@ pub(super) struct CancelRun {
 }
 
 /// A run that has been queued.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub(super) struct QueuedRun {
     #[serde(flatten)]
-    #[schema(inline)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     done: Done,
     request: RequestedRun,
 }
 
 /// The unfinished runs in their order, then the latest others.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub(super) struct RequestedRuns {
     requests: Vec<RequestedRun>,
     /// Whether further runs match.
@@ -72,20 +76,20 @@ pub(super) struct RequestedRuns {
 }
 
 /// Query parameters of `GET /api/v1/requested-runs`.
-#[derive(Debug, Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
 pub(super) struct RequestedQuery {
     /// Only runs of this plugin.
     plugin: Option<String>,
     /// Only runs in this state.
-    #[param(inline)]
+    #[cfg_attr(feature = "openapi", param(inline))]
     state: Option<RunState>,
     /// The number of matching runs to skip.
     #[serde(default)]
     offset: usize,
     /// Maximum number of runs. Default: 50.
-    #[param(minimum = 1, maximum = 1000)]
+    #[cfg_attr(feature = "openapi", param(minimum = 1, maximum = 1000))]
     limit: Option<usize>,
 }
 

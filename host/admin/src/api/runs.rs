@@ -11,7 +11,6 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use utoipa::{IntoParams, ToSchema};
 
 use super::name::Name;
 use super::read::{Freshness, freshness};
@@ -34,8 +33,8 @@ pub(super) fn limit(given: Option<usize>) -> Result<usize, Problem> {
 }
 
 /// Query parameters of `GET /api/v1/runs`.
-#[derive(Debug, Default, Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Debug, Default, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
 pub(super) struct RunsQuery {
     /// Only runs of this plugin.
@@ -48,7 +47,7 @@ pub(super) struct RunsQuery {
     /// Only runs that ended at or after this time, in Unix milliseconds.
     since: Option<i64>,
     /// Maximum number of runs. Default: 50.
-    #[param(minimum = 1, maximum = 1000)]
+    #[cfg_attr(feature = "openapi", param(minimum = 1, maximum = 1000))]
     limit: Option<usize>,
 }
 
@@ -73,19 +72,20 @@ impl RunsQuery {
 }
 
 /// A run with the storage that it reclaimed.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 struct ListedRun {
     #[serde(flatten)]
-    #[schema(inline)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     run: Run,
     /// The id that its ticks can read. Null for a canary, and if an older version recorded it.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     run_id: Option<String>,
     /// Why it ran. Null if an older version did not record that.
-    #[schema(required, inline)]
+    #[cfg_attr(feature = "openapi", schema(required, inline))]
     trigger: Option<RunTrigger>,
     /// Null for a canary, and for a run recorded by an older version.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     reclaimed: Option<Reclaimed>,
     /// Whether the run was scheduled, succeeded, and reported no failed item or warning.
     routine: bool,
@@ -111,7 +111,8 @@ impl ListedRun {
 }
 
 /// Runs, newest first.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub(super) struct Runs {
     database: Freshness,
     runs: Vec<ListedRun>,
@@ -132,18 +133,19 @@ pub(super) async fn list(
 }
 
 /// A run with its statistics, command results and log lines.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub(super) struct DetailedRun {
     #[serde(flatten)]
-    #[schema(inline)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     run: Run,
     /// The id that its ticks can read. Null for a canary, and if an older version recorded it.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     run_id: Option<String>,
     /// Why it ran. Null if an older version did not record that.
-    #[schema(required, inline)]
+    #[cfg_attr(feature = "openapi", schema(required, inline))]
     trigger: Option<RunTrigger>,
-    #[schema(value_type = RunDetail)]
+    #[cfg_attr(feature = "openapi", schema(value_type = RunDetail))]
     detail: Value,
 }
 

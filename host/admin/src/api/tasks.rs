@@ -11,7 +11,6 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::Deserialize;
-use utoipa::ToSchema;
 
 use super::actions::author;
 use super::name::Name;
@@ -29,33 +28,34 @@ type App = State<Arc<AppState>>;
 type ApiResult = Result<Response, Problem>;
 
 /// A change without parameters.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Order))]
 #[serde(deny_unknown_fields)]
-#[schema(as = Order)]
 pub(super) struct ChangeRequest {
     /// The name to record in the history: 1 to 128 characters.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     who: Option<String>,
     /// The reason to record in the history: up to 500 characters.
     #[serde(default)]
     why: String,
     /// The latest revision that you have seen. If another is the latest, nothing is written.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     revision: Option<u64>,
 }
 
 /// A change to a plugin's settings.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct Set {
     /// The name to record in the history: 1 to 128 characters.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     who: Option<String>,
     /// The reason to record in the history: up to 500 characters.
     #[serde(default)]
     why: String,
     /// The latest revision that you have seen. If another is the latest, nothing is written.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     revision: Option<u64>,
     #[serde(default)]
     settings: Settings,
@@ -65,18 +65,18 @@ pub(super) struct Set {
 }
 
 /// Permissions to grant or revoke.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = GrantOrder))]
 #[serde(deny_unknown_fields)]
-#[schema(as = GrantOrder)]
 pub(super) struct GrantRequest {
     /// The name to record in the history: 1 to 128 characters.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     who: Option<String>,
     /// The reason to record in the history: up to 500 characters.
     #[serde(default)]
     why: String,
     /// The latest revision that you have seen. If another is the latest, nothing is written.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     revision: Option<u64>,
     /// Grant names, such as `commands.put-kv`.
     #[serde(default)]
@@ -87,29 +87,30 @@ pub(super) struct GrantRequest {
 }
 
 /// A module to deploy.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct Deploy {
     /// The name to record in the history: 1 to 128 characters.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     who: Option<String>,
     /// The reason to record in the history: up to 500 characters.
     #[serde(default)]
     why: String,
     /// The latest revision that you have seen. If another is the latest, nothing is written.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     revision: Option<u64>,
     /// The Wasm module in base64.
-    #[schema(content_encoding = "base64")]
+    #[cfg_attr(feature = "openapi", schema(content_encoding = "base64"))]
     module: String,
     /// The text of the module's minisign signature.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     signature: Option<String>,
     /// Dry-run the module alongside the current version for this many ticks first.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     canary: Option<u32>,
     /// Deploy a separate plugin, whose name is the manifest's, a dot and this suffix.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     instance: Option<String>,
     /// Skip the dry run of the first tick. The module, grants and configuration are still validated.
     #[serde(default)]
@@ -128,23 +129,24 @@ pub(super) struct Deploy {
 }
 
 /// An exported plugin to deploy.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct Import {
     /// The name to record in the history: 1 to 128 characters.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     who: Option<String>,
     /// The reason to record in the history: up to 500 characters.
     #[serde(default)]
     why: String,
     /// The latest revision that you have seen. If another is the latest, nothing is written.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     revision: Option<u64>,
     /// The exported bundle in base64.
-    #[schema(content_encoding = "base64")]
+    #[cfg_attr(feature = "openapi", schema(content_encoding = "base64"))]
     bundle: String,
     /// Deploy a separate plugin, whose name is the manifest's, a dot and this suffix.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     instance: Option<String>,
     /// Skip the dry run of the first tick. The module, grants and configuration are still validated.
     #[serde(default)]
@@ -158,23 +160,24 @@ pub(super) struct Import {
 }
 
 /// The changes that a pass would make, and the storage that it would reclaim.
-#[derive(serde::Serialize, ToSchema)]
+#[derive(serde::Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub(super) struct PassPlan {
     #[serde(flatten)]
-    #[schema(inline)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     plan: aedile_runtime::Plan,
     reclaimed: aedile_runtime::Reclaimed,
     /// What the plugins that use SQL or HTTP say in their first tick.
-    #[schema(inline)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     reports: Vec<aedile_runtime::plan::TickReport>,
     /// Whose settings the plan used, one sentence each.
     settings: Vec<String>,
 }
 
 /// Options for a plan.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = PlanOrder))]
 #[serde(deny_unknown_fields)]
-#[schema(as = PlanOrder)]
 pub(super) struct PlanRequest {
     /// Built-in plugins to treat as enabled, such as `orphans`.
     #[serde(default)]
@@ -182,9 +185,9 @@ pub(super) struct PlanRequest {
 }
 
 /// An empty object.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Nothing))]
 #[serde(deny_unknown_fields)]
-#[schema(as = Nothing)]
 pub(super) struct Empty {}
 
 /// The executable that runs tasks.

@@ -7,7 +7,6 @@ use aedile_ops::task::Task;
 use aedile_runtime::usage::{Usage, latest};
 use axum::extract::State;
 use serde::Serialize;
-use utoipa::ToSchema;
 
 use super::tasks::{self, Empty};
 use crate::response::{Json, Problem};
@@ -17,18 +16,19 @@ use crate::state::{AppState, UsageRefresh};
 const SCAN_LIMIT: Duration = Duration::from_hours(6);
 
 /// The cluster's latest breakdown, and the state of this node's refresh.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub(super) struct LatestUsage {
     /// The breakdown; null if none has been saved.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     usage: Option<Usage>,
     /// Milliseconds since its scan began.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     age_ms: Option<u64>,
     /// Whether this node is scanning the store.
     refreshing: bool,
     /// Why this node's last refresh failed, if it did.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     error: Option<String>,
 }
 

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use serde_json::{Value, json};
-use utoipa::ToSchema;
 
 use crate::change::version_settings::VersionSettings;
 
@@ -15,7 +14,8 @@ const AUDIT_FIELDS: [&str; 5] = ["action", "who", "why", "at_ms", "of"];
 const MAX_TABLE_PATH: usize = 256;
 
 /// A setting that differs.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct Difference {
     /// Its path, such as `config.rules`. A list is one value.

@@ -6,7 +6,6 @@ use aedile_runtime::internal::{PREPARED_WRITES, Preflight, instance_of};
 use aedile_runtime::plan::{DataSource, NotExercised, TickReport};
 use aedile_runtime::{Plan, RunLimits};
 use serde::Serialize;
-use utoipa::ToSchema;
 
 use crate::change::version_settings::VersionSettings;
 use crate::inspect::listing::Listing;
@@ -14,7 +13,8 @@ use crate::{Difference, Error};
 
 /// `written`: a revision was added. `unchanged`: the plugin already has these settings.
 /// `fits`: a dry run found no problem.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Outcome {
@@ -38,7 +38,8 @@ impl Outcome {
 }
 
 /// One of the two versions that a plugin can have.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum VersionRole {
@@ -49,30 +50,31 @@ pub enum VersionRole {
 }
 
 /// A version that refused settings which the other accepted. A candidate that does is withdrawn.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct Refusal {
     /// The version that refused them.
-    #[schema(inline)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub version: VersionRole,
     /// Its reason.
     pub reason: String,
 }
 
 /// The result of a change to a plugin, or of its dry run.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Changed))]
 #[serde(deny_unknown_fields)]
-#[schema(as = Changed)]
 #[non_exhaustive]
 pub struct Report {
     /// Whether anything was written.
-    #[schema(inline)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub outcome: Outcome,
     /// The plugin's name.
     pub plugin: String,
     /// The latest revision after the change, or 0 if none exists. Absent in a dry run.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub revision: Option<u64>,
     /// The complete settings of that revision, which is the candidate if there is one.
     pub record: Record,
@@ -81,48 +83,48 @@ pub struct Report {
     pub run_limits: RunLimits,
     /// The revision that the change wrote for the live version, beside the candidate's.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub live_revision: Option<u64>,
     /// What the change alters for the live version.
-    #[schema(inline)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub live_changes: Vec<Difference>,
     /// Set: the version that refused the settings, if only one did.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(inline, nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(inline, nullable = false))]
     pub refused_by: Option<Refusal>,
     /// Revoke: the remaining grants that cover a revoked prefix, or differ from it only by a slash.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub still_granted: Vec<String>,
     /// Deploy and import: requested grants that are missing. The module waits for them.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub needs_approval: Option<Vec<String>>,
     /// Dry run of a deploy: the revision that the new one would follow.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub follows: Option<u64>,
     /// Dry run: the settings before the change, or null for a first deploy.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<Record>)]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<Record>))]
     pub previous: Option<Option<Record>>,
     /// Dry run: the run limits before the change.
     #[serde(skip_serializing_if = "RunLimits::is_empty")]
     pub previous_run_limits: RunLimits,
     /// Dry run of a change that has a preflight: what the first tick would do.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub first_tick: Option<Plan>,
     /// What that tick says. A written change has it if it reconfigures a plugin that can delete or send.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(inline, nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(inline, nullable = false))]
     pub preflight: Option<TickReport>,
     /// What the preflight could not exercise.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schema(inline)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub not_exercised: Vec<NotExercised>,
     /// Deploy and import: the unfinished requested runs, which the new module will serve.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub waiting_runs: Option<u64>,
     /// Deploy and import: the grants that the module's manifest requests.
     #[serde(skip)]

@@ -7,7 +7,6 @@ use aedile_engine::{Grant, Limits, UnknownGrant, value};
 use aedile_runtime::control::{self, LimitChanges, Record, SHARED_LEASE, Schedule};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
-use utoipa::openapi::schema::{ObjectBuilder, SchemaType, Type};
 
 use crate::Error;
 use crate::change::revoke::KEY_PREFIX;
@@ -17,22 +16,22 @@ pub(crate) const MIN_INTERVAL_MS: u64 = 100;
 const YEAR_MS: u64 = 365 * 86_400_000;
 
 /// Changes to a plugin's settings. Omitted settings keep their values.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, utoipa::ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = PluginSettings))]
 #[serde(deny_unknown_fields)]
-#[schema(as = PluginSettings)]
 #[non_exhaustive]
 pub struct Settings {
     /// The interval between ticks, such as `5s`.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub every: Option<String>,
     /// A five-field cron schedule, in UTC unless it starts with `CRON_TZ=ZONE`.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub cron: Option<String>,
     /// Run only on request.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub on_demand: Option<bool>,
     /// The maximum random delay added to each tick, such as `1s`.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub jitter: Option<String>,
     /// The consecutive failures after which a scheduled run has failed, or `none`.
     #[serde(
@@ -40,23 +39,23 @@ pub struct Settings {
         deserialize_with = "count_as_text",
         skip_serializing_if = "Option::is_none"
     )]
-    #[schema(schema_with = attempts_schema)]
+    #[cfg_attr(feature = "openapi", schema(schema_with = attempts_schema))]
     pub attempts: Option<String>,
     /// How long after its cron time an attempt may start, such as `2h`, or `none`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub deadline: Option<String>,
     /// Limits by name, such as `memory`: `32MiB`. The value `default` resets a limit.
     #[serde(default)]
     pub limits: BTreeMap<String, String>,
     /// Commit the plugin's commands only while its node still holds the lease.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub fenced: Option<bool>,
     /// The lease whose holder runs the plugin; `shared` is the default lease.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub lease: Option<String>,
     /// Replaces the plugin's whole configuration.
-    #[schema(value_type = Option<Object>, nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<Object>, nullable = false))]
     pub config: Option<Map<String, Value>>,
 }
 
@@ -68,7 +67,10 @@ enum Count {
     Text(String),
 }
 
-fn attempts_schema() -> ObjectBuilder {
+#[cfg(feature = "openapi")]
+fn attempts_schema() -> utoipa::openapi::ObjectBuilder {
+    use utoipa::openapi::schema::{ObjectBuilder, SchemaType, Type};
+
     let text = "The consecutive failures after which a scheduled run has failed, or `none`.";
     ObjectBuilder::new()
         .schema_type(SchemaType::from_iter([Type::Integer, Type::String]))

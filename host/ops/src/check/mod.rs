@@ -28,7 +28,6 @@ use aedile_runtime::Builtin;
 use aedile_runtime::{RuntimeOptions, Services};
 use aedile_storage::StorageUri;
 use serde::Serialize;
-use utoipa::ToSchema;
 
 pub use storage::log_store_properties;
 
@@ -96,7 +95,8 @@ pub async fn run(node: &NodeSettings, clock: &SharedClock) -> Findings {
 }
 
 /// The severity of a finding.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Severity {
     /// The check passed.
@@ -108,7 +108,8 @@ pub enum Severity {
 }
 
 /// The result of one check.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Finding {
@@ -117,7 +118,7 @@ pub struct Finding {
     pub topic: &'static str,
     /// Whether the check passed.
     #[serde(rename = "state")]
-    #[schema(inline)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub severity: Severity,
     /// The observation.
     pub text: String,

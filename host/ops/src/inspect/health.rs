@@ -6,7 +6,6 @@ use aedile_runtime::LeaseStatus;
 use aedile_runtime::internal::{HealthState, JobHealth, KnownFacts, cluster_plugins};
 use aedile_state::State;
 use serde::Serialize;
-use utoipa::ToSchema;
 
 use crate::connection::with_reader;
 use crate::inspect::listing::{Listing, Subject};
@@ -30,7 +29,8 @@ impl Cluster {
 }
 
 /// The number of jobs in each state.
-#[derive(Clone, Copy, Debug, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct HealthCounts {
     failing: usize,

@@ -8,7 +8,6 @@ use aedile_runtime::internal::{
 use aedile_runtime::{LeaseStatus, Role, RunLimits, Status, WantedState};
 use aedile_state::State;
 use serde::Serialize;
-use utoipa::ToSchema;
 
 use crate::Cluster;
 use crate::change::difference::Difference;
@@ -115,7 +114,8 @@ pub(crate) async fn heartbeats(
 }
 
 /// A node's role, as far as the leases and the age of its heartbeat confirm it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum NodeRole {
@@ -187,7 +187,8 @@ pub struct PluginVersions {
 }
 
 /// A module with its settings.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct Version {
     /// Its revision; 0 for a built-in plugin that follows each node's configuration.
@@ -199,7 +200,8 @@ pub struct Version {
 }
 
 /// A version that is not live yet.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct Candidate {
     /// Its revision.
@@ -209,18 +211,19 @@ pub struct Candidate {
     /// The `attempts` and `deadline` of its schedule.
     pub run_limits: RunLimits,
     /// Its progress; null if it is no canary, but waits for a grant.
-    #[schema(required, inline)]
+    #[cfg_attr(feature = "openapi", schema(required, inline))]
     pub canary: Option<CanaryProgress>,
     /// Why it does not advance, if the leader says.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub obstacle: Option<String>,
     /// What it would change for the live version.
-    #[schema(inline)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub differences: Vec<Difference>,
 }
 
 /// The dry runs of a canary under the current leader.
-#[derive(Clone, Debug, Default, Serialize, ToSchema)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct CanaryProgress {
     /// Those that are done.
@@ -230,7 +233,7 @@ pub struct CanaryProgress {
     /// Those whose result differed from the live version's.
     pub differing: u32,
     /// How the last of those differed.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub last: Option<String>,
 }
 

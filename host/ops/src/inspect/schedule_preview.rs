@@ -6,14 +6,14 @@ use aedile_clock::UnixMillis;
 use aedile_runtime::internal::Recurrence;
 use aedile_runtime::{check_cron, cron_warning};
 use serde::Serialize;
-use utoipa::ToSchema;
 
 use crate::change::settings::{MIN_INTERVAL_MS, bounded};
 
 const SHOWN_RUNS: usize = 5;
 
 /// The first runs of a schedule that is set now.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct SchedulePreview {
     /// The schedule in words.

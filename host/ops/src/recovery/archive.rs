@@ -3,17 +3,17 @@
 use aedile_runtime::internal::{self as format, ArchiveError, Chain, Lineage, find_fork, replay};
 use aedile_storage::Store;
 use serde::Serialize;
-use utoipa::ToSchema;
 
 use super::Progress;
 use crate::{Cluster, Error};
 
 /// What can be restored.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct Backups {
     /// The chains, newest first.
-    #[schema(inline)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub chains: Vec<BackupChain>,
     /// Their total size in bytes.
     pub bytes: u64,
@@ -22,7 +22,8 @@ pub struct Backups {
 }
 
 /// A snapshot and the log segments that follow it. Times are Unix milliseconds.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct BackupChain {
     /// Its folder below `aedile/backup/`.
@@ -30,17 +31,17 @@ pub struct BackupChain {
     /// How often the cluster had been restored.
     pub generation: u64,
     /// The log rows from the snapshot to the last usable one; null without a usable snapshot.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub rows: Option<[u64; 2]>,
     /// When the first and the last of them were archived.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub times: Option<[i64; 2]>,
     /// The number of its files.
     pub files: u64,
     /// Their size in bytes.
     pub bytes: u64,
     /// Why some or all of it cannot be replayed.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub problem: Option<String>,
 }
 

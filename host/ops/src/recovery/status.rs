@@ -4,7 +4,6 @@ use aedile_log::NodeRecord;
 use aedile_runtime::internal::{ArchiveHealth, Heartbeat};
 use aedile_runtime::{PluginState, Role, Status};
 use serde::Serialize;
-use utoipa::ToSchema;
 
 use crate::change::rollout;
 
@@ -12,11 +11,12 @@ use crate::change::rollout;
 pub const BACKUP_PLUGIN: &str = "backup";
 
 /// How current and how large the archive is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct BackupStatus {
     /// The latest time at which it had every change, in Unix milliseconds by the database's clock.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub current_at: Option<i64>,
     /// Its size in bytes.
     pub bytes: u64,
@@ -24,7 +24,7 @@ pub struct BackupStatus {
     pub failing: bool,
     /// At most how long the database has had changes that no readable backup holds, in milliseconds.
     /// Null if backups are off, or if no running node knows.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub age_ms: Option<u64>,
     /// Whether that is more than five minutes.
     pub stale: bool,

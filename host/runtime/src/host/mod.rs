@@ -40,6 +40,7 @@ use aedile_engine::{Call, Fatal, Grant, Host, Randomness, Reply, SqlReply, SqlRe
 use aedile_log::View;
 use aedile_state::{Registry, State, StreamId};
 use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
 use self::outside::Account;
@@ -169,6 +170,8 @@ impl<B: Backend> PluginHost<B> {
         &self,
         call: impl Future<Output = Result<T, BackendError>> + Send + 'static,
     ) -> Call<T> {
+        // Boxed, so that Tokio's task code is compiled for each result type and not for each call.
+        let call: BoxFuture<'static, _> = Box::pin(call);
         match self.guards.in_flight.spawn(call).await {
             Ok(result) => to_call(result),
             Err(error) => Err(Fatal::Failed(format!("host call task failed: {error}"))),

@@ -6,6 +6,7 @@ use aedile_clock::SharedClock;
 use aedile_engine::Engine;
 use aedile_log::{Reader, View};
 use aedile_storage::Store;
+use futures_util::future::BoxFuture;
 
 use super::run::{DryRun, PlanParts, close, report_of};
 use super::{NotExercised, Plan, TickReport};
@@ -129,7 +130,22 @@ pub async fn preflight(
 ///
 /// # Errors
 /// As [`preflight`].
-pub async fn preflight_with(
+// Boxed, so that a calling crate does not compile the plugin host again.
+#[inline(never)]
+pub fn preflight_with<'a>(
+    candidate: Candidate,
+    name: Option<&'a str>,
+    options: &'a RuntimeOptions,
+    parts: PreflightParts,
+    services: Services,
+    cause: PreflightCause,
+) -> BoxFuture<'a, Result<Preflight, PreflightError>> {
+    Box::pin(load_and_tick(
+        candidate, name, options, parts, services, cause,
+    ))
+}
+
+async fn load_and_tick(
     candidate: Candidate,
     name: Option<&str>,
     options: &RuntimeOptions,

@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use aedile_engine::{Engine, EngineError, EngineOptions};
+use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use super::journal::{Boundary, Journal, lock};
@@ -106,7 +107,18 @@ pub async fn measure(
 ///
 /// # Errors
 /// As [`measure`].
-pub async fn measure_scenario(
+// Boxed, so that a calling crate does not compile the plugin host again.
+#[inline(never)]
+pub fn measure_scenario<'a>(
+    environment: &'a TestEnvironment,
+    subject: &'a Subject,
+    runs: usize,
+    scenario: Scenario,
+) -> BoxFuture<'a, Result<(Measured, Vec<NotExercised>), MeasureError>> {
+    Box::pin(measure_runs(environment, subject, runs, scenario))
+}
+
+async fn measure_runs(
     environment: &TestEnvironment,
     subject: &Subject,
     runs: usize,

@@ -1,12 +1,12 @@
 //! The request to undelete a stream, and the reports.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::recovery::Offsets;
 
 /// A request to restore a deleted stream or topic.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Undelete {
@@ -40,7 +40,8 @@ impl Undelete {
 }
 
 /// The deleted streams that the archive and the log know.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct DeletedStreams {
     /// The latest deletions, newest first.
@@ -52,16 +53,17 @@ pub struct DeletedStreams {
 }
 
 /// A deleted stream or topic.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct DeletedStream {
     /// The name that it had.
     pub name: String,
     /// The same as `deleted_after`.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub deleted_at: Option<i64>,
     /// The last known time before its deletion, in Unix milliseconds. The log has no time for that.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub deleted_after: Option<i64>,
     /// The number of offsets that it had.
     pub records: u64,
@@ -72,15 +74,16 @@ pub struct DeletedStream {
     /// Whether nothing is missing.
     pub complete: bool,
     /// The name of its copy, if it has been restored.
-    #[schema(required)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub restored_as: Option<String>,
     /// Its partitions; one for a plain stream.
-    #[schema(inline)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub partitions: Vec<DeletedPartition>,
 }
 
 /// One deleted stream of a name.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct DeletedPartition {
     /// The partition's index.
@@ -96,11 +99,12 @@ pub struct DeletedPartition {
 }
 
 /// The result of an undelete or of its preview.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct UndeleteReport {
     /// Whether the stream was restored.
-    #[schema(inline)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     pub outcome: UndeleteOutcome,
     /// The name under which it is restored.
     pub name: String,
@@ -113,7 +117,8 @@ pub struct UndeleteReport {
 }
 
 /// Whether an undelete restored its stream.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum UndeleteOutcome {
