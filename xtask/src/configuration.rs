@@ -15,40 +15,39 @@ const HEAD: &str = "\
 
 Generated from `host/cli/src/settings.rs` by `make generated`; do not edit.
 
-Flags override environment variables, which override the configuration file.
-`aedile COMMAND --help` lists a command's flags, and `aedile check` shows where each
-value came from.
+Give a general setting as a flag, as an environment variable or as a key in the configuration
+file. Flags override variables, which override the file. Aedile reads one file: the one named by
+`--config`, otherwise `./aedile.toml`, otherwise `/etc/aedile/aedile.toml`. Unknown keys are errors.
 
-Aedile reads one file: the one named by `--config`, otherwise `./aedile.toml`, otherwise
-`/etc/aedile/aedile.toml`. Unknown keys are errors.
-[reference.toml](../../host/cli/reference.toml) is an example with every key.
+```toml
+meta-url = \"postgres://aedile@db.example/aedile\"
+storage = \"s3://aedile?region=eu-central-1\"
+```
 
-If neither of the first two applies, it also reads `/etc/aedile/credentials`, which holds
-variables such as `AEDILE_META_URL=…`, one per line. The process environment overrides
-them. Only root should be able to read that file, so use `sudo aedile status`.
+This file names the metadata database and the store, as `--meta-url` and `--storage` would.
+[reference.toml](../../host/cli/reference.toml) is an example with every key, and
+[Values](values.md) has the syntax of durations, sizes and schedules. `aedile COMMAND --help` lists
+a command's flags, and `aedile check` shows where each value came from.
 
-[Values](values.md) has the syntax of durations, sizes and schedules. A boolean flag without a value
-means `true`. An empty variable counts as unset.
+## The credentials file
+
+Keep passwords in `/etc/aedile/credentials`, which holds variables such as `AEDILE_META_URL=…`,
+one per line. Aedile reads it unless `--config` is given or `./aedile.toml` exists. The process
+environment overrides its variables. Only root should be able to read that file, so use
+`sudo aedile status`.
 ";
 
 const REST: &str = "
-## Flags with another meaning on some commands
+<a id=\"databases-for-plugins\"></a>
 
-| flag | command | variable | meaning |
-|---|---|---|---|
-| `--at` | `restore` | `AEDILE_RESTORE_AT` | Start from the last backup up to [this time](restore.md#choosing-a-time-or-a-history). |
-| `--until` | `restore` | `AEDILE_RESTORE_UNTIL` | Set aside the records that were stored after this time. |
-| `--wait` | changes to a plugin | `AEDILE_WAIT` | Wait for the [rollout](deployments.md#deploy-to-the-cluster). |
-| `--wait` | `plugin run`, `runs` | none | Wait for the [requested run](requested-runs.md). |
+## Databases for jobs
 
-## Databases for plugins
-
-Each table `[databases.NAME]` lets plugins use a database through [SQL](sql.md). NAME has `a-z`, `0-9` and `-`.
+Each table `[databases.NAME]` lets jobs use a database through [SQL](sql.md). NAME has `a-z`, `0-9` and `-`.
 
 | key | value | default | meaning |
 |---|---|---|---|
 | `url` | `env:VARIABLE`, `file:PATH` or a URL | none | [Where the database is](connections.md#databases-for-plugins). |
-| `plugins` | list | none | The plugins that may use it. `NAME.*` covers the instances of the module NAME, but not NAME itself. |
+| `plugins` | list | none | The jobs that may use it. `NAME.*` covers the instances of the module NAME, but not NAME itself. |
 | `trusted` | switch | false | Accept a login that can write this cluster's metadata. |
 | `max-connections` | 1 to 100 | 4 | How many ticks on one node may be connected at once. |
 | `lock-timeout` | 1ms to 1h | 2s, or the login's if tighter | How long a statement may wait for a lock. |
@@ -63,12 +62,11 @@ AEDILE_DATABASES_APP_URL=file:/run/secrets/app-url
 AEDILE_DATABASES_APP_PLUGINS='rollup,archive.*'
 ```
 
-A node reloads the entries on SIGHUP and when its configuration or credentials file changes, and keeps the old ones if the file is
-invalid. Open connections last until their ticks end.
+A node reloads the entries on SIGHUP, and when its configuration or credentials file changes.
 
-## Secrets for plugins
+## Secrets for jobs
 
-Each table `[secrets.NAME]` lets plugins read a [secret](secrets.md). It has `plugins`, and either `file` or `env`.
+Each table `[secrets.NAME]` lets jobs read a [secret](secrets.md). It has `plugins`, and either `file` or `env`.
 The variables `AEDILE_SECRETS_NAME_KEY` and reloads work as they do for databases.
 
 ## Other environment variables
@@ -81,6 +79,26 @@ The variables `AEDILE_SECRETS_NAME_KEY` and reloads work as they do for database
 | `DOCKER_CONFIG` | the directory of the `config.json` with registry credentials; by default `~/.docker` |
 | `TZDIR` | the directory of the system's [time zone rules](values.md#time-zones) |
 | `NO_COLOR` | disables colour |
+
+## Rare cases
+
+### Flags with another meaning on some commands
+
+| flag | command | variable | meaning |
+|---|---|---|---|
+| `--at` | `restore` | `AEDILE_RESTORE_AT` | Start from the last backup up to [this time](restore.md#choosing-a-time-or-a-history). |
+| `--until` | `restore` | `AEDILE_RESTORE_UNTIL` | Set aside the records that were stored after this time. |
+| `--wait` | changes to a job | `AEDILE_WAIT` | Wait for the [rollout](deployments.md#deploy-to-the-cluster). |
+| `--wait` | `plugin run`, `runs` | none | Wait for the [requested run](requested-runs.md). |
+
+### Missing values
+
+A boolean flag without a value means `true`. An empty variable counts as unset.
+
+### Reloads
+
+If a changed file is invalid, a node keeps its old databases and secrets. After a reload, open
+connections to a job's database last until their ticks end.
 ";
 
 /// Renders the page.

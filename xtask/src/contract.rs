@@ -21,9 +21,20 @@ const HEAD: &str = "\
 
 Generated from [`wit/`](../../wit) by `make generated`; do not edit.
 
-These are all the functions between plugins and the host. Each section links to the definitions of
-its types, which describe every field. A function that names no version has been in every release.
-[Security](security.md#grants) lists the grants, and [`sdk/`](../../sdk) has the language bindings.
+These are all the functions between a plugin and the host. Most of them need a
+[grant](security.md#grants). The [SDKs](../../sdk) wrap them for each language.
+
+```python
+from aedile_plugin import sql
+
+rows = sql.database(\"app\").query(\"SELECT account FROM sessions\")
+```
+
+In a tick, this Python code calls `query` of the [interface `sql`](#interface-sql), so the job needs
+the grant `sql.query`.
+
+The plugin itself exports the [interface `maintenance`](#interface-maintenance). Each section links
+to the definitions of its types, which describe every field.
 ";
 
 /// Returns the path and contents of each file generated from `wit/`.

@@ -12,13 +12,27 @@ const HEAD: &str = "\
 
 Generated from `host/admin/src/metrics/table.rs` by `make generated`; do not edit.
 
-`GET /metrics` serves these in the Prometheus text format. Names include the unit.
-Counters end in `_total` and start at 0 with the process. Those of a replaced plugin version
-remain until the node restarts.
+Each node serves these metrics at `GET /metrics`, in the Prometheus text format. Names include the
+unit. Counters end in `_total`, and start at 0 with the process. The label `plugin` is a job's name.
+
+```sh
+curl -s http://127.0.0.1:7460/metrics | grep '^aedile_job_health.*failing'
+```
+
+This prints a line for each job, with the value 1 if the job is failing.
 [examples/monitoring](../../examples/monitoring) has alerts and a Grafana dashboard.
+
+## All metrics
 
 | name | kind | labels | meaning |
 |---|---|---|---|
+";
+
+const REST: &str = "
+## Rare cases
+
+When a job changes to another version of its plugin, the counters of the previous version remain
+until the node restarts.
 ";
 
 /// Renders the page.
@@ -36,5 +50,6 @@ pub fn page() -> String {
             metric.help
         );
     }
+    page.push_str(REST);
     page
 }
