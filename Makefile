@@ -1,6 +1,6 @@
 # docs/design/testing.md describes the gate and the suites, and tests/README.md the other targets.
 
-.PHONY: demo test gate reset-timings check-format check gate-binaries test-repository test-plugins test-databases test-smoke \
+.PHONY: demo dist test gate reset-timings check-format check gate-binaries test-repository test-plugins test-databases test-smoke \
 	test-all test-integration test-languages test-simulation test-deployment \
 	test-install advisories chaos simulation conformance plugins generated fuzz mutants toy-benchmarks bench bench-quick
 # Prerequisites run in their order, even with `-j`.
@@ -42,6 +42,11 @@ tools/%:
 
 demo:
 	cargo run -- demo
+
+# Selecting one package keeps the features of tests out of the binary.
+dist:
+	cargo build --locked --release -p aedile
+	xtask/dist.sh $(TARGET_DIR)/release/aedile $(TARGET_DIR)/dist
 
 # These values fail any test that uses a database server or a tool without being marked `#[ignore]`.
 test: export AEDILE_TEST_WITHOUT_TOOLS = 1

@@ -12,6 +12,7 @@ mod keys;
 mod recovery;
 mod sample;
 mod supply;
+mod tips;
 mod wait;
 
 use clap::{Arg, ArgAction, Command, builder::ValueParser};
@@ -19,6 +20,7 @@ use clap::{Arg, ArgAction, Command, builder::ValueParser};
 use crate::exit;
 use crate::settings::{self as s, Setting};
 use crate::version;
+pub(crate) use tips::with_tip;
 pub(crate) use wait::resolve_bare_wait;
 
 const LOGGING: [Setting; 3] = [s::CONFIG, s::LOG_FORMAT, s::LOG_LEVEL];

@@ -54,17 +54,15 @@ const BLOCKING_WORK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs the command given by the process arguments and returns its exit code.
 pub fn main() -> ExitCode {
-    if std::env::args_os()
-        .nth(1)
-        .is_some_and(|first| first == compiler_process::COMMAND)
-    {
+    let first = std::env::args_os().nth(1).unwrap_or_default();
+    if first == compiler_process::COMMAND {
         return compiler_process::serve();
     }
     allocator::configure();
     let arguments = args::resolve_bare_wait(std::env::args_os().collect());
     let ended = match args::command().try_get_matches_from(arguments) {
         Ok(matches) => execute(&matches),
-        Err(error) => Ok(usage(&error)),
+        Err(error) => Ok(usage(&args::with_tip(error, &first.to_string_lossy()))),
     };
     let mut exit = ended.unwrap_or_else(|error| fail(&error));
     if let Some(error) = output::write_error() {

@@ -398,20 +398,20 @@ impl Applier {
         if !self.history_unconfirmed {
             return PollResult::Contradicts(index, section);
         }
-        PollResult::Final(LogHealth::WentBack {
-            applied: self.view.index,
-            found: format!(
+        PollResult::Final(LogHealth::went_back(
+            &self.view,
+            format!(
                 "another server has taken over, and its snapshot at index {index} contradicts \
                  the applied rows in section {section:?}"
             ),
-        })
+        ))
     }
 
     fn other_history(&self, index: u64) -> PollResult {
-        PollResult::Final(LogHealth::WentBack {
-            applied: self.view.index,
-            found: format!("the snapshot at index {index} does not continue those rows"),
-        })
+        PollResult::Final(LogHealth::went_back(
+            &self.view,
+            format!("the snapshot at index {index} does not continue those rows"),
+        ))
     }
 
     async fn process(
@@ -461,10 +461,7 @@ impl Applier {
                 }
                 Ok(PollResult::Installed)
             }
-            Step::WentBack(found) => Ok(PollResult::Final(LogHealth::WentBack {
-                applied: self.view.index,
-                found,
-            })),
+            Step::WentBack(found) => Ok(PollResult::Final(LogHealth::went_back(&self.view, found))),
             // A snapshot stored since the fetch may cover the gap.
             Step::Gap(found) => {
                 let expected = self.view.index + 1;

@@ -389,10 +389,7 @@ impl Tailer {
             LogError::Gap { expected, .. } => Some(*expected),
             LogError::Index { .. } => Some(applier.view.index + 1),
             LogError::Replaced { .. } => {
-                return self.halt(LogHealth::WentBack {
-                    applied: applier.view.index,
-                    found: error.to_string(),
-                });
+                return self.halt(LogHealth::went_back(&applier.view, error.to_string()));
             }
             _ => None,
         };

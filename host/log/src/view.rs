@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use aedile_state::internal::Mode;
 use aedile_state::{Applied, Changes, Outcome, Rejection, State, Value};
 
 /// An immutable state after a known number of rows. Cloning is cheap.
@@ -99,8 +100,8 @@ impl fmt::Display for LogHealth {
             Self::WentBack { applied, found } => write!(
                 f,
                 "the log went backwards: this node applied index {applied}, but {found}; \
-                 if the database was set back or lost rows, stop PicoMQ at once if you run it, \
-                 and use `aedile restore`, then restart this node"
+                 if the database was set back or lost rows, use `aedile restore`, then restart \
+                 this node"
             ),
             Self::Diverged { reason, .. } => {
                 write!(f, "this node has diverged from the cluster: {reason}")
@@ -110,6 +111,17 @@ impl fmt::Display for LogHealth {
 }
 
 impl LogHealth {
+    /// The log no longer continues `view`.
+    pub(crate) fn went_back(view: &View, mut found: String) -> Self {
+        if Mode::of(&view.state).has_streams() {
+            found += "; stop PicoMQ at once, in case the database has lost rows";
+        }
+        Self::WentBack {
+            applied: view.index,
+            found,
+        }
+    }
+
     /// Whether the client will never apply another row.
     pub fn is_final(&self) -> bool {
         matches!(self, Self::Poisoned { .. } | Self::WentBack { .. })
@@ -119,5 +131,33 @@ impl LogHealth {
     /// operator intervenes.
     pub fn has_stopped(&self) -> bool {
         self.is_final() || matches!(self, Self::Diverged { .. })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use aedile_state::internal::STANDALONE_KEY;
+    use aedile_state::{Command, State};
+
+    use super::{LogHealth, View};
+
+    #[test]
+    fn a_standalone_node_is_not_told_to_stop_picomq() {
+        let names_picomq = |state: &State| {
+            let view = View {
+                index: 1,
+                state: state.clone(),
+            };
+            let health = LogHealth::went_back(&view, "the log is empty".to_owned());
+            health.to_string().contains("stop PicoMQ")
+        };
+        let mut state = State::default();
+        assert!(names_picomq(&state));
+        let put = Command::PutKv {
+            key: STANDALONE_KEY.to_owned(),
+            value: b"id".to_vec(),
+        };
+        state.apply(&put).expect("applied");
+        assert!(!names_picomq(&state));
     }
 }

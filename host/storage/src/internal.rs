@@ -6,6 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use object_store::GetRange;
 
+pub use crate::certificate::with_certificate_remedy;
 pub use crate::cluster_files::{
     CLUSTER_ID_KEY, PRESENCE_KEY, accepts_files, read_cluster_file, write_cluster_file,
 };
@@ -203,7 +204,7 @@ pub async fn create_object(store: &Store, id: u64, bytes: Bytes) -> Result<(), S
             "object {id} exists already, although its id was just issued; if another recovery is running, wait for it, then try again"
         );
         return Err(StorageError::Failed {
-            place: store.uri().to_string(),
+            place: format!("{:#}", store.uri()),
             reason,
         });
     }
@@ -227,7 +228,7 @@ pub fn storage_error(store: &Store, error: FileError) -> StorageError {
     match error {
         FileError::Storage(error) => error,
         other => StorageError::Failed {
-            place: store.uri().to_string(),
+            place: format!("{:#}", store.uri()),
             reason: other.to_string(),
         },
     }

@@ -36,6 +36,7 @@
 
 mod bench_fixture;
 mod capabilities;
+mod certificate;
 mod clients;
 mod cluster_files;
 mod delete;

@@ -505,7 +505,7 @@ impl Store {
             let answer = if silent { None } else { answers.next().await };
             let answer = answer.unwrap_or_else(|| {
                 Err(StorageError::Failed {
-                    place: self.inner.uri.to_string(),
+                    place: format!("{:#}", self.inner.uri),
                     reason: "skipped because all earlier requests in the batch failed".to_owned(),
                 })
             });

@@ -30,7 +30,8 @@ const EXPRESS_SUFFIX: &str = "--x-s3";
 
 /// A store's location: `<bucket id>@file://PATH` or `<bucket
 /// id>@s3://bucket?region=…&endpoint=…&pathStyle=true`. The bucket id is optional. The
-/// displayed form never contains credentials.
+/// displayed form never contains credentials, and its alternate form (`{:#}`), which is for
+/// messages, omits the default bucket id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StorageUri {
     bucket: i16,
@@ -113,7 +114,9 @@ impl StorageUri {
 
 impl fmt::Display for StorageUri {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}@", self.bucket)?;
+        if !f.alternate() || self.bucket != DEFAULT_BUCKET {
+            write!(f, "{}@", self.bucket)?;
+        }
         match &self.place {
             Target::File(path) => write!(f, "file://{}", path.display()),
             Target::S3(location) if self.express => {
@@ -402,6 +405,8 @@ mod tests {
             let uri = parse(text);
             assert_eq!(uri.to_string(), text);
             assert_eq!(parse(&uri.to_string()), uri);
+            assert_eq!(format!("{uri:#}"), text.trim_start_matches("-2@"));
+            assert_eq!(parse(&format!("{uri:#}")), uri);
         }
     }
 

@@ -18,6 +18,7 @@ use object_store::client::{
 };
 use reqwest::StatusCode;
 
+use crate::certificate::with_certificate_remedy;
 use crate::page::Page;
 use crate::response::{BulkResponse, ErrorResponse, line, root};
 
@@ -262,7 +263,7 @@ fn write_refusal(status: u16, body: &[u8], copies: bool) -> Option<ErrorResponse
 }
 
 fn broken(error: HttpError) -> HttpError {
-    let text = line(&chain(&error));
+    let text = with_certificate_remedy(line(&chain(&error)), "AWS_CA_BUNDLE");
     record_response(Response::Failed {
         text,
         permanent: false,

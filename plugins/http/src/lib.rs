@@ -10,7 +10,9 @@ mod tests;
 use std::time::Duration;
 
 use aedile_endpoint::DRY_RUN;
-use aedile_plugin::{Failure, Host, HttpOptions, Plugin, Redirects, Report, Retry, duration};
+use aedile_plugin::{
+    CallError, ErrorKind, Failure, Host, HttpOptions, Plugin, Redirects, Report, Retry, duration,
+};
 
 pub use crate::config::Config;
 use crate::status::Verdict;
@@ -49,10 +51,12 @@ impl Plugin for HttpJob {
 
         let request = config.request(&run.id);
         let response = if config.reads_body() {
-            host.http_exchange(&request, READABLE_BODY)?.response
+            let exchanged = host.http_exchange(&request, READABLE_BODY);
+            exchanged.map(|exchanged| exchanged.response)
         } else {
-            host.http_send(&request)?
+            host.http_send(&request)
         };
+        let response = response.map_err(name_timeout)?;
         let now = started + wall.saturating_sub(host.wall_left());
         let target = format!("{} {origin}", config.method());
         let answer = format!("{target} answered {}", response.status);
@@ -87,6 +91,13 @@ impl Plugin for HttpJob {
 }
 
 aedile_plugin::export!(HttpJob);
+
+fn name_timeout(mut error: CallError) -> CallError {
+    if error.kind == ErrorKind::Timeout {
+        error.message += "; if the service needs longer, raise the job's `timeout`";
+    }
+    error
+}
 
 /// Finds the mistakes that validation cannot, because it has no limits and no log.
 fn review(host: &impl Host, config: &Config, wall: Duration) -> Result<(), Failure> {

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use aedile_plugin::testing::Host;
-use aedile_plugin::{Failure, Header, Report, Response};
+use aedile_plugin::{CallError, ErrorKind, Failure, Header, Report, Response};
 use serde_json::{Value, json};
 
 use crate::HttpJob;
@@ -126,6 +126,23 @@ fn an_enormous_retry_after_does_not_overflow() {
         assert!(matches!(result, Err(Failure::Retry(_))), "{result:?}");
     }
     assert_eq!(host.external().requests.len(), 1);
+}
+
+#[test]
+fn only_a_timeout_names_its_key() {
+    for kind in [ErrorKind::Timeout, ErrorKind::Unavailable] {
+        let mut host = live_host();
+        let error = CallError::new(kind, "no response");
+        host.external().errors.push_back(error);
+        let result = tick(&mut host, &json!({"url": URL}), response(200, &[]));
+        let Err(Failure::Retry(retry)) = result else {
+            panic!("{result:?}");
+        };
+        assert_eq!(
+            retry.reason.contains("`timeout`"),
+            kind == ErrorKind::Timeout
+        );
+    }
 }
 
 #[test]

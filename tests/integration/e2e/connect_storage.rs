@@ -111,7 +111,7 @@ async fn a_private_authority_is_trusted_only_when_configured() {
         server.put(&key, &catalog::content(&key)).await;
     }
     let storage = server.uri() + "&pathStyle=true";
-    assert!(check(5, &env, &storage, &KEYS).contains("certificate"));
+    assert!(check(5, &env, &storage, &KEYS).contains("AWS_CA_BUNDLE"));
     for variable in ["SSL_CERT_FILE", "AWS_CA_BUNDLE"] {
         check(
             0,

@@ -1,18 +1,20 @@
-//! What an installation has beside the binary: the unit of systemd, man pages,
+//! The archive, and what an installation has beside the binary: the systemd unit, man pages and
 //! completions.
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs::Permissions;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 
 use aedile_tests_support::binary::{self, Node, unconfigured};
 use aedile_tests_support::databases::{Kind, Raw};
 use aedile_tests_support::environment::{BOUND, Environment, drained};
-use aedile_tests_support::tools::{passes, program, text};
+use aedile_tests_support::tools::{passes, program, root, text};
 
 use crate::containers::image::{Image, USER, Variables};
 use crate::containers::operator::{GUIDE, JOBS, Operator, SESSIONS, documented};
@@ -317,4 +319,43 @@ fn bash_completes_commands_and_flags() {
             "{shell}"
         );
     }
+}
+
+#[test]
+fn the_archive_installs_as_the_guide_says() {
+    let dir = tempfile::tempdir().unwrap();
+    let (dist, prefix) = (dir.path().join("dist"), dir.path().join("prefix"));
+    let script = root().join("xtask/dist.sh");
+    passes(program("bash").arg(script).arg(binary::path()).arg(&dist));
+    assert_eq!(std::fs::read_dir(&dist).unwrap().count(), 2);
+
+    // An existing directory keeps its mode.
+    let bin = prefix.join("bin");
+    std::fs::create_dir_all(&bin).unwrap();
+    std::fs::set_permissions(&bin, Permissions::from_mode(0o770)).unwrap();
+    let install = example("sha256sum").replace("sudo ", "");
+    let install = install.replace("/usr/local", prefix.to_str().unwrap());
+    passes(program("sh").args(["-ec", &install]).current_dir(&dist));
+    let mode = |path: &Path| path.metadata().unwrap().permissions().mode() & 0o777;
+    assert_eq!(mode(&bin), 0o770);
+
+    let unit = &documented("install -D -m 644 /usr/local/")[0];
+    for file in [
+        unit.split(' ').next().unwrap(),
+        "share/doc/aedile/LICENSE",
+        "share/doc/aedile/docs/operate/moving.md",
+        "share/man/man1/aedile-apply.1",
+        "share/bash-completion/completions/aedile",
+        "share/zsh/site-functions/_aedile",
+        "share/fish/vendor_completions.d/aedile.fish",
+    ] {
+        let path = prefix.join(file);
+        assert!(path.metadata().unwrap().len() > 0, "{file}");
+        assert_eq!(mode(&path), 0o644, "{file}");
+    }
+    let aedile = bin.join("aedile");
+    assert_eq!(mode(&aedile), 0o755);
+    assert!(!passes(program("readelf").arg("--sections").arg(&aedile)).contains(".symtab"));
+    let version = passes(unconfigured(&aedile).arg("--version"));
+    assert_eq!(version, binary::run_for(0, &["--version"]));
 }

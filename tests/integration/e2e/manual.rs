@@ -188,3 +188,24 @@ fn mentioned_commands_and_flags_exist() {
         }
     }
 }
+
+#[test]
+fn the_built_in_jobs_in_the_reference_are_valid() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let is_built_in = |block: &&str| block.contains("[[job]]") && !block.contains("\nmodule = ");
+    let mut checked = 0;
+    for entry in fs::read_dir(tools::root().join("docs/reference")).expect("a folder") {
+        let page = fs::read_to_string(entry.expect("an entry").path()).expect("a page");
+        let blocks = page
+            .split("```")
+            .filter_map(|part| part.strip_prefix("toml\n"));
+        for block in blocks.filter(is_built_in) {
+            let file = dir.path().join("jobs.toml");
+            fs::write(&file, block).expect("a file");
+            let output = binary::run(&["apply", "--check", &file.to_string_lossy()]);
+            assert!(output.status.success(), "{block}\n{output:?}");
+            checked += 1;
+        }
+    }
+    assert!(checked > 10, "only {checked} files");
+}

@@ -7,6 +7,7 @@ mod issues;
 mod layers;
 mod links;
 mod modules;
+mod reference;
 mod sources;
 mod suites;
 mod wit;

@@ -3,7 +3,7 @@
 use aedile_ops::check::{self, Finding, Findings, NodeSettings, Severity};
 use aedile_ops::task::Checked;
 use aedile_ops::{ErrorKind, describe};
-use aedile_runtime::RuntimeOptions;
+use aedile_runtime::{DatabaseAccess, RuntimeOptions};
 
 use crate::commands::{self, run::runtime_options};
 use crate::config::{Config, ConfigError, misspelt_variables};
@@ -43,7 +43,9 @@ fn node_settings(config: &Config) -> NodeSettings {
     node.wal = config.wal().unwrap_or_default();
     node.dialect = commands::dialect::options(config).unwrap_or_default();
     node.services = config.services().unwrap_or_default();
-    node.services.databases = config.databases().unwrap_or_default();
+    node.services.databases = config.databases().unwrap_or_else(|_| {
+        DatabaseAccess::with_metadata_in_memory(config.database_entries().unwrap_or_default())
+    });
     node.engine = config.engine().unwrap_or_default();
     node.compile = config.compile();
     node.ttl = config.ttl().ok();
@@ -86,7 +88,7 @@ fn configuration(config: &Config, findings: &mut Findings) {
         // Displaying the parsed value masks its secrets.
         let value = match setting.name {
             "meta-url" => config.meta_url().map(|url| url.to_string()),
-            "storage" => config.storage().map(|storage| storage.to_string()),
+            "storage" => config.storage().map(|storage| format!("{storage:#}")),
             "http-proxy" => config.http_proxy().map(|proxy| proxy.to_string()),
             // An entry of `http-allow` can contain a secret by mistake.
             "wal" | "admin-token" | "picomq-token" | "http-allow" => Ok("***".to_owned()),

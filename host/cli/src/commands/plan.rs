@@ -42,7 +42,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
         in_force.json(&pass)?;
     } else {
         output::line(&format!("database {url}"));
-        output::line(&format!("storage  {storage}"));
+        output::line(&format!("storage  {storage:#}"));
         for note in &in_force.notes {
             output::line(&format!("settings {note}"));
         }

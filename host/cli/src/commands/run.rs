@@ -177,7 +177,7 @@ async fn serve(
         version = version::TEXT,
         node = setup.runtime.node,
         database = %setup.url,
-        storage = %setup.storage,
+        storage = %format_args!("{:#}", setup.storage),
         ttl = %humantime::format_duration(setup.lease.ttl),
         "starting"
     );

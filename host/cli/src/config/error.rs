@@ -10,6 +10,9 @@ pub(crate) enum ConfigError {
     /// A setting that the command needs is not set.
     #[error("`{0}` is not set: pass --{0} {1}, set {2}, or add {0} = \"…\" to aedile.toml", setting.name, setting.value.unwrap_or("true"), setting.env)]
     Missing { setting: Setting },
+    /// Nothing names a cluster's database or store.
+    #[error("{}; or start a standalone cluster in this directory, with `aedile run --standalone`", Self::Missing { setting: *setting })]
+    NoCluster { setting: Setting },
     /// A setting that is not set here, but would be in another directory.
     #[error("`{}` is not set in this directory; {advice}", setting.name)]
     MissingHere { setting: Setting, advice: String },

@@ -595,6 +595,9 @@ impl Config {
     fn required(&self, setting: Setting) -> Result<&str, ConfigError> {
         let missing = || match self.advice_for_missing(setting) {
             Some(advice) => ConfigError::MissingHere { setting, advice },
+            None if setting == settings::META_URL && !self.names_cluster() => {
+                ConfigError::NoCluster { setting }
+            }
             None => ConfigError::Missing { setting },
         };
         let text = self.text(setting).ok_or_else(missing)?;

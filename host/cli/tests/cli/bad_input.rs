@@ -10,6 +10,20 @@ fn bare(arguments: &[&str]) -> Ran {
 }
 
 #[test]
+fn an_unknown_command_names_the_one_that_does_its_work() {
+    for (typed, expected) in [
+        (&["jobs"][..], "aedile status"),
+        (&["plugin", "pause", "nightly"], "aedile plugin disable"),
+        (&["pause"], "aedile lease freeze"),
+        (&["rollback", "nightly"], "aedile plugin rollback"),
+        (&["plugin", "shwo"], "'show'"),
+    ] {
+        let ran = bare(typed).exits(2).assert_prints(&[expected]);
+        assert!(!ran.stderr.contains("prune"), "{ran:?}");
+    }
+}
+
+#[test]
 fn a_wrong_url() {
     for (url, expect) in [
         ("http://host/db", "expected sqlite:PATH or postgres://"),

@@ -34,3 +34,19 @@ fn the_sample_leaves_existing_files_alone() {
         assert_eq!(fs::read_to_string(root.join(existing)).unwrap(), "mine");
     }
 }
+
+#[test]
+fn check_before_the_first_node_tries_the_databases_and_names_standalone() {
+    let directory = tempfile::tempdir().unwrap();
+    run(directory.path(), &["sample", "."]).exits(0);
+    let report = run(directory.path(), &["check", "--json"]).exits(2).json();
+    let items = report["items"].as_array().unwrap();
+    let has = |what: &str, state: &str, text: &str| {
+        items.iter().any(|item| {
+            item["what"] == what && item["state"] == state && item.to_string().contains(text)
+        })
+    };
+    assert!(has("configuration", "fail", "--standalone"), "{report:#}");
+    assert!(has("sql", "ok", "`app`"), "{report:#}");
+    assert!(!directory.path().join("aedile-data").exists());
+}

@@ -41,7 +41,7 @@ pub async fn check_own_schema(
     }
     Err(Error::Unsafe(format!(
         "nothing was changed: the schema `{named}` has no tables, so the database URL leads to the \
-         cluster in `{found}`, which has another store than {storage}. For a separate cluster, create a \
+         cluster in `{found}`, which has another store than {storage:#}. For a separate cluster, create a \
          schema that no other cluster's URL names, and select only that with \
          `options=-csearch_path=SCHEMA`. To work on the cluster in `{found}`, use its store or name its schema"
     )))

@@ -52,7 +52,10 @@ pub struct UnsettledRun {
 
 /// The advice for a run that may have committed. The `notify` job searches for the command in it.
 pub fn retry_advice(run_id: &str) -> String {
-    format!("a run may have committed, so settle it with `aedile runs retry {run_id}`")
+    format!(
+        "a run may have committed, so settle it with `aedile runs retry {run_id}` (check the data \
+         first if it wrote without a key, as `autocommit` does)"
+    )
 }
 
 fn key(plugin: &str, run_id: &str) -> String {

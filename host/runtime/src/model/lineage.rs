@@ -12,7 +12,8 @@ const PENDING: &str = "no PicoMQ node has started on this database since it was 
 
 /// The same for a standalone database, which no start can put to use.
 const UNCONFIRMED: &str = "this database was restored, and is pending until you run `aedile store \
-    confirm`; until then, Aedile changes nothing outside it";
+    confirm`; until then, Aedile changes nothing outside it. For a staging copy, follow \
+    docs/operate/moving.md instead";
 
 /// Why a declared rehearsal never does.
 pub const REHEARSAL: &str = "this database is a rehearsal, so Aedile changes nothing outside it. \

@@ -89,6 +89,11 @@ impl CircuitBreaker {
         self.quarantined = false;
     }
 
+    /// Whether a run that has not ended has failed, and so waits for another attempt.
+    pub(crate) fn is_backing_off(&self) -> bool {
+        self.failures > self.earlier_failures
+    }
+
     /// Records a failed tick and returns the delay before the next one. The circuit opens
     /// after `policy.failures` consecutive faults. The first tick after the quarantine
     /// closes it or opens it again.

@@ -536,7 +536,7 @@ impl Entry {
             PluginState::Running
         } else if self.breaker.quarantined {
             PluginState::Quarantined
-        } else if self.breaker.failures > 0 {
+        } else if self.breaker.is_backing_off() {
             PluginState::Backoff
         } else if leads {
             PluginState::Waiting

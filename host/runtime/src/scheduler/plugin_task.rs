@@ -413,7 +413,7 @@ impl PluginTask {
             && term.guards.authority().is_ok();
         let was_halted = ticked.end.lost && (halt.is_cancelled() || is_disabled);
         if was_halted {
-            "this version was stopped, disabled or withdrawn, or its deadline has passed"
+            "this version was stopped, disabled, removed or withdrawn, or its deadline has passed"
                 .clone_into(&mut ticked.end.text);
         }
         tracing::debug!(

@@ -413,6 +413,14 @@ mod tests {
             ("schedule = '0 3 * * *'", "{ cron = \"0 3 * * *\" }"),
             ("schedule = '5m'", "{ interval = \"5m\" }"),
             ("schedule.cron = '0 3 $ * *'", "`0 3 L * *`"),
+            (
+                "schedule.cron = '0 9-17,22-2/2 * * *'",
+                "`22-2` runs backwards",
+            ),
+            (
+                "schedule.cron = '0 3 * * FRI-MON'",
+                "`FRI-MON` runs backwards",
+            ),
             ("[schedule]\ninterval = \"366days\"", "longer than 365 days"),
             (
                 "[schedule]\njitter = \"18446744073709551615s\"",

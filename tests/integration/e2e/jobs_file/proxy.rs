@@ -121,6 +121,10 @@ async fn requests_go_through_a_proxy_with_a_login_unless_their_host_is_excepted(
         node.stop();
     }
 
+    let mut node = start(&project, &by_url).await;
+    fails_with(&project, "http.secure", "SSL_CERT_FILE").await;
+    node.stop();
+
     let anonymous = proxy_port.address().to_string();
     let _node = start(&project, &[("AEDILE_HTTP_PROXY", &anonymous)]).await;
     for job in ["http.plain", "http.secure"] {

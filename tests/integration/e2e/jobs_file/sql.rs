@@ -3,6 +3,7 @@
 use aedile_tests_support::databases::{Database, Kind, Raw};
 use aedile_tests_support::environment::BOUND;
 use aedile_tests_support::ledger::Ledger;
+use aedile_tests_support::port::closed_port;
 use aedile_tests_support::wait::until;
 use serde_json::{Value, json};
 
@@ -253,4 +254,24 @@ async fn a_retry_has_the_time_and_the_id_of_its_run(kind: Kind) {
     assert_eq!(raw.integers(&attempts).await.unwrap(), [2]);
     let times = raw.integers("SELECT count(DISTINCT at) FROM seen").await;
     assert_eq!(times.unwrap(), [2]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_run_that_has_failed_to_connect_names_its_database_and_awaits_no_retry() {
+    let url = format!("postgres://jobs@127.0.0.1:{}/orders", closed_port());
+    let config = format!("[databases.shop]\nurl = '{url}'\nplugins = ['sql.*']");
+    let project = Project::new(Kind::Sqlite, &config).await;
+    let file = format!(
+        "[[job]]\nname = '{JOB}'\nschedule = {{ interval = '1h', attempts = 1 }}\n\
+         config = {{ database = 'shop', statements = ['{CREDIT}'] }}"
+    );
+    project.apply(0, &file, &["--yes", "--force", GRANT]);
+    let _node = project.site.node("a");
+    let is_given_up = |shown: &Value| {
+        shown["health"]["permanent"] == true && shown["cluster"]["status"]["state"] == "waiting"
+    };
+    let given_up = async || Some(project.plugin(&["show", JOB])).filter(is_given_up);
+    let (shown, _) = until("the end of the run", BOUND, given_up).await;
+    assert!(shown["health"]["reason"].to_string().contains("`shop`"));
+    assert_eq!(shown["cluster"]["waits_for"], Value::Null);
 }

@@ -191,6 +191,10 @@ fn is_setup_error(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(BuildError::Toolchain { .. }))
         || matches!(
             error.downcast_ref(),
-            Some(ConfigError::Missing { .. } | ConfigError::Value { .. })
+            Some(
+                ConfigError::Missing { .. }
+                    | ConfigError::NoCluster { .. }
+                    | ConfigError::Value { .. }
+            )
         )
 }

@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let uri = config.storage()?;
     let writes = format!(
-        "up to {BATCH} small objects at a time to {uri}, with ids starting at {}, which no \
+        "up to {BATCH} small objects at a time to {uri:#}, with ids starting at {}, which no \
          catalog issues",
         TRIAL_IDS.start()
     );

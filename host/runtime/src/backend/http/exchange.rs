@@ -6,6 +6,7 @@ use std::time::Duration;
 use aedile_clock::SharedClock;
 use aedile_engine::wit::{CallError, ErrorKind, Exchanged, HttpOptions, Redirects, Response};
 use aedile_state::State;
+use aedile_storage::internal::with_certificate_remedy;
 use reqwest::header::{self, HeaderValue};
 use reqwest::{Client, StatusCode, Url};
 
@@ -349,7 +350,8 @@ fn transport(origin: &Origin, error: reqwest::Error, note: &str) -> CallError {
     } else {
         failed
     };
-    describe(origin, &(chain(&error.without_url()) + note))
+    let reason = with_certificate_remedy(chain(&error.without_url()), "SSL_CERT_FILE");
+    describe(origin, &(reason + note))
 }
 
 /// Nothing was sent, so a library may retry with any method.

@@ -13,7 +13,6 @@ use reqwest::{Response, StatusCode, Url};
 use serde_json::{Value, json};
 
 use super::{PicomqApi, Route, header};
-use crate::model::error::chain;
 
 const BATCH_TYPE: &str = "application/vnd.picomq.batch+json";
 
@@ -98,8 +97,8 @@ impl PicomqApi {
             .header(CONTENT_TYPE, content_type)
             .header("Content-Length", 0);
         let response = request.send().await;
-        let response =
-            response.map_err(|error| CallError::new(ErrorKind::Unavailable, chain(&error)))?;
+        let response = response
+            .map_err(|error| CallError::new(ErrorKind::Unavailable, super::describe(&error)))?;
         match response.status() {
             StatusCode::CREATED | StatusCode::OK | StatusCode::CONFLICT => Ok(()),
             _ => Err(refused(&response, "Create")),
@@ -121,9 +120,12 @@ impl PicomqApi {
                 .header("Pico-Match-Seq", offset);
             request.send().await.map_err(|error| {
                 if error.is_connect() {
-                    AppendError::Failed(CallError::new(ErrorKind::Unavailable, chain(&error)))
+                    AppendError::Failed(CallError::new(
+                        ErrorKind::Unavailable,
+                        super::describe(&error),
+                    ))
                 } else {
-                    AppendError::Unknown(chain(&error))
+                    AppendError::Unknown(super::describe(&error))
                 }
             })
         };

@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use aedile_engine::wit::{CallError, ErrorKind};
 use aedile_state::State;
+use aedile_storage::internal::with_certificate_remedy;
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue, LOCATION};
 use reqwest::{Certificate, Client, Method, Response, StatusCode, Url};
 
@@ -159,7 +160,7 @@ impl PicomqApi {
                 "cannot identify the cluster: creating {url} returned {status}; check \
                  --picomq-url, and that --picomq-token may create and delete such streams"
             ))),
-            Err(error) => Err(Refusal::Cluster(chain(&error))),
+            Err(error) => Err(Refusal::Cluster(describe(&error))),
         }
     }
 
@@ -178,7 +179,7 @@ impl PicomqApi {
     ) -> Result<Response, Refusal> {
         let send = async |node: &Url| {
             let request = self.0.client.request(method.clone(), route.url(node));
-            request.send().await.map_err(|error| chain(&error))
+            request.send().await.map_err(|error| describe(&error))
         };
         let response = send(&self.0.base).await.map_err(Refusal::Cluster)?;
         if response.status() != StatusCode::TEMPORARY_REDIRECT {
@@ -253,7 +254,7 @@ impl PicomqApi {
                 )))
             }
             Ok(response) => Err(refusal(&response)),
-            Err(error) => Err(Refusal::Stream(chain(&error))),
+            Err(error) => Err(Refusal::Stream(describe(&error))),
         }
     }
 
@@ -307,6 +308,11 @@ fn refusal(response: &Response) -> Refusal {
         StatusCode::UNAUTHORIZED => Refusal::Cluster(format!("{text}; check --picomq-token")),
         _ => Refusal::Stream(text),
     }
+}
+
+/// Describes a request's failure.
+fn describe(error: &reqwest::Error) -> String {
+    with_certificate_remedy(chain(error), "--picomq-ca")
 }
 
 #[cfg(test)]

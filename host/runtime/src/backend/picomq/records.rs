@@ -13,7 +13,6 @@ use serde::Deserialize;
 
 use super::batch_start::INSIDE_BATCH;
 use super::{PicomqApi, header, refusal};
-use crate::model::error::chain;
 
 /// JSON takes up to six bytes for one, and PicoMQ can exceed the requested size by a record.
 const RESPONSE_FACTOR: usize = 8;
@@ -53,7 +52,7 @@ impl PicomqApi {
             .append_pair("seq", &offset.to_string())
             .append_pair("count", &limit.to_string())
             .append_pair("bytes", &(max_bytes / 2).to_string());
-        let transport = |error| unavailable(chain(&error));
+        let transport = |error| unavailable(super::describe(&error));
         // PicoMQ lets gateways cache reads, but the name may have led to another stream then.
         let request = self.0.client.get(url).header("Cache-Control", "no-cache");
         let mut response = request.send().await.map_err(transport)?;

@@ -98,8 +98,10 @@ impl<B: Backend> PluginHost<B> {
             account: self.account.clone(),
             runtime: Handle::current(),
         });
+        let database = request.database.clone();
         let result = self.call_service(&mut sessions.sql, request).await?;
         *lock(&self.sessions) = Some(sessions);
+        let result = result.map_err(|error| convert::name_failed_connection(error, &database));
         Ok(result.map(convert::reply))
     }
 }

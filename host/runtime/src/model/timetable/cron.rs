@@ -63,10 +63,14 @@ impl Cron {
         if items.any(str::is_empty) {
             return Err(wrong("a list has an empty item".to_owned()));
         }
-        let parsed = croner::Cron::new(pattern)
-            .with_seconds_optional()
-            .parse()
-            .map_err(|error| wrong(error.to_string()))?;
+        let parsed = parse_fields(pattern).map_err(|error| match backward_range(pattern) {
+            Some(range) => format!(
+                "`{}` is not a valid cron expression; the range `{range}` runs backwards, so write \
+                 it as two, as in `22-23,0-2` or `FRI-SAT,SUN-MON`",
+                text.escape_debug()
+            ),
+            None => wrong(error.to_string()),
+        })?;
         let cron = Self {
             text: text.to_owned(),
             zone,
@@ -213,6 +217,24 @@ pub fn next_cron_runs(text: &str, now: UnixMillis, count: usize) -> Vec<UnixMill
 /// The expression is invalid or never matches.
 pub fn check_cron(text: &str) -> Result<(), String> {
     Cron::parse(text).map(|_| ())
+}
+
+fn parse_fields(pattern: &str) -> Result<croner::Cron, croner::errors::CronError> {
+    croner::Cron::new(pattern).with_seconds_optional().parse()
+}
+
+/// The range of an invalid pattern that would be valid in the other direction.
+fn backward_range(pattern: &str) -> Option<&str> {
+    // Each try parses the whole pattern.
+    const MAX_ITEMS: usize = 100;
+    pattern
+        .split([' ', '\t', ',', '/'])
+        .take(MAX_ITEMS)
+        .find(|range| {
+            range.split_once('-').is_some_and(|(first, last)| {
+                parse_fields(&pattern.replace(range, &format!("{last}-{first}"))).is_ok()
+            })
+        })
 }
 
 #[cfg(test)]

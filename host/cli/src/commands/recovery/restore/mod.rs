@@ -235,7 +235,8 @@ fn conclusion(request: &Restore, report: &RestoreReport, next_command: Option<&s
         }
         RestoreOutcome::Restored if report.standalone => style.good(
             "restored; the database is pending until you confirm it. Once no node uses the former \
-             database, run `aedile store confirm` and start the nodes",
+             database, run `aedile store confirm` and start the nodes. Never confirm a staging \
+             copy, whose jobs would act a second time: make that as docs/operate/moving.md describes",
         ),
         RestoreOutcome::Restored if report.rehearsal => style.good(
             "rehearsed; the store is unchanged. Examine the database with `aedile check`, and never start PicoMQ on it",

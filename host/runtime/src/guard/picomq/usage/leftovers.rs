@@ -109,7 +109,7 @@ async fn list(
             && !visited.insert((next.key.clone(), next.id.clone()))
         {
             return Err(StorageError::Failed {
-                place: store.uri().to_string(),
+                place: format!("{:#}", store.uri()),
                 reason: "the listing returns to an earlier page".to_owned(),
             });
         }

@@ -239,7 +239,7 @@ impl<'a, B: Backend> Leftovers<'a, B> {
                 return Err(error);
             }
             if let Some(reason) = removal.denial {
-                let place = backend.store().uri().to_string();
+                let place = format!("{:#}", backend.store().uri());
                 return Err(StorageError::Denied { place, reason }.into());
             }
         }
