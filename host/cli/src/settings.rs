@@ -100,7 +100,7 @@ settings! {
          a password in the environment, not on the command line. It is masked in all output.";
     STORAGE = "storage", "AEDILE_STORAGE", Some("URI"), file: true, secret: true,
         scope: Pass,
-        "The object store: file://PATH or s3://BUCKET",
+        "The store: file://PATH or s3://BUCKET",
         "Such as file://./objects or s3://bucket?region=…&endpoint=…. Beside PicoMQ, use the value \
          of its --storage, such as -2@s3://bucket. The bucket id is optional, \
          and its leading dash needs no escaping. Falls back to PICO_STORAGE. S3 credentials \
@@ -192,7 +192,7 @@ settings! {
          evidence. Valid for one start, so it cannot be set in the configuration file.";
     ENABLE = "enable", "AEDILE_ENABLE", Some("NAMES"), file: false, secret: false,
         scope: Pass, heading: "Plugins",
-        "Enable optional built-in plugins, which `aedile plugin list` shows",
+        "Enable PicoMQ's optional maintenance jobs, which `aedile plugin list` shows",
         "A comma-separated list. In the configuration file, set `enabled = true` under \
          [plugins.NAME]; kv-ttl and retention also need rules there. Read docs/reference/builtin-plugins.md first, \
          and preview the effect with `aedile plan --enable orphans,trimmed`.";
@@ -342,14 +342,14 @@ settings! {
     ONLY = "only", "AEDILE_ONLY", Some("NAMES"), file: false, secret: false,
         "With --until-idle, run only these plugins",
         "A comma-separated list. The other plugins and their requested runs are left alone. An \
-         optional built-in plugin also needs --enable, as in `--enable scrub --only scrub`.";
+         optional maintenance job also needs --enable, as in `--enable scrub --only scrub`.";
     WAIT = "wait", "AEDILE_WAIT", Some("DURATION"), file: false, secret: false,
         "With --until-idle, how long to wait for the lease [default: no limit]",
         "Exits 9 on timeout.";
     CONFIG = "config", "AEDILE_CONFIG", Some("FILE"), file: false, secret: false,
         "Configuration file [default: ./aedile.toml, else /etc/aedile/aedile.toml]",
         "Keys are flag names without the leading dashes, such as `meta-url = \"…\"`; \
-         [plugins.NAME] configures a built-in plugin. Flags override the environment, which \
+         [plugins.NAME] configures a maintenance job. Flags override the environment, which \
          overrides the file. Without this flag or ./aedile.toml, the variables in \
          /etc/aedile/credentials also apply, as they do for the service.";
     LOG_FORMAT = "log-format", "AEDILE_LOG_FORMAT", Some("text|json"), file: true, secret: false,

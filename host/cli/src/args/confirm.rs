@@ -18,7 +18,7 @@ pub(super) fn commands() -> [Command; 2] {
     [
         group(
             "store",
-            "The object store that belongs to this database",
+            "The store that belongs to this database",
             confirm(),
         )
         .subcommand(trust_database()),

@@ -185,7 +185,7 @@ fn built_in_plugins(state: &State) -> Option<String> {
     });
     let names = names.join(", ");
     (!names.is_empty()).then(|| {
-        format!("the file lacks the settings of built-in plugins, which are no jobs: {names}")
+        format!("the file lacks the settings of maintenance jobs, which it cannot deploy: {names}")
     })
 }
 
