@@ -77,7 +77,7 @@ check-format:
 	cargo fmt --all --check $(GUESTS)
 	for manifest in $(GUEST_PROJECTS); do cargo fmt --check --manifest-path $$manifest || exit; done
 
-# The host without the simulator's features. The other packages keep the dependencies as Clippy built them.
+# The host without the simulator's features and the OpenAPI schemas. The other packages keep the dependencies as Clippy built them.
 RELEASED = --bin aedile --no-default-features -p aedile $(addprefix -p aedile-tests-,features s3 support)
 DENY = check --config deny.toml --allow license-not-encountered licenses bans sources
 check advisories: export PATH := $(PATH):$(CURDIR)/target/toolchains/deny/bin
@@ -91,7 +91,7 @@ check: check-format tools/lint
 	cargo deny $(GUESTS) $(DENY)
 	cargo clippy --profile $(TEST_PROFILE) --workspace --all-targets -- -D warnings
 	cargo clippy --profile $(TEST_PROFILE) --workspace $(call binaries,$(TEST_BINARIES)) -- -D warnings
-	cargo check --profile $(TEST_PROFILE) $(RELEASED)
+	cargo clippy --profile $(TEST_PROFILE) $(RELEASED) -- -D warnings
 	cargo clippy $(GUESTS) --target-dir $(GUEST_DIR) --all-targets --features kv-ttl/next -- -D warnings
 	cargo doc --profile $(TEST_PROFILE) --workspace --no-deps $(LIBRARIES)
 	cargo doc $(GUESTS) --target-dir $(GUEST_DIR) --no-deps -p aedile-plugin

@@ -42,7 +42,7 @@ cp -R "$root/examples/embedding" "$root/Cargo.lock" service/
 
 rm -r .cargo packages
 # Without the checkout's optimisation overrides, this reuses the dependencies built above.
-sed -n 's/^\(.*\) = { opt-level.*/profile.dev.package.\1.opt-level = 0/p' "$root/Cargo.toml" | sort -u >profile.toml
+sed -n 's/^\(.*\) = { opt-level.*/profile.dev.package.\1.opt-level = 0/p' "$root/Cargo.toml" >profile.toml
 echo 'profile.dev.package."*".debug-assertions = true' >>profile.toml
 try from-git --config profile.toml --locked --git "file://$root" aedile
 diff -r --exclude bin --exclude '.crates*' --exclude Cargo.lock from-packages from-git

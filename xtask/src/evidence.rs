@@ -12,8 +12,8 @@ pub const PAGE: &str = "docs/design/testing.md";
 const HEADING: &str = "\n## Long-run results\n";
 
 const INTRODUCTION: &str = "
-Generated from [tests/evidence](../../tests/evidence). Each result describes its commit. A range contains the commit of a
-run that did not record it.
+Generated from [tests/evidence](../../tests/evidence). Each row is the latest result of its run, and describes its commit. Where a range is given,
+the commit lies within it.
 
 | Property | Result | Command | Date | Commit |
 |---|---|---|---|---|

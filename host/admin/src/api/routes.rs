@@ -30,6 +30,7 @@ use crate::state::AppState;
 pub(crate) struct Route {
     pub(crate) path: &'static str,
     pub(crate) handler: MethodRouter<Arc<AppState>>,
+    #[cfg(feature = "openapi")]
     pub(crate) operation: Op,
 }
 
@@ -46,6 +47,7 @@ fn route<T: 'static>(
     Route {
         path,
         handler,
+        #[cfg(feature = "openapi")]
         operation,
     }
 }

@@ -67,6 +67,7 @@ async fn requests_go_through_a_proxy_with_a_login_unless_their_host_is_excepted(
     let jobs = [
         ("plain", &plain),
         ("secure", &secure),
+        ("untrusted", &secure),
         ("near", &near),
         ("unlisted", &unlisted),
     ];
@@ -122,7 +123,7 @@ async fn requests_go_through_a_proxy_with_a_login_unless_their_host_is_excepted(
     }
 
     let mut node = start(&project, &by_url).await;
-    fails_with(&project, "http.secure", "SSL_CERT_FILE").await;
+    fails_with(&project, "http.untrusted", "SSL_CERT_FILE").await;
     node.stop();
 
     let anonymous = proxy_port.address().to_string();
