@@ -25,7 +25,7 @@
 //! | Modules | Purpose |
 //! |---|---|
 //! | `connection_limit`, `write_timeout`, `assets` | Connection limits and the dashboard's files |
-//! | `response`, `program`, `options` | Bodies, child processes and options |
+//! | `response`, `field_schemas`, `program`, `options` | Bodies and their schemas, child processes and options |
 //! | `cluster_cache`, `history`, `state` | Data behind the responses |
 //! | `ready`, [`metrics`], `monitor` | Probes, metrics and the tasks that collect their data |
 //! | `middleware`, `openapi`, `api` | Authentication, request limits, and the routes with their description |
@@ -37,6 +37,8 @@ mod cluster_cache;
 mod connection_limit;
 
 mod feeds;
+#[cfg(feature = "openapi")]
+mod field_schemas;
 mod history;
 pub mod metrics;
 mod middleware;

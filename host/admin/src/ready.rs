@@ -6,7 +6,7 @@ use aedile_runtime::{Role, Status};
 use serde::Serialize;
 
 #[cfg(feature = "openapi")]
-use crate::openapi::schemas::{always_true, string_enum};
+use crate::field_schemas::{always_true, string_enum};
 use crate::state::AppState;
 
 /// The response to a successful liveness probe.

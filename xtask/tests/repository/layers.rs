@@ -28,6 +28,7 @@ const ADMIN: Layers = &[
         "rate_limit",
         "write_timeout",
         "response",
+        "field_schemas",
         "program",
     ],
     &["options", "cluster_cache", "feeds", "history"],

@@ -110,7 +110,7 @@ impl Preview {
 
 #[cfg(feature = "openapi")]
 fn outcomes() -> utoipa::openapi::ObjectBuilder {
-    crate::openapi::schemas::string_enum(&[
+    crate::field_schemas::string_enum(&[
         "written",
         "unchanged",
         "asked",

@@ -61,7 +61,7 @@ pub(super) struct Forget {
     objects: Vec<u64>,
     /// Must be true, to confirm that the data stays in storage.
     #[serde(default)]
-    #[cfg_attr(feature = "openapi", schema(required, schema_with = crate::openapi::schemas::always_true))]
+    #[cfg_attr(feature = "openapi", schema(required, schema_with = crate::field_schemas::always_true))]
     leave_bytes: bool,
 }
 

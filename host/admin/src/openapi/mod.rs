@@ -9,7 +9,7 @@ mod document;
 #[cfg(not(feature = "openapi"))]
 mod method_only;
 #[cfg(feature = "openapi")]
-pub(crate) mod schemas;
+mod schemas;
 
 #[cfg(feature = "openapi")]
 pub(crate) use document::{Operation, document};

@@ -1,22 +1,7 @@
-//! Completes the schemas that utoipa derives, collects them and makes them strict.
+//! Collects the schemas that utoipa derives and makes them strict.
 
 use serde_json::{Map, Value, json};
 use utoipa::ToSchema;
-use utoipa::openapi::{ObjectBuilder, Type};
-
-/// The schema of a string with a fixed set of values.
-pub(crate) fn string_enum(values: &[&str]) -> ObjectBuilder {
-    ObjectBuilder::new()
-        .schema_type(Type::String)
-        .enum_values(Some(values.iter().copied()))
-}
-
-/// The schema of a boolean that must be true.
-pub(crate) fn always_true() -> ObjectBuilder {
-    ObjectBuilder::new()
-        .schema_type(Type::Boolean)
-        .enum_values(Some([true]))
-}
 
 /// The document's named schemas.
 #[derive(Default)]

@@ -51,7 +51,7 @@ fn tip(first: &str, word: &str) -> Option<String> {
         return Some((*tip).to_owned());
     }
     let is_for_one_job = is_top_level && super::plugin().find_subcommand(word).is_some();
-    is_for_one_job.then(|| format!("`aedile plugin {word}` exists"))
+    is_for_one_job.then(|| format!("use `aedile plugin {word}`"))
 }
 
 /// Replaces the commands of a similar spelling in a usage error, if its unknown command has a tip.
