@@ -28,7 +28,8 @@ completions zsh zsh/site-functions/_aedile
 completions fish fish/vendor_completions.d/aedile.fish
 mkdir -p "$share/doc/aedile"
 # Only named files, because a checkout can hold credentials beside the deployment examples.
-cp -R --parents LICENSE README.md CHANGELOG.md docs examples/deployment/aedile.service "$share/doc/aedile"
+cp -RL --parents LICENSE README.md CHANGELOG.md docs host/cli/reference.toml examples/monitoring/{README.md,alerts.yaml,grafana.json,prometheus.yml} \
+    examples/deployment/{README.md,aedile.service,compose.yaml,kubernetes.yaml,jobs.toml,sample-app.sql} "$share/doc/aedile"
 glibc=$(readelf --version-info "$aedile" | sed -n 's/.*GLIBC_\([0-9.]\+\).*/\1/p' | sort -V | tail -n 1)
 
 cd "$scratch"

@@ -415,7 +415,9 @@ impl<'a> Editor<'a> {
         let mut report = Report::draft(name, current.previous, Some(previous), record.into());
         if let waiting @ 1.. = waiting_runs(&self.log.view().state, name) {
             let runs = crate::format::count(waiting as u64, "requested run");
-            report.notes.push(format!("the removal cancels {runs}"));
+            report.notes.push(format!(
+                "the removal cancels {runs}, but a tick that has started may still commit"
+            ));
         }
         if self.defaults.is_some() || aedile_builtins::find(name).is_some() {
             report.notes.push(format!(

@@ -11,8 +11,8 @@ use crate::change::older_nodes;
 use crate::change::version_settings::VersionSettings;
 use crate::{Difference, Edit, Editor, Error, Report};
 
-const CUTS_RUN_SHORT: &str = "warning: a run is in progress; the removal interrupts it, and no job \
-                              completes it";
+const CUTS_RUN_SHORT: &str = "warning: a run is in progress; its current tick may still commit, \
+                              but no job does the rest";
 
 impl Drafter<'_> {
     /// Drafts the removal of one of the group's jobs; `None` if it has just left the group.
