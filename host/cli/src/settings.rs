@@ -192,7 +192,7 @@ settings! {
          evidence. Valid for one start, so it cannot be set in the configuration file.";
     ENABLE = "enable", "AEDILE_ENABLE", Some("NAMES"), file: false, secret: false,
         scope: Pass, heading: "Plugins",
-        "Enable PicoMQ's optional maintenance jobs, which `aedile plugin list` shows",
+        "Enable optional maintenance jobs, which `aedile plugin list` shows",
         "A comma-separated list. In the configuration file, set `enabled = true` under \
          [plugins.NAME]; kv-ttl and retention also need rules there. Read docs/reference/builtin-plugins.md first, \
          and preview the effect with `aedile plan --enable orphans,trimmed`.";

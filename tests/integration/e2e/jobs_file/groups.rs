@@ -246,7 +246,10 @@ async fn nothing_is_deployed_while_a_pruned_jobs_statement_runs() {
     let (renamed, briefly) = (named("new", CREDIT), [&PRUNE[..], &["--wait=1s"]].concat());
     for (outcome, flags) in [("written", &briefly[..]), ("unchanged", &briefly[1..])] {
         let stopped = project.apply(6, &renamed, flags);
-        assert!(has_note(&stopped["removals"][0], "interrupts"), "{stopped}");
+        assert!(
+            has_note(&stopped["removals"][0], "in progress"),
+            "{stopped}"
+        );
         assert_eq!(each(&stopped["removals"], "outcome"), json!([outcome]));
         assert_eq!(outcomes(&stopped), json!(["fits"]));
     }
