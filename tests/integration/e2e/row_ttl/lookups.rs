@@ -98,8 +98,10 @@ async fn a_lookup_does_not_hide_a_wrong_unit(kind: Kind) {
 async fn postgres_reads_little_with_any_usable_index_or_partitioning() {
     let partitioned = "ALTER TABLE t DROP CONSTRAINT t_pkey; ALTER TABLE t RENAME TO whole;
         CREATE TABLE t (LIKE whole, PRIMARY KEY (n, seen)) PARTITION BY RANGE (seen);
-        CREATE TABLE early PARTITION OF t FOR VALUES FROM (MINVALUE) TO ('2037-01-01');
-        CREATE TABLE late PARTITION OF t FOR VALUES FROM ('2037-01-01') TO (MAXVALUE);
+        CREATE TABLE early PARTITION OF t FOR VALUES FROM (MINVALUE) TO ('2037-01-01')
+            WITH (autovacuum_enabled = off);
+        CREATE TABLE late PARTITION OF t FOR VALUES FROM ('2037-01-01') TO (MAXVALUE)
+            WITH (autovacuum_enabled = off);
         INSERT INTO t TABLE whole; DROP TABLE whole";
     for (change, condition) in [
         ("CREATE INDEX ON t (seen) WHERE n > 0", Some("n > 0")),

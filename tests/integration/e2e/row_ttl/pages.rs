@@ -29,6 +29,7 @@ impl Fixture {
     }
 
     /// Runs the latest job, and returns how often it has touched a page of the tables, and their pages.
+    /// The tables must have autovacuum off, because its reads count too.
     pub(super) async fn pages_read_by_run(&mut self) -> (i64, i64) {
         let before = self.pages_read().await;
         self.lead().await;
@@ -286,8 +287,10 @@ async fn a_readable_time_is_searched_by_page_and_in_every_partition() {
         .sql(&format!(
             "CREATE TABLE t (key uuid DEFAULT gen_random_uuid(), n bigint, seen timestamp,
                  PRIMARY KEY (key, seen)) PARTITION BY RANGE (seen);
-             CREATE TABLE early PARTITION OF t FOR VALUES FROM (MINVALUE) TO ('2037-01-01');
-             CREATE TABLE late PARTITION OF t FOR VALUES FROM ('2037-01-01') TO (MAXVALUE);
+             CREATE TABLE early PARTITION OF t FOR VALUES FROM (MINVALUE) TO ('2037-01-01')
+                 WITH (autovacuum_enabled = off);
+             CREATE TABLE late PARTITION OF t FOR VALUES FROM ('2037-01-01') TO (MAXVALUE)
+                 WITH (autovacuum_enabled = off);
              INSERT INTO t (n, seen) SELECT n, '-infinity' FROM generate_series(1, 30000) n;
              INSERT INTO t (n, seen) VALUES (0, '1970-05-05'), (-1, {FRESH})"
         ))
