@@ -9,7 +9,7 @@ read -r oldest excluded < <(sed -n 's/^rusqlite = { version = ">=0\.\([0-9]*\), 
 
 # A workspace of the driver and its dependencies, in which the lock file may change.
 mkdir -p "$scratch/host" "$scratch/service/src"
-cp -Rp host/clock host/database host/sql "$scratch/host"
+cp -Rp host/clock host/database host/sql host/tls "$scratch/host"
 cp Cargo.lock "$scratch"
 sed -e '/^members = \[/,/^\]/c\
 members = ["host/*", "service"]' -e '/^default-members/d' -e '/^\[profile/,$d' Cargo.toml >"$scratch/Cargo.toml"

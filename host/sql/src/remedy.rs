@@ -2,48 +2,43 @@
 
 use std::fmt::Display;
 
-/// Parts of an error's text, and their remedy. The first match applies. The TLS library has no
-/// public variant for several of these causes.
+use aedile_tls::CertificateFault as Fault;
+
+const TRUST_THE_ISSUER: &str = "set sslrootcert (MySQL: ssl-ca) to the PEM file of the authority \
+    that signed the server's certificate, and have the server send any intermediate certificates";
+
+fn certificate_remedy(fault: Fault) -> &'static str {
+    match fault {
+        Fault::OldVersion => {
+            "X.509 version 1 certificates are not supported, even unverified. Reissue the server's \
+             or the client's as version 3, by giving `openssl x509 -req` an -extfile that contains \
+             subjectAltName=DNS:HOST"
+        }
+        Fault::CaAsServer => {
+            "the server uses a CA certificate as its own. Reissue it with \
+             basicConstraints=CA:FALSE and a subjectAltName"
+        }
+        Fault::UnknownIssuer => TRUST_THE_ISSUER,
+        Fault::BadSignature => {
+            "check that sslrootcert (MySQL: ssl-ca) has the authority that signed the server's \
+             certificate. Reissue one that uses SHA-1, P-521 or an RSA key below 2048 bits"
+        }
+        Fault::WrongName => {
+            "connect by a name in the certificate's subjectAltName, or reissue it with this one; \
+             its common name does not count"
+        }
+        Fault::Expired => "renew the server's certificate, or correct this machine's clock",
+        Fault::NotYetValid => "correct this machine's clock, or reissue the server's certificate",
+        Fault::Other => {
+            "reissue the server's certificate with a subjectAltName, extendedKeyUsage=serverAuth \
+             and no unusual critical extension"
+        }
+    }
+}
+
+/// Parts of other errors' text, and their remedy. The first match applies.
 const REMEDIES: &[(&[&str], &str)] = &[
-    (
-        &["UnsupportedCertVersion"],
-        "X.509 version 1 certificates are not supported, even unverified. Reissue the server's or \
-         the client's as version 3, by giving `openssl x509 -req` an -extfile that contains \
-         subjectAltName=DNS:HOST",
-    ),
-    (
-        &["CaUsedAsEndEntity"],
-        "the server uses a CA certificate as its own. Reissue it with basicConstraints=CA:FALSE \
-         and a subjectAltName",
-    ),
-    (
-        &["UnknownIssuer", "no root trust anchors"],
-        "set sslrootcert (MySQL: ssl-ca) to the PEM file of the authority that signed the \
-         server's certificate, and have the server send any intermediate certificates",
-    ),
-    (
-        &["BadSignature", "UnsupportedSignatureAlgorithm"],
-        "check that sslrootcert (MySQL: ssl-ca) has the authority that signed the server's \
-         certificate. Reissue one that uses SHA-1, P-521 or an RSA key below 2048 bits",
-    ),
-    (
-        &["certificate not valid for name", "NotValidForName"],
-        "connect by a name in the certificate's subjectAltName, or reissue it with this one; its \
-         common name does not count",
-    ),
-    (
-        &["certificate expired", "certificate: Expired"],
-        "renew the server's certificate, or correct this machine's clock",
-    ),
-    (
-        &["certificate not valid yet", "NotValidYet"],
-        "correct this machine's clock, or reissue the server's certificate",
-    ),
-    (
-        &["invalid peer certificate"],
-        "reissue the server's certificate with a subjectAltName, extendedKeyUsage=serverAuth and \
-         no unusual critical extension",
-    ),
+    (&["no root trust anchors"], TRUST_THE_ISSUER),
     (
         &[
             "alert: UnknownCA",
@@ -101,11 +96,18 @@ pub fn with_remedy(error: impl Display) -> String {
     if let Some(start) = text.find(UNUSABLE_PASSWORD) {
         text.truncate(start + UNUSABLE_PASSWORD.len());
     }
-    let known = REMEDIES
-        .iter()
-        .find(|(causes, _)| causes.iter().any(|cause| text.contains(cause)));
-    match known {
-        Some((_, remedy)) => format!("{text}; {remedy}"),
+    match remedy(&text) {
+        Some(remedy) => format!("{text}; {remedy}"),
         None => text,
     }
+}
+
+fn remedy(text: &str) -> Option<&'static str> {
+    if let Some(fault) = Fault::in_text(text) {
+        return Some(certificate_remedy(fault));
+    }
+    REMEDIES
+        .iter()
+        .find(|(causes, _)| causes.iter().any(|cause| text.contains(cause)))
+        .map(|&(_, remedy)| remedy)
 }

@@ -1,29 +1,32 @@
 //! What to do about an HTTPS server's certificate that was refused.
 
+use aedile_tls::CertificateFault as Fault;
+
 /// Adds a remedy to the text of a connection's error, if it is about the server's certificate.
 /// `roots` is the setting that names a file of trusted certificates for that server.
-///
-/// The TLS library has no public variant for several of these causes, so they are found by text.
 pub fn with_certificate_remedy(error: String, roots: &str) -> String {
-    let Some((_, cause)) = error.split_once("invalid peer certificate") else {
+    let Some(fault) = Fault::in_text(&error) else {
         return error;
     };
-    let is_any = |texts: &[&str]| texts.iter().any(|text| cause.contains(text));
     let trust = format!("add its issuer's certificate to the file that {roots} names");
-    let remedy = if is_any(&["CaUsedAsEndEntity"]) {
-        &format!(
+    let remedy = match fault {
+        Fault::CaAsServer => &format!(
             "the server uses a CA certificate as its own, as a self-signed one is by default. \
              Reissue it with basicConstraints=CA:FALSE and a subjectAltName, and {trust}"
-        )
-    } else if is_any(&["UnknownIssuer"]) {
-        &format!("have the server send any intermediate certificates, or {trust}")
-    } else if is_any(&["not valid for name", "NotValidForName"]) {
-        "use a host name from the certificate's subjectAltName, or reissue it with this one"
-    } else if is_any(&["expired", "Expired", "not valid yet", "NotValidYet"]) {
-        "renew the server's certificate, or correct this machine's clock"
-    } else {
-        "reissue the server's certificate as X.509 version 3, with a subjectAltName and \
-         extendedKeyUsage=serverAuth"
+        ),
+        Fault::UnknownIssuer => {
+            &format!("have the server send any intermediate certificates, or {trust}")
+        }
+        Fault::WrongName => {
+            "use a host name from the certificate's subjectAltName, or reissue it with this one"
+        }
+        Fault::Expired | Fault::NotYetValid => {
+            "renew the server's certificate, or correct this machine's clock"
+        }
+        Fault::OldVersion | Fault::BadSignature | Fault::Other => {
+            "reissue the server's certificate as X.509 version 3, with a subjectAltName and \
+             extendedKeyUsage=serverAuth"
+        }
     };
     format!("{error}; {remedy}")
 }

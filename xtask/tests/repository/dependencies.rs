@@ -7,19 +7,20 @@ use cargo_metadata::{DependencyKind, Metadata, MetadataCommand};
 use xtask::{root, text};
 
 /// The host crates that each host crate may depend on. Every crate must be listed.
-const MAY_SEE: [(&str, &[&str]); 14] = [
+const MAY_SEE: [(&str, &[&str]); 15] = [
     ("aedile-clock", &[]),
     ("aedile-state", &[]),
-    ("aedile-sql", &["aedile-clock"]),
+    ("aedile-tls", &[]),
+    ("aedile-sql", &["aedile-clock", "aedile-tls"]),
     ("aedile-database", &["aedile-clock", "aedile-sql"]),
     (
         "aedile-log",
         &["aedile-clock", "aedile-sql", "aedile-state"],
     ),
     ("aedile-lease", &["aedile-clock", "aedile-sql"]),
-    ("aedile-storage", &["aedile-clock"]),
+    ("aedile-storage", &["aedile-clock", "aedile-tls"]),
     ("aedile-engine", &["aedile-clock"]),
-    ("aedile-supply", &["aedile-clock"]),
+    ("aedile-supply", &["aedile-clock", "aedile-tls"]),
     (
         "aedile-runtime",
         &[

@@ -4,8 +4,9 @@ use std::error::Error;
 use std::fmt::Write as _;
 use std::io;
 
+use aedile_tls::CertificateFault as Fault;
 use oci_client::errors::{DigestError, OciDistributionError, OciErrorCode};
-use rustls::{CertificateError, InvalidMessage};
+use rustls::InvalidMessage;
 
 use super::OciReference;
 use crate::SupplyError;
@@ -87,34 +88,28 @@ fn tls_cause<'a>(mut error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Err
 
 /// The cause and remedy of a TLS failure that a retry cannot fix.
 fn tls_advice(error: &rustls::Error) -> Option<&'static str> {
-    use CertificateError as C;
-    Some(match error {
-        // The first byte of an HTTP response is not a TLS record type.
-        rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
-            "the server did not respond with TLS: if the registry uses plain HTTP, pass --plain-http"
+    // The first byte of an HTTP response is not a TLS record type.
+    if *error == rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) {
+        return Some(
+            "the server did not respond with TLS: if the registry uses plain HTTP, pass --plain-http",
+        );
+    }
+    Some(match Fault::in_text(&error.to_string())? {
+        Fault::UnknownIssuer => {
+            "the certificate is signed by an unknown CA: add the CA certificate to the system \
+             trust store or, on Linux, to the file named by SSL_CERT_FILE"
         }
-        rustls::Error::InvalidCertificate(problem) => match problem {
-            C::UnknownIssuer => {
-                "the certificate is signed by an unknown CA: add the CA certificate to the \
-                 system trust store or, on Linux, to the file named by SSL_CERT_FILE"
-            }
-            C::NotValidForName | C::NotValidForNameContext { .. } => {
-                "the certificate is for a different host: use a host name that it lists, or \
-                 reissue it"
-            }
-            C::Expired
-            | C::ExpiredContext { .. }
-            | C::NotValidYet
-            | C::NotValidYetContext { .. } => {
-                "the certificate has expired or is not yet valid: renew it, or correct this \
-                 machine's clock"
-            }
-            _ => {
-                "the certificate is invalid: give the registry a server certificate (not a CA \
-                 certificate) issued by a CA that this machine trusts"
-            }
-        },
-        _ => return None,
+        Fault::WrongName => {
+            "the certificate is for a different host: use a host name that it lists, or reissue it"
+        }
+        Fault::Expired | Fault::NotYetValid => {
+            "the certificate has expired or is not yet valid: renew it, or correct this machine's \
+             clock"
+        }
+        Fault::OldVersion | Fault::CaAsServer | Fault::BadSignature | Fault::Other => {
+            "the certificate is invalid: give the registry a server certificate (not a CA \
+             certificate) issued by a CA that this machine trusts"
+        }
     })
 }
 
@@ -182,6 +177,8 @@ fn sanitize(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use rustls::CertificateError;
+
     use super::*;
 
     /// Wraps the error twice, as the HTTPS connector does.
