@@ -27,6 +27,11 @@ use crate::{Composite, FileError, FileKey, ObjectIndex, StorageError, Store, Sto
 #[cfg(feature = "simulation")]
 pub use crate::simulation::route;
 
+/// The store as the `place` of a [`StorageError`] names it.
+pub fn place_of(store: &Store) -> String {
+    store.place()
+}
+
 /// The key of a file in the metadata archive.
 ///
 /// # Errors
@@ -204,7 +209,7 @@ pub async fn create_object(store: &Store, id: u64, bytes: Bytes) -> Result<(), S
             "object {id} exists already, although its id was just issued; if another recovery is running, wait for it, then try again"
         );
         return Err(StorageError::Failed {
-            place: format!("{:#}", store.uri()),
+            place: store.place(),
             reason,
         });
     }
@@ -228,7 +233,7 @@ pub fn storage_error(store: &Store, error: FileError) -> StorageError {
     match error {
         FileError::Storage(error) => error,
         other => StorageError::Failed {
-            place: format!("{:#}", store.uri()),
+            place: store.place(),
             reason: other.to_string(),
         },
     }

@@ -96,7 +96,7 @@ impl Store {
             Backend::S3(_) => "an S3 Express directory bucket",
             Backend::File(_) => "a local directory",
         };
-        let place = format!("{:#}", self.uri());
+        let place = self.place();
         Err(match kind {
             LeftoverKind::Upload => StorageError::Unsupported {
                 place,

@@ -70,7 +70,7 @@ impl Listing {
         for Stored { key, .. } in &page.objects {
             if let Some(last) = last.replace(key).filter(|last| *last >= key.as_str()) {
                 return Err(StorageError::Failed {
-                    place: format!("{:#}", store.uri()),
+                    place: store.place(),
                     reason: format!("it lists its keys out of order: {key:?} after {last:?}"),
                 });
             }

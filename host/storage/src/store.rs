@@ -144,6 +144,11 @@ impl Store {
         &self.inner.uri
     }
 
+    /// The store as errors name it.
+    pub(crate) fn place(&self) -> String {
+        format!("{:#}", self.inner.uri)
+    }
+
     /// The properties observed since the store was opened.
     pub fn traits(&self) -> StoreTraits {
         let (bulk_delete, versioned) = match &self.inner.backend {
@@ -505,7 +510,7 @@ impl Store {
             let answer = if silent { None } else { answers.next().await };
             let answer = answer.unwrap_or_else(|| {
                 Err(StorageError::Failed {
-                    place: format!("{:#}", self.inner.uri),
+                    place: self.place(),
                     reason: "skipped because all earlier requests in the batch failed".to_owned(),
                 })
             });

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
-use aedile_storage::internal::upload_size;
+use aedile_storage::internal::{place_of, upload_size};
 use aedile_storage::{Leftover, LeftoverKind, StorageError, Store};
 use futures_util::future::join_all;
 
@@ -109,7 +109,7 @@ async fn list(
             && !visited.insert((next.key.clone(), next.id.clone()))
         {
             return Err(StorageError::Failed {
-                place: format!("{:#}", store.uri()),
+                place: place_of(store),
                 reason: "the listing returns to an earlier page".to_owned(),
             });
         }

@@ -13,6 +13,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
+use aedile_storage::internal::place_of;
 use aedile_storage::{DeleteOutcome, Leftover, LeftoverKind, StorageError};
 use futures_util::future::{join_all, try_join_all};
 
@@ -239,7 +240,7 @@ impl<'a, B: Backend> Leftovers<'a, B> {
                 return Err(error);
             }
             if let Some(reason) = removal.denial {
-                let place = format!("{:#}", backend.store().uri());
+                let place = place_of(backend.store());
                 return Err(StorageError::Denied { place, reason }.into());
             }
         }
