@@ -68,15 +68,6 @@ pub(super) fn reply(response: Response) -> SqlReply {
     }
 }
 
-/// Says which database it was, because such a message has no statement or table to tell by.
-pub(super) fn name_failed_connection(mut error: SqlError, database: &str) -> SqlError {
-    const CONNECTION_FAILURE: &str = "08006";
-    if error.sqlstate.as_deref() == Some(CONNECTION_FAILURE) {
-        error.message = format!("database `{database}`: {}", error.message);
-    }
-    error
-}
-
 pub(super) fn error(error: Error) -> SqlError {
     SqlError {
         kind: match error.kind {

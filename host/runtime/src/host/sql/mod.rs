@@ -98,10 +98,8 @@ impl<B: Backend> PluginHost<B> {
             account: self.account.clone(),
             runtime: Handle::current(),
         });
-        let database = request.database.clone();
         let result = self.call_service(&mut sessions.sql, request).await?;
         *lock(&self.sessions) = Some(sessions);
-        let result = result.map_err(|error| convert::name_failed_connection(error, &database));
         Ok(result.map(convert::reply))
     }
 }
@@ -124,7 +122,10 @@ impl Sql {
         }: Checked,
     ) -> Result<Result<(Response, Origin), SqlError>, Fatal> {
         let call = match call {
-            SqlCall::Dialect => return Ok(self.databases[position].dialect().await),
+            SqlCall::Dialect => {
+                let result = self.databases[position].dialect().await;
+                return Ok(result.map_err(|error| self.databases[position].error(error)));
+            }
             SqlCall::Query(text, values) => Call::Query(convert::statement(text, values)),
             SqlCall::Begin(None) => Call::Begin(None),
             SqlCall::Begin(Some(name)) => match self.key_scope(host, &mut budget).await? {
@@ -152,13 +153,13 @@ impl Sql {
             && self.databases[position].session.needs_turn()
             && let Err(error) = Box::pin(self.queue(host, position, budget)).await?
         {
-            return Ok(Err(convert::error(error)));
+            return Ok(Err(self.databases[position].error(error)));
         }
         let open = &mut self.databases[position];
         if matches!(call, Call::Begin(None) | Call::Autocommit(_))
             && let Err(error) = open.admit_keyless_write(host, &mut budget).await
         {
-            return Ok(Err(convert::error(error)));
+            return Ok(Err(open.error(error)));
         }
         let result = match call {
             Call::Begin(Some(key)) => Box::pin(open.claim(host, key, budget)).await,
@@ -166,7 +167,7 @@ impl Sql {
         };
         Ok(match result {
             Ok(answer) => Ok((Response::Session(answer.reply), answer.origin)),
-            Err(error) => Err(convert::error(error)),
+            Err(error) => Err(open.error(error)),
         })
     }
 

@@ -1,6 +1,6 @@
 //! Decides which database a name stands for, and whether its writes are executed.
 
-use aedile_database::{Database, Dialect, Origin, Session};
+use aedile_database::{Database, Dialect, Error, Origin, Session};
 use aedile_engine::wit::SqlError;
 
 use super::tally::Tally;
@@ -97,14 +97,24 @@ impl OpenDatabase {
     /// The future does not borrow the session, which only one task may use.
     pub(super) fn dialect(
         &self,
-    ) -> impl Future<Output = Result<(Response, Origin), SqlError>> + use<> {
+    ) -> impl Future<Output = Result<(Response, Origin), Error>> + use<> {
         let database = self.database.clone();
         async move {
             let Some(database) = database else {
                 return Ok((Response::Dialect(Dialect::Postgres), Origin::Invented));
             };
-            let dialect = database.dialect().await.map_err(convert::error)?;
+            let dialect = database.dialect().await?;
             Ok((Response::Dialect(dialect), Origin::Real))
         }
+    }
+
+    /// Converts an error of this database. A failed connection has no statement or table to tell
+    /// the database by, so its message gets the name.
+    pub(super) fn error(&self, mut error: Error) -> SqlError {
+        const CONNECTION_FAILURE: &str = "08006";
+        if error.sqlstate.as_deref() == Some(CONNECTION_FAILURE) {
+            error.message = format!("database `{}`: {}", self.name, error.message);
+        }
+        convert::error(error)
     }
 }
