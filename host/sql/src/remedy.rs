@@ -29,7 +29,7 @@ fn certificate_remedy(fault: Fault) -> &'static str {
         }
         Fault::Expired => "renew the server's certificate, or correct this machine's clock",
         Fault::NotYetValid => "correct this machine's clock, or reissue the server's certificate",
-        Fault::Other => {
+        _ => {
             "reissue the server's certificate with a subjectAltName, extendedKeyUsage=serverAuth \
              and no unusual critical extension"
         }

@@ -23,7 +23,7 @@ pub fn with_certificate_remedy(error: String, roots: &str) -> String {
         Fault::Expired | Fault::NotYetValid => {
             "renew the server's certificate, or correct this machine's clock"
         }
-        Fault::OldVersion | Fault::BadSignature | Fault::Other => {
+        _ => {
             "reissue the server's certificate as X.509 version 3, with a subjectAltName and \
              extendedKeyUsage=serverAuth"
         }

@@ -5,6 +5,7 @@
 
 /// The reason for which rustls refused a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum CertificateFault {
     /// It is not X.509 version 3.
     OldVersion,

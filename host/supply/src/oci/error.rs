@@ -106,7 +106,7 @@ fn tls_advice(error: &rustls::Error) -> Option<&'static str> {
             "the certificate has expired or is not yet valid: renew it, or correct this machine's \
              clock"
         }
-        Fault::OldVersion | Fault::CaAsServer | Fault::BadSignature | Fault::Other => {
+        _ => {
             "the certificate is invalid: give the registry a server certificate (not a CA \
              certificate) issued by a CA that this machine trusts"
         }
