@@ -2,16 +2,15 @@
 
 use std::fs;
 
-use aedile_tests_support::binary::{Node, json_with};
-use aedile_tests_support::databases::{Database, Kind, Raw};
+use aedile_tests_support::databases::{Database, Kind};
 use aedile_tests_support::environment::BOUND;
 use aedile_tests_support::mock_api::Api;
 use aedile_tests_support::{for_each_database, inspect, wait};
 use serde_json::{Value, json};
 
+use super::jobs::{STORE, entry};
 use super::{Fixture, assert_superset};
 
-const STORE: &str = "aedile-data/store";
 const JOBS: [&str; 7] = [
     "sql.totals",
     "sql.broken",
@@ -25,53 +24,6 @@ const JOBS: [&str; 7] = [
 const CHARGE: &str = "sql.charge-f98af15099204ba1";
 
 impl Fixture {
-    /// Its nodes may use the application's database, and no origin.
-    fn with_jobs() -> Self {
-        let old = Self::unpack(6, "aedile-data/meta.db", STORE);
-        old.edit_settings(|text| text.replace("app.db", &old.path("app.db")));
-        old
-    }
-
-    fn path(&self, file: &str) -> String {
-        self.dir.path().join(file).display().to_string()
-    }
-
-    fn edit_settings(&self, edit: impl Fn(String) -> String) {
-        let file = self.path("aedile.toml");
-        fs::write(&file, edit(fs::read_to_string(&file).unwrap())).unwrap();
-    }
-
-    /// Runs a command that needs `aedile.toml`.
-    fn configured(&self, code: i32, args: &[&str]) -> Value {
-        let settings = self.path("aedile.toml");
-        let args = [args, &["--json", "--config", &settings]].concat();
-        json_with(code, &args, &self.variables())
-    }
-
-    /// Starts the node `new` without `store confirm`, so it must recognise the store by its id.
-    async fn unconfirmed_node(&self) -> Node {
-        // The first connection changes the file's journal mode, which fails while a job writes.
-        self.app().await.close().await.unwrap();
-        let args = ["--heartbeat", "1s", "--config", &self.path("aedile.toml")];
-        Node::start_with("new", self.dir.path(), &args, &self.variables())
-    }
-
-    async fn app(&self) -> Raw {
-        inspect::connect(&format!("sqlite:{}", self.path("app.db"))).await
-    }
-
-    async fn ledger(&self) -> Vec<String> {
-        let query = "SELECT job FROM ledger ORDER BY id";
-        self.app().await.texts(query).await.unwrap()
-    }
-
-    fn assert_jobs_kept(&self) {
-        for job in JOBS {
-            let history = format!("plugin history {job}");
-            self.assert_outputs_kept(&[&history, &format!("plugin keys list {job}")]);
-        }
-    }
-
     /// Compares the parts of these jobs' health that do not depend on the present time.
     fn assert_health_kept(&self, jobs: &[&str]) {
         let (now, then) = (self.json("status"), self.recorded("status"));
@@ -103,16 +55,10 @@ impl Fixture {
     }
 }
 
-/// The first item of a list that is about this job.
-fn entry<'a>(list: &'a Value, job: &str) -> &'a Value {
-    let mut items = list.as_array().unwrap().iter();
-    items.find(|item| item["plugin"] == job).expect(job)
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_keeps_its_id_jobs_history_and_health() {
-    let old = Fixture::with_jobs();
-    old.assert_jobs_kept();
+    let old = Fixture::with_jobs(6);
+    old.assert_jobs_kept(&JOBS);
     old.assert_outputs_kept(&["runs", "lease history", "backup list"]);
     old.assert_health_kept(&JOBS);
     assert_eq!(old.json("backup verify")["verified"], true);
@@ -137,7 +83,7 @@ async fn a_cluster_keeps_its_id_jobs_history_and_health() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn applying_the_same_file_writes_nothing() {
-    let old = Fixture::with_jobs();
+    let old = Fixture::with_jobs(6);
     let mut log = inspect::connect(&old.url).await;
     let last = log.last().await.unwrap();
     let file = old.path("jobs.toml");
@@ -156,7 +102,7 @@ async fn applying_the_same_file_writes_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_committed_key_is_still_redundant() {
-    let old = Fixture::with_jobs();
+    let old = Fixture::with_jobs(6);
     old.json("plugin enable sql.charge");
     let _node = old.unconfirmed_node().await;
     old.assert_charged_once().await;
@@ -171,13 +117,13 @@ async fn a_restore_keeps_the_jobs_and_their_transaction_keys(kind: Kind) {
     let database = Database::create(kind).await.unwrap();
     let old = Fixture {
         url: database.url(),
-        ..Fixture::with_jobs()
+        ..Fixture::with_jobs(6)
     };
     let (restored, preview) = (old.json("restore --yes"), old.recorded("restore"));
     for field in ["standalone", "base", "generation", "losses"] {
         assert_superset(&restored[field], &preview[field]);
     }
-    old.assert_jobs_kept();
+    old.assert_jobs_kept(&JOBS);
 
     old.json("store confirm");
     old.json("plugin enable sql.charge");
@@ -188,7 +134,7 @@ async fn a_restore_keeps_the_jobs_and_their_transaction_keys(kind: Kind) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn interrupted_expiries_continue_from_their_cursors() {
-    let old = Fixture::with_jobs();
+    let old = Fixture::with_jobs(6);
     let mut app = old.app().await;
     // Both cursors are at row 39. Only a walk from the beginning finds these expired rows.
     for insert in [
@@ -227,7 +173,7 @@ async fn interrupted_expiries_continue_from_their_cursors() {
 
 #[test]
 fn a_retry_after_still_pauses_its_job() {
-    let old = Fixture::with_jobs();
+    let old = Fixture::with_jobs(6);
     old.configured(6, &["run", "--until-idle", "--only", "http.reindex"]);
     // Without the pause, the unlisted origin would cause a `reject`.
     assert_superset(
@@ -238,16 +184,8 @@ fn a_retry_after_still_pauses_its_job() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_notifier_sends_only_its_undelivered_event() {
-    let (old, receiver) = (Fixture::with_jobs(), Api::start());
-    let url = receiver.url();
-    old.edit_settings(|text| format!("http-allow = ['notify.ops={url}']\n{text}"));
-    let mut config = old.recorded("plugin history notify.ops")["revisions"][0]["config"].take();
-    config["url"] = url.into();
-    let config = config.to_string();
-    old.configured(
-        0,
-        &["plugin", "set", "notify.ops", "--plugin-config", &config],
-    );
+    let (old, receiver) = (Fixture::with_jobs(6), Api::start());
+    old.redirect("notify.ops", &receiver.url());
 
     let _node = old.unconfirmed_node().await;
     let request = receiver.receive(&[]).await;
@@ -258,7 +196,7 @@ async fn a_notifier_sends_only_its_undelivered_event() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_compiled_plugin_still_commits_a_keyed_transaction() {
-    let old = Fixture::with_jobs();
+    let old = Fixture::with_jobs(6);
     let config =
         json!({"database": "app", "statements": "INSERT INTO ledger (job) VALUES ('own')"});
     let (module, config) = (old.path("sql.wasm"), config.to_string());

@@ -1,9 +1,11 @@
 //! Data written by Aedile 4f33a1e (format version 1), c876ba0 (2), 946db57 (3), 9fb33d2 (4),
-//! 973eee0 (5) and 5d7a24f6 (6) opens whole and keeps working.
+//! 973eee0 (5), 5d7a24f6 (6) and 002a0cce (7) opens whole and keeps working.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod format_5;
 mod format_6;
+mod format_7;
+mod jobs;
 
 use std::path::Path;
 
@@ -153,6 +155,23 @@ async fn a_database_of_format_2_keeps_its_records_files_and_plugins() {
     aedile(0, "plugin revoke scrub storage.read");
     let grants = aedile(0, "plugin set scrub --every 2m")["record"]["grants"].to_string();
     assert!(!grants.contains("storage.read"), "{grants}");
+}
+
+#[test]
+fn a_store_of_format_2_keeps_its_address_when_it_gets_an_alias() {
+    let mut old = Fixture::unpack(2, "meta.db", "objects");
+    old.json("store confirm");
+    let (first, second) = (old.path("objects"), old.path("moved"));
+
+    std::fs::rename(&first, &second).unwrap();
+    old.storage = format!("-2@file://{second}");
+    json_with(5, &["plan", "--json"], &old.variables());
+    old.json("store confirm --alias");
+    old.json("plan");
+
+    std::fs::rename(&second, &first).unwrap();
+    old.storage = format!("-2@file://{first}");
+    old.json("plan");
 }
 
 #[tokio::test(flavor = "multi_thread")]
