@@ -2,14 +2,14 @@
 
 .PHONY: demo dist test gate reset-timings check-format check gate-binaries test-repository test-plugins test-databases test-smoke \
 	test-all test-integration test-languages test-simulation test-deployment \
-	test-install advisories chaos simulation conformance plugins generated fuzz mutants toy-benchmarks bench bench-quick
+	test-install advisories chaos simulation conformance plugins generated interface fuzz mutants toy-benchmarks bench bench-quick
 # Prerequisites run in their order, even with `-j`.
 .NOTPARALLEL:
 
 # `make test` shares its build with `make demo`. The gate and the suites share another, which
 # optimises Cranelift and the simulator.
 TEST_PROFILE = dev
-gate gate-binaries check test-% toy-benchmarks: TEST_PROFILE = thorough
+gate gate-binaries check test-% interface toy-benchmarks: TEST_PROFILE = thorough
 KEEP_GOING = --no-fail-fast
 TARGET_DIR = $(abspath $(or $(CARGO_TARGET_DIR),target))
 BIN_DIR = $(TARGET_DIR)/$(patsubst dev,debug,$(TEST_PROFILE))
@@ -83,7 +83,7 @@ DENY = check --config deny.toml --allow license-not-encountered licenses bans so
 check advisories: export PATH := $(PATH):$(CURDIR)/target/toolchains/deny/bin
 check test-plugins: export CARGO_PROFILE_DEV_DEBUG ?= false
 check: export RUSTDOCFLAGS += -D warnings
-# The quickest checks come first. Clippy also compiles tests/compat, which uses the released Rust APIs.
+# The quickest checks come first. Clippy also compiles the manual's Rust snippets, in tests/compat.
 check: check-format tools/lint
 	$(PHASE)
 	.ci/lint/scripts.sh
@@ -105,7 +105,7 @@ test-repository:
 	$(PHASE)
 	$(TEST) --test repository -- --include-ignored
 
-# Native tests of the built-in plugins and of the Rust SDK, with its released APIs.
+# Native tests of the built-in plugins and of the Rust SDK.
 test-plugins:
 	$(PHASE)
 	cargo test $(GUESTS) --target-dir $(GUEST_DIR) --features kv-ttl/next -- --include-ignored
@@ -117,8 +117,8 @@ test-databases: tools/gate
 	$(BUILD_PROGRAMS)
 	$(WITH_SERVERS) $(TEST) --test contract -- --ignored $(call skip,$(STORE_CONTRACTS))
 
-# End-to-end tests of every release's interfaces and data.
-SMOKE = interface:: transcript:: upgrade::
+# The interface that the manual shows, and every release's stored data.
+SMOKE = interface:: upgrade::
 # The README and the guide to deploying, each with a hot swap.
 SMOKE += manual::readme manual::deploying
 # Handovers.
@@ -231,6 +231,10 @@ generated: tools/bindings
 	cargo build --quiet --workspace --bin xtask
 	$(TARGET_DIR)/debug/xtask generate
 	sdk/generate.sh
+
+# Rewrites tests/compat/interface.txt. A name that leaves the file needs an upgrade step in the changelog.
+interface:
+	AEDILE_WRITE_INTERFACE=1 $(TEST) --test e2e -- interface::
 
 # Ten minutes per decoder. FUZZ="60 uri row" sets the seconds and the decoders.
 fuzz:

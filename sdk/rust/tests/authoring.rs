@@ -179,8 +179,8 @@ fn a_value_joins_an_existing_checkpoint_and_outlives_the_stream() {
 
 #[test]
 fn a_checkpoint_of_973eee0_keeps_its_offset_and_value() {
-    // It has the offset 5 in stream 1, and the value 10.
-    let released = include_bytes!("../../../tests/compat/released/973eee0/checkpoint.json");
+    // Stored data: the bytes that the SDK of that release wrote.
+    let released = br#"{"offsets":{"1":5},"value":10}"#;
     let mut host = testing::Host::new("job");
     host.add_stream("/other");
     add_partition(&mut host, &["a"; 7]);

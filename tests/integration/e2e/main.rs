@@ -58,7 +58,6 @@ mod supply;
 mod swap_memory;
 mod takeover;
 mod traces;
-mod transcript;
 mod trim_api;
 mod uncommitted;
 mod uninstall;

@@ -126,16 +126,16 @@ fn the_readme_repeats_the_measured_gap_between_leaders() {
 }
 
 #[test]
-fn links_in_released_alert_rules_resolve() {
-    let released = files("tests/compat/released").into_iter();
-    let lists: Vec<_> = released
-        .filter(|path| path.ends_with("/alert-links.txt"))
+fn links_in_alert_rules_resolve() {
+    let rules = text("examples/monitoring/alerts.yaml");
+    let links: Vec<_> = rules
+        .lines()
+        .filter_map(|line| line.trim_start().strip_prefix("runbook: "))
         .collect();
-    assert!(lists.len() >= 6, "{lists:?}");
-    for list in lists {
-        for link in text(&list).lines() {
-            assert!(resolves("README.md", link), "{list}: {link}");
-        }
+    assert_eq!(links.len(), rules.matches("- alert: ").count());
+    assert!(links.len() > 20, "{links:?}");
+    for link in links {
+        assert!(resolves("README.md", link), "{link}");
     }
 }
 
