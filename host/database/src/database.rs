@@ -46,6 +46,8 @@ pub struct Database {
     metadata: Metadata,
     permits: Arc<Semaphore>,
     pub(crate) spares: Spares,
+    /// The same two for [`Self::for_second_sessions`].
+    second_pool: (Arc<Semaphore>, Spares),
 }
 
 /// What [`Database::check`] has found.
@@ -67,13 +69,30 @@ pub struct Report {
 impl Database {
     /// An entry. Nothing is read or connected yet.
     pub fn new(source: Arc<dyn UrlSource>, options: Options, metadata: Metadata) -> Self {
-        let permits = Arc::new(Semaphore::new(options.max_connections.into()));
+        let pool = || {
+            let permits = Arc::new(Semaphore::new(options.max_connections.into()));
+            (permits.clone(), Spares::new(permits))
+        };
+        let (permits, spares) = pool();
         Self {
             source,
             options,
             metadata,
-            spares: Spares::new(permits.clone()),
             permits,
+            spares,
+            second_pool: pool(),
+        }
+    }
+
+    /// This database with a pool for the second session of a tick. In one pool, ticks that each
+    /// hold a connection would wait for each other's.
+    #[must_use]
+    pub fn for_second_sessions(self) -> Self {
+        let (permits, spares) = self.second_pool.clone();
+        Self {
+            permits,
+            spares,
+            ..self
         }
     }
 
@@ -130,6 +149,7 @@ impl Database {
     #[doc(hidden)]
     pub fn retire_connections(&self) {
         self.spares.retire();
+        self.second_pool.1.retire();
     }
 
     /// A turn for a connection: the `earlier` one if that is for this database, or else a new one.

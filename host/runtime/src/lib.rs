@@ -108,6 +108,7 @@ pub use source::{PluginSettings, Problem, ScheduleSettings};
 pub mod internal {
     // Revisions, and their settings and grants.
     pub use crate::control::approval::requested_grants;
+    pub use crate::control::archiving::{ProposedConfigs, deployment_ranks};
     pub use crate::control::confirm::write_keys;
     pub use crate::control::group::{Membership, is_pruning};
     pub use crate::control::instance::{instance_name, instance_of, is_plugin_name, module_of};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use aedile_plugin::Host;
 use aedile_plugin::sql::Error;
 
-use crate::catalog::{Action, Name, Reference};
+use crate::catalog::{self, Action, Name, Reference};
 use crate::config::MAX_CHILDREN;
 use crate::db::Db;
 use crate::deadline::Deadline;
@@ -30,11 +30,22 @@ pub(crate) fn clauses(
     let listed = present.tables(Action::Listed);
     let is_wanted = |key: &Reference| {
         let is_obstacle = key.action == Action::Restrict && Some(&key.child) != archive;
-        is_obstacle || listed.contains(&&key.child)
+        Ok(listed.contains(&&key.child) || (is_obstacle && suggests_ownership(host, db, key)?))
     };
     let deadline = Some(Deadline::after(host, SEARCH_TIME));
     let reach = &Reach::explore_with(host, db, root, &is_wanted, deadline)?;
     Ok(advise(Lineage { root, reach }, &listed))
+}
+
+/// A row that can exist without a parent, or is meant to protect it, may be worth more than that parent.
+fn suggests_ownership(host: &impl Host, db: Db<'_>, key: &Reference) -> Result<bool, Error> {
+    if key.forbids_expressly {
+        return Ok(false);
+    }
+    let columns = catalog::describe(host, db, &key.child)?.columns;
+    Ok(key.columns.iter().all(|(name, _)| {
+        (columns.iter()).any(|column| column.name.eq_ignore_ascii_case(name) && !column.is_nullable)
+    }))
 }
 
 /// `lineage` has every table that could be wanted, and `listed` those that the job has already.
@@ -63,7 +74,7 @@ fn advise(lineage: Lineage<'_>, listed: &[&Name]) -> Vec<String> {
 }
 
 /// A line of TOML. A string of JSON is one too.
-fn setting(root: &Name, tables: &[&Name]) -> String {
+pub(crate) fn setting(root: &Name, tables: &[&Name]) -> String {
     let literal = |name: &&Name| {
         let text = if name.schema == root.schema {
             name.table.clone()

@@ -1,14 +1,18 @@
 //! Deletes the expired rows of one window in one transaction.
 
-use aedile_plugin::Host;
 use aedile_plugin::sql::{Dialect, Error, ErrorKind, Transaction};
+use aedile_plugin::{Failure, Host};
 
+use crate::Setup;
 use crate::counts::Deleted;
 use crate::db::{Statement, write_in};
 use crate::disposal::Disposal;
+use crate::guards::Guards;
 use crate::obstacle::Setback;
 use crate::range::{Range, Subset, tuples};
+use crate::recheck::{self, Identities, Recheck};
 use crate::row_security::Watch;
+use crate::statements::Parents;
 use crate::walk::Walker;
 
 /// Ends a batch whose rows cost far more than the earlier ones. It is longer than the default lock
@@ -18,6 +22,42 @@ const TIME_LIMIT: &str = "set_config('statement_timeout', '3s', true)";
 const HAS_DEFERRED_WORK: &str =
     "EXISTS (SELECT FROM pg_trigger WHERE tgrelid = $1::text::regclass AND tginitdeferred)";
 const SHORT_LOCK_WAIT: &str = "set_config('lock_timeout', '50ms', true)";
+
+/// At a higher level, a batch's checks and its triggers would miss what is committed while it waits.
+const READ_COMMITTED: &str = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED";
+const HAS_HIGHER_LEVEL: &str = "SELECT current_setting('default_transaction_isolation') IN ('repeatable read', 'serializable')";
+
+/// What a tick's batches must do to see what others commit meanwhile. Most need nothing.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Safeguards<'a> {
+    lowers_isolation: bool,
+    recheck: Option<Recheck<'a>>,
+}
+
+impl<'a> Safeguards<'a> {
+    pub(crate) fn choose(
+        host: &mut impl Host,
+        walker: &Walker<'_>,
+        setup: Setup<'a>,
+        guards: &Guards,
+    ) -> Result<Self, Failure> {
+        let db = walker.db;
+        Ok(Self {
+            lowers_isolation: db.dialect == Dialect::Postgres
+                && db.value(host, HAS_HIGHER_LEVEL, ())? == Some(true),
+            recheck: Recheck::open(host, walker, setup, guards)?,
+        })
+    }
+
+    /// The most rows in a batch that they allow.
+    pub(crate) fn max_rows(self) -> Option<u64> {
+        self.wants_hashes().then_some(recheck::MAX_ROWS)
+    }
+
+    fn wants_hashes(self) -> bool {
+        self.recheck.is_some_and(|recheck| recheck.wants_hashes)
+    }
+}
 
 #[derive(Debug)]
 pub(crate) struct Batch<'a> {
@@ -31,6 +71,7 @@ pub(crate) struct Batch<'a> {
     pub(crate) table_rows: u64,
     pub(crate) watch: Option<&'a Watch<'a>>,
     pub(crate) disposal: Option<&'a Disposal>,
+    pub(crate) safeguards: Safeguards<'a>,
 }
 
 impl Batch<'_> {
@@ -56,17 +97,21 @@ impl Batch<'_> {
                         .prepare(host, *db)
                         .map_err(|error| Setback::Fatal(error.into()))?;
                 }
-                self.in_transaction(host, walker, |transaction| {
+                self.in_transaction(host, walker, rows, |transaction| {
                     disposal.execute_in_steps(transaction, walker, rows, self.table_rows)
                 })
             }
+            _ if db.dialect == Dialect::Mysql && self.safeguards.recheck.is_some() => self
+                .in_transaction(host, walker, rows, |transaction| {
+                    Ok(self.lock_and_delete(transaction, walker, rows)?)
+                }),
             // A table on MySQL may be unable to roll back.
             (Subset::Listed(keys), _) if deletes_by_key => {
                 self.admit(keys.len() as u64)?;
                 let deleted = db.write(host, &statements.delete(rows, self.table_rows))?;
                 Ok(deleted.into())
             }
-            _ => self.execute(host, walker, statements.delete(rows, self.table_rows)),
+            _ => self.execute(host, walker, rows, statements.delete(rows, self.table_rows)),
         }
     }
 
@@ -77,24 +122,60 @@ impl Batch<'_> {
         walker: &Walker<'_>,
         pages: &Range,
     ) -> Result<Deleted, Setback> {
-        self.execute(host, walker, walker.statements.delete_unlisted(pages))
+        let delete = walker.statements.delete_unlisted(pages);
+        self.execute(host, walker, Subset::Range(pages), delete)
     }
 
+    /// Runs the `DELETE` of a window's rows.
     fn execute(
         &self,
         host: &mut impl Host,
         walker: &Walker<'_>,
+        rows: Subset<'_>,
         delete: Statement,
     ) -> Result<Deleted, Setback> {
-        let db = walker.db;
-        let has_checks = self.max_rows.is_some() || self.watch.is_some() || self.disposal.is_some();
+        let (db, safeguards) = (walker.db, self.safeguards);
+        let has_checks = self.max_rows.is_some()
+            || self.watch.is_some()
+            || self.disposal.is_some()
+            || safeguards.lowers_isolation
+            || safeguards.recheck.is_some();
         if !has_checks && self.settings(db.dialect).is_empty() {
             return Ok(db.write(host, &delete)?.into());
         }
-        self.in_transaction(host, walker, |transaction| match self.disposal {
-            Some(disposal) => disposal.execute_at_once(transaction, walker, delete),
-            None => Ok(write_in(transaction, &delete)?.into()),
+        let hash = safeguards.wants_hashes().then(|| walker.statements.hash());
+        self.in_transaction(host, walker, rows, |transaction| {
+            match (self.disposal, hash) {
+                (Some(disposal), hash) => {
+                    disposal.execute_at_once(transaction, walker, delete, hash)
+                }
+                (None, Some(hash)) => Ok(delete_with_hashes(transaction, delete, &hash)?),
+                (None, None) => Ok(write_in(transaction, &delete)?.into()),
+            }
         })
+    }
+
+    /// On MySQL, a `DELETE` would lock what its subqueries read, and could not read its own table.
+    fn lock_and_delete(
+        &self,
+        transaction: &mut Transaction<'_, impl Host>,
+        Walker { db, statements }: &Walker<'_>,
+        rows: Subset<'_>,
+    ) -> Result<Deleted, Error> {
+        if let Subset::Range(_) = rows {
+            // Without a key, only the order of the two statements lets `where` see all commits.
+            let lock = statements.locking(statements.count_parents(Parents::Old(rows)));
+            db.count(transaction.host(), &lock)?;
+            return Ok(write_in(transaction, &statements.delete(rows, self.table_rows))?.into());
+        }
+        let keys = tuples(&db.read(transaction.host(), &statements.judge(rows))?);
+        if keys.is_empty() {
+            return Ok(Deleted::default());
+        }
+        let delete = statements.delete_parents(Parents::Keys(&keys), self.table_rows);
+        let mut deleted = Deleted::from(write_in(transaction, &delete)?);
+        deleted.identities = Identities::Keys(keys);
+        Ok(deleted)
     }
 
     /// A pooler allows no setting for the session.
@@ -112,10 +193,14 @@ impl Batch<'_> {
         &self,
         host: &mut H,
         Walker { db, statements }: &Walker<'_>,
+        rows: Subset<'_>,
         delete: impl FnOnce(&mut Transaction<'_, H>) -> Result<Deleted, Setback>,
     ) -> Result<Deleted, Setback> {
         let settings = self.settings(db.dialect);
         db.handle.transaction(host, |transaction| {
+            if self.safeguards.lowers_isolation {
+                transaction.execute(READ_COMMITTED, ())?;
+            }
             let mut has_deferred_work = false;
             if !settings.is_empty() {
                 let query = format!("SELECT {HAS_DEFERRED_WORK}, {}", settings.join(", "));
@@ -142,6 +227,10 @@ impl Batch<'_> {
             if let Some(watch) = self.watch {
                 watch.check(transaction.host()).map_err(Setback::Fatal)?;
             }
+            if let Some(recheck) = self.safeguards.recheck {
+                let deleted = (deleted.rows, &deleted.identities);
+                recheck.confirm(transaction.host(), statements, rows, deleted)?;
+            }
             Ok(deleted)
         })
     }
@@ -152,6 +241,21 @@ impl Batch<'_> {
             _ => Ok(()),
         }
     }
+}
+
+fn delete_with_hashes(
+    transaction: &mut Transaction<'_, impl Host>,
+    delete: Statement,
+    hash: &str,
+) -> Result<Deleted, Error> {
+    let Statement { text, parameters } = delete.map(|text| format!("{text} RETURNING {hash}"));
+    let mut hashes = Vec::new();
+    for row in transaction.execute_returning(&text, &parameters)? {
+        hashes.push(row.get_at::<i64>(0)?.to_string());
+    }
+    let mut deleted = Deleted::from(hashes.len() as u64);
+    deleted.identities = Identities::Hashes(format!("{{{}}}", hashes.join(",")));
+    Ok(deleted)
 }
 
 /// Changes no row, but needs the same privileges and the same locks on tables as a batch.

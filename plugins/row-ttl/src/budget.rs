@@ -1,4 +1,4 @@
-//! The stored account of `max-delete`: what a run may delete, and how much of that it has used.
+//! The stored account of a limit: what a run may delete, and how much of that it has used.
 //!
 //! A batch's rows are stored as spent before its transaction starts. A crash can therefore waste a
 //! part of the allowance, but never add to it. The account is apart from the cursor, which a new
@@ -7,12 +7,12 @@
 
 use std::time::Duration;
 
+use aedile_plugin::approval::{self, Epoch};
 use aedile_plugin::{Answer, Failure, Host, TimestampMs};
 use serde::{Deserialize, Serialize};
 
-use crate::epoch::Epoch;
-use crate::limit::{self, Approval};
-use crate::{DRY_RUN, keys};
+use crate::limit::{self, Approval, UNLIMITED};
+use crate::{DRY_RUN, Keys, keys};
 
 const KEY: &str = "budget";
 /// The key in which an operator approves a number of rows.
@@ -87,8 +87,20 @@ impl Budget {
         }
     }
 
-    /// The approval that the next run would take.
-    pub(crate) fn pending_approval(&self, host: &impl Host) -> Result<Option<Approval>, String> {
+    /// The approval that the next run of this selection would take.
+    pub(crate) fn pending_approval(
+        &self,
+        host: &impl Host,
+        selection: &Keys,
+    ) -> Result<Option<Approval>, String> {
+        match approval::pending(host, selection) {
+            Some(approval::Answer::Approved(hold)) => Ok(Some(Approval::UpTo(hold.limit()))),
+            _ => self.allowed_rows(host),
+        }
+    }
+
+    /// The approval in the key that an operator can set.
+    fn allowed_rows(&self, host: &impl Host) -> Result<Option<Approval>, String> {
         let Some(value) = host.kv_get(&keys::own(host, APPROVAL_KEY)) else {
             return Ok(None);
         };
@@ -118,15 +130,39 @@ impl Budget {
         *known.unwrap_or(&Epoch::default()) != self.epoch
     }
 
-    /// Takes the operator's approval, if there is one and the run has no claim yet.
+    /// Takes the operator's approvals, unless the run has passed its limits.
     ///
-    /// An approval of exactly what an earlier run found also takes that run's time. Otherwise it
-    /// would never suffice where rows expire every second.
-    pub(crate) fn take_approval(&mut self, host: &mut impl Host) -> Result<(), Failure> {
-        if self.claim.approval.is_some() || self.claim.left.is_some() {
+    /// The approval of a hold also takes the held run's time. Otherwise it would never suffice where
+    /// many rows expire every second.
+    pub(crate) fn take_approval(
+        &mut self,
+        host: &mut impl Host,
+        selection: &Keys,
+    ) -> Result<(), Failure> {
+        if self.claim.left.is_some() {
             return Ok(());
         }
-        let Some(approval) = self.pending_approval(host).map_err(Failure::Reject)? else {
+        let earlier = self.claim.approval;
+        if earlier.is_none() {
+            self.take_allowed_rows(host)?;
+        }
+        match approval::take(host, selection)? {
+            Some(approval::Answer::Approved(hold)) => {
+                self.claim.approval = Some(Approval::UpTo(hold.limit()));
+                self.claim.began = hold.since;
+            }
+            Some(approval::Answer::Void) => {
+                self.claim.approval = self.claim.approval.or(Some(Approval::Void));
+            }
+            None if self.claim.approval == earlier => return Ok(()),
+            None => {}
+        }
+        self.save(host)
+    }
+
+    /// A number of rows stands for the earlier run that has found exactly as many.
+    fn take_allowed_rows(&mut self, host: &mut impl Host) -> Result<(), Failure> {
+        let Some(approval) = self.allowed_rows(host).map_err(Failure::Reject)? else {
             return Ok(());
         };
         // In this order, a crash loses the approval rather than let it serve two runs.
@@ -143,7 +179,7 @@ impl Budget {
         if let Some(refusal) = self.refusals.iter().find(is_answered) {
             self.claim.began = refusal.began;
         }
-        self.save(host)
+        Ok(())
     }
 
     pub(crate) fn began(&self) -> TimestampMs {
@@ -177,22 +213,33 @@ impl Budget {
     }
 
     /// Stores at least this many rows as spent, as far as any are left. Returns the most that the
-    /// next transaction may delete.
-    pub(crate) fn reserve(&mut self, host: &mut impl Host, rows: u64) -> Result<u64, Failure> {
+    /// next transaction may delete, if anything limits that.
+    pub(crate) fn reserve(
+        &mut self,
+        host: &mut impl Host,
+        rows: u64,
+    ) -> Result<Option<u64>, Failure> {
         let left = self.claim.left.unwrap_or_default();
+        if left == UNLIMITED {
+            // A crash must not send a run that has used its approval back to counting.
+            self.save(host)?;
+            return Ok(None);
+        }
         if self.reserved < rows.min(left) {
             let batches = 2_u64.saturating_pow(self.writes / WRITES_PER_DOUBLING);
             self.reserved = rows.saturating_mul(batches).min(left);
             self.writes += 1;
             self.save(host)?;
         }
-        Ok(self.reserved)
+        Ok(Some(self.reserved))
     }
 
     /// Notes that reserved rows were deleted, or may have been.
     pub(crate) fn spend(&mut self, rows: u64) {
         self.reserved = self.reserved.saturating_sub(rows);
-        self.claim.left = self.claim.left.map(|left| left.saturating_sub(rows));
+        if let Some(left) = self.claim.left.as_mut().filter(|left| **left != UNLIMITED) {
+            *left = left.saturating_sub(rows);
+        }
     }
 
     /// Ends a tick, and gives back what it has reserved but not spent.
@@ -240,15 +287,14 @@ impl Budget {
 }
 
 /// Ends the approvals and refusals of a job that has no limit, so that none awaits a later one.
-pub(crate) fn discard(host: &mut impl Host) {
+pub(crate) fn discard(host: &mut impl Host, selection: &Keys) -> Result<(), Failure> {
     for key in [APPROVAL_KEY, KEY] {
         keys::discard_if_present(host, key);
     }
-}
-
-/// The commands that let one run delete this many rows.
-pub(crate) fn approval_commands(job: &str, rows: u64) -> String {
-    format!("`aedile plugin keys set {job} {APPROVAL_KEY} {rows}`, then `aedile plugin run {job}`")
+    if approval::take(host, selection)?.is_none() {
+        approval::release(host);
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -264,7 +310,7 @@ mod tests {
     fn tick(host: &mut Host, run: &str, now: TimestampMs) -> Budget {
         host.pin();
         let mut budget = Budget::load(host, run, CONFIG, now);
-        budget.take_approval(host).unwrap();
+        budget.take_approval(host, &Keys::new()).unwrap();
         budget
     }
 
@@ -285,7 +331,7 @@ mod tests {
                     budget.grant(ALLOWED);
                 }
                 for _ in 0..batches_per_tick {
-                    let rows = budget.reserve(&mut host, 3).unwrap().min(3);
+                    let rows = budget.reserve(&mut host, 3).unwrap().unwrap().min(3);
                     budget.spend(rows);
                     deleted += rows;
                 }

@@ -1,6 +1,6 @@
 //! The tables whose rows a batch deletes with their parent.
 
-use aedile_plugin::sql::{Dialect, Error};
+use aedile_plugin::sql::Dialect;
 use aedile_plugin::{Failure, Host};
 
 use crate::catalog::{self, Name, Reference, Role, Table, Trait};
@@ -57,7 +57,7 @@ pub(crate) fn resolve(
             name: key.child.clone(),
             table: key.child.quote(db.dialect)?,
             parent,
-            columns: quote_pairs(db.dialect, &key.columns)?,
+            columns: key.quoted_columns(db.dialect)?,
             access: access(db.dialect, key, &table, parent_table).map_err(refusal)?,
         });
         tables.push(table);
@@ -72,14 +72,6 @@ fn refusal(problem: String) -> Failure {
 fn check_traits(host: &impl Host, db: Db<'_>, table: &Name) -> Result<(), Failure> {
     const UNWANTED: [Trait; 3] = [Trait::NoTransactions, Trait::DeleteRules, Trait::Heirs];
     Trait::refuse(table, &catalog::traits(host, db, table)?, &UNWANTED).map_err(refusal)
-}
-
-fn quote_pairs(
-    dialect: Dialect,
-    pairs: &[(String, String)],
-) -> Result<Vec<(String, String)>, Error> {
-    let quote = |(one, other): &(String, String)| Ok((dialect.quote(one)?, dialect.quote(other)?));
-    pairs.iter().map(quote).collect()
 }
 
 fn access(

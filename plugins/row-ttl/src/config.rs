@@ -38,6 +38,8 @@ const TUNING_KEYS: [&str; 5] = [
     "pause-while",
     "pause-database",
 ];
+/// After a database's name, this stands for another session on it.
+const SECOND_SESSION: &str = "/second";
 const DEFAULT_BATCH_SIZE: u64 = 1000;
 const MAX_BATCH_SIZE: u64 = 100_000;
 const MAX_RATE_LIMIT: u64 = 1_000_000_000;
@@ -49,6 +51,7 @@ const MAX_AGE: Duration = Duration::from_hours(36_525 * 24);
 #[derive(Debug)]
 pub(crate) struct Config {
     pub(crate) database: String,
+    pub(crate) second_session: String,
     pub(crate) schema: Option<String>,
     pub(crate) table: String,
     pub(crate) column: String,
@@ -69,6 +72,8 @@ pub(crate) struct Config {
     pub(crate) fingerprint: u64,
     /// Identifies those that select and limit rows.
     pub(crate) scope: u64,
+    /// Those that select rows, and say what becomes of them.
+    pub(crate) selection: Map<String, Value>,
 }
 
 /// What a run does if row security may hide rows that `where` reads.
@@ -89,22 +94,30 @@ impl Config {
         if keys.contains_key("pause-database") && !keys.contains_key("pause-while") {
             return Err("`pause-database` has no effect without `pause-while`".to_owned());
         }
-        let scope = keys
-            .iter()
-            .filter(|(key, _)| !TUNING_KEYS.contains(&key.as_str()));
-        let (fingerprint, scope) = (fingerprint(keys), fingerprint(scope.collect::<Vec<_>>()));
+        let mut selection = keys.clone();
+        selection.retain(|key, _| !TUNING_KEYS.contains(&key.as_str()));
+        let (fingerprint, scope) = (fingerprint(keys), fingerprint(Vec::from_iter(&selection)));
+        selection.remove("max-delete");
         let keys = Keys(keys);
+        let database = keys.required("database", name)?;
+        let zone = keys.optional("zone", zone::parse)?;
+        let mut ttl = keys.required("ttl", age)?;
+        if keys.required("ttl", |text| Ok(duration::follows_calendar(text)))? {
+            ttl += zone.as_ref().map_or(Duration::ZERO, zone::largest_setback);
+        }
         Ok(Self {
             fingerprint,
             scope,
-            database: keys.required("database", name)?,
+            selection,
+            second_session: format!("{database}{SECOND_SESSION}"),
+            database,
             schema: keys.optional("schema", name)?,
             table: keys.required("table", name)?,
             column: keys.required("column", name)?,
-            ttl: keys.required("ttl", age)?,
+            ttl,
             condition: keys.optional("where", condition::parse)?,
             unit: keys.optional("unit", str::parse)?,
-            zone: keys.optional("zone", zone::parse)?,
+            zone,
             batch_size: keys
                 .count("batch-size", MAX_BATCH_SIZE)?
                 .unwrap_or(DEFAULT_BATCH_SIZE),

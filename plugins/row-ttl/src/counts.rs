@@ -7,6 +7,7 @@ use aedile_plugin::Host;
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::Name;
+use crate::recheck::Identities;
 
 /// A number of rows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,8 +69,9 @@ impl ChildRows {
     }
 
     /// Each table's rows in words, if there are any tables.
-    pub(crate) fn describe(&self, count: impl Fn(u64) -> Count) -> Option<String> {
-        let table = |(table, rows): &(String, u64)| format!("{} from {table}", count(*rows));
+    pub(crate) fn describe(&self) -> Option<String> {
+        let table =
+            |(table, rows): &(String, u64)| format!("{} from {table}", Count::exactly(*rows));
         let tables: Vec<_> = self.0.iter().map(table).collect();
         (!tables.is_empty()).then(|| tables.join(", "))
     }
@@ -80,12 +82,15 @@ impl ChildRows {
 pub(crate) struct Deleted {
     pub(crate) rows: u64,
     pub(crate) children: ChildRows,
+    pub(crate) identities: Identities,
 }
 
 impl From<u64> for Deleted {
     fn from(rows: u64) -> Self {
-        let children = ChildRows::default();
-        Self { rows, children }
+        Self {
+            rows,
+            ..Self::default()
+        }
     }
 }
 
@@ -130,7 +135,8 @@ impl Kept {
             (
                 self.protected,
                 "that the database protects",
-                "a foreign key, trigger or policy prevents the delete",
+                "a foreign key, trigger or policy prevents the delete, or it would cascade to a row \
+                 that must stay",
             ),
             (
                 self.locked,
@@ -145,7 +151,7 @@ impl Kept {
             (
                 self.unreadable,
                 "with an unreadable time",
-                "the value is before 1971, malformed or in another `unit`",
+                "the value is before 1971, malformed, in another `unit` or in need of `zone`",
             ),
         ];
         kinds.into_iter().filter(|(count, ..)| count.rows > 0)

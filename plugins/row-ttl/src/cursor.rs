@@ -22,7 +22,9 @@ const KEY: &str = "cursor";
 /// A costlier way to delete, which a run adopts once it has met the need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Precaution {
-    /// Leave out the rows that a foreign key refers to.
+    /// Read the foreign keys before the tick's time for deleting starts.
+    Keys,
+    /// Also leave out the rows that other expired rows refer to.
     Guards,
     /// Give up on a locked row quickly.
     ShortWaits,
@@ -44,7 +46,7 @@ pub(crate) struct Pass {
 pub(crate) enum Stage {
     /// `pause-while` has kept it from starting. It has taken no approval, and will get a new cursor.
     Held,
-    /// It counts the expired rows for `max-delete`.
+    /// It counts the expired rows for its limits.
     Survey(Box<Survey>),
     #[default]
     Sweep,
@@ -160,6 +162,10 @@ impl Cursor {
 
     pub(crate) fn has_started(&self) -> bool {
         self.stage != Stage::Held
+    }
+
+    pub(crate) fn is_counting(&self) -> bool {
+        matches!(self.stage, Stage::Survey(_))
     }
 
     /// Whether a long pause has ended the sweep, and only overdue rows remain to be counted.

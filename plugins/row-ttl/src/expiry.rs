@@ -34,6 +34,8 @@ const LAST_DAY_SECONDS: [i64; 2] = [253_402_128_000, 253_402_387_200];
 const LAST_INTEGERS: &str = "(2147483647, 4294967295)";
 /// SQLite sorts empty text and the usual first dates before this, which is no number.
 const AFTER_FIRST_TEXTS: &str = "0002-";
+/// The form of a date, for `GLOB`.
+const DATE: &str = "[0-9][0-9][0-9][0-9]-[0-9][0-9]-[0-9][0-9]";
 /// The date in a text with an offset is less than this far ahead of UTC, when rounded up.
 const TEXT_MARGIN: SignedDuration = SignedDuration::from_hours(48);
 
@@ -44,8 +46,9 @@ pub(crate) enum Meaning {
     Local(TimeZone),
     Date(TimeZone),
     Number(Unit),
-    /// Each value has its own type. Without a unit, numbers are unreadable.
-    Sqlite(TimeZone, Option<Unit>),
+    /// Each value has its own type. Without a unit, numbers are unreadable, and without a zone so
+    /// is text that has no offset.
+    Sqlite(Option<TimeZone>, Option<Unit>),
 }
 
 impl Meaning {
@@ -83,9 +86,7 @@ impl Meaning {
             (Kind::Local, _, Some(zone)) => Ok(Self::Local(zone)),
             (Kind::Date, _, Some(zone)) => Ok(Self::Date(zone)),
             (Kind::Number, Some(unit), _) if !is_sqlite => Ok(Self::Number(unit)),
-            (Kind::Number | Kind::Text | Kind::Mixed, unit, zone) => {
-                Ok(Self::Sqlite(zone.unwrap_or(TimeZone::UTC), unit))
-            }
+            (Kind::Number | Kind::Text | Kind::Mixed, unit, zone) => Ok(Self::Sqlite(zone, unit)),
         }
     }
 }
@@ -152,8 +153,8 @@ impl Expiry {
                 calendar(dialect, column, &day, Marks::of_days(date, date(&day)))
             }
             Meaning::Number(unit) => numbers(column, *unit, cutoff),
-            Meaning::Sqlite(zone, None) => texts(column, zone, cutoff),
-            Meaning::Sqlite(zone, Some(unit)) => mixed(column, zone, *unit, cutoff),
+            Meaning::Sqlite(zone, None) => texts(column, zone.as_ref(), cutoff),
+            Meaning::Sqlite(zone, Some(unit)) => mixed(column, zone.as_ref(), *unit, cutoff),
         }
     }
 
@@ -265,19 +266,31 @@ fn numbers(column: &str, unit: Unit, cutoff: Timestamp) -> Expiry {
 
 /// SQLite's date functions also accept `12:30`, `2459000`, `now`, 31 February and the hour 24, so
 /// the form is checked first.
-fn texts(column: &str, zone: &TimeZone, cutoff: Timestamp) -> Expiry {
-    const DATE: &str = "[0-9][0-9][0-9][0-9]-[0-9][0-9]-[0-9][0-9]";
+pub(crate) fn is_time_text(column: &str) -> String {
     let day = format!("substr({column}, 1, 10)");
-    let is_readable = format!(
+    format!(
         "typeof({column}) = 'text' AND {day} >= '{FIRST_DAY}' \
          AND ({column} GLOB '{DATE}' \
          OR {column} GLOB '{DATE}[ T][0-2][0-9]:[0-5][0-9]*' AND substr({column}, 12, 2) < '24') \
          AND date({day}, '+0 days') = {day} AND unixepoch({column}) IS NOT NULL"
-    );
-    let local = zone::local_cutoff(zone, cutoff);
+    )
+}
+
+/// Whether such a text ends in `Z` or an offset.
+pub(crate) fn has_offset(column: &str) -> String {
+    format!("substr({column}, 17) GLOB '*[Zz+-]*'")
+}
+
+fn texts(column: &str, zone: Option<&TimeZone>, cutoff: Timestamp) -> Expiry {
+    let (day, has_offset) = (format!("substr({column}, 1, 10)"), has_offset(column));
+    let mut is_readable = is_time_text(column);
+    if zone.is_none() {
+        is_readable += &format!(" AND {has_offset}");
+    }
+    let local = zone::local_cutoff(zone.unwrap_or(&TimeZone::UTC), cutoff);
     let is_old = format!(
         "CASE WHEN length({column}) = 10 THEN {day} < '{}' \
-         WHEN substr({column}, 17) GLOB '*[Zz+-]*' THEN unixepoch({column}) < {} \
+         WHEN {has_offset} THEN unixepoch({column}) < {} \
          ELSE unixepoch({column}) < {} END",
         local.date(),
         cutoff.as_second(),
@@ -319,7 +332,7 @@ fn seconds_as_utc(local: DateTime) -> i64 {
 }
 
 /// SQLite sorts all numbers before all text.
-fn mixed(column: &str, zone: &TimeZone, unit: Unit, cutoff: Timestamp) -> Expiry {
+fn mixed(column: &str, zone: Option<&TimeZone>, unit: Unit, cutoff: Timestamp) -> Expiry {
     let (numbers, texts) = (numbers(column, unit, cutoff), texts(column, zone, cutoff));
     let mut odd_ranges = numbers.odd_ranges;
     let mut odd_texts = texts.odd_ranges.into_iter();

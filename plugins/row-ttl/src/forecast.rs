@@ -3,28 +3,23 @@
 use std::time::Duration;
 
 use aedile_plugin::sql::{Error, ErrorKind};
-use aedile_plugin::{Failure, Host, TimestampMs};
+use aedile_plugin::{Failure, Host, TimestampMs, approval};
 
-use crate::config::Config;
-use crate::counts::{ChildRows, Count};
+use crate::counts::Count;
 use crate::db::blame;
 use crate::deadline::Deadline;
 use crate::disposal::Disposal;
 use crate::guards::{Guards, Selection};
 use crate::pause::Gate;
 use crate::preview::{Preview, Size};
-use crate::range::Range;
-use crate::references::Reach;
-use crate::row_security::Security;
-use crate::scan::{Counter, Scan};
-use crate::statements::Parents;
+use crate::protection::Protection;
+use crate::scan::Counter;
 use crate::tally::{Accuracy, Tally};
-use crate::target::CAUTIOUS_SPAN;
 use crate::walk::Walker;
-use crate::{DRY_RUN, advice, catalog};
+use crate::{DRY_RUN, Setup, advice, catalog, losses};
 
 /// How long it counts the expired rows, while an operator waits.
-const COUNTING_TIME: Duration = Duration::from_secs(3);
+pub(crate) const COUNTING_TIME: Duration = Duration::from_secs(3);
 /// How long it spends on each further figure.
 const EXTRA_TIME: Duration = Duration::from_secs(1);
 /// It reads this many windows however long they take, so a small table's figures are exact.
@@ -35,26 +30,20 @@ const EARLY: TimestampMs = 367 * 24 * 3_600_000;
 pub(crate) fn make<'a>(
     host: &impl Host,
     walker: &Walker<'a>,
-    config: &'a Config,
-    security: &Security<'_>,
-    disposal: Option<&'a Disposal>,
+    setup: Setup<'a>,
 ) -> Result<Preview<'a>, Failure> {
     let (db, target) = (walker.db, walker.statements.target);
     check_condition(host, walker)?;
-    let reach = match disposal {
-        Some(disposal) => disposal.reach.clone(),
-        None => Reach::explore(host, db, &target.name)?,
-    };
-    let guards = Guards::new(host, walker, &reach)?;
-    let (tally, selection) = tally(host, walker, &guards)?;
+    let protection = Protection::read(host, walker, setup)?;
+    let Protection { reach, guards, .. } = &protection;
+    let (tally, selection) = tally(host, walker, guards)?;
     let (expired, kept) = (tally.expired(), tally.kept(host, walker)?);
     let guarded = guards.for_counting(walker.clone(), selection);
-    let count = |disposal| count_children(host, &guarded, disposal, expired);
-    let archive = disposal.and_then(Disposal::archive_name);
+    let archive = setup.disposal.and_then(Disposal::archive_name);
     let may_have_protected_rows = kept.protected != Count::exactly(0)
-        || (expired.rows > 0 && !guards.cover(&reach, selection));
+        || (expired.rows > 0 && !guards.cover(reach, selection));
     let advice = if may_have_protected_rows {
-        advice::clauses(host, db, &target.name, &reach, archive)?
+        advice::clauses(host, db, &target.name, reach, archive)?
     } else {
         Vec::new()
     };
@@ -63,26 +52,26 @@ pub(crate) fn make<'a>(
         && !db
             .read(host, &walker.statements.newest_if_old())?
             .is_empty();
+    let size = size(host, walker, expired)?;
     Ok(Preview {
-        config,
+        setup,
         target,
         cutoff: walker.statements.cutoff,
-        size: size(host, walker, expired)?,
+        size,
         is_newest_old,
         has_index: target.time_index.is_some() || has_other_index(host, walker)?,
         has_no_time: expired.rows == 0 && kept.are_only_unreadable() && has_no_time(host, walker)?,
-        may_hide_keys: catalog::may_hide_references(host, db, &target.name)?,
-        security: security.clauses().collect(),
-        children: disposal.map(count).transpose()?.flatten(),
+        may_hide_keys: catalog::may_hide_tables(host, db, &target.name.schema)?,
+        losses: losses::clauses(host, &guarded, &protection, (expired, size.best_guess()))?,
         archive,
         advice,
         // This comes last, because the host excuses failures that follow an invented answer.
-        pause: Gate::open(host, config, DRY_RUN)?
+        pause: Gate::open(host, setup.config, DRY_RUN)?
             .map(|gate| gate.clause(host))
             .transpose()?,
         expired,
         kept,
-        reach,
+        protection,
     })
 }
 
@@ -108,7 +97,7 @@ fn check_condition(host: &impl Host, walker: &Walker<'_>) -> Result<(), Error> {
 }
 
 /// Reads windows until `step` says that it has seen enough, or the time is up.
-fn read_for(
+pub(crate) fn read_for(
     host: &impl Host,
     time: Duration,
     mut step: impl FnMut() -> Result<bool, Failure>,
@@ -148,52 +137,15 @@ fn tally(
     Ok((rough, Selection::Indexed))
 }
 
-/// Each child table's rows that would go with the expired ones, in words.
-fn count_children(
-    host: &impl Host,
-    walker: &Walker<'_>,
-    disposal: &Disposal,
-    expired: Count,
-) -> Result<Option<String>, Failure> {
-    let (Walker { db, statements }, children) = (walker, &disposal.children[..]);
-    let none = disposal.child_rows(std::iter::repeat(0));
-    if children.is_empty() || expired == Count::exactly(0) {
-        return Ok(none.describe(Count::exactly));
-    }
-    let in_window = |window: &Range| {
-        let count = |position| {
-            let query = statements.count_children(children, position, Parents::Expired(window));
-            db.count(host, &query)
-                .map_err(|error| blame("children", error))
-        };
-        let rows: Vec<_> = (0..children.len()).map(count).collect::<Result<_, _>>()?;
-        Ok(disposal.child_rows(rows))
-    };
-    let is_indexed = disposal.reach.keys().all(|key| key.is_indexed);
-    let span = if is_indexed {
-        statements.target.first_span()
-    } else {
-        CAUTIOUS_SPAN
-    };
-    let mut scan = Scan::<ChildRows>::new(walker.route_in_steps(host)?, span, walker);
-    read_for(host, COUNTING_TIME, || {
-        scan.step(host, walker, in_window)?;
-        Ok(scan.is_done())
-    })?;
-    let mut total = none;
-    total += scan.total.clone();
-    Ok(total.describe(|rows| scan.count(rows)))
-}
-
-/// Counts for longer while it could still be that no row would remain.
+/// Counts for longer while it could still be that most rows would go.
 fn size(host: &impl Host, walker: &Walker<'_>, expired: Count) -> Result<Size, Failure> {
     let brief = Deadline::after(host, EXTRA_TIME);
     let mut counter = Counter::size(host, walker)?;
     read_for(host, COUNTING_TIME, || {
         counter.step(host, walker)?;
         let counted = counter.rows();
-        let may_be_all = !expired.is_partial && counted.rows <= expired.rows;
-        Ok(!counted.is_partial || (!may_be_all && brief.has_passed(host)))
+        let may_be_most = !expired.is_partial && approval::most_of(counted.rows) < expired.rows;
+        Ok(!counted.is_partial || (!may_be_most && brief.has_passed(host)))
     })?;
     let counted = counter.rows();
     if !counted.is_partial {

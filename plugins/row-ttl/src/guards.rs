@@ -1,11 +1,13 @@
 //! Conditions that recognise the rows that a foreign key protects, without trying to delete them.
 
 use aedile_plugin::Host;
-use aedile_plugin::sql::Error;
+use aedile_plugin::sql::{Dialect, Error};
 use serde::{Deserialize, Serialize};
 
+use crate::cascades::{Beyond, Cascades};
 use crate::db::tolerate;
 use crate::expiry::Expiry;
+use crate::hazards::Hazards;
 use crate::range::all;
 use crate::references::{Path, Reach};
 use crate::statements::Statements;
@@ -20,10 +22,20 @@ pub(crate) enum Selection {
 
 /// Which rows of the job's own table protect a row to which they refer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Referrers {
-    Any,
-    /// A run may delete the old ones first, and then that row.
-    Recent,
+pub(crate) enum Strictness {
+    /// Any, which spares a delete the errors that it can foresee.
+    Present,
+    /// The recent ones. A run may delete the old ones first, and then that row.
+    Lasting,
+}
+
+/// Who would keep the row if the guard did not.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    /// The database would, if it enforces the key.
+    Restriction,
+    /// Nobody would. Its ways may lead back to the job's table.
+    Cascades { has_cycle: bool },
 }
 
 #[derive(Debug)]
@@ -33,9 +45,10 @@ struct Guard {
     /// True of a row that the whole run will not be able to delete.
     lasting: String,
     is_indexed: bool,
+    kind: Kind,
 }
 
-/// The restrictions that this login can test.
+/// The restrictions that this login can test, and the cascades that it must.
 #[derive(Debug)]
 pub(crate) struct Guards(Vec<Guard>);
 
@@ -44,9 +57,10 @@ impl Guards {
         let (mut usable, statements) = (Vec::new(), &walker.statements);
         for path in reach.restrictions() {
             let guard = Guard {
-                now: is_referred_to(statements, path, Referrers::Any)?,
-                lasting: is_referred_to(statements, path, Referrers::Recent)?,
+                now: is_referred_to(statements, path, Strictness::Present)?,
+                lasting: is_referred_to(statements, path, Strictness::Lasting)?,
                 is_indexed: path.iter().all(|key| key.is_indexed),
+                kind: Kind::Restriction,
             };
             let trial = format!(
                 "SELECT {} FROM {} LIMIT 0",
@@ -59,10 +73,50 @@ impl Guards {
         Ok(Self(usable))
     }
 
-    /// The conditions that spare a delete all the errors that are cheap to foresee.
-    pub(crate) fn for_deleting(&self) -> Vec<String> {
-        let guards = self.select(Selection::Indexed);
-        guards.map(|guard| guard.now.clone()).collect()
+    /// Adds the guard against these cascades, and returns its condition.
+    pub(crate) fn add_cascades(
+        &mut self,
+        statements: &Statements<'_>,
+        cascades: &Cascades<'_>,
+        hazards: &Hazards,
+    ) -> Result<&str, Error> {
+        let restrictions: Vec<_> = self.0.iter().map(|guard| guard.lasting.clone()).collect();
+        let may_go = statements.is_expired(&restrictions);
+        let has_cycle = !hazards.own.is_empty();
+        let guard = Guard {
+            now: cascades.condition(statements.target, &may_go, Beyond::Kept)?,
+            lasting: cascades.condition(statements.target, &may_go, Beyond::Deletable)?,
+            is_indexed: cascades.are_indexed(),
+            kind: Kind::Cascades { has_cycle },
+        };
+        Ok(&self.0.push_mut(guard).now)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether only they keep a cascade from rows that must stay.
+    pub(crate) fn follow_cascades(&self) -> bool {
+        self.0.iter().any(|guard| guard.kind != Kind::Restriction)
+    }
+
+    /// Whether a row can be protected only until others are gone.
+    pub(crate) fn follow_cycles(&self) -> bool {
+        (self.0.iter()).any(|guard| guard.kind == Kind::Cascades { has_cycle: true })
+    }
+
+    /// Keeps a sweep from deleting any row that a count could call protected.
+    pub(crate) fn bind(&self, statements: &mut Statements<'_>, strictness: Strictness) {
+        let condition = |guard: &Guard| match (guard.kind, strictness) {
+            (Kind::Restriction, Strictness::Lasting) => guard.lasting.clone(),
+            _ => guard.now.clone(),
+        };
+        statements.guards = self.select(Selection::Indexed).map(condition).collect();
+        // MySQL indexes every key, so its reads have tested these. A `DELETE` would lock their rows.
+        let is_mysql = statements.target.dialect == Dialect::Mysql;
+        let last = (self.0.iter()).filter(|guard| !(is_mysql && guard.kind == Kind::Restriction));
+        statements.last_guards = last.map(condition).collect();
     }
 
     /// A walker that takes no row for protected which a run could delete.
@@ -82,7 +136,11 @@ impl Guards {
 
     /// Whether these guards test every key that prevents a delete.
     pub(crate) fn cover(&self, reach: &Reach, selection: Selection) -> bool {
-        self.select(selection).count() == reach.restrictions().count()
+        let tested = self.select(selection);
+        tested
+            .filter(|guard| guard.kind == Kind::Restriction)
+            .count()
+            == reach.restrictions().count()
     }
 
     fn select(&self, selection: Selection) -> impl Iterator<Item = &Guard> {
@@ -94,7 +152,7 @@ impl Guards {
 fn is_referred_to(
     statements: &Statements<'_>,
     path: &Path,
-    referrers: Referrers,
+    strictness: Strictness,
 ) -> Result<String, Error> {
     let (target, dialect) = (statements.target, statements.target.dialect);
     let alias = |depth: usize| match depth {
@@ -114,7 +172,7 @@ fn is_referred_to(
             is_same_row.push(equal(parent_column, parent_column)?);
         }
         if key.child == target.name {
-            let is_exempt = if referrers == Referrers::Any && depth == 0 {
+            let is_exempt = if strictness == Strictness::Present && depth == 0 {
                 all(is_same_row.into_iter())
             } else {
                 let time = format!("{child}.{}", target.time.name);

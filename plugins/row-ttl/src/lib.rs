@@ -6,20 +6,22 @@
 //!
 //! | Subject | Modules |
 //! |---|---|
-//! | Which rows have expired | `config`, `condition`, `expiry`, `clocks`, `row_security` |
-//! | The table | `catalog`, `target`, `references`, `guards`, `tokens` |
+//! | Which rows have expired | `config`, `condition`, `expiry`, `local_times`, `clocks`, `row_security` |
+//! | The table | `catalog`, `target`, `references`, `tokens` |
+//! | Which rows are protected | `protection`, `guards`, `hazards`, `cascades` |
 //! | Reading it | `route`, `explain`, `range`, `pages`, `statements`, `walk`, `stride`, `timing` |
 //! | Counting | `scan`, `tally`, `sample` |
 //! | A run | `run`, `cursor`, `outcome`, `overdue`, `pause` |
-//! | `max-delete` | `limit`, `survey`, `budget`, `epoch` |
-//! | Deleting | `sweep`, `listing`, `batch`, `pace`, `obstacle`, `faults` |
+//! | Limits and approvals | `selection`, `limit`, `survey`, `budget` |
+//! | Deleting | `sweep`, `listing`, `batch`, `recheck`, `pace`, `obstacle`, `faults` |
 //! | `children` and `archive` | `disposal`, `children`, `lineage`, `archive` |
-//! | A dry run | `forecast`, `preview`, `advice` |
+//! | A dry run | `forecast`, `losses`, `preview`, `advice` |
 
 mod advice;
 mod archive;
 mod batch;
 mod budget;
+mod cascades;
 mod catalog;
 mod children;
 mod clocks;
@@ -30,16 +32,18 @@ mod cursor;
 mod db;
 mod deadline;
 mod disposal;
-mod epoch;
 mod expiry;
 mod explain;
 mod faults;
 mod forecast;
 mod guards;
+mod hazards;
 mod keys;
 mod limit;
 mod lineage;
 mod listing;
+mod local_times;
+mod losses;
 mod obstacle;
 mod outcome;
 mod overdue;
@@ -47,13 +51,16 @@ mod pace;
 mod pages;
 mod pause;
 mod preview;
+mod protection;
 mod range;
+mod recheck;
 mod references;
 mod route;
 mod row_security;
 mod run;
 mod sample;
 mod scan;
+mod selection;
 mod statements;
 mod stride;
 mod survey;
@@ -68,7 +75,7 @@ mod walk;
 mod words;
 mod zone;
 
-use aedile_plugin::{Failure, Host, Plugin, Report, TimestampMs};
+use aedile_plugin::{Failure, Host, Plugin, Report, TimestampMs, approval};
 use aedile_turns::Turns;
 
 use self::budget::Budget;
@@ -77,6 +84,7 @@ use self::config::Config;
 use self::cursor::{Cursor, Stage};
 use self::db::Db;
 use self::disposal::Disposal;
+use self::limit::Limit;
 use self::pause::Gate;
 use self::row_security::Security;
 use self::run::Run;
@@ -114,22 +122,43 @@ impl Plugin for RowTtl {
 
 aedile_plugin::export!(RowTtl);
 
+/// What a tick has found out about its job.
+#[derive(Clone, Copy, Debug)]
+struct Setup<'a> {
+    config: &'a Config,
+    security: &'a Security<'a>,
+    disposal: Option<&'a Disposal>,
+    /// Whether no run has deleted rows under this selection yet.
+    is_new: bool,
+}
+
+impl Setup<'_> {
+    fn limits(self) -> Vec<Limit> {
+        limit::binding(self.config.max_delete, self.is_new)
+    }
+}
+
 fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
     let turns = Turns::start(host);
-    let config = Config::parse(keys).map_err(Failure::Reject)?;
+    let mut config = Config::parse(keys).map_err(Failure::Reject)?;
+    selection::check_ttl(host, &config)?;
     let run = host.current_run()?.id;
     let db = Db::open(host, &config.database)?;
     if run == DRY_RUN && db.invents_results(host)? {
         return Ok(preview::unchecked(&config.database));
     }
     let table = catalog::find(host, db, &config)?;
+    config.zone = local_times::zone(host, db, &table, &config)?;
     let target = Target::new(db.dialect, &table, &config).map_err(Failure::Reject)?;
-    if target.needs_utc_session {
-        db.set(host, "time_zone = '+00:00'")?;
-    }
+    target.prepare_session(host, db)?;
     let security = Security::check(host, db, &target, config.hidden_rows)?;
     let disposal = Disposal::plan(host, db, &config, &table, &target)?;
-    let disposal = disposal.as_ref();
+    let mut setup = Setup {
+        config: &config,
+        security: &security,
+        disposal: disposal.as_ref(),
+        is_new: selection::is_new(host, &config),
+    };
     let walker_at = |now: TimestampMs| Walker::new(db, &target, now, config.ttl);
 
     let owner = cursor::owner(&run, keys, &target);
@@ -138,27 +167,33 @@ fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
     let now = if run == DRY_RUN {
         if stored.is_none() {
             let walker = walker_at(clocks.earlier())?;
-            let preview = forecast::make(host, &walker, &config, &security, disposal)?;
+            let preview = forecast::make(host, &walker, setup)?;
             // These come last, because the host excuses failures that follow an invented answer.
-            batch::rehearse(host, &walker, disposal)?;
+            batch::rehearse(host, &walker, setup.disposal)?;
             if !db.executes_writes(host)? {
                 clocks.warn_of_lag(host);
+                preview.announce_hold(host, clocks.earlier())?;
                 return Ok(preview.report(host));
             }
             let walker = walker_at(host.now())?;
-            forecast::make(host, &walker, &config, &security, disposal)?.report(host);
+            forecast::make(host, &walker, setup)?.report(host);
         }
-        // Only `plugin test` executes writes, and its `--at` is a time that no database shares.
+        // Only `plugin test` executes writes. Nobody could approve them, and its `--at` is a time
+        // that no database shares.
+        setup.is_new = false;
         host.now()
     } else {
         clocks.warn_of_lag(host);
         clocks.earlier()
     };
 
+    // A run that is approved while it counts starts again, with the approved cutoff.
+    let is_answered = approval::pending(host, &config.selection).is_some();
+    let stored = stored.filter(|cursor| !(is_answered && cursor.is_counting()));
     let mut gate = Gate::open(host, &config, &run)?;
     let has_started = stored.as_ref().is_some_and(Cursor::has_started);
     let is_held = match &mut gate {
-        Some(gate) if !has_started => gate.is_closed(host)?,
+        Some(gate) if !has_started => gate.answer(host)? != Some(false),
         _ => false,
     };
     // A run that was held starts afresh, with the present cutoff and approval.
@@ -167,7 +202,7 @@ fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
     let budget = if is_held || stored.as_ref().is_some_and(Cursor::has_given_up) {
         None
     } else {
-        open_budget(host, &run, &config, stored.as_ref(), began)?
+        open_budget(host, &run, setup, stored.as_ref(), began)?
     };
     let began = budget.as_ref().map_or(began, Budget::began);
     let walker = walker_at(began.min(now))?;
@@ -182,33 +217,32 @@ fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
         walker,
         cursor,
         budget,
-        rate_limit: config.rate_limit,
-        watch: security.watch.as_ref(),
-        disposal,
+        setup,
         turns,
-        reach: disposal.map(|disposal| disposal.reach.clone()),
-        guards: None,
+        protection: None,
+        safeguards: None,
         listing: None,
     };
-    Run::resume(host, &config, &security, now, gate, sweep)?.tick(host)
+    Run::resume(host, now, gate, sweep)?.tick(host)
 }
 
-/// The budget of a run that may delete, if the job has `max-delete`.
+/// The budget of a run that may delete, if a limit binds it.
 fn open_budget(
     host: &mut impl Host,
     run: &str,
-    config: &Config,
+    setup: Setup<'_>,
     stored: Option<&Cursor>,
     began: TimestampMs,
 ) -> Result<Option<Budget>, Failure> {
-    if config.max_delete.is_none() {
-        budget::discard(host);
+    let config = setup.config;
+    if setup.limits().is_empty() {
+        budget::discard(host, &config.selection)?;
         return Ok(None);
     }
     let mut budget = Budget::load(host, run, config.scope, began);
     // An approval that is given during a run is meant for the next, unless it may be a used one.
     if stored.is_none() || budget.has_epoch_changed() {
-        budget.take_approval(host)?;
+        budget.take_approval(host, &config.selection)?;
     }
     Ok(Some(budget))
 }

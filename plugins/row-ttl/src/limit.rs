@@ -1,8 +1,9 @@
-//! `max-delete`: decides whether a run may delete what it has found.
+//! Decides whether a run may delete what it has found.
 
 use std::fmt;
 use std::str::FromStr;
 
+use aedile_plugin::approval;
 use serde::{Deserialize, Serialize};
 
 use crate::counts::Count;
@@ -18,7 +19,12 @@ pub(crate) enum Limit {
     Rows(u64),
     /// Of the table, in millionths of a percent.
     Share(u64),
+    /// What a new selection may delete. It judges the count, but does not stop a run that has passed.
+    MostRows,
 }
+
+/// What a run may delete if nothing stops it.
+pub(crate) const UNLIMITED: u64 = u64::MAX;
 
 /// An operator's permission for one run to exceed the limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,7 +32,7 @@ pub(crate) enum Approval {
     UpTo(u64),
     /// It may have been meant for other rows, unless its number shows otherwise.
     Exactly(u64),
-    /// It may have been used already.
+    /// It may have been used already, or was for other rows.
     Void,
 }
 
@@ -48,38 +54,66 @@ pub(crate) enum Judgement {
     Within(u64),
     /// It depends on rows of the table that have not been counted.
     NeedsSize,
-    Exceeded,
+    Exceeded(Limit),
+}
+
+/// The limits that bind a run.
+pub(crate) fn binding(max_delete: Option<Limit>, is_new: bool) -> Vec<Limit> {
+    match max_delete {
+        Some(Limit::Share(share)) if share == 100 * PERCENT => Vec::new(),
+        Some(share @ Limit::Share(_)) => vec![share],
+        _ => Vec::from_iter(
+            is_new
+                .then_some(Limit::MostRows)
+                .into_iter()
+                .chain(max_delete),
+        ),
+    }
+}
+
+/// `size` is a real count of the table's rows, never an estimate.
+pub(crate) fn judge(
+    limits: &[Limit],
+    found: u64,
+    approval: Option<Approval>,
+    size: Count,
+) -> Judgement {
+    let approved = approval.and_then(|approval| approval.rows(found));
+    let (mut most, mut needs_size) = (UNLIMITED, false);
+    for &limit in limits {
+        let allowed = limit.rows(size.rows).max(approved.unwrap_or_default());
+        match limit {
+            Limit::MostRows if found <= allowed => {}
+            _ if found <= allowed => most = most.min(allowed),
+            Limit::Share(_) | Limit::MostRows if size.is_partial => needs_size = true,
+            _ => return Judgement::Exceeded(limit),
+        }
+    }
+    if needs_size {
+        Judgement::NeedsSize
+    } else {
+        Judgement::Within(most)
+    }
 }
 
 impl Limit {
-    /// `size` is a real count of the table's rows, never an estimate.
-    pub(crate) fn judge(self, found: u64, approval: Option<Approval>, size: Count) -> Judgement {
-        let approved = approval.and_then(|approval| approval.rows(found));
-        let allowed = self.rows(size.rows).max(approved.unwrap_or_default());
-        match self {
-            _ if found <= allowed => Judgement::Within(allowed),
-            Self::Share(_) if size.is_partial => Judgement::NeedsSize,
-            _ => Judgement::Exceeded,
-        }
-    }
-
     fn rows(self, size: u64) -> u64 {
         match self {
             Self::Rows(rows) => rows,
             Self::Share(share) => {
                 (u128::from(size) * u128::from(share) / u128::from(100 * PERCENT)) as u64
             }
+            Self::MostRows => approval::most_of(size),
         }
     }
 
-    /// The limit in rows, for a table of this size.
-    pub(crate) fn explain(self, size: u64) -> String {
+    /// Says that a count exceeds it, in a table of this size.
+    pub(crate) fn excess(self, size: u64) -> String {
+        let [rows, size] = [self.rows(size), size].map(Count::exactly);
         match self {
-            Self::Rows(_) => self.to_string(),
-            Self::Share(_) => {
-                let [rows, size] = [self.rows(size), size].map(Count::exactly);
-                format!("{rows} ({self} of {size})")
-            }
+            Self::Rows(_) => format!("exceeds `max-delete` of {self}"),
+            Self::Share(_) => format!("exceeds `max-delete` of {rows} ({self} of {size})"),
+            Self::MostRows => format!("is over {self} of the table's {size}, under new settings"),
         }
     }
 }
@@ -92,6 +126,7 @@ impl fmt::Display for Limit {
                 let number = format!("{}.{:0DECIMALS$}", share / PERCENT, share % PERCENT);
                 write!(f, "{}%", number.trim_end_matches('0').trim_end_matches('.'))
             }
+            Self::MostRows => write!(f, "{}%", approval::MOST_PERCENT),
         }
     }
 }
@@ -106,7 +141,7 @@ impl FromStr for Limit {
         };
         match limit {
             Some(Self::Rows(0) | Self::Share(0)) => {
-                Err("must be more than zero; leave it out for no limit")
+                Err("must be more than zero; write \"100%\" for no limit")
             }
             Some(Self::Share(share)) if share > 100 * PERCENT => Err("can be at most \"100%\""),
             Some(limit) => Ok(limit),
@@ -186,18 +221,41 @@ mod tests {
         let (whole, part) = (Count::exactly(319), Count::exactly(319).or_more());
         for (limit, found, approval, size, judgement) in [
             (rows, 15, None, part, Within(15)),
-            (rows, 16, None, part, Exceeded),
+            (rows, 16, None, part, Exceeded(rows)),
             (rows, 15, Some(UpTo(1)), part, Within(15)),
-            (rows, 264, Some(UpTo(263)), whole, Exceeded),
-            (rows, 149, Some(Exactly(200)), whole, Exceeded),
+            (rows, 264, Some(UpTo(263)), whole, Exceeded(rows)),
+            (rows, 149, Some(Exactly(200)), whole, Exceeded(rows)),
             (rows, 149, Some(Exactly(149)), whole, Within(149)),
-            (rows, 149, Some(Void), whole, Exceeded),
+            (rows, 149, Some(Void), whole, Exceeded(rows)),
             (share, 15, None, part, Within(15)),
             (share, 16, None, part, NeedsSize),
-            (share, 16, None, whole, Exceeded),
+            (share, 16, None, whole, Exceeded(share)),
             (share, 264, Some(UpTo(264)), part, Within(264)),
         ] {
-            assert_eq!(limit.judge(found, approval, size), judgement, "{found}");
+            assert_eq!(judge(&[limit], found, approval, size), judgement, "{found}");
+        }
+    }
+
+    #[test]
+    fn a_new_selection_may_delete_four_fifths_unless_a_share_says_otherwise() {
+        let (whole, part) = (Count::exactly(100), Count::exactly(100).or_more());
+        let (most, free) = (Exceeded(Limit::MostRows), Within(UNLIMITED));
+        for (max_delete, is_new, found, approval, size, judgement) in [
+            (None, true, 80, None, whole, free),
+            (None, true, 80, None, part, free),
+            (None, true, 81, None, part, NeedsSize),
+            (None, true, 81, None, whole, most),
+            (None, true, 81, Some(UpTo(81)), whole, free),
+            (None, false, 100, None, whole, free),
+            (Some("500"), true, 81, None, whole, most),
+            (Some("500"), true, 80, None, whole, Within(500)),
+            (Some("50"), true, 81, None, part, Exceeded(Limit::Rows(50))),
+            (Some("90%"), true, 90, None, whole, Within(90)),
+            (Some("100%"), true, 100, None, part, free),
+        ] {
+            let limits = binding(max_delete.map(|text| text.parse().unwrap()), is_new);
+            let found = judge(&limits, found, approval, size);
+            assert_eq!(found, judgement, "{max_delete:?} {is_new}");
         }
     }
 }

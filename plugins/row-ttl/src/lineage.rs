@@ -12,6 +12,8 @@ enum Flaw {
     SeveralKeys(Vec<Name>),
     Cycle,
     InexactKey,
+    /// Its key says that its rows outlive their parent.
+    ResetKey,
 }
 
 /// The keys between a job's table and those that it lists.
@@ -26,8 +28,11 @@ impl<'a> Lineage<'a> {
     pub(crate) fn paths(self, listed: &[Name]) -> Result<Vec<&'a Path>, String> {
         let mut needed = Vec::new();
         for table in listed {
-            let path = (self.path(table)).map_err(|(flawed, flaw)| self.explain(&flawed, flaw))?;
-            needed.extend(path.iter().map(|key| &key.child));
+            match self.path(table) {
+                Ok(path) => needed.extend(path.iter().map(|key| &key.child)),
+                Err(_) if self.only_cascades(table) => {}
+                Err((flawed, flaw)) => return Err(self.explain(&flawed, flaw)),
+            }
         }
         let is_needed = |path: &&Path| path.last().is_some_and(|key| needed.contains(&&key.child));
         Ok(self.reach.paths.iter().filter(is_needed).collect())
@@ -36,7 +41,15 @@ impl<'a> Lineage<'a> {
     /// Divides the listed tables into those that `children` accepts, and the others.
     pub(crate) fn judge(self) -> (Vec<&'a Name>, Vec<&'a Name>) {
         let listed = self.reach.tables(Action::Listed).into_iter();
-        listed.partition(|table| self.path(table).is_ok())
+        listed.partition(|table| self.path(table).is_ok() || self.only_cascades(table))
+    }
+
+    /// Whether the database deletes another table's rows by itself, so that they need no single parent.
+    fn only_cascades(self, table: &Name) -> bool {
+        let mut keys = (self.reach.keys().filter(|key| key.child == *table)).peekable();
+        table != self.root
+            && keys.peek().is_some()
+            && keys.all(|key| key.declared == Action::Cascade)
     }
 
     /// The only path to a table, or the table on the way that has a flaw.
@@ -60,6 +73,7 @@ impl<'a> Lineage<'a> {
             .collect();
         match keys[..] {
             [] => Err(Flaw::NoKey),
+            [(_, _, key)] if key.declared == Action::Reset => Err(Flaw::ResetKey),
             [(_, _, key)] if key.is_inexact => Err(Flaw::InexactKey),
             [(path, ..)] => Ok(path),
             _ => {
@@ -70,7 +84,7 @@ impl<'a> Lineage<'a> {
     }
 
     /// Each key with its path and the table that it refers to.
-    fn keys(self) -> impl Iterator<Item = (&'a Path, &'a Name, &'a Reference)> {
+    pub(crate) fn keys(self) -> impl Iterator<Item = (&'a Path, &'a Name, &'a Reference)> {
         self.reach.paths.iter().filter_map(move |path| {
             let (key, way) = path.split_last()?;
             let parent = way.last().map_or(self.root, |before| &before.child);
@@ -108,6 +122,10 @@ impl<'a> Lineage<'a> {
             ),
             Flaw::Cycle if table == self.root => format!("{table} is the job's own table"),
             Flaw::Cycle => format!("{table} is in a cycle of foreign keys"),
+            Flaw::ResetKey => format!(
+                "the foreign key of {table} says SET NULL or SET DEFAULT, so its rows outlive their \
+                 parent and never protect it; remove it from `children`"
+            ),
             Flaw::InexactKey => format!(
                 "the foreign key of {table} refers to only a part of a table that has partitions \
                  or inheriting tables, or has another collation than its parent"
@@ -150,6 +168,7 @@ mod tests {
                 Flaw::NoKey,
             ),
             (&[("a", "b", Reset), ("b", "x", Listed)], "x", Flaw::NoKey),
+            (&[("a", "x", Reset)], "x", Flaw::ResetKey),
             (&[own, own], "x", several(["a", "a"])),
             (
                 &[own, ("a", "b", Cascade), ("b", "x", Listed)],

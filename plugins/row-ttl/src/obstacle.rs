@@ -12,6 +12,8 @@ pub(crate) enum Setback {
     Refused(Error),
     /// The database has left out some of its rows without an error.
     Obstructed(Obstacle, Error),
+    /// By the time that it had its locks, another transaction had given a row a reason to stay.
+    Outdated,
     /// It has exceeded its own time limit.
     TooSlow,
     /// It would have deleted this many rows, which is more than it may.
@@ -38,19 +40,15 @@ pub(crate) enum Obstacle {
 
 impl Obstacle {
     /// `None` if the error cannot be about particular rows.
-    pub(crate) fn of<'a>(
-        error: &Error,
-        dialect: Dialect,
-        reach: impl FnOnce() -> Result<&'a Reach, Error>,
-    ) -> Result<Option<Self>, Error> {
-        Ok(match error.kind {
+    pub(crate) fn of(error: &Error, dialect: Dialect, reach: &Reach) -> Option<Self> {
+        match error.kind {
             // SQLite locks the whole file.
             ErrorKind::Conflict if dialect != Dialect::Sqlite => Some(Self::Lock),
             ErrorKind::Constraint | ErrorKind::Statement | ErrorKind::Denied => {
                 let is_intended = match dialect {
-                    Dialect::Postgres => is_intended_on_postgres(error, reach()?),
+                    Dialect::Postgres => is_intended_on_postgres(error, reach),
                     Dialect::Mysql => is_intended_on_mysql(error),
-                    _ => is_intended_on_sqlite(error, reach()?),
+                    _ => is_intended_on_sqlite(error, reach),
                 };
                 Some(if is_intended {
                     Self::Protection
@@ -59,7 +57,7 @@ impl Obstacle {
                 })
             }
             _ => None,
-        })
+        }
     }
 }
 

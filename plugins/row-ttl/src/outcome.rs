@@ -5,10 +5,10 @@ use std::time::Duration;
 use aedile_plugin::{Failure, Report};
 use jiff::Timestamp;
 
-use crate::budget;
 use crate::catalog::Name;
 use crate::counts::{ChildRows, Count, Kept};
 use crate::limit::{Approval, Limit};
+use crate::pause::{self, Pause};
 use crate::words;
 
 /// What a run has found, and the limit that this exceeds.
@@ -17,8 +17,16 @@ pub(crate) struct Excess {
     pub(crate) found: u64,
     pub(crate) limit: Limit,
     pub(crate) approval: Option<Approval>,
-    /// The table's rows, if the limit is a share.
+    /// The table's rows, unless the limit is a number.
     pub(crate) size: u64,
+}
+
+impl Excess {
+    /// What an operator is asked to approve.
+    pub(crate) fn summary(self, found: Count, table: &Name, cutoff: &str) -> String {
+        let excess = self.limit.excess(self.size);
+        format!("would delete {found} from {table}, which {excess}; {cutoff}")
+    }
 }
 
 /// What a run's last stage has found.
@@ -28,6 +36,8 @@ pub(crate) enum End {
     /// It has not started to delete.
     OverLimit(Excess),
     NoReadableTime,
+    /// `pause-while` has been null for too long.
+    NoAnswer,
     /// This many rows remain that have been expired for longer than `max-overdue`.
     Overdue(u64, Duration),
 }
@@ -35,7 +45,8 @@ pub(crate) enum End {
 /// What all the ticks of a run have done.
 #[derive(Clone, Debug)]
 pub(crate) struct Progress<'a> {
-    pub(crate) job: String,
+    /// The command that approves a held run.
+    pub(crate) approval_command: String,
     pub(crate) table: &'a Name,
     pub(crate) column: &'a str,
     pub(crate) ttl: Duration,
@@ -48,7 +59,7 @@ pub(crate) struct Progress<'a> {
     pub(crate) kept: Kept,
     pub(crate) first_fault: Option<&'a str>,
     pub(crate) is_catching_up: bool,
-    pub(crate) is_paused: bool,
+    pub(crate) pause: Pause,
     /// Further clauses for its summary.
     pub(crate) warnings: Vec<&'static str>,
 }
@@ -64,14 +75,14 @@ impl Progress<'_> {
         } else {
             (done, 0)
         };
-        let state = match (self.is_paused, self.is_catching_up) {
-            (true, true) => "; waiting while `pause-while` is true, with overdue rows",
-            (true, false) => "; waiting while `pause-while` is true",
-            (false, true) => "; still catching up with overdue rows",
-            (false, false) => "; continuing",
+        let state = match (self.pause.reason(), self.is_catching_up) {
+            (Some(reason), true) => format!("; waiting while {reason}, with overdue rows"),
+            (Some(reason), false) => format!("; waiting while {reason}"),
+            (None, true) => "; still catching up with overdue rows".to_owned(),
+            (None, false) => "; continuing".to_owned(),
         };
         Report {
-            summary: self.deletion() + state,
+            summary: self.deletion() + &state,
             done,
             failed,
             more: true,
@@ -85,6 +96,11 @@ impl Progress<'_> {
         let reason = match (end, self.first_fault) {
             (End::OverLimit(excess), _) => self.refusal(excess),
             (End::NoReadableTime, _) => no_readable_time(table, self.column, self.kept.unreadable),
+            (End::NoAnswer, _) => format!(
+                "`pause-while` has stayed null, so the run has stopped; {}; {}",
+                pause::NULL_REMEDY,
+                self.deletion()
+            ),
             (_, Some(error)) if self.deleted == 0 => {
                 format!(
                     "no row of {table} was deleted, because each delete that was tried failed: {error}"
@@ -118,18 +134,18 @@ impl Progress<'_> {
         Err(Failure::Reject(reason))
     }
 
-    /// The commands come early, because notifications shorten a reason.
+    /// The command comes early, because notifications shorten a reason.
     fn refusal(&self, excess: Excess) -> String {
         let approved = match excess.approval {
             None => String::new(),
-            Some(Approval::UpTo(rows)) => format!("; the approval was for {rows}"),
+            Some(Approval::UpTo(rows)) => format!("; the approval was for up to {rows}"),
             Some(Approval::Exactly(rows)) => format!(
                 "; the approval was for {rows}, and had to be exact, because it may be older than \
                  this configuration or a restore"
             ),
             Some(Approval::Void) => {
-                "; an approval was discarded, because a restore or a failover may have brought it \
-                 back after its use"
+                "; an approval was discarded, because it was for other settings, or a restore or a \
+                 failover may have brought it back after its use"
                     .to_owned()
             }
         };
@@ -138,12 +154,12 @@ impl Progress<'_> {
             None => ("nothing", String::new()),
         };
         format!(
-            "{} of {} would exceed `max-delete` of {}, so {nothing} was deleted; to approve that, \
-             run {}; {}{approved}{restart}",
+            "deleting {} from {} {}, so {nothing} was deleted; if that is intended, run {}; \
+             {}{approved}{restart}",
             Count::exactly(excess.found),
             self.table,
-            excess.limit.explain(excess.size),
-            budget::approval_commands(&self.job, excess.found),
+            excess.limit.excess(excess.size),
+            self.approval_command,
             words::cutoff(self.ttl, self.cutoff),
         )
     }
@@ -157,7 +173,7 @@ impl Progress<'_> {
         let archive = self
             .archive
             .map(|archive| format!("archived {rows} in {archive}"));
-        let children = self.children.describe(Count::exactly);
+        let children = self.children.describe();
         let children = children.map(|tables| format!("also deleted {tables}"));
         let clauses: Vec<_> = [Some(own), archive, children]
             .into_iter()
@@ -208,10 +224,11 @@ mod tests {
             (End::Complete, 1, Some("broken"), true),
             (End::Complete, 0, Some("broken"), false),
             (End::NoReadableTime, 0, None, false),
+            (End::NoAnswer, 1, None, false),
             (overdue, 1, None, false),
         ] {
             let progress = Progress {
-                job: "row-ttl.t".to_owned(),
+                approval_command: String::new(),
                 table: &table,
                 column: "seen",
                 ttl: Duration::ZERO,
@@ -226,7 +243,7 @@ mod tests {
                 },
                 first_fault,
                 is_catching_up: false,
-                is_paused: false,
+                pause: Pause::None,
                 warnings: Vec::new(),
             };
             let result = progress.finished(end, 0);

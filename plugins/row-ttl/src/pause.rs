@@ -16,36 +16,63 @@ pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
 /// After a pause this long, a run leaves the rest to the next.
 const PATIENCE: Duration = Duration::from_mins(5);
 
+pub(crate) const NULL_REMEDY: &str =
+    "fix what it watches, or say what a null means with coalesce(…, true) or coalesce(…, false)";
+
 /// How far a run is held back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Pause {
     #[default]
     None,
-    /// The query has been true each time since then.
+    /// The query has not been false since then.
     Waiting {
         since: TimestampMs,
+        /// It has been null each time since then.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        null_since: Option<TimestampMs>,
     },
     TooLong,
+    NullTooLong,
 }
 
 impl Pause {
-    /// The state after another answer.
-    pub(crate) fn after(self, is_true: bool, now: TimestampMs, patience: Duration) -> Self {
-        let since = match self {
-            Self::Waiting { since } => since.min(now),
-            Self::None | Self::TooLong => now,
+    /// The state after another answer. A null is no sign that it is safe to work.
+    pub(crate) fn after(self, answer: Option<bool>, now: TimestampMs, patience: Duration) -> Self {
+        let (since, null_since) = match self {
+            Self::Waiting { since, null_since } => (since, null_since.unwrap_or(now)),
+            Self::None | Self::TooLong | Self::NullTooLong => (now, now),
         };
-        if !is_true {
-            Self::None
-        } else if Duration::from_millis(now.abs_diff(since)) < patience {
-            Self::Waiting { since }
-        } else {
-            Self::TooLong
+        let (since, null_since) = (since.min(now), null_since.min(now));
+        let has_lasted = |since| Duration::from_millis(now.abs_diff(since)) >= patience;
+        match answer {
+            Some(false) => Self::None,
+            Some(true) if has_lasted(since) => Self::TooLong,
+            None if has_lasted(null_since) => Self::NullTooLong,
+            _ => Self::Waiting {
+                since,
+                null_since: answer.is_none().then_some(null_since),
+            },
         }
     }
 
     pub(crate) fn is_waiting(self) -> bool {
         matches!(self, Self::Waiting { .. })
+    }
+
+    /// Whether it has ended the run's work.
+    pub(crate) fn is_final(self) -> bool {
+        matches!(self, Self::TooLong | Self::NullTooLong)
+    }
+
+    /// Why the run is waiting, if it is.
+    pub(crate) fn reason(self) -> Option<&'static str> {
+        match self {
+            Self::Waiting {
+                null_since: None, ..
+            } => Some("`pause-while` is true"),
+            Self::Waiting { .. } => Some("`pause-while` is null"),
+            Self::None | Self::TooLong | Self::NullTooLong => None,
+        }
     }
 }
 
@@ -56,7 +83,7 @@ pub(crate) struct Gate<'a> {
     query: &'a str,
     pub(crate) patience: Duration,
     /// This tick's latest answer, and the time since.
-    latest: Option<(bool, Stopwatch)>,
+    latest: Option<(Option<bool>, Stopwatch)>,
 }
 
 impl<'a> Gate<'a> {
@@ -81,28 +108,32 @@ impl<'a> Gate<'a> {
         }))
     }
 
-    /// Whether the query is true, or was a moment ago.
-    pub(crate) fn is_closed(&mut self, host: &impl Host) -> Result<bool, Error> {
-        if let Some((is_true, since)) = self.latest
+    /// What the query says, or said a moment ago.
+    pub(crate) fn answer(&mut self, host: &impl Host) -> Result<Option<bool>, Error> {
+        if let Some((answer, since)) = self.latest
             && since.elapsed(host) < INTERVAL
         {
-            return Ok(is_true);
+            return Ok(answer);
         }
-        let is_true = self.ask(host)? == Some(true);
-        self.latest = Some((is_true, Stopwatch::start(host)));
-        Ok(is_true)
+        let answer = self.ask(host)?;
+        self.latest = Some((answer, Stopwatch::start(host)));
+        Ok(answer)
     }
 
     /// What a preview says.
-    pub(crate) fn clause(&self, host: &impl Host) -> Result<&'static str, Error> {
-        if (self.db.invents_results(host)).map_err(|error| blame("pause-database", error))? {
-            return Ok("`pause-while` was not checked: this command has no such `pause-database`");
-        }
-        Ok(match self.ask(host)? {
-            Some(true) => "`pause-while` is true now, so a run would wait",
-            Some(false) => "`pause-while` is false now",
-            None => "`pause-while` is null now, which counts as false",
-        })
+    pub(crate) fn clause(&self, host: &impl Host) -> Result<String, Error> {
+        let is_unlisted =
+            (self.db.invents_results(host)).map_err(|error| blame("pause-database", error))?;
+        let state = if is_unlisted {
+            "was not checked: this command has no such `pause-database`"
+        } else {
+            match self.ask(host)? {
+                Some(true) => "is true now, so a run would wait",
+                Some(false) => "is false now",
+                None => &format!("is null now, so a run would wait, and then fail: {NULL_REMEDY}"),
+            }
+        };
+        Ok(format!("`pause-while` {state}"))
     }
 
     fn ask(&self, host: &impl Host) -> Result<Option<bool>, Error> {
@@ -138,7 +169,7 @@ mod tests {
 
     fn after(answers: &[(bool, TimestampMs)]) -> Pause {
         let next = |pause: Pause, &(is_true, minute): &(bool, TimestampMs)| {
-            pause.after(is_true, minute * MINUTE, PATIENCE)
+            pause.after(Some(is_true), minute * MINUTE, PATIENCE)
         };
         answers.iter().fold(Pause::None, next)
     }
@@ -149,6 +180,18 @@ mod tests {
         assert_eq!(after(&[(true, 1), (true, 5), (true, 6)]), Pause::TooLong);
         assert_eq!(after(&[(true, 1), (false, 9)]), Pause::None);
         assert!(after(&[(true, 1), (false, 2), (true, 3), (true, 7)]).is_waiting());
+    }
+
+    #[test]
+    fn a_null_waits_and_fails_only_if_it_lasts_five_minutes() {
+        let (mut pause, yes) = (Pause::None, Some(true));
+        for (answer, minute) in [(None, 0), (None, 3), (yes, 4), (None, 5), (None, 9)] {
+            pause = pause.after(answer, minute * MINUTE, PATIENCE);
+            assert!(pause.is_waiting(), "{minute}");
+        }
+        let next = |answer| pause.after(answer, 10 * MINUTE, PATIENCE);
+        let ends = [None, yes, Some(false)].map(next);
+        assert_eq!(ends, [Pause::NullTooLong, Pause::TooLong, Pause::None]);
     }
 
     #[test]

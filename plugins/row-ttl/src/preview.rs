@@ -1,16 +1,17 @@
 //! Puts what a dry run has found into words, with the figures that show a slip first.
 
-use aedile_plugin::{Host, Report};
+use aedile_plugin::approval::{self, Hold};
+use aedile_plugin::{Failure, Host, Report, TimestampMs};
 use jiff::Timestamp;
 
 use crate::budget::Budget;
 use crate::catalog::{Action, Name, Reference};
-use crate::config::Config;
 use crate::counts::{Count, Kept};
-use crate::limit::Judgement;
-use crate::references::Reach;
+use crate::limit::{self, Approval, Judgement, Limit};
+use crate::outcome::{self, Excess};
+use crate::protection::Protection;
 use crate::target::Target;
-use crate::{DRY_RUN, outcome, words};
+use crate::{DRY_RUN, Setup, words};
 
 /// The number of rows in the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,9 +20,24 @@ pub(crate) enum Size {
     Estimated { least: u64, estimate: u64 },
 }
 
+impl Size {
+    pub(crate) fn best_guess(self) -> u64 {
+        match self {
+            Self::Counted(Count { rows, .. }) | Self::Estimated { estimate: rows, .. } => rows,
+        }
+    }
+
+    fn counted(self) -> Count {
+        match self {
+            Self::Counted(size) => size,
+            Self::Estimated { least, .. } => Count::exactly(least).or_more(),
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Preview<'a> {
-    pub(crate) config: &'a Config,
+    pub(crate) setup: Setup<'a>,
     pub(crate) target: &'a Target,
     pub(crate) cutoff: Timestamp,
     pub(crate) expired: Count,
@@ -32,16 +48,14 @@ pub(crate) struct Preview<'a> {
     /// Whether an index or the partitioning leads to the expired rows.
     pub(crate) has_index: bool,
     pub(crate) has_no_time: bool,
-    pub(crate) reach: Reach,
+    pub(crate) protection: Protection,
     pub(crate) may_hide_keys: bool,
-    /// Clauses about row security.
-    pub(crate) security: Vec<String>,
-    /// The rows of each child table, in words.
-    pub(crate) children: Option<String>,
+    /// Clauses about the rows that other tables lose.
+    pub(crate) losses: Vec<String>,
     pub(crate) archive: Option<&'a Name>,
     /// Clauses about releasing protected rows.
     pub(crate) advice: Vec<String>,
-    pub(crate) pause: Option<&'static str>,
+    pub(crate) pause: Option<String>,
 }
 
 impl Preview<'_> {
@@ -51,12 +65,13 @@ impl Preview<'_> {
         let portion = portion(self.expired, self.size);
         let mut clauses = vec![
             format!("would delete {} from {table} ({portion})", self.expired),
-            words::cutoff(self.config.ttl, self.cutoff),
+            self.cutoff(),
         ];
         if self.is_newest_old {
             clauses.push("even the newest row is older than that".to_owned());
         }
-        clauses.extend(self.disposal());
+        clauses.extend(self.limit(host));
+        clauses.extend(self.losses.iter().cloned().chain(self.archival()));
         if self.has_no_time {
             let column = &self.target.column.name;
             let reason = outcome::no_readable_time(table, column, self.kept.unreadable);
@@ -64,10 +79,9 @@ impl Preview<'_> {
         } else {
             clauses.extend(self.kept.clauses());
         }
-        clauses.extend(self.security.iter().cloned().chain(self.schema()));
+        clauses.extend(self.setup.security.clauses().chain(self.schema()));
         clauses.extend(self.advice.iter().cloned());
-        clauses.extend(self.pause.map(str::to_owned));
-        clauses.push(self.limit(host));
+        clauses.extend(self.pause);
         clauses.iter().for_each(|clause| host.info(clause));
         Report {
             summary: clauses.join("; "),
@@ -75,94 +89,116 @@ impl Preview<'_> {
         }
     }
 
-    /// The clauses about `children` and `archive`.
-    fn disposal(&self) -> impl Iterator<Item = String> {
-        let children = (self.children.as_ref()).map(|tables| format!("would also delete {tables}"));
-        let archive = self.archive.map(|archive| {
-            let own = format!(
-                "would archive the rows of {} in {archive}",
-                self.target.name
-            );
-            match &self.reach.losing_tables()[..] {
-                [] => own,
-                others => format!(
-                    "{own}; the rows of {} are not archived",
-                    words::list(others)
-                ),
-            }
-        });
-        let is_reset = self
-            .reach
-            .tables(Action::Reset)
-            .contains(&&self.target.name);
-        let resets = (self.archive.is_some() && is_reset).then(|| {
-            "a row that is archived after the one it refers to has already lost that reference"
-                .to_owned()
-        });
-        children.into_iter().chain(archive).chain(resets)
+    fn cutoff(&self) -> String {
+        words::cutoff(self.setup.config.ttl, self.cutoff)
     }
 
-    fn limit(&self, host: &impl Host) -> String {
-        let Some(limit) = self.config.max_delete else {
-            return "set `max-delete` to limit what one run may delete".to_owned();
+    fn archival(&self) -> Vec<String> {
+        let Some(archive) = self.archive else {
+            return Vec::new();
         };
-        let budget = Budget::load(host, DRY_RUN, self.config.scope, host.now());
-        let approval = match budget.pending_approval(host) {
-            Ok(approval) => approval,
-            Err(reason) => return format!("a run would fail: {reason}"),
-        };
-        let size = match self.size {
-            Size::Counted(size) => size,
-            Size::Estimated { least, .. } => Count::exactly(least).or_more(),
-        };
-        let approved = approval.and_then(|approval| approval.rows(self.expired.rows));
-        match (limit.judge(self.expired.rows, approval, size), approved) {
-            (Judgement::Exceeded, _) => format!(
-                "this exceeds `max-delete` of {}, so a run would delete nothing, and fail until \
-                 you approve it",
-                limit.explain(size.rows)
-            ),
-            (_, Some(rows)) => format!(
-                "`max-delete` is {limit}, but the next run has an approval for {}",
-                Count::exactly(rows)
-            ),
-            (Judgement::Within(_), None) if !self.expired.is_partial => {
-                format!("this is within `max-delete` of {limit}")
-            }
-            (_, None) => format!("a run finishes the count, and checks `max-delete` of {limit}"),
+        let table = &self.target.name;
+        let mut clauses = vec![format!(
+            "would archive only the rows of {table}, in {archive}"
+        )];
+        if self.protection.reach.tables(Action::Reset).contains(&table) {
+            clauses.push(
+                "a row that is archived after the one it refers to has already lost that reference"
+                    .to_owned(),
+            );
         }
+        clauses
+    }
+
+    /// What the limits say about the count, and the approval that the next run would take.
+    fn judge(&self, host: &impl Host) -> Result<(Judgement, Option<Approval>), String> {
+        let config = self.setup.config;
+        let budget = Budget::load(host, DRY_RUN, config.scope, host.now());
+        let approval = budget.pending_approval(host, &config.selection)?;
+        let (limits, size) = (self.setup.limits(), self.size.counted());
+        Ok((
+            limit::judge(&limits, self.expired.rows, approval, size),
+            approval,
+        ))
+    }
+
+    /// Lets the command ask for the approval that a run at this time would need.
+    pub(crate) fn announce_hold(
+        &self,
+        host: &mut impl Host,
+        now: TimestampMs,
+    ) -> Result<(), Failure> {
+        let Ok((Judgement::Exceeded(limit), approval)) = self.judge(host) else {
+            return Ok(());
+        };
+        let excess = Excess {
+            found: self.expired.rows,
+            limit,
+            approval,
+            size: self.size.counted().rows,
+        };
+        let summary = excess.summary(self.expired, &self.target.name, &self.cutoff());
+        let mut hold = Hold::new(host, &self.setup.config.selection, excess.found, &summary);
+        (hold.since, hold.partial) = (now, self.expired.is_partial);
+        hold.store(host)
+    }
+
+    fn limit(&self, host: &impl Host) -> Option<String> {
+        let named = *self.setup.limits().last()?;
+        let (judgement, approval) = match self.judge(host) {
+            Ok(found) => found,
+            Err(reason) => return Some(format!("a run would fail: {reason}")),
+        };
+        let is_approved =
+            (approval.and_then(|approval| approval.rows(self.expired.rows))).is_some();
+        let is_certain = judgement != Judgement::NeedsSize && !self.expired.is_partial;
+        Some(match (judgement, named) {
+            (Judgement::Exceeded(limit), _) => format!(
+                "this {}, so a run would delete nothing until you approve it with {}",
+                limit.excess(self.size.counted().rows),
+                approval::command(host)
+            ),
+            _ if is_approved => "the next run has an approval".to_owned(),
+            (_, Limit::MostRows) if is_certain => return None,
+            (_, Limit::MostRows) => format!(
+                "a run finishes the count, and needs an approval to delete over {named} of the \
+                 table"
+            ),
+            _ if is_certain => format!("this is within `max-delete` of {named}"),
+            _ => format!("a run finishes the count, and checks `max-delete` of {named}"),
+        })
     }
 
     /// The clauses about other tables and missing indexes.
     fn schema(&self) -> Vec<String> {
+        let Protection { reach, hazards, .. } = &self.protection;
         let mut clauses = Vec::new();
         for (effect, action) in [
-            ("deletes cascade to", Action::Cascade),
             (
                 "deletes set references to null or their default in",
                 Action::Reset,
             ),
             ("deletes are prevented by references from", Action::Restrict),
-            (
-                "this login cannot see whether deletes cascade to",
-                Action::Unknown,
-            ),
         ] {
-            let tables = self.reach.tables(action);
+            let tables = reach.tables(action);
             if !tables.is_empty() {
                 clauses.push(format!("{effect} {}", words::list(&tables)));
             }
         }
-        if (self.reach.tables(Action::Cascade)).contains(&&self.target.name) {
-            let warning = "a cascade within the table can delete recent rows, which neither this \
-                count nor `max-delete` includes";
-            clauses.push(warning.to_owned());
+        if !hazards.own.is_empty() {
+            let clause = "deletes cascade within the table, so a row stays while that would delete \
+                one that has not expired";
+            clauses.push(clause.to_owned());
+        }
+        for (table, job) in &hazards.archived {
+            clauses.push(format!(
+                "a row stays until {job} has archived its rows in {table}"
+            ));
         }
         if self.may_hide_keys {
             clauses.push("deletes may cascade to tables that this login cannot see".to_owned());
         }
-        let unindexed = self
-            .reach
+        let unindexed = reach
             .keys()
             .filter(|key| !key.is_indexed)
             .map(columns)

@@ -1,14 +1,14 @@
 //! The foreign keys and triggers that a delete reaches.
 
-use aedile_plugin::Host;
 use aedile_plugin::sql::Error;
+use aedile_plugin::{Failure, Host};
 
 use crate::catalog::{self, Action, Event, Name, Reference};
 use crate::db::Db;
 use crate::deadline::Deadline;
 
 /// The most tables whose foreign keys are read.
-pub(crate) const MAX_TABLES: usize = 100;
+const MAX_TABLES: usize = 1000;
 
 /// Keys that lead from the job's table to another. All but the last delete their rows.
 pub(crate) type Path = Vec<Reference>;
@@ -26,7 +26,7 @@ pub(crate) struct Reach {
 impl Reach {
     /// For a job that deletes only from its own table.
     pub(crate) fn explore(host: &impl Host, db: Db<'_>, table: &Name) -> Result<Self, Error> {
-        Self::explore_with(host, db, table, &|_| false, None)
+        Self::explore_with(host, db, table, &|_| Ok(false), None)
     }
 
     /// For a job that also deletes the rows behind the listed keys.
@@ -34,7 +34,7 @@ impl Reach {
         host: &impl Host,
         db: Db<'_>,
         table: &Name,
-        is_listed: &dyn Fn(&Reference) -> bool,
+        is_listed: &dyn Fn(&Reference) -> Result<bool, Error>,
         deadline: Option<Deadline>,
     ) -> Result<Self, Error> {
         let mut triggers = Vec::new();
@@ -44,8 +44,10 @@ impl Reach {
             }
             triggers.extend(catalog::triggers(host, db, Event::Delete, parent)?);
             let mut keys = catalog::references(host, db, parent)?;
-            for key in keys.iter_mut().filter(|key| is_listed(key)) {
-                key.action = Action::Listed;
+            for key in &mut keys {
+                if is_listed(key)? {
+                    key.action = Action::Listed;
+                }
             }
             Ok(Some(keys))
         })?;
@@ -56,9 +58,20 @@ impl Reach {
         Ok(Self { triggers, ..reach })
     }
 
+    /// Fails if a key that deletes rows may have been missed.
+    pub(crate) fn check_complete(&self, table: &Name) -> Result<(), Failure> {
+        if self.is_complete {
+            return Ok(());
+        }
+        Err(Failure::Reject(format!(
+            "`table`: a delete from {table} reaches {MAX_TABLES} other tables or more, which is too \
+             many to check"
+        )))
+    }
+
     /// The tables that lose rows to a cascade or to `children`.
     pub(crate) fn losing_tables(&self) -> Vec<&Name> {
-        [self.tables(Action::Cascade), self.tables(Action::Listed)].concat()
+        self.tables_where(Action::deletes)
     }
 
     pub(crate) fn keys(&self) -> impl Iterator<Item = &Reference> {
@@ -67,8 +80,12 @@ impl Reach {
 
     /// The tables with a key that has this action, directly or behind those that lose rows.
     pub(crate) fn tables(&self, action: Action) -> Vec<&Name> {
+        self.tables_where(|found| found == action)
+    }
+
+    fn tables_where(&self, is_wanted: impl Fn(Action) -> bool) -> Vec<&Name> {
         let mut tables = Vec::new();
-        for key in self.keys().filter(|key| key.action == action) {
+        for key in self.keys().filter(|key| is_wanted(key.action)) {
             if !tables.contains(&&key.child) {
                 tables.push(&key.child);
             }
@@ -115,7 +132,7 @@ fn follow(
         for key in keys {
             let path = [&way[..], std::slice::from_ref(&key)].concat();
             let is_new = parents.iter().all(|(known, _)| *known != key.child);
-            if matches!(key.action, Action::Cascade | Action::Listed) && is_new {
+            if key.action.deletes() && is_new {
                 parents.push((key.child, path.clone()));
             }
             paths.push(path);
@@ -165,6 +182,8 @@ pub(crate) mod tests {
             let reference = |&(_, child, action)| Reference {
                 child: name(child),
                 action,
+                declared: action,
+                forbids_expressly: false,
                 columns: Vec::new(),
                 is_indexed: true,
                 is_inexact: false,

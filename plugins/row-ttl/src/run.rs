@@ -2,24 +2,25 @@
 
 use std::time::Duration;
 
+use aedile_plugin::approval::{self, Hold};
 use aedile_plugin::{Failure, Host, Report, Retry, TimestampMs};
 
 use crate::budget::Budget;
 use crate::config::Config;
-use crate::counts::Kept;
+use crate::counts::{Count, Kept};
 use crate::cursor::{Cursor, Stage};
 use crate::deadline::Deadline;
 use crate::disposal::Disposal;
-use crate::outcome::{End, Progress};
-use crate::overdue;
+use crate::outcome::{End, Excess, Progress};
 use crate::pause::{self, Gate, Pause};
-use crate::row_security::{SEES_NO_ROW, Security};
+use crate::row_security::SEES_NO_ROW;
 use crate::scan::Counter;
 use crate::survey::{Finding, Survey};
 use crate::sweep::Sweep;
 use crate::tally::{Accuracy, Tally};
 use crate::wait::wait;
 use crate::walk::Walker;
+use crate::{overdue, words};
 
 /// How long a tick deletes. It is short because a corrected configuration waits for the tick's end.
 const DELETING_TIME: Duration = Duration::from_secs(2);
@@ -35,7 +36,6 @@ const EXHAUSTED: &str = "stopped at `max-delete`, and left the other expired row
 #[derive(Debug)]
 pub(crate) struct Run<'a> {
     config: &'a Config,
-    security: &'a Security<'a>,
     now: TimestampMs,
     gate: Option<Gate<'a>>,
     sweep: Sweep<'a>,
@@ -44,28 +44,23 @@ pub(crate) struct Run<'a> {
 impl<'a> Run<'a> {
     pub(crate) fn resume(
         host: &mut impl Host,
-        config: &'a Config,
-        security: &'a Security<'a>,
         now: TimestampMs,
         gate: Option<Gate<'a>>,
         mut sweep: Sweep<'a>,
     ) -> Result<Self, Failure> {
         // The budget decides whether the run may delete, because a cursor can be lost or outdated.
-        if let Some(left) = sweep.budget.as_ref().map(Budget::left) {
-            sweep.spare_uncounted(host)?;
-            match (&sweep.cursor.stage, left) {
-                (Stage::Survey(_), Some(_)) => sweep.cursor.stage = Stage::Sweep,
-                (Stage::Sweep, None) => {
-                    let survey = Survey::new(host, &sweep.walker)?;
-                    sweep.cursor.stage = Stage::Survey(Box::new(survey));
-                }
-                _ => {}
+        let left = sweep.budget.as_ref().map(Budget::left);
+        match (&sweep.cursor.stage, left) {
+            (Stage::Survey(_), None | Some(Some(_))) => sweep.cursor.stage = Stage::Sweep,
+            (Stage::Sweep, Some(None)) => {
+                let survey = Survey::new(host, &sweep.walker)?;
+                sweep.cursor.stage = Stage::Survey(Box::new(survey));
             }
+            _ => {}
         }
         sweep.prepare(host)?;
         Ok(Self {
-            config,
-            security,
+            config: sweep.setup.config,
             now,
             gate,
             sweep,
@@ -83,6 +78,10 @@ impl<'a> Run<'a> {
         let children = self.sweep.cursor.deleted_children.total() - first.deleted_children.total();
         if children > 0 {
             host.count("deleted_child_rows", children);
+        }
+        // A longer `ttl` replaces the settled one, so that a later slip is judged against it.
+        if !self.sweep.setup.is_new || self.sweep.cursor.deleted > 0 {
+            approval::settle(host, &self.config.selection)?;
         }
         let failure = match result {
             Ok(Some(end)) => return self.finish(host, end, done),
@@ -142,9 +141,9 @@ impl<'a> Run<'a> {
         let Some(gate) = self.gate.as_mut().filter(|_| can_pause) else {
             return self.advance(host);
         };
-        let (was_waiting, is_closed) = (cursor.pause.is_waiting(), gate.is_closed(host)?);
+        let (was_waiting, answer) = (cursor.pause.is_waiting(), gate.answer(host)?);
         cursor.consulted_at = turns.now(host);
-        cursor.pause = (cursor.pause).after(is_closed, cursor.consulted_at, gate.patience);
+        cursor.pause = (cursor.pause).after(answer, cursor.consulted_at, gate.patience);
         match cursor.pause {
             // The tick may be too old to start a batch.
             Pause::None if was_waiting => Ok(None),
@@ -154,6 +153,7 @@ impl<'a> Run<'a> {
                 Ok(None)
             }
             Pause::TooLong => self.check_overdue(host),
+            Pause::NullTooLong => Ok(Some(End::NoAnswer)),
         }
     }
 
@@ -204,28 +204,54 @@ impl<'a> Run<'a> {
             walker,
             cursor,
             budget,
-            guards,
+            setup,
+            protection,
             ..
         } = &mut self.sweep;
-        let (Stage::Survey(survey), Some(budget), Some(guards), Some(limit)) =
-            (&mut cursor.stage, budget, &*guards, self.config.max_delete)
+        let (Stage::Survey(survey), Some(budget), Some(protection)) =
+            (&mut cursor.stage, budget, &*protection)
         else {
             return Err(Failure::Reject("the cursor is damaged".to_owned()));
         };
-        let approval = budget.approval();
-        match survey.step(host, (walker, guards), limit, approval)? {
+        let (guards, limits) = (&protection.guards, setup.limits());
+        match survey.step(host, (walker, guards), &limits, budget.approval())? {
             None => Ok(None),
-            Some(Finding::Nothing(kept)) => self.check_times(host, kept),
+            Some(Finding::Nothing(kept)) => {
+                approval::release(host);
+                self.check_times(host, kept)
+            }
             Some(Finding::Allowed(rows)) => {
+                approval::release(host);
                 budget.grant(rows);
                 cursor.stage = Stage::Sweep;
                 Ok(None)
             }
             Some(Finding::TooMany(excess)) => {
+                let since = budget.began();
                 budget.refuse(host, excess.found)?;
+                self.hold(host, excess, since)?;
                 Ok(Some(End::OverLimit(excess)))
             }
         }
+    }
+
+    /// Offers the deletion for approval.
+    fn hold(
+        &self,
+        host: &mut impl Host,
+        excess: Excess,
+        since: TimestampMs,
+    ) -> Result<(), Failure> {
+        let statements = &self.sweep.walker.statements;
+        let cutoff = words::cutoff(self.config.ttl, statements.cutoff);
+        let summary = excess.summary(
+            Count::exactly(excess.found),
+            &statements.target.name,
+            &cutoff,
+        );
+        let mut hold = Hold::new(host, &self.config.selection, excess.found, &summary);
+        hold.since = since;
+        hold.store(host)
     }
 
     /// Starts the stage after the sweep, which has kept these rows.
@@ -260,13 +286,13 @@ impl<'a> Run<'a> {
         if cursor.pause == Pause::TooLong {
             warnings.push(PAUSED);
         }
-        if cursor.deleted == 0 && self.security.hides_all_rows(host)? {
+        if cursor.deleted == 0 && self.sweep.setup.security.hides_all_rows(host)? {
             warnings.push(SEES_NO_ROW);
         }
         warnings.iter().for_each(|warning| host.warn(warning));
         if !matches!(end, End::OverLimit(_)) {
             // Otherwise the gauges keep the figures of a run that has passed the table.
-            if cursor.pause != Pause::TooLong {
+            if !cursor.pause.is_final() {
                 cursor.kept.publish(host, &walker.statements.target.name);
             }
             if let Some(budget) = &mut self.sweep.budget {
@@ -276,7 +302,7 @@ impl<'a> Run<'a> {
         match end {
             End::Overdue(..) => overdue::remember(host, self.config.fingerprint)?,
             End::Complete => overdue::forget(host),
-            End::OverLimit(_) | End::NoReadableTime => {}
+            End::OverLimit(_) | End::NoReadableTime | End::NoAnswer => {}
         }
         let progress = Progress {
             warnings,
@@ -290,19 +316,19 @@ impl<'a> Run<'a> {
     fn progress(&self, host: &impl Host) -> Progress<'_> {
         let (statements, cursor) = (&self.sweep.walker.statements, &self.sweep.cursor);
         Progress {
-            job: host.plugin(),
+            approval_command: approval::command(host),
             table: &statements.target.name,
             column: &statements.target.column.name,
             ttl: self.config.ttl,
             cutoff: statements.cutoff,
             deleted: cursor.deleted,
             children: &cursor.deleted_children,
-            archive: self.sweep.disposal.and_then(Disposal::archive_name),
+            archive: self.sweep.setup.disposal.and_then(Disposal::archive_name),
             deleted_earlier: cursor.deleted_earlier,
             kept: cursor.kept,
             first_fault: cursor.faults.first.as_deref(),
             is_catching_up: cursor.is_catching_up,
-            is_paused: cursor.pause.is_waiting(),
+            pause: cursor.pause,
             warnings: Vec::new(),
         }
     }

@@ -1,11 +1,11 @@
-//! Counts what a run would delete, and as much of the table as `max-delete` needs to judge that.
+//! Counts what a run would delete, and as much of the table as its limits need to judge that.
 
 use aedile_plugin::{Failure, Host};
 use serde::{Deserialize, Serialize};
 
 use crate::counts::{Count, Kept};
 use crate::guards::{Guards, Selection};
-use crate::limit::{Approval, Judgement, Limit};
+use crate::limit::{self, Approval, Judgement, Limit};
 use crate::outcome::Excess;
 use crate::scan::Counter;
 use crate::tally::{Accuracy, Tally};
@@ -42,7 +42,7 @@ impl Survey {
         &mut self,
         host: &impl Host,
         (walker, guards): (&Walker<'_>, &Guards),
-        limit: Limit,
+        limits: &[Limit],
         approval: Option<Approval>,
     ) -> Result<Option<Finding>, Failure> {
         let found = self.tally.expired();
@@ -55,16 +55,19 @@ impl Survey {
             return Ok(Some(Finding::Nothing(self.tally.kept(host, walker)?)));
         }
         let size = (self.size.as_ref()).map_or(Count::exactly(0).or_more(), Counter::rows);
-        match (limit.judge(found.rows, approval, size), &mut self.size) {
+        match (
+            limit::judge(limits, found.rows, approval, size),
+            &mut self.size,
+        ) {
             (Judgement::Within(rows), _) => return Ok(Some(Finding::Allowed(rows))),
             (Judgement::NeedsSize, Some(size)) => size.step(host, walker)?,
             (Judgement::NeedsSize, None) => self.size = Some(Counter::size(host, walker)?),
             // Keys without an index are slow to test, so they are tested only if they can matter.
-            (Judgement::Exceeded, _) if guards.has_more_than(self.selection) => {
+            (Judgement::Exceeded(_), _) if guards.has_more_than(self.selection) => {
                 self.tally = Tally::in_small_steps(host, walker)?;
                 self.selection = Selection::All;
             }
-            (Judgement::Exceeded, _) => {
+            (Judgement::Exceeded(limit), _) => {
                 let excess = Excess {
                     found: found.rows,
                     limit,

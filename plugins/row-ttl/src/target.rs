@@ -1,10 +1,12 @@
 //! Decides which columns and indexes of a table a run uses.
 
-use aedile_plugin::sql::Dialect;
+use aedile_plugin::Host;
+use aedile_plugin::sql::{Dialect, Error};
 
 use crate::catalog::{Column, Heap, Index, Kind, Name, Role, Table};
 use crate::condition;
 use crate::config::Config;
+use crate::db::Db;
 use crate::expiry::Meaning;
 
 /// What a list of keys may take: half of a host call's default limit.
@@ -81,7 +83,7 @@ pub(crate) struct Target {
     /// Whether a part of the key is MySQL's `TIME`.
     pub(crate) has_time_of_day_key: bool,
     /// Whether the time or the key is MySQL's `TIMESTAMP`, which is ambiguous in other zones.
-    pub(crate) needs_utc_session: bool,
+    needs_utc_session: bool,
 }
 
 impl Target {
@@ -133,6 +135,23 @@ impl Target {
         })
     }
 
+    /// Gives a session the settings that the statements on this table rely on.
+    pub(crate) fn prepare_session(&self, host: &mut impl Host, db: Db<'_>) -> Result<(), Error> {
+        if self.needs_utc_session {
+            db.set(host, "time_zone = '+00:00'")?;
+        }
+        Ok(())
+    }
+
+    /// The quoted columns that tell rows apart. Only a table on MySQL can have none.
+    pub(crate) fn identity(&self) -> Vec<&str> {
+        match (&self.key, self.dialect) {
+            (Some(key), _) => key.fields.iter().map(|field| &*field.name).collect(),
+            (None, Dialect::Postgres) => vec!["tableoid", "ctid"],
+            (None, _) => Vec::new(),
+        }
+    }
+
     /// Whether a walk of an index lists the keys of several batches at once.
     pub(crate) fn lists_index(&self) -> bool {
         self.deletes_by_key && self.capacity.is_some()
@@ -166,7 +185,11 @@ fn check_clocks(config: &Config) -> Result<(), String> {
     Ok(())
 }
 
-fn time_column<'a>(dialect: Dialect, table: &'a Table, name: &str) -> Result<&'a Column, String> {
+pub(crate) fn time_column<'a>(
+    dialect: Dialect,
+    table: &'a Table,
+    name: &str,
+) -> Result<&'a Column, String> {
     let is_named = |column: &&Column| match dialect {
         Dialect::Postgres => column.name == name,
         _ => column.name.eq_ignore_ascii_case(name),

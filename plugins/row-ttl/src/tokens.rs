@@ -13,6 +13,14 @@ pub(crate) enum Token {
 }
 
 impl Token {
+    /// Its text, if it can be a name.
+    pub(crate) fn name(&self) -> Option<&str> {
+        match self {
+            Self::Word(name) | Self::Quoted(name) => Some(name),
+            Self::Symbol(_) => None,
+        }
+    }
+
     pub(crate) fn is(&self, keyword: &str) -> bool {
         matches!(self, Self::Word(word) if word.eq_ignore_ascii_case(keyword))
     }

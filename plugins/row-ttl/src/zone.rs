@@ -1,5 +1,7 @@
 //! Time zones. Their rules are bundled, because SQLite has none and MySQL often lacks them.
 
+use std::time::Duration;
+
 use jiff::civil::DateTime;
 use jiff::fmt::temporal::DateTimeParser;
 use jiff::tz::TimeZone;
@@ -25,6 +27,16 @@ pub(crate) fn parse(text: &str) -> Result<TimeZone, String> {
 pub(crate) fn is_utc(zone: &TimeZone) -> bool {
     let epoch = Timestamp::UNIX_EPOCH;
     zone.to_offset(epoch).is_zero() && zone.following(epoch).next().is_none()
+}
+
+/// How much longer a month can be on the zone's clocks than in UTC.
+pub(crate) fn largest_setback(zone: &TimeZone) -> Duration {
+    /// The start of the year 2020. A zone that has not changed its clocks since then has no summer time.
+    const RECENT: Timestamp = Timestamp::constant(1_577_836_800, 0);
+    match zone.following(RECENT).next() {
+        Some(_) => Duration::from_hours(1),
+        None => Duration::ZERO,
+    }
 }
 
 /// The local time before which all times precede `cutoff`, however a repeated or skipped hour is

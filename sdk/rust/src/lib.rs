@@ -44,8 +44,10 @@
 //!
 //! Start with [`Plugin`], then see [`host`] for the host API, [`testing`] for native
 //! tests, [`duration`] for durations in a configuration, [`NewRecords`] for consuming a
-//! stream, [`sql`] for databases, and [`Streams`] for visiting more streams than fit in one tick.
+//! stream, [`sql`] for databases, [`approval`] for holding a run until an operator agrees, and
+//! [`Streams`] for visiting more streams than fit in one tick.
 
+pub mod approval;
 pub mod bindings;
 mod checkpoint;
 pub mod duration;

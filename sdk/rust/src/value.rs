@@ -5,11 +5,11 @@
 use std::time::Duration;
 
 const SECOND: u128 = 1_000_000_000;
-const DAY: u128 = 86_400 * SECOND;
+pub(crate) const DAY: u128 = 86_400 * SECOND;
 /// 30.44 days.
-const MONTH: u128 = 2_630_016 * SECOND;
+pub(crate) const MONTH: u128 = 2_630_016 * SECOND;
 /// 365.25 days.
-const YEAR: u128 = 31_557_600 * SECOND;
+pub(crate) const YEAR: u128 = 31_557_600 * SECOND;
 
 /// Parses a duration such as `250ms`, `1h30m`, `1.5h`, `7 days` or `1W`.
 ///
@@ -88,7 +88,7 @@ fn bytes(text: &str) -> Option<u64> {
 }
 
 /// The length of a unit in nanoseconds.
-fn time_unit(unit: &str) -> Option<u128> {
+pub(crate) fn time_unit(unit: &str) -> Option<u128> {
     Some(match unit.to_ascii_lowercase().as_str() {
         _ if unit == "M" => MONTH,
         "ns" | "nsec" | "nanos" => 1,
@@ -107,10 +107,10 @@ fn time_unit(unit: &str) -> Option<u128> {
 
 /// The exact number `whole + fraction / scale`.
 #[derive(Clone, Copy)]
-struct Decimal {
-    whole: u64,
+pub(crate) struct Decimal {
+    pub(crate) whole: u64,
     fraction: u64,
-    scale: u64,
+    pub(crate) scale: u64,
 }
 
 impl Decimal {
@@ -132,14 +132,14 @@ impl Decimal {
         })
     }
 
-    fn times(self, unit: u128) -> Option<u128> {
+    pub(crate) fn times(self, unit: u128) -> Option<u128> {
         let fraction = unit.checked_mul(self.fraction.into())? / u128::from(self.scale);
         unit.checked_mul(self.whole.into())?.checked_add(fraction)
     }
 }
 
 /// Splits text into one or more numbers, each with its unit. The last unit may be empty.
-fn terms(text: &str) -> Option<Vec<(Decimal, &str)>> {
+pub(crate) fn terms(text: &str) -> Option<Vec<(Decimal, &str)>> {
     let numeric = |c: char| c.is_ascii_digit() || c == '.' || c.is_whitespace();
     let mut terms = Vec::new();
     let mut rest = text.trim();

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use aedile_engine::Grant;
 use aedile_log::{Log, Reader, View};
 use aedile_runtime::control::{Record, grant_command, missing_grants};
-use aedile_runtime::internal::{Preflight, PreflightCause, PreflightParts, preflight_with};
+use aedile_runtime::internal::{
+    Preflight, PreflightCause, PreflightParts, ProposedConfigs, preflight_with,
+};
 use aedile_runtime::{Candidate, PreflightError, RuntimeOptions, Services};
 
 use crate::change::decisions::{History, Lack};
@@ -38,6 +40,8 @@ pub(crate) struct Preflights<'a> {
     log: &'a Log,
     cause: PreflightCause,
     reader: Arc<Reader>,
+    /// What the command deploys together with the job that is tried.
+    pub(crate) proposed: Arc<ProposedConfigs>,
 }
 
 /// [`Preflights::run`] for a command that changes one plugin.
@@ -64,6 +68,7 @@ impl<'a> Preflights<'a> {
             log,
             cause,
             reader: Arc::new(cluster.following_reader().await?),
+            proposed: Arc::default(),
         })
     }
 
@@ -117,6 +122,7 @@ impl<'a> Preflights<'a> {
         services.databases.clone_from(&cluster.databases);
         services.http.clone_from(&cluster.http);
         services.secrets.clone_from(&cluster.secrets);
+        services.proposed_configs.clone_from(&self.proposed);
         let tried = preflight_with(candidate, Some(name), &options, parts, services, self.cause);
         Box::pin(tried).await.map_err(|error| match error {
             PreflightError::Runtime(error) => error.into(),

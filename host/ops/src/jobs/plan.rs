@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aedile_log::internal::{HealthRows, HealthTable};
-use aedile_runtime::internal::{KnownFacts, PreflightCause};
+use aedile_runtime::internal::{KnownFacts, PreflightCause, ProposedConfigs};
+use aedile_state::State;
 use serde::Serialize;
+use serde_json::Value;
 
 use super::deployed::KnownJob;
 use super::draft::Drafter;
@@ -127,7 +129,8 @@ impl JobsPlan {
         let cluster = connection.cluster;
         let (store, log) = (cluster.store()?, connection.log().await?);
         let nodes = LiveNodes::read(log).await;
-        let preflights = Preflights::open(cluster, log, PreflightCause::JobsFile).await?;
+        let mut preflights = Preflights::open(cluster, log, PreflightCause::JobsFile).await?;
+        preflights.proposed = proposed_configs(&log.view().state, file, options).into();
         let health = HealthTable::new(log.clone())
             .read(HealthRows::ChangedFrom(0))
             .await;
@@ -244,6 +247,18 @@ impl JobsPlan {
             needed.into_iter().collect::<Vec<_>>().join(" --grant ")
         )))
     }
+}
+
+fn proposed_configs(state: &State, file: &JobsFile, options: &ApplyOptions) -> ProposedConfigs {
+    let mut configs = ProposedConfigs::new();
+    if options.prune {
+        let members = KnownJob::all(state).filter(|job| job.belongs_to(file.group.as_deref()));
+        configs.extend(members.map(|job| (job.name, Value::Null)));
+    }
+    for entry in &file.entries {
+        configs.insert(entry.name.clone(), entry.settings.config.clone());
+    }
+    configs
 }
 
 /// Whether an error is no fault of the entry that met it.

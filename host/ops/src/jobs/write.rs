@@ -5,7 +5,7 @@ use std::time::Duration;
 use aedile_log::internal::{HealthRows, HealthTable};
 use aedile_log::{Log, LogError};
 use aedile_runtime::control::ControlError;
-use aedile_runtime::internal::KnownFacts;
+use aedile_runtime::internal::{KnownFacts, deployment_ranks};
 use tokio_util::sync::CancellationToken;
 
 use super::draft::JobStep;
@@ -56,7 +56,7 @@ pub enum Ending {
 
 impl JobsPlan {
     /// Writes the removals, awaits the end of their ticks, and then writes the jobs that change, in the
-    /// file's order. It notes each outcome. `stop` ends it between two writes.
+    /// file's order but with archives first. It notes each outcome. `stop` ends it between two writes.
     ///
     /// # Errors
     /// [`Self::check`] fails, a job was changed concurrently, or the database or the store fails. The
@@ -88,8 +88,7 @@ impl JobsPlan {
                 Some(Ending::Complete) => {}
                 other => return Ok(other.unwrap_or(Ending::Stopped)),
             }
-            let jobs = self.jobs.iter_mut();
-            for job in jobs.filter(|job| job.outcome == JobOutcome::Valid) {
+            for job in in_order_of_writing(&mut self.jobs) {
                 if stop.is_cancelled() {
                     return Ok(Ending::Stopped);
                 }
@@ -182,6 +181,19 @@ impl JobsPlan {
             });
         }
     }
+}
+
+/// The jobs that change.
+fn in_order_of_writing(jobs: &mut [Job]) -> Vec<&mut Job> {
+    let config = |job: &Job| match &job.step {
+        JobStep::Deploy(_, report) => report.record.config.clone().into(),
+        _ => serde_json::Value::Null,
+    };
+    let configs: Vec<_> = jobs.iter().map(|job| (&*job.plugin, config(job))).collect();
+    let mut ranked: Vec<_> = deployment_ranks(&configs).into_iter().zip(jobs).collect();
+    ranked.retain(|(_, job)| job.outcome == JobOutcome::Valid);
+    ranked.sort_by_key(|&(rank, _)| rank);
+    ranked.into_iter().map(|(_, job)| job).collect()
 }
 
 /// Whether the command has written a revision that has since had a successful tick.

@@ -1,6 +1,7 @@
 //! A node's outside services, and the settings that the released `RuntimeOptions` has no field for.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_state::State;
@@ -9,6 +10,7 @@ use crate::backend::databases::DatabaseAccess;
 use crate::backend::http::{HttpAccess, Outbound};
 use crate::backend::named_secrets::SecretAccess;
 use crate::backend::picomq::PicomqApi;
+use crate::control::archiving::ProposedConfigs;
 use crate::control::listings::Listings;
 use crate::control::{NodeConfig, builtin_record};
 use crate::model::options::{Builtin, RuntimeOptions};
@@ -47,6 +49,9 @@ pub struct Services {
     pub trash: Option<Duration>,
     /// The plugins to which a single pass is limited. If there are none, it runs all.
     pub only_plugins: Vec<String>,
+    /// In the preflight of a jobs file, what its other jobs will have.
+    #[doc(hidden)]
+    pub proposed_configs: Arc<ProposedConfigs>,
     /// Set in dry runs that may lack the nodes' settings, where an absent one is no error.
     pub(crate) assume_configured: bool,
     /// Set in a dry run that has the plugin's [`Services::databases`] all the same.

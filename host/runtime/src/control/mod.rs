@@ -20,11 +20,13 @@
 //! [`write()`].
 
 pub(crate) mod approval;
+pub(crate) mod archiving;
 mod change;
 pub(crate) mod cluster_plugins;
 pub(crate) mod confirm;
 pub(crate) mod confirmed_write;
 pub(crate) mod decisions;
+pub(crate) mod earlier;
 mod freeze;
 pub(crate) mod group;
 pub(crate) mod instance;

@@ -386,6 +386,7 @@ impl Record {
         let names = |grants: &[Grant]| grants.iter().map(ToString::to_string).collect();
         let bytes = serde_json::to_vec(&StoredRecord {
             v: VERSION,
+            release: env!("CARGO_PKG_VERSION"),
             settings: annex.settings,
             requests: annex.requests.map(names),
             not_exercised: annex.not_exercised,
@@ -430,6 +431,8 @@ pub(super) struct Annex<'a> {
 #[derive(Serialize)]
 struct StoredRecord<'a> {
     v: u64,
+    /// The release that has written it. Those before 0.2.0 leave this out.
+    release: &'static str,
     settings: Source,
     /// The grants that the module requests.
     #[serde(skip_serializing_if = "Option::is_none")]

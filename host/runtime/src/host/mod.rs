@@ -8,6 +8,7 @@ mod backup;
 mod bucket;
 mod commands;
 mod effects;
+mod facts;
 mod health;
 mod http;
 pub(crate) mod log_buffer;
@@ -43,6 +44,7 @@ use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
+use self::facts::Facts;
 use self::outside::Account;
 use self::picomq::destructive;
 use self::quota::KvQuota;
@@ -83,6 +85,8 @@ pub(crate) struct PluginHost<B: Backend> {
     pub(crate) file_bytes: Option<u64>,
     /// The stream names in `view`, built on first use.
     pub(crate) names: OnceLock<StreamNames>,
+    /// The virtual keys about jobs in `view`.
+    facts: Facts,
     /// The streams' shares of multi-stream objects in `view`, built on first use.
     pub(crate) shares: OnceLock<usage::Shares>,
     /// When this tick stops sending trims and deletes to PicoMQ. Set by the first one.
@@ -137,6 +141,7 @@ impl<B: Backend> PluginHost<B> {
             created: BTreeMap::new(),
             file_bytes: None,
             names: OnceLock::new(),
+            facts: Facts::default(),
             shares: OnceLock::new(),
             api_deadline: OnceLock::new(),
             effects: Arc::default(),
@@ -159,10 +164,11 @@ impl<B: Backend> PluginHost<B> {
     /// The state that answers reads of this key or prefix.
     fn keys_for(&self, key: &str) -> &State {
         if key.starts_with(names::PREFIX) {
-            self.stream_names().keys()
-        } else {
-            &self.view.state
+            return self.stream_names().keys();
         }
+        let (state, proposed) = (&self.view.state, &self.guards.services.proposed_configs);
+        let facts = self.facts.keys_for(key, &self.plugin, state, proposed);
+        facts.unwrap_or(state)
     }
 
     /// Run a call as a task of the term.

@@ -2,8 +2,8 @@
 
 use aedile_engine::wit;
 use aedile_state::{
-    NodeId, ObjectId, ObjectKind, ObjectRef, Operation, State, Stream, StreamId, StreamState,
-    is_composite,
+    Command, NodeId, ObjectId, ObjectKind, ObjectRef, Operation, State, Stream, StreamId,
+    StreamState, is_composite,
 };
 
 pub(super) fn sizes(state: &State) -> wit::Counts {
@@ -196,6 +196,21 @@ pub(super) fn kv_keys(
         .take_while(|(key, _)| within(&mut used, key.len(), bytes))
         .map(|(key, _)| key.to_owned())
         .collect()
+}
+
+/// A state that holds these keys below a prefix, and nothing else.
+pub(super) fn virtual_keys(
+    prefix: &str,
+    entries: impl Iterator<Item = (String, impl AsRef<str>)>,
+) -> State {
+    let mut keys = State::new();
+    for (key, value) in entries {
+        let _ = keys.apply(&Command::PutKv {
+            key: format!("{prefix}{key}"),
+            value: value.as_ref().into(),
+        });
+    }
+    keys
 }
 
 /// Whether an entry still fits; the first always does.

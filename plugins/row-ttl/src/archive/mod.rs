@@ -1,5 +1,6 @@
 //! The table to which expired rows are moved, and the checks that it loses no part of them.
 
+mod completeness;
 mod exactness;
 mod triggers;
 mod types;
@@ -12,6 +13,7 @@ use aedile_plugin::{Failure, Host};
 use self::triggers::{Bypass, find_bypass};
 use crate::catalog::{self, Action, Definition, Filling, Layout, Name, Nulls, Removals, Trait};
 use crate::db::{Db, blame};
+use crate::hazards::Hazards;
 use crate::references::Reach;
 
 #[derive(Debug)]
@@ -24,8 +26,6 @@ pub(crate) struct Archive {
     pub(crate) modifier: &'static str,
     source: Layout,
     own: Layout,
-    /// All of SQLite's, where nothing but their source shows what a batch deletes.
-    triggers: Option<String>,
     needs_strict_mode: Cell<bool>,
 }
 
@@ -35,9 +35,10 @@ impl Archive {
         db: Db<'_>,
         source: &Name,
         name: &str,
-        reach: &Reach,
+        (reach, hazards): (&Reach, &Hazards),
     ) -> Result<Self, Failure> {
         let name = catalog::find_beside(host, db, source, "archive", name)?;
+        completeness::check_visible(host, db, source, &name)?;
         let (sources, archives) = (
             catalog::relatives(host, db, source)?,
             catalog::relatives(host, db, &name)?,
@@ -49,8 +50,7 @@ impl Archive {
             Layout::read(host, db, source)?,
             Layout::read(host, db, &name)?,
         );
-        // These are read first, so that a batch notices any trigger that the search misses.
-        let triggers = catalog::all_triggers(host, db)?;
+        completeness::check_large_objects(host, db, (&source.name, &sources), reach)?;
         let guarded = [sources, archives].concat();
         if let Some(Bypass { origin, victim }) =
             find_bypass(host, db, (&source.name, reach), &name, &guarded)?
@@ -61,13 +61,7 @@ impl Archive {
             )));
         }
         let columns = copied_columns(db.dialect, &source, &own).map_err(refusal)?;
-        if own.may_follow_deletes() && catalog::may_hide_references(host, db, &source.name)? {
-            return Err(refusal(format!(
-                "{name} has a foreign key that deletes or changes its rows, and this login cannot \
-                 see whether a delete from {} reaches it; drop that key",
-                source.name
-            )));
-        }
+        completeness::check_cascades(&source.name, reach, hazards)?;
         let modifier = match db.dialect {
             Dialect::Postgres => "",
             Dialect::Mysql => {
@@ -83,7 +77,6 @@ impl Archive {
             modifier,
             source,
             own,
-            triggers,
             needs_strict_mode: Cell::new(db.dialect == Dialect::Mysql),
         };
         if db.dialect == Dialect::Postgres && archive.removals(host, db)?.is_none() {
@@ -113,9 +106,6 @@ impl Archive {
 
     /// The one of the two tables that a migration has changed, if any.
     pub(crate) fn altered(&self, host: &impl Host, db: Db<'_>) -> Result<Option<&Name>, Error> {
-        if catalog::all_triggers(host, db)? != self.triggers {
-            return Ok(Some(&self.source.name));
-        }
         for known in [&self.source, &self.own] {
             if !known.is_current(host, db)? {
                 return Ok(Some(&known.name));

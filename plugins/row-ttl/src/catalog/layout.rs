@@ -104,16 +104,11 @@ impl Layout {
         })
     }
 
-    /// Whether it is MySQL's, and has a foreign key that deletes or changes its rows.
-    pub(crate) fn may_follow_deletes(&self) -> bool {
-        let statement = self.statement.as_deref().unwrap_or_default();
-        statement.contains(" ON DELETE CASCADE") || statement.contains(" ON DELETE SET ")
-    }
-
     /// Whether the table still has these columns and traits.
     pub(crate) fn is_current(&self, host: &impl Host, db: Db<'_>) -> Result<bool, Error> {
-        if self.statement.is_some() && statement(host, db, &self.name)? == self.statement {
-            return Ok(true);
+        // The rest of MySQL's catalog can be as old as the transaction.
+        if self.statement.is_some() {
+            return Ok(statement(host, db, &self.name)? == self.statement);
         }
         Ok(columns(host, db, &self.name)? == self.columns
             && traits(host, db, &self.name)? == self.traits)

@@ -3,6 +3,7 @@
 mod layout;
 mod mysql;
 mod postgres;
+mod privileges;
 mod sqlite;
 mod trigger_text;
 
@@ -13,7 +14,8 @@ use aedile_plugin::{Failure, Host};
 
 pub(crate) use self::layout::{Definition, Filling, Layout, Nulls, Trait, traits};
 pub(crate) use self::postgres::{Removals, heap, relatives};
-pub(crate) use self::sqlite::{Affinity, all_triggers};
+pub(crate) use self::privileges::{grant, grant_to_see, hidden_parent, may_hide_tables};
+pub(crate) use self::sqlite::Affinity;
 use crate::config::Config;
 use crate::db::Db;
 
@@ -118,6 +120,10 @@ pub(crate) enum Role {
 pub(crate) struct Reference {
     pub(crate) child: Name,
     pub(crate) action: Action,
+    /// Its action whether or not its table is listed.
+    pub(crate) declared: Action,
+    /// Whether its author has written `RESTRICT`, which MySQL also shows for no rule at all.
+    pub(crate) forbids_expressly: bool,
     /// Each of the child's columns, with the parent's.
     pub(crate) columns: Vec<(String, String)>,
     /// Whether an index of the child starts with one of those columns.
@@ -125,6 +131,14 @@ pub(crate) struct Reference {
     /// Whether equal values need not mean a reference: it covers only some of the parent's
     /// partitions or inheriting tables, or its collation conflicts with the parent's.
     pub(crate) is_inexact: bool,
+}
+
+impl Reference {
+    pub(crate) fn quoted_columns(&self, dialect: Dialect) -> Result<Vec<(String, String)>, Error> {
+        let quote =
+            |(own, other): &(String, String)| Ok((dialect.quote(own)?, dialect.quote(other)?));
+        self.columns.iter().map(quote).collect()
+    }
 }
 
 /// What deleting a row does to those that refer to it.
@@ -141,6 +155,11 @@ pub(crate) enum Action {
 }
 
 impl Action {
+    /// Whether the rows that refer to a row may go with it.
+    pub(crate) fn deletes(self) -> bool {
+        matches!(self, Self::Cascade | Self::Unknown | Self::Listed)
+    }
+
     fn of(rule: &str) -> Self {
         match rule {
             "CASCADE" => Self::Cascade,
@@ -250,6 +269,17 @@ pub(crate) fn find_beside(
     Err(Failure::Reject(format!("`{key}`: {problem}")))
 }
 
+/// The tables that another job's `schema` and `table` can mean to this login.
+pub(crate) fn find_all(
+    host: &impl Host,
+    db: Db<'_>,
+    schema: Option<&str>,
+    table: &str,
+) -> Result<Vec<Name>, Error> {
+    let found = locate(host, db, &readings(schema, table))?;
+    Ok(found.into_iter().map(|(name, _)| name).collect())
+}
+
 /// Each relation that exists under one of these schemas and names, and whether it is a table.
 fn locate(
     host: &impl Host,
@@ -306,13 +336,16 @@ pub(crate) fn references(
                 last.is_inexact |= is_inexact;
             }
             _ => {
-                let action = match Action::of(&text(&row, "on_delete")?) {
+                let rule = text(&row, "on_delete")?;
+                let action = match Action::of(&rule) {
                     Action::Unknown => mysql::declared_action(host, db, &child, &id)?,
                     action => action,
                 };
                 let reference = Reference {
                     child,
                     action,
+                    declared: action,
+                    forbids_expressly: rule == "RESTRICT" && db.dialect != Dialect::Mysql,
                     columns: vec![pair],
                     is_indexed,
                     is_inexact,
@@ -375,13 +408,18 @@ pub(crate) fn estimate(host: &impl Host, db: Db<'_>, table: &Name) -> Result<Opt
     db.value(host, query, (&table.schema, &table.table))
 }
 
-/// Whether the table can have foreign keys to it that the login does not see.
-pub(crate) fn may_hide_references(
+/// A text that changes with the foreign keys and triggers that a delete from these tables sets off.
+/// MySQL has none that is cheap enough for every batch.
+pub(crate) fn delete_hooks(
     host: &impl Host,
     db: Db<'_>,
-    table: &Name,
-) -> Result<bool, Error> {
-    Ok(db.dialect == Dialect::Mysql && mysql::may_hide_tables(host, db, &table.schema)?)
+    tables: &[Name],
+) -> Result<Option<String>, Error> {
+    match db.dialect {
+        Dialect::Postgres => postgres::delete_hooks(host, db, tables),
+        Dialect::Mysql => Ok(None),
+        _ => db.value(host, sqlite::DELETE_HOOKS, ()),
+    }
 }
 
 /// A text that changes with a table's own foreign keys, and is cheap to read.

@@ -1,10 +1,11 @@
 //! The catalog of MySQL and MariaDB.
 
 use aedile_plugin::Host;
-use aedile_plugin::sql::{Error, Row};
+use aedile_plugin::sql::{Dialect, Error, Row};
 
 use super::{Action, Column, IndexPart, Kind, Name, Queries, Role, Table, indexes, text};
 use crate::db::{Db, tolerate};
+use crate::tokens::{Token, tokens};
 
 pub(super) const QUERIES: Queries = Queries {
     locate: "
@@ -53,16 +54,6 @@ const COLUMNS: &str = "
     FROM information_schema.columns WHERE table_schema = ? AND table_name = ?
     ORDER BY ordinal_position";
 
-/// A privilege on all tables of a database, or of all databases.
-const WIDE_PRIVILEGE: &str = "
-    SELECT 1 FROM information_schema.schema_privileges WHERE ? LIKE table_schema
-    UNION SELECT 1 FROM information_schema.user_privileges WHERE privilege_type = 'SELECT'";
-
-/// The catalog leaves out the tables on which the login has no privilege.
-pub(super) fn may_hide_tables(host: &impl Host, db: Db<'_>, schema: &str) -> Result<bool, Error> {
-    Ok(db.query(host, WIDE_PRIVILEGE, [schema])?.is_empty())
-}
-
 /// Reads a key's rule from its table's definition, which MariaDB shows to more logins than the rule.
 pub(super) fn declared_action(
     host: &impl Host,
@@ -101,6 +92,24 @@ fn action_in(definition: &str, quoted_key: &str) -> Action {
         .split_once(" ON UPDATE ")
         .map_or(rules, |(own, _)| own);
     Action::of(on_delete.strip_prefix(" ON DELETE ").unwrap_or("RESTRICT"))
+}
+
+/// The tables whose deletes cascade to the one with this definition, which is in `schema`.
+pub(super) fn cascading_parents(definition: &str, schema: &str) -> Vec<Name> {
+    let parent = |line: &str| {
+        let tokens: Vec<_> = tokens(line, Dialect::Mysql).collect();
+        let cascades = |pair: &[Token]| pair[0].is("delete") && pair[1].is("cascade");
+        let start = tokens.iter().position(|token| token.is("references"))?;
+        let (schema, table) = match &tokens[start + 1..] {
+            [first, Token::Symbol('.'), second, ..] => (first.name()?, second.name()?),
+            rest => (schema, rest.first()?.name()?),
+        };
+        tokens.windows(2).any(cascades).then(|| Name {
+            schema: schema.to_owned(),
+            table: table.to_owned(),
+        })
+    };
+    definition.lines().filter_map(parent).collect()
 }
 
 pub(super) fn describe(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Table, Error> {
@@ -169,5 +178,17 @@ mod tests {
         let actions = ["`a`", "`b`", "`c`", "`d`"].map(|key| action_in(definition, key));
         use Action::{Cascade, Reset, Restrict, Unknown};
         assert_eq!(actions, [Restrict, Reset, Cascade, Unknown]);
+    }
+
+    #[test]
+    fn only_a_key_that_cascades_leads_to_a_parent() {
+        let definition = "CREATE TABLE `c` (
+  `references` int COMMENT 'references x on delete cascade',
+  CONSTRAINT `a` FOREIGN KEY (`n`) REFERENCES `t` (`n`) ON UPDATE CASCADE,
+  CONSTRAINT `b` FOREIGN KEY (`n`) REFERENCES `u` (`n`) ON DELETE CASCADE,
+  CONSTRAINT `c` FOREIGN KEY (`n`) REFERENCES `other`.`v``w` (`n`) ON DELETE CASCADE
+)";
+        let parents = cascading_parents(definition, "app");
+        assert!((parents.iter().map(Name::to_string)).eq(["app.u", "other.v`w"]));
     }
 }

@@ -37,7 +37,7 @@ pub(super) const QUERIES: Queries = Queries {
             FROM pg_constraint WHERE contype = 'f' AND confrelid IN (SELECT oid FROM family))
         SELECT nspname AS schema_name, relname AS table_name, k.oid::text AS id,
             CASE confdeltype WHEN 'c' THEN 'CASCADE' WHEN 'n' THEN 'SET NULL'
-                WHEN 'd' THEN 'SET DEFAULT' ELSE 'RESTRICT' END AS on_delete,
+                WHEN 'd' THEN 'SET DEFAULT' WHEN 'r' THEN 'RESTRICT' ELSE 'NO ACTION' END AS on_delete,
             child.attname AS child_column, parent.attname AS parent_column,
             NOT EXISTS (
                 WITH RECURSIVE parts AS (
@@ -146,6 +146,7 @@ const REMOVALS: &str = concat!(
     "
     SELECT sum(pg_stat_get_xact_tuples_deleted(oid))::bigint AS rows,
         string_agg(oid || ':' || pg_relation_filenode(oid), ' ') AS files,
+        pg_stat_get_xact_tuples_deleted('pg_largeobject_metadata'::regclass) AS large_objects,
         current_setting('track_counts')::bool AS is_counted
     FROM family"
 );
@@ -238,11 +239,27 @@ pub(crate) fn relatives(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Vec
     rows.iter().map(Name::of).collect()
 }
 
+/// A foreign key has a trigger on the table that it refers to.
+pub(super) fn delete_hooks(
+    host: &impl Host,
+    db: Db<'_>,
+    tables: &[Name],
+) -> Result<Option<String>, Error> {
+    const QUERY: &str = "
+        SELECT string_agg(oid::text, ' ' ORDER BY oid) FROM pg_trigger
+        WHERE tgrelid = ANY (ARRAY(SELECT json_array_elements_text($1::json)::regclass::oid))
+            AND tgtype & 8 > 0 AND tgisinternal";
+    let quoted = tables.iter().map(|name| name.quote(db.dialect));
+    let quoted: Vec<_> = quoted.collect::<Result<_, _>>()?;
+    db.value(host, QUERY, [serde_json::json!(quoted).to_string()])
+}
+
 /// What shows the rows that leave some tables, whatever removes them. Only the difference within a
 /// transaction has a meaning.
 #[derive(Debug, Default)]
 pub(crate) struct Removals {
     rows: u64,
+    large_objects: u64,
     /// `TRUNCATE` and `DROP` count no rows, but discard one of these.
     files: BTreeSet<String>,
 }
@@ -261,6 +278,7 @@ impl Removals {
                     return Ok(None);
                 }
                 all.rows += row.get::<Option<u64>>("rows")?.unwrap_or_default();
+                all.large_objects = row.get("large_objects")?;
                 let files = text(&row, "files")?;
                 all.files
                     .extend(files.split_whitespace().map(str::to_owned));
@@ -269,10 +287,11 @@ impl Removals {
         Ok(Some(all))
     }
 
-    /// The number of rows deleted since then, or `None` if a table was emptied or rewritten.
+    /// The number of rows and large objects deleted since then, or `None` if a table was emptied or rewritten.
     pub(crate) fn since(&self, earlier: &Self) -> Option<u64> {
         let is_intact = earlier.files.is_subset(&self.files);
-        is_intact.then(|| self.rows.saturating_sub(earlier.rows))
+        let [now, then] = [self, earlier].map(|counts| counts.rows + counts.large_objects);
+        is_intact.then(|| now.saturating_sub(then))
     }
 }
 

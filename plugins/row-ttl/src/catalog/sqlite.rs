@@ -1,7 +1,7 @@
 //! SQLite's catalog.
 
 use aedile_plugin::Host;
-use aedile_plugin::sql::{Dialect, Error, Row};
+use aedile_plugin::sql::{Error, Row};
 
 use super::{
     Column, Index, IndexPart, Kind, Name, Queries, Role, Table, indexes, own_keys, trigger_text,
@@ -45,7 +45,13 @@ pub(super) const QUERIES: Queries = Queries {
     traits: None,
 };
 
-const COLUMNS: &str = "SELECT name, type, NOT `notnull` AS is_nullable FROM pragma_table_xinfo($1)";
+const COLUMNS: &str =
+    "SELECT name, type, NOT (`notnull` OR pk) AS is_nullable FROM pragma_table_xinfo($1)";
+
+/// The source of all triggers, and the size of each table's that mentions a cascade.
+pub(super) const DELETE_HOOKS: &str = "
+    SELECT group_concat(CASE type WHEN 'trigger' THEN sql ELSE name || length(sql) END)
+    FROM sqlite_schema WHERE type = 'trigger' OR sql LIKE '%cascade%'";
 
 const HAS_ROWID: &str = "SELECT 1 FROM pragma_table_list($1) WHERE NOT wr";
 
@@ -79,15 +85,6 @@ pub(super) fn describe(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Tabl
 pub(super) fn replaces_rows(host: &impl Host, db: Db<'_>, table: &Name) -> Result<bool, Error> {
     let definition = own_keys(host, db, table)?.unwrap_or_default();
     Ok(trigger_text::replaces_on_conflict(&definition))
-}
-
-/// The source of all triggers, if the database is SQLite's.
-pub(crate) fn all_triggers(host: &impl Host, db: Db<'_>) -> Result<Option<String>, Error> {
-    if db.dialect != Dialect::Sqlite {
-        return Ok(None);
-    }
-    let query = "SELECT group_concat(sql) FROM sqlite_schema WHERE type = 'trigger'";
-    db.value(host, query, ())
 }
 
 /// The rowid is a better key than the declared one, which can hold nulls.

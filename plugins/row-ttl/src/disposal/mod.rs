@@ -4,6 +4,7 @@
 
 mod steps;
 
+use std::fmt::Display;
 use std::time::Duration;
 
 use aedile_plugin::sql::{Dialect, Error, ErrorKind, Transaction};
@@ -15,8 +16,10 @@ use crate::children::{self, Child};
 use crate::config::Config;
 use crate::counts::{ChildRows, Deleted};
 use crate::db::{Db, Statement, blame, write_in};
+use crate::hazards::Hazards;
 use crate::obstacle::{Obstacle, Setback};
-use crate::references::{MAX_TABLES, Reach};
+use crate::recheck::Identities;
+use crate::references::Reach;
 use crate::statements::{ParentWrites, Parents, Statements};
 use crate::target::Target;
 use crate::walk::Walker;
@@ -27,8 +30,11 @@ pub(crate) struct Disposal {
     pub(crate) children: Vec<Child>,
     pub(crate) archive: Option<Archive>,
     pub(crate) reach: Reach,
+    pub(crate) hazards: Hazards,
     /// Each child's foreign keys, as they were when it was judged.
     own_keys: Vec<(Name, Option<String>)>,
+    /// With an archive, the tables that may lose rows, and their [`catalog::delete_hooks`] then.
+    hooks: Option<(Vec<Name>, Option<String>)>,
 }
 
 impl Disposal {
@@ -55,14 +61,17 @@ impl Disposal {
             .iter()
             .map(keys_of)
             .collect::<Result<Vec<_>, Error>>()?;
-        let is_listed = |key: &Reference| listed.contains(&key.child);
-        let reach = Reach::explore_with(host, db, root, &is_listed, None)?;
-        if !reach.is_complete {
-            return Err(Failure::Reject(format!(
-                "`{key}`: a delete from {root} reaches {MAX_TABLES} other tables or more, which is \
-                 too many to check"
-            )));
+        // These too are read first, so that a batch notices whatever the search misses.
+        let mut hooks = None;
+        if config.archive.is_some() {
+            let tables = [std::slice::from_ref(root), &listed].concat();
+            let found = catalog::delete_hooks(host, db, &tables)?;
+            hooks = Some((tables, found));
         }
+        let is_listed = |key: &Reference| Ok(listed.contains(&key.child));
+        let reach = Reach::explore_with(host, db, root, &is_listed, None)?;
+        reach.check_complete(root)?;
+        let hazards = Hazards::find(host, db, config, root, &reach)?;
         let children = children::resolve(host, db, table, &listed, &reach)?;
         for cascade in children
             .iter()
@@ -70,12 +79,14 @@ impl Disposal {
         {
             own_keys.push(keys_of(&cascade.name)?);
         }
-        let archive = |name: &String| Archive::resolve(host, db, root, name, &reach);
+        let archive = |name: &String| Archive::resolve(host, db, root, name, (&reach, &hazards));
         Ok(Some(Self {
             children,
             archive: config.archive.as_ref().map(archive).transpose()?,
             reach,
+            hazards,
             own_keys,
+            hooks,
         }))
     }
 
@@ -84,7 +95,7 @@ impl Disposal {
     }
 
     /// Names the numbers of rows, which are in the order of the children.
-    pub(crate) fn child_rows(&self, rows: impl IntoIterator<Item = u64>) -> ChildRows {
+    fn child_rows(&self, rows: impl IntoIterator<Item = u64>) -> ChildRows {
         let names = self.children.iter().map(|child| child.name.to_string());
         ChildRows(names.zip(rows).collect())
     }
@@ -93,7 +104,7 @@ impl Disposal {
     pub(crate) fn rehearse(&self, host: &mut impl Host, walker: &Walker<'_>) -> Result<(), Error> {
         let (Walker { db, statements }, children) = (walker, &self.children[..]);
         let at_once = |children, archive| {
-            statements.dispose_at_once(statements.delete_nothing(), children, archive)
+            statements.dispose_at_once(statements.delete_nothing(), children, archive, None)
         };
         let mut trials = Vec::new();
         if db.dialect != Dialect::Postgres {
@@ -135,8 +146,10 @@ impl Disposal {
         transaction: &mut Transaction<'_, impl Host>,
         Walker { db, statements }: &Walker<'_>,
         delete: Statement,
+        hash: Option<String>,
     ) -> Result<Deleted, Setback> {
-        let statement = statements.dispose_at_once(delete, &self.children, self.archive.as_ref());
+        let (children, archive) = (&self.children, self.archive.as_ref());
+        let statement = statements.dispose_at_once(delete, children, archive, hash.as_deref());
         let earlier = match &self.archive {
             Some(archive) => archive.removals(transaction.host(), *db)?,
             None => None,
@@ -156,16 +169,29 @@ impl Disposal {
         check_copies(count(1)?, rows)?;
         let children = (0..self.children.len()).map(|position| count(2 + position));
         let children = self.child_rows(children.collect::<Result<Vec<_>, _>>()?);
-        Ok(Deleted { rows, children })
+        let identities = match result.first().filter(|_| hash.is_some()) {
+            Some(row) => Identities::Hashes(row.get_at(2 + self.children.len())?),
+            None => Identities::Unknown,
+        };
+        Ok(Deleted {
+            rows,
+            children,
+            identities,
+        })
     }
 
-    /// Fails if a migration has changed a child's foreign keys. The batch must have used each child,
-    /// so that its locks keep them as they were.
+    /// Fails if a migration has changed a child's foreign keys, or what an archive's deletes set off.
+    /// The batch must have used each child, so that its locks keep them as they were.
     fn check_keys(&self, host: &impl Host, db: Db<'_>) -> Result<(), Setback> {
         for (table, keys) in &self.own_keys {
             if catalog::own_keys(host, db, table)? != *keys {
                 return Err(altered("children", table));
             }
+        }
+        if let Some((tables, hooks)) = &self.hooks
+            && catalog::delete_hooks(host, db, tables)? != *hooks
+        {
+            return Err(altered("archive", "a foreign key or a trigger"));
         }
         Ok(())
     }
@@ -178,8 +204,8 @@ fn check_columns(host: &impl Host, db: Db<'_>, archive: &Archive) -> Result<(), 
 }
 
 /// The next tick judges the table again.
-fn altered(key: &str, table: &Name) -> Setback {
-    let reason = format!("`{key}`: {table} was altered during the run");
+fn altered(key: &str, what: impl Display) -> Setback {
+    let reason = format!("`{key}`: {what} was altered during the run");
     Setback::Fatal(Failure::retry(Duration::ZERO, reason))
 }
 
@@ -189,7 +215,7 @@ fn check_removed(removed: Option<u64>, rows: u64) -> Result<(), Setback> {
         Some(removed) if removed <= rows => return Ok(()),
         Some(_) => Failure::Reject(
             "`archive`: a batch was rolled back, because a trigger or a foreign key deleted \
-             further rows of the table or its archive"
+             further rows of the table or its archive, or unlinked a large object"
                 .to_owned(),
         ),
         // Another session may have done it, just before the batch.

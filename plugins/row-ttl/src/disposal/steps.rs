@@ -12,6 +12,7 @@ use crate::counts::{ChildRows, Deleted};
 use crate::db::{Statement, write_in};
 use crate::obstacle::{Obstacle, Setback};
 use crate::range::{Subset, tuples};
+use crate::recheck::Identities;
 use crate::statements::Parents;
 use crate::walk::Walker;
 
@@ -26,7 +27,8 @@ impl Disposal {
         table_rows: u64,
     ) -> Result<Deleted, Setback> {
         let (statements, old) = (&walker.statements, Parents::Old(candidates));
-        let has_condition = statements.target.condition.is_some();
+        let has_condition =
+            statements.target.condition.is_some() || !statements.last_guards.is_empty();
         // Without `where`, the copy can do the locking, which saves a sixth of a batch's cost.
         let (early_archive, late_archive) = if has_condition {
             (None, self.archive.as_ref())
@@ -37,7 +39,7 @@ impl Disposal {
             Some(archive) => copy(transaction, walker, archive, old)?,
             None => lock(transaction, walker, statements.count_parents(old))?,
         };
-        let judged;
+        let mut judged = Vec::new();
         let (parents, rows) = match candidates {
             // A table without a key has no `where`, so only the locked rows can match as often.
             Subset::Range(_) => (old, locked),
@@ -46,7 +48,7 @@ impl Disposal {
             }
             // `where` is tested after the wait for the locks, so it sees what their holders did.
             Subset::Listed(_) => {
-                let query = statements.locking(statements.expired_keys(candidates, &[]));
+                let query = statements.judge(candidates);
                 judged = tuples(&walker.db.read(transaction.host(), &query)?);
                 (Parents::Keys(&judged), judged.len() as u64)
             }
@@ -62,11 +64,20 @@ impl Disposal {
         }
         let children = self.delete_children(transaction, walker, parents)?;
         self.check_keys(transaction.host(), walker.db)?;
-        if write_in(transaction, &statements.delete_parents(parents, table_rows))? != rows {
+        let deleted = write_in(transaction, &statements.delete_parents(parents, table_rows))?;
+        // A cascade from one of them can be the first to delete another.
+        let is_complete = deleted == rows
+            || (!statements.last_guards.is_empty()
+                && lock(transaction, walker, statements.count_parents(parents))? == 0);
+        if !is_complete {
             let error = Error::new(ErrorKind::Constraint, "a trigger has kept a row");
             return Err(Setback::Obstructed(Obstacle::Protection, error));
         }
-        Ok(Deleted { rows, children })
+        Ok(Deleted {
+            rows,
+            children,
+            identities: Identities::Keys(judged),
+        })
     }
 
     /// Locks from the top, so that no row moves to a live parent meanwhile, and deletes from the

@@ -29,6 +29,9 @@ pub(crate) struct Security<'a> {
     accepted: Option<Gap>,
     /// Present if a policy that arrives during the run could hide a reason to keep a row.
     pub(crate) watch: Option<Watch<'a>>,
+    /// Whether `where` or a policy may read more than the row that it judges. A trigger that does
+    /// so runs after the row is locked, and sees every commit.
+    pub(crate) reads_other_rows: bool,
 }
 
 impl<'a> Security<'a> {
@@ -48,15 +51,21 @@ impl<'a> Security<'a> {
             subject,
             accepted: None,
             watch: None,
+            reads_other_rows: false,
         };
         if db.dialect != Dialect::Postgres {
             return Ok(security);
         }
-        match (follow(host, subject)?, hidden_rows) {
+        let reading = follow(host, subject)?;
+        security.reads_other_rows = !matches!(
+            reading,
+            Reading::Nothing | Reading::Complete(Judge::Trigger)
+        );
+        match (reading, hidden_rows) {
             (Reading::Filtered(gap), HiddenRows::Refuse) => return Err(refusal(&gap)),
             (Reading::Filtered(gap), HiddenRows::Accept) => security.accepted = Some(gap),
-            (Reading::Complete, HiddenRows::Refuse) => security.watch = Some(Watch(subject)),
-            (Reading::Complete | Reading::Nothing, _) => {}
+            (Reading::Complete(_), HiddenRows::Refuse) => security.watch = Some(Watch(subject)),
+            (Reading::Complete(_) | Reading::Nothing, _) => {}
         }
         Ok(security)
     }
@@ -89,7 +98,7 @@ impl Watch<'_> {
     pub(crate) fn check(&self, host: &impl Host) -> Result<(), Failure> {
         match follow(host, self.0)? {
             Reading::Filtered(gap) => Err(refusal(&gap)),
-            Reading::Complete | Reading::Nothing => Ok(()),
+            Reading::Complete(_) | Reading::Nothing => Ok(()),
         }
     }
 }
@@ -136,15 +145,7 @@ pub(crate) fn check_table(
     key: &str,
     table: &Name,
 ) -> Result<bool, Failure> {
-    if db.dialect != Dialect::Postgres {
-        return Ok(false);
-    }
-    let name = [Mention {
-        schema: Some(table.schema.clone()),
-        name: table.table.clone(),
-    }];
-    let found = catalog::relations(host, db, (&name.into(), Lookup::SearchPath), &None)?;
-    let command = match found.first().map(|own| (own.reads, own.deletes)) {
+    let command = match access(host, db, table)? {
         Some((Access::None, _)) => "read",
         Some((_, Access::None)) => "delete",
         Some((Access::All, Access::All)) | None => return Ok(false),
@@ -154,4 +155,22 @@ pub(crate) fn check_table(
         "`{key}`: {table} has row security, and no policy lets this login {command} its rows, so \
          none can expire; give the login policies for SELECT and DELETE"
     )))
+}
+
+/// Whether policies may keep the login from reading some of a table's rows.
+pub(crate) fn hides_rows(host: &impl Host, db: Db<'_>, table: &Name) -> Result<bool, Error> {
+    Ok(access(host, db, table)?.is_some_and(|(reads, _)| reads != Access::All))
+}
+
+/// What the login can read and delete, if the table is PostgreSQL's.
+fn access(host: &impl Host, db: Db<'_>, table: &Name) -> Result<Option<(Access, Access)>, Error> {
+    if db.dialect != Dialect::Postgres {
+        return Ok(None);
+    }
+    let name = [Mention {
+        schema: Some(table.schema.clone()),
+        name: table.table.clone(),
+    }];
+    let found = catalog::relations(host, db, (&name.into(), Lookup::SearchPath), &None)?;
+    Ok(found.first().map(|own| (own.reads, own.deletes)))
 }

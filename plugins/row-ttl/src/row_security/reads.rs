@@ -38,7 +38,8 @@ pub(super) enum Judge {
 pub(super) enum Reading {
     /// They use only the columns of the row that they judge.
     Nothing,
-    Complete,
+    /// With the first of them that reads more. `where` precedes the others.
+    Complete(Judge),
     Filtered(Gap),
 }
 
@@ -123,7 +124,7 @@ fn judges(host: &impl Host, subject: Subject<'_>) -> Result<Vec<Source>, Error> 
 pub(super) fn follow(host: &impl Host, subject: Subject<'_>) -> Result<Reading, Error> {
     let db = subject.db;
     let mut sources = judges(host, subject)?;
-    let (mut position, mut reading) = (0, Reading::Nothing);
+    let (mut position, mut readers) = (0, Vec::new());
     while let Some(mut source) = sources.get(position).cloned() {
         position += 1;
         let text = source.text.as_deref().filter(|_| position <= MAX_SOURCES);
@@ -135,6 +136,9 @@ pub(super) fn follow(host: &impl Host, subject: Subject<'_>) -> Result<Reading, 
             return Ok(source.gap(table, true));
         }
         let mentions = mentions.unwrap_or_default();
+        if mentions.is_dynamic && source.judge == Judge::Condition {
+            readers.push(source.judge);
+        }
         if let Judge::Policy { negates } = &mut source.judge {
             *negates |= mentions.negates;
         }
@@ -144,7 +148,7 @@ pub(super) fn follow(host: &impl Host, subject: Subject<'_>) -> Result<Reading, 
             if relation.reads != Access::All && source.judge != (Judge::Policy { negates: false }) {
                 return Ok(source.gap(relation.name, false));
             }
-            reading = Reading::Complete;
+            readers.push(source.judge);
             named.extend(relation.query.map(|query| Source {
                 name: Some(relation.name),
                 text: Some(query),
@@ -153,11 +157,11 @@ pub(super) fn follow(host: &impl Host, subject: Subject<'_>) -> Result<Reading, 
             }));
         }
         for function in catalog::functions(host, db, (&mentions.functions, source.lookup))? {
-            reading = Reading::Complete;
+            readers.push(source.judge);
             named.push(source.call(function));
         }
         named.retain(|new| !sources.contains(new));
         sources.extend(named);
     }
-    Ok(reading)
+    Ok((readers.first()).map_or(Reading::Nothing, |&judge| Reading::Complete(judge)))
 }

@@ -1,9 +1,10 @@
 //! The statements that delete a batch's children, and copy its rows to the archive.
 
-use aedile_plugin::sql::Dialect;
+use aedile_plugin::sql::{Dialect, Error};
 
 use super::{ALWAYS, NEVER, Statements, Verdict};
 use crate::archive::Archive;
+use crate::catalog::Reference;
 use crate::children::Child;
 use crate::db::Statement;
 use crate::range::{Range, Scope, Subset, Tuple, all};
@@ -12,6 +13,7 @@ use crate::target::Field;
 /// The alias of the rows of the job's table.
 const ROWS: &str = "aedile_rows";
 const COPIES: &str = "aedile_copies";
+const HASH: &str = "aedile_hash";
 
 /// The rows of the job's table that a statement starts from.
 #[derive(Clone, Copy, Debug)]
@@ -93,7 +95,29 @@ impl<'a> Statements<'a> {
         rows.map(|rows| format!("SELECT count(*) {rows}"))
     }
 
-    /// Deletes those rows on MySQL or SQLite.
+    /// Counts the rows that these keys lead to from the parents.
+    pub(crate) fn count_along(
+        &self,
+        path: &[Reference],
+        parents: Parents<'_>,
+    ) -> Result<Statement, Error> {
+        let dialect = self.target.dialect;
+        let (mut parent, mut joins, mut referred) = (ROWS.to_owned(), String::new(), Vec::new());
+        for (depth, key) in path.iter().enumerate() {
+            let (table, child) = (key.child.quote(dialect)?, format!("{ROWS}_{depth}"));
+            let columns = key.quoted_columns(dialect)?;
+            let refers = self.refers(&parent, &child, &columns);
+            joins += &format!(" {} {table} AS {child} ON {refers}", self.join_word());
+            if depth == 0 {
+                referred.extend(columns.into_iter().map(|(_, name)| name));
+            }
+            parent = child;
+        }
+        let rows = self.read(&referred.join(", "), parents);
+        Ok(rows.map(|rows| format!("SELECT count(*) FROM ({rows}) AS {ROWS}{joins}")))
+    }
+
+    /// Deletes the rows of [`Statements::count_children`] on MySQL or SQLite.
     pub(crate) fn delete_children(
         &self,
         children: &[Child],
@@ -156,24 +180,28 @@ impl<'a> Statements<'a> {
     }
 
     fn join(&self, parent: &str, child: &Child) -> String {
-        let join = match self.target.dialect {
-            // In another order, it would lock the children of live rows.
+        let (table, hint) = (&child.table, &child.access.hint);
+        let refers = self.refers(parent, table, &child.columns);
+        format!(" {} {table}{hint} ON {refers}", self.join_word())
+    }
+
+    fn join_word(&self) -> &'static str {
+        match self.target.dialect {
+            // In another order, it would read and lock the children of live rows.
             Dialect::Mysql => "STRAIGHT_JOIN",
             _ => "JOIN",
-        };
-        let (table, hint) = (&child.table, &child.access.hint);
-        format!(" {join} {table}{hint} ON {}", self.refers(parent, child))
+        }
     }
 
     /// SQLite's keys compare by the parent's collation, which the left side has, and by its affinity,
     /// which `+` leaves as the only one. The plain term can use an index.
-    fn refers(&self, parent: &str, child: &Child) -> String {
+    fn refers(&self, parent: &str, child: &str, columns: &[(String, String)]) -> String {
         let signs = match self.target.dialect {
             Dialect::Sqlite => &["", "+"][..],
             _ => &[""],
         };
-        all(child.columns.iter().flat_map(|(own, referred)| {
-            let term = move |sign| format!("{parent}.{referred} = {sign}{}.{own}", child.table);
+        all(columns.iter().flat_map(|(own, referred)| {
+            let term = move |sign| format!("{parent}.{referred} = {sign}{child}.{own}");
             signs.iter().map(term)
         }))
     }
@@ -182,12 +210,13 @@ impl<'a> Statements<'a> {
     /// that the one before it has deleted, so no row needs a lock, which would need `UPDATE`.
     ///
     /// It gives the numbers of deleted rows, of copies, and of each child's rows. Without an archive,
-    /// the second is the first.
+    /// the second is the first. The array of a `hash` follows them.
     pub(crate) fn dispose_at_once(
         &self,
         delete: Statement,
         children: &[Child],
         archive: Option<&Archive>,
+        hash: Option<&str>,
     ) -> Statement {
         let alias = |position: Option<usize>| match position {
             None => ROWS.to_owned(),
@@ -198,7 +227,7 @@ impl<'a> Statements<'a> {
             own.flat_map(|child| child.columns.iter().map(|(_, name)| name))
         };
         let copied = archive.iter().flat_map(|archive| &archive.columns);
-        let returned = returning(&self.target.table, copied.chain(referred(None)));
+        let mut returned = returning(&self.target.table, copied.chain(referred(None)));
         let (mut parts, mut copies) = (String::new(), ROWS);
         if let Some(archive) = archive {
             let (table, columns) = (&archive.table, archive.columns.join(", "));
@@ -215,10 +244,14 @@ impl<'a> Statements<'a> {
             parts += &format!(
                 ", {own} AS (DELETE FROM {} USING {parent} WHERE {} {})",
                 child.table,
-                self.refers(&parent, child),
+                self.refers(&parent, &child.table, &child.columns),
                 returning(&child.table, referred(Some(position))),
             );
             counts.push(count(&own));
+        }
+        if let Some(hash) = hash {
+            returned += &format!(", {hash} AS {HASH}");
+            counts.push(format!("ARRAY(SELECT {HASH} FROM {ROWS})::text"));
         }
         let counts = counts.join(", ");
         delete.map(|delete| format!("WITH {ROWS} AS ({delete} {returned}){parts} SELECT {counts}"))

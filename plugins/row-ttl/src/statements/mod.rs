@@ -10,7 +10,7 @@ mod pages;
 use std::time::Duration;
 
 use aedile_plugin::TimestampMs;
-use aedile_plugin::sql::Dialect;
+use aedile_plugin::sql::{Dialect, Value};
 use jiff::Timestamp;
 
 pub(crate) use self::disposal::{ParentWrites, Parents};
@@ -65,8 +65,10 @@ pub(crate) struct Statements<'a> {
     pub(crate) target: &'a Target,
     pub(crate) cutoff: Timestamp,
     pub(crate) expiry: Expiry,
-    /// Conditions that are true of a row that a foreign key protects.
+    /// Conditions that are true of a row that a foreign key protects. They are cheap to read.
     pub(crate) guards: Vec<String>,
+    /// Those that a batch tests as it deletes.
+    pub(crate) last_guards: Vec<String>,
 }
 
 impl<'a> Statements<'a> {
@@ -77,6 +79,7 @@ impl<'a> Statements<'a> {
             cutoff,
             expiry: Expiry::new(target.dialect, &target.time.name, &target.meaning, cutoff),
             guards: Vec::new(),
+            last_guards: Vec::new(),
         })
     }
 
@@ -115,7 +118,7 @@ impl<'a> Statements<'a> {
         )
     }
 
-    fn is_expired(&self, guards: &[String]) -> String {
+    pub(crate) fn is_expired(&self, guards: &[String]) -> String {
         format!("{} = {}", self.verdict(guards), Verdict::Expired as u8)
     }
 
@@ -356,6 +359,30 @@ impl<'a> Statements<'a> {
         })
     }
 
+    /// Locks the rows, and gives the keys of those that a batch may delete.
+    pub(crate) fn judge(&self, rows: Subset<'_>) -> Statement {
+        self.locking(self.expired_keys(rows, &self.last_guards))
+    }
+
+    /// A short number that tells a row on PostgreSQL from the others in its window.
+    pub(crate) fn hash(&self) -> String {
+        format!("hashtext(ROW({})::text)", self.target.identity().join(", "))
+    }
+
+    /// The number of the rows that a batch may delete, among those with these hashes.
+    pub(crate) fn count_expired(&self, rows: Subset<'_>, hashes: Option<&str>) -> Statement {
+        let (table, (mut within, hint)) = (&self.target.table, self.within(rows));
+        if let Some(hashes) = hashes {
+            within.parameters.push(Value::Text(hashes.to_owned()));
+            let (hash, position) = (self.hash(), within.parameters.len());
+            within.text += &format!(" AND ({hash} IN (SELECT unnest(${position}::int[]))) IS TRUE");
+        }
+        let is_expired = self.is_expired(&self.last_guards);
+        within.map(|within| {
+            format!("SELECT count(*) FROM {table}{hint} WHERE {within} AND {is_expired}")
+        })
+    }
+
     /// Deletes those of the rows that have expired. `table_rows` is what MySQL's planner takes the
     /// table to have, or 0.
     pub(crate) fn delete(&self, rows: Subset<'_>, table_rows: u64) -> Statement {
@@ -373,15 +400,15 @@ impl<'a> Statements<'a> {
 
     /// Deletes no row, but needs the same privileges and the same lock on the table.
     pub(crate) fn delete_nothing(&self) -> Statement {
-        Statement::plain(self.delete_expired(Some(""), NEVER))
+        Statement::plain(match (self.target.dialect, &self.target.key) {
+            // A `DELETE` may not read its own table there, so batches that would need to do not.
+            (Dialect::Mysql, Some(_)) => self.delete_where(Some(""), NEVER),
+            _ => self.delete_expired(Some(""), NEVER),
+        })
     }
 
     fn delete_expired(&self, hint: Option<&str>, rows: &str) -> String {
-        let is_expired = match self.target.dialect {
-            // A guard would lock the child's rows.
-            Dialect::Mysql => self.is_expired(&[]),
-            _ => self.is_expired(&self.guards),
-        };
+        let is_expired = self.is_expired(&self.last_guards);
         self.delete_where(hint, &format!("{rows} AND {is_expired}"))
     }
 

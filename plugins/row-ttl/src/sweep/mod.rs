@@ -8,19 +8,18 @@ use aedile_plugin::sql::{Dialect, Error, ErrorKind};
 use aedile_plugin::{Failure, Host};
 use aedile_turns::{SLEEP, Stopwatch, Turns};
 
-use crate::batch::{self, Batch};
+use crate::Setup;
+use crate::batch::{self, Batch, Safeguards};
 use crate::budget::Budget;
 use crate::counts::{Count, Deleted, Kept};
 use crate::cursor::{Cursor, Pass, Precaution};
-use crate::disposal::Disposal;
-use crate::guards::{Guards, Selection};
+use crate::guards::Strictness;
 use crate::listing::Listing;
 use crate::obstacle::{Obstacle, Setback};
 use crate::pace::{self, Aim, Search};
 use crate::pages;
-use crate::references::Reach;
+use crate::protection::Protection;
 use crate::route::Route;
-use crate::row_security::Watch;
 use crate::wait::wait;
 use crate::walk::{Census, Walker, Window};
 
@@ -30,32 +29,36 @@ const BATCH_TIME: Duration = Duration::from_millis(250);
 const SQLITE_BATCH_TIME: Duration = Duration::from_millis(50);
 /// After these, a run whose deletes keep moving rows walks an index, which misses none.
 const MAX_PASSES_BY_LOCATION: u32 = 4;
+/// After these, a run leaves the upper levels of very deep cascades to the next.
+const MAX_PASSES: u32 = 100;
 
 #[derive(Debug)]
 pub(crate) struct Sweep<'a> {
     pub(crate) walker: Walker<'a>,
     pub(crate) cursor: Cursor,
-    /// Present if the job has `max-delete`.
+    /// Present if a limit binds the run.
     pub(crate) budget: Option<Budget>,
-    pub(crate) rate_limit: Option<u64>,
-    pub(crate) watch: Option<&'a Watch<'a>>,
-    pub(crate) disposal: Option<&'a Disposal>,
+    pub(crate) setup: Setup<'a>,
     pub(crate) turns: Turns,
-    /// These two are read when they are first needed.
-    pub(crate) reach: Option<Reach>,
-    pub(crate) guards: Option<Guards>,
+    /// These two are read when they are first needed, which an idle run never does.
+    pub(crate) protection: Option<Protection>,
+    pub(crate) safeguards: Option<Safeguards<'a>>,
     /// What this tick has listed and not yet passed.
     pub(crate) listing: Option<Listing>,
 }
 
 impl<'a> Sweep<'a> {
     /// Restores the precautions of earlier ticks, and replaces a route that has become impossible.
-    pub(crate) fn prepare(&mut self, host: &mut impl Host) -> Result<(), Error> {
+    pub(crate) fn prepare(&mut self, host: &mut impl Host) -> Result<(), Failure> {
         if !self.walker.can_follow(&self.cursor.route) {
             self.restart(self.walker.route_by_index(host)?);
         }
+        if self.budget.is_some() || !self.cursor.precautions.is_empty() {
+            self.protect(host)?;
+        }
         let precautions = self.cursor.precautions.clone();
-        (precautions.into_iter()).try_for_each(|precaution| self.apply(host, precaution))
+        (precautions.into_iter()).try_for_each(|precaution| self.apply(host, precaution))?;
+        Ok(())
     }
 
     /// Passes the table again, so earlier counts of kept rows are void.
@@ -64,22 +67,26 @@ impl<'a> Sweep<'a> {
         self.listing = None;
     }
 
-    fn guards(&mut self, host: &impl Host) -> Result<&Guards, Error> {
-        let guards = match self.guards.take() {
-            Some(guards) => guards,
-            None => {
-                let reach = reach(&mut self.reach, host, &self.walker)?;
-                Guards::new(host, &self.walker, reach)?
-            }
-        };
-        Ok(self.guards.insert(guards))
+    /// Leaves out the rows that a count calls protected, even if the database would delete them.
+    /// Returns whether that outdates what has been found so far.
+    fn protect(&mut self, host: &impl Host) -> Result<bool, Failure> {
+        if self.protection.is_some() {
+            return Ok(false);
+        }
+        let protection = Protection::read(host, &self.walker, self.setup)?;
+        let has_guards = !protection.guards.is_empty();
+        self.protection = Some(protection);
+        if has_guards {
+            self.guard(Strictness::Lasting);
+        }
+        Ok(has_guards)
     }
 
-    /// Leaves out the rows that a survey has not counted, even if the database would delete them.
-    pub(crate) fn spare_uncounted(&mut self, host: &impl Host) -> Result<(), Error> {
-        let walker = self.walker.clone();
-        self.walker = self.guards(host)?.for_counting(walker, Selection::Indexed);
-        Ok(())
+    fn guard(&mut self, strictness: Strictness) {
+        if let Some(Protection { guards, .. }) = &self.protection {
+            guards.bind(&mut self.walker.statements, strictness);
+            self.listing = None;
+        }
     }
 
     /// Passes a window, or changes how the next step looks for one.
@@ -105,36 +112,43 @@ impl<'a> Sweep<'a> {
         if self.cursor.route.next().is_none() && !self.cursor.is_exhausted {
             self.end_pass(host)?;
         }
-        if let Some(rate_limit) = self.rate_limit {
+        if let Some(rate_limit) = self.setup.config.rate_limit {
             let pause = pace::pause(self.cursor.deleted - deleted, spent, rate_limit);
             wait(host, self.walker.db, pause)?;
         }
         write_time.map_or(Ok(()), |time| self.rest(host, time))
     }
 
-    /// Starts another pass if this one has skipped promising rows, or its deletes may have moved some.
-    fn end_pass(&mut self, host: &impl Host) -> Result<(), Error> {
+    /// Starts another pass if this one has skipped promising rows, or its deletes may have moved or
+    /// released some.
+    fn end_pass(&mut self, host: &impl Host) -> Result<(), Failure> {
         if let Some(place) = self.cursor.faults.end_pass() {
             (self.cursor.route, self.cursor.kept) = place;
             return Ok(());
         }
         let (walker, cursor) = (&self.walker, &mut self.cursor);
-        let target = walker.statements.target;
-        let may_have_moved_rows = cursor.deleted > cursor.pass.deleted_before
-            && walker.can_miss_rows(&cursor.route)
-            && (target.heap.as_ref()).is_some_and(|heap| heap.has_delete_hooks)
-            && reach(&mut self.reach, host, walker)?.may_update(&target.name);
-        if !may_have_moved_rows {
+        let has_deleted = cursor.deleted > cursor.pass.deleted_before;
+        let Some(Protection { reach, guards, .. }) =
+            self.protection.as_ref().filter(|_| has_deleted)
+        else {
             return Ok(());
-        }
-        cursor.pass = Pass {
-            number: cursor.pass.number.saturating_add(1),
-            deleted_before: cursor.deleted,
         };
-        let route = if cursor.pass.number < MAX_PASSES_BY_LOCATION {
+        let target = walker.statements.target;
+        let may_have_moved_rows = walker.can_miss_rows(&cursor.route)
+            && (target.heap.as_ref()).is_some_and(|heap| heap.has_delete_hooks)
+            && reach.may_update(&target.name);
+        let may_have_released_rows = guards.follow_cycles() && cursor.kept.protected.rows > 0;
+        let number = cursor.pass.number.saturating_add(1);
+        let route = if may_have_moved_rows && number < MAX_PASSES_BY_LOCATION {
             walker.route_again(host, &cursor.route)?
-        } else {
+        } else if may_have_moved_rows || (may_have_released_rows && number < MAX_PASSES) {
             walker.route_by_index(host)?
+        } else {
+            return Ok(());
+        };
+        cursor.pass = Pass {
+            number,
+            deleted_before: cursor.deleted,
         };
         self.restart(route);
         Ok(())
@@ -161,9 +175,10 @@ impl<'a> Sweep<'a> {
 
     fn aim(&self) -> Aim {
         let left = self.budget.as_ref().and_then(Budget::left);
+        let checkable = self.safeguards.and_then(Safeguards::max_rows);
         let batch_size = self.walker.statements.target.batch_size;
         Aim {
-            rows: left.map_or(batch_size, |left| left.min(batch_size)),
+            rows: left.into_iter().chain(checkable).fold(batch_size, u64::min),
             time: match self.walker.db.dialect {
                 Dialect::Sqlite => SQLITE_BATCH_TIME,
                 _ => BATCH_TIME,
@@ -190,6 +205,9 @@ impl<'a> Sweep<'a> {
         candidates: u64,
         expired: u64,
     ) -> Result<Duration, Failure> {
+        if self.prepare_to_delete(host)? {
+            return Ok(Duration::ZERO);
+        }
         let (pace, aim) = (self.cursor.pace, self.aim());
         let batch = self.batch(host, expired)?;
         let stopwatch = Stopwatch::start(host);
@@ -233,6 +251,9 @@ impl<'a> Sweep<'a> {
         host: &mut impl Host,
         window: Window,
     ) -> Result<Duration, Failure> {
+        if self.prepare_to_delete(host)? {
+            return Ok(Duration::ZERO);
+        }
         let (pace, aim, target) = (self.cursor.pace, self.aim(), self.walker.statements.target);
         let mut batch = self.batch(host, pace.limit())?;
         let max_rows = batch.max_rows.map_or(aim.rows, |rows| rows.min(aim.rows));
@@ -265,16 +286,29 @@ impl<'a> Sweep<'a> {
         Ok(time)
     }
 
+    /// Reads what a tick's batches need. Returns whether the window must be found again.
+    fn prepare_to_delete(&mut self, host: &mut impl Host) -> Result<bool, Failure> {
+        let is_outdated = self.protect(host)?;
+        if let (None, Some(Protection { guards, .. })) = (self.safeguards, &self.protection) {
+            self.safeguards = Some(Safeguards::choose(host, &self.walker, self.setup, guards)?);
+        }
+        if !self.cursor.precautions.contains(&Precaution::Keys) {
+            self.cursor.precautions.push(Precaution::Keys);
+        }
+        Ok(is_outdated || self.cursor.pace.limit() > self.aim().rows.max(1))
+    }
+
     /// Prepares a transaction for up to this many expired rows.
     fn batch(&mut self, host: &mut impl Host, rows: u64) -> Result<Batch<'a>, Failure> {
         let reserved = (self.budget.as_mut()).map(|budget| budget.reserve(host, rows));
         Ok(Batch {
-            max_rows: reserved.transpose()?,
+            max_rows: reserved.transpose()?.flatten(),
             has_time_limit: self.cursor.pace.after_failure(rows).is_some(),
             is_impatient: self.cursor.precautions.contains(&Precaution::ShortWaits),
             table_rows: (self.listing.as_ref()).map_or(0, |listing| listing.table_rows),
-            watch: self.watch,
-            disposal: self.disposal,
+            watch: self.setup.security.watch.as_ref(),
+            disposal: self.setup.disposal,
+            safeguards: self.safeguards.unwrap_or_default(),
         })
     }
 
@@ -294,7 +328,7 @@ impl<'a> Sweep<'a> {
         if let Some(budget) = &mut self.budget {
             budget.spend(spent);
         }
-        let Deleted { rows, children } = result?;
+        let Deleted { rows, children, .. } = result?;
         self.cursor.deleted += rows;
         self.cursor.deleted_children += children;
         Ok(rows)
@@ -310,9 +344,9 @@ impl<'a> Sweep<'a> {
     ) -> Result<Option<Obstacle>, Failure> {
         match (setback, &mut self.budget) {
             (Setback::Refused(error), _) => {
-                let (known, walker) = (&mut self.reach, &self.walker);
-                let dialect = walker.db.dialect;
-                let Some(obstacle) = Obstacle::of(&error, dialect, || reach(known, host, walker))?
+                let (known, dialect) = (self.protection.as_ref(), self.walker.db.dialect);
+                let Some(obstacle) =
+                    known.and_then(|known| Obstacle::of(&error, dialect, &known.reach))
                 else {
                     return Err(error.into());
                 };
@@ -321,6 +355,11 @@ impl<'a> Sweep<'a> {
             (Setback::Obstructed(obstacle, error), _) => {
                 return Ok(self.adapt(host, obstacle, &error, rows)?);
             }
+            (Setback::Outdated, _) => match self.cursor.pace.after_failure(rows) {
+                Some(smaller) => self.cursor.pace = smaller,
+                // If the row still counts as expired, the application keeps changing its reasons.
+                None => return Ok(Some(Obstacle::Lock)),
+            },
             (Setback::Fatal(failure), _) => return Err(failure),
             (Setback::TooSlow, _) => self.cursor.pace = self.cursor.pace.row_by_row(),
             (Setback::TooLarge(rows), Some(budget)) if Some(rows) <= budget.left() => {
@@ -358,7 +397,7 @@ impl<'a> Sweep<'a> {
         }
         if obstacle != Obstacle::Protection {
             // If the cause is a whole table, this fails the tick rather than skip every row.
-            batch::rehearse(host, &self.walker, self.disposal)?;
+            batch::rehearse(host, &self.walker, self.setup.disposal)?;
         }
         if obstacle == Obstacle::Fault {
             self.cursor.faults.record(error);
@@ -370,8 +409,7 @@ impl<'a> Sweep<'a> {
     fn apply(&mut self, host: &mut impl Host, precaution: Precaution) -> Result<(), Error> {
         match (precaution, self.walker.db.dialect) {
             (Precaution::Guards, _) => {
-                self.walker.statements.guards = self.guards(host)?.for_deleting();
-                self.listing = None;
+                self.guard(Strictness::Present);
                 Ok(())
             }
             // MySQL raises this to a second, or refuses it.
@@ -381,7 +419,7 @@ impl<'a> Sweep<'a> {
                     _ => Ok(()),
                 }
             }
-            (Precaution::ShortWaits | Precaution::Listing, _) => Ok(()),
+            (Precaution::Keys | Precaution::ShortWaits | Precaution::Listing, _) => Ok(()),
         }
     }
 
@@ -404,19 +442,5 @@ impl<'a> Sweep<'a> {
             self.cursor.kept += listed.others.kept();
         }
         self.cursor.route.pass(window);
-    }
-}
-
-fn reach<'a>(
-    known: &'a mut Option<Reach>,
-    host: &impl Host,
-    walker: &Walker<'_>,
-) -> Result<&'a Reach, Error> {
-    match known {
-        Some(reach) => Ok(reach),
-        None => {
-            let table = &walker.statements.target.name;
-            Ok(known.insert(Reach::explore(host, walker.db, table)?))
-        }
     }
 }

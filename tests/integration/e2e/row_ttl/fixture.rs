@@ -424,8 +424,11 @@ impl Fixture {
 
 /// The configuration for the table of [`Fixture::fill`], with changes. A null removes its key.
 pub(super) fn config(changes: &Value) -> String {
-    let mut config =
-        json!({"database": "app", "table": "t", "column": "seen", "ttl": "10d", "zone": "UTC"});
+    // Most tests empty their table, which would need an approval without this limit.
+    let mut config = json!({
+        "database": "app", "table": "t", "column": "seen", "ttl": "10d", "zone": "UTC",
+        "max-delete": "100%",
+    });
     let keys = config.as_object_mut().unwrap();
     keys.extend(changes.as_object().unwrap().clone());
     keys.retain(|_, value| !value.is_null());

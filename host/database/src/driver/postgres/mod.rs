@@ -22,8 +22,9 @@ use self::client::{Client, Reuse, Status};
 use self::setup::{LockTimeouts, Setup, Tenure, describe_fully, set_up};
 use super::{Begin, Connection, OWN_RESULT_BYTES, Recheck, Server};
 use crate::foresight::Moment;
+use crate::lexer::Cursor;
 use crate::rules::Kind;
-use crate::{Column, Error, Options, Remark, Rows, Statement, Warnings};
+use crate::{Column, Dialect, Error, Options, Remark, Rows, Statement, Warnings};
 
 /// The SQLSTATE of a routine that commits inside a transaction.
 const ROUTINE_COMMITS: &str = "2D000";
@@ -87,6 +88,27 @@ impl Postgres {
             .queue(&statement.text, &statement.parameters, reuse)
     }
 
+    /// A pooler's connection needs the settings in each transaction.
+    fn queue_settings(&mut self) -> Result<(), Error> {
+        if let Tenure::Transaction(settings, _) = &self.tenure {
+            for setting in settings {
+                self.client.queue(setting, &[], Reuse::No)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts the queued transaction with its `SET TRANSACTION`. That must precede every query,
+    /// even the one that sets the search path.
+    async fn begin_with(&mut self, statement: &Statement) -> Result<Rows, Error> {
+        self.client.discard();
+        self.client.queue("BEGIN", &[], Reuse::No)?;
+        self.queue(statement, Kind::Other)?;
+        self.queue_settings()?;
+        self.client.send(OWN_RESULT_BYTES).await?;
+        Ok(Rows::default())
+    }
+
     fn check_tenure(&self, kind: Kind) -> Result<(), Error> {
         match (&self.tenure, kind) {
             (Tenure::Transaction(..), Kind::Session) => Err(Error::unsupported(
@@ -141,12 +163,7 @@ impl Connection for Postgres {
             Begin::Single | Begin::Guarded => "BEGIN",
         };
         self.client.queue(begin, &[], self.reuse())?;
-        if let Tenure::Transaction(settings, _) = &self.tenure {
-            for setting in settings {
-                self.client.queue(setting, &[], Reuse::No)?;
-            }
-        }
-        Ok(())
+        self.queue_settings()
     }
 
     async fn run(
@@ -166,6 +183,12 @@ impl Connection for Postgres {
         }
         if is_alone {
             Box::pin(self.run_alone(statement, kind, limit)).await
+        } else if kind == Kind::Other
+            && self.client.status() == Status::Idle
+            && matches!(self.tenure, Tenure::Transaction(..))
+            && Cursor::new(&statement.text, Dialect::Postgres).accept("SET TRANSACTION")
+        {
+            Box::pin(self.begin_with(statement)).await
         } else {
             self.send(statement, kind, limit).await
         }

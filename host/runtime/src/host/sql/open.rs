@@ -13,6 +13,9 @@ const MAX_NAME_CHARS: usize = 128;
 /// The databases that a tick may use without an entry. Each takes memory on the host.
 const MAX_ASSUMED: usize = 64;
 
+/// After a database's name, this stands for another session on that database.
+const SECOND_SESSION: &str = "/second";
+
 /// What a session does with its calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
@@ -49,14 +52,18 @@ impl OpenDatabase {
             return Err("the name of the database is empty or too long".to_owned());
         }
         let (backend, services) = (&host.guards.backend, &host.guards.services);
-        let (plugin, shown) = (&*host.plugin, name.escape_debug());
+        let entry = name.strip_suffix(SECOND_SESSION).unwrap_or(&name);
+        let (plugin, shown) = (&*host.plugin, entry.escape_debug());
         let test = backend.dry().filter(|dry| dry.is_test());
         let scratch = test.and_then(|dry| dry.databases());
         // A test never uses the node's entries.
-        let database = match test {
-            Some(_) => scratch.and_then(|scratch| scratch.by_name.get(&name).cloned()),
-            None => services.databases.lookup(plugin, &name),
+        let mut database = match test {
+            Some(_) => scratch.and_then(|scratch| scratch.by_name.get(entry).cloned()),
+            None => services.databases.lookup(plugin, entry),
         };
+        if entry != name {
+            database = database.map(Database::for_second_sessions);
+        }
         let clock = backend.clock().clone();
         let (mode, session) = match database.clone() {
             Some(database) if scratch.is_some() || !backend.is_dry_run() => {

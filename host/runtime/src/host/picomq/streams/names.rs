@@ -10,7 +10,9 @@
 
 use std::sync::{Arc, OnceLock};
 
-use aedile_state::{Command, Registry, State};
+use aedile_state::{Registry, State};
+
+use crate::host::view;
 
 pub(crate) const PREFIX: &str = "aedile/names/";
 
@@ -48,12 +50,6 @@ fn virtual_keys(registry: &Registry, trims_through_api: bool) -> State {
     let names = registry
         .iter()
         .map(|(id, name)| (format!("stream/{id}/{name}"), ""));
-    let mut keys = State::new();
-    for (key, value) in names.chain(facts.map(|(key, value)| (key.to_owned(), value))) {
-        let _ = keys.apply(&Command::PutKv {
-            key: format!("{PREFIX}{key}"),
-            value: value.into(),
-        });
-    }
-    keys
+    let facts = facts.map(|(key, value)| (key.to_owned(), value));
+    view::virtual_keys(PREFIX, names.chain(facts))
 }

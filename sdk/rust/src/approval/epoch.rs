@@ -1,9 +1,10 @@
 //! Notices that the job's keys may have gone back to earlier values.
 
-use aedile_plugin::Host;
+use std::hash::{DefaultHasher, Hash, Hasher as _};
+
 use serde::{Deserialize, Serialize};
 
-use crate::keys;
+use crate::Host;
 
 /// A restore changes this key, and so does the confirmation of an outdated database.
 const LINEAGE_KEY: &str = "aedile/backup/lineage";
@@ -14,17 +15,25 @@ const MAX_LOSSES: u32 = 100;
 
 /// The period since the metadata database was last restored, was confirmed or lost commits. The
 /// default is that of a database to which none of that has happened.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Epoch {
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Epoch {
     lineage: Option<u64>,
     last_loss: Option<String>,
 }
 
 impl Epoch {
-    pub(crate) fn current(host: &impl Host) -> Self {
+    /// The epoch of the tick.
+    pub fn current(host: &impl Host) -> Self {
         Self {
-            lineage: host.kv_get(LINEAGE_KEY).map(keys::fingerprint),
+            lineage: host.kv_get(LINEAGE_KEY).map(fingerprint),
             last_loss: host.kv_keys(LOSSES_PREFIX, None, MAX_LOSSES).pop(),
         }
     }
+}
+
+/// Another build may compute another number, which only asks for an approval again.
+pub(super) fn fingerprint(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
 }

@@ -1,0 +1,66 @@
+//! The configurations that a job had before Aedile 0.2.0, which that release's checks do not bind.
+
+use aedile_state::State;
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+use super::read::first_number;
+use super::{latest_number, revision_key};
+
+#[derive(Deserialize)]
+struct Stored {
+    release: Option<String>,
+    config: Map<String, Value>,
+    canary: u32,
+    removed: bool,
+}
+
+/// The configurations that have been live, newest first.
+pub(crate) fn configs(state: &State, name: &str) -> Vec<Map<String, Value>> {
+    let numbers = first_number(state, name)..=latest_number(state, name);
+    let values = numbers.filter_map(|number| state.kv_get(&revision_key(name, number)));
+    select(values.filter_map(|value| serde_json::from_slice(value).ok()))
+}
+
+/// `revisions` are oldest first. What an older command writes after a newer one is not earlier.
+fn select(revisions: impl Iterator<Item = Stored>) -> Vec<Map<String, Value>> {
+    let mut configs: Vec<_> = revisions
+        .take_while(|revision| revision.release.is_none())
+        .filter(|revision| revision.canary == 0 && !revision.removed)
+        .map(|revision| revision.config)
+        .collect();
+    configs.dedup();
+    configs.reverse();
+    configs
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each word is a configuration's only key, with `c` for a canary, `x` for a removal and `n`
+    /// for a newer release.
+    fn keys(history: &str) -> String {
+        let revisions = history.split_whitespace().map(|word| Stored {
+            release: word.ends_with('n').then(String::new),
+            config: Map::from_iter([(word[..1].to_owned(), Value::Null)]),
+            canary: word.ends_with('c').into(),
+            removed: word.ends_with('x'),
+        });
+        let configs = select(revisions);
+        configs.iter().flat_map(Map::keys).cloned().collect()
+    }
+
+    #[test]
+    fn only_what_was_live_before_the_first_newer_revision_is_earlier() {
+        for (history, expected) in [
+            ("", ""),
+            ("1n", ""),
+            ("1 1 2", "21"),
+            ("1 2c 3x", "1"),
+            ("1 2n 3", "1"),
+        ] {
+            assert_eq!(keys(history), expected, "{history}");
+        }
+    }
+}
