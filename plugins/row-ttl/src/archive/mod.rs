@@ -12,7 +12,7 @@ use aedile_plugin::{Failure, Host};
 
 use self::triggers::{Bypass, find_bypass};
 use crate::catalog::{self, Action, Definition, Filling, Layout, Name, Nulls, Removals, Trait};
-use crate::db::{Db, blame};
+use crate::db::Db;
 use crate::hazards::Hazards;
 use crate::references::Reach;
 
@@ -44,8 +44,6 @@ impl Archive {
             catalog::relatives(host, db, &name)?,
         );
         check_apart((source, &sources), (&name, &archives), reach).map_err(refusal)?;
-        catalog::check_columns_visible(host, db, source)
-            .map_err(|error| blame("archive", error))?;
         let (source, own) = (
             Layout::read(host, db, source)?,
             Layout::read(host, db, &name)?,

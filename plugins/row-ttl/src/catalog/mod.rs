@@ -434,19 +434,6 @@ pub(crate) fn own_keys(
     db.value(host, query, (&table.schema, &table.table))
 }
 
-/// Fails if the catalog may have left out columns, as MySQL's does those without a privilege.
-pub(crate) fn check_columns_visible(
-    host: &impl Host,
-    db: Db<'_>,
-    table: &Name,
-) -> Result<(), Error> {
-    if db.dialect == Dialect::Mysql {
-        let query = format!("SELECT * FROM {} LIMIT 0", table.quote(db.dialect)?);
-        db.query(host, &query, ())?;
-    }
-    Ok(())
-}
-
 /// One column of an index.
 struct IndexPart {
     index: String,

@@ -35,6 +35,13 @@ async fn with_archive(kind: Kind, rows: u64, is_old: &str) -> Fixture {
     fixture
 }
 
+/// Gives the login these privileges, and on MariaDB those that show it keys and triggers.
+async fn restrict(fixture: &mut Fixture, grants: &[&str]) {
+    let seeing = (fixture.kind() == Kind::Mariadb).then_some("SELECT, TRIGGER ON *");
+    let grants = grants.iter().copied().chain(seeing).map(String::from);
+    fixture.restrict(&Vec::from_iter(grants)).await;
+}
+
 async fn rows_arrive_whole_and_by_column_name(kind: Kind) {
     let mut fixture = Fixture::new(kind).await;
     let (key, bytes, value) = match kind {
@@ -52,18 +59,14 @@ async fn rows_arrive_whole_and_by_column_name(kind: Kind) {
                    price decimal(30, 10), data {bytes}, sent timestamp NULL DEFAULT {OLD}, {twice});
                CREATE TABLE old (moved int NOT NULL DEFAULT 7, data {bytes}, price decimal(30, 10), small int,
                    "select" text, sent timestamp NULL, {twice}, seen LOCAL_TIME, n {key} PRIMARY KEY);
-               CREATE TABLE part (n bigint PRIMARY KEY, FOREIGN KEY (n) REFERENCES t (n) ON DELETE CASCADE);
                INSERT INTO t (n, seen, "select", small, price, data)
                    SELECT n - 1, {OLD}, 'é ''; ', n, 12345678901234567890.0123456789, {value} FROM {numbers};
                UPDATE t SET seen = {FRESH} WHERE n % 3 = 1;
                CREATE TABLE expected AS SELECT * FROM t WHERE n % 3 <> 1"#
         ))
         .await;
-    (fixture
-        .restrict(&["SELECT, DELETE ON t", "INSERT ON old", "SELECT ON part"].map(String::from)))
-    .await;
-    let preview = fixture.preview(&job()).await;
-    assert!(preview.contains(".part are not archived"), "{preview}");
+    restrict(&mut fixture, &["SELECT, DELETE ON t", "INSERT ON old"]).await;
+    fixture.preview(&job()).await;
     assert!(fixture.rows("old").await.is_empty());
 
     assert_eq!(fixture.expire(&job()).await, 2000);
@@ -169,6 +172,10 @@ fn trigger(kind: Kind, name: &str, event: &str, statement: &str) -> String {
     }
 }
 
+fn thread_job() -> Value {
+    json!({"archive": "old", "children": ["child"]})
+}
+
 /// The first of three rows has expired. Each belongs to the one row of `thread`, and has a child.
 async fn with_thread(kind: Kind) -> Fixture {
     let mut fixture = Fixture::new(kind).await;
@@ -233,7 +240,7 @@ async fn a_trigger_that_would_bypass_the_archive_is_refused(kind: Kind) {
     for trigger in triggers {
         let mut fixture = with_thread(kind).await;
         fixture.sql(&trigger).await;
-        (fixture.assert_refused_for(&job(), "archive", "a trigger")).await;
+        (fixture.assert_refused_for(&thread_job(), "archive", "a trigger")).await;
     }
 }
 
@@ -263,7 +270,7 @@ async fn a_batch_with_a_hidden_delete_is_rolled_back() {
         let mut fixture = with_thread(kind).await;
         fixture.sql(&trigger).await;
         // A request would wait for its further attempts.
-        (fixture.deploy(0, &job(), &["--every=1h", "--attempts=1"])).await;
+        (fixture.deploy(0, &thread_job(), &["--every=1h", "--attempts=1"])).await;
         let reason = fixture.until_failing().await;
         assert!(reason.contains("rolled back"), "{reason}");
         assert_eq!(fixture.rows("t").await, [1, 2, 3]);
@@ -279,7 +286,7 @@ async fn a_statement_trigger_deletes_nothing_while_a_fault_is_examined() {
     let hidden = "EXECUTE 'DELETE FROM t WHERE n = 2 AND NOT EXISTS (SELECT FROM old)'";
     let trigger = trigger(kind, "one", "DELETE ON t", hidden).replace("EACH ROW", "EACH STATEMENT");
     (fixture.sql(&format!("{trigger}; ALTER TABLE old ADD CHECK (n <> 1)"))).await;
-    fixture.deploy(0, &job(), &["--on-demand"]).await;
+    fixture.deploy(0, &thread_job(), &["--on-demand"]).await;
     fixture.fail().await;
     assert_eq!(fixture.rows("t").await, [1, 2, 3]);
 }
@@ -298,15 +305,10 @@ async fn a_server_that_counts_no_deletes_is_refused() {
 async fn a_hidden_trigger_of_a_child_cannot_delete_from_the_table() {
     let kind = Kind::Mariadb;
     let mut fixture = with_thread(kind).await;
-    (fixture.sql(&trigger(kind, "one", "DELETE ON child", DELETES_NEXT))).await;
-    let grants = [
-        "SELECT, DELETE ON t",
-        "SELECT, DELETE ON child",
-        "INSERT ON old",
-    ];
-    fixture.restrict(&grants.map(String::from)).await;
-    let job = json!({"archive": "old", "children": ["child"]});
-    fixture.deploy(0, &job, &["--on-demand"]).await;
+    let routine = "CREATE PROCEDURE tidy(id bigint) DELETE FROM t WHERE n = id + 1";
+    let trigger = trigger(kind, "one", "DELETE ON child", "CALL tidy(OLD.n)");
+    fixture.sql(&format!("{routine}; {trigger}")).await;
+    fixture.deploy(0, &thread_job(), &["--on-demand"]).await;
     fixture.fail().await;
     assert_eq!(fixture.rows("t").await, [1, 2, 3]);
     assert!(fixture.rows("old").await.is_empty());
@@ -326,7 +328,7 @@ async fn other_triggers_and_keys_leave_the_archive_complete(kind: Kind) {
     fixture.sql(&statements.join("; ")).await;
     let tree = json!({"table": "tree", "archive": "old"});
     assert!(fixture.preview(&tree).await.contains("lost that reference"));
-    assert_eq!(fixture.expire(&job()).await, 1);
+    assert_eq!(fixture.expire(&thread_job()).await, 1);
     assert_eq!(fixture.rows("t").await, [2, 3]);
     assert_eq!(fixture.rows("old").await, [1]);
 }
@@ -412,13 +414,15 @@ async fn a_row_is_archived_as_its_last_writer_left_it(kind: Kind) {
 }
 
 async fn a_login_must_read_every_column_and_insert(kind: Kind) {
-    for grants in [
-        ["SELECT, DELETE ON t", "SELECT ON old"],
-        ["SELECT (n, seen), DELETE ON t", "INSERT ON old"],
-    ] {
+    let mut lacking = vec![["SELECT, DELETE ON t", "SELECT ON old"]];
+    // On MariaDB, the login reads the whole database in any case.
+    if kind == Kind::Postgres {
+        lacking.push(["SELECT (n, seen), DELETE ON t", "INSERT ON old"]);
+    }
+    for grants in lacking {
         let mut fixture = with_archive(kind, 5, "true").await;
         (fixture.sql("ALTER TABLE t ADD secret int; ALTER TABLE old ADD secret int")).await;
-        fixture.restrict(&grants.map(String::from)).await;
+        restrict(&mut fixture, &grants).await;
         fixture
             .assert_refused_for(&job(), "archive", "denied")
             .await;
@@ -428,7 +432,7 @@ async fn a_login_must_read_every_column_and_insert(kind: Kind) {
 async fn privileges_on_columns_are_enough(kind: Kind) {
     let mut fixture = with_archive(kind, 5, "true").await;
     let grants = ["SELECT (n, seen), DELETE ON t", "INSERT (n, seen) ON old"];
-    fixture.restrict(&grants.map(String::from)).await;
+    restrict(&mut fixture, &grants).await;
     assert_eq!(fixture.expire(&job()).await, 5);
     assert_eq!(fixture.rows("old").await.len(), 5);
 }

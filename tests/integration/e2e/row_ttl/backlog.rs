@@ -47,7 +47,7 @@ async fn a_backlog_continues_under_each_new_leader(kind: Kind) {
     fixture.set(&json!({}));
     fixture.lead().await;
     until("the run ends", BOUND, async || {
-        (fixture.keys() == 0).then_some(())
+        fixture.cursor().is_none().then_some(())
     })
     .await;
     assert_eq!(
@@ -99,7 +99,7 @@ async fn ticks_that_delete_nothing_continue_a_request() {
         .await;
     assert_eq!(fixture.run()["request"]["done_items"], 1);
     assert_eq!(fixture.kept().await.protected, 59);
-    assert_eq!(fixture.keys(), 0);
+    assert!(fixture.cursor().is_none());
 }
 
 #[tokio::test]

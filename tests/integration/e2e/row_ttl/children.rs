@@ -3,6 +3,7 @@
 use aedile_tests_support::databases::Kind;
 use serde_json::{Value, json};
 
+use super::cascades::suggested;
 use super::fixture::{FRESH, Fixture, OLD};
 
 aedile_tests_support::for_each_database!(
@@ -95,16 +96,17 @@ async fn children_go_with_their_parent_and_only_then(kind: Kind) {
 }
 
 async fn a_preview_prints_the_setting_that_releases_rows(kind: Kind) {
-    let mut fixture = with_family(kind, 10, "n > 3").await;
+    let mut fixture = Fixture::new(kind).await;
+    fixture.fill(10, "n > 3").await;
+    (fixture.sql(&FAMILY.replace("up bigint", "up bigint NOT NULL"))).await;
     fixture
         .sql(
-            "CREATE TABLE pair (a bigint, b bigint,
+            "CREATE TABLE pair (a bigint NOT NULL, b bigint NOT NULL,
                  FOREIGN KEY (a) REFERENCES t (n), FOREIGN KEY (b) REFERENCES t (n))",
         )
         .await;
     let preview = fixture.preview(&json!({})).await;
-    let (_, advice) = preview.split_once("set children = ").expect(&preview);
-    let children: Value = serde_json::from_str(advice.split(';').next().unwrap()).unwrap();
+    let children = suggested(&preview);
     assert_eq!(children, json!(["child", "grandchild"]));
 
     let job = json!({"children": children});

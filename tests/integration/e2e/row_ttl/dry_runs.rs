@@ -51,8 +51,8 @@ async fn a_command_without_the_database_can_still_deploy() {
 async fn a_preview_shows_a_slip(kind: Kind) {
     let mut fixture = Fixture::new(kind).await;
     fixture.fill(300, "n <= 264").await;
-    let preview = fixture.preview(&json!({})).await;
-    for words in ["264 rows", "88% of 300 rows", "10 days", "`max-delete`"] {
+    let preview = fixture.preview(&json!({"max-delete": null})).await;
+    for words in ["264 rows", "88% of 300 rows", "10 days", "`aedile approve "] {
         assert!(preview.contains(words), "{words}: {preview}");
     }
     fixture.sql("UPDATE t SET seen = '2002-01-01'").await;

@@ -36,7 +36,7 @@ pub(super) struct Fixture {
     pub(super) raw: Raw,
     pub(super) app: Database,
     /// The database that `raw` is connected to.
-    url: String,
+    pub(super) url: String,
     /// The number of the latest job.
     jobs: usize,
     /// The environment of the node and of every command.
@@ -72,10 +72,15 @@ impl Fixture {
 
     /// For a new database `app` on a private server.
     pub(super) async fn on(server: &Cluster, kind: Kind) -> Self {
-        let mut root = Raw::connect(&server.maintenance_url()).await.unwrap();
+        Self::at(&server.maintenance_url(), server.url("app"), kind).await
+    }
+
+    /// The same for any server, whose database `app` has this URL.
+    pub(super) async fn at(maintenance_url: &str, url: String, kind: Kind) -> Self {
+        let mut root = Raw::connect(maintenance_url).await.unwrap();
         root.run("CREATE DATABASE app").await.unwrap();
         let mut fixture = Self::new(kind).await;
-        fixture.url = server.url("app");
+        fixture.url = url;
         fixture.raw = Raw::connect(&fixture.url).await.unwrap();
         fixture.configure("", &fixture.url, "");
         fixture
@@ -112,6 +117,11 @@ impl Fixture {
         self.variables = offset_by(offset).into();
     }
 
+    /// Gives the machine a time zone. Call it before a node starts.
+    pub(super) fn set_zone(&mut self, zone: &str) {
+        self.variables = vec![("TZ".to_owned(), zone.to_owned())];
+    }
+
     fn variables(&self) -> Vec<(&str, &str)> {
         let pairs = self.variables.iter();
         pairs.map(|(name, value)| (&**name, &**value)).collect()
@@ -138,7 +148,7 @@ impl Fixture {
     }
 
     /// Translates SQL whose names are in double quotes, and whose `LOCAL_TIME` is a time without a zone.
-    fn spell(&self, text: &str) -> String {
+    pub(super) fn spell(&self, text: &str) -> String {
         match self.kind() {
             Kind::Postgres => text.replace("LOCAL_TIME", "timestamp"),
             Kind::Mariadb => text.replace("LOCAL_TIME", "datetime").replace('"', "`"),
@@ -375,6 +385,27 @@ impl Fixture {
         self.json(0, &["plugin", "keys", "set", &self.job(), "allow", rows]);
     }
 
+    /// The value of one of the latest job's keys.
+    pub(super) fn key(&self, name: &str) -> Option<Value> {
+        let output = self.output(&["plugin", "keys", "get", &self.job(), name]);
+        serde_json::from_slice(&output.stdout).ok()
+    }
+
+    /// Runs the latest job, which must be held with this many rows, and delete none of them.
+    pub(super) async fn assert_held(&mut self, rows: u64) {
+        let before = self.rows("t").await;
+        let reason = self.fail().await;
+        let command = format!("`aedile approve {}`", self.job());
+        assert!(reason.contains(&command), "{reason}");
+        assert_eq!(self.key("held").unwrap()["count"], rows, "{reason}");
+        assert_eq!(self.rows("t").await, before);
+    }
+
+    /// Approves the latest job's hold, and waits for its run to end with this exit code.
+    pub(super) fn release(&self, code: i32) {
+        self.json(code, &["approve", &self.job(), "--yes", "--wait=3m"]);
+    }
+
     /// Deploys and runs a new job, and returns the number of rows that it reports.
     pub(super) async fn expire(&mut self, changes: &Value) -> u64 {
         self.deploy(0, changes, &["--on-demand"]).await;
@@ -396,18 +427,11 @@ impl Fixture {
     }
 
     pub(super) fn cursor(&self) -> Option<Value> {
-        let output = self.output(&["plugin", "keys", "get", &self.job(), "cursor"]);
-        serde_json::from_slice(&output.stdout).ok()
+        self.key("cursor")
     }
 
     pub(super) fn set_cursor(&self, text: &str) {
         self.json(0, &["plugin", "keys", "set", &self.job(), "cursor", text]);
-    }
-
-    /// The latest job's number of keys.
-    pub(super) fn keys(&self) -> usize {
-        let listed = self.json(0, &["plugin", "keys", "list", &self.job()]);
-        listed["keys"].as_array().unwrap().len()
     }
 
     /// Runs `plugin test` at a time, with the application's database as the scratch database.

@@ -25,12 +25,7 @@ async fn an_approval_serves_one_run(kind: Kind) {
     fixture.fill(300, "n <= 264").await;
     let job = json!({"max-delete": 15});
     fixture.deploy(0, &job, &["--on-demand"]).await;
-    let reason = fixture.fail().await;
-    let command = format!("aedile plugin keys set {} allow 264", fixture.job());
-    assert!(
-        reason.contains(&command) && reason.contains(" 15 "),
-        "{reason}"
-    );
+    fixture.assert_held(264).await;
     for too_little in ["263", "all"] {
         fixture.approve(too_little);
         fixture.fail().await;

@@ -4,19 +4,23 @@
 
 mod archive;
 mod backlog;
+mod cascades;
 mod children;
 mod clocks;
 mod django;
 mod dry_runs;
 mod failures;
 mod fixture;
+mod holds;
 mod limits;
 mod lookups;
 mod model;
 mod obstacles;
 mod pages;
 mod pauses;
+mod races;
 mod random_families;
+mod random_graphs;
 mod random_runs;
 mod row_security;
 mod tables;

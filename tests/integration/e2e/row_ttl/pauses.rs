@@ -29,8 +29,10 @@ impl Fixture {
         self.until_paused().await;
         self.leader.take().unwrap().crash();
         let mut cursor = self.cursor().unwrap();
-        let since = &mut cursor["pause"]["Waiting"]["since"];
-        *since = json!(since.as_i64().unwrap() - 5 * 60_000);
+        let times = cursor["pause"]["Waiting"].as_object_mut().unwrap();
+        for since in times.values_mut() {
+            *since = json!(since.as_i64().unwrap() - 5 * 60_000);
+        }
         self.set_cursor(&cursor.to_string());
         self.lead().await;
     }
@@ -60,14 +62,14 @@ async fn a_run_waits_at_its_start_and_midway(kind: Kind) {
     let count = "SELECT count(*) FROM t";
     assert_eq!(fixture.number(count).await, 100_000);
 
-    // The answer is now null.
-    fixture.sql("DELETE FROM flag").await;
+    fixture.sql("UPDATE flag SET n = 0").await;
     let is_deleting = |cursor: &Value| cursor["deleted"].as_u64() > Some(0);
     until("it deletes", BOUND, async || {
         fixture.cursor().filter(is_deleting)
     })
     .await;
-    fixture.sql("INSERT INTO flag VALUES (1)").await;
+    // The answer is now null.
+    fixture.sql("UPDATE flag SET n = NULL").await;
     let paused = fixture.until_paused().await;
     let remaining = fixture.number(count).await;
     let is_later = |cursor: &Value| cursor["consulted_at"] != paused["consulted_at"];
@@ -99,6 +101,19 @@ async fn a_long_pause_ends_the_run_and_leaves_an_approval_to_the_next() {
     fixture.sql("UPDATE flag SET n = 0").await;
     fixture.finish(0, &request);
     assert!(fixture.rows("t").await.is_empty());
+}
+
+#[tokio::test]
+async fn a_null_that_lasts_fails_the_run() {
+    let mut fixture = with_flag(Kind::Sqlite, 10).await;
+    fixture.sql("DELETE FROM flag").await;
+    fixture.deploy_pausing(&json!({"pause-while": QUERY})).await;
+    let request = fixture.request();
+    fixture.prolong_pause().await;
+    assert!(fixture.finish(REFUSED, &request).contains("coalesce"));
+    assert_eq!(fixture.rows("t").await.len(), 10);
+    let decided = json!({"pause-while": "SELECT coalesce(max(n) > 0, false) FROM flag"});
+    assert_eq!(fixture.expire(&decided).await, 10);
 }
 
 #[tokio::test]

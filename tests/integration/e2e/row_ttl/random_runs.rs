@@ -316,17 +316,14 @@ impl Case {
     /// Returns the most that the next run may delete.
     async fn deploy(&self, fixture: &mut Fixture, config: &Value) -> Option<usize> {
         fixture.deploy(0, config, &["--on-demand"]).await;
-        if self.counted() <= self.max_delete()? {
+        let is_share = matches!(self.limit, Limit::Percent(_));
+        let is_most = !is_share && self.counted() * 5 > self.rows.len() * 4;
+        if !is_most && self.counted() <= self.max_delete()? {
             return self.max_delete();
         }
-        let reason = fixture.fail().await;
-        assert!(
-            reason.contains(&format!(" allow {}`", self.counted())),
-            "{reason}\n{self:?}"
-        );
-        assert_eq!(self.deleted(fixture).await, Rows::new(), "{self:?}");
+        fixture.assert_held(self.counted() as u64).await;
         fixture.approve(&self.counted().to_string());
-        Some(self.counted())
+        self.max_delete().map(|rows| rows.max(self.counted()))
     }
 }
 

@@ -76,7 +76,7 @@ async fn a_run_without_work_is_idle(kind: Kind) {
     assert_eq!(run["summary"], "", "{run}");
     let shown = fixture.json(0, &["runs", "show", &run["id"].to_string()]);
     assert_eq!(shown["detail"]["effects"], 0, "{shown}");
-    assert_eq!(fixture.keys(), 0);
+    assert!(fixture.cursor().is_none());
 }
 
 async fn select_and_delete_are_the_only_privileges_needed(kind: Kind) {

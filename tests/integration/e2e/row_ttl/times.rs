@@ -223,3 +223,64 @@ async fn an_offset_in_sqlite_text_overrides_the_zone() {
         assert_eq!(report["sql"]["changed_rows"], count, "{report}");
     }
 }
+
+#[tokio::test]
+async fn months_and_years_end_no_earlier_than_on_the_calendar() {
+    let mut fixture = Fixture::new(Kind::Sqlite).await;
+    // The last of these lacks half an hour on the clock, which has gone back meanwhile.
+    for (ttl, zone, now, too_young, old) in [
+        ("6 months", "UTC", "2028-01-01T00:00:00Z", "2027-07-01 00:00:01", "2027-06-30 23:00"),
+        ("1y", "UTC", "2028-12-31T00:00:00Z", "2027-12-31 00:00:01", "2027-12-30 23:00"),
+        ("1 month", "Europe/Berlin", "2027-11-01T11:00:00Z", "2027-10-01 12:30", "2027-10-01 11:30"),
+    ] {
+        let values = [too_young, old].map(|time| format!("'{time}'"));
+        store(&mut fixture, "text", &[&values[0], &values[1]]).await;
+        fixture.test_at(now, &json!({"ttl": ttl, "zone": zone}));
+        assert_eq!(fixture.rows("t").await, [1], "{ttl}");
+    }
+}
+
+#[tokio::test]
+async fn an_ambiguous_ttl_is_refused_even_without_a_preview() {
+    let mut fixture = Fixture::new(Kind::Sqlite).await;
+    fixture.fill(3, "true").await;
+    for ttl in ["1y6m", "1.095 days"] {
+        let job = json!({"ttl": ttl});
+        fixture.assert_refused_for(&job, "ttl", "ambiguous").await;
+        fixture.deploy(0, &job, &["--on-demand", "--force"]).await;
+        fixture.fail().await;
+    }
+    assert_eq!(fixture.expire(&json!({"ttl": "1.5h"})).await, 3);
+}
+
+#[tokio::test]
+async fn sqlite_text_needs_a_zone_where_utc_is_in_doubt() {
+    const NAIVE: &str = "'2001-02-03 04:05:06'";
+    const EXACT: &str = "'2001-02-03T04:05:06Z'";
+    const LONDON: &str = "GMT0BST,M3.5.0/1,M10.5.0";
+    let local_default = "text DEFAULT (datetime('now', 'localtime'))";
+    for (machine, column_type, value, is_refused) in [
+        ("UTC0", "text", NAIVE, false),
+        ("UTC0", local_default, NAIVE, true),
+        ("PST8", "datetime", NAIVE, true),
+        (LONDON, "text", "'2001-02-03'", true),
+        ("PST8", "text", EXACT, false),
+    ] {
+        let mut fixture = Fixture::new(Kind::Sqlite).await;
+        fixture.set_zone(machine);
+        store(&mut fixture, column_type, &[value]).await;
+        let mut job = json!({"zone": null});
+        if is_refused {
+            fixture.assert_refused(&job, "zone").await;
+            job["zone"] = json!("UTC");
+        }
+        assert_eq!(fixture.expire(&job).await, 1, "{machine} {column_type}");
+    }
+
+    // One that no sample shows is kept.
+    let mut fixture = Fixture::new(Kind::Sqlite).await;
+    fixture.set_zone("PST8");
+    store(&mut fixture, "text", &[vec![EXACT; 2000], vec![NAIVE]].concat()).await;
+    assert_eq!(fixture.expire(&json!({"zone": null})).await, 2000);
+    assert_eq!(fixture.rows("t").await, [2001]);
+}

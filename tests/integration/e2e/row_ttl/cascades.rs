@@ -1,0 +1,314 @@
+//! What a delete may take along, and what a preview says of it.
+
+use std::fs;
+
+use aedile_tests_support::databases::Kind;
+use serde_json::{Value, json};
+
+use super::fixture::{FRESH, Fixture, OLD, REFUSED};
+
+aedile_tests_support::for_each_database!(
+    a_thread_stays_while_any_reply_must,
+    a_key_that_resets_cannot_be_listed,
+    only_a_required_key_without_a_veto_is_suggested,
+    a_preview_counts_every_table_that_loses_rows,
+    an_archive_needs_its_cascades_named,
+    a_job_for_each_table_archives_all_rows_in_any_order,
+);
+aedile_tests_support::for_each_server!(a_hidden_way_back_needs_the_printed_grants);
+
+async fn a_thread_stays_while_any_reply_must(kind: Kind) {
+    let mut fixture = Fixture::new(kind).await;
+    let numbers = fixture.numbers(90);
+    // Three threads, each deeper than a condition looks and than MySQL cascades.
+    fixture
+        .sql(&format!(
+            "CREATE TABLE t (n bigint PRIMARY KEY, seen LOCAL_TIME, up bigint,
+                 FOREIGN KEY (up) REFERENCES t (n) ON DELETE CASCADE);
+             CREATE INDEX by_parent ON t (up);
+             INSERT INTO t SELECT n, {OLD}, NULL FROM {numbers};
+             UPDATE t SET up = n - 1 WHERE n % 30 <> 1;
+             UPDATE t SET seen = {FRESH} WHERE n = 25"
+        ))
+        .await;
+    fixture.expire(&json!({"where": "t.n <> 40"})).await;
+    let remaining: Vec<_> = (1..=25).chain(31..=40).collect();
+    assert_eq!(fixture.rows("t").await, remaining);
+    assert_eq!(fixture.kept().await.protected, 24 + 9);
+}
+
+/// Runs the `GRANT` in the error of each of this many deploys, and returns those statements.
+async fn follow_grants(fixture: &mut Fixture, job: &Value, refusals: usize) -> Vec<String> {
+    let mut grants = Vec::new();
+    for _ in 0..refusals {
+        let errors = fixture.deploy(REFUSED, job, &[]).await;
+        let (_, rest) = errors.split_once("run GRANT ").expect(&errors);
+        let grant = format!("GRANT {}", rest.lines().next().unwrap());
+        fixture.raw.run(&grant).await.expect(&grant);
+        grants.push(grant);
+    }
+    grants
+}
+
+async fn a_hidden_way_back_needs_the_printed_grants(kind: Kind) {
+    let mut fixture = Fixture::new(kind).await;
+    fixture.fill(10, "n <= 2").await;
+    fixture
+        .sql(
+            "CREATE TABLE part (n bigint PRIMARY KEY, FOREIGN KEY (n) REFERENCES t (n) ON DELETE CASCADE);
+             CREATE TABLE piece (n bigint PRIMARY KEY, FOREIGN KEY (n) REFERENCES part (n) ON DELETE CASCADE);
+             CREATE TABLE unrelated (n bigint, FOREIGN KEY (n) REFERENCES t (n) ON DELETE CASCADE);
+             ALTER TABLE t ADD link bigint, ADD FOREIGN KEY (link) REFERENCES piece (n) ON DELETE CASCADE;
+             INSERT INTO part VALUES (1), (2); INSERT INTO piece VALUES (1), (2);
+             UPDATE t SET link = 1 WHERE n = 10",
+        )
+        .await;
+    fixture.restrict(&["SELECT, DELETE ON t".to_owned()]).await;
+    let grants = follow_grants(&mut fixture, &json!({}), 2).await.concat();
+    assert!(!grants.contains('*') && !grants.contains("unrelated"), "{grants}");
+    assert_eq!(fixture.expire(&json!({})).await, 1);
+    assert_eq!(fixture.rows("t WHERE n IN (1, 2, 10)").await, [1, 10]);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_cascade_to_rows_that_a_policy_hides_is_refused() {
+    let mut fixture = Fixture::new(Kind::Postgres).await;
+    fixture.fill(2, "n = 1").await;
+    fixture
+        .sql(
+            "ALTER TABLE t ADD up bigint REFERENCES t ON DELETE CASCADE, ENABLE ROW LEVEL SECURITY;
+             UPDATE t SET up = 1 WHERE n = 2;
+             CREATE POLICY own ON t USING (n = 1)",
+        )
+        .await;
+    fixture.restrict(&["SELECT, DELETE ON t".to_owned()]).await;
+    (fixture.assert_refused_for(&json!({}), "table", "row security")).await;
+    (fixture.sql("CREATE POLICY reading ON t FOR SELECT USING (true)")).await;
+    assert_eq!(fixture.expire(&json!({})).await, 0);
+    assert_eq!(fixture.rows("t").await, [1, 2]);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_key_that_is_not_enforced_keeps_what_the_preview_kept() {
+    for index in ["", "CREATE INDEX ON keeper (n)"] {
+        let mut fixture = Fixture::new(Kind::Postgres).await;
+        fixture.fill(100, "true").await;
+        fixture
+            .sql(&format!(
+                "CREATE TABLE keeper (n bigint REFERENCES t); INSERT INTO keeper SELECT n FROM t WHERE n > 10;
+                 ALTER TABLE t DISABLE TRIGGER ALL; {index}"
+            ))
+            .await;
+        let preview = fixture.preview(&json!({})).await;
+        assert!(preview.starts_with("would delete 10 rows"), "{preview}");
+        assert_eq!(fixture.expire(&json!({})).await, 10);
+        assert_eq!(fixture.kept().await.protected, 90);
+    }
+}
+
+async fn a_key_that_resets_cannot_be_listed(kind: Kind) {
+    let mut fixture = Fixture::new(kind).await;
+    fixture.fill(3, "n = 1").await;
+    fixture
+        .sql(
+            "CREATE TABLE payment (n bigint, up bigint, FOREIGN KEY (up) REFERENCES t (n) ON DELETE SET NULL);
+             INSERT INTO payment SELECT n, n FROM t",
+        )
+        .await;
+    (fixture.assert_refused_for(&json!({"children": ["payment"]}), "children", "SET NULL")).await;
+    assert_eq!(fixture.expire(&json!({})).await, 1);
+    assert_eq!(fixture.rows("payment").await, [1, 2, 3]);
+}
+
+async fn only_a_required_key_without_a_veto_is_suggested(kind: Kind) {
+    let mut fixture = Fixture::new(kind).await;
+    fixture.fill(3, "true").await;
+    fixture
+        .sql(
+            "CREATE TABLE owned (n bigint NOT NULL, FOREIGN KEY (n) REFERENCES t (n));
+             CREATE TABLE optional (n bigint, FOREIGN KEY (n) REFERENCES t (n));
+             CREATE TABLE veto (n bigint NOT NULL, FOREIGN KEY (n) REFERENCES t (n) ON DELETE RESTRICT);
+             INSERT INTO owned VALUES (1); INSERT INTO optional VALUES (2); INSERT INTO veto VALUES (3)",
+        )
+        .await;
+    let expected = match kind {
+        Kind::Mariadb => json!(["owned", "veto"]),
+        _ => json!(["owned"]),
+    };
+    assert_eq!(suggested(&fixture.preview(&json!({})).await), expected);
+}
+
+/// The value of `children` that a text proposes.
+pub(super) fn suggested(text: &str) -> Value {
+    let (_, rest) = text.split_once("children = ").expect(text);
+    serde_json::from_str(&rest[..=rest.find(']').unwrap()]).unwrap()
+}
+
+async fn a_preview_counts_every_table_that_loses_rows(kind: Kind) {
+    let mut fixture = Fixture::new(kind).await;
+    fixture.fill(100, "n <= 50").await;
+    for table in 1..=15 {
+        let parent = if table == 15 { "c14" } else { "t" };
+        fixture
+            .sql(&format!(
+                "CREATE TABLE c{table} (n bigint PRIMARY KEY, FOREIGN KEY (n) REFERENCES {parent} (n) ON DELETE CASCADE);
+                 INSERT INTO c{table} SELECT n FROM {parent} WHERE n <= {table} OR n > 90"
+            ))
+            .await;
+    }
+    let preview = fixture.preview(&json!({})).await;
+    let (_, rest) = preview.split_once("would also delete ").expect(&preview);
+    let losses = rest.split(';').next().unwrap().split(", ").map(|loss| {
+        let (rows, table) = (loss.split(' ').next(), loss.rsplit(".c").next());
+        [rows, table].map(|number| number.unwrap().parse::<u64>().unwrap())
+    });
+    let expected = [[14, 14], [14, 15]].into_iter();
+    let expected = expected.chain((1..=13).rev().map(|table| [table, table]));
+    assert!(losses.eq(expected), "{preview}");
+}
+
+/// Orders in `t` with two lines each, and an archive for either table.
+async fn with_lines(kind: Kind) -> Fixture {
+    let mut fixture = Fixture::new(kind).await;
+    fixture.fill(10, "n <= 5").await;
+    fixture
+        .sql(
+            "CREATE TABLE line (n bigint PRIMARY KEY, seen LOCAL_TIME, up bigint NOT NULL,
+                 FOREIGN KEY (up) REFERENCES t (n) ON DELETE CASCADE);
+             INSERT INTO line SELECT n, seen, n FROM t UNION ALL SELECT n + 10, seen, n FROM t;
+             CREATE TABLE old AS SELECT * FROM t LIMIT 0;
+             CREATE TABLE old_line AS SELECT * FROM line LIMIT 0",
+        )
+        .await;
+    fixture
+}
+
+async fn an_archive_needs_its_cascades_named(kind: Kind) {
+    let mut fixture = with_lines(kind).await;
+    fixture
+        .sql(
+            "CREATE TABLE note (n bigint, line bigint, FOREIGN KEY (n) REFERENCES t (n) ON DELETE CASCADE,
+                 FOREIGN KEY (line) REFERENCES line (n) ON DELETE CASCADE);
+             INSERT INTO note SELECT up, n FROM line",
+        )
+        .await;
+    let mut job = json!({"archive": "old", "children": ["line"]});
+    let errors = fixture.deploy(REFUSED, &job, &[]).await;
+    job["children"] = suggested(&errors);
+    assert_eq!(job["children"], json!(["line", "note"]));
+    assert_eq!(fixture.expire(&job).await, 5);
+    assert_eq!(fixture.rows("note").await.len(), 10);
+
+    // A later migration is noticed too.
+    fixture
+        .sql(&format!(
+            "CREATE TABLE late (n bigint, FOREIGN KEY (n) REFERENCES t (n) ON DELETE CASCADE);
+             INSERT INTO late VALUES (6); UPDATE t SET seen = {OLD}"
+        ))
+        .await;
+    assert!(fixture.fail().await.contains("late"));
+    assert_eq!(fixture.rows("late").await, [6]);
+}
+
+async fn a_job_for_each_table_archives_all_rows_in_any_order(kind: Kind) {
+    for orders in [
+        "archive = 'old'",
+        "archive = 'old', children = ['line']",
+        "batch-size = 9",
+    ] {
+        let mut fixture = with_lines(kind).await;
+        (fixture.sql(&format!("UPDATE line SET seen = {FRESH} WHERE n = 15"))).await;
+        let second = format!("[databases.other]\nurl = {:?}\nplugins = ['row-ttl.*']", fixture.url);
+        fixture.configure("", &fixture.url, &second);
+        fixture.lead().await;
+        let job = |table: &str, database: &str, keys: &str| {
+            format!(
+                "[[job]]\nname = 'row-ttl.{table}'\nschedule = {{ on-demand = true }}\nconfig = {{ \
+                 database = '{database}', table = '{table}', column = 'seen', ttl = '10d', \
+                 zone = 'UTC', {keys} }}\n"
+            )
+        };
+        let path = fixture.dir.path().join("jobs.toml");
+        let file = job("t", "app", orders) + &job("line", "other", "archive = 'old_line'");
+        fs::write(&path, file).unwrap();
+        let path = path.to_str().unwrap();
+        fixture.json(0, &["apply", path, "--grant=sql.execute", "--yes"]);
+        fixture.json(0, &["plugin", "disable", "row-ttl.line"]);
+        fixture.json(0, &["plugin", "run", "row-ttl.t", "--wait=3m"]);
+        assert_eq!(fixture.rows("line").await.len(), 20, "{orders}");
+
+        fixture.json(0, &["plugin", "enable", "row-ttl.line"]);
+        for job in ["row-ttl.line", "row-ttl.t"] {
+            fixture.json(0, &["plugin", "run", job, "--wait=3m"]);
+        }
+        assert_eq!(fixture.rows("old_line").await, [1, 2, 3, 4, 5, 11, 12, 13, 14]);
+        assert_eq!(fixture.rows("t").await, [5, 6, 7, 8, 9, 10], "{orders}");
+        assert_eq!(fixture.rows("line").await.len(), 11);
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn an_archive_needs_a_login_that_sees_keys_and_triggers() {
+    let mut fixture = Fixture::new(Kind::Mariadb).await;
+    fixture.fill(10, "n <= 5").await;
+    (fixture.sql("CREATE TABLE old AS SELECT * FROM t LIMIT 0")).await;
+    let grants = ["DELETE ON t", "INSERT ON old", "SELECT ON *"];
+    fixture.restrict(&grants.map(String::from)).await;
+    let job = json!({"archive": "old"});
+    let grants = follow_grants(&mut fixture, &job, 1).await;
+    assert!(grants[0].starts_with("GRANT SELECT, TRIGGER ON "), "{grants:?}");
+    assert_eq!(fixture.expire(&job).await, 5);
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn privileges_of_a_role_are_enough_for_an_archive() {
+    let (server, mut fixture) = Fixture::on_mariadb_with("sql_mode = DEFAULT").await;
+    fixture.fill(10, "n <= 5").await;
+    fixture
+        .sql(
+            "CREATE TABLE old AS SELECT * FROM t LIMIT 0;
+             CREATE ROLE expiry; GRANT SELECT, INSERT, DELETE, TRIGGER ON `ap%`.* TO expiry;
+             CREATE USER jobs IDENTIFIED BY 'secret'; GRANT expiry TO jobs; SET DEFAULT ROLE expiry FOR jobs",
+        )
+        .await;
+    let url = format!("mysql://jobs:secret@127.0.0.1:{}/app", server.port());
+    fixture.configure("", &url, "");
+    assert_eq!(fixture.expire(&json!({"archive": "old"})).await, 5);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn an_archive_loses_no_large_object() {
+    let mut fixture = Fixture::new(Kind::Postgres).await;
+    fixture.fill(10, "n <= 5").await;
+    fixture
+        .sql(
+            "CREATE EXTENSION lo; ALTER TABLE t ADD body lo; CREATE TABLE old (LIKE t);
+             UPDATE t SET body = lo_from_bytea(0, 'contract');
+             CREATE TRIGGER tidy BEFORE DELETE ON t FOR EACH ROW EXECUTE FUNCTION lo_manage(body)",
+        )
+        .await;
+    let job = json!({"archive": "old"});
+    (fixture.assert_refused_for(&job, "archive", "large objects")).await;
+
+    // No trigger's own source shows this.
+    fixture
+        .sql(
+            "CREATE FUNCTION forget(oid) RETURNS int LANGUAGE sql AS 'SELECT lo_unlink($1)';
+             CREATE FUNCTION tidy() RETURNS trigger LANGUAGE plpgsql
+                 AS 'BEGIN PERFORM forget(OLD.body); RETURN OLD; END';
+             DROP TRIGGER tidy ON t;
+             CREATE TRIGGER tidy BEFORE DELETE ON t FOR EACH ROW EXECUTE FUNCTION tidy()",
+        )
+        .await;
+    fixture.deploy(0, &job, &["--on-demand"]).await;
+    fixture.fail().await;
+    fixture.sql("DROP TRIGGER tidy ON t").await;
+    assert_eq!(fixture.run()["request"]["done_items"], 5);
+    let objects = "SELECT count(*) FROM pg_largeobject_metadata";
+    assert_eq!(fixture.number(objects).await, 10);
+}
