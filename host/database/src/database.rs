@@ -230,7 +230,7 @@ impl Database {
     }
 
     /// Opens a connection, and checks the login.
-    async fn open(
+    pub(crate) async fn open(
         &self,
         url: &DatabaseUrl,
         clock: &SharedClock,

@@ -13,6 +13,7 @@ use aedile_supply::{SupplyError, SupplyErrorKind};
 use serde::{Deserialize, Serialize};
 
 use crate::Report;
+use crate::controls::Held;
 
 pub(crate) type Cause = Box<dyn StdError + Send + Sync>;
 
@@ -89,6 +90,19 @@ pub enum Error {
         rights = .0.still_granted.join(" ")
     )]
     StillGranted(Box<Report>),
+    /// A hold was recorded, but PicoMQ's own cleaner can delete what it covers for good.
+    #[error(
+        "the hold is recorded and binds Aedile, but PicoMQ's own cleaner can still delete the data, \
+         and {cause}; {remedy}, then repeat `aedile hold add`"
+    )]
+    Unenforceable {
+        /// The hold.
+        held: Box<Held>,
+        /// Why no version of a deleted object would remain.
+        cause: String,
+        /// What would protect the data.
+        remedy: &'static str,
+    },
     /// A revision cannot be read or written.
     #[error(transparent)]
     Control(#[from] ControlError),
@@ -123,7 +137,7 @@ impl Error {
             Self::Precondition(_) | Self::UnknownLease { .. } | Self::UnknownRun { .. } => {
                 ErrorKind::Invalid
             }
-            Self::Unsafe(_) => ErrorKind::Storage,
+            Self::Unsafe(_) | Self::Unenforceable { .. } => ErrorKind::Storage,
             Self::NotFrozen(error) => ErrorKind::of(error).unwrap_or(ErrorKind::Internal),
             Self::Refused { source, .. } => ErrorKind::of(&**source).unwrap_or(ErrorKind::Plugin),
             Self::StillGranted(_) => ErrorKind::Plugin,

@@ -168,11 +168,11 @@ pub mod internal {
     pub use crate::model::heartbeat::{ArchiveHealth, Heartbeat, Permissions, latest_leader};
     pub use crate::node::observer::{
         archive_health, are_parts_blocked, is_loaded, known_facts, own_heartbeat, own_run_limits,
-        refresh_facts,
+        own_store, refresh_facts,
     };
 
     // Databases, HTTP and secrets.
-    pub use crate::backend::databases::{check_databases, database_urls};
+    pub use crate::backend::databases::{check_databases, database_urls, listed_name};
     pub use crate::backend::http::{HttpProxy, set_http_proxy};
     pub use crate::backend::named_secrets::{TestSecrets, check_secret_name, check_secrets};
     pub use crate::control::listings::ListedService;

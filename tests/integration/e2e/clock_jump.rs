@@ -42,7 +42,7 @@ async fn a_hold_outlasts_a_clock_jump_and_a_restart_until_the_time_is_accepted()
         .to_string()
     };
     run(
-        0,
+        5,
         &["hold", "add", &held.to_string(), "--until", "90d"],
         &cluster_flags[..2],
     );

@@ -52,7 +52,7 @@ async fn pass_under_a_hold_reserves_the_lease(kind: Kind) {
     let pico = Picomq::new(kind, Base, 2).await;
     let mut native = native(&pico).await;
     assert!(native.acquire(HOUR).await);
-    pico.aedile(0, "hold add 1");
+    pico.aedile(5, "hold add 1");
     pico.aedile(0, "run --until-idle --take-over");
     assert!(!native.acquire(HOUR).await, "the lease is reserved");
     assert_eq!(pico.json("lease freeze")["stops_picomq"], true);

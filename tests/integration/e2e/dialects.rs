@@ -298,13 +298,8 @@ async fn only_streams_that_certainly_have_no_name_are_deleted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_take_stream_names_and_report_rules_that_cannot_act() {
     let (new, old) = (topics(Retention).await, topics(Base).await);
-    assert_eq!(
-        new.json("hold add stream:logs.api")["targets"]
-            .as_array()
-            .unwrap()
-            .len(),
-        2
-    );
+    new.aedile(5, "hold add stream:logs.api");
+    assert_eq!(new.json("hold list")["holds"].as_array().unwrap().len(), 2);
     assert_contains(&new.aedile(0, "hold list"), "stream 1 (/logs/api)");
     assert_contains(&new.aedile(0, "explain 0"), "/logs/api");
     new.aedile(2, "hold add stream:/logs");

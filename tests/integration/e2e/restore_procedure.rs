@@ -130,7 +130,7 @@ async fn decisions_on_an_outdated_database_are_listed() {
     let set_back = format!("DELETE FROM meta_log WHERE idx > {dumped}");
     cluster.raw.run(&set_back).await.unwrap();
     cluster.aedile(0, "plugin disable cleaner");
-    cluster.aedile(0, "hold add stream:0");
+    cluster.aedile(5, "hold add stream:0");
     let changes = &cluster.json("restore --chain 2")["changes"];
     assert_eq!(changes["reverted_plugins"], json!(["cleaner"]));
     assert_eq!(changes["released_holds"].as_array().unwrap().len(), 1);

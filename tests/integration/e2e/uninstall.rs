@@ -44,7 +44,7 @@ async fn uninstall_leaves_only_what_picomq_wrote(kind: Kind) {
     pico.send(vec![put("aedile-other"), put("user/key")]).await;
     let files = deploy(&mut pico, "notes").await;
     pico.aedile(0, "run --until-idle");
-    pico.aedile(0, "hold add 1");
+    pico.aedile(5, "hold add 1");
     assert_contains(&pico.aedile(2, "uninstall --yes"), "would ignore 1 hold");
     pico.aedile(0, "hold rm 1");
     pico.aedile(0, "lease freeze");

@@ -205,7 +205,7 @@ fn parts_follow_their_composites() {
     check(0, waiting, "orphaned", waiting);
     // The leaked parts have no readable index, so they could belong to any held stream.
     for (target, leaked) in [("7", "orphaned"), ("stream:1", "held")] {
-        cluster.run(0, &format!("hold add {target}"));
+        cluster.run(5, &format!("hold add {target}"));
         check(0, "held", leaked, waiting);
         cluster.run(0, &format!("hold rm {target}"));
     }

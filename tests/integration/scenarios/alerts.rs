@@ -9,7 +9,6 @@ use aedile_state::Dialect::{Base, Retention};
 use aedile_tests_admin::{Contract, Recording, TOKEN};
 use aedile_tests_sim::plan::{Fault, Plan};
 use aedile_tests_sim::world::Server;
-use aedile_tests_support::picomq::assert_contains;
 use aedile_tests_support::tools::text;
 use serde_json::{Value, json};
 
@@ -223,10 +222,8 @@ fn healthy_node_raises_no_alert_until_it_goes_down_or_has_a_twin() {
 fn held_data_that_picomq_deletes_raises_an_alert() {
     let mut node = Monitored::start(Cluster::new(Retention, 3), "");
     node.until(leads);
-    assert_contains(
-        &node.post("/api/v1/holds/2/add", json!({})),
-        "ignores holds",
-    );
+    let (status, body) = node.request(TOKEN, "/api/v1/holds/2/add", Some(json!({})));
+    assert_eq!(status, 409, "{body}");
     node.cluster.mark([2]);
     node.cluster.clean(&ids([2]));
     node.until(|samples| samples.last("aedile_holds_lost") == Some(1.0));

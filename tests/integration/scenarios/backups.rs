@@ -345,7 +345,7 @@ fn outdated() -> Cluster {
     cluster.crash(picomq);
     cluster.mark([1]);
     cluster.aedile(0, "backup now");
-    cluster.aedile(0, "hold add object:1");
+    cluster.aedile(5, "hold add object:1");
     cluster.aedile(0, "backup now");
     lose_last_row(&mut cluster);
     cluster

@@ -95,7 +95,7 @@ fn a_restart_under_a_hold_keeps_the_lease_from_picomq() {
             },
             2,
         );
-        assert_contains(&cluster.aedile(0, "hold add 1"), "--take-over");
+        assert_contains(&cluster.aedile(5, "hold add 1"), "--take-over");
         let node = cluster.leading("anna", "--take-over");
         assert!(cluster.json(0, "hold add 1")["warning"].is_null());
         cluster.terminate(&node);
@@ -122,8 +122,8 @@ fn a_restart_under_a_hold_keeps_the_lease_from_picomq() {
 fn holds_that_picomq_ignores_are_reported() {
     let mut cluster = Cluster::new(Retention, 4);
     cluster.verify_dialect();
-    for command in ["hold add 3", "hold add stream:0", "check"] {
-        assert_contains(&cluster.aedile(0, command), "cannot be stopped");
+    for (code, command) in [(5, "hold add 3"), (5, "hold add stream:0"), (0, "check")] {
+        assert_contains(&cluster.aedile(code, command), "cannot be stopped");
     }
     cluster.mark([3]);
     cluster.clean(&ids([3]));

@@ -18,7 +18,7 @@ fn every_command_works_on_every_dialect() {
             &cluster.aedile(0, "check"),
             "not verified against a snapshot yet",
         );
-        cluster.aedile(0, "hold add 5");
+        cluster.aedile(5, "hold add 5");
         assert_contains(&cluster.aedile(0, "plan"), "40000000/DEFAULT/4");
         cluster.leading("anna", if dialect == Kafka { "--take-over" } else { "" });
         for version in ["0.1.0", "0.2.0"] {

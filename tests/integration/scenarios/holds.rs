@@ -1,18 +1,18 @@
 //! Holds and the undelete window, as the commands report them.
 
-use aedile_state::Dialect::Base;
+use aedile_state::Dialect::{Base, Kafka, Retention};
 use aedile_storage::object_key;
 use aedile_tests_sim::plan::Plan;
 use aedile_tests_support::picomq::assert_contains;
 use serde_json::json;
 
-use crate::cluster::{Cluster, ids, plan, secs};
+use crate::cluster::{Cluster, STREAM, ids, plan, secs};
 
 #[test]
 fn commands_report_a_held_object_until_it_is_released() {
     let mut cluster = Cluster::new(Base, 24);
     cluster.mark(4..24);
-    cluster.aedile(0, "hold add 11 --who ann --reason OPS-7");
+    cluster.aedile(5, "hold add 11 --who ann --reason OPS-7");
     let plan = cluster.json(0, "plan");
     let totals = &plan["totals"];
     assert_eq!(
@@ -65,6 +65,64 @@ fn commands_report_a_held_object_until_it_is_released() {
 }
 
 #[test]
+fn a_hold_fails_if_picomq_could_delete_the_data_but_is_recorded() {
+    for dialect in [Base, Kafka, Retention] {
+        let mut cluster = Cluster::new(dialect, 3);
+        let (deleted, objects) = cluster.commit(1);
+        cluster.delete(deleted);
+        let reserved = cluster.reserve();
+        // It would expire the reservation.
+        let picomq = cluster.picomq();
+        cluster.crash(picomq);
+        let exposed = [
+            "0".to_owned(),
+            objects[0].to_string(),
+            reserved.to_string(),
+            format!("stream:{STREAM}"),
+            format!("stream:{deleted}"),
+        ];
+        for target in &exposed {
+            let added = cluster.json(5, &format!("hold add {target}"));
+            assert_eq!(added["outcome"], "unenforceable", "{dialect} {target}");
+        }
+        let listed = cluster.json(0, "hold list");
+        assert_eq!(listed["holds"].as_array().unwrap().len(), exposed.len());
+    }
+}
+
+#[test]
+fn a_hold_on_what_picomq_never_deletes_succeeds() {
+    let mut cluster = Cluster::new(Base, 3);
+    let orphan = cluster.abandon(STREAM, 3..4);
+    let (stream, parts) = cluster.commit(2);
+    cluster.link(stream, &parts);
+    let (deleted, objects) = cluster.commit(1);
+    cluster.delete(deleted);
+    cluster.clean(&objects);
+    for target in [
+        orphan.to_string(),
+        parts[0].to_string(),
+        format!("stream:{deleted}"),
+    ] {
+        let added = cluster.json(0, &format!("hold add {target}"));
+        assert_eq!(added["outcome"], "held", "{target}");
+        assert!(added["warning"].is_null(), "{added}");
+    }
+}
+
+#[test]
+fn a_hold_succeeds_in_a_bucket_that_is_known_to_keep_versions() {
+    let versioned = Plan {
+        jobs: true,
+        ..plan(Retention)
+    };
+    let mut cluster = Cluster::with(versioned, 3);
+    assert_eq!(cluster.json(0, "hold add stream:0")["outcome"], "held");
+    cluster.variables.remove("AEDILE_STORAGE");
+    assert_contains(&cluster.aedile(5, "hold add stream:0"), "`storage`");
+}
+
+#[test]
 fn stream_hold_protects_all_its_objects() {
     let mut cluster = Cluster::new(Base, 8);
     let (other, _) = cluster.commit(8);
@@ -72,7 +130,7 @@ fn stream_hold_protects_all_its_objects() {
     cluster.destroy(other, &ids(12..16));
     // Without its footer, this object could belong to any stream.
     cluster.alter(&object_key(15), |bytes| bytes.truncate(bytes.len() - 1));
-    cluster.aedile(0, "hold add stream:0 --until 1h");
+    cluster.aedile(5, "hold add stream:0 --until 1h");
     cluster.leading("anna", "");
     cluster.wait_for_marks(&[4, 5, 6, 7, 15]);
     cluster.prints("explain 4", "it contains data from stream 0");

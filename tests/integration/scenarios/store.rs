@@ -191,7 +191,7 @@ fn unwritable_archive_is_a_warning() {
 #[test]
 fn under_a_hold_the_lease_passes_only_between_aedile_nodes() {
     let mut cluster = contended();
-    cluster.aedile(0, "hold add 7");
+    cluster.aedile(5, "hold add 7");
     let first = cluster.leading("first", "--take-over --stop-file DIR/stop");
     cluster.wait_for_marks(&[7]);
     cluster.terminate(&first);

@@ -219,7 +219,7 @@ fn a_hold_on_a_missing_object_is_reported_when_it_blocks_parts() {
     let composite = cluster.link(stream, &parts);
     cluster.aedile(0, "run --until-idle");
     let missing = cluster.reserve();
-    cluster.aedile(0, &format!("hold add {missing}"));
+    cluster.aedile(5, &format!("hold add {missing}"));
     cluster.trim(stream, 2);
     cluster.destroy_without_parts(stream, composite);
     let output = cluster.aedile(6, "run --until-idle");
@@ -240,7 +240,7 @@ fn a_hold_on_a_missing_object_is_reported_when_it_blocks_parts() {
 fn explain_finds_a_stream_hold_on_a_marked_object_without_a_node() {
     let mut cluster = Cluster::new(aedile_state::Dialect::Base, 3);
     let (stream, objects) = cluster.commit(1);
-    cluster.aedile(0, &format!("hold add stream:{stream}"));
+    cluster.aedile(5, &format!("hold add stream:{stream}"));
     cluster.delete(stream);
     let output = cluster.aedile(0, &format!("explain {}", objects[0]));
     assert!(output.contains("protected by a hold"), "{output}");

@@ -187,7 +187,7 @@ impl From<Error> for Problem {
         let message = error.to_string();
         match error {
             Error::Control(error) => error.into(),
-            Error::Precondition(_) => Self::conflict(message),
+            Error::Precondition(_) | Error::Unenforceable { .. } => Self::conflict(message),
             Error::UnknownRun { .. } => Self::new(404, "unknown-run", message),
             Error::UnknownLease { name, known } => {
                 Self::new(404, "unknown-lease", message).near(near(&name, &known))

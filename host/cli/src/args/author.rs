@@ -86,8 +86,8 @@ fn scratch_database() -> Arg {
         .help(HELP)
         .long_help(format!(
             "{HELP}\n\nA SQLite file, given as PATH or sqlite:PATH, is copied and never changed. \
-             A server's database is written to for real. NAME=env:VAR reads the URL from a \
-             variable. Only the command line can set this flag."
+             A server's database is written to for real, so one that aedile.toml lists is refused. \
+             NAME=env:VAR reads the URL from a variable. Only the command line can set this flag."
         ))
 }
 

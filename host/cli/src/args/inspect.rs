@@ -175,15 +175,23 @@ pub(super) fn hold() -> Command {
         .subcommand(
             named(
                 "add",
-                &[s::META_URL, s::WHO, s::REASON, s::UNTIL, s::JSON],
+                &[
+                    s::META_URL,
+                    s::STORAGE,
+                    s::WHO,
+                    s::REASON,
+                    s::UNTIL,
+                    s::JSON,
+                ],
             )
             .about("Protect an object or a stream from deletion")
             .long_about(
                 "Protect an object, or every object with data of a stream, from deletion by any \
                  Aedile node or plugin. Destroyed objects stay in the queue and count as held, \
                  not failed. A delete that has already been sent cannot be cancelled.\n\n\
-                 Several people can hold the same target. PicoMQ's own cleaner ignores holds; \
-                 the command warns unless Aedile currently keeps that cleaner from running.",
+                 Several people can hold the same target. Exits 5 if PicoMQ's own cleaner, which \
+                 ignores holds, could delete the data and the store is not known to keep versions. \
+                 The hold is recorded even then.",
             )
             .arg(target())
             .after_long_help(

@@ -1,7 +1,7 @@
 //! `aedile hold`: protects objects and streams from deletion.
 
-use aedile_ops::Author;
 use aedile_ops::controls::{Held, Released};
+use aedile_ops::{Author, Error};
 use aedile_runtime::hold::{Hold, Target, holds};
 use aedile_state::{ObjectId, Registry, State};
 use serde::Serialize;
@@ -19,17 +19,32 @@ use crate::settings;
 #[derive(Serialize)]
 #[serde(tag = "outcome", rename_all = "kebab-case")]
 enum Done<'a> {
-    Held {
-        since: i64,
-        until: Option<i64>,
-        who: &'a str,
-        target: Option<&'a Target>,
-        targets: &'a [Target],
-        warning: Option<&'a str>,
-    },
-    Released {
-        holds: &'a [Hold],
-    },
+    Held(Added<'a>),
+    Unenforceable(Added<'a>),
+    Released { holds: &'a [Hold] },
+}
+
+#[derive(Serialize)]
+struct Added<'a> {
+    since: i64,
+    until: Option<i64>,
+    who: &'a str,
+    target: Option<&'a Target>,
+    targets: &'a [Target],
+    warning: Option<&'a str>,
+}
+
+impl<'a> Added<'a> {
+    fn new(held: &'a Held, until: Option<i64>, author: &'a Author) -> Self {
+        Self {
+            since: held.since,
+            until,
+            who: &author.who,
+            target: held.targets.first(),
+            targets: &held.targets,
+            warning: held.warning.as_deref(),
+        }
+    }
 }
 
 /// The JSON output of `hold list`.
@@ -52,26 +67,19 @@ pub(crate) async fn add(config: &Config, text: &str) -> anyhow::Result<Exit> {
     let cluster = commands::database(config)?;
     let controls = cluster.controls(&author);
     let until = config.until(settings::UNTIL, controls.now().await?)?;
-    let Held {
-        targets,
-        since,
-        warning,
-        ref state,
-        ..
-    } = controls.hold(text, until).await?;
-    if config.switch(settings::JSON)? {
-        output::json(&Done::Held {
-            since,
-            until,
-            who: &author.who,
-            target: targets.first(),
-            targets: &targets,
-            warning: warning.as_deref(),
-        })?;
+    let json = config.switch(settings::JSON)?;
+    let result = controls.hold(text, until).await;
+    if json && let Err(Error::Unenforceable { held, .. }) = &result {
+        output::json(&Done::Unenforceable(Added::new(held, until, &author)))?;
+    }
+    let held = result?;
+    if json {
+        output::json(&Done::Held(Added::new(&held, until, &author)))?;
         return Ok(Exit::Ok);
     }
+    let state = &held.state;
     let registry = Registry::of(state);
-    for target in targets {
+    for &target in &held.targets {
         let end = match until {
             Some(until) => format!("until {}", format::time(until)),
             None => format!("until `aedile hold rm {}`", argument(target)),
@@ -82,7 +90,7 @@ pub(crate) async fn add(config: &Config, text: &str) -> anyhow::Result<Exit> {
             note(state, target)
         ));
     }
-    if let Some(warning) = warning {
+    if let Some(warning) = &held.warning {
         output::line(&Style::stdout().warn(&format!("warning: {warning}")));
     }
     Ok(Exit::Ok)

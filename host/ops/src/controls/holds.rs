@@ -1,13 +1,25 @@
 //! Adding and releasing holds.
 
-use aedile_runtime::compat::unenforced_holds;
-use aedile_runtime::hold::{self, Hold, Target};
-use aedile_runtime::status::lease_statuses;
-use aedile_state::State;
+use std::collections::BTreeSet;
+use std::time::Duration;
 
-use super::{Controls, log_error};
-use crate::Error;
+use aedile_runtime::compat::{LeasePolicy, unenforced_holds};
+use aedile_runtime::hold::{self, Hold, Target};
+use aedile_runtime::internal::own_store;
+use aedile_runtime::status::lease_statuses;
+use aedile_state::{Operation, State};
+use aedile_storage::StorageError;
+
+use super::{Access, Controls, log_error};
 use crate::recovery::RESTORE_HOLDER;
+use crate::{Error, describe};
+
+/// How long the store may take to say whether it keeps versions.
+const STORE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The warning of a hold that depends on the bucket's versions.
+const ONLY_VERSIONS: &str = "PicoMQ's own cleaner may leave only noncurrent versions of the held \
+    objects, so no lifecycle rule may expire those";
 
 /// Holds that the log has confirmed.
 #[derive(Debug)]
@@ -17,7 +29,7 @@ pub struct Held {
     pub targets: Vec<Target>,
     /// When the last hold was added, in Unix milliseconds.
     pub since: i64,
-    /// Why PicoMQ may still delete the data, if it may.
+    /// What else the hold depends on, if only the bucket's versions outlast PicoMQ's cleaner.
     pub warning: Option<String>,
     /// The state in which the targets were resolved.
     pub state: State,
@@ -36,7 +48,8 @@ impl Controls<'_> {
     /// until it is released.
     ///
     /// # Errors
-    /// The target is unknown, `until` has passed, or the database fails.
+    /// The target is unknown, `until` has passed, or the database fails. After
+    /// [`Error::Unenforceable`], the hold is recorded.
     pub async fn hold(&self, target: &str, until: Option<i64>) -> Result<Held, Error> {
         let log = self.open().await?;
         let result = async {
@@ -53,14 +66,54 @@ impl Controls<'_> {
             for &target in &targets {
                 since = hold::add(&log, self.clock(), target, self.by(), until).await?;
             }
-            Ok(Held {
+            let held = Held {
                 targets,
                 since,
-                warning: unenforced_holds(state.dialect(), &leases),
+                warning: None,
                 state,
-            })
+            };
+            Ok((held, leases))
         };
-        self.close_changed(&log, result.await).await
+        let (mut held, leases) = self.close_changed(&log, result.await).await?;
+        let dialect = held.state.dialect();
+        let is_exposed = |target: &Target| cleaner_can_reach(&held.state, *target);
+        if unenforced_holds(dialect, &leases).is_none() || !held.targets.iter().any(is_exposed) {
+            return Ok(held);
+        }
+        if let Err(cause) = Box::pin(self.require_versions()).await {
+            return Err(Error::Unenforceable {
+                held: Box::new(held),
+                cause,
+                remedy: remedy(LeasePolicy::of(dialect)),
+            });
+        }
+        held.warning = Some(ONLY_VERSIONS.to_owned());
+        Ok(held)
+    }
+
+    /// Fails with the reason unless the store is known to keep a version of what is deleted.
+    async fn require_versions(&self) -> Result<(), String> {
+        let unknown = |reason| format!("it is unknown whether the store keeps versions ({reason})");
+        let store = match self.access {
+            Access::Node(node) => own_store(node).clone(),
+            Access::Database(cluster) if cluster.storage.is_none() => {
+                return Err(unknown("`storage` is not set".to_owned()));
+            }
+            Access::Database(cluster) => {
+                cluster.store().map_err(|error| unknown(describe(&error)))?
+            }
+        };
+        let asked = self
+            .clock()
+            .timeout(STORE_TIMEOUT, store.require_versioning());
+        match asked.await {
+            Ok(Ok(())) => Ok(()),
+            Ok(Err(StorageError::Unversioned { reason, .. })) => {
+                Err(format!("the store keeps no versions ({reason})"))
+            }
+            Ok(Err(error)) => Err(unknown(describe(&error))),
+            Err(late) => Err(unknown(late.to_string())),
+        }
     }
 
     /// Releases every hold on a target. [`RESTORE_HOLDER`] stands for all that restores have placed.
@@ -85,5 +138,33 @@ impl Controls<'_> {
             Ok(Released { holds })
         };
         self.close_changed(&log, result.await).await
+    }
+}
+
+/// Whether PicoMQ's cleaner could delete an object of the target, now or later. It deletes only what
+/// leaves the catalog with a mark, so never an orphan or a composite's part.
+fn cleaner_can_reach(state: &State, target: Target) -> bool {
+    let deletes = |operation| operation != Operation::KeepData;
+    match target {
+        Target::Object(id) => {
+            let is_marked = state.mark(id).is_some_and(|(_, mark)| deletes(mark));
+            is_marked || state.has_disputed_mark(id) || state.is_live(id) || state.is_reserved(id)
+        }
+        // A mark does not say whose data its object has.
+        Target::Stream(id) => {
+            state.stream(id).is_some()
+                || state.marks_after(None).any(|(_, _, mark)| deletes(mark))
+                || state.disputed_marks() > 0
+                || !state.in_stream_sets(&BTreeSet::from([id])).is_empty()
+        }
+    }
+}
+
+fn remedy(policy: LeasePolicy) -> &'static str {
+    match policy {
+        LeasePolicy::Never => {
+            "that cleaner cannot be stopped on this version of PicoMQ, so use a bucket with versioning"
+        }
+        _ => "stop that cleaner with `aedile run --take-over`, or use a bucket with versioning",
     }
 }

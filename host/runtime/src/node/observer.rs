@@ -9,6 +9,7 @@ use aedile_clock::{SharedClock, watch};
 use aedile_lease::{Freezer, Leadership};
 use aedile_log::{Log, RunRecord};
 use aedile_state::ObjectId;
+use aedile_storage::Store;
 
 use crate::control::job_health::roster::KnownFacts;
 use crate::control::picomq::compat::DialectStatus;
@@ -202,6 +203,11 @@ pub fn is_loaded(observer: &Observer, name: &str) -> bool {
 pub fn own_run_limits(observer: &Observer, name: &str) -> RunLimits {
     let configured = &observer.context.deps.services.builtin_run_limits;
     configured.get(name).copied().unwrap_or_default()
+}
+
+/// The node's store.
+pub fn own_store(observer: &Observer) -> &Store {
+    &observer.context.deps.store
 }
 
 /// What the node would report about the archive along with this status.

@@ -258,7 +258,10 @@ impl Fixture {
     /// Gives the latest job another configuration.
     pub(super) fn set(&self, changes: &Value) {
         let (job, config) = (self.job(), config(changes));
-        self.json(0, &["plugin", "set", &job, "--plugin-config", &config]);
+        self.json(
+            0,
+            &["plugin", "set", &job, "--yes", "--plugin-config", &config],
+        );
     }
 
     /// The summary of a new job's preflight.
@@ -439,10 +442,8 @@ impl Fixture {
         let config = config(changes);
         let database = format!("--database=app={}", self.app.url());
         let flags = ["--attacks=0", "--at", time, "--plugin-config", &config];
-        self.json(
-            0,
-            &[&["plugin", "test", "row-ttl", &database], &flags[..]].concat(),
-        )
+        let test = ["plugin", "test", "row-ttl", "--json", &database];
+        binary::json_for(0, &[&test[..], &flags].concat())
     }
 }
 

@@ -12,7 +12,7 @@ use aedile_state::Dialect;
 use aedile_tests_support::databases::{Database, Kind, Raw};
 use aedile_tests_support::environment::{BOUND, logged};
 use aedile_tests_support::guests::modules::Module;
-use aedile_tests_support::picomq::Picomq;
+use aedile_tests_support::picomq::{Picomq, assert_contains};
 use aedile_tests_support::wait::until;
 use serde_json::{Value, json};
 
@@ -332,6 +332,7 @@ async fn no_write_succeeds_while_the_metadata_is_in_doubt() {
 /// Tests a keyed job twice and an unkeyed one, and returns the balance that they leave.
 async fn balance_after_tests(kind: Kind, faults: u64) -> i64 {
     let mut fixture = Fixture::new(kind).await;
+    fixture.write("aedile.toml", "");
     fixture.shell.variables = vec![("SCRATCH", fixture.app.url())];
     for (steps, again) in [(KEYED, 0), (KEYED, 0), (UNKEYED, 1)] {
         fixture.write("job.wasm", job(steps).bytes);
@@ -355,6 +356,26 @@ async fn a_test_reports_repeated_changes_to_a_copy_of_a_file() {
 #[ignore = "needs PostgreSQL"]
 async fn each_test_on_a_server_has_its_own_keys() {
     assert_eq!(balance_after_tests(Kind::Postgres, 0).await, 4);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL and MariaDB"]
+async fn a_test_refuses_a_listed_database_on_a_server_but_not_its_neighbour() {
+    const TEST: &str = "plugin test job.wasm --database app=env:SCRATCH";
+    for kind in [Kind::Postgres, Kind::Mariadb] {
+        let mut live = Fixture::new(kind).await;
+        let url = live.app.url();
+        let alias = url.replace("127.0.0.1", "localhost");
+        assert_ne!(alias, url);
+        for scratch in [url, alias] {
+            live.shell.variables = vec![("SCRATCH", scratch)];
+            assert_contains(&live.shell.aedile(2, TEST), "[databases.app]");
+        }
+        let mut copy = Fixture::new(kind).await;
+        live.shell.variables = vec![("SCRATCH", copy.app.url())];
+        live.shell.aedile(0, TEST);
+        assert_eq!((live.balance().await, copy.balance().await), (0, 1));
+    }
 }
 
 #[tokio::test]

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use aedile_clock::SharedClock;
-use aedile_runtime::internal::ScratchDatabases;
+use aedile_runtime::DatabaseAccess;
+use aedile_runtime::internal::{ScratchDatabases, listed_name};
 use aedile_sql::DatabaseUrl;
 use clap::ArgMatches;
 use tempfile::TempDir;
@@ -29,6 +30,7 @@ pub(super) async fn open(
     let mut urls = BTreeMap::new();
     for argument in arguments {
         let (name, url) = parse(argument).map_err(invalid)?;
+        check_unlisted(config, name, &url, clock).await?;
         if urls.insert(name.to_owned(), url).is_some() {
             return Err(invalid(format!("`{name}` is given twice")).into());
         }
@@ -36,6 +38,29 @@ pub(super) async fn open(
     let directory = tempfile::tempdir()?;
     let opened = ScratchDatabases::open(urls, metadata(config), directory.path(), clock).await;
     Ok(Some((opened.map_err(invalid)?, directory)))
+}
+
+/// Refuses a server's database that the deployed jobs use. A SQLite file is only ever copied.
+async fn check_unlisted(
+    config: &Config,
+    name: &str,
+    url: &DatabaseUrl,
+    clock: &SharedClock,
+) -> Result<(), ConfigError> {
+    if matches!(url, DatabaseUrl::Sqlite(_)) {
+        return Ok(());
+    }
+    let access = DatabaseAccess::with_metadata_in_memory(config.database_entries()?);
+    let Some(listed) = listed_name(&access, url, clock).await else {
+        return Ok(());
+    };
+    Err(ConfigError::Value {
+        place: "--database".to_owned(),
+        reason: format!(
+            "`{name}` is the live database of [databases.{listed}], and a test writes for real, so \
+             it did not run; give it a copy, or preview the job with `aedile plugin deploy --dry-run`"
+        ),
+    })
 }
 
 /// The metadata's server, if this command can know it. A SQLite file is only ever copied.

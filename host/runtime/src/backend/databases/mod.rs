@@ -13,7 +13,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use aedile_clock::SharedClock;
-use aedile_database::{Database, Error, Metadata, Report};
+use aedile_database::{Database, Error, Metadata, Report, is_same_database};
 use aedile_log::MetaUrl;
 use aedile_sql::DatabaseUrl;
 use futures_util::future::join_all;
@@ -140,6 +140,22 @@ pub fn database_urls(access: &DatabaseAccess) -> BTreeMap<String, Result<Databas
     let all = access.by_name().clone().into_iter();
     all.map(|(name, listed)| (name, listed.address.read()))
         .collect()
+}
+
+/// The name under which a server's database is listed, even with another address or login.
+pub async fn listed_name(
+    access: &DatabaseAccess,
+    url: &DatabaseUrl,
+    clock: &SharedClock,
+) -> Option<String> {
+    for (name, listed) in database_urls(access) {
+        if let Ok(listed) = listed
+            && is_same_database(url, &listed, clock).await
+        {
+            return Some(name);
+        }
+    }
+    None
 }
 
 /// Tries all databases at once, and writes nothing.
