@@ -132,6 +132,12 @@ impl Drafter<'_> {
             (None, _) => JobOutcome::Valid,
         };
         kept.extend(obstacle);
+        if outcome == JobOutcome::Valid
+            && live.is_none()
+            && let Some(refusal) = absentees.refusal(name, &report)
+        {
+            return Err(Fault::at("name", refusal));
+        }
         self.examine(&editor, &upload, &mut report, outcome).await?;
 
         let mut notes = entry.warnings.clone();

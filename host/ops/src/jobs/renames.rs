@@ -1,15 +1,16 @@
-//! Warns of a new job that looks like another under a new name. It has no clock or I/O.
+//! Recognises a new job that looks like another under a new name. It has no clock or I/O.
 
 use std::collections::BTreeMap;
 
+use aedile_engine::Grant;
 use aedile_runtime::control::{ModuleRef, Record, missing_grants};
-use aedile_runtime::internal::{last_run_time, module_of, requested_grants};
+use aedile_runtime::internal::{Versions, last_run_time, module_of, requested_grants};
 use aedile_state::State;
 use serde_json::json;
 
 use super::deployed::KnownJob;
 use crate::change::repeats::new_run_warning;
-use crate::format;
+use crate::{Report, format};
 
 /// The settings that say what a built-in job works on. For other modules, all of them do.
 const SUBJECTS: [(&str, &[&str]); 3] = [
@@ -20,14 +21,59 @@ const SUBJECTS: [(&str, &[&str]); 3] = [
 
 /// Equal for jobs that do the same work.
 fn work_of(name: &str, record: &Record) -> String {
-    let module = module_of(name);
-    let subject = SUBJECTS.iter().find(|(job, _)| *job == module);
-    let mut config = record.config.clone();
-    if let (Some((_, keys)), ModuleRef::Embedded) = (subject, &record.module) {
-        config.retain(|key, _| keys.contains(&key.as_str()));
+    let subject = SUBJECTS.iter().find(|(job, _)| *job == module_of(name));
+    match (subject, &record.module) {
+        (Some((_, keys)), ModuleRef::Embedded) => likeness(name, record, |key| keys.contains(&key)),
+        _ => likeness(name, record, |_| true),
     }
+}
+
+/// Equal for jobs of one module that agree in the settings that matter.
+fn likeness(name: &str, record: &Record, matters: impl Fn(&str) -> bool) -> String {
+    let mut config = record.config.clone();
+    config.retain(|key, _| matters(key));
     config.sort_keys();
-    json!([module, config]).to_string()
+    json!([module_of(name), config]).to_string()
+}
+
+/// What a job and its rename have in common.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Identity {
+    /// A job that leaves the file's group may have been edited too, so only its place remains.
+    Place(String),
+    /// Any other may be in another file, which can expire the same rows by another column.
+    Work { work: String, column: String },
+}
+
+impl Identity {
+    fn place(name: &str, record: &Record) -> Self {
+        Self::Place(likeness(name, record, |key| {
+            matches!(key, "database" | "table")
+        }))
+    }
+
+    fn work(name: &str, record: &Record) -> Self {
+        Self::Work {
+            work: work_of(name, record),
+            column: likeness(name, record, |key| key == "column"),
+        }
+    }
+}
+
+/// Whether these grants let a job delete anything but its own keys and files.
+fn can_delete(grants: &[Grant], record: &Record) -> bool {
+    let deletes_keys = |grant: &Grant| grant.to_string() == "commands.delete-kv";
+    grants.iter().any(Grant::destructive)
+        || (!record.kv_prefixes.is_empty() && grants.iter().any(deletes_keys))
+}
+
+/// A job's live version, if that runs and can delete.
+fn deleting_version(state: &State, name: &str) -> Option<Record> {
+    let record = Versions::of(state, name, None).live?.record;
+    let granted = || Vec::from_iter(record.grants.iter().filter_map(|grant| grant.parse().ok()));
+    let requested = requested_grants(state, name, &record).unwrap_or_else(granted);
+    let runs = record.enabled && missing_grants(&requested, &record).is_empty();
+    (runs && can_delete(&requested, &record)).then_some(record)
 }
 
 /// The jobs that are not in a file.
@@ -38,6 +84,8 @@ pub(super) struct Absentees<'a> {
     by_work: BTreeMap<String, &'a KnownJob>,
     /// Those that leave the file's group, any of which may have been both renamed and edited.
     by_module: BTreeMap<&'a str, &'a KnownJob>,
+    /// Those that would go on deleting, by their identity.
+    deleting: BTreeMap<Identity, &'a KnownJob>,
 }
 
 impl<'a> Absentees<'a> {
@@ -59,24 +107,67 @@ impl<'a> Absentees<'a> {
                 by_module.insert(module_of(&job.name), job);
             }
         }
-        Self {
+        let mut absentees = Self {
             state,
             group,
             prunes,
             by_work,
             by_module,
+            deleting: BTreeMap::new(),
+        };
+        for job in absent {
+            if absentees.stays(job)
+                && let Some(record) = deleting_version(state, &job.name)
+            {
+                let identity = if job.belongs_to(group) {
+                    Identity::place(&job.name, &record)
+                } else {
+                    Identity::work(&job.name, &record)
+                };
+                absentees.deleting.insert(identity, job);
+            }
+        }
+        absentees
+    }
+
+    /// Why a new job cannot be deployed, if it renames one that would go on deleting.
+    pub(super) fn refusal(&self, name: &str, new: &Report) -> Option<String> {
+        if !can_delete(&new.requested, &new.record) {
+            return None;
+        }
+        let same_work = self.deleting.get(&Identity::work(name, &new.record));
+        let old = same_work.or(self.deleting.get(&Identity::place(name, &new.record)))?;
+        Some(format!(
+            "this looks like a rename of {}, which would go on deleting by its own rules; {}, or \
+             list both in the file",
+            old.name,
+            self.removal(old)
+        ))
+    }
+
+    /// Whether a job is still deployed after the file is applied.
+    fn stays(&self, job: &KnownJob) -> bool {
+        job.is_deployed() && !(self.prunes && job.belongs_to(self.group))
+    }
+
+    /// How to remove a job that stays.
+    fn removal(&self, job: &KnownJob) -> String {
+        if job.belongs_to(self.group) {
+            "add --prune".to_owned()
+        } else {
+            format!("first run `aedile plugin remove {} --wait`", job.name)
         }
     }
 
     /// What to tell the operator about a new job, if it resembles one of them.
     pub(super) fn warning(&self, name: &str, new: &Record) -> Option<String> {
-        let (likeness, old) = match self.by_work.get(&work_of(name, new)) {
+        let (opening, old) = match self.by_work.get(&work_of(name, new)) {
             Some(old) => ("this looks like", old),
             None => ("if this is", self.by_module.get(module_of(name))?),
         };
         let risks = self.risks(old, new);
         let text = format!(
-            "warning: {likeness} a rename of {}: {}",
+            "warning: {opening} a rename of {}: {}",
             old.name,
             risks.join("; ")
         );
@@ -102,14 +193,8 @@ impl<'a> Absentees<'a> {
             ));
         }
         risks.extend(new_run_warning(state, name));
-        let is_own = old.belongs_to(self.group);
-        let stays = old.is_deployed() && !(is_own && self.prunes);
-        if stays {
-            let remedy = if is_own {
-                "add --prune".to_owned()
-            } else {
-                format!("first run `aedile plugin remove {name} --wait`")
-            };
+        if self.stays(old) {
+            let remedy = self.removal(old);
             risks.push(format!(
                 "both stay deployed, so the work can run twice; {remedy}"
             ));

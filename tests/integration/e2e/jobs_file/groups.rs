@@ -185,10 +185,11 @@ async fn joining_starts_no_run_and_keeps_a_rollback() {
 }
 
 #[tokio::test]
-async fn a_rename_is_announced_with_and_without_pruning() {
+async fn a_rename_of_a_stopped_job_is_announced_with_and_without_pruning() {
     let (project, _target) = project("").await;
     let named = |name, schedule| format!("group = 'red'\n{}", entry(name, schedule, CREDIT));
     project.apply(0, &named("old", YEARLY), &PRUNE);
+    project.plugin(&["disable", "sql.old"]);
     let hourly = named("new", "interval = '1h'");
     for (text, prunes, stays, runs) in [
         (named("new", YEARLY), false, true, false),
@@ -208,8 +209,57 @@ async fn a_rename_is_announced_with_and_without_pruning() {
         let job = &preview["jobs"][0];
         let found = (has_note(job, "run twice"), has_note(job, "runs at once"));
         assert_eq!(found, (stays, runs), "{text}: {job}");
-        assert_eq!(has_note(job, "sql.old"), stays || runs);
+        assert_eq!(has_note(job, "sql.old"), text.contains("sql.new"));
     }
+}
+
+#[tokio::test]
+async fn a_rename_that_leaves_the_old_job_deleting_is_refused() {
+    let (project, _target) = project("").await;
+    let expiry = |name: &str, rest: &str| {
+        format!(
+            "[[job]]\nname = 'row-ttl.{name}'\nschedule = {{ {YEARLY} }}\n\
+             config = {{ database = 'app', zone = 'UTC', {rest} }}\n"
+        )
+    };
+    let old = expiry("month", "table = 'audit', column = 'at', ttl = '30d'");
+    let longer = expiry("year", "table = 'audit', column = 'at', ttl = '365d'");
+    let narrower = longer.replace("ttl =", "where = 'id > 9', ttl =");
+    let (red, blue) = ("group = 'red'\n", "group = 'blue'\n");
+    let flags = ["--yes", "--force", GRANT];
+    let statement = entry("old", YEARLY, CREDIT);
+    project.apply(0, &format!("{red}{old}{statement}"), &flags);
+    let last_row = project.last_row().await;
+
+    let edited = entry("new", YEARLY, &CREDIT.replace("+ 1", "+ 2"));
+    for (text, remedy) in [
+        (format!("{red}{longer}"), "--prune"),
+        (format!("{red}{narrower}"), "--prune"),
+        (format!("{red}{edited}"), "--prune"),
+        (format!("{blue}{longer}"), "plugin remove row-ttl.month"),
+        (longer.clone(), "plugin remove row-ttl.month"),
+        (entry("new", YEARLY, CREDIT), "plugin remove sql.old"),
+    ] {
+        let refused = project.apply(2, &text, &flags);
+        let message = refused["mistakes"][0]["message"].as_str().unwrap();
+        assert!(message.contains(remedy), "{text}: {message}");
+    }
+    assert_eq!(project.last_row().await, last_row);
+
+    for text in [
+        format!("{red}{old}{longer}"),
+        format!("{red}{}", longer.replace("audit", "orders")),
+        format!("{blue}{narrower}"),
+        format!("{blue}{}", longer.replace("'at'", "'ends'")),
+        edited,
+    ] {
+        project.apply(0, &text, &["--dry-run", "--force", GRANT]);
+    }
+    let pruning = [&flags[..], &["--prune"]].concat();
+    let renamed = project.apply(0, &format!("{red}{longer}{statement}"), &pruning);
+    assert_eq!(removed(&renamed), json!(["row-ttl.month"]));
+    project.plugin(&["remove", "sql.old"]);
+    project.apply(0, &entry("new", YEARLY, CREDIT), &flags);
 }
 
 #[tokio::test]
