@@ -29,6 +29,12 @@ This file names the metadata database and the store, as `--meta-url` and `--stor
 [Values](values.md) has the syntax of durations, sizes and schedules. `aedile COMMAND --help` lists
 a command's flags, and `aedile check` shows where each value came from.
 
+## Consent
+
+Only the command line can give `--yes`, `--force`, `--purge`, `--prune` and `--accept-loss`. If a variable such as `AEDILE_YES`
+turns one on, a command that would have used it does nothing and exits 2. A call of the [API](http-api.md) or the
+[library](embedding.md) is consent in itself.
+
 ## The credentials file
 
 Keep passwords in `/etc/aedile/credentials`, which holds variables such as `AEDILE_META_URL=…`,
@@ -136,9 +142,14 @@ fn row(page: &mut String, setting: &Setting) {
         more if setting.in_file && !more.is_empty() => format!(" {more}"),
         _ => String::new(),
     };
+    let variable = if setting.is_consent() {
+        "none".to_owned()
+    } else {
+        format!("`{}`", setting.env)
+    };
     let mut cells = vec![
         format!("`--{}`", setting.name),
-        format!("`{}`", setting.env),
+        variable,
         setting.value.unwrap_or("switch").to_owned(),
         default.to_owned(),
         format!("{help}.{more}"),

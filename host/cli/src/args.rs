@@ -28,7 +28,7 @@ const LOGGING: [Setting; 3] = [s::CONFIG, s::LOG_FORMAT, s::LOG_LEVEL];
 /// Taken by every command that reads a log.
 const DIALECT: [Setting; 3] = [s::DIALECT, s::TRUST_DIALECT, s::SENDER_ID];
 
-/// The id of `--database`, the only flag that no environment variable may set.
+/// The id of `--database`, the only flag without an environment variable.
 pub(crate) const SCRATCH_DATABASE: &str = "scratch-database";
 
 /// The documented commands.

@@ -27,6 +27,12 @@ impl Setting {
     pub(crate) fn is_list(&self) -> bool {
         [HTTP_ALLOW, HTTP_PROXY_EXCEPT, ONLY, REDEPLOY, ADOPT_FROM].contains(self)
     }
+
+    /// Whether it gives consent, which only a command's own flag can. Its variable is read only to
+    /// refuse it.
+    pub fn is_consent(&self) -> bool {
+        [YES, FORCE, PURGE, PRUNE, ACCEPT_LOSS].contains(self)
+    }
 }
 
 /// The commands that take a setting without listing it.
@@ -586,6 +592,7 @@ pub(crate) fn arg(setting: &Setting) -> Arg {
     let arg = Arg::new(setting.name)
         .long(setting.name)
         .env(setting.env)
+        .hide_env(setting.is_consent())
         .hide_env_values(true)
         .value_parser(clap::builder::ValueParser::os_string())
         .action(if setting.is_list() {

@@ -115,7 +115,10 @@ fn older_module_runs_only_after_the_operator_has_converted_the_state() {
     assert_eq!(cluster.get(&key("job", "ran")).unwrap(), "1.0.0");
 
     cluster.aedile(0, "plugin remove job --wait");
-    cluster.aedile(0, &format!("plugin prune job --purge --storage={storage}"));
+    cluster.aedile(
+        0,
+        &format!("plugin prune job --purge --yes --storage={storage}"),
+    );
     assert_eq!(state_version(&mut cluster), 0);
 }
 

@@ -88,7 +88,7 @@ const PREVIEW: [Setting; 8] = [
     s::PICOMQ_CA,
 ];
 
-fn yes() -> Arg {
+pub(super) fn yes() -> Arg {
     s::arg(&s::YES).help("Change the configuration without asking")
 }
 
@@ -123,6 +123,7 @@ fn deploy() -> Command {
             s::DRY_RUN,
         ],
     )
+    .arg(yes())
     .args(s::args(&PREFLIGHT))
     .args(s::args(&SCHEDULE))
     .arg(several(&s::GRANT))
@@ -150,7 +151,9 @@ fn deploy() -> Command {
          keeps running. Deploying the same module with the same settings has no effect.\n\n\
          The module's settings file is applied unless the command has its own grants or \
          settings, or the plugin was configured by command. --settings applies it in any case, \
-         and flags override it. Destructive grants always need --grant.",
+         and flags override it. Destructive grants always need --grant.\n\n\
+         On a terminal, it asks before it gives a deployed plugin that can delete or send another \
+         configuration. Elsewhere, and with --json, dropping a key of that configuration needs --yes.",
     )
     .after_long_help(
         "Examples:\n  \
@@ -218,8 +221,8 @@ fn set() -> Command {
          --plugin-config replaces the whole configuration. For a deployed module it requires \
          --storage, because the module validates it.\n\n\
          If the plugin can delete or send, the command first shows the preflight of the new \
-         configuration; a failed one is only a warning. On a terminal it then asks, unless it has \
-         --yes or --json. Exits 2 if you decline.",
+         configuration; a failed one is only a warning. On a terminal it then asks. Elsewhere, and \
+         with --json, dropping a key needs --yes. Exits 2 without consent.",
         )
         .after_long_help(
             "Examples:\n  \
@@ -275,26 +278,26 @@ fn revoke() -> Command {
 
 fn rollback() -> Command {
     change("rollback", &[s::REVISION, s::DRY_RUN, s::FORCE])
-    .arg(yes())
-    .args(s::args(&PREVIEW))
-    .arg(plugin())
-    .arg(wait())
-    .about("Restore an earlier revision of a plugin")
-    .long_about(
-        "Restore an earlier revision's module, configuration, schedule and limits as a new \
+        .arg(yes())
+        .args(s::args(&PREVIEW))
+        .arg(plugin())
+        .arg(wait())
+        .about("Restore an earlier revision of a plugin")
+        .long_about(
+            "Restore an earlier revision's module, configuration, schedule and limits as a new \
              revision. Revoked grants are not restored, and a disabled plugin stays disabled.\n\n\
              With --storage, the revision first gets the preflight of a deploy, including a dry \
              run of one tick; exits 6 if that fails. Aedile never undoes the rollback, even if the \
              restored revision fails.\n\n\
              If the plugin can delete or send and its configuration changes, the command first \
-             shows that preflight. On a terminal it then asks, unless it has --yes or --json. Exits \
-             2 if you decline.",
-    )
-    .after_long_help(
-        "Examples:\n  \
+             shows that preflight. On a terminal it then asks. Elsewhere, and with --json, \
+             dropping a key needs --yes. Exits 2 without consent.",
+        )
+        .after_long_help(
+            "Examples:\n  \
              aedile plugin rollback kv-ttl\n  \
              aedile plugin rollback kv-ttl --to 3 --why \"deletes too early\"",
-    )
+        )
 }
 
 fn promote() -> Command {
@@ -414,7 +417,8 @@ fn prune() -> Command {
              numbers are never reused. The plugin's keys and files are kept without --purge, and its \
              modules without --modules. That exits 5 if the database is pending, forked or \
              outdated.\n\n\
-             On a terminal, --purge lists what it would delete and asks first. Exits 2 if you decline.",
+             --purge lists what it would delete and asks first. Without a terminal it needs --yes. \
+             Exits 2 without consent.",
         )
         .after_long_help("Example:\n  aedile plugin prune kv-ttl --keep-last 5")
 }

@@ -63,6 +63,7 @@ pub(super) fn commands() -> [Command; 5] {
             ],
         )
         .arg(s::arg(&s::INSTANCE))
+        .arg(super::control::yes())
         .args(s::args(&super::control::PREFLIGHT))
         .arg(s::arg(&s::GRANT).action(ArgAction::Append))
         .arg(s::arg(&s::KV_PREFIX).action(ArgAction::Append))
@@ -70,7 +71,7 @@ pub(super) fn commands() -> [Command; 5] {
         .about("Deploy a plugin from an exported file")
         .long_about(
             "Deploy a plugin and its settings from a file written by `aedile plugin export`. It \
-             is validated like any deployment. Destructive grants must be given again by name.",
+             is validated and confirmed like any deployment. Destructive grants must be given again by name.",
         )
         .arg(bundle("Exported file, or - for standard input"))
         .after_long_help(

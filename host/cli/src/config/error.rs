@@ -28,7 +28,7 @@ pub(crate) enum ConfigError {
         hint: Option<String>,
     },
     /// A setting that is not allowed in the file.
-    #[error("{}:{line}: `{}` cannot be set in a file; pass --{} or set {}", path.display(), setting.name, setting.name, setting.env)]
+    #[error("{}:{line}: `{}` cannot be set in a file; {}", path.display(), setting.name, other_sources(setting))]
     NotInFile {
         path: PathBuf,
         line: usize,
@@ -47,4 +47,13 @@ pub(crate) enum ConfigError {
     /// An invalid command argument.
     #[error("{what}: {reason}")]
     Argument { what: String, reason: String },
+}
+
+/// How to give a setting that no file may have.
+fn other_sources(setting: &Setting) -> String {
+    if setting.is_consent() {
+        format!("pass --{}", setting.name)
+    } else {
+        format!("pass --{} or set {}", setting.name, setting.env)
+    }
 }

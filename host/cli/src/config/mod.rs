@@ -205,11 +205,19 @@ impl Config {
         self.values.get(setting.name).map(|(text, _)| text.as_str())
     }
 
-    /// Whether a switch is on.
+    /// Whether a switch is on. Consent from anything but a flag is an error.
     pub(crate) fn switch(&self, setting: Setting) -> Result<bool, ConfigError> {
-        self.text(setting)
-            .map_or(Ok(false), value::boolean)
-            .map_err(|reason| self.invalid(setting, reason))
+        let is_on = self.text(setting).map_or(Ok(false), value::boolean);
+        let is_on = is_on.map_err(|reason| self.invalid(setting, reason))?;
+        if is_on && setting.is_consent() && self.source(setting) != Some(&Source::Flag) {
+            let reason = format!(
+                "only the command line can give consent, so nothing was done; remove {}, and pass \
+                 --{} to the command that needs it",
+                setting.env, setting.name
+            );
+            return Err(self.invalid(setting, reason));
+        }
+        Ok(is_on)
     }
 
     /// A duration within bounds.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use crate::change::version_settings::VersionSettings;
 
@@ -51,6 +51,23 @@ pub(crate) fn differences(
         .collect()
 }
 
+/// The printable paths of the keys that have a value in one configuration, and none in the next.
+pub(crate) fn dropped_keys(before: &Map<String, Value>, after: &Map<String, Value>) -> Vec<String> {
+    let mut dropped = Vec::new();
+    for (key, old) in before.iter().filter(|(_, old)| !old.is_null()) {
+        let path = key.escape_debug();
+        match (old, after.get(key)) {
+            (_, None | Some(Value::Null)) => dropped.push(path.to_string()),
+            (Value::Object(old), Some(Value::Object(new))) => {
+                let inner = dropped_keys(old, new).into_iter();
+                dropped.extend(inner.map(|inner| format!("{path}.{inner}")));
+            }
+            _ => {}
+        }
+    }
+    dropped
+}
+
 /// A version's settings by path.
 fn settings(VersionSettings { record, run_limits }: &VersionSettings) -> BTreeMap<String, Value> {
     let mut map = BTreeMap::new();
@@ -88,6 +105,20 @@ mod tests {
     fn differences(before: Option<&Record>, after: &Record) -> Vec<Difference> {
         let before = before.cloned().map(VersionSettings::from);
         VersionSettings::from(after.clone()).differences_from(before.as_ref())
+    }
+
+    #[test]
+    fn a_key_is_dropped_if_it_loses_its_value() {
+        let before = json!({"a": 1, "b": {"c": [1]}, "unset": null});
+        for (after, dropped) in [
+            (json!({"a": {"new": 2}, "b": {"c": []}, "d": 1}), &[][..]),
+            (json!({"a": 1, "b": 2}), &[]),
+            (json!({"a": null, "b": {"d": [1]}}), &["a", "b.c"]),
+            (json!({}), &["a", "b"]),
+        ] {
+            let [before, after] = [&before, &after].map(|it| it.as_object().expect("an object"));
+            assert_eq!(dropped_keys(before, after), dropped, "{after:?}");
+        }
     }
 
     #[test]

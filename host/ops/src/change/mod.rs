@@ -31,6 +31,7 @@ use aedile_log::Log;
 use aedile_runtime::control::Record;
 
 use crate::change::deploy::Upload;
+use crate::change::difference::dropped_keys;
 use crate::connection::Connection;
 use crate::inspect::listing::Listing;
 use crate::standalone::admission::notices::{Effect, notice};
@@ -79,6 +80,10 @@ impl Step {
         report.listing = Listing::of(&editor.log.view().state);
         if let Some(record) = editor.reconfigured(&report) {
             report.needs_preview = true;
+            let versions = editor.versions();
+            if let Some(before) = versions.live.or(versions.candidate) {
+                report.dropped_keys = dropped_keys(&before.record.config, &record.config);
+            }
             if !self.has_own_preflight() {
                 preview::add(cluster, editor.log, &record, &mut report).await;
             }
@@ -146,9 +151,18 @@ impl<'a> Draft<'a> {
     }
 
     /// Whether an operator who can be asked must agree to the preview.
-    pub fn needs_consent(&self) -> bool {
-        let asks = matches!(self.step, Step::Set(_)) || self.step.is_rollback();
+    pub fn warrants_question(&self) -> bool {
+        let asks = match self.step {
+            Step::Install(_) => self.report.had_live_version || self.report.had_candidate,
+            Step::Set(_) => true,
+            _ => self.step.is_rollback(),
+        };
         asks && self.report.needs_preview
+    }
+
+    /// The keys that the previewed configuration drops. Even a script must agree to that.
+    pub fn dropped_keys(&self) -> &[String] {
+        &self.report.dropped_keys
     }
 
     /// Closes the connections, for a draft that is given up or waits for a person.

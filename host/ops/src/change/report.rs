@@ -157,6 +157,9 @@ pub struct Report {
     /// Whether it must show what a new configuration would delete or send.
     #[serde(skip)]
     pub(crate) needs_preview: bool,
+    /// The keys that this configuration drops.
+    #[serde(skip)]
+    pub(crate) dropped_keys: Vec<String>,
     /// Whether the plugin's last run has failed, so that the change does not make its interval due.
     #[serde(skip)]
     pub(crate) rests: bool,
@@ -280,6 +283,7 @@ impl Report {
             changes_lease: false,
             reconfigures_effects: false,
             needs_preview: false,
+            dropped_keys: Vec::new(),
             rests: false,
             had_candidate: false,
             live_beside_candidate: None,

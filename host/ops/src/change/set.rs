@@ -4,6 +4,7 @@ use aedile_runtime::control::{Action, ModuleRef, Record};
 use aedile_runtime::cron_warning;
 use aedile_runtime::internal::{LoadFault, Persistence};
 
+use crate::change::difference::dropped_keys;
 use crate::change::report::{Refusal, VersionRole};
 use crate::change::unconfigured;
 use crate::change::validate::{NotAccepted, revalidate};
@@ -122,9 +123,7 @@ fn with_dropped_keys(error: Error, editor: &Editor<'_>, settings: &Settings) -> 
     let (Some(live), Some(config)) = (editor.versions().live, &settings.config) else {
         return error;
     };
-    let dropped = live.record.config.keys();
-    let dropped = dropped.filter(|key| !config.contains_key(*key));
-    let dropped: Vec<_> = dropped.map(|key| key.escape_debug().to_string()).collect();
+    let dropped = dropped_keys(&live.record.config, config);
     let is_explained = !dropped.is_empty() && is_refusal(&error);
     match error {
         Error::Refused { subject, source } if is_explained => {

@@ -183,7 +183,7 @@ async fn a_plugin_of_the_users_own_keeps_the_name_of_a_built_in_job() {
         .command(0, &["run", "--until-idle", "--only=http"]);
     project.plugin(&["keys", "get", "http", "note"]);
     project.plugin(&["remove", "http"]);
-    project.plugin(&["prune", "http", "--purge"]);
+    project.plugin(&["prune", "http", "--purge", "--yes"]);
 
     let directory = project.dir.path().join("sql");
     binary::run_for(

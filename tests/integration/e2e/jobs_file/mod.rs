@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod apply;
+mod consent;
 mod export;
 mod groups;
 mod http;

@@ -146,10 +146,12 @@ impl Invoices {
 }
 
 /// The commands that ask, each of which brings the slip.
-fn asking_commands() -> [String; 2] {
+fn asking_commands() -> [String; 3] {
+    let slip = config_flag(&config(SLIP));
     [
-        format!("set {JOB} '{}'", config_flag(&config(SLIP))),
+        format!("set {JOB} '{slip}'"),
         format!("rollback {JOB} --to 1"),
+        format!("deploy row-ttl --instance invoices '{slip}'"),
     ]
 }
 
@@ -226,7 +228,8 @@ async fn on_a_terminal_only_a_yes_lets_rows_go() {
 #[ignore = "needs `script` from util-linux"]
 async fn a_change_during_the_question_is_a_conflict() {
     let invoices = Invoices::new().await;
-    for (command, other) in asking_commands().iter().zip(["disable", "enable"]) {
+    let others = ["disable", "enable", "disable"];
+    for (command, other) in asking_commands().iter().zip(others) {
         let terminal = invoices.on_terminal(command).await_question();
         let winner = invoices.plugin(0, other, &[]);
         terminal.answer("yes", CONFLICT);
@@ -254,13 +257,15 @@ async fn nothing_asks_with_yes_or_json_or_without_a_terminal() {
     for command in [
         format!("set {JOB} --cron @yearly"),
         format!("rollback {JOB}"),
-        format!("deploy row-ttl --instance invoices --canary 9 '{slip}'"),
+        format!("deploy row-ttl --instance invoices --canary 9 '{slip}' --yes"),
         format!("promote {JOB}"),
     ] {
         invoices.on_terminal(&command).finish(0);
         revision += 1;
         assert_eq!(invoices.revision(), revision, "{command}");
     }
+    let first = format!("deploy row-ttl --instance new '{slip}'");
+    invoices.on_terminal(&first).finish(0);
     let forced = format!("rollback {JOB} --to 2 --force");
     let mut terminal = invoices.on_terminal(&forced);
     assert!(terminal.read().contains(QUESTION));
@@ -316,6 +321,47 @@ async fn an_import_has_the_preflight() {
     project.plugin(&["export", "row-ttl.source", &bundle]);
     let imported = project.plugin(&["import", &bundle, "--instance=invoices"]);
     assert_previewed(&imported);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_script_needs_yes_to_drop_a_key() {
+    let invoices = Invoices::new().await;
+    let project = &invoices.project;
+    let job = aedile_builtins::internal::find_job("row-ttl").unwrap();
+    let module = project.write("job.wasm", job.bytes);
+    let bundle = project.dir.path().join("job.tar").display().to_string();
+    let mut narrow = config(YEAR);
+    narrow["where"] = "id > 9".into();
+    let (narrow, wide) = (config_flag(&narrow), config_flag(&config(YEAR)));
+    project.plugin(&["deploy", &module, "--instance=source", &wide]);
+    project.plugin(&["export", "row-ttl.source", &bundle]);
+    let deploy = ["deploy", "row-ttl", "--instance=invoices", &wide];
+    for command in [
+        &["set", JOB, &wide][..],
+        &["rollback", JOB, "--to=2"],
+        &["rollback", JOB, "--to=2", "--force"],
+        &deploy,
+        &[&deploy[..], &["--canary=9"]].concat(),
+        &["import", &bundle, "--instance=invoices"],
+    ] {
+        invoices.plugin(0, "set", &[&narrow]);
+        let last_row = project.last_row().await;
+        for format in ["--json=false", "--json"] {
+            let error = invoices.text(DECLINED, &[&["plugin"], command, &[format]].concat());
+            assert!(
+                error.contains("`where`") && error.contains("--yes"),
+                "{error}"
+            );
+        }
+        assert_eq!(project.last_row().await, last_row, "{command:?}");
+        let written = project.plugin(&[command, &["--yes"]].concat());
+        assert_eq!(written["record"]["config"], config(YEAR), "{command:?}");
+    }
+    invoices.plugin(0, "set", &[&narrow]);
+    assert_eq!(
+        invoices.plugin(0, "set", &[&wide, "--dry-run"])["outcome"],
+        "fits"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

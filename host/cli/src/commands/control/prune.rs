@@ -21,6 +21,7 @@ pub(crate) async fn prune(config: &Config, leaf: &ArgMatches) -> anyhow::Result<
     let name = name(leaf)?;
     let json = config.switch(settings::JSON)?;
     let dry_run = config.switch(settings::DRY_RUN)?;
+    let is_confirmed = config.switch(settings::YES)?;
     let zero = || config.invalid(settings::KEEP_LAST, "must be at least 1".to_owned());
     let keep = flags::number(config, settings::KEEP_LAST)?;
     let keep = keep
@@ -41,7 +42,7 @@ pub(crate) async fn prune(config: &Config, leaf: &ArgMatches) -> anyhow::Result<
             let purge = preview.insert(cluster.preview_purge(name).await?);
             (purge.history.clone(), Some(purge.removed))
         } else {
-            if !config.switch(settings::YES)? && output::is_interactive() {
+            if !is_confirmed {
                 confirm(&cluster.preview_purge(name).await?, limit)?;
             }
             let (pruned, purged) = cluster.purge(name, dry_run).await?;
@@ -144,6 +145,9 @@ fn confirm(purge: &Purge, limit: Option<usize>) -> anyhow::Result<()> {
     ));
     for line in contents(purge, limit) {
         stderr::line(&line);
+    }
+    if !output::is_interactive() {
+        return Err(refused("nothing was deleted; to purge that, add --yes"));
     }
     if !crate::commands::ask("Delete them permanently?")? {
         return Err(refused("the purge was not confirmed; nothing was deleted"));

@@ -26,11 +26,12 @@ pub(crate) async fn change(
     let author = flags::author(config)?;
     let timeout = flags::wait(config)?;
     let json = config.switch(settings::JSON)?;
+    let takes_yes = matches!(action, "deploy" | "import" | "set" | "rollback");
+    let needs_consent = takes_yes && !config.switch(settings::YES)?;
     let change = parse(config, leaf, action).await?;
     let cluster = cluster(config, Some(&change))?;
     let clock = &cluster.clock;
     let dry_run = config.switch(settings::DRY_RUN)?;
-    let may_ask = !config.switch(settings::YES)? && !json && output::is_interactive();
     let drafting = Box::pin(Draft::new(&cluster, change, &author));
     let drafted = progress::during(clock, "checking the change", drafting, || None).await;
     let mut draft = drafted.map_err(locate(config))?;
@@ -48,10 +49,9 @@ pub(crate) async fn change(
             preview.notes.retain(|note| !printed.contains(note));
             render::preview(&preview);
             printed.append(&mut preview.notes);
-            if may_ask && draft.needs_consent() {
-                draft.disconnect().await;
-                confirm(&format!("Change the configuration of {}?", preview.plugin))?;
-            }
+        }
+        if needs_consent {
+            obtain_consent(&mut draft, !json && output::is_interactive()).await?;
         }
         if let Some(note) = draft.early_run().map(str::to_owned)
             && !json
@@ -110,6 +110,26 @@ pub(crate) async fn change(
         exit = Exit::Plugin;
     }
     Ok(exit)
+}
+
+/// Fails if the draft needs the operator's consent, and does not get it.
+async fn obtain_consent(draft: &mut Draft<'_>, can_ask: bool) -> anyhow::Result<()> {
+    let Some(plugin) = draft.preview().map(|preview| preview.plugin.clone()) else {
+        return Ok(());
+    };
+    if can_ask && draft.warrants_question() {
+        draft.disconnect().await;
+        return confirm(&format!("Change the configuration of {plugin}?"));
+    }
+    if draft.dropped_keys().is_empty() {
+        return Ok(());
+    }
+    draft.disconnect().await;
+    Err(refused(format!(
+        "`{plugin}` can delete or send, and its new configuration lacks `{}`, so nothing was \
+         written; keep every key, or add --yes",
+        draft.dropped_keys().join("`, `")
+    )))
 }
 
 async fn parse(config: &Config, leaf: &ArgMatches, action: &str) -> anyhow::Result<Change> {
