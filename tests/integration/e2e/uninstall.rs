@@ -113,7 +113,7 @@ async fn purging_a_removed_plugin_spares_the_others() {
     assert_eq!(preview["files"], json!(["aedile/data/notes/out/report"]));
     assert!(gone.iter().all(|file| file.exists()));
     assert_eq!(
-        pico.json("plugin prune notes --purge")["purged"],
+        pico.json("plugin prune notes --purge --yes")["purged"],
         preview["purged"]
     );
     assert!(gone.iter().all(|file| !file.exists()));

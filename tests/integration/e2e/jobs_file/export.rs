@@ -189,7 +189,8 @@ async fn only_a_complete_export_of_one_group_has_a_group() {
     project.write("own.wasm", &Module::trapping("own", "1.0.0").bytes);
     let blue = JOBS
         .replace("ping\"\n", "pong\"\n")
-        .replace("credit", "debit");
+        .replace("credit", "debit")
+        .replace("+ 1", "- 1");
     let blue = format!("group = 'blue'\n{blue}[[job]]\nname = 'own'\nmodule = 'own.wasm'");
     project.apply(0, &blue, &DEPLOY);
     let red = project.export(&["--group=red"]);
