@@ -116,7 +116,8 @@ mod tests {
             (json!({"a": null, "b": {"d": [1]}}), &["a", "b.c"]),
             (json!({}), &["a", "b"]),
         ] {
-            let [before, after] = [&before, &after].map(|it| it.as_object().expect("an object"));
+            let [before, after] =
+                [&before, &after].map(|config| config.as_object().expect("an object"));
             assert_eq!(dropped_keys(before, after), dropped, "{after:?}");
         }
     }
