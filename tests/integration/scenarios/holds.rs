@@ -123,6 +123,24 @@ fn a_hold_succeeds_in_a_bucket_that_is_known_to_keep_versions() {
 }
 
 #[test]
+fn a_hold_succeeds_only_once_picomq_has_noticed_a_takeover() {
+    const PICOMQ_RENEWAL_MS: i64 = 2500;
+    let stock = Plan {
+        stock: true,
+        ..plan(Base)
+    };
+    let mut cluster = Cluster::with(stock, 3);
+    cluster.leading("anna", "--take-over");
+    cluster.aedile(0, "hold add 0");
+    let first = cluster.now().0;
+    cluster.aedile(0, "hold add 1");
+    assert!(cluster.now().0 - first < PICOMQ_RENEWAL_MS);
+    let history = cluster.json(0, "lease history");
+    let began = history["terms"][0]["began"].as_i64().unwrap();
+    assert!(first - began > PICOMQ_RENEWAL_MS, "{first}: {history}");
+}
+
+#[test]
 fn stream_hold_protects_all_its_objects() {
     let mut cluster = Cluster::new(Base, 8);
     let (other, _) = cluster.commit(8);

@@ -56,7 +56,7 @@ fn a_hold_without_expiry_is_listed_as_active() {
         "--reason=audit",
         &meta,
     ];
-    cluster::run(cluster.path(), &add).exits(0);
+    cluster::run(cluster.path(), &add).exits(5);
     let list = cluster::run(cluster.path(), &["hold", "list", &meta]).exits(0);
     let text = list.assert_prints(&["audit", "no expiry"]).stdout;
     assert!(!text.contains("released"), "{text}");

@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use aedile_runtime::compat::{LeasePolicy, unenforced_holds};
+use aedile_log::Log;
+use aedile_runtime::compat::{LeasePolicy, picomq_lease, unenforced_holds};
 use aedile_runtime::hold::{self, Hold, Target};
 use aedile_runtime::internal::own_store;
 use aedile_runtime::status::lease_statuses;
+use aedile_runtime::{LeaseStatus, terms};
 use aedile_state::{Operation, State};
 use aedile_storage::StorageError;
 
@@ -16,6 +18,12 @@ use crate::{Error, describe};
 
 /// How long the store may take to say whether it keeps versions.
 const STORE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// PicoMQ goes on cleaning until it next tries to renew its lease, which it does every 2.5 s.
+const CLEANER_LAG: Duration = Duration::from_secs(3);
+
+/// The records of the lease history in which the current term is looked for.
+const RECENT_TERMS: u32 = 100;
 
 /// The warning of a hold that depends on the bucket's versions.
 const ONLY_VERSIONS: &str = "PicoMQ's own cleaner may leave only noncurrent versions of the held \
@@ -66,29 +74,44 @@ impl Controls<'_> {
             for &target in &targets {
                 since = hold::add(&log, self.clock(), target, self.by(), until).await?;
             }
+            let is_in_reach = (targets.iter()).any(|target| cleaner_can_reach(&state, *target));
+            let cleaner_runs = unenforced_holds(state.dialect(), &leases).is_some();
+            if is_in_reach && !cleaner_runs {
+                self.await_cleaners_end(&log, &leases, since).await;
+            }
             let held = Held {
                 targets,
                 since,
                 warning: None,
                 state,
             };
-            Ok((held, leases))
+            Ok((held, is_in_reach && cleaner_runs))
         };
-        let (mut held, leases) = self.close_changed(&log, result.await).await?;
-        let dialect = held.state.dialect();
-        let is_exposed = |target: &Target| cleaner_can_reach(&held.state, *target);
-        if unenforced_holds(dialect, &leases).is_none() || !held.targets.iter().any(is_exposed) {
+        let (mut held, is_exposed) = self.close_changed(&log, result.await).await?;
+        if !is_exposed {
             return Ok(held);
         }
         if let Err(cause) = Box::pin(self.require_versions()).await {
             return Err(Error::Unenforceable {
+                remedy: remedy(LeasePolicy::of(held.state.dialect())),
                 held: Box::new(held),
                 cause,
-                remedy: remedy(LeasePolicy::of(dialect)),
             });
         }
         held.warning = Some(ONLY_VERSIONS.to_owned());
         Ok(held)
+    }
+
+    /// Waits until PicoMQ has noticed that Aedile has its lease, unless that term is old enough.
+    async fn await_cleaners_end(&self, log: &Log, leases: &[LeaseStatus], now: i64) {
+        let records = log.records().terms(RECENT_TERMS).await.unwrap_or_default();
+        let current = picomq_lease(leases).map(|row| (&row.name, row.epoch));
+        let age = terms(&records, leases)
+            .iter()
+            .find(|term| Some((&term.lease, term.epoch)) == current)
+            .and_then(|term| u64::try_from(now - term.began).ok())
+            .map_or(Duration::ZERO, Duration::from_millis);
+        self.clock().sleep(CLEANER_LAG.saturating_sub(age)).await;
     }
 
     /// Fails with the reason unless the store is known to keep a version of what is deleted.
