@@ -40,6 +40,8 @@ pub(crate) struct Effects {
     pub(crate) commands: Vec<PlannedCommand>,
     /// The raw commands, excluding orphan age records.
     pub(crate) proposed: Vec<Command>,
+    /// The keys that were put, even with the value that they had.
+    put_keys: BTreeSet<String>,
     /// The identity of each [`Effect`]. They are also listed in `commands`.
     pub(crate) external: Vec<String>,
     /// By plugin.
@@ -215,6 +217,14 @@ impl Dry {
         self.scratch().effects.unscripted.insert(request);
     }
 
+    /// The value of a key, if the dry run itself has put it there.
+    pub(crate) fn written_value(&self, key: &str) -> Option<Vec<u8>> {
+        let scratch = self.scratch();
+        let value = scratch.world.view.state.kv_get(key)?;
+        let is_put = scratch.effects.put_keys.contains(key);
+        is_put.then(|| value.to_vec())
+    }
+
     /// Takes the recorded effects.
     pub(crate) fn take_effects(&self) -> Effects {
         std::mem::take(&mut self.scratch().effects)
@@ -299,6 +309,9 @@ impl Backend for Dry {
         let mut state = scratch.world.view.state.clone();
         let mut answers = Vec::with_capacity(commands.len());
         for command in &commands {
+            if let Command::PutKv { key, .. } = command {
+                scratch.effects.put_keys.insert(key.clone());
+            }
             let before = state.clone();
             answers.push(match state.apply(command) {
                 Ok(applied) if applied.changes == Changes::None => Answer::Redundant(applied.value),

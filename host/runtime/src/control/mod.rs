@@ -29,6 +29,7 @@ pub(crate) mod decisions;
 pub(crate) mod earlier;
 mod freeze;
 pub(crate) mod group;
+pub(crate) mod held;
 pub(crate) mod instance;
 pub(crate) mod job_health;
 pub(crate) mod key_subject;

@@ -7,6 +7,7 @@ use aedile_state::{Command, State, Value};
 
 use super::approval::requested_grants;
 use super::group::Membership;
+use super::held::{approved_key, put_approval};
 use super::local::Source;
 use super::lost_commits::current_wait;
 use super::read::{first_number, read};
@@ -112,6 +113,8 @@ pub struct WriteOptions<'a> {
     pub run_limits: Option<RunLimits>,
     /// The group of the jobs file that makes the change. By default, the job stays in its group.
     pub group: Option<&'a str>,
+    /// The held run to approve in the same row, so that no run of the revision precedes that.
+    pub approval: Option<&'a [u8]>,
 }
 
 /// [`write()`] with options.
@@ -186,7 +189,15 @@ pub async fn write_revision(
         key: key.clone(),
         value: value.clone(),
     };
-    let answer = log.propose(vec![put]).await?.into_iter().next();
+    let approval = options.approval.filter(|_| is_newest);
+    let approve = approval.map(|held| put_approval(name, held));
+    let commands = std::iter::once(put).chain(approve).collect();
+    let answer = log.propose(commands).await?.into_iter().next();
+    // The log cannot make one write depend on another.
+    if approval.is_some() && log.view().state.kv_get(&key) != Some(&value) {
+        let key = approved_key(name);
+        log.propose(vec![Command::DeleteKv { key }]).await?;
+    }
     if let Some(lost) = overtaken(&log.view().state, name, number) {
         // Readers ignore the key. If this fails, the next prune deletes it.
         let _ = log.propose(vec![Command::DeleteKv { key }]).await;

@@ -55,6 +55,8 @@ pub struct Preflight {
     pub remarks: Vec<String>,
     /// What the plugin says.
     pub report: TickReport,
+    /// What it has put into its key `held`, if a live run would be held for approval.
+    pub held: Option<Vec<u8>>,
 }
 
 /// What a preflight is for.
@@ -187,6 +189,7 @@ async fn load_and_tick(
     let ticked = run.tick(&loaded).await;
     let report = report_of(&loaded, &ticked);
     let remarks = run.take_remarks(loaded.name());
+    let held = run.announced_hold(loaded.name());
     let result = PluginPass {
         loaded,
         ticks: 1,
@@ -201,6 +204,7 @@ async fn load_and_tick(
             not_exercised,
             remarks,
             report,
+            held,
         }),
     }
 }

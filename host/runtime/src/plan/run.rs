@@ -15,6 +15,7 @@ use super::{
 };
 use crate::backend::services::Services;
 use crate::backend::{Backend as _, ClockGuard, DatabaseTime, Dry, Effects};
+use crate::control::held::held_key;
 use crate::control::listings::ListedService;
 use crate::control::stop_file;
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust, Window};
@@ -268,6 +269,11 @@ impl DryRun {
         let backend = &self.tasks.guards.backend;
         backend.note_answers(plugin, |answers| remarks.append(&mut answers.remarks));
         remarks
+    }
+
+    /// The value with which a plugin has announced that a live run would be held.
+    pub(super) fn announced_hold(&self, plugin: &str) -> Option<Vec<u8>> {
+        self.tasks.guards.backend.written_value(&held_key(plugin))
     }
 
     pub(super) fn end(self, result: &[PluginPass]) -> (Plan, Vec<NotExercised>) {

@@ -29,6 +29,7 @@ use super::wakeups::Alarm;
 use super::{TermContext, TickResult, ownership, rollout};
 use crate::backend::{Backend as _, ClockJump};
 use crate::control::SHARED_LEASE;
+use crate::control::held::awaits_approval;
 use crate::control::rollback::is_withdrawn;
 use crate::control::stop_file::StopList;
 use crate::control::unchanged::equivalent_revisions;
@@ -315,6 +316,9 @@ impl PluginTask {
         let summary = if run.may_have_committed {
             // The command comes first, because notifications shorten a reason.
             format!("{}: {cause}", retry_advice(run_id))
+        } else if awaits_approval(&self.term.backend().latest().state, plugin) {
+            // The plugin's error names the command that helps.
+            cause
         } else {
             format!("{cause}; to run the job now, use `aedile plugin run {plugin}`")
         };

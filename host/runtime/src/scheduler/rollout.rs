@@ -12,8 +12,10 @@ use super::runs::RunRecorder;
 use super::status::TickStatus;
 use super::{TermContext, TickResult};
 use crate::backend::Backend as _;
+use crate::control::held::held_key;
 use crate::control::probation::has_passed_probation;
 use crate::model::outcome::RunOutcome;
+use crate::model::schedule::Failure;
 use crate::model::trigger::RunTrigger;
 use crate::source::LoadedPlugin;
 
@@ -89,6 +91,11 @@ pub(super) async fn judge(
         return;
     };
     let name = loaded.name();
+    // A hold is no fault of the revision, and an earlier module might do the same work unasked.
+    let holds_run = || (term.backend().latest().state.kv_get(&held_key(name))).is_some();
+    if ticked.end.failure == Some(Failure::Reject) && holds_run() {
+        return;
+    }
     let is_on_probation = || !has_passed_probation(&term.backend().latest().state, name, revision);
     match term.stats.judge(loaded, ticked, term.roll_back_after) {
         verdict @ (ProbationVerdict::Idle | ProbationVerdict::Healthy) => {
