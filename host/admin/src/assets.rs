@@ -25,6 +25,7 @@ const FILES: &[(&str, &str, &str)] = files! {
     "/assets/durations.js", SCRIPT, "durations.js";
     "/assets/groups.js", SCRIPT, "groups.js";
     "/assets/health.js", SCRIPT, "health.js";
+    "/assets/held.js", SCRIPT, "held.js";
     "/assets/job.js", SCRIPT, "job.js";
     "/assets/jobs.js", SCRIPT, "jobs.js";
     "/assets/operations.js", SCRIPT, "operations.js";

@@ -1,6 +1,7 @@
 //! Definitions of the commands, their flags and their help text.
 
 mod apply;
+mod approve;
 mod author;
 mod bench;
 mod confirm;
@@ -69,6 +70,7 @@ pub(crate) fn public() -> Command {
         .subcommands(recovery::commands())
         .subcommands(confirm::commands())
         .subcommands(apply::commands())
+        .subcommand(approve::command())
         .subcommand(plugin())
         .subcommand(state())
         .subcommand(bench::command())

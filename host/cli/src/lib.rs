@@ -173,6 +173,7 @@ async fn run(path: &[&str], leaf: &ArgMatches, config: &Config) -> anyhow::Resul
         ["plan"] => boxed(|| commands::plan::run(config)).await,
         ["check"] => boxed(|| commands::check::run(config)).await,
         ["apply"] => boxed(|| commands::control::apply(config, leaf, path_of(leaf))).await,
+        ["approve"] => boxed(|| commands::control::approve(config, leaf)).await,
         ["export"] => boxed(|| commands::control::export_jobs(config, leaf)).await,
         ["status"] => boxed(|| commands::status::run(config)).await,
         ["runs"] => boxed(|| commands::runs::list(config)).await,

@@ -557,8 +557,8 @@ settings! {
         "With --dry-run, exit 14 if applying the file would change anything",
         "";
     GROUP = "group", "AEDILE_GROUP", Some("NAME"), file: false, secret: false,
-        "Export the jobs of this group",
-        "";
+        "Take the jobs of this group",
+        "`approve` reads only the flag.";
     KEEP_LAST = "keep-last", "AEDILE_KEEP_LAST", Some("COUNT"), file: false, secret: false,
         "Number of revisions to keep [default: 10, or 1 of a removed plugin]",
         "At least 1. Older revisions are also kept while a node or a rollback needs them.";

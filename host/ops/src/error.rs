@@ -82,6 +82,15 @@ pub enum Error {
     /// A concurrent change was written first.
     #[error("{0}")]
     Conflict(Box<Conflict>),
+    /// The run that an operator has agreed to is not the one that the plugin holds now.
+    #[error(
+        "`{plugin}` no longer holds the run that was shown, so it was not approved; see `aedile \
+         plugin show {plugin}`"
+    )]
+    HoldChanged {
+        /// The plugin's name.
+        plugin: String,
+    },
     /// A revocation was applied, but other grants still allow what it named.
     #[error(
         "`{plugin}` still has {rights}, which covers what you revoked. To revoke that: aedile plugin \
@@ -141,7 +150,9 @@ impl Error {
             Self::NotFrozen(error) => ErrorKind::of(error).unwrap_or(ErrorKind::Internal),
             Self::Refused { source, .. } => ErrorKind::of(&**source).unwrap_or(ErrorKind::Plugin),
             Self::StillGranted(_) => ErrorKind::Plugin,
-            Self::Stale { .. } | Self::Conflict(_) => ErrorKind::Conflict,
+            Self::Stale { .. } | Self::Conflict(_) | Self::HoldChanged { .. } => {
+                ErrorKind::Conflict
+            }
             Self::Control(error) => ErrorKind::of(error).unwrap_or(ErrorKind::Internal),
             Self::Backend(error) => ErrorKind::of(&**error).unwrap_or(ErrorKind::Internal),
         }

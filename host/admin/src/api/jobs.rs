@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use aedile_clock::UnixMillis;
 use aedile_ops::internal::{HealthCounts, SchedulePreview};
+use aedile_ops::runs::HeldRun;
 use aedile_runtime::control::WaitReason;
 use aedile_runtime::internal::{ClusterPlugin, HealthState, JobHealth, latest_number};
 use aedile_runtime::{PluginState, Wanted};
@@ -62,6 +63,10 @@ struct Activity {
     wanted: Option<Wanted>,
     #[cfg_attr(feature = "openapi", schema(required))]
     waits_for: Option<WaitReason>,
+    /// The run that it holds for approval, if there is one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    held: Option<HeldRun>,
 }
 
 impl Activity {
@@ -69,6 +74,7 @@ impl Activity {
         let status = plugin.status;
         let activity = Self {
             newest: latest_number(state, &status.name),
+            held: HeldRun::listed(state, &status.name),
             version: status.version,
             state: status.state,
             wanted: status.wanted,

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aedile_ops::internal::{Candidate, PluginVersions, Version};
+use aedile_ops::runs::HeldRun;
 use aedile_runtime::control::{self, Damaged, Record};
 use aedile_runtime::internal::{
     ClusterPlugin, Heartbeat, JobHealth, RunningSettings, is_loaded, own_heartbeat, own_run_limits,
@@ -85,6 +86,9 @@ pub(super) struct Plugin {
     /// Its health; null if it has been removed.
     #[cfg_attr(feature = "openapi", schema(required))]
     health: Option<JobHealth>,
+    /// The run that it holds for approval; null if there is none.
+    #[cfg_attr(feature = "openapi", schema(required))]
+    held: Option<HeldRun>,
 }
 
 /// Describes the plugins whose names are `wanted`.
@@ -117,6 +121,7 @@ fn describe(app: &AppState, wanted: impl Fn(&str) -> bool) -> Vec<Plugin> {
         } = PluginVersions::of(state, &name, builtin, cluster);
         Plugin {
             health: health.remove(&name),
+            held: HeldRun::listed(state, &name),
             live,
             candidate,
             newest: control::latest(state, &name).map(|found| Revision::new(state, &name, found)),

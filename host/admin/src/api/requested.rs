@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aedile_ops::Author;
 use aedile_ops::internal::{Effect, RequestPage, Retried, Retry, new_run_warning, request_page};
-use aedile_ops::runs::{RequestedRun, RunQueue, RunState, input_to_repeat};
+use aedile_ops::runs::{HeldRun, RequestedRun, RunQueue, RunState, input_to_repeat};
 use aedile_runtime::internal::RequestFilter;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
@@ -38,6 +38,18 @@ pub(super) struct RunNow {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct RepeatRun {
+    /// The name to record in the history: 1 to 128 characters.
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    who: Option<String>,
+}
+
+/// The approval of a held run.
+#[derive(Debug, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub(super) struct Approval {
+    /// The `value` of the held run that you have seen. If the plugin holds another, nothing is approved.
+    value: String,
     /// The name to record in the history: 1 to 128 characters.
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     who: Option<String>,
@@ -143,6 +155,28 @@ pub(super) async fn run(
     let author = author(body.who, String::new(), body.revision)?;
     let input = body.input.map(|input| input.to_string());
     submit(&app, &name, &author, input.as_deref()).await
+}
+
+/// `POST /api/v1/plugins/{plugin}/approve`.
+pub(super) async fn approve(
+    State(app): App,
+    Name(name): Name,
+    Json(body): Json<Approval>,
+) -> Result<Json<QueuedRun>, Problem> {
+    let author = author(body.who, String::new(), None)?;
+    let editor = editor(&app, &name, &author)?;
+    let shown = HeldRun::parse(&name, body.value.as_bytes()).map_err(|reason| {
+        Problem::bad(format!("`value` does not describe a held run: {reason}"))
+    })?;
+    let request = editor.approve(&app.clock, &shown).await?;
+    tracing::info!(
+        plugin = name,
+        who = author.who,
+        count = shown.count,
+        "approved a held run"
+    );
+    let note = format!("run {} is queued", request.id);
+    Ok(queued(&app, request, vec![note]))
 }
 
 /// `GET /api/v1/requested-runs`.

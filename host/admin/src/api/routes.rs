@@ -342,6 +342,15 @@ fn plugins() -> Vec<Route> {
             .errors(&[404, 409]),
         ),
         route(
+            "/api/v1/plugins/{plugin}/approve",
+            requested::approve,
+            Op::post::<requested::Approval, requested::QueuedRun>(
+                "approve",
+                "Approve the run that a plugin holds, and request it",
+            )
+            .errors(&[404, 409]),
+        ),
+        route(
             "/api/v1/plugins/{plugin}/set",
             tasks::set.layer(module_limit),
             Op::post::<tasks::Set, Report>("set", "Change configuration, schedule or limits")

@@ -265,6 +265,10 @@ const act = {
     toast([done.outcome === 'unchanged' ? 'No change was needed.' : `${button}: done.`, ...news].join(' '));
     loadHealth();
   },
+  async approve(held) {
+    await act.requested.approve(held);
+    loadHealth();
+  },
   async measure() {
     if (!(await authorize())) return;
     try {

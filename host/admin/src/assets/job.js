@@ -61,9 +61,9 @@ export const columnTitles = () => h('div', { class: 'job titles', 'aria-hidden':
 
 /**
  * @param {Health} job
- * @param {{report: Report | undefined, now: number, buttons: unknown}} context
+ * @param {{report: Report | undefined, now: number, buttons: unknown, notice: unknown}} context
  */
-export function jobRow(job, { report, now, buttons }) {
+export function jobRow(job, { report, now, buttons, notice }) {
   const latest = job.last_attempt ? job.last_attempt.summary || job.last_attempt.outcome : 'no run yet';
   const reason = needsAttention(job) && job.reason && causeFirst(job.reason);
   const canary = report && canaryNote(report.wanted);
@@ -78,5 +78,6 @@ export function jobRow(job, { report, now, buttons }) {
     cell('upcoming', 'Next run', nextRun(job, report, now)),
     cell('recent', 'Recent runs', strip(job), job.state !== 'failing' && h('small', { class: 'last', title: latest }, latest)),
     buttons,
-    (reason || canary) && h('p', { class: 'reason' }, canary, reason));
+    (reason || canary) && h('p', { class: 'reason' }, canary, reason),
+    notice);
 }

@@ -1,7 +1,8 @@
-// Requested runs: starting, listing, cancelling, resuming, repeating and retrying them.
+// Requested runs: starting, approving, listing, cancelling, resuming, repeating and retrying them.
 
 import { confirm, toast } from './dialog.js';
 import { h } from './dom.js';
+import { approvalQuestion } from './held.js';
 import { chip, fact } from './parts.js';
 import { ago, count, moment, number } from './text.js';
 
@@ -254,6 +255,8 @@ export function createRequested(api) {
   return {
     load,
     retry,
+    /** @param {import('./held.js').HeldRun} held */
+    approve: (held) => change(approvalQuestion(held), (by) => api.post(`plugins/${held.plugin}/approve`, { ...by, value: held.value })),
     /** @param {Selection | null} selection */
     select(selection) {
       shown = { selection };

@@ -4,6 +4,7 @@ import { BYTES, curve } from './chart.js';
 import { h } from './dom.js';
 import { durationsCard } from './durations.js';
 import { symbol } from './health.js';
+import { heldNotice } from './held.js';
 import { columnTitles, jobRow } from './job.js';
 import { operations } from './operations.js';
 import { chip } from './parts.js';
@@ -285,7 +286,8 @@ function job(s, act, health, report) {
   const buttons = s.overview.writes && h('div', { class: 'acts', role: 'group', 'aria-label': name },
     h('button', { onclick: () => act.requested.start(name, newest), disabled: isDisabled }, 'Run now'),
     h('button', { onclick: () => act.change(name, isDisabled ? 'enable' : 'disable', newest) }, isDisabled ? 'Enable' : 'Disable'));
-  return jobRow(health, { report, now: databaseNow(s), buttons });
+  const notice = report?.held && heldNotice(report.held, databaseNow(s), s.overview.writes && !isDisabled ? act.approve : null);
+  return jobRow(health, { report, now: databaseNow(s), buttons, notice });
 }
 
 const jobs = (s, act) => act.jobs.view((health, report) => job(s, act, health, report),
@@ -384,7 +386,7 @@ function jobPage(s, act, rest) {
     error && h('p', { class: 'banner', role: 'alert', key: 'error' }, `Cannot ${settings ? 'update' : 'load'} this page: ${error}`),
     !report && !error && h('p', { class: 'panel calm none', key: 'absent' }, `${s.plugin} is not loaded on any node.`),
     health && h('section', { class: 'panel jobs single', id: `plugin-${s.plugin}`, key: 'health', 'aria-label': 'Health' },
-      columnTitles(), job(s, act, health, report && { ...report.status, waits_for: report.waits_for, newest: settings.plugin.newest?.revision })),
+      columnTitles(), job(s, act, health, report && { ...report.status, waits_for: report.waits_for, newest: settings.plugin.newest?.revision, held: settings.plugin.held })),
     rest(settings, health, report),
   ];
 }

@@ -45,7 +45,7 @@ fn apply() -> Command {
                 .value_parser(ValueParser::path_buf())
                 .help("The jobs file, or - for standard input"),
         )
-        .arg(s::arg(&s::YES).help("Apply the changes without asking"))
+        .arg(s::arg(&s::YES).help("Apply the changes without asking; it approves no held run"))
         .arg(grant)
         .arg(wait())
         .arg(origins)
@@ -77,7 +77,12 @@ fn apply() -> Command {
 }
 
 fn export() -> Command {
-    named("export", &[s::GROUP, s::META_URL, s::JSON])
+    named("export", &[s::META_URL, s::JSON])
+        .arg(
+            s::arg(&s::GROUP)
+                .help("Export the jobs of this group")
+                .long_help(None::<&str>),
+        )
         .arg(
             Arg::new("names")
                 .value_name("NAME")

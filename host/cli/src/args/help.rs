@@ -18,7 +18,7 @@ const TASKS: &[Task] = &[
     (
         "Run jobs",
         &[
-            "sample", "demo", "check", "plan", "run", "apply", "export", "plugin",
+            "sample", "demo", "check", "plan", "run", "apply", "approve", "export", "plugin",
         ],
     ),
     (

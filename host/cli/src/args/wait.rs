@@ -1,4 +1,4 @@
-//! The optional value of `--wait` in `aedile apply`, `aedile plugin` and `aedile runs` commands.
+//! The optional value of `--wait` in `aedile apply`, `approve`, `plugin` and `runs` commands.
 
 use std::ffi::{OsStr, OsString};
 
@@ -11,7 +11,7 @@ pub(super) const DEFAULT_WAIT: &str = "2m";
 /// The parser would otherwise take the operand as the value.
 pub(crate) fn resolve_bare_wait(mut arguments: Vec<OsString>) -> Vec<OsString> {
     if arguments.get(1).is_none_or(|command| {
-        ["apply", "plugin", "runs"]
+        ["apply", "approve", "plugin", "runs"]
             .iter()
             .all(|name| command != name)
     }) {
@@ -49,6 +49,7 @@ mod tests {
             "aedile plugin grant job --wait state",
             "aedile plugin run --wait 2fa",
             "aedile apply --wait jobs.toml",
+            "aedile approve --wait row-ttl.sessions",
         ] {
             let expected = words(&line.replace("--wait", "--wait=2m"));
             assert_eq!(resolve_bare_wait(words(line)), expected, "{line}");

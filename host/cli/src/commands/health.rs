@@ -1,7 +1,8 @@
-//! Renders the jobs' health for `status`, `plugin list` and `plugin show`.
+//! Renders the jobs' health and their held runs for `status`, `plugin list` and `plugin show`.
 
 use std::time::Duration;
 
+use aedile_ops::runs::HeldRun;
 use aedile_runtime::internal::{HealthState, JobHealth};
 
 use crate::output::style::Style;
@@ -64,6 +65,35 @@ pub(super) fn reasons(jobs: &[JobHealth]) -> Vec<String> {
         .iter()
         .map(|(reason, names)| format!("{}: {reason}", names.join(", ")))
         .collect()
+}
+
+/// When a run was held, and what has happened since.
+fn held_state(run: &HeldRun, now: i64) -> String {
+    let ago = format::ago(run.since, now);
+    match (run.outdated, run.approved) {
+        (true, _) => format!("{ago}, before the job changed"),
+        (false, true) => format!("{ago}, and approved"),
+        (false, false) => ago,
+    }
+}
+
+pub(super) fn held_table(runs: &[HeldRun], now: i64) -> Table {
+    let mut table = Table::new(&[
+        ("to continue", Align::Left),
+        ("count", Align::Right),
+        ("held", Align::Left),
+    ]);
+    for run in runs {
+        table.row([run.next_command(), run.count_text(), held_state(run, now)]);
+    }
+    table
+}
+
+/// Prints the held run of `plugin show`.
+pub(super) fn print_held(run: &HeldRun, now: i64) {
+    let (state, summary) = (held_state(run, now), output::diagnostic(&run.summary));
+    output::line(&Style::stdout().warn(&format!("held      {state}: {summary}")));
+    output::line(&format!("          to continue: {}", run.next_command()));
 }
 
 /// Prints the fields of `plugin show`.

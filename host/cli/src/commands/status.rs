@@ -150,6 +150,7 @@ pub(super) fn print(found: &ClusterStatus, extent: Extent) {
         );
     }
     jobs(found, extent, style);
+    held_runs(found, extent, style);
     nodes(found, extent, style);
     let is_new = |line: &String| {
         found
@@ -309,6 +310,16 @@ fn jobs(found: &ClusterStatus, extent: Extent, style: Style) {
         .print(INDENT);
     print_more(more);
     bullets(extent.cut(&health::reasons(shown), SHOWN_ERRORS));
+}
+
+fn held_runs(found: &ClusterStatus, extent: Extent, style: Style) {
+    if found.held.is_empty() {
+        return;
+    }
+    output::heading(&style.bad("held runs"));
+    let (shown, more) = extent.cut(&found.held, SHOWN_ROWS);
+    health::held_table(shown, found.now).print(INDENT);
+    print_more(more);
 }
 
 fn print_more(more: Option<String>) {

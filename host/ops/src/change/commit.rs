@@ -190,6 +190,8 @@ impl Editor<'_> {
         options.reloads = report.reloads;
         options.group = report.group.as_deref();
         options.run_limits = Some(report.run_limits);
+        let approved = report.held.as_ref().filter(|_| report.approves);
+        options.approval = approved.map(|held| held.value.as_bytes());
         let written =
             write_revision(self.log, self.name, follows, report.record.clone(), options).await;
         (report.outcome, report.revision) = match (written, report.live_revision) {
@@ -213,6 +215,9 @@ impl Editor<'_> {
                 return Err(ControlError::Unknown(reason).into());
             }
         };
+        if let Some(held) = &mut report.held {
+            held.approved = report.approves && report.outcome == Outcome::Written;
+        }
         // The stored record has the database's timestamp.
         if let (Outcome::Written, Some(number)) = (report.outcome, report.revision)
             && let Some(Ok(stored)) = control::revision(&self.log.view().state, self.name, number)

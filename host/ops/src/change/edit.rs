@@ -120,6 +120,24 @@ impl<'a> Editor<'a> {
         input: Option<&str>,
         retry: Option<RetriedRun>,
     ) -> Result<RequestedRun, Error> {
+        let current = self.current_to_run(clock).await?;
+        if let Some(input) = input {
+            crate::runs::input::check(self, input).await?;
+        }
+        Ok(submit_run(
+            self.log,
+            clock,
+            &current,
+            self.name,
+            &self.author.who,
+            input,
+            retry,
+        )
+        .await?)
+    }
+
+    /// [`Self::current`] of a plugin that must exist, even if only the nodes have its settings.
+    pub(crate) async fn current_to_run(&self, clock: &SharedClock) -> Result<Current, Error> {
         let mut current = self.current()?;
         let deployed = current.previous > 0 && current.removed.is_none();
         let runs_locally = match &current.record {
@@ -135,19 +153,7 @@ impl<'a> Editor<'a> {
             ));
         }
         existing(&current, self.name)?;
-        if let Some(input) = input {
-            crate::runs::input::check(self, input).await?;
-        }
-        Ok(submit_run(
-            self.log,
-            clock,
-            &current,
-            self.name,
-            &self.author.who,
-            input,
-            retry,
-        )
-        .await?)
+        Ok(current)
     }
 
     pub(crate) fn current(&self) -> Result<Current, Error> {

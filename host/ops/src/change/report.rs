@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use crate::change::version_settings::VersionSettings;
 use crate::inspect::listing::Listing;
+use crate::runs::HeldRun;
 use crate::{Difference, Error};
 
 /// `written`: a revision was added. `unchanged`: the plugin already has these settings.
@@ -118,6 +119,10 @@ pub struct Report {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(inline, nullable = false))]
     pub preflight: Option<TickReport>,
+    /// The run that the plugin would hold for approval, according to its preflight.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub held: Option<HeldRun>,
     /// What the preflight could not exercise.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "openapi", schema(inline))]
@@ -145,6 +150,9 @@ pub struct Report {
     #[doc(hidden)]
     #[serde(skip)]
     pub listing: Listing,
+    /// Whether the operator approves the `held` run together with the change.
+    #[serde(skip)]
+    pub(crate) approves: bool,
     /// Whether it revokes a grant that the live version needs.
     #[serde(skip)]
     pub(crate) stops_plugin: bool,
@@ -255,6 +263,24 @@ impl Report {
         self.not_exercised = passed.not_exercised;
         self.first_tick = Some(passed.plan);
         self.preflight = Some(passed.report);
+        if let Some(value) = passed.held {
+            self.announce_hold(&value);
+        }
+    }
+
+    fn announce_hold(&mut self, value: &[u8]) {
+        let name = &self.plugin;
+        match HeldRun::parse(name, value) {
+            Ok(held) => {
+                self.held = Some(held);
+                self.notes.push(format!(
+                    "its next run will be held until you approve it with `aedile approve {name}`"
+                ));
+            }
+            Err(reason) => self.notes.push(format!(
+                "warning: its key `held` would not describe a run that can be approved ({reason})"
+            )),
+        }
     }
 
     /// A change that has not been written yet.
@@ -296,6 +322,8 @@ impl Report {
             previous: Some(previous.map(|previous| previous.record)),
             first_tick: None,
             preflight: None,
+            held: None,
+            approves: false,
             not_exercised: Vec::new(),
             waiting_runs: None,
             requested: Vec::new(),

@@ -19,6 +19,7 @@ use crate::inspect::overview::heartbeats;
 use crate::node::review;
 use crate::recovery::BackupStatus;
 use crate::recovery::internal::backup_status;
+use crate::runs::HeldRun;
 use crate::standalone::admission::report::known_refusal;
 use crate::standalone::{self, StoreUse};
 
@@ -58,6 +59,8 @@ pub struct ClusterStatus {
     /// Each job's health, the failing and late ones first. Only its JSON is stable.
     #[doc(hidden)]
     pub jobs: Vec<JobHealth>,
+    /// The runs that wait for an approval, in the order of `jobs`.
+    pub held: Vec<HeldRun>,
     /// Why a standalone database runs no job; also the first warning. Only its JSON is stable.
     #[doc(hidden)]
     pub refusal: Option<Refusal>,
@@ -185,11 +188,13 @@ impl ClusterStatus {
         let backup = backup_status(&nodes, now);
         let jobs = health::read(reader, &view.state, &nodes, &leases, now).await?;
         let listing = Listing::of(&view.state).with_nodes(&nodes).with_jobs(&jobs);
+        let held_by = |job: &JobHealth| HeldRun::listed(&view.state, &job.plugin);
         let nodes = node_reports(&nodes, &leases, now);
         Ok(Self {
             now,
             warnings,
             standalone: mode.is_reported_as_standalone(),
+            held: jobs.iter().filter_map(held_by).collect(),
             jobs,
             refusal,
             listing,

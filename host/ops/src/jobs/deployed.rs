@@ -6,8 +6,8 @@ use aedile_state::State;
 
 /// A job that is deployed, or that a group's file has removed.
 #[derive(Debug)]
-pub(super) struct KnownJob {
-    pub(super) name: String,
+pub(crate) struct KnownJob {
+    pub(crate) name: String,
     /// Its latest revision; `None` if that is unreadable.
     pub(super) latest: Option<Record>,
     pub(super) membership: Membership,

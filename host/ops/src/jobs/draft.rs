@@ -163,6 +163,7 @@ impl Drafter<'_> {
             cron: None,
             next_runs: Vec::new(),
             preflight: report.preflight.take(),
+            held: report.held.clone(),
             not_exercised: report.not_exercised.clone(),
             notes,
             rollout: None,

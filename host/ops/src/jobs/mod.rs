@@ -21,6 +21,7 @@ mod timetable;
 mod write;
 
 pub use self::check::CheckedFile;
+pub(crate) use self::export::select;
 pub use self::export::{Export, Selection};
 pub use self::file::{JobEntry, JobsFile};
 pub use self::modules::Modules;

@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::JobEntry;
 use super::draft::JobStep;
 use crate::change::rollout::Rollout;
+use crate::runs::HeldRun;
 use crate::{Difference, Error, ErrorKind, Report, describe};
 
 /// The key of a job's group among its changes.
@@ -156,7 +157,9 @@ pub struct Job {
     pub next_runs: Vec<i64>,
     /// What its first tick says in a dry run.
     pub preflight: Option<TickReport>,
-    /// What that could not exercise.
+    /// The run that the job would hold for approval, according to that dry run.
+    pub held: Option<HeldRun>,
+    /// What the dry run could not exercise.
     pub not_exercised: Vec<NotExercised>,
     /// Further remarks for the operator.
     pub notes: Vec<String>,
@@ -171,6 +174,19 @@ pub struct Job {
 }
 
 impl Job {
+    /// The held run that can be approved together with the job's deploy. A disabled job has none.
+    pub fn approvable(&self) -> Option<&HeldRun> {
+        let will_run = matches!(&self.step, JobStep::Deploy(_, report) if report.record.enabled);
+        self.held.as_ref().filter(|_| will_run)
+    }
+
+    /// Makes the job's deploy approve that run.
+    pub fn approve(&mut self) {
+        if let JobStep::Deploy(_, report) = &mut self.step {
+            report.approves = report.record.enabled;
+        }
+    }
+
     /// Whether nothing but its group changes.
     pub fn only_joins(&self) -> bool {
         matches!(&self.changes[..], [change] if change.key == GROUP_KEY)

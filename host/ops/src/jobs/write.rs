@@ -234,6 +234,7 @@ async fn deploy(cluster: &Cluster, log: &Log, job: &mut Job, author: &Author) ->
     };
     let report = note_outcome(&mut job.outcome, written)?;
     job.revision = report.revision;
+    job.held.clone_from(&report.held);
     if concerns_nodes {
         job.step = JobStep::awaiting(report);
     }

@@ -1,5 +1,7 @@
-//! Follows a plugin's run history, and runs a plugin on request.
+//! Follows a plugin's run history, runs a plugin on request, and approves held runs.
 
+mod approve;
+mod held;
 pub(crate) mod input;
 pub(crate) mod requested;
 pub(crate) mod retry;
@@ -14,6 +16,8 @@ use aedile_runtime::control;
 pub use aedile_runtime::control::{RequestedRun, RunState, WaitKind, WaitReason};
 use aedile_runtime::internal::Heartbeat;
 
+pub use self::approve::{approve, held, held_in_group};
+pub use self::held::HeldRun;
 pub use self::requested::{
     Requested, RunQueue, cancel, find, input_to_repeat, is_id, list, repeat, request,
     request_with_input, wait,

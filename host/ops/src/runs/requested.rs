@@ -444,7 +444,7 @@ async fn submit(
     Ok(request)
 }
 
-fn editor<'a>(
+pub(super) fn editor<'a>(
     cluster: &Cluster,
     log: &'a Log,
     plugin: &'a str,

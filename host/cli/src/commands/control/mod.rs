@@ -2,6 +2,7 @@
 
 mod activity;
 mod apply;
+mod approve;
 pub(crate) mod changes;
 mod diff;
 mod export;
@@ -16,6 +17,7 @@ mod write;
 
 pub(crate) use activity::logs;
 pub(crate) use apply::apply;
+pub(crate) use approve::approve;
 pub(crate) use diff::diff;
 pub(crate) use export::export_jobs;
 pub(crate) use keys::keys;

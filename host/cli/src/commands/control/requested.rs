@@ -8,7 +8,7 @@ use aedile_ops::runs::{self, Requested, RequestedRun, RunState, WaitKind, WaitRe
 use aedile_ops::{Cluster, format};
 use aedile_runtime::internal::Items;
 use clap::ArgMatches;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{activity, cluster, flags, name};
 use crate::commands::{self, LISTED};
@@ -23,7 +23,7 @@ const WAITING: &str = "waiting for the run";
 const INPUT_WIDTH: usize = 40;
 
 /// Scripts set `AEDILE_WAIT` for rollouts, so only the flag makes these commands wait.
-fn timeout(config: &Config) -> anyhow::Result<Duration> {
+pub(super) fn timeout(config: &Config) -> anyhow::Result<Duration> {
     Ok(match config.source(settings::WAIT) {
         Some(Source::Flag) => flags::wait(config)?,
         _ => Duration::ZERO,
@@ -72,7 +72,7 @@ fn failed_items(request: &RequestedRun) -> Option<String> {
 }
 
 /// Awaits a run. Each new kind of obstacle is reported on standard error.
-async fn follow(
+pub(super) async fn follow(
     cluster: &Cluster,
     target: RunTarget<'_>,
     timeout: Duration,
@@ -94,60 +94,81 @@ async fn follow(
 async fn report(config: &Config, cluster: &Cluster, target: RunTarget<'_>) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     let timeout = timeout(config)?;
-    let Requested {
-        at,
-        run,
-        request,
-        notes,
-        ..
-    } = follow(cluster, target, timeout).await?;
-    let RequestedRun {
-        id, plugin, who, ..
-    } = &request;
+    let result = follow(cluster, target, timeout).await?;
+    if json {
+        let mut document = as_json(&result, timeout);
+        if matches!(target, RunTarget::Retry(..)) {
+            document["notes"] = json!(result.notes);
+        }
+        output::json(&document)?;
+    } else {
+        let verb = match target {
+            RunTarget::Resume(_) => "resumed",
+            _ => "requested",
+        };
+        print(&result, verb, timeout);
+    }
+    Ok(verdict(&result.request, timeout).1)
+}
+
+/// The outcome and the exit code for a run after a wait of up to `timeout`.
+pub(super) fn verdict(request: &RequestedRun, timeout: Duration) -> (&'static str, Exit) {
     let state = request.state.as_str();
-    let (outcome, exit) = match request.state {
+    match request.state {
         RunState::Succeeded => (state, Exit::Ok),
         RunState::Failed | RunState::Cancelled => (state, Exit::Plugin),
         _ if timeout.is_zero() => ("asked", Exit::Ok),
         _ => ("timed-out", Exit::Plugin),
-    };
-    if json {
-        let mut document =
-            json!({"outcome": outcome, "plugin": plugin, "who": who, "at": at, "request": request});
-        if let Some(run) = &run {
-            document["run"] = activity::as_json(run);
-        }
-        if matches!(target, RunTarget::Retry(..)) {
-            document["notes"] = json!(notes);
-        }
-        output::json(&document)?;
-        return Ok(exit);
     }
-    if let Some(run) = &run {
+}
+
+pub(super) fn as_json(result: &Requested, timeout: Duration) -> Value {
+    let request = &result.request;
+    let mut document = json!({
+        "outcome": verdict(request, timeout).0,
+        "plugin": request.plugin,
+        "who": request.who,
+        "at": result.at,
+        "request": request,
+    });
+    if let Some(run) = &result.run {
+        document["run"] = activity::as_json(run);
+    }
+    document
+}
+
+/// Whether a run's error tells the operator to approve it. Trying again would not help.
+fn is_held(request: &RequestedRun) -> bool {
+    let command = format!("aedile approve {}", request.plugin);
+    let last = request.last_run.as_ref();
+    last.is_some_and(|run| run.summary.contains(&command))
+}
+
+/// Prints a run's result, or that it is queued. `verb` says what the command has done to it.
+pub(super) fn print(Requested { run, request, .. }: &Requested, verb: &str, timeout: Duration) {
+    let (id, plugin, state) = (&request.id, &request.plugin, request.state.as_str());
+    if let Some(run) = run {
         output::line(&activity::as_text(run));
     }
     match (request.state, &request.reason) {
         (RunState::Succeeded, _) => {
-            if let Some(failed) = failed_items(&request) {
+            if let Some(failed) = failed_items(request) {
                 output::line(&format!("run {id} succeeded, but {failed}"));
             }
         }
         (RunState::Failed | RunState::Cancelled, Some(reason)) => {
             output::line(&format!("run {id} {state} ({reason})"))
         }
+        (RunState::Failed, None) if is_held(request) => {}
         (RunState::Failed, None) if request.retry => {
             output::line(&format!("to try again: aedile runs retry {id}"));
         }
         (RunState::Failed, None) => output::line(&format!("to try again: aedile runs repeat {id}")),
         _ if timeout.is_zero() => {
-            let verb = match target {
-                RunTarget::Resume(_) => "resumed",
-                _ => "requested",
-            };
             output::line(&format!(
                 "{verb} run {id}; for its result: aedile runs show {id} --wait"
             ));
-            if let Some(reason) = obstacle(&request) {
+            if let Some(reason) = obstacle(request) {
                 output::line(&format!("it waits for {}", reason.text));
             }
         }
@@ -165,7 +186,6 @@ async fn report(config: &Config, cluster: &Cluster, target: RunTarget<'_>) -> an
             }
         }
     }
-    Ok(exit)
 }
 
 /// `aedile runs show` with the id of a requested run.

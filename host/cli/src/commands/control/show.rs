@@ -2,6 +2,7 @@
 
 use aedile_log::NodeRecord;
 use aedile_ops::internal::{Candidate, Listing, Overview, PluginVersions, Subject};
+use aedile_ops::runs::HeldRun;
 use aedile_ops::{Cluster, format, rollout};
 use aedile_runtime::control::{self, Damaged, ModuleRef, Record, Revision};
 use aedile_runtime::internal::{Heartbeat, Membership, state_version};
@@ -29,6 +30,7 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
     let on_probation = in_cluster.is_some_and(|running| running.is_on_probation(&view.state));
     let state_version = state_version(&view.state, name);
     let membership = Membership::of(&view.state, name);
+    let held = HeldRun::listed(&view.state, name);
     let newest = control::latest(&view.state, name);
     let cluster = cluster(config, None)?;
     let defaults = cluster.builtin_defaults(name)?;
@@ -75,6 +77,7 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
             "nodes": on_nodes,
             "cluster": in_cluster,
             "health": overview.health(name),
+            "held": held,
             "on_probation": on_probation,
             "state_version": state_version,
             "group": membership.group(),
@@ -103,6 +106,9 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
         }
         if let Some(job) = overview.health(name) {
             commands::health::print_fields(job, now);
+        }
+        if let Some(run) = &held {
+            commands::health::print_held(run, now);
         }
         if let Some(plugin) = in_cluster.filter(|plugin| plugin.leads) {
             let state = word(&plugin.status.state);

@@ -9,7 +9,8 @@ use std::time::Duration;
 use aedile_log::{Log, NodeRecord};
 use aedile_runtime::control::{self, Action, Record, Revision};
 use aedile_runtime::internal::{
-    Heartbeat, KnownFacts, NO_STAND_IN, RunOutcome, Versions, may_roll_back, withheld_rollback,
+    Heartbeat, KnownFacts, NO_STAND_IN, RunOutcome, Versions, awaits_approval, may_roll_back,
+    withheld_rollback,
 };
 use aedile_runtime::plan::NotExercised;
 use aedile_runtime::status::is_gone;
@@ -271,6 +272,8 @@ struct Course {
     manual_rollback: Option<String>,
     /// How to try the job again, if the command has changed nothing and so started no tick.
     remedy: Option<String>,
+    /// Whether the job holds a run, so that no further tick and no rollback will end its failure.
+    is_held: bool,
 }
 
 impl Course {
@@ -290,13 +293,15 @@ fn follow(state: &State, report: &Report, written: u64) -> Course {
         Subject::Live(live) => live,
         Subject::Latest => written,
     };
+    let is_held = awaits_approval(state, name);
     let mut course = Course {
         verdict: Verdict::Undecided,
         carrier: written,
         is_obsolete: false,
         manual_rollback: None,
-        remedy: (report.outcome != Outcome::Written)
+        remedy: (report.outcome != Outcome::Written && !is_held)
             .then(|| crate::change::repeats::remedy(state, name)),
+        is_held,
     };
     let mut superseded = false;
     let start = control::first_number(state, name).max(written + 1);
@@ -474,17 +479,19 @@ fn assess(course: &Course, report: &Report, poll: &Poll<'_>) -> (Rollout, bool) 
                 if let Some(error) = error {
                     verdict = Verdict::Failing(explain_failure(report, course, node, error));
                 }
-                if let Some(last) = given_up {
-                    pending |= poll.awaits_rollback(last, plugin);
+                pending |= if course.is_held && (error.is_some() || stored_failure.is_some()) {
+                    false
+                } else if let Some(last) = given_up {
+                    poll.awaits_rollback(last, plugin)
                 } else if error.is_some() {
                     // A new revision may yet be rolled back. An old failure lasts until the next tick.
-                    pending |= report.outcome == Outcome::Written
-                        || plugin.next.is_none_or(|next| next <= deadline);
+                    report.outcome == Outcome::Written
+                        || plugin.next.is_none_or(|next| next <= deadline)
                 } else if stored_failure.is_some() {
-                    pending |= plugin.next.is_some_and(|next| next <= deadline);
+                    plugin.next.is_some_and(|next| next <= deadline)
                 } else {
-                    pending |= ticks_before(plugin, report, deadline);
-                }
+                    ticks_before(plugin, report, deadline)
+                };
             }
             _ => {}
         }

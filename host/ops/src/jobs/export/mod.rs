@@ -136,7 +136,8 @@ impl Export {
     }
 }
 
-fn select(state: &State, selection: &Selection) -> Result<Vec<KnownJob>, Error> {
+/// The deployed jobs of a selection, by name.
+pub(crate) fn select(state: &State, selection: &Selection) -> Result<Vec<KnownJob>, Error> {
     let deployed = || KnownJob::all(state).filter(KnownJob::is_deployed);
     match selection {
         Selection::All => Ok(deployed().collect()),

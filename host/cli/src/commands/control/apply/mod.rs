@@ -1,5 +1,6 @@
 //! `aedile apply`: deploys a file of jobs.
 
+mod approvals;
 mod causes;
 mod preview;
 mod render;
@@ -176,6 +177,7 @@ impl<'a> Request<'a> {
         if plan.pending() > 0 && !self.is_confirmed {
             connection.close().await;
             ask(plan, self.json)?;
+            approvals::ask(plan)?;
         }
         // Until here, a signal can end the process, because nothing is written.
         let stop = signals::stop_token()?;
@@ -203,6 +205,7 @@ impl<'a> Request<'a> {
         }
         if !self.json {
             render::summary(plan);
+            approvals::print(plan);
         }
         let waiting = stop.run_until_cancelled(Box::pin(self.wait(connection, plan)));
         waiting.await.unwrap_or(Ok(Exit::Stopped))

@@ -1,0 +1,42 @@
+//! Asks about the runs that the new revisions would hold, and says what has become of them.
+
+use aedile_ops::internal::{JobOutcome, JobsPlan};
+
+use crate::commands;
+use crate::output::style::Style;
+use crate::output::{line, stderr};
+
+/// Asks a question for each such run. A job is deployed whatever the answer.
+pub(super) fn ask(plan: &mut JobsPlan) -> std::io::Result<()> {
+    for job in &mut plan.jobs {
+        let Some(held) = job.approvable() else {
+            continue;
+        };
+        stderr::line(&format!("{}: {}", held.plugin, held.summary));
+        let question = format!(
+            "Approve this run of {} (count: {})? Otherwise it will be held.",
+            held.plugin,
+            held.count_text()
+        );
+        if commands::ask(&question)? {
+            job.approve();
+        }
+    }
+    Ok(())
+}
+
+/// Prints whether the first run of each job that has been deployed can go on.
+pub(super) fn print(plan: &JobsPlan) {
+    let jobs = plan.jobs.iter();
+    let written = jobs.filter(|job| job.outcome == JobOutcome::Written);
+    for held in written.filter_map(|job| job.held.as_ref()) {
+        let name = &held.plugin;
+        if held.approved {
+            line(&format!("{name}: its next run is approved"));
+        } else {
+            line(&Style::stdout().warn(&format!(
+                "{name}: its next run will be held; to approve it then: aedile approve {name}"
+            )));
+        }
+    }
+}
