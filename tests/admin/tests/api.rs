@@ -106,6 +106,7 @@ async fn every_response_matches_the_openapi_document() {
     // Checked last, so that the steps above overlap with the 15 s poll interval.
     polled_data(&client).await;
     retry(&client.with(TOKEN), &env).await;
+    approve(&client.with(TOKEN)).await;
 
     let bad = client.ask("GET", "/api/v1/objects/x", &[], None).await;
     assert_eq!(bad.status, 400);
@@ -522,6 +523,50 @@ async fn retry(client: &aedile_tests_admin::Client, env: &Environment) {
     assert_eq!(retried["request"]["run_id"], failed["run_id"]);
     let unknown = client.post("/api/v1/runs/999999/retry", &who).await;
     assert_eq!(unknown.status, 404);
+}
+
+/// Approves a run that the plugin `broken` holds.
+async fn approve(client: &aedile_tests_admin::Client) {
+    let plugin = "/api/v1/plugins/broken";
+    let post =
+        async |action: &str, body: Value| client.post(&format!("{plugin}/{action}"), &body).await;
+    let held = |selection: &str, count: u64| {
+        json!({"selection": selection, "count": count, "since": 1, "summary": "many"}).to_string()
+    };
+    let shown = json!({"value": held("a", 5000), "who": "ann"});
+    assert_eq!(client.get(plugin).await["held"], Value::Null);
+    assert_eq!(post("approve", shown.clone()).await.status, 409);
+    for (current, status) in [
+        ("text".to_owned(), 409),
+        (held("b", 5000), 409),
+        (held("a", 9000), 409),
+        (held("a", 5001), 200),
+    ] {
+        assert_eq!(
+            post("keys/get", json!({"key": "approved"})).await.status,
+            409
+        );
+        post("keys/put", json!({"key": "held", "text": current})).await;
+        let answer = post("approve", shown.clone()).await;
+        assert_eq!(answer.status, status, "{current}: {}", answer.body);
+    }
+    let approval = post("keys/get", json!({"key": "approved"})).await.json();
+    assert_eq!(approval["text"], shown["value"]);
+    let current = client.get(plugin).await["held"].take();
+    assert_eq!(current["value"], held("a", 5001));
+    assert_eq!(current["approved"], true);
+    let jobs = client.get("/api/v1/jobs?search=broken").await;
+    assert_eq!(jobs["activity"]["broken"]["held"], current);
+
+    let repeated = post("approve", shown.clone()).await.json();
+    assert_eq!(repeated["request"]["who"], "ann", "{repeated}");
+    for body in [json!({}), json!({"value": "{}"})] {
+        assert_eq!(post("approve", body).await.status, 400);
+    }
+    let unknown = client.post("/api/v1/plugins/unknown/approve", &shown).await;
+    assert_eq!(unknown.status, 404);
+    post("disable", json!({})).await;
+    assert_eq!(post("approve", shown).await.status, 409);
 }
 
 /// Lists, repeats and cancels a run of the cleaner.

@@ -7,7 +7,7 @@ use aedile_runtime::control::run_now;
 use aedile_tests_admin::{Client, TOKEN, root};
 use aedile_tests_support::binary::{self, Node};
 use aedile_tests_support::catalog::{self, faults};
-use aedile_tests_support::databases::Kind;
+use aedile_tests_support::databases::{Database, Kind};
 use aedile_tests_support::environment::{Environment, logged};
 use aedile_tests_support::mock_api::admin_url;
 use aedile_tests_support::operator::{Module, Operator};
@@ -126,7 +126,17 @@ fn jobs_file() -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_dashboard_follows_the_health_of_jobs_and_changes_a_schedule() {
-    browse_jobs(&jobs_file(), "jobs.mjs").await;
+    browse_jobs("", &jobs_file(), "jobs.mjs").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_dashboard_approves_a_held_run() {
+    let tables = "CREATE TABLE `<img src=x>` (id INTEGER PRIMARY KEY, at TEXT); \
+                  WITH RECURSIVE s (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s LIMIT 300) \
+                  INSERT INTO `<img src=x>` SELECT n, '2001-01-01T00:00:00Z' FROM s";
+    let job = "[[job]]\nname = 'row-ttl.all'\nschedule = { interval = '12h' }\n\
+               config = { database = 'app', table = '<img src=x>', column = 'at', ttl = '1d' }";
+    browse_jobs(tables, job, "held.mjs").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -142,11 +152,11 @@ async fn an_idle_tab_with_a_thousand_jobs_downloads_under_a_megabyte_a_minute() 
              config = {{ database = 'app', mode = 'autocommit', statements = 'SELECT 1' }}\n"
         )
     };
-    browse_jobs(&(0..1000).map(job).collect::<String>(), "traffic.mjs").await;
+    browse_jobs("", &(0..1000).map(job).collect::<String>(), "traffic.mjs").await;
 }
 
-/// Runs a script against a standalone node with these jobs.
-async fn browse_jobs(jobs: &str, script: &str) {
+/// Runs a script against a standalone node with these jobs. The SQL in `tables` fills their database.
+async fn browse_jobs(tables: &str, jobs: &str, script: &str) {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().display();
     let write = |name: &str, text: &str| {
@@ -154,8 +164,12 @@ async fn browse_jobs(jobs: &str, script: &str) {
         std::fs::write(&file, text).unwrap();
         file
     };
-    let database = write("app.db", "");
-    let settings = format!("[databases.app]\nurl = 'sqlite:{database}'\nplugins = ['sql.*']\n");
+    let app = Database::create(Kind::Sqlite).await.unwrap();
+    app.raw().await.unwrap().run(tables).await.unwrap();
+    let settings = format!(
+        "[databases.app]\nurl = {:?}\nplugins = ['sql.*', 'row-ttl.*']\n",
+        app.url()
+    );
     let config = write("aedile.toml", &settings);
     let jobs = write("jobs.toml", jobs);
     let (url, storage) = (format!("sqlite:{path}/meta.db"), format!("file://{path}"));

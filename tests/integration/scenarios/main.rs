@@ -15,6 +15,7 @@ mod coexistence;
 mod deploy;
 mod dialects;
 mod health;
+mod held_runs;
 mod holds;
 mod jobs_file;
 mod leases;

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod apply;
+mod approvals;
 mod consent;
 mod export;
 mod groups;
@@ -13,6 +14,7 @@ mod previews;
 mod proxy;
 mod receivers;
 mod sql;
+mod terminal;
 
 use std::fs;
 

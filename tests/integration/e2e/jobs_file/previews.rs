@@ -1,16 +1,13 @@
 //! Each command that gives a job with effects another configuration shows its preflight.
 
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::process::{Child, ChildStdout, Stdio};
-
 use aedile_tests_support::binary;
 use aedile_tests_support::databases::{Database, Kind, Raw};
 use serde_json::{Value, json};
 
+use super::terminal::Terminal;
 use super::{GRANT, Project};
 
 const JOB: &str = "row-ttl.invoices";
-const QUESTION: &str = "[y/N]";
 
 /// Exit codes.
 const DECLINED: i32 = 2;
@@ -130,18 +127,16 @@ impl Invoices {
 
     /// Starts `aedile plugin …` on a pseudo-terminal. `rest` is the end of a shell command.
     fn on_terminal(&self, rest: &str) -> Terminal {
-        let (program, config) = (binary::path().display(), self.project.site.config_flag());
-        let line = format!("exec {program} plugin {rest} {config}");
-        let mut child = binary::unconfigured("timeout")
-            .args(["5m", "script", "--quiet", "--return", "--command"])
-            .args([&line, "/dev/null"])
-            .env("TERM", "dumb")
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let screen = BufReader::new(child.stdout.take().unwrap());
-        Terminal { child, screen }
+        Terminal::start(&self.project, &format!("plugin {rest}"))
+    }
+
+    /// The same, and waits for the question, which must follow the preview.
+    #[track_caller]
+    fn await_question(&self, rest: &str) -> Terminal {
+        let mut terminal = self.on_terminal(rest);
+        let shown = terminal.question();
+        assert!(counts_expired(&shown), "{shown}");
+        terminal
     }
 }
 
@@ -155,46 +150,6 @@ fn asking_commands() -> [String; 3] {
     ]
 }
 
-struct Terminal {
-    child: Child,
-    screen: BufReader<ChildStdout>,
-}
-
-impl Terminal {
-    /// The output up to the question, or up to the end.
-    fn read(&mut self) -> String {
-        let mut shown = String::new();
-        while !shown.contains(QUESTION) && self.screen.read_line(&mut shown).unwrap() > 0 {}
-        shown
-    }
-
-    /// Waits for the question, which must follow the preview.
-    #[track_caller]
-    fn await_question(mut self) -> Self {
-        let shown = self.read();
-        assert!(shown.contains(QUESTION), "{shown}");
-        assert!(counts_expired(&shown), "{shown}");
-        self
-    }
-
-    #[track_caller]
-    fn answer(mut self, text: &str, code: i32) -> String {
-        writeln!(self.child.stdin.as_mut().unwrap(), "{text}").unwrap();
-        self.finish(code)
-    }
-
-    /// Requires this exit code without another question, and returns the remaining output.
-    #[track_caller]
-    fn finish(mut self, code: i32) -> String {
-        let shown = self.read();
-        assert!(!shown.contains(QUESTION), "{shown}");
-        // Closing the input would end the session.
-        let _input = self.child.stdin.take();
-        assert_eq!(self.child.wait().unwrap().code(), Some(code), "{shown}");
-        shown
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs `script` from util-linux"]
 async fn on_a_terminal_only_a_yes_lets_rows_go() {
@@ -202,13 +157,13 @@ async fn on_a_terminal_only_a_yes_lets_rows_go() {
         let mut invoices = Invoices::new().await;
         let last_row = invoices.project.last_row().await;
         for answer in ["", "no"] {
-            let terminal = invoices.on_terminal(&command).await_question();
+            let terminal = invoices.await_question(&command);
             terminal.answer(answer, DECLINED);
         }
         assert_eq!(invoices.project.last_row().await, last_row);
         assert_eq!(invoices.rows_after_a_run().await, ROWS);
 
-        let terminal = invoices.on_terminal(&command).await_question();
+        let terminal = invoices.await_question(&command);
         assert_eq!(invoices.revision(), 2);
         // A second preflight would fail.
         let rename = async |raw: &mut Raw, from, to| {
@@ -230,7 +185,7 @@ async fn a_change_during_the_question_is_a_conflict() {
     let invoices = Invoices::new().await;
     let others = ["disable", "enable", "disable"];
     for (command, other) in asking_commands().iter().zip(others) {
-        let terminal = invoices.on_terminal(command).await_question();
+        let terminal = invoices.await_question(command);
         let winner = invoices.plugin(0, other, &[]);
         terminal.answer("yes", CONFLICT);
         assert_eq!(invoices.revision(), winner["revision"]);
@@ -268,7 +223,7 @@ async fn nothing_asks_with_yes_or_json_or_without_a_terminal() {
     invoices.on_terminal(&first).finish(0);
     let forced = format!("rollback {JOB} --to 2 --force");
     let mut terminal = invoices.on_terminal(&forced);
-    assert!(terminal.read().contains(QUESTION));
+    terminal.question();
     terminal.answer("n", DECLINED);
 }
 
