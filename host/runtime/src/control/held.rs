@@ -2,7 +2,7 @@
 
 use aedile_state::{Command, State};
 
-use crate::guard::keys::PLUGINS;
+use super::key_subject::PLUGINS;
 
 /// The key in which a plugin describes the run that it holds.
 pub fn held_key(plugin: &str) -> String {

@@ -5,6 +5,9 @@ use super::read::PRUNED_PREFIX;
 use super::requested::plugin_of;
 use super::requested::queue::{BY_ID, RETRIES};
 
+/// The part of the control range where plugins have their keys.
+pub const PLUGINS: &str = "aedile/kv/";
+
 /// What a key holds for its plugin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Topic {

@@ -2,10 +2,10 @@
 
 use aedile_clock::{Mutant, mutant};
 
+pub use crate::control::key_subject::PLUGINS;
+
 /// The control range: Aedile's own keys.
 const CONTROL: &str = "aedile/";
-/// The part of it where plugins have their keys.
-pub const PLUGINS: &str = "aedile/kv/";
 /// Longest key that is proposed, in bytes.
 pub const MAX_KEY_BYTES: usize = 1024;
 
