@@ -56,7 +56,7 @@ spec:
               app.kubernetes.io/name: aedile
       containers:
         - name: aedile
-          image: registry.example/aedile:0.1.5
+          image: registry.example/aedile:0.2.0
           # Pre-release PicoMQ also needs --take-over: see docs/reference/compatibility.md.
           args: ["run"]
           # The choice of standalone is in the Secret, beside the database that it applies
