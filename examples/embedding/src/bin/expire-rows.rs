@@ -41,7 +41,8 @@ async fn main() -> anyhow::Result<()> {
 
     // The deploy comes before the start, or the node could still delete by the previous arguments.
     node.prepare().await?;
-    let config = json!({ "database": "app", "table": table, "column": column, "ttl": ttl });
+    let config =
+        json!({ "database": "app", "table": table, "column": column, "zone": "UTC", "ttl": ttl });
     let job = deploy(&cluster, &config).await?;
 
     let mut terminate = signal(SignalKind::terminate())?;

@@ -65,7 +65,10 @@ async fn a_hidden_way_back_needs_the_printed_grants(kind: Kind) {
         .await;
     fixture.restrict(&["SELECT, DELETE ON t".to_owned()]).await;
     let grants = follow_grants(&mut fixture, &json!({}), 2).await.concat();
-    assert!(!grants.contains('*') && !grants.contains("unrelated"), "{grants}");
+    assert!(
+        !grants.contains('*') && !grants.contains("unrelated"),
+        "{grants}"
+    );
     assert_eq!(fixture.expire(&json!({})).await, 1);
     assert_eq!(fixture.rows("t WHERE n IN (1, 2, 10)").await, [1, 10]);
 }
@@ -220,7 +223,10 @@ async fn a_job_for_each_table_archives_all_rows_in_any_order(kind: Kind) {
     ] {
         let mut fixture = with_lines(kind).await;
         (fixture.sql(&format!("UPDATE line SET seen = {FRESH} WHERE n = 15"))).await;
-        let second = format!("[databases.other]\nurl = {:?}\nplugins = ['row-ttl.*']", fixture.url);
+        let second = format!(
+            "[databases.other]\nurl = {:?}\nplugins = ['row-ttl.*']",
+            fixture.url
+        );
         fixture.configure("", &fixture.url, &second);
         fixture.lead().await;
         let job = |table: &str, database: &str, keys: &str| {
@@ -243,7 +249,10 @@ async fn a_job_for_each_table_archives_all_rows_in_any_order(kind: Kind) {
         for job in ["row-ttl.line", "row-ttl.t"] {
             fixture.json(0, &["plugin", "run", job, "--wait=3m"]);
         }
-        assert_eq!(fixture.rows("old_line").await, [1, 2, 3, 4, 5, 11, 12, 13, 14]);
+        assert_eq!(
+            fixture.rows("old_line").await,
+            [1, 2, 3, 4, 5, 11, 12, 13, 14]
+        );
         assert_eq!(fixture.rows("t").await, [5, 6, 7, 8, 9, 10], "{orders}");
         assert_eq!(fixture.rows("line").await.len(), 11);
     }
@@ -259,7 +268,10 @@ async fn an_archive_needs_a_login_that_sees_keys_and_triggers() {
     fixture.restrict(&grants.map(String::from)).await;
     let job = json!({"archive": "old"});
     let grants = follow_grants(&mut fixture, &job, 1).await;
-    assert!(grants[0].starts_with("GRANT SELECT, TRIGGER ON "), "{grants:?}");
+    assert!(
+        grants[0].starts_with("GRANT SELECT, TRIGGER ON "),
+        "{grants:?}"
+    );
     assert_eq!(fixture.expire(&job).await, 5);
 }
 

@@ -122,7 +122,10 @@ async fn an_approval_covers_neither_far_more_rows_nor_another_selection() {
 
     let held = fixture.key("held").unwrap().to_string();
     fixture.set(&job(json!({"where": "n > 1"})));
-    fixture.json(0, &["plugin", "keys", "set", &fixture.job(), "approved", &held]);
+    fixture.json(
+        0,
+        &["plugin", "keys", "set", &fixture.job(), "approved", &held],
+    );
     fixture.assert_held(199).await;
     assert_eq!(fixture.key("approved"), None);
 

@@ -133,7 +133,11 @@ impl Case {
         } else {
             "ALTER TABLE t# ADD up bigint; ALTER TABLE t# ADD link bigint".to_owned()
         };
-        let item_rule = if self.has_children { "NO ACTION" } else { "CASCADE" };
+        let item_rule = if self.has_children {
+            "NO ACTION"
+        } else {
+            "CASCADE"
+        };
         let indexes = "CREATE INDEX by_time# ON t# (seen); CREATE INDEX by_up# ON t# (up);
             CREATE INDEX by_link# ON t# (link); CREATE INDEX by_keeper# ON keeper# (n);";
         format!(
@@ -163,7 +167,11 @@ impl Case {
                 Link::ThroughPart(back) => format!("UPDATE t# SET link = n - {back} WHERE n = {n}"),
             });
         }
-        statements.extend((1..).zip(&self.rows).filter_map(|(n, &(reason, _))| give(reason, n)));
+        statements.extend(
+            (1..)
+                .zip(&self.rows)
+                .filter_map(|(n, &(reason, _))| give(reason, n)),
+        );
         statements.join("; ")
     }
 
@@ -289,7 +297,10 @@ async fn check(fixture: &mut Fixture, case: &Case, level: &str) -> usize {
     let before = Data::read(&mut fixture.raw, case).await;
     let preview = fixture.preview(&case.config()).await;
     let previewed: usize = preview.split(' ').nth(2).unwrap().parse().expect(&preview);
-    assert!(previewed >= before.rows.len() - before.kept().len(), "{preview}\n{what}");
+    assert!(
+        previewed >= before.rows.len() - before.kept().len(),
+        "{preview}\n{what}"
+    );
     fixture.deploy(0, &case.config(), &["--on-demand"]).await;
 
     let lock = |table: &str| format!("BEGIN; SELECT n FROM {table} WHERE n = {LAST} FOR UPDATE");
@@ -310,21 +321,29 @@ async fn check(fixture: &mut Fixture, case: &Case, level: &str) -> usize {
     fixture.finish(0, &request);
     assert!(before.kept().is_subset(&committed.rows), "{what}");
     let after = Data::read(&mut fixture.raw, case).await;
-    assert!(committed.kept().is_subset(&after.rows), "{committed:?}\n{after:?}\n{what}");
+    assert!(
+        committed.kept().is_subset(&after.rows),
+        "{committed:?}\n{after:?}\n{what}"
+    );
 
     // The run may have passed a row before the writer released it.
     fixture.run();
     let last = Data::read(&mut fixture.raw, case).await;
     assert_eq!(last.rows, committed.kept(), "{committed:?}\n{what}");
     let with_part = Rows::from_iter(fixture.rows(&case.spell("part#")).await);
-    assert!(last.rows.range(..=LAST).all(|n| with_part.contains(n)), "{what}");
+    assert!(
+        last.rows.range(..=LAST).all(|n| with_part.contains(n)),
+        "{what}"
+    );
     (&committed.kept() - &before.kept()).range(..=LAST).count()
 }
 
 async fn exactly_what_the_committed_data_allows_is_deleted(kind: Kind) {
     let mut server = None;
     let mut fixture = match (kind, std::env::var(MYSQL_URL).ok()) {
-        (Kind::Mariadb, Some(url)) => Fixture::at(&format!("{url}/mysql"), url + "/app", kind).await,
+        (Kind::Mariadb, Some(url)) => {
+            Fixture::at(&format!("{url}/mysql"), url + "/app", kind).await
+        }
         (Kind::Mariadb, None) => {
             Fixture::on(server.insert(Cluster::mariadb().await.unwrap()), kind).await
         }
@@ -334,9 +353,12 @@ async fn exactly_what_the_committed_data_allows_is_deleted(kind: Kind) {
     match kind {
         Kind::Postgres => {
             url = fixture.app.role(&[]).await.unwrap();
-            (fixture.sql("ALTER DEFAULT PRIVILEGES GRANT SELECT, DELETE ON TABLES TO PUBLIC")).await;
+            (fixture.sql("ALTER DEFAULT PRIVILEGES GRANT SELECT, DELETE ON TABLES TO PUBLIC"))
+                .await;
         }
-        Kind::Mariadb => (fixture.sql("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED")).await,
+        Kind::Mariadb => {
+            (fixture.sql("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED")).await
+        }
         Kind::Sqlite => fixture.sql("PRAGMA journal_mode = WAL").await,
     }
     fixture.configure("", &url, "lock-timeout = '1m'");

@@ -229,9 +229,27 @@ async fn months_and_years_end_no_earlier_than_on_the_calendar() {
     let mut fixture = Fixture::new(Kind::Sqlite).await;
     // The last of these lacks half an hour on the clock, which has gone back meanwhile.
     for (ttl, zone, now, too_young, old) in [
-        ("6 months", "UTC", "2028-01-01T00:00:00Z", "2027-07-01 00:00:01", "2027-06-30 23:00"),
-        ("1y", "UTC", "2028-12-31T00:00:00Z", "2027-12-31 00:00:01", "2027-12-30 23:00"),
-        ("1 month", "Europe/Berlin", "2027-11-01T11:00:00Z", "2027-10-01 12:30", "2027-10-01 11:30"),
+        (
+            "6 months",
+            "UTC",
+            "2028-01-01T00:00:00Z",
+            "2027-07-01 00:00:01",
+            "2027-06-30 23:00",
+        ),
+        (
+            "1y",
+            "UTC",
+            "2028-12-31T00:00:00Z",
+            "2027-12-31 00:00:01",
+            "2027-12-30 23:00",
+        ),
+        (
+            "1 month",
+            "Europe/Berlin",
+            "2027-11-01T11:00:00Z",
+            "2027-10-01 12:30",
+            "2027-10-01 11:30",
+        ),
     ] {
         let values = [too_young, old].map(|time| format!("'{time}'"));
         store(&mut fixture, "text", &[&values[0], &values[1]]).await;
@@ -280,7 +298,12 @@ async fn sqlite_text_needs_a_zone_where_utc_is_in_doubt() {
     // One that no sample shows is kept.
     let mut fixture = Fixture::new(Kind::Sqlite).await;
     fixture.set_zone("PST8");
-    store(&mut fixture, "text", &[vec![EXACT; 2000], vec![NAIVE]].concat()).await;
+    store(
+        &mut fixture,
+        "text",
+        &[vec![EXACT; 2000], vec![NAIVE]].concat(),
+    )
+    .await;
     assert_eq!(fixture.expire(&json!({"zone": null})).await, 2000);
     assert_eq!(fixture.rows("t").await, [2001]);
 }
