@@ -30,7 +30,7 @@ fn holder(version: &str) -> Module {
 /// Makes a job hold a run now, and returns the key's value.
 fn hold(cluster: &mut Cluster, job: &str) -> String {
     let value = json!({
-        "selection": "a", "count": 1234, "since": cluster.now().0, "own": [1],
+        "selection": "a", "count": 1234, "since": cluster.now().0 / 1000 * 1000, "own": [1],
         "summary": "would delete\n\u{1b}[2Jeverything",
     });
     let value = format!("{value:#}");
@@ -165,6 +165,19 @@ fn a_held_run_is_shown_with_the_command_to_continue() {
     let reconfigure = r#"plugin set job.a --plugin-config {"ttl":1}"#;
     assert_eq!(after(reconfigure), [yes, yes]);
     assert_eq!(after("plugin remove job.a"), [None, None]);
+}
+
+#[test]
+fn a_hold_in_the_second_of_a_change_belongs_to_it() {
+    let mut cluster = shop();
+    for ttl in 1..4 {
+        cluster.aedile(
+            0,
+            &format!(r#"plugin set job.a --plugin-config {{"ttl":{ttl}}}"#),
+        );
+        hold(&mut cluster, "job.a");
+        assert_eq!(cluster.json(0, "status")["held"][0]["outdated"], false);
+    }
 }
 
 #[test]

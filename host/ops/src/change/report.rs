@@ -273,9 +273,13 @@ impl Report {
         match HeldRun::parse(name, value) {
             Ok(held) => {
                 self.held = Some(held);
-                self.notes.push(format!(
-                    "its next run will be held until you approve it with `aedile approve {name}`"
-                ));
+                let command = format!("`aedile approve {name}`");
+                let is_said = |tick: &TickReport| tick.summary.contains(&command);
+                if !self.preflight.as_ref().is_some_and(is_said) {
+                    let note =
+                        format!("its next run will be held until you approve it with {command}");
+                    self.notes.push(note);
+                }
             }
             Err(reason) => self.notes.push(format!(
                 "warning: its key `held` would not describe a run that can be approved ({reason})"

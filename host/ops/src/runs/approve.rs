@@ -40,7 +40,16 @@ impl Editor<'_> {
 
     async fn check_approvable(&self, clock: &SharedClock, shown: &HeldRun) -> Result<(), Error> {
         self.check_enabled(clock).await?;
-        match HeldRun::read(&self.log.view().state, self.name)? {
+        let view = self.log.view();
+        // A run would have used it up, so it has come with a change that followed the hold.
+        if HeldRun::approval(&view.state, self.name).is_some_and(|other| !other.selects_as(shown)) {
+            return Err(Error::Precondition(format!(
+                "the next run of `{0}` already has an approval for other settings; start it with \
+                 `aedile plugin run {0}`",
+                self.name
+            )));
+        }
+        match HeldRun::read(&view.state, self.name)? {
             Some(current) if shown.covers(&current) => Ok(()),
             _ => Err(Error::HoldChanged {
                 plugin: self.name.to_owned(),

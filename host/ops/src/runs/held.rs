@@ -10,6 +10,8 @@ use crate::{Error, format};
 
 /// A count may grow by this much, or by a tenth if that is more, while an operator decides.
 const MIN_GROWTH: u64 = 100;
+/// A plugin may round the time of a hold down to the second.
+const MAX_ROUNDING_MS: i64 = 999;
 
 /// A run that a plugin holds until an operator approves it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -85,10 +87,10 @@ impl HeldRun {
                  `aedile plugin keys get {plugin} held`"
             ))
         })?;
-        let approval = state.kv_get(&approved_key(plugin));
-        let approval = approval.and_then(|value| Self::parse(plugin, value).ok());
+        let approval = Self::approval(state, plugin);
         held.approved = approval.is_some_and(|approval| approval.covers(&held));
-        held.outdated = has_changed_since(state, plugin, held.since);
+        let latest_time = held.since.saturating_add(MAX_ROUNDING_MS);
+        held.outdated = has_changed_since(state, plugin, latest_time);
         Ok(Some(held))
     }
 
@@ -100,11 +102,19 @@ impl HeldRun {
         (!is_removed).then_some(held)
     }
 
+    /// The hold that is approved for a plugin's next run, if any.
+    pub(super) fn approval(state: &State, plugin: &str) -> Option<Self> {
+        Self::parse(plugin, state.kv_get(&approved_key(plugin))?).ok()
+    }
+
+    pub(super) fn selects_as(&self, other: &Self) -> bool {
+        self.selection == other.selection
+    }
+
     /// Whether consent to this run extends to a `later` hold of the same plugin.
     pub(super) fn covers(&self, later: &Self) -> bool {
         let growth = (self.count / 10).max(MIN_GROWTH);
-        self.selection == later.selection
-            && (self.partial || later.count <= self.count.saturating_add(growth))
+        self.selects_as(later) && (self.partial || later.count <= self.count.saturating_add(growth))
     }
 
     /// The count in words, such as `at least 1,200`.

@@ -121,7 +121,7 @@ async fn an_approval_does_not_serve_another_selection() {
     sessions.run(FAILED);
     apply("7m");
     let report = sessions.command(FAILED, &["approve", JOB, "--yes", "--wait=3m"]);
-    assert_eq!(report["jobs"][0]["held"]["outdated"], true, "{report}");
+    assert_eq!(report["jobs"][0]["held"]["count"], ROWS - 7, "{report}");
     assert_eq!(sessions.rows().await, ROWS);
     let held = sessions.project.plugin(&["show", JOB])["held"].take();
     assert_eq!(held["count"], ROWS);
@@ -138,6 +138,22 @@ async fn a_yes_to_the_second_question_of_apply_lets_the_first_run_delete() {
     terminal.answer("y", 0);
     assert_eq!(sessions.rows().await, 7);
     assert!(!sessions.has_approval());
+    assert_eq!(node.stop(), Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs `script` from util-linux"]
+async fn an_earlier_hold_does_not_displace_the_approval_of_apply() {
+    let mut sessions = Sessions::new().await;
+    let mut node = sessions.project.site.leader("a").await;
+    let slip = jobs_file("7m", ON_DEMAND);
+    sessions.project.apply(0, &slip, &[GRANT, "--yes"]);
+    sessions.run(FAILED);
+    sessions.await_second_question(ON_DEMAND, "").answer("y", 0);
+    let approve = format!("approve {JOB} --yes");
+    Terminal::start(&sessions.project, &approve).finish(REFUSED);
+    sessions.run(0);
+    assert_eq!(sessions.rows().await, 7);
     assert_eq!(node.stop(), Some(0));
 }
 
