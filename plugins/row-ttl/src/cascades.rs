@@ -17,6 +17,8 @@ const MAX_LAPS: usize = 8;
 const SHORT_STEPS: usize = 32;
 /// The most steps of a condition with a single lap.
 const MAX_STEPS: usize = 400;
+/// Tells the host to keep PostgreSQL from compiling each statement, which would take seconds.
+const JIT_HINT: &str = "/* jit off */";
 
 /// One key on a way, and those that follow it.
 #[derive(Debug)]
@@ -119,7 +121,11 @@ impl<'a> Cascades<'a> {
             may_go,
             beyond,
         };
-        writer.any_step(&self.steps, &target.table, 0, &[&target.table])
+        let condition = writer.any_step(&self.steps, &target.table, 0, &[&target.table])?;
+        Ok(match target.dialect {
+            Dialect::Postgres => format!("{condition} {JIT_HINT}"),
+            _ => condition,
+        })
     }
 }
 

@@ -55,7 +55,8 @@ pub(crate) struct Guards(Vec<Guard>);
 impl Guards {
     pub(crate) fn new(host: &impl Host, walker: &Walker<'_>, reach: &Reach) -> Result<Self, Error> {
         let (mut usable, statements) = (Vec::new(), &walker.statements);
-        for path in reach.restrictions() {
+        let is_exact = |path: &&Path| path.iter().all(|key| !key.is_inexact);
+        for path in reach.restrictions().filter(is_exact) {
             let guard = Guard {
                 now: is_referred_to(statements, path, Strictness::Present)?,
                 lasting: is_referred_to(statements, path, Strictness::Lasting)?,

@@ -440,7 +440,7 @@ async fn privileges_on_columns_are_enough(kind: Kind) {
 async fn the_documented_statements_archive_rows_and_put_them_back(kind: Kind) {
     let mut fixture = Fixture::new(kind).await;
     let (id, row, block) = match kind {
-        Kind::Postgres => ("GENERATED ALWAYS AS IDENTITY", "| PostgreSQL | `CREATE", 0),
+        Kind::Postgres => ("GENERATED ALWAYS AS IDENTITY", "or later | `CREATE", 0),
         Kind::Mariadb => ("AUTO_INCREMENT", "SQLite | `CREATE", 1),
         Kind::Sqlite => ("", "SQLite | `CREATE", 1),
     };

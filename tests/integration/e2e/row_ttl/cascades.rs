@@ -4,6 +4,7 @@ use std::fs;
 
 use aedile_tests_support::databases::Kind;
 use serde_json::{Value, json};
+use url::Url;
 
 use super::fixture::{FRESH, Fixture, OLD, REFUSED};
 
@@ -37,13 +38,23 @@ async fn a_thread_stays_while_any_reply_must(kind: Kind) {
     assert_eq!(fixture.kept().await.protected, 24 + 9);
 }
 
-/// Runs the `GRANT` in the error of each of this many deploys, and returns those statements.
-async fn follow_grants(fixture: &mut Fixture, job: &Value, refusals: usize) -> Vec<String> {
+/// Gives the job a login with these privileges. Then runs the `GRANT` in the error of each of this
+/// many deploys, and returns those statements.
+async fn follow_grants(
+    fixture: &mut Fixture,
+    privileges: &[&str],
+    job: &Value,
+    refusals: usize,
+) -> Vec<String> {
+    let url = fixture.app.role(privileges).await.unwrap();
+    fixture.configure("", &url, "");
+    let login = Url::parse(&url).unwrap().username().to_owned();
     let mut grants = Vec::new();
     for _ in 0..refusals {
         let errors = fixture.deploy(REFUSED, job, &[]).await;
         let (_, rest) = errors.split_once("run GRANT ").expect(&errors);
-        let grant = format!("GRANT {}", rest.lines().next().unwrap());
+        // The login's name is masked, because it is also its password.
+        let grant = format!("GRANT {}", rest.lines().next().unwrap()).replace("***", &login);
         fixture.raw.run(&grant).await.expect(&grant);
         grants.push(grant);
     }
@@ -63,8 +74,9 @@ async fn a_hidden_way_back_needs_the_printed_grants(kind: Kind) {
              UPDATE t SET link = 1 WHERE n = 10",
         )
         .await;
-    fixture.restrict(&["SELECT, DELETE ON t".to_owned()]).await;
-    let grants = follow_grants(&mut fixture, &json!({}), 2).await.concat();
+    let grants = follow_grants(&mut fixture, &["SELECT, DELETE ON t"], &json!({}), 2)
+        .await
+        .concat();
     assert!(
         !grants.contains('*') && !grants.contains("unrelated"),
         "{grants}"
@@ -90,6 +102,18 @@ async fn a_cascade_to_rows_that_a_policy_hides_is_refused() {
     (fixture.sql("CREATE POLICY reading ON t FOR SELECT USING (true)")).await;
     assert_eq!(fixture.expire(&json!({})).await, 0);
     assert_eq!(fixture.rows("t").await, [1, 2]);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn no_statement_that_follows_cascades_is_compiled() {
+    let mut fixture = Fixture::new(Kind::Postgres).await;
+    fixture.fill(10, "n <= 5").await;
+    (fixture.sql("ALTER TABLE t ADD up bigint REFERENCES t ON DELETE CASCADE")).await;
+    let job = json!({"where": "current_setting('jit') = 'off'", "max-delete": null});
+    let preview = fixture.preview(&job).await;
+    assert!(preview.starts_with("would delete 5 rows"), "{preview}");
+    assert_eq!(fixture.expire(&job).await, 5);
 }
 
 #[tokio::test]
@@ -264,10 +288,9 @@ async fn an_archive_needs_a_login_that_sees_keys_and_triggers() {
     let mut fixture = Fixture::new(Kind::Mariadb).await;
     fixture.fill(10, "n <= 5").await;
     (fixture.sql("CREATE TABLE old AS SELECT * FROM t LIMIT 0")).await;
-    let grants = ["DELETE ON t", "INSERT ON old", "SELECT ON *"];
-    fixture.restrict(&grants.map(String::from)).await;
+    let privileges = ["DELETE ON t", "INSERT ON old", "SELECT ON *"];
     let job = json!({"archive": "old"});
-    let grants = follow_grants(&mut fixture, &job, 1).await;
+    let grants = follow_grants(&mut fixture, &privileges, &job, 1).await;
     assert!(
         grants[0].starts_with("GRANT SELECT, TRIGGER ON "),
         "{grants:?}"

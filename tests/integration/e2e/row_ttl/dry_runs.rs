@@ -69,7 +69,7 @@ async fn a_preview_shows_a_slip(kind: Kind) {
 #[tokio::test]
 async fn a_preview_counts_the_rows_that_a_trigger_releases() {
     let mut fixture = Fixture::new(Kind::Sqlite).await;
-    fixture.fill(10, "true").await;
+    fixture.fill(20, "n <= 10").await;
     fixture
         .sql(
             "CREATE TABLE child (n integer PRIMARY KEY REFERENCES t (n));

@@ -155,7 +155,7 @@ async fn a_deploy_without_a_preview_is_held_too() {
 
 #[tokio::test]
 async fn a_test_on_a_scratch_database_needs_no_approval() {
-    let mut fixture = with_days().await;
-    fixture.test_at("2099-01-01T00:00:00Z", &job(json!({})));
-    assert!(fixture.rows("t").await.is_empty());
+    let fixture = with_days().await;
+    let report = fixture.test_at("2099-01-01T00:00:00Z", &job(json!({})));
+    assert_eq!(report["sql"]["changed_rows"], 100);
 }

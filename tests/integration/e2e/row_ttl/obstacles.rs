@@ -6,7 +6,7 @@ use serde_json::json;
 use super::fixture::{FRESH, Fixture, Kept, OLD};
 
 aedile_tests_support::for_each_database!(
-    many_protected_rows_cost_one_failed_statement,
+    protected_rows_cost_no_failed_statement,
     indirect_protection_blocks_no_other_row,
     a_tree_is_deleted_from_its_leaves,
 );
@@ -23,7 +23,7 @@ fn protected(rows: u64) -> Kept {
     }
 }
 
-async fn many_protected_rows_cost_one_failed_statement(kind: Kind) {
+async fn protected_rows_cost_no_failed_statement(kind: Kind) {
     let mut fixture = Fixture::new(kind).await;
     fixture.fill(3000, "n > 0").await;
     fixture
@@ -38,10 +38,7 @@ async fn many_protected_rows_cost_one_failed_statement(kind: Kind) {
     assert_eq!(fixture.kept().await, protected(2000));
     assert_eq!(fixture.rows("t").await, fixture.rows("child").await);
     let run = fixture.json(0, &["runs", "show", &report["run"]["id"].to_string()]);
-    assert_eq!(
-        run["detail"]["commands"]["SqlStatement"]["rejected"], 1,
-        "{run}"
-    );
+    assert!(run["detail"]["answers"]["rejected"].is_null(), "{run}");
     // A run that finds only protected rows does not fail.
     assert_eq!(fixture.run()["request"]["done_items"], 0);
 }

@@ -328,7 +328,7 @@ async fn a_table_whose_samples_are_slow_is_counted_by_its_key() {
         .await;
     let job = json!({"where": "is_read_by_key()", "max-delete": 29_999});
     fixture.deploy(0, &job, &["--on-demand"]).await;
-    assert!(fixture.fail().await.contains("allow 30000"));
+    fixture.assert_held(30_000).await;
     assert_eq!(fixture.rows("t").await.len(), 60_000);
 }
 
@@ -337,10 +337,12 @@ async fn a_table_whose_samples_are_slow_is_counted_by_its_key() {
 async fn a_routine_run_with_limits_reads_each_page_three_times() {
     let mut fixture = with_random_key().await;
     let limits = json!({"max-delete": 40, "max-overdue": "1d"});
-    fixture.deploy(0, &limits, &["--on-demand"]).await;
+    // The first run also counts the table, because its selection is new.
+    assert_eq!(fixture.expire(&limits).await, 40);
+    (fixture.sql(&format!("UPDATE t SET seen = {OLD} WHERE n % 5000 = 1"))).await;
     let (read, pages) = fixture.pages_read_by_run().await;
     assert!((3 * pages..5 * pages).contains(&read), "{read} of {pages}");
-    assert_eq!(fixture.rows("t").await.len(), 200_000 - 40);
+    assert_eq!(fixture.rows("t").await.len(), 200_000 - 80);
 }
 
 #[tokio::test]

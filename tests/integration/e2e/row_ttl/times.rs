@@ -253,8 +253,8 @@ async fn months_and_years_end_no_earlier_than_on_the_calendar() {
     ] {
         let values = [too_young, old].map(|time| format!("'{time}'"));
         store(&mut fixture, "text", &[&values[0], &values[1]]).await;
-        fixture.test_at(now, &json!({"ttl": ttl, "zone": zone}));
-        assert_eq!(fixture.rows("t").await, [1], "{ttl}");
+        let report = fixture.test_at(now, &json!({"ttl": ttl, "zone": zone}));
+        assert_eq!(report["sql"]["changed_rows"], 1, "{ttl}");
     }
 }
 

@@ -29,6 +29,12 @@ use crate::{Column, Dialect, Error, Options, Remark, Rows, Statement, Warnings};
 /// The SQLSTATE of a routine that commits inside a transaction.
 const ROUTINE_COMMITS: &str = "2D000";
 
+/// A hint for a statement that takes longer to compile than to run. Unlike `SET`, it also works for
+/// a query, in a dry run and behind a pooler.
+const JIT_HINT: &str = "/* jit off */";
+const JIT_OFF: &str =
+    "SELECT set_config('jit', 'off', true) WHERE current_setting('jit', true) = 'on'";
+
 pub(crate) struct Postgres {
     client: Client,
     server: Server,
@@ -190,6 +196,9 @@ impl Connection for Postgres {
         {
             Box::pin(self.begin_with(statement)).await
         } else {
+            if statement.text.contains(JIT_HINT) {
+                self.client.queue(JIT_OFF, &[], self.reuse())?;
+            }
             self.send(statement, kind, limit).await
         }
     }
