@@ -109,7 +109,9 @@ async fn a_cascade_to_rows_that_a_policy_hides_is_refused() {
 async fn no_statement_that_follows_cascades_is_compiled() {
     let mut fixture = Fixture::new(Kind::Postgres).await;
     fixture.fill(10, "n <= 5").await;
-    (fixture.sql("ALTER TABLE t ADD up bigint REFERENCES t ON DELETE CASCADE")).await;
+    (fixture
+        .sql("ALTER TABLE t ADD up bigint REFERENCES t ON DELETE CASCADE; CREATE INDEX ON t (up)"))
+    .await;
     let job = json!({"where": "current_setting('jit') = 'off'", "max-delete": null});
     let preview = fixture.preview(&job).await;
     assert!(preview.starts_with("would delete 5 rows"), "{preview}");
