@@ -173,7 +173,9 @@ impl Batch<'_> {
             return Ok(Deleted::default());
         }
         let delete = statements.delete_parents(Parents::Keys(&keys), self.table_rows);
-        let mut deleted = Deleted::from(write_in(transaction, &delete)?);
+        write_in(transaction, &delete)?;
+        // The server's count leaves out those that a cascade from another has reached first.
+        let mut deleted = Deleted::from(keys.len() as u64);
         deleted.identities = Identities::Keys(keys);
         Ok(deleted)
     }

@@ -130,7 +130,7 @@ impl<'a> Cascades<'a> {
 }
 
 /// The hazards, and the tables from which a delete reaches one.
-fn leading_to<'a>(lineage: Lineage<'a>, hazards: &'a Hazards) -> Vec<&'a Name> {
+pub(crate) fn leading_to<'a>(lineage: Lineage<'a>, hazards: &'a Hazards) -> Vec<&'a Name> {
     let (mut tables, mut next) = (hazards.tables().collect::<Vec<_>>(), 0);
     while let Some(&current) = tables.get(next) {
         next += 1;

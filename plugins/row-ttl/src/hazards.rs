@@ -13,11 +13,12 @@ use crate::references::Reach;
 const ARCHIVED_PREFIX: &str = "aedile/archived-tables/";
 const PAGE: u32 = 1000;
 
+/// What another job archives, as its configuration spells it.
 #[derive(Deserialize)]
-struct Archiving {
-    database: String,
-    schema: Option<String>,
-    table: String,
+pub(crate) struct Archiving {
+    pub(crate) database: String,
+    pub(crate) schema: Option<String>,
+    pub(crate) table: String,
     archive: String,
 }
 
@@ -43,11 +44,9 @@ impl Hazards {
         }
         hazards.own = catalog::relatives(host, db, root)?;
         hazards.own.retain(|table| losing.contains(&table));
-        for (job, archiving) in other_jobs(host) {
-            for table in archiving.tables(host, db, config)? {
-                if losing.contains(&&table) && !hazards.is_archived(&table) {
-                    hazards.archived.push((table, job.clone()));
-                }
+        for (table, job) in archived_tables(host, db, config)? {
+            if losing.contains(&&table) && !hazards.is_archived(&table) {
+                hazards.archived.push((table, job));
             }
         }
         Ok(hazards)
@@ -62,7 +61,21 @@ impl Hazards {
     }
 }
 
-fn other_jobs(host: &impl Host) -> Vec<(String, Archiving)> {
+/// The tables of this database that other jobs are set to archive, each with its job.
+pub(crate) fn archived_tables(
+    host: &impl Host,
+    db: Db<'_>,
+    config: &Config,
+) -> Result<Vec<(Name, String)>, Error> {
+    let mut archived = Vec::new();
+    for (job, archiving) in other_jobs(host) {
+        let tables = archiving.tables(host, db, config)?;
+        archived.extend(tables.into_iter().map(|table| (table, job.clone())));
+    }
+    Ok(archived)
+}
+
+pub(crate) fn other_jobs(host: &impl Host) -> Vec<(String, Archiving)> {
     let (mut jobs, mut after) = (Vec::new(), None);
     loop {
         let page = host.kv_scan(ARCHIVED_PREFIX, after.as_deref(), PAGE);

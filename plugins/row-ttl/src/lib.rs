@@ -8,7 +8,7 @@
 //! |---|---|
 //! | Which rows have expired | `config`, `condition`, `expiry`, `local_times`, `clocks`, `row_security` |
 //! | The table | `catalog`, `target`, `references`, `tokens` |
-//! | Which rows are protected | `protection`, `guards`, `hazards`, `cascades` |
+//! | Which rows are protected | `protection`, `guards`, `hazards`, `cascades`, `blind_spots`, `triggers` |
 //! | Reading it | `route`, `explain`, `range`, `pages`, `statements`, `walk`, `stride`, `timing` |
 //! | Counting | `scan`, `tally`, `sample` |
 //! | A run | `run`, `cursor`, `outcome`, `overdue`, `pause` |
@@ -20,6 +20,7 @@
 mod advice;
 mod archive;
 mod batch;
+mod blind_spots;
 mod budget;
 mod cascades;
 mod catalog;
@@ -69,6 +70,7 @@ mod tally;
 mod target;
 mod timing;
 mod tokens;
+mod triggers;
 mod unit;
 mod wait;
 mod walk;

@@ -96,6 +96,14 @@ pub(crate) fn judge(
     }
 }
 
+/// Whether the old rows and all rows on random pages rule out [`Limit::MostRows`].
+///
+/// That many rows fill at least 130 pages. Even if each page is all old or all live, a table that
+/// exceeds the limit gives such a sample less than once in a million times.
+pub(crate) fn is_far_from_most((old, all): (u64, u64)) -> bool {
+    all >= 40_000 && old * 5 <= all * 3
+}
+
 impl Limit {
     fn rows(self, size: u64) -> u64 {
         match self {
@@ -234,6 +242,12 @@ mod tests {
         ] {
             assert_eq!(judge(&[limit], found, approval, size), judgement, "{found}");
         }
+    }
+
+    #[test]
+    fn only_a_large_sample_with_a_wide_margin_replaces_the_count() {
+        let samples = [(24_000, 40_000), (24_001, 40_000), (0, 39_999), (0, 0)];
+        assert_eq!(samples.map(is_far_from_most), [true, false, false, false]);
     }
 
     #[test]

@@ -12,7 +12,7 @@ use crate::hazards::Hazards;
 use crate::lineage::Lineage;
 use crate::references::Reach;
 use crate::walk::Walker;
-use crate::{Setup, row_security};
+use crate::{Setup, blind_spots, row_security};
 
 #[derive(Debug)]
 pub(crate) struct Protection {
@@ -52,6 +52,8 @@ impl Protection {
             root,
             reach: &reach,
         };
+        blind_spots::check_triggers(host, db, setup.config, lineage)?;
+        blind_spots::check_hidden_archives(host, db, setup.config, lineage)?;
         if let Some(cascades) = Cascades::new(lineage, &hazards)? {
             check_readable(host, walker, &cascades, setup.config.hidden_rows)?;
             let condition = guards.add_cascades(&walker.statements, &cascades, &hazards)?;

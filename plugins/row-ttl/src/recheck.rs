@@ -85,16 +85,12 @@ impl<'a> Recheck<'a> {
         window: Subset<'_>,
         (rows, identities): (u64, &Identities),
     ) -> Result<(), Setback> {
-        let (query, deleted) = match identities {
-            Identities::Unknown => (statements.count_expired(window, None), rows),
-            Identities::Hashes(hashes) => (statements.count_expired(window, Some(hashes)), rows),
-            // A cascade may have deleted some of them, which `rows` leaves out.
-            Identities::Keys(keys) => (
-                statements.count_expired(Subset::Listed(keys), None),
-                keys.len() as u64,
-            ),
+        let query = match identities {
+            Identities::Unknown => statements.count_expired(window, None),
+            Identities::Hashes(hashes) => statements.count_expired(window, Some(hashes)),
+            Identities::Keys(keys) => statements.count_expired(Subset::Listed(keys), None),
         };
-        if deleted == 0 || self.session.count(host, &query)? == deleted {
+        if rows == 0 || self.session.count(host, &query)? == rows {
             Ok(())
         } else {
             Err(Setback::Outdated)

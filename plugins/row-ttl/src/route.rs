@@ -195,13 +195,23 @@ impl Walker<'_> {
     }
 
     fn has_backlog(&self, host: &impl Host, heap: &Heap) -> Result<bool, Error> {
-        let percent = (100.0 * SAMPLE_PAGES / heap.pages as f64).min(100.0);
-        let sample = tolerate(self.db.read(host, &self.statements.sample_pages(percent)))?;
-        let Some(row) = sample.as_ref().and_then(|rows| rows.first()) else {
-            return Ok(false);
-        };
-        let (old, all): (u64, u64) = (row.get_at(0)?, row.get_at(1)?);
+        let (old, all) = self.sample(host, heap, SAMPLE_PAGES)?;
         Ok(old > 0 && old * BACKLOG_RATIO >= all)
+    }
+
+    /// The old rows and all rows on about this many random pages, as far as the login may know.
+    pub(crate) fn sample(
+        &self,
+        host: &impl Host,
+        heap: &Heap,
+        pages: f64,
+    ) -> Result<(u64, u64), Error> {
+        let percent = (100.0 * pages / heap.pages as f64).min(100.0);
+        let sample = tolerate(self.db.read(host, &self.statements.sample_pages(percent)))?;
+        match sample.as_ref().and_then(|rows| rows.first()) {
+            Some(row) => Ok((row.get_at(0)?, row.get_at(1)?)),
+            None => Ok((0, 0)),
+        }
     }
 
     /// Whether a lookup of these times finds `limit` rows, or so many that a walk costs less.

@@ -11,8 +11,13 @@ use crate::scan::Counter;
 use crate::tally::{Accuracy, Tally};
 use crate::walk::Walker;
 
+/// The size of the sample that can spare a new selection the count.
+const SAMPLE_PAGES: f64 = 2048.0;
+
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Survey {
+    #[serde(default)]
+    has_begun: bool,
     selection: Selection,
     tally: Tally,
     size: Option<Counter>,
@@ -31,6 +36,7 @@ pub(crate) enum Finding {
 impl Survey {
     pub(crate) fn new(host: &impl Host, walker: &Walker<'_>) -> Result<Self, Failure> {
         Ok(Self {
+            has_begun: false,
             selection: Selection::Indexed,
             tally: Tally::new(host, walker)?,
             size: None,
@@ -45,6 +51,15 @@ impl Survey {
         limits: &[Limit],
         approval: Option<Approval>,
     ) -> Result<Option<Finding>, Failure> {
+        // A count by page would cost a backlog about as much as its deletion.
+        if !std::mem::replace(&mut self.has_begun, true)
+            && limits == [Limit::MostRows]
+            && self.tally.is_by_page()
+            && let Some(heap) = &walker.statements.target.heap
+            && limit::is_far_from_most(walker.sample(host, heap, SAMPLE_PAGES)?)
+        {
+            return Ok(Some(Finding::Allowed(limit::UNLIMITED)));
+        }
         let found = self.tally.expired();
         if found.is_partial {
             let guarded = guards.for_counting(walker.clone(), self.selection);

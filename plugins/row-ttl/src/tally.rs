@@ -129,6 +129,10 @@ impl Tally {
         }
     }
 
+    pub(crate) fn is_by_page(&self) -> bool {
+        (self.scan.route.next()).is_some_and(|range| range.scope == Scope::Pages)
+    }
+
     pub(crate) fn expired(&self) -> Count {
         self.scan.count(self.scan.total.expired)
     }

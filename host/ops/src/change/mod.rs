@@ -88,6 +88,7 @@ impl Step {
                 preview::add(cluster, editor.log, &record, &mut report).await;
             }
         }
+        older_nodes::check_hold(editor.log, &report).await?;
         Ok(report)
     }
 }

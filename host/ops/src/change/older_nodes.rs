@@ -2,7 +2,7 @@
 
 use aedile_engine::Grant;
 use aedile_log::{Log, NodeRecord};
-use aedile_runtime::control::{Action, Record};
+use aedile_runtime::control::{Action, ModuleRef, Record};
 use aedile_runtime::internal::{ListedService, instance_of, predates};
 
 use crate::change::local;
@@ -21,6 +21,24 @@ const SQL: Release = [0, 1, 4];
 const SECRETS: Release = [0, 1, 4];
 /// The first release whose nodes serve a retry.
 const RETRIES: Release = [0, 1, 5];
+/// The first release whose built-in jobs hold a run for approval.
+const HOLDS: Release = [0, 2, 0];
+
+/// Fails if a built-in job would hold its run, and a node would carry that run out instead.
+pub(crate) async fn check_hold(log: &Log, report: &Report) -> Result<(), Error> {
+    let is_built_in = report.record.module == ModuleRef::Embedded;
+    let Some(held) = report.held.as_ref().filter(|_| is_built_in) else {
+        return Ok(());
+    };
+    let older = read_and_describe(log, &[(HOLDS, "would not wait for one")]).await;
+    match older.first() {
+        Some(node) => Err(Error::Precondition(format!(
+            "the next run of `{}` needs an approval ({}), but {node} first, or correct the job",
+            report.plugin, held.summary
+        ))),
+        None => Ok(()),
+    }
+}
 
 /// One note for each such node and each part that it does not honour.
 pub(crate) async fn notes(log: &Log, report: &Report) -> Vec<String> {

@@ -290,6 +290,7 @@ impl Drafter<'_> {
                     let tried = self.preflights.run(upload, &report.record).await?;
                     tried.add_to(report);
                 }
+                older_nodes::check_hold(self.log, report).await?;
                 let notes = older_nodes::notes_on(self.nodes, report);
                 report.notes.extend(notes);
             }

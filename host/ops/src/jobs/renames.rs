@@ -31,9 +31,27 @@ fn work_of(name: &str, record: &Record) -> String {
 /// Equal for jobs of one module that agree in the settings that matter.
 fn likeness(name: &str, record: &Record, matters: impl Fn(&str) -> bool) -> String {
     let mut config = record.config.clone();
+    if let Some(table) = qualified_table(record) {
+        config.remove("schema");
+        config.insert("table".to_owned(), table.into());
+    }
     config.retain(|key, _| matters(key));
     config.sort_keys();
     json!([module_of(name), config]).to_string()
+}
+
+/// One spelling of a job's `schema` and `table`, without a schema that is usually the default.
+fn qualified_table(record: &Record) -> Option<String> {
+    let text = |key| record.config.get(key)?.as_str();
+    let table = text("table")?;
+    let (schema, table) = match text("schema") {
+        Some(schema) => (schema, table),
+        None => table.split_once('.').unwrap_or(("", table)),
+    };
+    Some(match schema {
+        "" | "public" | "main" => table.to_owned(),
+        _ => format!("{schema}.{table}"),
+    })
 }
 
 /// What a job and its rename have in common.

@@ -2,7 +2,6 @@
 
 mod completeness;
 mod exactness;
-mod triggers;
 mod types;
 
 use std::cell::Cell;
@@ -10,11 +9,11 @@ use std::cell::Cell;
 use aedile_plugin::sql::{Dialect, Error};
 use aedile_plugin::{Failure, Host};
 
-use self::triggers::{Bypass, find_bypass};
 use crate::catalog::{self, Action, Definition, Filling, Layout, Name, Nulls, Removals, Trait};
 use crate::db::Db;
 use crate::hazards::Hazards;
 use crate::references::Reach;
+use crate::triggers::{Bypass, find_bypass};
 
 #[derive(Debug)]
 pub(crate) struct Archive {
@@ -51,7 +50,7 @@ impl Archive {
         completeness::check_large_objects(host, db, (&source.name, &sources), reach)?;
         let guarded = [sources, archives].concat();
         if let Some(Bypass { origin, victim }) =
-            find_bypass(host, db, (&source.name, reach), &name, &guarded)?
+            find_bypass(host, db, (&source.name, reach), Some(&name), &guarded)?
         {
             return Err(refusal(format!(
                 "a trigger of {origin} can delete rows of {victim}, directly or through a foreign \

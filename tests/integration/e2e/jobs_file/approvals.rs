@@ -1,5 +1,6 @@
 //! `apply` and `approve` with a `row-ttl` job that would nearly empty its table.
 
+use aedile_tests_support::binary;
 use aedile_tests_support::databases::{Database, Kind, Raw};
 use serde_json::{Value, json};
 
@@ -107,6 +108,28 @@ async fn apply_with_yes_leaves_the_run_held_until_it_is_approved() {
     assert!(!sessions.has_approval());
     assert_eq!(sessions.command(0, &["status"])["held"], json!([]));
     assert_eq!(node.stop(), Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_run_that_an_older_node_would_not_hold_is_not_deployed() {
+    let sessions = Sessions::new().await;
+    let project = &sessions.project;
+    assert_eq!(project.site.leader("a").await.stop(), Some(0));
+    let older = "INSERT INTO aedile_node (node, started_ms, seen_ms, version, applied_idx, status) \
+                 VALUES ('older', 0, (unixepoch() + 3600) * 1000, '0.1.5', 0, '{}')";
+    let mut metadata = project.site.metadata.raw().await.unwrap();
+    metadata.run(older).await.unwrap();
+
+    project.apply(0, &jobs_file("70d", INTERVAL), &[GRANT, "--yes"]);
+    let last_row = project.last_row().await;
+    project.apply(REFUSED, &jobs_file("7d", INTERVAL), &["--yes"]);
+    let slip = r#"{"database": "app", "table": "sessions", "column": "at", "ttl": "7d"}"#;
+    let set = ["plugin", "set", JOB, "--plugin-config", slip, "--yes"];
+    binary::run_for(
+        REFUSED,
+        &[&set[..], &[&project.site.config_flag()]].concat(),
+    );
+    assert_eq!(project.last_row().await, last_row);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -238,6 +238,7 @@ async fn a_rename_that_leaves_the_old_job_deleting_is_refused() {
         (format!("{red}{edited}"), "--prune"),
         (format!("{blue}{longer}"), "plugin remove row-ttl.month"),
         (longer.clone(), "plugin remove row-ttl.month"),
+        (longer.replace("audit", "main.audit"), "row-ttl.month"),
         (entry("new", YEARLY, CREDIT), "plugin remove sql.old"),
     ] {
         let refused = project.apply(2, &text, &flags);
@@ -249,6 +250,7 @@ async fn a_rename_that_leaves_the_old_job_deleting_is_refused() {
     for text in [
         format!("{red}{old}{longer}"),
         format!("{red}{}", longer.replace("audit", "orders")),
+        format!("{red}{}", longer.replace("audit", "other.audit")),
         format!("{blue}{narrower}"),
         format!("{blue}{}", longer.replace("'at'", "'ends'")),
         edited,

@@ -160,7 +160,7 @@ async fn an_archive_that_could_lose_data_is_refused(kind: Kind) {
 }
 
 /// A trigger called `name` that runs a statement upon an event such as `DELETE ON t`.
-fn trigger(kind: Kind, name: &str, event: &str, statement: &str) -> String {
+pub(super) fn trigger(kind: Kind, name: &str, event: &str, statement: &str) -> String {
     let trigger = format!("CREATE TRIGGER {name} AFTER {event} FOR EACH ROW");
     match kind {
         Kind::Postgres => format!(

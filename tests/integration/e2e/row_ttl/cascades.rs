@@ -6,6 +6,7 @@ use aedile_tests_support::databases::Kind;
 use serde_json::{Value, json};
 use url::Url;
 
+use super::archive::trigger;
 use super::fixture::{FRESH, Fixture, OLD, REFUSED};
 
 aedile_tests_support::for_each_database!(
@@ -15,6 +16,7 @@ aedile_tests_support::for_each_database!(
     a_preview_counts_every_table_that_loses_rows,
     an_archive_needs_its_cascades_named,
     a_job_for_each_table_archives_all_rows_in_any_order,
+    a_trigger_may_delete_only_rows_that_need_not_stay,
 );
 aedile_tests_support::for_each_server!(a_hidden_way_back_needs_the_printed_grants);
 
@@ -282,6 +284,61 @@ async fn a_job_for_each_table_archives_all_rows_in_any_order(kind: Kind) {
         assert_eq!(fixture.rows("t").await, [5, 6, 7, 8, 9, 10], "{orders}");
         assert_eq!(fixture.rows("line").await.len(), 11);
     }
+}
+
+async fn a_trigger_may_delete_only_rows_that_need_not_stay(kind: Kind) {
+    let mut fixture = Fixture::new(kind).await;
+    fixture.fill(10, "n <= 5").await;
+    let to_log = trigger(
+        kind,
+        "one",
+        "DELETE ON t",
+        "DELETE FROM log WHERE n = OLD.n",
+    );
+    fixture
+        .sql(&format!(
+            "CREATE TABLE log (n bigint PRIMARY KEY, seen LOCAL_TIME); CREATE TABLE old AS SELECT * FROM log;
+             INSERT INTO log SELECT n, seen FROM t; {to_log}"
+        ))
+        .await;
+    assert_eq!(fixture.expire(&json!({"where": "n = 1"})).await, 1);
+
+    let archiving = json!({"table": "log", "archive": "old"});
+    fixture.deploy(0, &archiving, &["--on-demand"]).await;
+    let archiving = fixture.job();
+    (fixture.assert_refused_for(&json!({}), "table", &archiving)).await;
+
+    let to_own = trigger(kind, "two", "DELETE ON own", "DELETE FROM own WHERE n > 5");
+    fixture
+        .sql(&format!(
+            "CREATE TABLE own (n bigint PRIMARY KEY, seen LOCAL_TIME); {to_own}"
+        ))
+        .await;
+    (fixture.assert_refused_for(&json!({"table": "own"}), "table", "trigger")).await;
+    assert_eq!(fixture.rows("log").await.len(), 9);
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn a_cascade_that_only_the_archiving_login_sees_needs_a_grant() {
+    let mut fixture = with_lines(Kind::Mariadb).await;
+    (fixture.sql("CREATE TABLE apart (n bigint PRIMARY KEY, seen LOCAL_TIME)")).await;
+    let privileges = ["SELECT, DELETE ON t", "SELECT, DELETE ON apart"];
+    let url = fixture.app.role(&privileges).await.unwrap();
+    let other = format!(
+        "[databases.other]\nurl = {:?}\nplugins = ['row-ttl.*']",
+        fixture.url
+    );
+    fixture.configure("", &url, &other);
+    let archiving = json!({"database": "other", "table": "line", "archive": "old_line"});
+    fixture.deploy(0, &archiving, &["--on-demand"]).await;
+
+    assert_eq!(fixture.expire(&json!({"table": "apart"})).await, 0);
+    (fixture.assert_refused_for(&json!({}), "table", "`line` TO ")).await;
+    let login = Url::parse(&url).unwrap().username().to_owned();
+    (fixture.sql(&format!("GRANT SELECT ON line TO {login}"))).await;
+    assert_eq!(fixture.expire(&json!({})).await, 0);
+    assert_eq!(fixture.rows("line").await.len(), 20);
 }
 
 #[tokio::test]

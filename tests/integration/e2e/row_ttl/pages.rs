@@ -347,6 +347,20 @@ async fn a_routine_run_with_limits_reads_each_page_three_times() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
+async fn a_sample_spares_a_new_selection_the_count_only_if_it_is_far_from_a_hold() {
+    let mut fixture = with_random_key().await;
+    (fixture.deploy(0, &json!({"max-delete": null}), &["--on-demand"])).await;
+    (fixture.sql(&format!("UPDATE t SET seen = {OLD} WHERE n <= 160001"))).await;
+    fixture.assert_held(160_009).await;
+
+    (fixture.sql(&format!("UPDATE t SET seen = {FRESH} WHERE n > 40"))).await;
+    let (read, pages) = fixture.pages_read_by_run().await;
+    assert!(read < 3 * pages, "{read} of {pages}");
+    assert_eq!(fixture.rows("t").await.len(), 200_000 - 40);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_login_with_column_privileges_walks_the_key() {
     let mut fixture = Fixture::new(Kind::Postgres).await;
     fixture.fill_in_order(30_000, &old_if("n > 1")).await;

@@ -22,6 +22,8 @@ const MEBIBYTE: f64 = 1024.0 * 1024.0;
 
 /// The settings that make a run count its rows first, and look for overdue ones afterwards.
 pub(super) const LIMITS: &str = "max-delete = '60%'\nmax-overdue = '1h'";
+/// Spares a job's first run the check for a hold, so that it costs the same as the later ones.
+pub(super) const UNCHECKED: &str = "max-delete = '100%'";
 
 #[derive(Deserialize)]
 struct Manifest {

@@ -7,7 +7,7 @@ use aedile_tests_support::databases::{Cluster, Durability, Kind, Raw};
 use aedile_tests_support::tools;
 use aedile_tests_support::wait::clock;
 
-use super::job::Job;
+use super::job::{Job, UNCHECKED};
 use super::server::DATABASE;
 use super::table::{NAME, Shape, TIME_COLUMN, TTL_DAYS, Table};
 use super::{BATCH_SIZE, Span};
@@ -49,7 +49,11 @@ pub(super) async fn measure(
             Task::Delete => String::new(),
             Task::Archive => format!("archive = {ARCHIVE:?}"),
         };
-        let job = Job::deploy(&server.url(), &format!("zone = 'UTC'\n{archive}")).await?;
+        let job = Job::deploy(
+            &server.url(),
+            &format!("zone = 'UTC'\n{UNCHECKED}\n{archive}"),
+        )
+        .await?;
         for shape in [Shape::Scattered, Shape::OrderedIndexed] {
             let table = Table { shape, rows };
             let run_job = async || job.run().await.map(|run| (run.span, run.node_cpu));

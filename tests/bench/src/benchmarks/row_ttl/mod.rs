@@ -15,14 +15,14 @@ use std::time::Duration;
 use aedile_clock::UnixMillis;
 use aedile_tests_support::databases::Durability;
 
-use self::job::{Job, LIMITS};
+use self::job::{Job, LIMITS, UNCHECKED};
 use self::server::Server;
 use self::table::{Shape, Table};
 use crate::{Context, Measurement, Scale};
 
 pub(super) const ABOUT: &str = "The shipped `row-ttl` runs on a new node, with batches of 1,000 rows \
-and without `max-delete` or `max-overdue`. The rows `with limits` have both: 60% and an hour. Each \
-run gets a new, vacuumed and analysed table, and the remaining rows are checked afterwards. The \
+and without `max-delete` or `max-overdue`. The rows `with limits` have both: 60% and an hour. Only \
+a `first run` checks whether it would nearly empty the table. Each run gets a new, vacuumed and analysed table, and the remaining rows are checked afterwards. The \
 servers are private, on loopback and without TLS, and have the default durability, with their files \
 in `/var/tmp`. Their buffers can hold the table. PostgreSQL must be 15 or later, and starts no vacuum \
 or checkpoint during a run.\n\n\
@@ -87,7 +87,7 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
     server.reset(PREFLIGHT_TABLE).await?;
     let setup = Setup {
         context,
-        job: Job::deploy(&server.url(), "").await?,
+        job: Job::deploy(&server.url(), UNCHECKED).await?,
         limited_job: Job::deploy(&server.url(), LIMITS).await?,
         server,
     };
@@ -96,6 +96,7 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
         measurements.extend(speed::measure(&setup, Table { shape, rows }).await?);
     }
     for shape in [Shape::ScatteredIndexed, Shape::RandomKey] {
+        measurements.push(speed::of_first_run(&setup, Table { shape, rows }).await?);
         measurements.push(speed::of_limits(&setup, Table { shape, rows }).await?);
     }
     let shape = Shape::ScatteredIndexed;

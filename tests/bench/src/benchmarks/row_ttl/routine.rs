@@ -2,7 +2,7 @@
 
 use aedile_tests_support::databases::Raw;
 
-use super::job::Job;
+use super::job::{Job, UNCHECKED};
 use super::server::DATABASE;
 use super::table::{NAME, TIME_COLUMN, TTL_DAYS};
 use super::{PREFLIGHT_TABLE, Setup};
@@ -92,7 +92,11 @@ pub(super) async fn measure(setup: &Setup<'_>) -> anyhow::Result<Vec<Measurement
     use Access::{Brin, Btree, Composite, Nothing, Partial, Partitions};
     let rows = setup.context.size(1_000_000, 400_000, 20_000);
     setup.server.reset(PREFLIGHT_TABLE).await?;
-    let selective = Job::deploy(&setup.server.url(), &format!("where = '{CONDITION}'")).await?;
+    let selective = Job::deploy(
+        &setup.server.url(),
+        &format!("where = '{CONDITION}'\n{UNCHECKED}"),
+    )
+    .await?;
     let mut measurements = Vec::new();
     for access in [Nothing, Btree, Partial, Composite, Brin, Partitions] {
         let job = if access.needs_condition() {

@@ -126,6 +126,16 @@ pub(super) async fn measure(setup: &Setup<'_>, table: Table) -> anyhow::Result<V
     ])
 }
 
+/// What the check for a hold adds to the backlog of a new job with default settings.
+pub(super) async fn of_first_run(setup: &Setup<'_>, table: Table) -> anyhow::Result<Measurement> {
+    let cpu = async |job: &Job| Ok(run_job(setup, job, table).await?.1.cpu.as_secs_f64());
+    let first = async || cpu(&Job::deploy(&setup.server.url(), "").await?).await;
+    let later = async || cpu(&setup.job).await;
+    let (first, later) = alternate(setup.context.rounds, first, later).await?;
+    let what = format!("{}: the database's CPU in a first run", table.shape);
+    Ok(Measurement::new(what, Unit::Seconds, first).beside("a later run", later))
+}
+
 /// What `max-delete` and `max-overdue` add to a backlog.
 pub(super) async fn of_limits(setup: &Setup<'_>, table: Table) -> anyhow::Result<Measurement> {
     let cpu = async |job| Ok(run_job(setup, job, table).await?.1.cpu.as_secs_f64());

@@ -1,4 +1,4 @@
-//! Finds the triggers that would delete rows of the job's table, or of its archive, during a batch.
+//! Finds the triggers that would delete rows that must stay during a batch.
 
 use aedile_plugin::Host;
 use aedile_plugin::sql::{Dialect, Error};
@@ -8,25 +8,25 @@ use crate::db::Db;
 use crate::references::Reach;
 
 /// A trigger's delete that leads to a guarded table.
-pub(super) struct Bypass {
+pub(crate) struct Bypass {
     /// The trigger's table.
-    pub(super) origin: Name,
-    pub(super) victim: Name,
+    pub(crate) origin: Name,
+    pub(crate) victim: Name,
 }
 
 /// Follows the writes of a batch through triggers and foreign keys, as far as the login sees them.
 ///
 /// PostgreSQL's functions can hide a write, or contain one that never runs. So only the first step
-/// is followed there, and each batch counts its deletes.
-pub(super) fn find_bypass(
+/// is followed there, and a batch with an archive counts its deletes.
+pub(crate) fn find_bypass(
     host: &impl Host,
     db: Db<'_>,
     (source, reach): (&Name, &Reach),
-    archive: &Name,
+    archive: Option<&Name>,
     guarded: &[Name],
 ) -> Result<Option<Bypass>, Error> {
     let mut writes = effects(source, reach);
-    writes.push((Event::Insert, archive.clone()));
+    writes.extend(archive.map(|archive| (Event::Insert, archive.clone())));
     let mut next = 0;
     while let Some((event, origin)) = writes.get(next).cloned() {
         next += 1;
