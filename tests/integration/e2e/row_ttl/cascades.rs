@@ -114,10 +114,12 @@ async fn no_statement_that_follows_cascades_is_compiled() {
     (fixture
         .sql("ALTER TABLE t ADD up bigint REFERENCES t ON DELETE CASCADE; CREATE INDEX ON t (up)"))
     .await;
-    let job = json!({"where": "current_setting('jit') = 'off'", "max-delete": null});
+    let job = json!({"where": "current_setting('jit') = 'off'"});
     let preview = fixture.preview(&job).await;
     assert!(preview.starts_with("would delete 5 rows"), "{preview}");
-    assert_eq!(fixture.expire(&job).await, 5);
+    let check = "ASSERT current_setting('jit') = 'off'";
+    (fixture.sql(&trigger(Kind::Postgres, "one", "DELETE ON t", check))).await;
+    assert_eq!(fixture.expire(&json!({})).await, 5);
 }
 
 #[tokio::test]
