@@ -118,9 +118,13 @@ impl Invoices {
     }
 
     /// Runs the job, and returns the number of rows that remain.
-    async fn rows_after_a_run(&mut self) -> i64 {
+    /// A run that fails must have been held, and is approved.
+    async fn rows_after_a_run(&mut self, code: i32) -> i64 {
         let mut node = self.project.site.leader("a").await;
-        self.plugin(0, "run", &["--wait=3m"]);
+        self.plugin(code, "run", &["--wait=3m"]);
+        if code != 0 {
+            (self.project.site).command(0, &["approve", JOB, "--yes", "--wait=3m"]);
+        }
         assert_eq!(node.stop(), Some(0));
         self.rows().await
     }
@@ -161,7 +165,7 @@ async fn on_a_terminal_only_a_yes_lets_rows_go() {
             terminal.answer(answer, DECLINED);
         }
         assert_eq!(invoices.project.last_row().await, last_row);
-        assert_eq!(invoices.rows_after_a_run().await, ROWS);
+        assert_eq!(invoices.rows_after_a_run(0).await, ROWS);
 
         let terminal = invoices.await_question(&command);
         assert_eq!(invoices.revision(), 2);
@@ -175,7 +179,7 @@ async fn on_a_terminal_only_a_yes_lets_rows_go() {
         assert!(!shown.contains("preflight") && !shown.contains("preview"));
         rename(&mut invoices.raw, "hidden", "invoices").await;
         assert_eq!(invoices.revision(), 3);
-        assert_eq!(invoices.rows_after_a_run().await, ROWS - EXPIRED);
+        assert_eq!(invoices.rows_after_a_run(REFUSED).await, ROWS - EXPIRED);
     }
 }
 
