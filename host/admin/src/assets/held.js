@@ -34,7 +34,7 @@ export const approvalQuestion = (held) => ({
  * @param {((held: HeldRun) => unknown) | null} approve Null if the job cannot be run from this page.
  */
 export function heldNotice(held, now, approve) {
-  const state = (held.outdated && 'The job has changed since, so its next run is judged anew.')
+  const state = (held.outdated && 'The job has changed since, so its next run is checked again.')
     || (held.approved && 'It is approved for the next run.');
   return h('p', { class: 'notice warn held' },
     h('span', null, h('strong', { title: moment(held.since) }, `Held ${ago(held.since, now)}: `), held.summary, state && [' ', h('strong', null, state)]),

@@ -83,7 +83,7 @@ fn print(run: &HeldRun) {
     if run.outdated {
         line(&style.warn(
             "  the job has changed since. If it now selects something else, this approval does not \
-             count, and the run is judged anew",
+             count, and the run is checked again",
         ));
     }
 }
