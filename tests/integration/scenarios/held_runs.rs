@@ -78,6 +78,21 @@ fn an_approval_starts_a_run_at_once_on_any_schedule() {
 }
 
 #[test]
+fn only_a_failed_run_without_a_hold_is_offered_for_repeating() {
+    let mut cluster = shop();
+    cluster.leading("anna", "");
+    hold(&mut cluster, "job.a");
+    for (job, is_offered) in [("job.a", false), ("job.b", true)] {
+        let output = cluster.aedile(6, &format!("plugin run {job} --wait"));
+        assert_eq!(
+            output.contains("aedile runs repeat"),
+            is_offered,
+            "{output}"
+        );
+    }
+}
+
+#[test]
 fn a_run_that_fails_after_its_approval_fails_the_command() {
     let mut cluster = shop();
     cluster.leading("anna", "");

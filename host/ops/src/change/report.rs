@@ -264,23 +264,13 @@ impl Report {
         self.first_tick = Some(passed.plan);
         self.preflight = Some(passed.report);
         if let Some(value) = passed.held {
-            self.announce_hold(&value);
+            self.set_held(&value);
         }
     }
 
-    fn announce_hold(&mut self, value: &[u8]) {
-        let name = &self.plugin;
-        match HeldRun::parse(name, value) {
-            Ok(held) => {
-                self.held = Some(held);
-                let command = format!("`aedile approve {name}`");
-                let is_said = |tick: &TickReport| tick.summary.contains(&command);
-                if !self.preflight.as_ref().is_some_and(is_said) {
-                    let note =
-                        format!("its next run will be held until you approve it with {command}");
-                    self.notes.push(note);
-                }
-            }
+    fn set_held(&mut self, value: &[u8]) {
+        match HeldRun::parse(&self.plugin, value) {
+            Ok(held) => self.held = Some(held),
             Err(reason) => self.notes.push(format!(
                 "warning: its key `held` would not describe a run that can be approved ({reason})"
             )),

@@ -7,7 +7,8 @@ use aedile_log::internal::{Condition, RowKind, RunHistory};
 use aedile_log::{Log, RunRecord};
 use aedile_runtime::control::{self, RequestedRun, RunState};
 use aedile_runtime::internal::{
-    Items, RequestFilter, RunDetail, RunOutcome, Tables, cancel_run, plugin_of, resume_run,
+    Items, RequestFilter, RunDetail, RunOutcome, Tables, awaits_approval, cancel_run, plugin_of,
+    resume_run,
 };
 use aedile_runtime::runs::{self, Run};
 use aedile_state::State;
@@ -71,6 +72,8 @@ pub struct Requested {
     pub request: RequestedRun,
     /// The warnings about a retry.
     pub notes: Vec<String>,
+    /// Whether it has failed, and its plugin awaits an approval.
+    pub is_held: bool,
 }
 
 /// The requested runs of a cluster, through an open log. [`Editor::submit_run`] adds one.
@@ -196,8 +199,18 @@ impl<'a> RunQueue<'a> {
             at: request.at,
             run: self.result(&request).await,
             notes: Vec::new(),
+            is_held: self.is_held(&request).await,
             request,
         })
+    }
+
+    async fn is_held(&self, request: &RequestedRun) -> bool {
+        if request.state != RunState::Failed {
+            return false;
+        }
+        // The run's result can be ahead of this view of the log.
+        let view = self.log.catch_up(CATCH_UP).await;
+        view.is_ok_and(|view| awaits_approval(&view.state, &request.plugin))
     }
 
     /// Adds what a run waits for. If the database fails, that is left unknown: the run itself is

@@ -6,6 +6,7 @@ use aedile_clock::UnixMillis;
 use aedile_engine::Grant;
 use aedile_ops::internal::{Listing, Subject};
 use aedile_ops::rollout::{NodeProgress, Progress, Rollout, Verdict};
+use aedile_ops::runs::HeldRun;
 use aedile_ops::{Conflict, Outcome, Report, format};
 use aedile_runtime::Plan;
 use aedile_runtime::control::{Action, DEFAULT_GRANTS, Record, grant_command, missing_grants};
@@ -85,6 +86,21 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
     if report.revision.is_none() {
         preflight(report);
         line("nothing was written");
+    }
+    if let (Outcome::Written, Some(held)) = (report.outcome, &report.held) {
+        next_run(held);
+    }
+}
+
+/// Prints whether the run that a new revision would hold has an approval.
+pub(super) fn next_run(held: &HeldRun) {
+    let name = &held.plugin;
+    if held.approved {
+        line(&format!("{name}: its next run is approved"));
+    } else {
+        line(&Style::stdout().warn(&format!(
+            "{name}: its next run will be held; to approve it then: aedile approve {name}"
+        )));
     }
 }
 

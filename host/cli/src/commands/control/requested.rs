@@ -137,15 +137,9 @@ pub(super) fn as_json(result: &Requested, timeout: Duration) -> Value {
     document
 }
 
-/// Whether a run's error tells the operator to approve it. Trying again would not help.
-fn is_held(request: &RequestedRun) -> bool {
-    let command = format!("aedile approve {}", request.plugin);
-    let last = request.last_run.as_ref();
-    last.is_some_and(|run| run.summary.contains(&command))
-}
-
 /// Prints a run's result, or that it is queued. `verb` says what the command has done to it.
-pub(super) fn print(Requested { run, request, .. }: &Requested, verb: &str, timeout: Duration) {
+pub(super) fn print(result: &Requested, verb: &str, timeout: Duration) {
+    let Requested { run, request, .. } = result;
     let (id, plugin, state) = (&request.id, &request.plugin, request.state.as_str());
     if let Some(run) = run {
         output::line(&activity::as_text(run));
@@ -159,7 +153,7 @@ pub(super) fn print(Requested { run, request, .. }: &Requested, verb: &str, time
         (RunState::Failed | RunState::Cancelled, Some(reason)) => {
             output::line(&format!("run {id} {state} ({reason})"))
         }
-        (RunState::Failed, None) if is_held(request) => {}
+        (RunState::Failed, None) if result.is_held => {}
         (RunState::Failed, None) if request.retry => {
             output::line(&format!("to try again: aedile runs retry {id}"));
         }

@@ -3,8 +3,8 @@
 use aedile_ops::internal::{JobOutcome, JobsPlan};
 
 use crate::commands;
-use crate::output::style::Style;
-use crate::output::{line, stderr};
+use crate::commands::control::render;
+use crate::output::stderr;
 
 /// Asks a question for each such run. A job is deployed whatever the answer.
 pub(super) fn ask(plan: &mut JobsPlan) -> std::io::Result<()> {
@@ -30,13 +30,6 @@ pub(super) fn print(plan: &JobsPlan) {
     let jobs = plan.jobs.iter();
     let written = jobs.filter(|job| job.outcome == JobOutcome::Written);
     for held in written.filter_map(|job| job.held.as_ref()) {
-        let name = &held.plugin;
-        if held.approved {
-            line(&format!("{name}: its next run is approved"));
-        } else {
-            line(&Style::stdout().warn(&format!(
-                "{name}: its next run will be held; to approve it then: aedile approve {name}"
-            )));
-        }
+        render::next_run(held);
     }
 }
