@@ -129,7 +129,7 @@ SMOKE += sql_calls::
 SMOKE += manual::jobs jobs_file::
 # What keeps `row-ttl` from deleting the wrong rows.
 SMOKE += row_ttl::limits:: row_ttl::row_security:: row_ttl::random_families::
-SMOKE += row_ttl::holds:: row_ttl::random_graphs::
+SMOKE += row_ttl::holds:: row_ttl::random_graphs:: row_ttl::random_holds::
 # Named secrets.
 SMOKE += secrets::
 # Restores, standalone and beside PicoMQ.

@@ -1,10 +1,9 @@
 //! Decides what to report, and when. It makes no host call.
 
 use std::collections::VecDeque;
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
-use aedile_plugin::{Condition, Incident, JobHealth, RunTrigger, TimestampMs};
+use aedile_plugin::{Condition, Incident, JobHealth, RunTrigger, TimestampMs, fingerprint};
 
 use crate::record::{Kind, Record, Records};
 
@@ -180,11 +179,7 @@ fn due(records: &Records, context: Context) -> VecDeque<String> {
     }
     others.sort_by_key(|(_, record)| record.waiting);
     // A tick tries only some of them, and a varying order gives each its turn without a write.
-    refused.sort_by_cached_key(|(name, _)| {
-        let mut hasher = DefaultHasher::new();
-        (context.now, name).hash(&mut hasher);
-        hasher.finish()
-    });
+    refused.sort_by_cached_key(|(name, _)| fingerprint((context.now, name)));
     let jobs = others.into_iter().chain(refused);
     jobs.map(|(name, _)| name.clone()).collect()
 }

@@ -3,14 +3,13 @@
 use aedile_plugin::sql::{Dialect, Error};
 use aedile_plugin::{Failure, Host};
 
-use crate::cascades;
 use crate::catalog::{self, Action, Name, Reference};
-use crate::config::Config;
 use crate::db::{Db, tolerate};
-use crate::hazards::{self, Hazards};
+use crate::hazards::Hazards;
 use crate::lineage::Lineage;
 use crate::references::Reach;
 use crate::triggers::{Bypass, find_bypass};
+use crate::{Setup, cascades};
 
 const SERVER: &str = "SELECT CONCAT_WS(' ', @@hostname, @@port, @@datadir)";
 
@@ -18,20 +17,18 @@ const SERVER: &str = "SELECT CONCAT_WS(' ', @@hostname, @@port, @@datadir)";
 pub(crate) fn check_triggers(
     host: &impl Host,
     db: Db<'_>,
-    config: &Config,
     Lineage { root, reach }: Lineage<'_>,
+    hazards: &Hazards,
 ) -> Result<(), Failure> {
     if reach.triggers.is_empty() {
         return Ok(());
     }
-    let archived = hazards::archived_tables(host, db, config)?;
-    let mut guarded = catalog::relatives(host, db, root)?;
-    guarded.extend(archived.iter().map(|(table, _)| table.clone()));
+    let guarded: Vec<_> = hazards.tables().cloned().collect();
     let Some(Bypass { origin, victim }) = find_bypass(host, db, (root, reach), None, &guarded)?
     else {
         return Ok(());
     };
-    let risk = match archived.iter().find(|(table, _)| *table == victim) {
+    let risk = match hazards.archived.iter().find(|(table, _)| *table == victim) {
         Some((_, job)) => format!("before {job} has archived them"),
         None => "that have not expired".to_owned(),
     };
@@ -45,23 +42,24 @@ pub(crate) fn check_triggers(
 pub(crate) fn check_hidden_archives(
     host: &impl Host,
     db: Db<'_>,
-    config: &Config,
+    setup: Setup<'_>,
     lineage: Lineage<'_>,
 ) -> Result<(), Failure> {
-    let mut others = hazards::other_jobs(host);
-    others.retain(|(_, archiving)| archiving.database != config.database);
+    let mut others: Vec<_> = setup.archivers.iter().collect();
+    others.retain(|archiver| archiver.database != setup.config.database);
     if others.is_empty() || !catalog::may_hide_tables(host, db, &lineage.root.schema)? {
         return Ok(());
     }
-    for (job, archiving) in others {
+    for archiver in others {
         // The node may not list that database for this job.
-        let Some(other) = tolerate(Db::open(host, &archiving.database))? else {
+        let Some(other) = tolerate(Db::open(host, &archiver.database))? else {
             continue;
         };
         if !is_same_server(host, db, other)? {
             continue;
         }
-        let tables = catalog::find_all(host, other, archiving.schema.as_deref(), &archiving.table)?;
+        let job = &archiver.job;
+        let tables = catalog::find_all(host, other, archiver.schema.as_deref(), &archiver.table)?;
         let hazards = Hazards {
             archived: Vec::from_iter(tables.into_iter().map(|table| (table, job.clone()))),
             ..Hazards::default()

@@ -9,7 +9,7 @@ use aedile_plugin::sql::{Dialect, Error, ErrorKind};
 use crate::catalog::{Name, Reference};
 use crate::hazards::Hazards;
 use crate::lineage::Lineage;
-use crate::range::{all, any};
+use crate::range::{all, any, key_join};
 use crate::target::Target;
 
 /// How often a way may enter the same table, if the condition stays short.
@@ -107,18 +107,18 @@ impl<'a> Cascades<'a> {
         Some(steps)
     }
 
-    /// The condition on a row of the job's table. `may_go` is true of the rows that a run would
-    /// delete if they had no cascades.
+    /// The condition on a row of the job's table. `is_deletable` is true of the rows that a run
+    /// would delete if they had no cascades.
     pub(crate) fn condition(
         &self,
         target: &Target,
-        may_go: &str,
+        is_deletable: &str,
         beyond: Beyond,
     ) -> Result<String, Error> {
         let writer = Writer {
             target,
             hazards: self.hazards,
-            may_go,
+            is_deletable,
             beyond,
         };
         let condition = writer.any_step(&self.steps, &target.table, 0, &[&target.table])?;
@@ -147,7 +147,7 @@ pub(crate) fn leading_to<'a>(lineage: Lineage<'a>, hazards: &'a Hazards) -> Vec<
 struct Writer<'a> {
     target: &'a Target,
     hazards: &'a Hazards,
-    may_go: &'a str,
+    is_deletable: &'a str,
     beyond: Beyond,
 }
 
@@ -166,10 +166,7 @@ impl Writer<'_> {
         for Step { key, next } in steps {
             let is_archived = self.hazards.is_archived(&key.child);
             let is_own = self.hazards.own.contains(&key.child);
-            let pairs = key.quoted_columns(dialect)?.into_iter();
-            let refers =
-                pairs.map(|(own, referred)| format!("{parent}.{referred} = {alias}.{own}"));
-            let mut terms: Vec<_> = refers.collect();
+            let mut terms = vec![key_join(parent, &alias, &key.quoted_columns(dialect)?)];
             if is_own {
                 let others = own_rows.iter().map(|row| self.is_same(row, &alias));
                 terms.push(format!("NOT {}", any(others)));
@@ -196,8 +193,8 @@ impl Writer<'_> {
     /// Reads the row again under the table's own name, which `where` may use.
     fn must_stay(&self, alias: &str) -> String {
         let table = &self.target.table;
-        let may_go = format!("{} AND {}", self.is_same(table, alias), self.may_go);
-        format!("NOT {}", self.exists(table, &may_go))
+        let is_deletable = format!("{} AND {}", self.is_same(table, alias), self.is_deletable);
+        format!("NOT {}", self.exists(table, &is_deletable))
     }
 
     fn is_same(&self, one: &str, other: &str) -> String {

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use aedile_plugin::duration;
+use aedile_plugin::{duration, fingerprint};
 use jiff::tz::TimeZone;
 use serde_json::{Map, Value};
 
-use crate::keys::fingerprint;
 use crate::limit::Limit;
 use crate::unit::Unit;
 use crate::{condition, zone};

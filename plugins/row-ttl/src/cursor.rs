@@ -1,6 +1,6 @@
 //! What a run carries from one tick to the next.
 
-use aedile_plugin::{Failure, Host, TimestampMs};
+use aedile_plugin::{Failure, Host, TimestampMs, fingerprint};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -103,7 +103,7 @@ pub(crate) struct Cursor {
 /// number, which only restarts the walk.
 pub(crate) fn owner(run: &str, config: &Map<String, Value>, target: &Target) -> u64 {
     let subject = (run, config, &target.table, &target.column.type_name);
-    keys::fingerprint((subject, &target.key, &target.time_index))
+    fingerprint((subject, &target.key, &target.time_index))
 }
 
 impl Cursor {

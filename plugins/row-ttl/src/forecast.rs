@@ -10,6 +10,7 @@ use crate::db::blame;
 use crate::deadline::Deadline;
 use crate::disposal::Disposal;
 use crate::guards::{Guards, Selection};
+use crate::limit::{self, Base};
 use crate::pause::Gate;
 use crate::preview::{Preview, Size};
 use crate::protection::Protection;
@@ -53,11 +54,16 @@ pub(crate) fn make<'a>(
             .read(host, &walker.statements.newest_if_old())?
             .is_empty();
     let size = size(host, walker, expired)?;
+    let base_size = match limit::base(&setup.limits()) {
+        Base::Table => size.counted(),
+        Base::Expirable => count_base(host, walker, Base::Expirable, expired, Duration::ZERO)?,
+    };
     Ok(Preview {
         setup,
         target,
         cutoff: walker.statements.cutoff,
         size,
+        base_size,
         is_newest_old,
         has_index: target.time_index.is_some() || has_other_index(host, walker)?,
         has_no_time: expired.rows == 0 && kept.are_only_unreadable() && has_no_time(host, walker)?,
@@ -137,17 +143,27 @@ fn tally(
     Ok((rough, Selection::Indexed))
 }
 
-/// Counts for longer while it could still be that most rows would go.
-fn size(host: &impl Host, walker: &Walker<'_>, expired: Count) -> Result<Size, Failure> {
-    let brief = Deadline::after(host, EXTRA_TIME);
-    let mut counter = Counter::size(host, walker)?;
+/// Counts for the `least` time, and for longer while a run may still delete most of the base.
+fn count_base(
+    host: &impl Host,
+    walker: &Walker<'_>,
+    base: Base,
+    expired: Count,
+    least: Duration,
+) -> Result<Count, Failure> {
+    let brief = Deadline::after(host, least);
+    let mut counter = Counter::size(host, walker, base)?;
     read_for(host, COUNTING_TIME, || {
         counter.step(host, walker)?;
-        let counted = counter.rows();
-        let may_be_most = !expired.is_partial && approval::most_of(counted.rows) < expired.rows;
-        Ok(!counted.is_partial || (!may_be_most && brief.has_passed(host)))
+        let size = counter.base_size(expired);
+        let may_be_most = !expired.is_partial && approval::most_of(size.rows) < expired.rows;
+        Ok(!size.is_partial || (!may_be_most && brief.has_passed(host)))
     })?;
-    let counted = counter.rows();
+    Ok(counter.base_size(expired))
+}
+
+fn size(host: &impl Host, walker: &Walker<'_>, expired: Count) -> Result<Size, Failure> {
+    let counted = count_base(host, walker, Base::Table, expired, EXTRA_TIME)?;
     if !counted.is_partial {
         return Ok(Size::Counted(counted));
     }

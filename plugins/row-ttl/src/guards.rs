@@ -8,7 +8,7 @@ use crate::cascades::{Beyond, Cascades};
 use crate::db::tolerate;
 use crate::expiry::Expiry;
 use crate::hazards::Hazards;
-use crate::range::all;
+use crate::range::{all, key_join};
 use crate::references::{Path, Reach};
 use crate::statements::Statements;
 use crate::walk::Walker;
@@ -82,11 +82,11 @@ impl Guards {
         hazards: &Hazards,
     ) -> Result<&str, Error> {
         let restrictions: Vec<_> = self.0.iter().map(|guard| guard.lasting.clone()).collect();
-        let may_go = statements.is_expired(&restrictions);
+        let is_deletable = statements.is_expired(&restrictions);
         let has_cycle = !hazards.own.is_empty();
         let guard = Guard {
-            now: cascades.condition(statements.target, &may_go, Beyond::Kept)?,
-            lasting: cascades.condition(statements.target, &may_go, Beyond::Deletable)?,
+            now: cascades.condition(statements.target, &is_deletable, Beyond::Kept)?,
+            lasting: cascades.condition(statements.target, &is_deletable, Beyond::Deletable)?,
             is_indexed: cascades.are_indexed(),
             kind: Kind::Cascades { has_cycle },
         };
@@ -163,18 +163,13 @@ fn is_referred_to(
     let mut inner = None;
     for (depth, key) in path.iter().enumerate().rev() {
         let (parent, child) = (alias(depth), alias(depth + 1));
-        let equal = |parent_column: &str, child_column: &str| {
-            let (left, right) = (dialect.quote(parent_column)?, dialect.quote(child_column)?);
-            Ok::<_, Error>(format!("{parent}.{left} = {child}.{right}"))
-        };
-        let (mut terms, mut is_same_row) = (Vec::new(), Vec::new());
-        for (child_column, parent_column) in &key.columns {
-            terms.push(equal(parent_column, child_column)?);
-            is_same_row.push(equal(parent_column, parent_column)?);
-        }
+        let columns = key.quoted_columns(dialect)?;
+        let mut terms = vec![key_join(&parent, &child, &columns)];
         if key.child == target.name {
             let is_exempt = if strictness == Strictness::Present && depth == 0 {
-                all(is_same_row.into_iter())
+                let is_equal =
+                    |(_, name): &(_, String)| format!("{parent}.{name} = {child}.{name}");
+                all(columns.iter().map(is_equal))
             } else {
                 let time = format!("{child}.{}", target.time.name);
                 let expiry = Expiry::new(dialect, &time, &target.meaning, statements.cutoff);

@@ -1,4 +1,4 @@
-//! Finds the tables whose rows a batch must not take along, although its deletes reach them.
+//! Finds the tables whose rows a batch must not delete through a cascade or a trigger.
 
 use aedile_plugin::Host;
 use aedile_plugin::sql::Error;
@@ -7,6 +7,7 @@ use serde::Deserialize;
 use crate::catalog::{self, Name};
 use crate::config::Config;
 use crate::db::Db;
+use crate::lineage::Lineage;
 use crate::references::Reach;
 
 /// Below this, the host has a key for each other job that archives a table.
@@ -14,8 +15,10 @@ const ARCHIVED_PREFIX: &str = "aedile/archived-tables/";
 const PAGE: u32 = 1000;
 
 /// What another job archives, as its configuration spells it.
-#[derive(Deserialize)]
-pub(crate) struct Archiving {
+#[derive(Debug, Deserialize)]
+pub(crate) struct Archiver {
+    #[serde(skip)]
+    pub(crate) job: String,
     pub(crate) database: String,
     pub(crate) schema: Option<String>,
     pub(crate) table: String,
@@ -24,32 +27,42 @@ pub(crate) struct Archiving {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Hazards {
-    /// Those that have rows of the job's own table, of which only the expired may go.
+    /// Those that have rows of the job's own table, of which only the expired can be deleted.
     pub(crate) own: Vec<Name>,
     /// Those that another job is set to archive, each with that job.
     pub(crate) archived: Vec<(Name, String)>,
 }
 
 impl Hazards {
+    /// All such tables of the database, unless a delete has no cascade or trigger to reach them.
     pub(crate) fn find(
         host: &impl Host,
         db: Db<'_>,
         config: &Config,
-        root: &Name,
-        reach: &Reach,
+        archivers: &[Archiver],
+        Lineage { root, reach }: Lineage<'_>,
     ) -> Result<Self, Error> {
-        let (losing, mut hazards) = (reach.losing_tables(), Self::default());
-        if losing.is_empty() {
+        let mut hazards = Self::default();
+        if reach.losing_tables().is_empty() && reach.triggers.is_empty() {
             return Ok(hazards);
         }
         hazards.own = catalog::relatives(host, db, root)?;
-        hazards.own.retain(|table| losing.contains(&table));
-        for (table, job) in archived_tables(host, db, config)? {
-            if losing.contains(&&table) && !hazards.is_archived(&table) {
-                hazards.archived.push((table, job));
+        for archiver in archivers {
+            for table in archiver.tables(host, db, config)? {
+                if !hazards.is_archived(&table) {
+                    hazards.archived.push((table, archiver.job.clone()));
+                }
             }
         }
         Ok(hazards)
+    }
+
+    /// Keeps those that lose rows through foreign keys.
+    pub(crate) fn within(mut self, reach: &Reach) -> Self {
+        let losing = reach.losing_tables();
+        self.own.retain(|table| losing.contains(&table));
+        self.archived.retain(|(table, _)| losing.contains(&table));
+        self
     }
 
     pub(crate) fn is_archived(&self, table: &Name) -> bool {
@@ -61,37 +74,25 @@ impl Hazards {
     }
 }
 
-/// The tables of this database that other jobs are set to archive, each with its job.
-pub(crate) fn archived_tables(
-    host: &impl Host,
-    db: Db<'_>,
-    config: &Config,
-) -> Result<Vec<(Name, String)>, Error> {
-    let mut archived = Vec::new();
-    for (job, archiving) in other_jobs(host) {
-        let tables = archiving.tables(host, db, config)?;
-        archived.extend(tables.into_iter().map(|table| (table, job.clone())));
-    }
-    Ok(archived)
-}
-
-pub(crate) fn other_jobs(host: &impl Host) -> Vec<(String, Archiving)> {
-    let (mut jobs, mut after) = (Vec::new(), None);
-    loop {
-        let page = host.kv_scan(ARCHIVED_PREFIX, after.as_deref(), PAGE);
-        let Some(last) = page.last() else {
-            return jobs;
-        };
-        after = Some(last.key.clone());
-        for entry in page {
-            let job = entry.key.trim_start_matches(ARCHIVED_PREFIX).to_owned();
-            let archiving = serde_json::from_slice(&entry.value).ok();
-            jobs.extend(archiving.map(|archiving| (job, archiving)));
+impl Archiver {
+    /// The other jobs that have an archive.
+    pub(crate) fn all(host: &impl Host) -> Vec<Self> {
+        let (mut archivers, mut after) = (Vec::new(), None);
+        loop {
+            let page = host.kv_scan(ARCHIVED_PREFIX, after.as_deref(), PAGE);
+            let Some(last) = page.last() else {
+                return archivers;
+            };
+            after = Some(last.key.clone());
+            for entry in page {
+                if let Ok(archiver) = serde_json::from_slice(&entry.value) {
+                    let job = entry.key.trim_start_matches(ARCHIVED_PREFIX).to_owned();
+                    archivers.push(Self { job, ..archiver });
+                }
+            }
         }
     }
-}
 
-impl Archiving {
     /// The tables of this database that have its rows.
     ///
     /// Two names can stand for one database, through another login or a pooler. So under another name

@@ -1,7 +1,5 @@
 //! The job's own keys.
 
-use std::hash::{DefaultHasher, Hash, Hasher as _};
-
 use aedile_plugin::Host;
 
 /// The full name of a key.
@@ -22,11 +20,4 @@ pub(crate) fn discard_if_present(host: &mut impl Host, name: &str) {
     if host.kv_get(&own(host, name)).is_some() {
         discard(host, name);
     }
-}
-
-/// Identifies what a stored value belongs to.
-pub(crate) fn fingerprint(owner: impl Hash) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    owner.hash(&mut hasher);
-    hasher.finish()
 }

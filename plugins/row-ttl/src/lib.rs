@@ -86,10 +86,12 @@ use self::config::Config;
 use self::cursor::{Cursor, Stage};
 use self::db::Db;
 use self::disposal::Disposal;
+use self::hazards::Archiver;
 use self::limit::Limit;
 use self::pause::Gate;
 use self::row_security::Security;
 use self::run::Run;
+use self::selection::Standing;
 use self::sweep::Sweep;
 use self::target::Target;
 use self::walk::Walker;
@@ -129,14 +131,14 @@ aedile_plugin::export!(RowTtl);
 struct Setup<'a> {
     config: &'a Config,
     security: &'a Security<'a>,
+    archivers: &'a [Archiver],
     disposal: Option<&'a Disposal>,
-    /// Whether no run has deleted rows under this selection yet.
-    is_new: bool,
+    standing: Standing,
 }
 
 impl Setup<'_> {
     fn limits(self) -> Vec<Limit> {
-        limit::binding(self.config.max_delete, self.is_new)
+        limit::binding(self.config.max_delete, self.standing)
     }
 }
 
@@ -154,12 +156,14 @@ fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
     let target = Target::new(db.dialect, &table, &config).map_err(Failure::Reject)?;
     target.prepare_session(host, db)?;
     let security = Security::check(host, db, &target, config.hidden_rows)?;
-    let disposal = Disposal::plan(host, db, &config, &table, &target)?;
+    let archivers = Archiver::all(host);
+    let disposal = Disposal::plan(host, db, &config, &archivers, &table, &target)?;
     let mut setup = Setup {
         config: &config,
         security: &security,
+        archivers: &archivers,
         disposal: disposal.as_ref(),
-        is_new: selection::is_new(host, &config),
+        standing: Standing::read(host, &config),
     };
     let walker_at = |now: TimestampMs| Walker::new(db, &target, now, config.ttl);
 
@@ -182,7 +186,7 @@ fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
         }
         // Only `plugin test` executes writes. Nobody could approve them, and its `--at` is a time
         // that no database shares.
-        setup.is_new = false;
+        setup.standing = Standing::Settled;
         host.now()
     } else {
         clocks.warn_of_lag(host);

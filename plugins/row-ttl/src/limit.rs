@@ -7,6 +7,7 @@ use aedile_plugin::approval;
 use serde::{Deserialize, Serialize};
 
 use crate::counts::Count;
+use crate::selection::Standing;
 
 /// A share has up to this many digits after the point.
 const DECIMALS: usize = 6;
@@ -20,7 +21,16 @@ pub(crate) enum Limit {
     /// Of the table, in millionths of a percent.
     Share(u64),
     /// What a new selection may delete. It judges the count, but does not stop a run that has passed.
-    MostRows,
+    Most(Base),
+}
+
+/// The rows of which a limit is a share.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Base {
+    Table,
+    /// Those that a run would delete, and those that `ttl` keeps. Rows that stay for another
+    /// reason, such as `where`, would hide a slip in `ttl`.
+    Expirable,
 }
 
 /// What a run may delete if nothing stops it.
@@ -58,20 +68,28 @@ pub(crate) enum Judgement {
 }
 
 /// The limits that bind a run.
-pub(crate) fn binding(max_delete: Option<Limit>, is_new: bool) -> Vec<Limit> {
+pub(crate) fn binding(max_delete: Option<Limit>, standing: Standing) -> Vec<Limit> {
+    let most = match standing {
+        Standing::Settled => None,
+        Standing::New => Some(Limit::Most(Base::Table)),
+        Standing::Doubtful => Some(Limit::Most(Base::Expirable)),
+    };
     match max_delete {
         Some(Limit::Share(share)) if share == 100 * PERCENT => Vec::new(),
         Some(share @ Limit::Share(_)) => vec![share],
-        _ => Vec::from_iter(
-            is_new
-                .then_some(Limit::MostRows)
-                .into_iter()
-                .chain(max_delete),
-        ),
+        _ => most.into_iter().chain(max_delete).collect(),
     }
 }
 
-/// `size` is a real count of the table's rows, never an estimate.
+/// The base of the limits that bind a run. At most one of them is a share.
+pub(crate) fn base(limits: &[Limit]) -> Base {
+    match limits.first() {
+        Some(&Limit::Most(base)) => base,
+        _ => Base::Table,
+    }
+}
+
+/// `size` is a real count of the limits' [`base`], never an estimate.
 pub(crate) fn judge(
     limits: &[Limit],
     found: u64,
@@ -83,9 +101,9 @@ pub(crate) fn judge(
     for &limit in limits {
         let allowed = limit.rows(size.rows).max(approved.unwrap_or_default());
         match limit {
-            Limit::MostRows if found <= allowed => {}
+            Limit::Most(_) if found <= allowed => {}
             _ if found <= allowed => most = most.min(allowed),
-            Limit::Share(_) | Limit::MostRows if size.is_partial => needs_size = true,
+            Limit::Share(_) | Limit::Most(_) if size.is_partial => needs_size = true,
             _ => return Judgement::Exceeded(limit),
         }
     }
@@ -96,7 +114,7 @@ pub(crate) fn judge(
     }
 }
 
-/// Whether the old rows and all rows on random pages rule out [`Limit::MostRows`].
+/// Whether the old rows and all rows on random pages rule out that a run deletes most of the table.
 ///
 /// That many rows fill at least 130 pages. Even if each page is all old or all live, a table that
 /// exceeds the limit gives such a sample less than once in a million times.
@@ -111,17 +129,22 @@ impl Limit {
             Self::Share(share) => {
                 (u128::from(size) * u128::from(share) / u128::from(100 * PERCENT)) as u64
             }
-            Self::MostRows => approval::most_of(size),
+            Self::Most(_) => approval::most_of(size),
         }
     }
 
-    /// Says that a count exceeds it, in a table of this size.
+    /// Says that a count exceeds it, for a base of this size.
     pub(crate) fn excess(self, size: u64) -> String {
         let [rows, size] = [self.rows(size), size].map(Count::exactly);
         match self {
             Self::Rows(_) => format!("exceeds `max-delete` of {self}"),
             Self::Share(_) => format!("exceeds `max-delete` of {rows} ({self} of {size})"),
-            Self::MostRows => format!("is over {self} of the table's {size}, under new settings"),
+            Self::Most(Base::Table) => {
+                format!("is over {self} of the table's {size}, under new settings")
+            }
+            Self::Most(Base::Expirable) => {
+                format!("is over {self} of the {size} that can expire, under a short new `ttl`")
+            }
         }
     }
 }
@@ -134,8 +157,17 @@ impl fmt::Display for Limit {
                 let number = format!("{}.{:0DECIMALS$}", share / PERCENT, share % PERCENT);
                 write!(f, "{}%", number.trim_end_matches('0').trim_end_matches('.'))
             }
-            Self::MostRows => write!(f, "{}%", approval::MOST_PERCENT),
+            Self::Most(_) => write!(f, "{}%", approval::MOST_PERCENT),
         }
+    }
+}
+
+impl fmt::Display for Base {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Table => "the table",
+            Self::Expirable => "the rows that can expire",
+        })
     }
 }
 
@@ -186,6 +218,7 @@ mod tests {
     use super::*;
     use Approval::{Exactly, UpTo, Void};
     use Judgement::{Exceeded, NeedsSize, Within};
+    use Standing::{Doubtful, New, Settled};
 
     #[test]
     fn a_limit_is_read_as_people_write_it() {
@@ -253,23 +286,28 @@ mod tests {
     #[test]
     fn a_new_selection_may_delete_four_fifths_unless_a_share_says_otherwise() {
         let (whole, part) = (Count::exactly(100), Count::exactly(100).or_more());
-        let (most, free) = (Exceeded(Limit::MostRows), Within(UNLIMITED));
-        for (max_delete, is_new, found, approval, size, judgement) in [
-            (None, true, 80, None, whole, free),
-            (None, true, 80, None, part, free),
-            (None, true, 81, None, part, NeedsSize),
-            (None, true, 81, None, whole, most),
-            (None, true, 81, Some(UpTo(81)), whole, free),
-            (None, false, 100, None, whole, free),
-            (Some("500"), true, 81, None, whole, most),
-            (Some("500"), true, 80, None, whole, Within(500)),
-            (Some("50"), true, 81, None, part, Exceeded(Limit::Rows(50))),
-            (Some("90%"), true, 90, None, whole, Within(90)),
-            (Some("100%"), true, 100, None, part, free),
+        let (most, free) = (Exceeded(Limit::Most(Base::Table)), Within(UNLIMITED));
+        let expirable = Exceeded(Limit::Most(Base::Expirable));
+        for (max_delete, standing, found, approval, size, judgement) in [
+            (None, New, 80, None, whole, free),
+            (None, New, 80, None, part, free),
+            (None, New, 81, None, part, NeedsSize),
+            (None, New, 81, None, whole, most),
+            (None, New, 81, Some(UpTo(81)), whole, free),
+            (None, Doubtful, 80, None, part, free),
+            (None, Doubtful, 81, None, part, NeedsSize),
+            (Some("500"), Doubtful, 81, None, whole, expirable),
+            (Some("90%"), Doubtful, 90, None, whole, Within(90)),
+            (None, Settled, 100, None, whole, free),
+            (Some("500"), New, 81, None, whole, most),
+            (Some("500"), New, 80, None, whole, Within(500)),
+            (Some("50"), New, 81, None, part, Exceeded(Limit::Rows(50))),
+            (Some("90%"), New, 90, None, whole, Within(90)),
+            (Some("100%"), New, 100, None, part, free),
         ] {
-            let limits = binding(max_delete.map(|text| text.parse().unwrap()), is_new);
+            let limits = binding(max_delete.map(|text| text.parse().unwrap()), standing);
             let found = judge(&limits, found, approval, size);
-            assert_eq!(found, judgement, "{max_delete:?} {is_new}");
+            assert_eq!(found, judgement, "{max_delete:?} {standing:?}");
         }
     }
 }

@@ -17,7 +17,7 @@ pub(crate) struct Excess {
     pub(crate) found: u64,
     pub(crate) limit: Limit,
     pub(crate) approval: Option<Approval>,
-    /// The table's rows, unless the limit is a number.
+    /// The rows of the limit's base, unless the limit is a number.
     pub(crate) size: u64,
 }
 

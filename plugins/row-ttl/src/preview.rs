@@ -27,7 +27,7 @@ impl Size {
         }
     }
 
-    fn counted(self) -> Count {
+    pub(crate) fn counted(self) -> Count {
         match self {
             Self::Counted(size) => size,
             Self::Estimated { least, .. } => Count::exactly(least).or_more(),
@@ -42,6 +42,8 @@ pub(crate) struct Preview<'a> {
     pub(crate) cutoff: Timestamp,
     pub(crate) expired: Count,
     pub(crate) size: Size,
+    /// The rows of which its limits are a share.
+    pub(crate) base_size: Count,
     pub(crate) kept: Kept,
     /// Whether the count is partial, and even the highest time has expired.
     pub(crate) is_newest_old: bool,
@@ -115,11 +117,13 @@ impl Preview<'_> {
         let config = self.setup.config;
         let budget = Budget::load(host, DRY_RUN, config.scope, host.now());
         let approval = budget.pending_approval(host, &config.selection)?;
-        let (limits, size) = (self.setup.limits(), self.size.counted());
-        Ok((
-            limit::judge(&limits, self.expired.rows, approval, size),
+        let judgement = limit::judge(
+            &self.setup.limits(),
+            self.expired.rows,
             approval,
-        ))
+            self.base_size,
+        );
+        Ok((judgement, approval))
     }
 
     /// Lets the command ask for the approval that a run at this time would need.
@@ -135,7 +139,7 @@ impl Preview<'_> {
             found: self.expired.rows,
             limit,
             approval,
-            size: self.size.counted().rows,
+            size: self.base_size.rows,
         };
         let summary = excess.summary(self.expired, &self.target.name, &self.cutoff());
         let mut hold = Hold::new(host, &self.setup.config.selection, excess.found, &summary);
@@ -155,14 +159,13 @@ impl Preview<'_> {
         Some(match (judgement, named) {
             (Judgement::Exceeded(limit), _) => format!(
                 "this {}, so a run would delete nothing until you approve it with {}",
-                limit.excess(self.size.counted().rows),
+                limit.excess(self.base_size.rows),
                 approval::command(host)
             ),
             _ if is_approved => "the next run has an approval".to_owned(),
-            (_, Limit::MostRows) if is_certain => return None,
-            (_, Limit::MostRows) => format!(
-                "a run finishes the count, and needs an approval to delete over {named} of the \
-                 table"
+            (_, Limit::Most(_)) if is_certain => return None,
+            (_, Limit::Most(base)) => format!(
+                "a run finishes the count, and needs an approval to delete over {named} of {base}"
             ),
             _ if is_certain => format!("this is within `max-delete` of {named}"),
             _ => format!("a run finishes the count, and checks `max-delete` of {named}"),

@@ -11,12 +11,14 @@ use crate::guards::Guards;
 use crate::hazards::Hazards;
 use crate::lineage::Lineage;
 use crate::references::Reach;
+use crate::selection::Standing;
 use crate::walk::Walker;
 use crate::{Setup, blind_spots, row_security};
 
 #[derive(Debug)]
 pub(crate) struct Protection {
     pub(crate) reach: Reach,
+    /// Those that its foreign keys reach.
     pub(crate) hazards: Hazards,
     pub(crate) guards: Guards,
 }
@@ -29,7 +31,7 @@ impl Protection {
         setup: Setup<'_>,
     ) -> Result<Self, Failure> {
         let (db, root) = (walker.db, &walker.statements.target.name);
-        if setup.is_new
+        if setup.standing != Standing::Settled
             && let Some(parent) = catalog::hidden_parent(host, db, root)?
         {
             return Err(Failure::Reject(format!(
@@ -43,7 +45,11 @@ impl Protection {
             None => {
                 let reach = Reach::explore(host, db, root)?;
                 reach.check_complete(root)?;
-                let hazards = Hazards::find(host, db, setup.config, root, &reach)?;
+                let lineage = Lineage {
+                    root,
+                    reach: &reach,
+                };
+                let hazards = Hazards::find(host, db, setup.config, setup.archivers, lineage)?;
                 (reach, hazards)
             }
         };
@@ -52,8 +58,9 @@ impl Protection {
             root,
             reach: &reach,
         };
-        blind_spots::check_triggers(host, db, setup.config, lineage)?;
-        blind_spots::check_hidden_archives(host, db, setup.config, lineage)?;
+        blind_spots::check_triggers(host, db, lineage, &hazards)?;
+        blind_spots::check_hidden_archives(host, db, setup, lineage)?;
+        let hazards = hazards.within(&reach);
         if let Some(cascades) = Cascades::new(lineage, &hazards)? {
             check_readable(host, walker, &cascades, setup.config.hidden_rows)?;
             let condition = guards.add_cascades(&walker.statements, &cascades, &hazards)?;

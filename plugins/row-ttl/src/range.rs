@@ -272,6 +272,12 @@ pub(crate) fn all(terms: impl Iterator<Item = String>) -> String {
     joined.unwrap_or_else(|| "1 = 1".to_owned())
 }
 
+/// The join along a foreign key. Each of the child's quoted columns comes with the parent's.
+pub(crate) fn key_join(parent: &str, child: &str, columns: &[(String, String)]) -> String {
+    let term = |(own, referred): &(String, String)| format!("{parent}.{referred} = {child}.{own}");
+    all(columns.iter().map(term))
+}
+
 pub(crate) fn any(terms: impl Iterator<Item = String>) -> String {
     let joined = terms.reduce(|any, term| any + " OR " + &term);
     format!("({})", joined.as_deref().unwrap_or("1 = 0"))

@@ -15,6 +15,7 @@ use crate::outcome::{End, Excess, Progress};
 use crate::pause::{self, Gate, Pause};
 use crate::row_security::SEES_NO_ROW;
 use crate::scan::Counter;
+use crate::selection::Standing;
 use crate::survey::{Finding, Survey};
 use crate::sweep::Sweep;
 use crate::tally::{Accuracy, Tally};
@@ -80,7 +81,7 @@ impl<'a> Run<'a> {
             host.count("deleted_child_rows", children);
         }
         // A longer `ttl` replaces the settled one, so that a later slip is judged against it.
-        if !self.sweep.setup.is_new || self.sweep.cursor.deleted > 0 {
+        if self.sweep.setup.standing == Standing::Settled || self.sweep.cursor.deleted > 0 {
             approval::settle(host, &self.config.selection)?;
         }
         let failure = match result {

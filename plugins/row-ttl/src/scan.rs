@@ -6,6 +6,7 @@ use aedile_turns::Stopwatch;
 use serde::{Deserialize, Serialize};
 
 use crate::counts::Count;
+use crate::limit::Base;
 use crate::range::{Range, Scope};
 use crate::route::{Evasion, Route};
 use crate::stride::Stride;
@@ -138,7 +139,7 @@ impl<T: Default + std::ops::AddAssign> Scan<T> {
     }
 }
 
-/// Counts rows whether or not they meet `where`.
+/// Counts the rows with which the expired ones are compared.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Counter {
     counted: Counted,
@@ -149,20 +150,25 @@ pub(crate) struct Counter {
 enum Counted {
     AllRows,
     ReadableTimes,
+    RecentRows,
 }
 
 impl Counter {
-    /// Counts the table's rows, by an index. By page, it would count a row twice if that moved.
-    pub(crate) fn size(host: &impl Host, walker: &Walker<'_>) -> Result<Self, Error> {
+    /// Counts a limit's base, by an index. By page, it would count a row twice if that moved.
+    pub(crate) fn size(host: &impl Host, walker: &Walker<'_>, base: Base) -> Result<Self, Error> {
         let Walker { db, statements } = walker;
-        let scan = match statements.target.key {
-            Some(_) => Scan::new(walker.route_by_key(host)?, FIRST_SPAN, walker),
-            None => Scan {
+        let scan = match (base, &statements.target.key) {
+            (_, Some(_)) => Scan::new(walker.route_by_key(host)?, FIRST_SPAN, walker),
+            (Base::Expirable, None) => Self::times(host, walker)?.scan,
+            (Base::Table, None) => Scan {
                 total: db.count(host, &statements.size_before_times(MAX_TIMELESS_ROWS))?,
-                ..Scan::new(walker.route_over_times(host)?, FIRST_SPAN, walker)
+                ..Self::times(host, walker)?.scan
             },
         };
-        let counted = Counted::AllRows;
+        let counted = match base {
+            Base::Table => Counted::AllRows,
+            Base::Expirable => Counted::RecentRows,
+        };
         Ok(Self { counted, scan })
     }
 
@@ -179,10 +185,20 @@ impl Counter {
         self.scan.step(host, walker, |window| match counted {
             Counted::AllRows => db.count(host, &statements.size(window)),
             Counted::ReadableTimes => db.count(host, &statements.times(window)),
+            Counted::RecentRows => db.count(host, &statements.recent(window)),
         })
     }
 
     pub(crate) fn rows(&self) -> Count {
         self.scan.count(self.scan.total)
+    }
+
+    /// The size of the base so far, for a run that would delete these rows.
+    pub(crate) fn base_size(&self, expired: Count) -> Count {
+        let mut size = self.rows();
+        if self.counted == Counted::RecentRows {
+            size += expired;
+        }
+        size
     }
 }

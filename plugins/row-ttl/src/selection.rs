@@ -1,5 +1,7 @@
 //! Compares a configuration with those that the job has had.
 
+use std::time::Duration;
+
 use aedile_plugin::{Failure, Host, approval, duration};
 use serde_json::Value;
 
@@ -10,17 +12,43 @@ use crate::config::Config;
 const COLUMN_KEYS: [&str; 4] = ["database", "schema", "table", "column"];
 /// The further keys that choose rows, besides `ttl`.
 const ROW_KEYS: [&str; 5] = ["where", "unit", "zone", "children", "row-security"];
+/// A job's first `ttl` below this may have the wrong unit.
+const SHORT_TTL: Duration = Duration::from_hours(24);
 
-/// Whether the job has yet to show that it does not empty its table.
-pub(crate) fn is_new(host: &impl Host, config: &Config) -> bool {
-    !approval::settled(host).is_some_and(|settled| covers(&settled, &config.selection))
+/// How far the job's past runs vouch for its selection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Standing {
+    /// A run has deleted rows under it, or under a shorter `ttl`.
+    Settled,
+    New,
+    /// It is new, and its `ttl` looks like a slip.
+    Doubtful,
 }
 
-/// Whether a configuration chooses no row that the settled one would not.
-fn covers(settled: &Keys, config: &Keys) -> bool {
-    let ttl = |keys: &Keys| duration::parse(keys.get("ttl")?.as_str()?).ok();
-    let is_as_long = ttl(settled).is_some_and(|settled| Some(settled) <= ttl(config));
-    is_as_long && agree(settled, config, &COLUMN_KEYS) && agree(settled, config, &ROW_KEYS)
+impl Standing {
+    pub(crate) fn read(host: &impl Host, config: &Config) -> Self {
+        Self::of(&config.selection, approval::settled(host).as_ref())
+    }
+
+    fn of(selection: &Keys, settled: Option<&Keys>) -> Self {
+        let own_ttl = ttl(selection).unwrap_or_default();
+        let Some((settled, settled_ttl)) = settled.zip(settled.and_then(ttl)) else {
+            // Zero is for a column of deadlines, and is the same in every unit.
+            let is_short = !own_ttl.is_zero() && own_ttl < SHORT_TTL;
+            return if is_short { Self::Doubtful } else { Self::New };
+        };
+        if own_ttl < settled_ttl {
+            Self::Doubtful
+        } else if agree(settled, selection, &COLUMN_KEYS) && agree(settled, selection, &ROW_KEYS) {
+            Self::Settled
+        } else {
+            Self::New
+        }
+    }
+}
+
+fn ttl(keys: &Keys) -> Option<Duration> {
+    duration::parse(keys.get("ttl")?.as_str()?).ok()
 }
 
 fn agree(one: &Keys, other: &Keys, keys: &[&str]) -> bool {
@@ -54,28 +82,40 @@ mod tests {
 
     use super::*;
     use crate::config::tests::with;
+    use Standing::{Doubtful, New, Settled};
 
     #[test]
     fn only_a_longer_ttl_keeps_a_selection_that_chooses_other_rows() {
         let settled = with(&json!({"ttl": "30d", "where": "done"})).unwrap();
-        for (changes, is_covered) in [
-            (json!({}), true),
-            (json!({"ttl": "720h"}), true),
-            (json!({"ttl": "1 month"}), true),
-            (json!({"batch-size": 5, "max-delete": 9}), true),
-            (json!({"archive": "old"}), true),
-            (json!({"ttl": "29d"}), false),
-            (json!({"ttl": "31d", "where": null}), false),
-            (json!({"column": "created"}), false),
-            (json!({"database": "other"}), false),
-            (json!({"unit": "ms"}), false),
-            (json!({"children": ["log"]}), false),
+        for (changes, standing) in [
+            (json!({}), Settled),
+            (json!({"ttl": "720h"}), Settled),
+            (json!({"ttl": "1 month"}), Settled),
+            (json!({"batch-size": 5, "max-delete": 9}), Settled),
+            (json!({"archive": "old"}), Settled),
+            (json!({"ttl": "29d"}), Doubtful),
+            (json!({"ttl": "0d", "where": null}), Doubtful),
+            (json!({"ttl": "31d", "where": null}), New),
+            (json!({"column": "created"}), New),
+            (json!({"database": "other"}), New),
+            (json!({"unit": "ms"}), New),
+            (json!({"children": ["log"]}), New),
         ] {
             let mut keys = json!({"ttl": "30d", "where": "done"});
             (keys.as_object_mut().unwrap()).extend(changes.as_object().unwrap().clone());
             let config = with(&keys).unwrap();
-            let found = covers(&settled.selection, &config.selection);
-            assert_eq!(found, is_covered, "{changes}");
+            let found = Standing::of(&config.selection, Some(&settled.selection));
+            assert_eq!(found, standing, "{changes}");
         }
+    }
+
+    #[test]
+    fn a_ttl_under_a_day_is_doubtful_until_the_job_has_run_with_it() {
+        let selection = |ttl| with(&json!({"ttl": ttl})).unwrap().selection;
+        let first = ["0s", "7s", "7m", "23h", "24h"].map(|ttl| Standing::of(&selection(ttl), None));
+        assert_eq!(first, [New, Doubtful, Doubtful, Doubtful, New]);
+        let narrowed = with(&json!({"ttl": "7m", "where": "done"})).unwrap();
+        let standing = Standing::of(&narrowed.selection, Some(&selection("7m")));
+        assert_eq!(standing, New);
     }
 }

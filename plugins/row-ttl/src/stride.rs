@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn random_pages_rarely_overfill_a_batch() {
-        let coin_flips = |page: u64| crate::keys::fingerprint(page).count_ones().into();
+        let coin_flips = |page: u64| aedile_plugin::fingerprint(page).count_ones().into();
         let sizes = guesses(&(0..60_000).map(coin_flips).collect::<Vec<_>>());
         let too_large = sizes.iter().filter(|&&rows| rows > BATCH).count();
         assert!(too_large * 50 < sizes.len(), "{too_large}");

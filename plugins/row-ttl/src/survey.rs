@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::counts::{Count, Kept};
 use crate::guards::{Guards, Selection};
-use crate::limit::{self, Approval, Judgement, Limit};
+use crate::limit::{self, Approval, Base, Judgement, Limit};
 use crate::outcome::Excess;
 use crate::scan::Counter;
 use crate::tally::{Accuracy, Tally};
@@ -53,7 +53,7 @@ impl Survey {
     ) -> Result<Option<Finding>, Failure> {
         // A count by page would cost a backlog about as much as its deletion.
         if !std::mem::replace(&mut self.has_begun, true)
-            && limits == [Limit::MostRows]
+            && limits == [Limit::Most(Base::Table)]
             && self.tally.is_by_page()
             && let Some(heap) = &walker.statements.target.heap
             && limit::is_far_from_most(walker.sample(host, heap, SAMPLE_PAGES)?)
@@ -69,14 +69,19 @@ impl Survey {
         if found.rows == 0 {
             return Ok(Some(Finding::Nothing(self.tally.kept(host, walker)?)));
         }
-        let size = (self.size.as_ref()).map_or(Count::exactly(0).or_more(), Counter::rows);
+        let size = match &self.size {
+            Some(counter) => counter.base_size(found),
+            None => Count::exactly(0).or_more(),
+        };
         match (
             limit::judge(limits, found.rows, approval, size),
             &mut self.size,
         ) {
             (Judgement::Within(rows), _) => return Ok(Some(Finding::Allowed(rows))),
             (Judgement::NeedsSize, Some(size)) => size.step(host, walker)?,
-            (Judgement::NeedsSize, None) => self.size = Some(Counter::size(host, walker)?),
+            (Judgement::NeedsSize, None) => {
+                self.size = Some(Counter::size(host, walker, limit::base(limits))?);
+            }
             // Keys without an index are slow to test, so they are tested only if they can matter.
             (Judgement::Exceeded(_), _) if guards.has_more_than(self.selection) => {
                 self.tally = Tally::in_small_steps(host, walker)?;

@@ -52,6 +52,7 @@ pub mod bindings;
 mod checkpoint;
 pub mod duration;
 mod error;
+mod fingerprint;
 #[doc(hidden)]
 pub mod guest;
 pub mod host;
@@ -67,6 +68,7 @@ pub mod testing;
 pub mod value;
 
 pub use crate::error::Error;
+pub use crate::fingerprint::fingerprint;
 pub use crate::host::{Commands, Host, Job, Logging, Metrics, State, Storage};
 pub use crate::new_records::NewRecords;
 pub use crate::new_records_with::NewRecordsWith;

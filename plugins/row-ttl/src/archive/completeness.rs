@@ -76,7 +76,7 @@ pub(super) fn check_cascades(
     let all = [reach.tables(Action::Listed), unnamed.clone()].concat();
     Err(refusal(format!(
         "a delete from {source} cascades to {}, and children are deleted, not archived; give each \
-         table a job with an archive of its own, or let its rows go with {}",
+         table a job with an archive of its own, or delete its rows with {}",
         words::list(&unnamed),
         advice::setting(source, &all),
     )))

@@ -155,7 +155,7 @@ pub(crate) enum Action {
 }
 
 impl Action {
-    /// Whether the rows that refer to a row may go with it.
+    /// Whether the rows that refer to a row can be deleted with it.
     pub(crate) fn deletes(self) -> bool {
         matches!(self, Self::Cascade | Self::Unknown | Self::Listed)
     }

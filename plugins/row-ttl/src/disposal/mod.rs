@@ -16,7 +16,8 @@ use crate::children::{self, Child};
 use crate::config::Config;
 use crate::counts::{ChildRows, Deleted};
 use crate::db::{Db, Statement, blame, write_in};
-use crate::hazards::Hazards;
+use crate::hazards::{Archiver, Hazards};
+use crate::lineage::Lineage;
 use crate::obstacle::{Obstacle, Setback};
 use crate::recheck::Identities;
 use crate::references::Reach;
@@ -43,6 +44,7 @@ impl Disposal {
         host: &impl Host,
         db: Db<'_>,
         config: &Config,
+        archivers: &[Archiver],
         table: &Table,
         target: &Target,
     ) -> Result<Option<Self>, Failure> {
@@ -71,7 +73,11 @@ impl Disposal {
         let is_listed = |key: &Reference| Ok(listed.contains(&key.child));
         let reach = Reach::explore_with(host, db, root, &is_listed, None)?;
         reach.check_complete(root)?;
-        let hazards = Hazards::find(host, db, config, root, &reach)?;
+        let lineage = Lineage {
+            root,
+            reach: &reach,
+        };
+        let hazards = Hazards::find(host, db, config, archivers, lineage)?;
         let children = children::resolve(host, db, table, &listed, &reach)?;
         for cascade in children
             .iter()

@@ -7,7 +7,7 @@ use crate::archive::Archive;
 use crate::catalog::Reference;
 use crate::children::Child;
 use crate::db::Statement;
-use crate::range::{Range, Scope, Subset, Tuple, all};
+use crate::range::{Range, Scope, Subset, Tuple, key_join};
 use crate::target::Field;
 
 /// The alias of the rows of the job's table.
@@ -194,16 +194,16 @@ impl<'a> Statements<'a> {
     }
 
     /// SQLite's keys compare by the parent's collation, which the left side has, and by its affinity,
-    /// which `+` leaves as the only one. The plain term can use an index.
+    /// which `+` leaves as the only one. The plain join can use an index.
+    ///
+    /// A guard needs the plain join alone, because SQLite's cascades use the child's affinity.
     fn refers(&self, parent: &str, child: &str, columns: &[(String, String)]) -> String {
-        let signs = match self.target.dialect {
-            Dialect::Sqlite => &["", "+"][..],
-            _ => &[""],
-        };
-        all(columns.iter().flat_map(|(own, referred)| {
-            let term = move |sign| format!("{parent}.{referred} = {sign}{child}.{own}");
-            signs.iter().map(term)
-        }))
+        let plain = key_join(parent, child, columns);
+        if self.target.dialect != Dialect::Sqlite {
+            return plain;
+        }
+        let exact = key_join(parent, &format!("+{child}"), columns);
+        format!("{plain} AND {exact}")
     }
 
     /// Extends PostgreSQL's `DELETE` to the children and the archive. Each part takes only the rows

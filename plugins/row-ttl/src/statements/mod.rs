@@ -312,6 +312,22 @@ impl<'a> Statements<'a> {
         self.count(window, &has_time)
     }
 
+    /// The number of a window's rows that meet `where`, and whose time has not expired yet.
+    pub(crate) fn recent(&self, window: &Range) -> Statement {
+        let Expiry {
+            is_readable,
+            is_old,
+            is_never,
+            ..
+        } = &self.expiry;
+        let condition = self.condition();
+        let is_recent = format!(
+            "CASE WHEN {is_readable} THEN CASE WHEN {is_old} OR {is_never} THEN 0 \
+             WHEN ({condition}) THEN 1 END END = 1"
+        );
+        self.count(window, &is_recent)
+    }
+
     fn count(&self, window: &Range, condition: &str) -> Statement {
         let table = &self.target.table;
         let (within, hint) = match window.scope {

@@ -1,10 +1,8 @@
 //! Notices that the job's keys may have gone back to earlier values.
 
-use std::hash::{DefaultHasher, Hash, Hasher as _};
-
 use serde::{Deserialize, Serialize};
 
-use crate::Host;
+use crate::{Host, fingerprint};
 
 /// A restore changes this key, and so does the confirmation of an outdated database.
 const LINEAGE_KEY: &str = "aedile/backup/lineage";
@@ -29,11 +27,4 @@ impl Epoch {
             last_loss: host.kv_keys(LOSSES_PREFIX, None, MAX_LOSSES).pop(),
         }
     }
-}
-
-/// Another build may compute another number, which only asks for an approval again.
-pub(super) fn fingerprint(value: impl Hash) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    value.hash(&mut hasher);
-    hasher.finish()
 }

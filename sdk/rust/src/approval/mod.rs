@@ -37,10 +37,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 pub use self::epoch::Epoch;
-use self::epoch::fingerprint;
 pub use self::settled::{Config, earlier_configs, settle, settled};
 use crate::json::own_key;
-use crate::{Failure, Host, Job, TimestampMs};
+use crate::{Failure, Host, Job, TimestampMs, fingerprint};
 
 const HELD: &str = "held";
 const APPROVED: &str = "approved";
@@ -151,7 +150,7 @@ pub fn take(host: &mut impl Host, selection: impl Hash) -> Result<Option<Answer>
     }
 }
 
-/// Withdraws an earlier tick's hold, once a run may go ahead. If that fails, a later run does it.
+/// Withdraws an earlier tick's hold, once a run can proceed. If that fails, a later run does it.
 pub fn release(host: &mut impl Host) {
     let key = own_key(host, HELD);
     if host.kv_get(&key).is_some() && host.delete_kv(&[key]).is_err() {

@@ -8,6 +8,8 @@ use super::fixture::{FRESH, Fixture, OLD, REFUSED};
 aedile_tests_support::for_each_database!(
     over_four_fifths_wait_for_an_approval,
     protected_rows_do_not_count,
+    rows_that_stay_for_other_reasons_do_not_hide_a_slip,
+    a_short_ttl_passes_if_it_keeps_a_fifth_of_its_rows,
 );
 
 /// These changes to a job with default settings.
@@ -56,6 +58,63 @@ async fn protected_rows_do_not_count(kind: Kind) {
         )
         .await;
     assert_eq!(fixture.expire(&job(json!({}))).await, 80);
+}
+
+async fn rows_that_stay_for_other_reasons_do_not_hide_a_slip(kind: Kind) {
+    let mut fixture = Fixture::new(kind).await;
+    fixture.fill(100, "n <= 90").await;
+    fixture
+        .sql(
+            "CREATE TABLE keeper (n bigint, FOREIGN KEY (n) REFERENCES t (n));
+             INSERT INTO keeper SELECT n FROM t WHERE n <= 30;
+             UPDATE t SET seen = NULL WHERE n BETWEEN 31 AND 60",
+        )
+        .await;
+    let slip = job(json!({"ttl": "7m", "where": "n <= 92"}));
+    assert!(fixture.preview(&slip).await.contains("aedile approve"));
+    fixture.deploy(0, &slip, &["--on-demand"]).await;
+    fixture.assert_held(30).await;
+
+    // A plausible `ttl` is measured against the table.
+    fixture.set(&job(json!({"ttl": "7d", "where": "n <= 92"})));
+    assert_eq!(fixture.run()["request"]["done_items"], 30);
+}
+
+async fn a_short_ttl_passes_if_it_keeps_a_fifth_of_its_rows(kind: Kind) {
+    let mut fixture = Fixture::new(kind).await;
+    for has_key in [true, false] {
+        fixture.fill(100, "n <= 40").await;
+        if !has_key {
+            fixture
+                .sql(
+                    "ALTER TABLE t RENAME TO keyed; CREATE TABLE t (n bigint, seen LOCAL_TIME);
+                     INSERT INTO t SELECT * FROM keyed; CREATE INDEX by_time ON t (seen)",
+                )
+                .await;
+        }
+        let too_few = job(json!({"ttl": "1h", "where": "n <= 49"}));
+        fixture.deploy(0, &too_few, &["--on-demand"]).await;
+        fixture.assert_held(40).await;
+        let enough = job(json!({"ttl": "1h", "where": "n <= 50"}));
+        assert!(!fixture.preview(&enough).await.contains("approv"));
+        assert_eq!(fixture.expire(&enough).await, 40);
+        fixture.sql("DROP TABLE t").await;
+    }
+}
+
+#[tokio::test]
+async fn a_shortened_ttl_is_measured_against_the_rows_that_it_applies_to() {
+    let mut fixture = with_days().await;
+    let tenth = |ttl| job(json!({"ttl": ttl, "where": "n % 10 = 5"}));
+    assert_eq!(fixture.expire(&tenth("90d")).await, 1);
+    fixture.set(&tenth("9d"));
+    fixture.assert_held(8).await;
+    fixture.set(&tenth("30d"));
+    assert_eq!(fixture.run()["request"]["done_items"], 6);
+    fixture.set(&tenth("3d"));
+    fixture.assert_held(3).await;
+    fixture.release(0);
+    assert_eq!(fixture.rows("t").await.len(), 90);
 }
 
 #[tokio::test]

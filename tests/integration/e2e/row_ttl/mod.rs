@@ -21,6 +21,7 @@ mod pauses;
 mod races;
 mod random_families;
 mod random_graphs;
+mod random_holds;
 mod random_runs;
 mod row_security;
 mod tables;
