@@ -87,8 +87,20 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
         preflight(report);
         line("nothing was written");
     }
-    if let (Outcome::Written, Some(held)) = (report.outcome, &report.held) {
+    let Some(held) = report
+        .held
+        .as_ref()
+        .filter(|_| report.outcome == Outcome::Written)
+    else {
+        return;
+    };
+    if record.canary == 0 {
         next_run(held);
+    } else {
+        line(&style.warn(&format!(
+            "{name}: the canary's first run will be held once it is promoted. Until then, an \
+             approval is for the live version"
+        )));
     }
 }
 
