@@ -18,13 +18,31 @@ const POSTGRES: &str = "SELECT extract(epoch FROM pg_catalog.pg_postmaster_start
 const MYSQL: &str = "SELECT @@hostname, @@port, @@server_id, @@datadir, DATABASE()";
 
 /// Where a URL leads, whatever its login and options.
-#[derive(PartialEq)]
-struct Address {
+#[derive(Debug, PartialEq, Eq)]
+pub struct Address {
     host: String,
     ip: Option<IpAddr>,
     socket: Option<PathBuf>,
     port: u16,
-    database: String,
+    /// The database's name.
+    pub database: String,
+}
+
+impl Address {
+    /// The address in a URL of MySQL or MariaDB that names a database. It needs no connection.
+    pub fn of_mysql(url: &DatabaseUrl) -> Option<Self> {
+        let DatabaseUrl::Mariadb(url) = url else {
+            return None;
+        };
+        let options = aedile_sql::mariadb::options(url).ok()?;
+        Some(Self {
+            host: options.get_host().to_owned(),
+            ip: None,
+            socket: options.get_socket().cloned(),
+            port: options.get_port(),
+            database: options.get_database()?.to_owned(),
+        })
+    }
 }
 
 /// Whether two URLs lead to one database of one server. If only their hosts or ports differ, both
@@ -56,16 +74,7 @@ async fn address(url: &DatabaseUrl, clock: &SharedClock) -> Option<Address> {
                 database: server.database.unwrap_or(server.user),
             })
         }
-        DatabaseUrl::Mariadb(url) => {
-            let options = aedile_sql::mariadb::options(url).ok()?;
-            Some(Address {
-                host: options.get_host().to_owned(),
-                ip: None,
-                socket: options.get_socket().cloned(),
-                port: options.get_port(),
-                database: options.get_database()?.to_owned(),
-            })
-        }
+        DatabaseUrl::Mariadb(_) => Address::of_mysql(url),
     }
 }
 

@@ -37,7 +37,7 @@ pub use driver::KEY_TABLE;
 pub use driver::sqlite::copy as copy_sqlite;
 pub use error::{Error, ErrorKind};
 pub use foresight::Remark;
-pub use identity::is_same_database;
+pub use identity::{Address, is_same_database};
 pub use limits::ReplacedLimit;
 pub use metadata::Metadata;
 pub use options::{Dialect, Options, PoolMode, Trust};

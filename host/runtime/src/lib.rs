@@ -173,7 +173,9 @@ pub mod internal {
     };
 
     // Databases, HTTP and secrets.
-    pub use crate::backend::databases::{check_databases, database_urls, listed_name};
+    pub use crate::backend::databases::{
+        check_databases, database_urls, listed_name, mysql_schema,
+    };
     pub use crate::backend::http::{HttpProxy, set_http_proxy};
     pub use crate::backend::named_secrets::{TestSecrets, check_secret_name, check_secrets};
     pub use crate::control::listings::ListedService;

@@ -13,6 +13,7 @@ use crate::range::{Range, Subset, tuples};
 use crate::recheck::{self, Identities, Recheck};
 use crate::row_security::Watch;
 use crate::statements::Parents;
+use crate::trigger_watch::TriggerWatch;
 use crate::walk::Walker;
 
 /// Ends a batch whose rows cost far more than the earlier ones. It is longer than the default lock
@@ -72,6 +73,7 @@ pub(crate) struct Batch<'a> {
     pub(crate) watch: Option<&'a Watch<'a>>,
     pub(crate) disposal: Option<&'a Disposal>,
     pub(crate) safeguards: Safeguards<'a>,
+    pub(crate) trigger_watch: Option<TriggerWatch>,
 }
 
 impl Batch<'_> {
@@ -138,6 +140,7 @@ impl Batch<'_> {
         let has_checks = self.max_rows.is_some()
             || self.watch.is_some()
             || self.disposal.is_some()
+            || self.trigger_watch.is_some()
             || safeguards.lowers_isolation
             || safeguards.recheck.is_some();
         if !has_checks && self.settings(db.dialect).is_empty() {
@@ -210,8 +213,12 @@ impl Batch<'_> {
                     has_deferred_work = row.get_at(0)?;
                 }
             }
+            let earlier = match &self.trigger_watch {
+                Some(watch) => watch.read(transaction.host(), *db)?,
+                None => 0,
+            };
             let result = delete(transaction).and_then(|deleted| {
-                if has_deferred_work {
+                if has_deferred_work || self.trigger_watch.is_some() {
                     transaction.execute("SET CONSTRAINTS ALL IMMEDIATE", ())?;
                 }
                 Ok(deleted)
@@ -225,6 +232,9 @@ impl Batch<'_> {
                 result => result?,
             };
             self.admit(deleted.rows)?;
+            if let Some(watch) = &self.trigger_watch {
+                watch.check(transaction.host(), *db, earlier, deleted.rows)?;
+            }
             // The delete's locks now keep the policies as they were while it ran.
             if let Some(watch) = self.watch {
                 watch.check(transaction.host()).map_err(Setback::Fatal)?;

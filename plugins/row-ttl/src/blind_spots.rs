@@ -5,7 +5,7 @@ use aedile_plugin::{Failure, Host};
 
 use crate::catalog::{self, Action, Name, Reference};
 use crate::db::{Db, tolerate};
-use crate::hazards::Hazards;
+use crate::hazards::{Archiver, Hazards};
 use crate::lineage::Lineage;
 use crate::references::Reach;
 use crate::triggers::{Bypass, find_bypass};
@@ -38,42 +38,69 @@ pub(crate) fn check_triggers(
     )))
 }
 
-/// MySQL may hide a cascade to a table that another job archives. That job's login sees every key.
+/// MySQL may hide a cascade or a trigger that reaches a table which another job archives.
 pub(crate) fn check_hidden_archives(
     host: &impl Host,
     db: Db<'_>,
     setup: Setup<'_>,
     lineage: Lineage<'_>,
 ) -> Result<(), Failure> {
+    let own_name = &setup.config.database;
     let mut others: Vec<_> = setup.archivers.iter().collect();
-    others.retain(|archiver| archiver.database != setup.config.database);
-    if others.is_empty() || !catalog::may_hide_tables(host, db, &lineage.root.schema)? {
+    others.retain(|archiver| archiver.database != *own_name);
+    if others.is_empty() || db.dialect != Dialect::Mysql {
         return Ok(());
     }
+    let root = lineage.root;
+    let Some(grant) = catalog::grant_to_see(host, db, &root.schema)? else {
+        return Ok(());
+    };
     for archiver in others {
-        // The node may not list that database for this job.
-        let Some(other) = tolerate(Db::open(host, &archiver.database))? else {
-            continue;
-        };
-        if !is_same_server(host, db, other)? {
-            continue;
-        }
-        let job = &archiver.job;
-        let tables = catalog::find_all(host, other, archiver.schema.as_deref(), &archiver.table)?;
-        let hazards = Hazards {
-            archived: Vec::from_iter(tables.into_iter().map(|table| (table, job.clone()))),
-            ..Hazards::default()
-        };
-        if let Some(hidden) = hidden_step(host, other, lineage, &hazards)? {
-            let grant = catalog::grant(host, db, "SELECT", &hidden.quote(db.dialect)?)?;
+        if archiver.aliases.contains(own_name) {
             return Err(Failure::Reject(format!(
-                "`table`: a delete from {} can cascade to rows that {job} archives, and this login \
-                 cannot see {hidden} to avoid them; run {grant}",
-                lineage.root
+                "`table`: {} archives a table of this database, and this login cannot see whether \
+                 a delete from {root} reaches it; run {grant}",
+                archiver.job
             )));
+        }
+        // The node may not list that database for this job.
+        if let Some(other) = tolerate(Db::open(host, &archiver.database))?
+            && is_same_server(host, db, other)?
+        {
+            check_as_archiver(host, (db, other), archiver, lineage)?;
         }
     }
     Ok(())
+}
+
+/// Follows the job's deletes with the archiver's login, which sees every key and trigger.
+fn check_as_archiver(
+    host: &impl Host,
+    (db, other): (Db<'_>, Db<'_>),
+    archiver: &Archiver,
+    known: Lineage<'_>,
+) -> Result<(), Failure> {
+    let Archiver {
+        job, schema, table, ..
+    } = archiver;
+    let tables = catalog::find_all(host, other, schema.as_deref(), table)?;
+    let hazards = Hazards {
+        archived: Vec::from_iter(tables.into_iter().map(|table| (table, job.clone()))),
+        ..Hazards::default()
+    };
+    let (root, listed) = (known.root, known.reach.tables(Action::Listed));
+    let is_listed = |key: &Reference| Ok(listed.contains(&&key.child));
+    let reach = &Reach::explore_with(host, other, root, &is_listed, None)?;
+    let whole = Lineage { root, reach };
+    check_triggers(host, other, whole, &hazards)?;
+    let Some(hidden) = hidden_step(known, whole, &hazards) else {
+        return Ok(());
+    };
+    let grant = catalog::grant(host, db, "SELECT", &hidden.quote(db.dialect)?)?;
+    Err(Failure::Reject(format!(
+        "`table`: a delete from {root} can cascade to rows that {job} archives, and this login \
+         cannot see {hidden} to avoid them; run {grant}"
+    )))
 }
 
 fn is_same_server(host: &impl Host, db: Db<'_>, other: Db<'_>) -> Result<bool, Error> {
@@ -84,19 +111,13 @@ fn is_same_server(host: &impl Host, db: Db<'_>, other: Db<'_>) -> Result<bool, E
     Ok(theirs.is_some() && theirs == db.value(host, SERVER, ())?)
 }
 
-/// A table on a way to the hazards that the `other` login sees, and that `known` lacks.
-fn hidden_step(
-    host: &impl Host,
-    other: Db<'_>,
+/// A table on a way to the hazards that `known` lacks.
+fn hidden_step<'a>(
     known: Lineage<'_>,
-    hazards: &Hazards,
-) -> Result<Option<Name>, Error> {
-    let (root, listed) = (known.root, known.reach.tables(Action::Listed));
-    let is_listed = |key: &Reference| Ok(listed.contains(&&key.child));
-    let reach = &Reach::explore_with(host, other, root, &is_listed, None)?;
-    let (losing, seen) = (reach.losing_tables(), known.reach.losing_tables());
-    let mut on_the_way = cascades::leading_to(Lineage { root, reach }, hazards).into_iter();
-    Ok(on_the_way
-        .find(|table| losing.contains(table) && !seen.contains(table))
-        .cloned())
+    whole: Lineage<'a>,
+    hazards: &'a Hazards,
+) -> Option<&'a Name> {
+    let (losing, seen) = (whole.reach.losing_tables(), known.reach.losing_tables());
+    let mut on_the_way = cascades::leading_to(whole, hazards).into_iter();
+    on_the_way.find(|table| losing.contains(table) && !seen.contains(table))
 }

@@ -56,7 +56,7 @@ pub(crate) fn make<'a>(
     let size = size(host, walker, expired)?;
     let base_size = match limit::base(&setup.limits()) {
         Base::Table => size.counted(),
-        Base::Expirable => count_base(host, walker, Base::Expirable, expired, Duration::ZERO)?,
+        Base::Expirable => count_base(host, &guarded, Base::Expirable, expired, Duration::ZERO)?,
     };
     Ok(Preview {
         setup,

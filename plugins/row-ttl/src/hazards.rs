@@ -23,6 +23,9 @@ pub(crate) struct Archiver {
     pub(crate) schema: Option<String>,
     pub(crate) table: String,
     archive: String,
+    /// This job's own names for that database, if it is on MySQL and this job cannot open it.
+    #[serde(default)]
+    pub(crate) aliases: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default)]

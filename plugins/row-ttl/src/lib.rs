@@ -13,7 +13,7 @@
 //! | Counting | `scan`, `tally`, `sample` |
 //! | A run | `run`, `cursor`, `outcome`, `overdue`, `pause` |
 //! | Limits and approvals | `selection`, `limit`, `survey`, `budget` |
-//! | Deleting | `sweep`, `listing`, `batch`, `recheck`, `pace`, `obstacle`, `faults` |
+//! | Deleting | `sweep`, `listing`, `batch`, `recheck`, `trigger_watch`, `pace`, `obstacle`, `faults` |
 //! | `children` and `archive` | `disposal`, `children`, `lineage`, `archive` |
 //! | A dry run | `forecast`, `losses`, `preview`, `advice` |
 
@@ -70,6 +70,7 @@ mod tally;
 mod target;
 mod timing;
 mod tokens;
+mod trigger_watch;
 mod triggers;
 mod unit;
 mod wait;

@@ -28,7 +28,7 @@ pub(crate) enum Limit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Base {
     Table,
-    /// Those that a run would delete, and those that `ttl` keeps. Rows that stay for another
+    /// Those that a run would delete, and those that only `ttl` keeps. Rows that stay for another
     /// reason, such as `where`, would hide a slip in `ttl`.
     Expirable,
 }

@@ -12,6 +12,7 @@ use crate::hazards::Hazards;
 use crate::lineage::Lineage;
 use crate::references::Reach;
 use crate::selection::Standing;
+use crate::trigger_watch::TriggerWatch;
 use crate::walk::Walker;
 use crate::{Setup, blind_spots, row_security};
 
@@ -21,6 +22,7 @@ pub(crate) struct Protection {
     /// Those that its foreign keys reach.
     pub(crate) hazards: Hazards,
     pub(crate) guards: Guards,
+    pub(crate) trigger_watch: Option<TriggerWatch>,
 }
 
 impl Protection {
@@ -60,6 +62,7 @@ impl Protection {
         };
         blind_spots::check_triggers(host, db, lineage, &hazards)?;
         blind_spots::check_hidden_archives(host, db, setup, lineage)?;
+        let trigger_watch = TriggerWatch::new(db.dialect, &reach, &hazards);
         let hazards = hazards.within(&reach);
         if let Some(cascades) = Cascades::new(lineage, &hazards)? {
             check_readable(host, walker, &cascades, setup.config.hidden_rows)?;
@@ -70,6 +73,7 @@ impl Protection {
             reach,
             hazards,
             guards,
+            trigger_watch,
         })
     }
 }

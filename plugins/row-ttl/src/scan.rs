@@ -10,7 +10,7 @@ use crate::limit::Base;
 use crate::range::{Range, Scope};
 use crate::route::{Evasion, Route};
 use crate::stride::Stride;
-use crate::target::FIRST_SPAN;
+use crate::target::{CAUTIOUS_SPAN, FIRST_SPAN};
 use crate::timing::Timing;
 use crate::walk::{Next, Walker, Window};
 use crate::{pace, pages};
@@ -157,18 +157,19 @@ impl Counter {
     /// Counts a limit's base, by an index. By page, it would count a row twice if that moved.
     pub(crate) fn size(host: &impl Host, walker: &Walker<'_>, base: Base) -> Result<Self, Error> {
         let Walker { db, statements } = walker;
-        let scan = match (base, &statements.target.key) {
-            (_, Some(_)) => Scan::new(walker.route_by_key(host)?, FIRST_SPAN, walker),
-            (Base::Expirable, None) => Self::times(host, walker)?.scan,
-            (Base::Table, None) => Scan {
-                total: db.count(host, &statements.size_before_times(MAX_TIMELESS_ROWS))?,
-                ..Self::times(host, walker)?.scan
-            },
+        let route = match statements.target.key {
+            Some(_) => walker.route_by_key(host)?,
+            None => walker.route_over_times(host)?,
         };
-        let counted = match base {
-            Base::Table => Counted::AllRows,
-            Base::Expirable => Counted::RecentRows,
+        let (counted, span) = match base {
+            Base::Table => (Counted::AllRows, FIRST_SPAN),
+            // No index may serve the guards.
+            Base::Expirable => (Counted::RecentRows, CAUTIOUS_SPAN),
         };
+        let mut scan = Scan::new(route, span, walker);
+        if base == Base::Table && statements.target.key.is_none() {
+            scan.total = db.count(host, &statements.size_before_times(MAX_TIMELESS_ROWS))?;
+        }
         Ok(Self { counted, scan })
     }
 

@@ -27,20 +27,29 @@ pub(crate) enum Standing {
 
 impl Standing {
     pub(crate) fn read(host: &impl Host, config: &Config) -> Self {
-        Self::of(&config.selection, approval::settled(host).as_ref())
+        match approval::settled(host) {
+            Some(settled) => Self::beside(&config.selection, &settled),
+            None => Self::unproven(&config.selection, &approval::live_configs(host)),
+        }
     }
 
-    fn of(selection: &Keys, settled: Option<&Keys>) -> Self {
-        let own_ttl = ttl(selection).unwrap_or_default();
-        let Some((settled, settled_ttl)) = settled.zip(settled.and_then(ttl)) else {
-            // Zero is for a column of deadlines, and is the same in every unit.
-            let is_short = !own_ttl.is_zero() && own_ttl < SHORT_TTL;
-            return if is_short { Self::Doubtful } else { Self::New };
-        };
-        if own_ttl < settled_ttl {
+    fn beside(selection: &Keys, settled: &Keys) -> Self {
+        let has_same_rows =
+            agree(settled, selection, &COLUMN_KEYS) && agree(settled, selection, &ROW_KEYS);
+        match ttl(settled) {
+            Some(longer) if ttl(selection) < Some(longer) => Self::Doubtful,
+            Some(_) if has_same_rows => Self::Settled,
+            _ => Self::New,
+        }
+    }
+
+    /// For a job that has deleted no row under any of the configurations that it has had.
+    fn unproven(selection: &Keys, configs: &[Keys]) -> Self {
+        let own = ttl(selection).unwrap_or_default();
+        // Zero is for a column of deadlines, and is the same in every unit.
+        let is_short = !own.is_zero() && own < SHORT_TTL;
+        if is_short || configs.iter().any(|config| ttl(config) > Some(own)) {
             Self::Doubtful
-        } else if agree(settled, selection, &COLUMN_KEYS) && agree(settled, selection, &ROW_KEYS) {
-            Self::Settled
         } else {
             Self::New
         }
@@ -84,6 +93,10 @@ mod tests {
     use crate::config::tests::with;
     use Standing::{Doubtful, New, Settled};
 
+    fn selection(ttl: &str) -> Keys {
+        with(&json!({"ttl": ttl})).unwrap().selection
+    }
+
     #[test]
     fn only_a_longer_ttl_keeps_a_selection_that_chooses_other_rows() {
         let settled = with(&json!({"ttl": "30d", "where": "done"})).unwrap();
@@ -104,18 +117,25 @@ mod tests {
             let mut keys = json!({"ttl": "30d", "where": "done"});
             (keys.as_object_mut().unwrap()).extend(changes.as_object().unwrap().clone());
             let config = with(&keys).unwrap();
-            let found = Standing::of(&config.selection, Some(&settled.selection));
+            let found = Standing::beside(&config.selection, &settled.selection);
             assert_eq!(found, standing, "{changes}");
         }
     }
 
     #[test]
     fn a_ttl_under_a_day_is_doubtful_until_the_job_has_run_with_it() {
-        let selection = |ttl| with(&json!({"ttl": ttl})).unwrap().selection;
-        let first = ["0s", "7s", "7m", "23h", "24h"].map(|ttl| Standing::of(&selection(ttl), None));
+        let first =
+            ["0s", "7s", "7m", "23h", "24h"].map(|ttl| Standing::unproven(&selection(ttl), &[]));
         assert_eq!(first, [New, Doubtful, Doubtful, Doubtful, New]);
         let narrowed = with(&json!({"ttl": "7m", "where": "done"})).unwrap();
-        let standing = Standing::of(&narrowed.selection, Some(&selection("7m")));
+        let standing = Standing::beside(&narrowed.selection, &selection("7m"));
         assert_eq!(standing, New);
+    }
+
+    #[test]
+    fn a_shortened_ttl_is_doubtful_although_the_longer_one_has_deleted_nothing() {
+        let configs = ["9d", "90d", "7m"].map(selection);
+        let found = ["9d", "90d"].map(|ttl| Standing::unproven(&selection(ttl), &configs));
+        assert_eq!(found, [Doubtful, New]);
     }
 }

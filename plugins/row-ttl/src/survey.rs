@@ -51,18 +51,19 @@ impl Survey {
         limits: &[Limit],
         approval: Option<Approval>,
     ) -> Result<Option<Finding>, Failure> {
-        // A count by page would cost a backlog about as much as its deletion.
-        if !std::mem::replace(&mut self.has_begun, true)
-            && limits == [Limit::Most(Base::Table)]
-            && self.tally.is_by_page()
-            && let Some(heap) = &walker.statements.target.heap
-            && limit::is_far_from_most(walker.sample(host, heap, SAMPLE_PAGES)?)
-        {
-            return Ok(Some(Finding::Allowed(limit::UNLIMITED)));
+        let base = limit::base(limits);
+        if !std::mem::replace(&mut self.has_begun, true) {
+            if self.is_cleared_by_sample(host, walker, limits)? {
+                return Ok(Some(Finding::Allowed(limit::UNLIMITED)));
+            }
+            // A key that is not tested would add its rows to this base too.
+            if base == Base::Expirable && guards.has_more_than(self.selection) {
+                self.test_all_keys(host, walker)?;
+            }
         }
+        let guarded = guards.for_counting(walker.clone(), self.selection);
         let found = self.tally.expired();
         if found.is_partial {
-            let guarded = guards.for_counting(walker.clone(), self.selection);
             self.tally.step(host, &guarded, Accuracy::Exact)?;
             return Ok(None);
         }
@@ -78,14 +79,13 @@ impl Survey {
             &mut self.size,
         ) {
             (Judgement::Within(rows), _) => return Ok(Some(Finding::Allowed(rows))),
-            (Judgement::NeedsSize, Some(size)) => size.step(host, walker)?,
+            (Judgement::NeedsSize, Some(size)) => size.step(host, &guarded)?,
             (Judgement::NeedsSize, None) => {
-                self.size = Some(Counter::size(host, walker, limit::base(limits))?);
+                self.size = Some(Counter::size(host, walker, base)?);
             }
             // Keys without an index are slow to test, so they are tested only if they can matter.
             (Judgement::Exceeded(_), _) if guards.has_more_than(self.selection) => {
-                self.tally = Tally::in_small_steps(host, walker)?;
-                self.selection = Selection::All;
+                self.test_all_keys(host, walker)?;
             }
             (Judgement::Exceeded(limit), _) => {
                 let excess = Excess {
@@ -98,5 +98,28 @@ impl Survey {
             }
         }
         Ok(None)
+    }
+
+    /// A count by page would cost a backlog about as much as its deletion.
+    fn is_cleared_by_sample(
+        &self,
+        host: &impl Host,
+        walker: &Walker<'_>,
+        limits: &[Limit],
+    ) -> Result<bool, Failure> {
+        match &walker.statements.target.heap {
+            Some(heap) if limits == [Limit::Most(Base::Table)] && self.tally.is_by_page() => {
+                let sample = walker.sample(host, heap, SAMPLE_PAGES)?;
+                Ok(limit::is_far_from_most(sample))
+            }
+            _ => Ok(false),
+        }
+    }
+
+    /// Starts the count again, with the keys that have no index.
+    fn test_all_keys(&mut self, host: &impl Host, walker: &Walker<'_>) -> Result<(), Failure> {
+        self.tally = Tally::in_small_steps(host, walker)?;
+        self.selection = Selection::All;
+        Ok(())
     }
 }

@@ -17,7 +17,7 @@ pub type ProposedConfigs = BTreeMap<String, Value>;
 /// What a job archives, as its configuration spells it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Archiving {
-    database: String,
+    pub(crate) database: String,
     schema: Option<String>,
     table: String,
     archive: String,

@@ -1,4 +1,4 @@
-//! The configurations that a job had before Aedile 0.2.0, which that release's checks do not bind.
+//! The configurations that a job has had.
 
 use aedile_state::State;
 use serde::Deserialize;
@@ -6,6 +6,14 @@ use serde_json::{Map, Value};
 
 use super::read::first_number;
 use super::{latest_number, revision_key};
+
+/// The releases whose revisions count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Releases {
+    All,
+    /// Those before 0.2.0, whose configurations that release's checks do not bind.
+    Earlier,
+}
 
 #[derive(Deserialize)]
 struct Stored {
@@ -16,16 +24,17 @@ struct Stored {
 }
 
 /// The configurations that have been live, newest first.
-pub(crate) fn configs(state: &State, name: &str) -> Vec<Map<String, Value>> {
+pub(crate) fn configs(state: &State, name: &str, releases: Releases) -> Vec<Map<String, Value>> {
     let numbers = first_number(state, name)..=latest_number(state, name);
     let values = numbers.filter_map(|number| state.kv_get(&revision_key(name, number)));
-    select(values.filter_map(|value| serde_json::from_slice(value).ok()))
+    let revisions = values.filter_map(|value| serde_json::from_slice(value).ok());
+    select(revisions, releases)
 }
 
 /// `revisions` are oldest first. What an older command writes after a newer one is not earlier.
-fn select(revisions: impl Iterator<Item = Stored>) -> Vec<Map<String, Value>> {
+fn select(revisions: impl Iterator<Item = Stored>, releases: Releases) -> Vec<Map<String, Value>> {
     let mut configs: Vec<_> = revisions
-        .take_while(|revision| revision.release.is_none())
+        .take_while(|revision| releases == Releases::All || revision.release.is_none())
         .filter(|revision| revision.canary == 0 && !revision.removed)
         .map(|revision| revision.config)
         .collect();
@@ -40,14 +49,14 @@ mod tests {
 
     /// Each word is a configuration's only key, with `c` for a canary, `x` for a removal and `n`
     /// for a newer release.
-    fn keys(history: &str) -> String {
+    fn keys(history: &str, releases: Releases) -> String {
         let revisions = history.split_whitespace().map(|word| Stored {
             release: word.ends_with('n').then(String::new),
             config: Map::from_iter([(word[..1].to_owned(), Value::Null)]),
             canary: word.ends_with('c').into(),
             removed: word.ends_with('x'),
         });
-        let configs = select(revisions);
+        let configs = select(revisions, releases);
         configs.iter().flat_map(Map::keys).cloned().collect()
     }
 
@@ -60,7 +69,8 @@ mod tests {
             ("1 2c 3x", "1"),
             ("1 2n 3", "1"),
         ] {
-            assert_eq!(keys(history), expected, "{history}");
+            assert_eq!(keys(history, Releases::Earlier), expected, "{history}");
         }
+        assert_eq!(keys("1 2n 3c 4x 5", Releases::All), "521");
     }
 }

@@ -1,7 +1,8 @@
 //! What the host tells a job about itself and about other jobs, as read-only virtual keys.
 //!
 //! - Below [`ARCHIVED_TABLES`], each other job that archives a table has a key with its name.
-//! - Below [`EARLIER_CONFIGS`] are the job's configurations from before Aedile 0.2.0, newest first.
+//! - Below [`LIVE_CONFIGS`] are the configurations with which the job has been live, newest first.
+//! - Below [`EARLIER_CONFIGS`] are those of them from before Aedile 0.2.0.
 
 use std::sync::OnceLock;
 
@@ -9,16 +10,19 @@ use aedile_state::State;
 use serde_json::json;
 
 use super::view::virtual_keys;
-use crate::control::archiving::{self, ProposedConfigs};
-use crate::control::earlier;
+use crate::Services;
+use crate::control::archiving;
+use crate::control::earlier::{self, Releases};
 
 const ARCHIVED_TABLES: &str = "aedile/archived-tables/";
+const LIVE_CONFIGS: &str = "aedile/live-configs/";
 const EARLIER_CONFIGS: &str = "aedile/earlier-configs/";
 
 /// One tick's keys, each set of which is built on first use.
 #[derive(Debug, Default)]
 pub(super) struct Facts {
     archived_tables: OnceLock<State>,
+    live_configs: OnceLock<State>,
     earlier_configs: OnceLock<State>,
 }
 
@@ -29,13 +33,16 @@ impl Facts {
         key: &str,
         plugin: &str,
         state: &State,
-        proposed: &ProposedConfigs,
+        services: &Services,
     ) -> Option<&State> {
         if key.starts_with(ARCHIVED_TABLES) {
-            let build = || archived_tables(plugin, state, proposed);
+            let build = || archived_tables(plugin, state, services);
             Some(self.archived_tables.get_or_init(build))
+        } else if key.starts_with(LIVE_CONFIGS) {
+            let build = || configs(LIVE_CONFIGS, plugin, state, Releases::All);
+            Some(self.live_configs.get_or_init(build))
         } else if key.starts_with(EARLIER_CONFIGS) {
-            let build = || earlier_configs(plugin, state);
+            let build = || configs(EARLIER_CONFIGS, plugin, state, Releases::Earlier);
             Some(self.earlier_configs.get_or_init(build))
         } else {
             None
@@ -43,15 +50,22 @@ impl Facts {
     }
 }
 
-fn archived_tables(plugin: &str, state: &State, proposed: &ProposedConfigs) -> State {
-    let jobs = archiving::all(state, proposed).into_iter();
-    let others = jobs.filter(|(job, _)| job != plugin);
-    let entries = others.map(|(job, archiving)| (job, json!(archiving).to_string()));
+fn archived_tables(plugin: &str, state: &State, services: &Services) -> State {
+    let mut entries = Vec::new();
+    for (job, archiving) in archiving::all(state, &services.proposed_configs) {
+        if job != plugin {
+            let mut value = json!(archiving);
+            value["aliases"] = json!(services.databases.aliases(plugin, &archiving.database));
+            entries.push((job, value.to_string()));
+        }
+    }
     virtual_keys(ARCHIVED_TABLES, entries)
 }
 
-fn earlier_configs(plugin: &str, state: &State) -> State {
-    let configs = earlier::configs(state, plugin).into_iter().enumerate();
+fn configs(prefix: &str, plugin: &str, state: &State, releases: Releases) -> State {
+    let configs = earlier::configs(state, plugin, releases)
+        .into_iter()
+        .enumerate();
     let entries = configs.map(|(age, config)| (format!("{age:010}"), json!(config).to_string()));
-    virtual_keys(EARLIER_CONFIGS, entries)
+    virtual_keys(prefix, entries)
 }

@@ -166,8 +166,8 @@ impl<B: Backend> PluginHost<B> {
         if key.starts_with(names::PREFIX) {
             return self.stream_names().keys();
         }
-        let (state, proposed) = (&self.view.state, &self.guards.services.proposed_configs);
-        let facts = self.facts.keys_for(key, &self.plugin, state, proposed);
+        let (state, services) = (&self.view.state, &self.guards.services);
+        let facts = self.facts.keys_for(key, &self.plugin, state, services);
         facts.unwrap_or(state)
     }
 

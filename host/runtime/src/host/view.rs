@@ -201,7 +201,7 @@ pub(super) fn kv_keys(
 /// A state that holds these keys below a prefix, and nothing else.
 pub(super) fn virtual_keys(
     prefix: &str,
-    entries: impl Iterator<Item = (String, impl AsRef<str>)>,
+    entries: impl IntoIterator<Item = (String, impl AsRef<str>)>,
 ) -> State {
     let mut keys = State::new();
     for (key, value) in entries {

@@ -13,7 +13,7 @@ use aedile_plugin::sql::{Dialect, Error, Row};
 use aedile_plugin::{Failure, Host};
 
 pub(crate) use self::layout::{Definition, Filling, Layout, Nulls, Trait, traits};
-pub(crate) use self::postgres::{Removals, heap, relatives};
+pub(crate) use self::postgres::{Removals, deleted_rows, heap, relatives};
 pub(crate) use self::privileges::{grant, grant_to_see, hidden_parent, may_hide_tables};
 pub(crate) use self::sqlite::Affinity;
 use crate::config::Config;
@@ -377,15 +377,19 @@ pub(crate) fn triggers(
     Ok(found)
 }
 
-/// The writes that the source of those triggers shows.
+/// The writes that the source of those triggers shows, and on MySQL that of their routines.
 pub(crate) fn triggered_writes(
     host: &impl Host,
     db: Db<'_>,
     event: Event,
     table: &Name,
 ) -> Result<Vec<(Event, Name)>, Error> {
+    let mut sources = triggers(host, db, event, table)?;
+    if db.dialect == Dialect::Mysql && !sources.is_empty() {
+        mysql::add_routines(host, db, &table.schema, &mut sources)?;
+    }
     let mut found = Vec::new();
-    for source in triggers(host, db, event, table)? {
+    for source in sources {
         for (event, mut parts) in trigger_text::writes_in(&source, db.dialect) {
             let written = parts.pop().unwrap_or_default();
             let schema = parts.last().unwrap_or(&table.schema);

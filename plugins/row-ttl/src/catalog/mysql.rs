@@ -1,5 +1,7 @@
 //! The catalog of MySQL and MariaDB.
 
+use std::collections::BTreeSet;
+
 use aedile_plugin::Host;
 use aedile_plugin::sql::{Dialect, Error, Row};
 
@@ -79,6 +81,37 @@ pub(super) fn definition(
     let definition = text(row, "Create Table")?;
     let words = (definition.split(' ')).filter(|word| !word.starts_with("AUTO_INCREMENT="));
     Ok(Some(words.collect::<Vec<_>>().join(" ")))
+}
+
+/// Adds the source of a schema's routines that these sources name, directly or through others.
+pub(super) fn add_routines(
+    host: &impl Host,
+    db: Db<'_>,
+    schema: &str,
+    sources: &mut Vec<String>,
+) -> Result<(), Error> {
+    const READABLE: &str = "
+        FROM information_schema.routines WHERE routine_schema = ? AND routine_definition IS NOT NULL";
+    let names = format!("SELECT DISTINCT routine_name AS name {READABLE}");
+    let bodies = format!("SELECT routine_definition AS source {READABLE} AND routine_name = ?");
+    let mut unseen = BTreeSet::new();
+    for row in db.query(host, &names, [schema])? {
+        unseen.insert(text(&row, "name")?.to_lowercase());
+    }
+    let mut next = 0;
+    while let Some(source) = sources.get(next).cloned() {
+        next += 1;
+        for token in tokens(&source, Dialect::Mysql) {
+            if let Some(name) = token.name()
+                && unseen.remove(&name.to_lowercase())
+            {
+                for row in db.query(host, &bodies, (schema, name))? {
+                    sources.push(text(&row, "source")?);
+                }
+            }
+        }
+    }
+    Ok(())
 }
 
 fn action_in(definition: &str, quoted_key: &str) -> Action {

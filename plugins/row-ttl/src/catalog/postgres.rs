@@ -239,6 +239,18 @@ pub(crate) fn relatives(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Vec
     rows.iter().map(Name::of).collect()
 }
 
+/// A count of the rows deleted from these tables. Only its growth within a transaction has a meaning.
+pub(crate) fn deleted_rows(host: &impl Host, db: Db<'_>, tables: &[Name]) -> Result<u64, Error> {
+    const QUERY: &str = "
+        SELECT sum(pg_stat_get_xact_tuples_deleted(c.oid))::bigint
+        FROM json_array_elements($1::json) AS name
+        JOIN pg_namespace n ON nspname = (name ->> 0)::name
+        JOIN pg_class c ON relnamespace = n.oid AND relname = (name ->> 1)::name";
+    let names = Vec::from_iter(tables.iter().map(|name| [&name.schema, &name.table]));
+    let rows = db.value::<Option<u64>>(host, QUERY, [serde_json::json!(names).to_string()])?;
+    Ok(rows.flatten().unwrap_or_default())
+}
+
 /// A foreign key has a trigger on the table that it refers to.
 pub(super) fn delete_hooks(
     host: &impl Host,

@@ -312,7 +312,7 @@ impl<'a> Statements<'a> {
         self.count(window, &has_time)
     }
 
-    /// The number of a window's rows that meet `where`, and whose time has not expired yet.
+    /// The number of a window's rows that only their time keeps.
     pub(crate) fn recent(&self, window: &Range) -> Statement {
         let Expiry {
             is_readable,
@@ -320,10 +320,10 @@ impl<'a> Statements<'a> {
             is_never,
             ..
         } = &self.expiry;
-        let condition = self.condition();
+        let (condition, is_guarded) = (self.condition(), any(self.guards.iter().cloned()));
         let is_recent = format!(
             "CASE WHEN {is_readable} THEN CASE WHEN {is_old} OR {is_never} THEN 0 \
-             WHEN ({condition}) THEN 1 END END = 1"
+             WHEN ({condition}) THEN CASE WHEN {is_guarded} THEN 0 ELSE 1 END END END = 1"
         );
         self.count(window, &is_recent)
     }

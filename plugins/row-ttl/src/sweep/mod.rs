@@ -309,6 +309,8 @@ impl<'a> Sweep<'a> {
             watch: self.setup.security.watch.as_ref(),
             disposal: self.setup.disposal,
             safeguards: self.safeguards.unwrap_or_default(),
+            trigger_watch: (self.protection.as_ref())
+                .and_then(|protection| protection.trigger_watch.clone()),
         })
     }
 

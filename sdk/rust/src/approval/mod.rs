@@ -37,7 +37,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 pub use self::epoch::Epoch;
-pub use self::settled::{Config, earlier_configs, settle, settled};
+pub use self::settled::{Config, earlier_configs, live_configs, settle, settled};
 use crate::json::own_key;
 use crate::{Failure, Host, Job, TimestampMs, fingerprint};
 

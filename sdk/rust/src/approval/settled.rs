@@ -6,8 +6,9 @@ use crate::{Failure, Host};
 
 const KEY: &str = "settled";
 const EARLIER_PREFIX: &str = "aedile/earlier-configs/";
-/// How many of the earlier configurations are read.
-const MAX_EARLIER: u32 = 100;
+const LIVE_PREFIX: &str = "aedile/live-configs/";
+/// How many configurations are read from the host.
+const MAX_CONFIGS: u32 = 100;
 
 /// A configuration, or the keys of it that make up a selection.
 pub type Config = serde_json::Map<String, serde_json::Value>;
@@ -25,8 +26,8 @@ fn stored(host: &impl Host) -> Option<Stored> {
     host.get_json(KEY).ok().flatten()
 }
 
-fn from_host(host: &impl Host, limit: u32) -> impl Iterator<Item = Config> {
-    let entries = host.kv_scan(EARLIER_PREFIX, None, limit).into_iter();
+fn from_host(host: &impl Host, prefix: &str, limit: u32) -> impl Iterator<Item = Config> {
+    let entries = host.kv_scan(prefix, None, limit).into_iter();
     entries.filter_map(|entry| serde_json::from_slice(&entry.value).ok())
 }
 
@@ -34,7 +35,7 @@ fn from_host(host: &impl Host, limit: u32) -> impl Iterator<Item = Config> {
 /// Aedile 0.2.0.
 pub fn settled(host: &impl Host) -> Option<Config> {
     let own = stored(host).map(|stored| stored.config);
-    own.or_else(|| from_host(host, 1).next())
+    own.or_else(|| from_host(host, EARLIER_PREFIX, 1).next())
 }
 
 /// Records that a selection is no longer new. It writes only if that changes anything.
@@ -45,7 +46,7 @@ pub fn settle(host: &mut impl Host, selection: &Config) -> Result<(), Failure> {
     let earlier = match stored(host) {
         Some(stored) if stored.config == *selection => return Ok(()),
         Some(stored) => stored.earlier,
-        None => from_host(host, 1).next(),
+        None => from_host(host, EARLIER_PREFIX, 1).next(),
     };
     let config = selection.clone();
     host.set_json(KEY, &Stored { config, earlier })
@@ -54,7 +55,14 @@ pub fn settle(host: &mut impl Host, selection: &Config) -> Result<(), Failure> {
 /// The job's configurations from before Aedile 0.2.0. A later check should not refuse their values.
 pub fn earlier_configs(host: &impl Host) -> Vec<Config> {
     let kept = stored(host).and_then(|stored| stored.earlier);
-    from_host(host, MAX_EARLIER).chain(kept).collect()
+    from_host(host, EARLIER_PREFIX, MAX_CONFIGS)
+        .chain(kept)
+        .collect()
+}
+
+/// The configurations with which the job has been live, newest first, whether or not they have run.
+pub fn live_configs(host: &impl Host) -> Vec<Config> {
+    from_host(host, LIVE_PREFIX, MAX_CONFIGS).collect()
 }
 
 #[cfg(test)]

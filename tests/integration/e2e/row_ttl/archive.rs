@@ -305,9 +305,10 @@ async fn a_server_that_counts_no_deletes_is_refused() {
 async fn a_hidden_trigger_of_a_child_cannot_delete_from_the_table() {
     let kind = Kind::Mariadb;
     let mut fixture = with_thread(kind).await;
-    let routine = "CREATE PROCEDURE tidy(id bigint) DELETE FROM t WHERE n = id + 1";
-    let trigger = trigger(kind, "one", "DELETE ON child", "CALL tidy(OLD.n)");
-    fixture.sql(&format!("{routine}; {trigger}")).await;
+    let view = "CREATE VIEW v AS SELECT * FROM t";
+    let delete = "DELETE FROM v WHERE n = OLD.n + 1";
+    let trigger = trigger(kind, "one", "DELETE ON child", delete);
+    fixture.sql(&format!("{view}; {trigger}")).await;
     fixture.deploy(0, &thread_job(), &["--on-demand"]).await;
     fixture.fail().await;
     assert_eq!(fixture.rows("t").await, [1, 2, 3]);

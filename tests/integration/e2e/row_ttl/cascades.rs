@@ -321,6 +321,79 @@ async fn a_trigger_may_delete_only_rows_that_need_not_stay(kind: Kind) {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_batch_is_rolled_back_if_a_trigger_hides_a_delete_of_rows_that_must_stay() {
+    let mut fixture = Fixture::new(Kind::Postgres).await;
+    fixture.fill(10, "n <= 5").await;
+    fixture
+        .sql(
+            "CREATE TABLE log AS TABLE t; CREATE TABLE old (LIKE log); CREATE TABLE scratch AS TABLE t;
+             CREATE INDEX ON log (seen); CREATE TABLE victim AS SELECT '' AS name;
+             CREATE FUNCTION tidy() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+                 EXECUTE format('DELETE FROM %I WHERE n = %s', (TABLE victim), OLD.n + 5);
+                 RETURN NULL; END $$;
+             CREATE CONSTRAINT TRIGGER tidy AFTER DELETE ON t INITIALLY DEFERRED
+                 FOR EACH ROW EXECUTE FUNCTION tidy()",
+        )
+        .await;
+    let archiving = json!({"table": "log", "archive": "old"});
+    fixture.deploy(0, &archiving, &["--on-demand"]).await;
+    fixture.deploy(0, &json!({}), &["--on-demand"]).await;
+    for table in ["t", "log"] {
+        (fixture.sql(&format!("UPDATE victim SET name = '{table}'"))).await;
+        assert!(fixture.fail().await.contains("a trigger"));
+        assert_eq!(fixture.rows(table).await.len(), 10);
+    }
+    fixture.sql("UPDATE victim SET name = 'scratch'").await;
+    assert_eq!(fixture.run()["request"]["done_items"], 5);
+    assert_eq!(fixture.rows("scratch").await, [1, 2, 3, 4, 5]);
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn a_trigger_is_followed_into_its_routines() {
+    let mut fixture = Fixture::new(Kind::Mariadb).await;
+    fixture.fill(10, "n <= 5").await;
+    let to_note = trigger(Kind::Mariadb, "one", "DELETE ON t", "CALL note()");
+    fixture
+        .sql(&format!(
+            "CREATE TABLE log (n bigint PRIMARY KEY, seen LOCAL_TIME); CREATE TABLE old LIKE log;
+             CREATE PROCEDURE note() INSERT INTO log SELECT count(*), NULL FROM log;
+             CREATE PROCEDURE tidy() DELETE FROM log;
+             CREATE PROCEDURE Tidy_Up() CALL tidy; {to_note}"
+        ))
+        .await;
+    let archiving = json!({"table": "log", "archive": "old"});
+    fixture.deploy(0, &archiving, &["--on-demand"]).await;
+    assert_eq!(fixture.expire(&json!({"where": "n = 1"})).await, 1);
+
+    let to_tidy = trigger(Kind::Mariadb, "two", "DELETE ON t", "CALL tidy_UP()");
+    fixture.sql(&to_tidy).await;
+    (fixture.assert_refused_for(&json!({}), "table", "trigger")).await;
+    assert_eq!(fixture.rows("log").await, [0]);
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn a_login_that_cannot_look_up_the_ways_to_an_archived_table_needs_a_grant() {
+    let mut fixture = with_lines(Kind::Mariadb).await;
+    let url = fixture.app.role(&["SELECT, DELETE ON t"]).await.unwrap();
+    let other = format!(
+        "[databases.other]\nurl = {:?}\nplugins = ['row-ttl.job-1']",
+        fixture.url
+    );
+    fixture.configure("", &url, &other);
+    let archiving = json!({"database": "other", "table": "line", "archive": "old_line"});
+    fixture.deploy(0, &archiving, &["--on-demand"]).await;
+
+    (fixture.assert_refused_for(&json!({}), "table", "GRANT SELECT, TRIGGER")).await;
+    let login = Url::parse(&url).unwrap().username().to_owned();
+    (fixture.sql(&format!("GRANT SELECT, TRIGGER ON * TO {login}"))).await;
+    assert_eq!(fixture.expire(&json!({})).await, 0);
+    assert_eq!(fixture.rows("line").await.len(), 20);
+}
+
+#[tokio::test]
 #[ignore = "needs MariaDB"]
 async fn a_cascade_that_only_the_archiving_login_sees_needs_a_grant() {
     let mut fixture = with_lines(Kind::Mariadb).await;
@@ -335,7 +408,11 @@ async fn a_cascade_that_only_the_archiving_login_sees_needs_a_grant() {
     let archiving = json!({"database": "other", "table": "line", "archive": "old_line"});
     fixture.deploy(0, &archiving, &["--on-demand"]).await;
 
-    assert_eq!(fixture.expire(&json!({"table": "apart"})).await, 0);
+    let apart = json!({"table": "apart"});
+    assert_eq!(fixture.expire(&apart).await, 0);
+    let to_lines = trigger(Kind::Mariadb, "one", "DELETE ON apart", "DELETE FROM line");
+    fixture.sql(&to_lines).await;
+    fixture.assert_refused_for(&apart, "table", "trigger").await;
     (fixture.assert_refused_for(&json!({}), "table", "`line` TO ")).await;
     let login = Url::parse(&url).unwrap().username().to_owned();
     (fixture.sql(&format!("GRANT SELECT ON line TO {login}"))).await;

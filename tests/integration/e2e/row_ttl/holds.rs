@@ -66,17 +66,20 @@ async fn rows_that_stay_for_other_reasons_do_not_hide_a_slip(kind: Kind) {
     fixture
         .sql(
             "CREATE TABLE keeper (n bigint, FOREIGN KEY (n) REFERENCES t (n));
-             INSERT INTO keeper SELECT n FROM t WHERE n <= 30;
+             INSERT INTO keeper SELECT n FROM t WHERE n <= 30 OR n > 92;
              UPDATE t SET seen = NULL WHERE n BETWEEN 31 AND 60",
         )
         .await;
-    let slip = job(json!({"ttl": "7m", "where": "n <= 92"}));
+    let slip = job(json!({"ttl": "7m", "where": "n <= 80"}));
+    fixture.deploy(0, &slip, &["--on-demand"]).await;
+    fixture.assert_held(20).await;
+    let slip = job(json!({"ttl": "7m"}));
     assert!(fixture.preview(&slip).await.contains("aedile approve"));
     fixture.deploy(0, &slip, &["--on-demand"]).await;
     fixture.assert_held(30).await;
 
     // A plausible `ttl` is measured against the table.
-    fixture.set(&job(json!({"ttl": "7d", "where": "n <= 92"})));
+    fixture.set(&job(json!({"ttl": "7d"})));
     assert_eq!(fixture.run()["request"]["done_items"], 30);
 }
 
@@ -115,6 +118,15 @@ async fn a_shortened_ttl_is_measured_against_the_rows_that_it_applies_to() {
     fixture.assert_held(3).await;
     fixture.release(0);
     assert_eq!(fixture.rows("t").await.len(), 90);
+}
+
+#[tokio::test]
+async fn a_shortened_ttl_is_held_although_the_longer_one_has_never_run() {
+    let mut fixture = with_days().await;
+    let half = |ttl| job(json!({"ttl": ttl, "where": "n % 2 = 0"}));
+    fixture.deploy(0, &half("100d"), &["--on-demand"]).await;
+    fixture.set(&half("10d"));
+    fixture.assert_held(45).await;
 }
 
 #[tokio::test]

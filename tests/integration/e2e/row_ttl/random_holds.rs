@@ -64,11 +64,11 @@ fn step(runner: &mut TestRunner) -> Step {
 
 impl Selection {
     fn can_expire(self, row: &Row) -> bool {
-        row.age.is_some() && (row.is_done || !self.only_done)
+        row.age.is_some() && !row.is_protected && (row.is_done || !self.only_done)
     }
 
     fn deletes(self, row: &Row) -> bool {
-        self.can_expire(row) && row.age > Some(self.ttl) && !row.is_protected
+        self.can_expire(row) && row.age > Some(self.ttl)
     }
 
     fn keeps_for_its_age(self, row: &Row) -> bool {
@@ -90,11 +90,12 @@ impl Step {
         self.expired() * 5 > rows * 4
     }
 
-    fn is_held(&self, settled: Option<Selection>) -> bool {
+    /// `longest` is the longest `ttl` that the job has had.
+    fn is_held(&self, settled: Option<Selection>, longest: u32) -> bool {
         let (selection, rows) = (self.selection, self.rows.iter());
         let is_short = match settled {
             Some(settled) => selection.ttl < settled.ttl,
-            None => (1..HOURS_PER_DAY).contains(&selection.ttl),
+            None => selection.ttl < longest || (1..HOURS_PER_DAY).contains(&selection.ttl),
         };
         if is_short {
             let recent = rows.filter(|row| selection.keeps_for_its_age(row)).count();
@@ -157,13 +158,14 @@ async fn exactly_the_runs_that_the_manual_names_are_held() {
     let mut runner = TestRunner::deterministic();
     let (mut held_for_table, mut held_for_ttl, mut passed) = (0, 0, 0);
     for _ in 0..JOBS {
-        let mut settled = None;
+        let (mut settled, mut longest) = (None, 0);
         for position in 0..STEPS_PER_JOB {
             let step = step(&mut runner);
             println!("{settled:?} {step:?}");
             step.fill(&mut fixture).await;
             step.change(&mut fixture, position == 0).await;
-            if step.is_held(settled) {
+            longest = longest.max(step.selection.ttl);
+            if step.is_held(settled, longest) {
                 fixture.assert_held(step.expired() as u64).await;
                 if step.is_most_of(step.rows.len()) {
                     held_for_table += 1;

@@ -123,6 +123,25 @@ impl DatabaseAccess {
         own.map(|(name, _)| name.clone()).collect()
     }
 
+    /// The plugin's own names for a database on MySQL that is not listed for it. Only then does it
+    /// read URLs, which may be in files.
+    pub(crate) fn aliases(&self, plugin: &str, name: &str) -> Vec<String> {
+        if self.lookup(plugin, name).is_some() {
+            return Vec::new();
+        }
+        let Some(address) = self.mysql_address(name) else {
+            return Vec::new();
+        };
+        let mut names = self.names_for(plugin);
+        names.retain(|own| self.mysql_address(own).as_ref() == Some(&address));
+        names
+    }
+
+    fn mysql_address(&self, name: &str) -> Option<aedile_database::Address> {
+        let source = self.by_name().get(name)?.address.clone();
+        aedile_database::Address::of_mysql(&source.read().ok()?)
+    }
+
     /// The plugins that have a database.
     pub(crate) fn plugins(&self) -> BTreeSet<PluginPattern> {
         let by_name = self.by_name();
@@ -140,6 +159,11 @@ pub fn database_urls(access: &DatabaseAccess) -> BTreeMap<String, Result<Databas
     let all = access.by_name().clone().into_iter();
     all.map(|(name, listed)| (name, listed.address.read()))
         .collect()
+}
+
+/// The schema in which a database on MySQL looks for a table that has none. Reads a file.
+pub fn mysql_schema(access: &DatabaseAccess, name: &str) -> Option<String> {
+    access.mysql_address(name).map(|address| address.database)
 }
 
 /// The name under which a server's database is listed, even with another address or login.

@@ -26,6 +26,24 @@ fn a_plugin_finds_only_the_databases_that_list_it() {
 }
 
 #[test]
+fn an_alias_has_the_address_of_a_database_that_the_plugin_cannot_open() {
+    let entry = |(name, url, plugins): (&str, &str, &str)| {
+        let entry = DatabaseEntry::new(name, url).unwrap();
+        entry.with("plugins", plugins).unwrap()
+    };
+    let entries = [
+        ("admin", "mysql://root:secret@db/shop", "other"),
+        ("own", "mysql://jobs@db:3306/shop", "job"),
+        ("port", "mysql://jobs@db:3307/shop", "job"),
+        ("schema", "mysql://jobs@db/blog", "job"),
+    ];
+    let access = DatabaseAccess::with_metadata_in_memory(entries.map(entry));
+    assert_eq!(access.aliases("job", "admin"), ["own"]);
+    assert!(access.aliases("job", "own").is_empty());
+    assert!(access.aliases("job", "unknown").is_empty());
+}
+
+#[test]
 fn each_key_sets_its_option() {
     let settings = [
         ("trusted", "yes"),
