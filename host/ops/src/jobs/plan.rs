@@ -197,7 +197,8 @@ impl JobsPlan {
                 }
             }
         }
-        let absentees = Absentees::new(&view.state, &absent, group, options.prune);
+        let databases = &drafter.cluster.databases;
+        let absentees = Absentees::new(&view.state, databases, &absent, group, options.prune);
         for entry in &file.entries {
             let drafted = match modules.of(entry) {
                 Ok(module) => Box::pin(drafter.draft(entry, module, &absentees)).await,

@@ -3,8 +3,11 @@
 use std::collections::BTreeMap;
 
 use aedile_engine::Grant;
+use aedile_runtime::DatabaseAccess;
 use aedile_runtime::control::{ModuleRef, Record, missing_grants};
-use aedile_runtime::internal::{Versions, last_run_time, module_of, requested_grants};
+use aedile_runtime::internal::{
+    Versions, last_run_time, module_of, mysql_schema, requested_grants,
+};
 use aedile_state::State;
 use serde_json::json;
 
@@ -31,27 +34,32 @@ fn work_of(name: &str, record: &Record) -> String {
 /// Equal for jobs of one module that agree in the settings that matter.
 fn likeness(name: &str, record: &Record, matters: impl Fn(&str) -> bool) -> String {
     let mut config = record.config.clone();
-    if let Some(table) = qualified_table(record) {
-        config.remove("schema");
-        config.insert("table".to_owned(), table.into());
-    }
     config.retain(|key, _| matters(key));
     config.sort_keys();
     json!([module_of(name), config]).to_string()
 }
 
-/// One spelling of a job's `schema` and `table`, without a schema that is usually the default.
-fn qualified_table(record: &Record) -> Option<String> {
+/// A record with one spelling of its `schema` and `table`: in lower case, and without a schema that
+/// is usually the default.
+fn respelled(record: &Record, databases: &DatabaseAccess) -> Record {
     let text = |key| record.config.get(key)?.as_str();
-    let table = text("table")?;
+    let mut respelled = record.clone();
+    let Some(table) = text("table") else {
+        return respelled;
+    };
     let (schema, table) = match text("schema") {
         Some(schema) => (schema, table),
         None => table.split_once('.').unwrap_or(("", table)),
     };
-    Some(match schema {
-        "" | "public" | "main" => table.to_owned(),
-        _ => format!("{schema}.{table}"),
-    })
+    let default = text("database").and_then(|name| mysql_schema(databases, name));
+    let name = if ["", "public", "main"].contains(&schema) || default.as_deref() == Some(schema) {
+        table.to_owned()
+    } else {
+        format!("{schema}.{table}")
+    };
+    respelled.config.remove("schema");
+    respelled.config["table"] = name.to_lowercase().into();
+    respelled
 }
 
 /// What a job and its rename have in common.
@@ -97,6 +105,7 @@ fn deleting_version(state: &State, name: &str) -> Option<Record> {
 /// The jobs that are not in a file.
 pub(super) struct Absentees<'a> {
     state: &'a State,
+    databases: &'a DatabaseAccess,
     group: Option<&'a str>,
     prunes: bool,
     by_work: BTreeMap<String, &'a KnownJob>,
@@ -109,6 +118,7 @@ pub(super) struct Absentees<'a> {
 impl<'a> Absentees<'a> {
     pub(super) fn new(
         state: &'a State,
+        databases: &'a DatabaseAccess,
         absent: &'a [KnownJob],
         group: Option<&'a str>,
         prunes: bool,
@@ -120,13 +130,14 @@ impl<'a> Absentees<'a> {
             .filter(|job| !job.is_deployed() && job.belongs_to(group));
         for job in pruned.chain(absent.iter().filter(|job| job.is_deployed())) {
             let Some(record) = &job.latest else { continue };
-            by_work.insert(work_of(&job.name, record), job);
+            by_work.insert(work_of(&job.name, &respelled(record, databases)), job);
             if job.is_deployed() && job.belongs_to(group) {
                 by_module.insert(module_of(&job.name), job);
             }
         }
         let mut absentees = Self {
             state,
+            databases,
             group,
             prunes,
             by_work,
@@ -137,6 +148,7 @@ impl<'a> Absentees<'a> {
             if absentees.stays(job)
                 && let Some(record) = deleting_version(state, &job.name)
             {
+                let record = respelled(&record, databases);
                 let identity = if job.belongs_to(group) {
                     Identity::place(&job.name, &record)
                 } else {
@@ -153,8 +165,9 @@ impl<'a> Absentees<'a> {
         if !can_delete(&new.requested, &new.record) {
             return None;
         }
-        let same_work = self.deleting.get(&Identity::work(name, &new.record));
-        let old = same_work.or(self.deleting.get(&Identity::place(name, &new.record)))?;
+        let record = respelled(&new.record, self.databases);
+        let same_work = self.deleting.get(&Identity::work(name, &record));
+        let old = same_work.or(self.deleting.get(&Identity::place(name, &record)))?;
         Some(format!(
             "this looks like a rename of {}, which would go on deleting by its own rules; {}, or \
              list both in the file",
@@ -179,7 +192,8 @@ impl<'a> Absentees<'a> {
 
     /// What to tell the operator about a new job, if it resembles one of them.
     pub(super) fn warning(&self, name: &str, new: &Record) -> Option<String> {
-        let (opening, old) = match self.by_work.get(&work_of(name, new)) {
+        let work = work_of(name, &respelled(new, self.databases));
+        let (opening, old) = match self.by_work.get(&work) {
             Some(old) => ("this looks like", old),
             None => ("if this is", self.by_module.get(module_of(name))?),
         };

@@ -239,6 +239,7 @@ async fn a_rename_that_leaves_the_old_job_deleting_is_refused() {
         (format!("{blue}{longer}"), "plugin remove row-ttl.month"),
         (longer.clone(), "plugin remove row-ttl.month"),
         (longer.replace("audit", "main.audit"), "row-ttl.month"),
+        (longer.replace("audit", "Audit"), "row-ttl.month"),
         (entry("new", YEARLY, CREDIT), "plugin remove sql.old"),
     ] {
         let refused = project.apply(2, &text, &flags);
@@ -315,4 +316,18 @@ async fn nothing_is_deployed_while_a_pruned_jobs_statement_runs() {
         (0, 1)
     );
     node.stop();
+}
+
+#[tokio::test]
+async fn a_rename_is_recognised_with_the_database_of_a_mysql_url() {
+    let entry = "[databases.app]\nurl = 'mysql://jobs@127.0.0.1:9/shop'\nplugins = ['row-ttl.*']";
+    let project = Project::new(Kind::Sqlite, entry).await;
+    let flags = ["--yes", "--force", GRANT];
+    for (code, name, table) in [(0, "a", "t"), (2, "b", "shop.t"), (0, "c", "blog.t")] {
+        let text = format!(
+            "[[job]]\nname = 'row-ttl.{name}'\nschedule = {{ {YEARLY} }}\n\
+             config = {{ database = 'app', table = '{table}', column = 'at', ttl = '9d' }}"
+        );
+        project.apply(code, &text, &flags);
+    }
 }
