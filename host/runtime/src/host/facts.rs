@@ -10,7 +10,7 @@ use aedile_state::State;
 use serde_json::json;
 
 use super::view::virtual_keys;
-use crate::Services;
+use crate::backend::services::Services;
 use crate::control::archiving;
 use crate::control::earlier::{self, Releases};
 
