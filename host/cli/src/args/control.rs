@@ -309,7 +309,8 @@ fn promote() -> Command {
             "Make a plugin's canary the live version without waiting for its remaining ticks. \
              Review it first with `aedile plugin show`. If the plugin can delete or send and its \
              configuration changes, the command shows the canary's preflight, but does not ask. \
-             Exits 2 if there is no canary, and 11 if the plugin was changed concurrently.",
+             Exits 2 if there is no canary, unless the last change promoted one, and 11 if the \
+             plugin was changed concurrently.",
         )
         .after_long_help("Example:\n  aedile plugin promote kv-ttl --if-revision 4")
 }
