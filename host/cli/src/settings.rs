@@ -500,12 +500,16 @@ settings! {
         "Maximum random delay added to each interval",
         "0s to 365d.";
     ATTEMPTS = "attempts", "AEDILE_ATTEMPTS", Some("COUNT"), file: false, secret: false,
-        "Consecutive failures after which a scheduled run has failed [default: none]",
-        "1 to 10000, or `none` to retry until the run succeeds. The next scheduled time starts a \
-         new run. Not for an on-demand plugin.";
+        "Consecutive failures after which a run has failed [default: none]",
+        "1 to 10000, or `none` to retry a scheduled run until it succeeds, and a requested one seven \
+         times. The next scheduled time starts a new run.";
     DEADLINE = "deadline", "AEDILE_DEADLINE", Some("DURATION"), file: false, secret: false,
         "How long after its cron time an attempt may start [default: none]",
         "1s to 365d, or `none`. Needs a cron schedule. It does not interrupt a tick.";
+    IDEMPOTENT = "idempotent", "AEDILE_IDEMPOTENT", None, file: false, secret: false,
+        "Declare that doing the job's work again does no harm",
+        "The job then runs at once after a change and in every single pass, and a request or a \
+         statement of unknown outcome is sent again.";
     LIMIT = "limit", "AEDILE_LIMIT", Some("NAME=VALUE"), file: false, secret: false,
         "Set a resource limit, such as memory=32MiB; repeatable",
         "Limits: memory, cpu, wall, host-call-bytes, log-bytes, commands, storage-operations, \

@@ -179,13 +179,12 @@ impl Engine {
         self.describe(bytes).map(|(inspection, _)| inspection)
     }
 
-    /// Reads a module's [state version](Plugin::state_version) without compiling it.
+    /// Reads a module's [declarations](Plugin::declarations) without compiling it.
     ///
     /// # Errors
     /// See [`Engine::inspect`].
-    pub fn state_version(&self, bytes: &[u8]) -> Result<u32, LoadError> {
-        self.describe(bytes)
-            .map(|(_, declared)| declared.state_version)
+    pub fn declarations(&self, bytes: &[u8]) -> Result<crate::Declarations, LoadError> {
+        self.describe(bytes).map(|(_, declared)| declared)
     }
 
     fn describe(&self, bytes: &[u8]) -> Result<Description, LoadError> {

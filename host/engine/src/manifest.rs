@@ -13,6 +13,21 @@ pub const MANIFEST_SECTION: &str = "aedile:manifest";
 /// Longest manifest, in bytes.
 const MAX_BYTES: usize = 256 << 10;
 
+/// PicoMQ's maintenance jobs. Their stored modules from before Aedile 0.2.0 lack `idempotent`.
+const MAINTENANCE: [&str; 11] = [
+    "backup",
+    "cleaner",
+    "expiry",
+    "kv-ttl",
+    "multipart",
+    "orphans",
+    "parts",
+    "retention",
+    "scrub",
+    "trimmed",
+    "versions",
+];
+
 /// A plugin's metadata, stored as JSON in the custom section [`MANIFEST_SECTION`].
 /// `plugins/README.md` describes the fields.
 #[derive(Clone, Debug, PartialEq)]
@@ -45,6 +60,8 @@ pub struct Declarations {
     pub shared_lease: bool,
     /// What `wasi:random` and `job.random` return in a live tick.
     pub randomness: Randomness,
+    /// Whether a second run, or a repeated tick, does no harm.
+    pub idempotent: bool,
 }
 
 /// The source of a plugin's random numbers. It affects neither `job.seed` nor dry runs.
@@ -60,10 +77,15 @@ pub enum Randomness {
 }
 
 impl Declarations {
-    /// The defaults for a manifest. Up to Aedile 0.1.1 a name implied them, and modules from then
-    /// may still be deployed.
-    pub fn implied_by(name: &str) -> Self {
-        let mut implied = Self::default();
+    /// The defaults for a manifest with this name and these grants. Modules that predate a field may
+    /// still be deployed.
+    pub fn implied_by(name: &str, grants: &[Grant]) -> Self {
+        let acts_outside =
+            grants.contains(&Grant::SQL_EXECUTE) || grants.contains(&Grant::HTTP_SEND);
+        let mut implied = Self {
+            idempotent: MAINTENANCE.contains(&name) && !acts_outside,
+            ..Self::default()
+        };
         match name {
             "cleaner" | "expiry" => implied.shared_lease = true,
             "scrub" => implied.audit_gauges = vec!["missing".to_owned(), "wrong_size".to_owned()],
@@ -131,6 +153,7 @@ struct Raw {
     audit_gauges: Option<Vec<String>>,
     shared_lease: Option<bool>,
     randomness: Option<serde_json::Value>,
+    idempotent: Option<bool>,
 }
 
 #[derive(Deserialize)]
@@ -212,12 +235,13 @@ impl Manifest {
                 let reason = r#"it must be "repeatable" or "unpredictable""#;
                 invalid_field("randomness", reason.to_owned())
             })?;
-        let implied = Declarations::implied_by(&raw.name);
+        let implied = Declarations::implied_by(&raw.name, &grants);
         let declarations = Declarations {
             state_version,
             audit_gauges: raw.audit_gauges.unwrap_or(implied.audit_gauges),
             shared_lease: raw.shared_lease.unwrap_or(implied.shared_lease),
             randomness,
+            idempotent: raw.idempotent.unwrap_or(implied.idempotent),
         };
         let manifest = Self {
             name: raw.name,
@@ -371,6 +395,28 @@ mod tests {
         let manifest = Manifest::parse(text.as_bytes()).expect("valid");
         assert_eq!(manifest.schedule.jitter, Duration::ZERO);
         assert!(manifest.description.is_empty() && manifest.config_schema.is_none());
+    }
+
+    #[test]
+    fn only_a_declaration_or_a_maintenance_job_is_idempotent() {
+        for (name, grant, field, expected) in [
+            ("job", "http.send", "", false),
+            ("job", "http.send", r#""idempotent": true,"#, true),
+            ("cleaner", "storage.delete", "", true),
+            (
+                "cleaner",
+                "storage.delete",
+                r#""idempotent": false,"#,
+                false,
+            ),
+            ("retention", "sql.execute", "", false),
+        ] {
+            let text = format!(
+                r#"{{{field} "name":"{name}","version":"0.0.1","grants":["{grant}"],"schedule":{{"interval":"1s"}}}}"#
+            );
+            let (_, declared) = Manifest::parse_with_declarations(text.as_bytes()).expect(&text);
+            assert_eq!(declared.idempotent, expected, "{text}");
+        }
     }
 
     #[test]

@@ -62,7 +62,6 @@ pub mod internal {
     pub use crate::change::Draft;
     pub use crate::change::module::{builtin_job, default_run_limits};
     pub use crate::change::preview::{no_preview, previewed_revision};
-    pub use crate::change::repeats::new_run_warning;
     pub use crate::change::settings::split_grants;
     pub use crate::change::version_settings::VersionSettings;
     pub use crate::connection::{Connection, with_log, with_reader};

@@ -117,6 +117,7 @@ pub mod internal {
     pub use crate::control::prune::delete_keys;
     pub use crate::control::read::latest_number;
     pub use crate::control::read::not_exercised_by_canary;
+    pub use crate::control::repetition::Repetition;
     pub use crate::control::rollback::{may_roll_back, withheld_rollback};
     pub use crate::control::settings::{check_declared_lease, check_scope};
     pub use crate::control::stand_in::{NO_STAND_IN, has_effects, reconfigures_effects};
@@ -137,7 +138,6 @@ pub mod internal {
     pub use crate::model::wait::UNVERIFIED_ADDRESS;
     pub use crate::node::pass::PassReport;
     pub use crate::node::runtime::run_pass;
-    pub use crate::scheduler::last_run::rests_after_failure;
     pub use crate::scheduler::policy::{
         CanaryStatus, Due, Inputs, LoadedVersions, Next, Policy, Queue, ScheduleChange, Ticked,
         Trigger,
@@ -147,6 +147,7 @@ pub mod internal {
     // Requested runs and the history.
     pub use crate::control::held::{approved_key, awaits_approval, held_key, put_approval};
     pub use crate::control::lease_history::last_pass_warnings;
+    pub use crate::control::new_runs::{force_new_run, run_in_doubt};
     pub use crate::control::requested::finish::{cancel_run, record_cancellations};
     pub use crate::control::requested::lookup::{RequestFilter, Tables};
     pub use crate::control::requested::plugin_of;
@@ -162,7 +163,7 @@ pub mod internal {
 
     // Health and the status of nodes.
     pub use crate::control::cluster_plugins::{ClusterPlugin, RunningSettings, cluster_plugins};
-    pub use crate::control::job_health::due::last_run_time;
+    pub use crate::control::job_health::due::{inherit_last_run, last_begun_time, last_run_time};
     pub use crate::control::job_health::facts::{Attempt, RunResult};
     pub use crate::control::job_health::roster::KnownFacts;
     pub use crate::control::job_health::{HealthState, JobHealth};

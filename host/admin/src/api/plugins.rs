@@ -28,7 +28,7 @@ struct Revision {
     revision: Option<u64>,
     #[cfg_attr(feature = "openapi", schema(required))]
     record: Option<Record>,
-    /// The `attempts` and `deadline` of its schedule.
+    /// Its `attempts`, `deadline` and `idempotent`.
     #[serde(skip_serializing_if = "RunLimits::is_empty")]
     run_limits: RunLimits,
     #[cfg_attr(feature = "openapi", schema(required))]

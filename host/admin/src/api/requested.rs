@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use aedile_ops::Author;
-use aedile_ops::internal::{Effect, RequestPage, Retried, Retry, new_run_warning, request_page};
+use aedile_ops::internal::{Effect, RequestPage, Retried, Retry, request_page};
 use aedile_ops::runs::{HeldRun, RequestedRun, RunQueue, RunState, input_to_repeat};
 use aedile_runtime::internal::RequestFilter;
 use axum::extract::rejection::QueryRejection;
@@ -31,9 +31,25 @@ pub(super) struct RunNow {
     /// The latest revision that you have seen. If another is the latest, nothing is written.
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     revision: Option<u64>,
+    /// Start it although a failed run may have taken effect.
+    #[serde(default)]
+    force: bool,
 }
 
-/// A request to repeat, retry or resume a run.
+/// A request for a new run with the input of an earlier one.
+#[derive(Debug, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub(super) struct RunAgain {
+    /// The name to record in the history: 1 to 128 characters.
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    who: Option<String>,
+    /// Start it although a failed run may have taken effect.
+    #[serde(default)]
+    force: bool,
+}
+
+/// A request to retry or resume a run.
 #[derive(Debug, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -114,17 +130,16 @@ async fn submit(
     plugin: &str,
     author: &Author,
     input: Option<&str>,
+    force: bool,
 ) -> Result<Json<QueuedRun>, Problem> {
-    let warning = new_run_warning(&app.observer.log().view().state, plugin);
-    let request = editor(app, plugin, author)?
-        .submit_run(&app.clock, input)
-        .await?;
-    let notes = [format!("run {} is queued", request.id)];
-    Ok(queued(
-        app,
-        request,
-        notes.into_iter().chain(warning).collect(),
-    ))
+    let editor = editor(app, plugin, author)?;
+    let request = if force {
+        editor.force_run(&app.clock, input).await?
+    } else {
+        editor.submit_run(&app.clock, input).await?
+    };
+    let note = format!("run {} is queued", request.id);
+    Ok(queued(app, request, vec![note]))
 }
 
 fn queued(app: &AppState, request: RequestedRun, notes: Vec<String>) -> Json<QueuedRun> {
@@ -154,7 +169,7 @@ pub(super) async fn run(
 ) -> Result<Json<QueuedRun>, Problem> {
     let author = author(body.who, String::new(), body.revision)?;
     let input = body.input.map(|input| input.to_string());
-    submit(&app, &name, &author, input.as_deref()).await
+    submit(&app, &name, &author, input.as_deref(), body.force).await
 }
 
 /// `POST /api/v1/plugins/{plugin}/approve`.
@@ -226,9 +241,16 @@ pub(super) async fn resume(
 pub(super) async fn repeat(
     State(app): App,
     Name(id): Name,
-    Json(body): Json<RepeatRun>,
+    Json(body): Json<RunAgain>,
 ) -> Result<Json<QueuedRun>, Problem> {
     let author = author(body.who, String::new(), None)?;
     let earlier = queue(&app).find(&id).await?;
-    submit(&app, &earlier.plugin, &author, input_to_repeat(&earlier)?).await
+    submit(
+        &app,
+        &earlier.plugin,
+        &author,
+        input_to_repeat(&earlier)?,
+        body.force,
+    )
+    .await
 }

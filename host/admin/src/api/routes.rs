@@ -475,7 +475,7 @@ fn requested_runs() -> Vec<Route> {
         route(
             "/api/v1/requested-runs/{request}/repeat",
             requested::repeat,
-            Op::post::<requested::RepeatRun, requested::QueuedRun>(
+            Op::post::<requested::RunAgain, requested::QueuedRun>(
                 "repeatRun",
                 "Request a new run with the same input",
             )

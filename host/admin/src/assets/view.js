@@ -271,12 +271,13 @@ function history(s, act, report) {
 }
 
 function scheduleFacts({ health, live }, report) {
-  const { attempts, deadline_ms: deadline } = live?.run_limits ?? {};
+  const { attempts, deadline_ms: deadline, idempotent } = live?.run_limits ?? {};
   const next = [health.next_run !== null && moment(nearestSecond(health.next_run)), report?.waits_for && `waits for ${report.waits_for.text}`];
   return h('dl', { class: 'facts' },
     h('div', null, h('dt', null, 'Next run'), h('dd', { id: 'next-run' }, next.filter(Boolean).join('; ') || '–')),
     attempts !== undefined && h('div', null, h('dt', null, 'Attempts'), h('dd', null, number(attempts))),
-    deadline !== undefined && h('div', null, h('dt', null, 'Deadline'), h('dd', null, span(deadline))));
+    deadline !== undefined && h('div', null, h('dt', null, 'Deadline'), h('dd', null, span(deadline))),
+    idempotent && h('div', null, h('dt', null, 'Idempotent'), h('dd', null, 'Yes')));
 }
 
 function job(s, act, health, report) {

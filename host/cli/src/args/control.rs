@@ -92,13 +92,14 @@ pub(super) fn yes() -> Arg {
     s::arg(&s::YES).help("Change the configuration without asking")
 }
 
-const SCHEDULE: [Setting; 6] = [
+const SCHEDULE: [Setting; 7] = [
     s::INTERVAL,
     s::CRON,
     s::ON_DEMAND,
     s::JITTER,
     s::ATTEMPTS,
     s::DEADLINE,
+    s::IDEMPOTENT,
 ];
 
 fn deploy() -> Command {
@@ -339,10 +340,15 @@ pub(super) fn wait_for_run() -> Arg {
         .long_help(None::<&str>)
 }
 
+pub(super) fn force_run() -> Arg {
+    let help = "Start a new run although a failed one may have taken effect";
+    s::arg(&s::FORCE).help(help).long_help(help)
+}
+
 fn run() -> Command {
     named("run", &[s::META_URL, s::INPUT, s::WHO, s::JSON])
         .arg(plugin())
-        .arg(wait_for_run())
+        .args([wait_for_run(), force_run()])
         .about("Run a plugin now on the leader")
         .long_about(
             "Run a plugin now. The request is stored in the metadata, and the current or next \

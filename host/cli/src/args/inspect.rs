@@ -127,7 +127,7 @@ fn requested_runs() -> [Command; 4] {
             )
             .after_long_help("Example:\n  aedile runs resume scrub-5c1e0a9d37b2f648 --wait"),
         named("repeat", &[s::META_URL, s::WHO, s::JSON])
-            .args([id, wait_for_run()])
+            .args([id, wait_for_run(), super::control::force_run()])
             .about("Request a new run with the input of one that has ended")
             .after_long_help("Example:\n  aedile runs repeat scrub-5c1e0a9d37b2f648 --wait"),
     ]

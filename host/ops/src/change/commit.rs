@@ -8,8 +8,8 @@ use aedile_runtime::control::{
 };
 use aedile_runtime::internal::applicable_run_limits;
 use aedile_runtime::internal::{
-    KnownFacts, Versions, WriteOptions, reconfigures_effects, record_cancellations,
-    requested_grants, rests_after_failure, write_revision,
+    KnownFacts, Repetition, Versions, WriteOptions, last_run_time, reconfigures_effects,
+    record_cancellations, requested_grants, write_revision,
 };
 
 use crate::change::module_use::Reservation;
@@ -74,6 +74,11 @@ impl Editor<'_> {
         {
             report.live_changes = next.differences_from(live.as_ref());
         }
+        if let Some(next) = &next
+            && !self.is_idempotent(report, next)
+        {
+            report.rests_since = last_run_time(&self.log.view().state, self.name);
+        }
         report.had_candidate = before.candidate.is_some();
         report.had_live_version = live.is_some();
         if let (Some(live), Some(next)) = (&live, &next) {
@@ -84,26 +89,22 @@ impl Editor<'_> {
                 .notes
                 .extend(dropped_limits(report.previous_run_limits, &report.record));
             report.reconfigures_effects = reconfigures_effects(&live.record, &report.record);
-            report.rests = rests_after_failure(&self.log.view().state, self.name, next.run_limits);
             let has_attempts = live
                 .run_limits
                 .attempts
                 .or(next.run_limits.attempts)
                 .is_some();
-            let waits = report.rests || (has_attempts && next.record.schedule.cron.is_some());
+            let schedule = &next.record.schedule;
+            let rests = report.rests_since.is_some() && !schedule.on_demand;
+            let waits = has_attempts && (rests || schedule.cron.is_some());
             let is_running = next.record.enabled && !next.record.removed;
-            if waits && is_running && (report.rests || self.may_have_failed().await) {
+            if waits && is_running && self.may_have_failed().await {
                 let remedy = repeats::remedy(&self.log.view().state, self.name);
                 report.notes.push(format!(
                     "if the job's last run has failed, this change does not repeat it; {remedy}"
                 ));
             }
         }
-        if let Some(due) = due_version(report, live.as_ref(), next.as_ref()) {
-            let live = live.as_ref().map(|live| &live.record);
-            report.early_run = repeats::early_run(self.log, report, live, due).await;
-        }
-        report.notes.extend(report.early_run.clone());
         if let Some(candidate) = before.candidate
             && candidate.record.module.digest() != report.record.module.digest()
         {
@@ -112,6 +113,14 @@ impl Editor<'_> {
                 "this withdraws the candidate {version} of revision {number}"
             ));
         }
+    }
+
+    /// Whether the work of a version after this draft may be done again unasked.
+    pub(crate) fn is_idempotent(&self, report: &Report, version: &VersionSettings) -> bool {
+        let VersionSettings { record, run_limits } = version;
+        let mut repetition = Repetition::of(&self.log.view().state, self.name, record, *run_limits);
+        repetition.is_declared |= report.idempotent_module && record.module == report.record.module;
+        repetition.is_harmless()
     }
 
     /// Whether the job's latest attempt has failed, or its outcome is not known.
@@ -187,6 +196,7 @@ impl Editor<'_> {
             .needs_approval
             .as_ref()
             .map(|_| &report.requested[..]);
+        options.idempotent_module = report.idempotent_module;
         options.reloads = report.reloads;
         options.group = report.group.as_deref();
         options.run_limits = Some(report.run_limits);
@@ -237,35 +247,12 @@ impl Editor<'_> {
     }
 }
 
-/// The version that a draft makes due at once if it is on an interval. A job's first is not early.
-fn due_version<'a>(
-    report: &'a Report,
-    live: Option<&VersionSettings>,
-    next: Option<&'a VersionSettings>,
-) -> Option<&'a Record> {
-    let next = next?;
-    let follows_revision = report.follows.unwrap_or_default() > 0;
-    let is_new_canary = report.record.action == Action::Deploy && report.record.canary > 0;
-    match live {
-        None => follows_revision.then_some(&next.record),
-        Some(live) if live.same_setting(next) => is_new_canary.then_some(&report.record),
-        Some(_) => Some(&next.record),
-    }
-}
-
 fn conflict(attempt: Report, winner: Result<Revision, control::Damaged>) -> Error {
     Error::Conflict(Box::new(Conflict { attempt, winner }))
 }
 
-/// Notes on the limits in `before` that have no meaning for the schedule of `after`.
-fn dropped_limits(before: RunLimits, after: &Record) -> Vec<String> {
+/// A note if the deadline in `before` has no meaning for the schedule of `after`.
+fn dropped_limits(before: RunLimits, after: &Record) -> Option<String> {
     let kept = applicable_run_limits(before, &after.schedule.settings());
-    let mut notes = Vec::new();
-    if kept.deadline_ms != before.deadline_ms {
-        notes.push("`deadline` is cleared, because it needs a cron schedule".to_owned());
-    }
-    if kept.attempts != before.attempts {
-        notes.push("`attempts` is cleared, because it limits only scheduled runs".to_owned());
-    }
-    notes
+    (kept != before).then(|| "`deadline` is cleared, because it needs a cron schedule".to_owned())
 }

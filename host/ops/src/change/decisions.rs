@@ -218,7 +218,11 @@ fn is_behaviour(key: &str) -> bool {
 fn changed_keys(one: &VersionSettings, other: &VersionSettings) -> Vec<String> {
     let is_replaced = |key: &String| {
         let table = key.split('.').next().unwrap_or_default();
-        is_behaviour(key) || matches!(table, "schedule" | "limits" | "lease" | "fenced")
+        is_behaviour(key)
+            || matches!(
+                table,
+                "schedule" | "limits" | "lease" | "fenced" | "idempotent"
+            )
     };
     let differences = other.differences_from(Some(one)).into_iter();
     differences

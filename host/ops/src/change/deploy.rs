@@ -8,7 +8,7 @@ use aedile_runtime::control::{self, Action, ModuleRef, Record};
 use aedile_runtime::internal::{
     Lineage, REHEARSAL, instance_name, instance_of, state_version, waiting_runs,
 };
-use aedile_runtime::{RunLimits, cron_warning};
+use aedile_runtime::{RunLimits, ScheduleSettings, cron_warning};
 use aedile_storage::Store;
 use aedile_supply::{Bundle, SupplyError, check_signature_text, sha256_hex};
 
@@ -257,7 +257,7 @@ impl Upload {
         report.settings_file = file.map(|file| file.path.display().to_string());
         report.waiting_runs = Some(waiting_runs(&editor.log.view().state, name) as u64);
         report.requested = requested.to_vec();
-        report.default_interval = Some(self.module.inspection.manifest.schedule.interval);
+        report.idempotent_module = self.module.is_idempotent;
         report.destructive = added_destructive(before, &report.record);
         report.destructive.retain(|grant| requested.contains(grant));
         let stored = state_version(&editor.log.view().state, name);
@@ -314,10 +314,14 @@ impl Upload {
         }
         request.grants.add_to(&mut record)?;
         let inherited = base.map(|base| base.run_limits);
-        let run_limits = self
-            .imported_run_limits
-            .or(inherited)
-            .unwrap_or_else(|| self.module.location.default_run_limits(self.name()));
+        let run_limits = self.imported_run_limits.or(inherited).unwrap_or_else(|| {
+            let schedule = ScheduleSettings {
+                on_demand: request.settings.on_demand == Some(true),
+                ..ScheduleSettings::default()
+            };
+            let defaults = self.module.location.default_run_limits(self.name());
+            defaults.as_defaults_for(&schedule)
+        });
         let mut next = VersionSettings { record, run_limits };
         if let Some(file) = file {
             file.apply(self.name(), &mut next)?;

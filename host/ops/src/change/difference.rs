@@ -79,6 +79,9 @@ fn settings(VersionSettings { record, run_limits }: &VersionSettings) -> BTreeMa
         }
     }
     flatten("schedule".to_owned(), json!(run_limits), &mut map);
+    if let Some(idempotent) = map.remove("schedule.idempotent") {
+        map.insert("idempotent".to_owned(), idempotent);
+    }
     map
 }
 

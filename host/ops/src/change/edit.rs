@@ -6,7 +6,8 @@ use aedile_runtime::control::{
     self, Action, ChangeError, ControlError, Current, Record, RequestedRun, Revision,
 };
 use aedile_runtime::internal::{
-    KnownFacts, RetriedRun, is_plugin_name, requested_grants, submit_run, waiting_runs,
+    KnownFacts, Repetition, RetriedRun, force_new_run, is_plugin_name, requested_grants,
+    run_in_doubt, submit_run, waiting_runs, write_keys,
 };
 use aedile_runtime::{PluginSettings, RunLimits};
 
@@ -104,13 +105,48 @@ impl<'a> Editor<'a> {
     /// [`Editor::request_run`], returning the run's record with its id.
     ///
     /// # Errors
-    /// The same, including a full queue.
+    /// The same, including a full queue, or a failed run that this one could repeat.
     pub async fn submit_run(
         &self,
         clock: &SharedClock,
         input: Option<&str>,
     ) -> Result<RequestedRun, Error> {
+        let view = self.log.view();
+        let is_harmless =
+            Repetition::of_live(&view.state, self.name).is_some_and(Repetition::is_harmless);
+        match run_in_doubt(&view.state, self.name) {
+            Some(failed) if !is_harmless => Err(Error::Precondition(failed.refusal())),
+            _ => self.submit(clock, input, None).await,
+        }
+    }
+
+    /// [`Editor::submit_run`], even if the run could repeat the work of a failed one.
+    ///
+    /// # Errors
+    /// As [`Editor::request_run`].
+    pub async fn force_run(
+        &self,
+        clock: &SharedClock,
+        input: Option<&str>,
+    ) -> Result<RequestedRun, Error> {
+        if let Some(force) = force_new_run(&self.log.view().state, self.name) {
+            self.current_to_request(clock, input).await?;
+            write_keys(self.log, vec![force]).await?;
+        }
         self.submit(clock, input, None).await
+    }
+
+    /// The revisions that a request with this input follows, if it is valid.
+    async fn current_to_request(
+        &self,
+        clock: &SharedClock,
+        input: Option<&str>,
+    ) -> Result<Current, Error> {
+        let current = self.current_to_run(clock).await?;
+        if let Some(input) = input {
+            crate::runs::input::check(self, input).await?;
+        }
+        Ok(current)
     }
 
     /// [`Self::submit_run`], perhaps as a retry.
@@ -120,10 +156,7 @@ impl<'a> Editor<'a> {
         input: Option<&str>,
         retry: Option<RetriedRun>,
     ) -> Result<RequestedRun, Error> {
-        let current = self.current_to_run(clock).await?;
-        if let Some(input) = input {
-            crate::runs::input::check(self, input).await?;
-        }
+        let current = self.current_to_request(clock, input).await?;
         Ok(submit_run(
             self.log,
             clock,

@@ -43,7 +43,7 @@ impl FileSettings {
         }
     }
 
-    /// Adds the file's `attempts` and `deadline`.
+    /// Adds the file's `attempts`, `deadline` and `idempotent`.
     #[must_use]
     pub fn with_run_limits(self, run_limits: RunLimits) -> Self {
         Self { run_limits, ..self }

@@ -146,11 +146,6 @@ impl<'a> Draft<'a> {
         self.report.needs_preview.then_some(&self.report)
     }
 
-    /// The warning that the change makes a job with effects run again early, which is among the notes.
-    pub fn early_run(&self) -> Option<&str> {
-        self.report.early_run.as_deref()
-    }
-
     /// Whether an operator who can be asked must agree to the preview.
     pub fn warrants_question(&self) -> bool {
         let asks = match self.step {

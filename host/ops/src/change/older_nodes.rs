@@ -23,6 +23,8 @@ const SECRETS: Release = [0, 1, 4];
 const RETRIES: Release = [0, 1, 5];
 /// The first release whose built-in jobs hold a run for approval.
 const HOLDS: Release = [0, 2, 0];
+/// The first release that knows `idempotent`.
+const IDEMPOTENCE: Release = [0, 2, 0];
 
 /// Fails if a built-in job would hold its run, and a node would carry that run out instead.
 pub(crate) async fn check_hold(log: &Log, report: &Report) -> Result<(), Error> {
@@ -110,11 +112,22 @@ fn gaps(report: &Report) -> Vec<(Release, &'static str)> {
         .map(|gap| (CANDIDATE_RULES, gap))
         .into_iter()
         .collect();
-    if !report.run_limits.is_empty() && report.record.action != Action::Disable {
+    if report.run_limits.can_end_run() && report.record.action != Action::Disable {
         gaps.push((
             JOB_RULES,
             "ignores `attempts` and `deadline` while it leads",
         ));
+    }
+    let record = &report.record;
+    if report.idempotent_module && record.module != ModuleRef::Embedded {
+        gaps.push((
+            IDEMPOTENCE,
+            "cannot load a module whose manifest has `idempotent`",
+        ));
+    }
+    let has_interval = record.schedule.cron.is_none() && !record.schedule.on_demand;
+    if report.rests_since.is_some() && has_interval && record.enabled && !record.removed {
+        gaps.push((IDEMPOTENCE, "runs a changed job at once if it leads"));
     }
     if report.reconfigures_effects {
         gaps.push((

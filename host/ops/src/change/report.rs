@@ -79,7 +79,7 @@ pub struct Report {
     pub revision: Option<u64>,
     /// The complete settings of that revision, which is the candidate if there is one.
     pub record: Record,
-    /// The `attempts` and `deadline` of its schedule.
+    /// Its `attempts`, `deadline` and `idempotent`.
     #[serde(skip_serializing_if = "RunLimits::is_empty")]
     pub run_limits: RunLimits,
     /// The revision that the change wrote for the live version, beside the candidate's.
@@ -168,15 +168,15 @@ pub struct Report {
     /// The keys that this configuration drops.
     #[serde(skip)]
     pub(crate) dropped_keys: Vec<String>,
-    /// Whether the plugin's last run has failed, so that the change does not make its interval due.
+    /// The start of the job's last run, if the change leaves the next one an interval after that.
     #[serde(skip)]
-    pub(crate) rests: bool,
-    /// Deploy: the interval in the module's manifest.
+    pub(crate) rests_since: Option<i64>,
+    /// The job that this new one renames, and whose last run it inherits.
     #[serde(skip)]
-    pub(crate) default_interval: Option<std::time::Duration>,
-    /// The note that the change makes a job with effects run again before its interval has passed.
+    pub(crate) predecessor: Option<String>,
+    /// Deploy: whether the module's manifest says `idempotent`.
     #[serde(skip)]
-    pub(crate) early_run: Option<String>,
+    pub(crate) idempotent_module: bool,
     /// Whether the plugin had a candidate before the change.
     #[serde(skip)]
     pub(crate) had_candidate: bool,
@@ -304,7 +304,8 @@ impl Report {
             reconfigures_effects: false,
             needs_preview: false,
             dropped_keys: Vec::new(),
-            rests: false,
+            rests_since: None,
+            predecessor: None,
             had_candidate: false,
             live_beside_candidate: None,
             needs_approval: None,
@@ -323,8 +324,7 @@ impl Report {
             requested: Vec::new(),
             destructive: Vec::new(),
             settings_file: None,
-            default_interval: None,
-            early_run: None,
+            idempotent_module: false,
             notes: Vec::new(),
         }
     }

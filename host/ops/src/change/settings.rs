@@ -33,7 +33,7 @@ pub struct Settings {
     /// The maximum random delay added to each tick, such as `1s`.
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub jitter: Option<String>,
-    /// The consecutive failures after which a scheduled run has failed, or `none`.
+    /// The consecutive failures after which a run has failed, or `none`.
     #[serde(
         default,
         deserialize_with = "count_as_text",
@@ -45,6 +45,10 @@ pub struct Settings {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub deadline: Option<String>,
+    /// Declare that doing the job's work again does no harm.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub idempotent: Option<bool>,
     /// Limits by name, such as `memory`: `32MiB`. The value `default` resets a limit.
     #[serde(default)]
     pub limits: BTreeMap<String, String>,
@@ -71,7 +75,7 @@ enum Count {
 fn attempts_schema() -> utoipa::openapi::ObjectBuilder {
     use utoipa::openapi::schema::{ObjectBuilder, SchemaType, Type};
 
-    let text = "The consecutive failures after which a scheduled run has failed, or `none`.";
+    let text = "The consecutive failures after which a run has failed, or `none`.";
     ObjectBuilder::new()
         .schema_type(SchemaType::from_iter([Type::Integer, Type::String]))
         .description(Some(text))
@@ -92,6 +96,7 @@ impl Settings {
         *run_limits = run_limits
             .changed(&record.schedule.settings(), attempts, deadline)
             .map_err(|error| Error::setting(error.setting)(error.reason))?;
+        run_limits.idempotent = self.idempotent.unwrap_or(run_limits.idempotent);
         self.apply_limits(&mut record.limits)?;
         record.fenced = self.fenced.unwrap_or(record.fenced);
         match self.lease.as_deref() {

@@ -195,7 +195,7 @@ pub struct Version {
     pub revision: u64,
     /// Its settings, without what has been revoked since.
     pub record: Record,
-    /// The `attempts` and `deadline` of its schedule.
+    /// Its `attempts`, `deadline` and `idempotent`.
     pub run_limits: RunLimits,
 }
 
@@ -208,7 +208,7 @@ pub struct Candidate {
     pub revision: u64,
     /// Its settings.
     pub record: Record,
-    /// The `attempts` and `deadline` of its schedule.
+    /// Its `attempts`, `deadline` and `idempotent`.
     pub run_limits: RunLimits,
     /// Its progress; null if it is no canary, but waits for a grant.
     #[cfg_attr(feature = "openapi", schema(required, inline))]

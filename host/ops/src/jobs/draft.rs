@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aedile_log::Log;
 use aedile_runtime::control::{Action, Revision, missing_grants};
-use aedile_runtime::internal::{KnownFacts, check_storable, requested_grants};
+use aedile_runtime::internal::{KnownFacts, check_storable, last_begun_time, requested_grants};
 use aedile_storage::Store;
 
 use super::check::{check_entry, check_listed};
@@ -119,6 +119,14 @@ impl Drafter<'_> {
         let mut report = upload.outline(&editor)?;
         report.group = self.group.map(str::to_owned);
         editor.describe(&mut report).await;
+        if live.is_none()
+            && !editor.is_idempotent(&report, &report.settings())
+            && let Some(former) = absentees.predecessor(name, &report.record)
+        {
+            let inherited = last_begun_time(&self.log.view().state, former);
+            report.rests_since = report.rests_since.max(inherited);
+            report.predecessor = Some(former.to_owned());
+        }
 
         let mut kept = grants.kept;
         if entry.settings.enabled && !report.record.enabled {
@@ -147,7 +155,7 @@ impl Drafter<'_> {
         if outcome == JobOutcome::Valid {
             notes.extend(replaced(&history, current.removed.as_ref(), &report));
             if live.is_none() {
-                notes.extend(absentees.warning(name, &report.record));
+                notes.extend(absentees.warning(name, &report));
             }
         }
         notes.extend(surplus_note(name, &grants.surplus));
@@ -170,11 +178,16 @@ impl Drafter<'_> {
             result: None,
             step: JobStep::None,
         };
-        let runs_at_once = outcome == JobOutcome::Valid && !report.rests;
-        let due = if runs_at_once {
-            Some(self.cluster.clock.unix().0)
-        } else {
-            self.nodes.next_run(name)
+        let due = match (outcome, report.rests_since) {
+            (JobOutcome::Valid, Some(last)) => {
+                let interval = report.record.schedule.settings().interval;
+                let interval = interval.unwrap_or(module.inspection.manifest.schedule.interval);
+                i64::try_from(interval.as_millis())
+                    .ok()
+                    .map(|span| last.saturating_add(span))
+            }
+            (JobOutcome::Valid, None) => Some(self.cluster.clock.unix().0),
+            _ => self.nodes.next_run(name),
         };
         let in_force = match (outcome, live) {
             // The file can stop a job even if it may change nothing else.

@@ -1,18 +1,18 @@
 //! Recognises a new job that looks like another under a new name. It has no clock or I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aedile_engine::Grant;
 use aedile_runtime::DatabaseAccess;
-use aedile_runtime::control::{ModuleRef, Record, missing_grants};
+use aedile_runtime::control::{self, ModuleRef, Record, missing_grants};
 use aedile_runtime::internal::{
-    Versions, last_run_time, module_of, mysql_schema, requested_grants,
+    Versions, last_begun_time, module_of, mysql_schema, requested_grants,
 };
 use aedile_state::State;
 use serde_json::json;
 
 use super::deployed::KnownJob;
-use crate::change::repeats::new_run_warning;
+use crate::change::repeats::advice_in_doubt;
 use crate::{Report, format};
 
 /// The settings that say what a built-in job works on. For other modules, all of them do.
@@ -102,6 +102,25 @@ fn deleting_version(state: &State, name: &str) -> Option<Record> {
     (runs && can_delete(&requested, &record)).then_some(record)
 }
 
+/// The names of the `absent` jobs and of all removed ones, by their work.
+fn predecessors(
+    state: &State,
+    databases: &DatabaseAccess,
+    absent: &[KnownJob],
+) -> BTreeMap<String, Vec<String>> {
+    let is_absent: BTreeSet<&str> = absent.iter().map(|job| job.name.as_str()).collect();
+    let mut by_work = BTreeMap::<_, Vec<_>>::new();
+    for name in control::names(state) {
+        if let Some(Ok(latest)) = control::latest(state, &name)
+            && (latest.record.removed || is_absent.contains(name.as_str()))
+        {
+            let work = work_of(&name, &respelled(&latest.record, databases));
+            by_work.entry(work).or_default().push(name);
+        }
+    }
+    by_work
+}
+
 /// The jobs that are not in a file.
 pub(super) struct Absentees<'a> {
     state: &'a State,
@@ -109,6 +128,8 @@ pub(super) struct Absentees<'a> {
     group: Option<&'a str>,
     prunes: bool,
     by_work: BTreeMap<String, &'a KnownJob>,
+    /// The same and all removed jobs, by their work.
+    predecessors: BTreeMap<String, Vec<String>>,
     /// Those that leave the file's group, any of which may have been both renamed and edited.
     by_module: BTreeMap<&'a str, &'a KnownJob>,
     /// Those that would go on deleting, by their identity.
@@ -141,6 +162,7 @@ impl<'a> Absentees<'a> {
             group,
             prunes,
             by_work,
+            predecessors: predecessors(state, databases, absent),
             by_module,
             deleting: BTreeMap::new(),
         };
@@ -176,6 +198,19 @@ impl<'a> Absentees<'a> {
         ))
     }
 
+    /// The job that last did the work of a new one, if there is any.
+    pub(super) fn predecessor(&self, name: &str, new: &Record) -> Option<&str> {
+        let work = work_of(name, &respelled(new, self.databases));
+        let others = self
+            .predecessors
+            .get(&work)?
+            .iter()
+            .filter(|other| *other != name);
+        others
+            .max_by_key(|other| last_begun_time(self.state, other))
+            .map(String::as_str)
+    }
+
     /// Whether a job is still deployed after the file is applied.
     fn stays(&self, job: &KnownJob) -> bool {
         job.is_deployed() && !(self.prunes && job.belongs_to(self.group))
@@ -191,13 +226,14 @@ impl<'a> Absentees<'a> {
     }
 
     /// What to tell the operator about a new job, if it resembles one of them.
-    pub(super) fn warning(&self, name: &str, new: &Record) -> Option<String> {
+    pub(super) fn warning(&self, name: &str, report: &Report) -> Option<String> {
+        let new = &report.record;
         let work = work_of(name, &respelled(new, self.databases));
         let (opening, old) = match self.by_work.get(&work) {
             Some(old) => ("this looks like", old),
             None => ("if this is", self.by_module.get(module_of(name))?),
         };
-        let risks = self.risks(old, new);
+        let risks = self.risks(old, report);
         let text = format!(
             "warning: {opening} a rename of {}: {}",
             old.name,
@@ -207,7 +243,7 @@ impl<'a> Absentees<'a> {
     }
 
     /// What could go wrong if `new` is meant to replace `old`.
-    fn risks(&self, old: &KnownJob, new: &Record) -> Vec<String> {
+    fn risks(&self, old: &KnownJob, new: &Report) -> Vec<String> {
         let (state, name) = (self.state, &old.name);
         let mut risks = Vec::new();
         let is_restricted = old.latest.as_ref().is_some_and(|record| {
@@ -217,14 +253,17 @@ impl<'a> Absentees<'a> {
         if is_restricted {
             risks.push("that job's disable or revocation does not bind this one".to_owned());
         }
-        if new.schedule.cron.is_none() && !new.schedule.on_demand {
+        let schedule = &new.record.schedule;
+        if schedule.cron.is_none() && !schedule.on_demand && new.rests_since.is_none() {
             let although = |time| format!(", although that one ran at {}", format::time(time));
-            let last_run = last_run_time(state, name).map(although).unwrap_or_default();
+            let last_run = last_begun_time(state, name)
+                .map(although)
+                .unwrap_or_default();
             risks.push(format!(
                 "as a new job on an interval, it runs at once{last_run}"
             ));
         }
-        risks.extend(new_run_warning(state, name));
+        risks.extend(advice_in_doubt(state, name));
         if self.stays(old) {
             let remedy = self.removal(old);
             risks.push(format!(

@@ -29,7 +29,7 @@ impl Editor<'_> {
         if self.log.view().state.kv_get(&key) != Some(value) {
             write_keys(self.log, vec![put_approval(self.name, value)]).await?;
         }
-        let requested = self.submit_run(clock, None).await;
+        let requested = self.force_run(clock, None).await;
         if requested.is_err()
             && let Err(error) = delete_keys(self.log, &[key]).await
         {

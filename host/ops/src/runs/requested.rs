@@ -15,7 +15,6 @@ use aedile_state::State;
 
 use super::POLL_INTERVAL;
 use super::retry::Retry;
-use crate::change::repeats::new_run_warning;
 use crate::connection::{with_log, with_reader};
 use crate::standalone::admission::notices::{Effect, log_notice};
 use crate::{Author, Cluster, Editor, Error, ErrorKind, check_name};
@@ -37,9 +36,18 @@ pub enum RunTarget<'a> {
         input: Option<&'a str>,
         /// Who requests it.
         author: &'a Author,
+        /// Whether it may repeat the work of a failed run.
+        force: bool,
     },
-    /// A new one with the plugin and input of the run with this id.
-    Repeat(&'a str, &'a Author),
+    /// A new one with the plugin and input of an earlier one.
+    Repeat {
+        /// The id of that one.
+        id: &'a str,
+        /// Who requests it.
+        author: &'a Author,
+        /// Whether it may repeat the work of a failed run.
+        force: bool,
+    },
     /// A failed one again, under its id. See [`Retry::find`] for the ways to name it.
     Retry(&'a str, &'a Author),
     /// The one with this id.
@@ -386,6 +394,7 @@ pub async fn request_with_input(
         plugin,
         input,
         author,
+        force: false,
     };
     follow_request(cluster, target, timeout, &|_| {}).await
 }
@@ -409,11 +418,12 @@ pub async fn follow_request(
                 plugin,
                 input,
                 author,
-            } => submit(cluster, log, plugin, author, input).await?,
-            RunTarget::Repeat(id, author) => {
+                force,
+            } => submit(cluster, log, plugin, author, input, force).await?,
+            RunTarget::Repeat { id, author, force } => {
                 let earlier = queue.find(id).await?;
                 let input = input_to_repeat(&earlier)?;
-                submit(cluster, log, &earlier.plugin, author, input).await?
+                submit(cluster, log, &earlier.plugin, author, input, force).await?
             }
             RunTarget::Retry(run, author) => {
                 let retry = Retry::find(log, run).await?;
@@ -447,14 +457,14 @@ async fn submit(
     plugin: &str,
     author: &Author,
     input: Option<&str>,
+    force: bool,
 ) -> Result<RequestedRun, Error> {
-    let warning = new_run_warning(&log.view().state, plugin);
     let editor = editor(cluster, log, plugin, author)?;
-    let request = editor.submit_run(&cluster.clock, input).await?;
-    if let Some(warning) = warning {
-        tracing::warn!("{warning}");
+    if force {
+        editor.force_run(&cluster.clock, input).await
+    } else {
+        editor.submit_run(&cluster.clock, input).await
     }
-    Ok(request)
 }
 
 pub(super) fn editor<'a>(
@@ -491,7 +501,12 @@ pub async fn repeat(
     author: &Author,
     timeout: Duration,
 ) -> Result<Requested, Error> {
-    follow_request(cluster, RunTarget::Repeat(id, author), timeout, &|_| {}).await
+    let target = RunTarget::Repeat {
+        id,
+        author,
+        force: false,
+    };
+    follow_request(cluster, target, timeout, &|_| {}).await
 }
 
 /// Waits up to `timeout` for the run with this id.

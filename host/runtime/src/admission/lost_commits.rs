@@ -186,7 +186,7 @@ fn completed_run(state: &State, plugin: &str, record: &[u8]) -> Option<RunIdenti
     let run = OpenRunSummary::parse(record)?;
     let limits = control::run_limits(state, plugin, control::latest_number(state, plugin));
     // With limits, a run that ends between attempts has been given up.
-    (run.attempt.is_some() || limits.is_empty()).then_some(run.identity)
+    (run.attempt.is_some() || !limits.can_end_run()).then_some(run.identity)
 }
 
 /// Whether a snapshot lacks a decision that the `former` state had. A restore chooses its own.

@@ -391,6 +391,7 @@ impl Record {
             requests: annex.requests.map(names),
             not_exercised: annex.not_exercised,
             run_limits: annex.run_limits,
+            idempotent_module: annex.idempotent_module,
             group: annex.group,
             record: self,
         })
@@ -423,6 +424,7 @@ pub(super) struct Annex<'a> {
     pub(super) requests: Option<&'a [Grant]>,
     pub(super) not_exercised: &'a [NotExercised],
     pub(super) run_limits: RunLimits,
+    pub(super) idempotent_module: bool,
     pub(super) group: Option<&'a str>,
 }
 
@@ -442,6 +444,9 @@ struct StoredRecord<'a> {
     not_exercised: &'a [NotExercised],
     /// Stored even if empty, because a revision without the field inherits them.
     run_limits: RunLimits,
+    /// Whether the module's manifest says `idempotent`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    idempotent_module: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     group: Option<&'a str>,
     #[serde(flatten)]

@@ -14,7 +14,7 @@ pub(crate) const LATER_BUILTINS: [&str; 2] = ["backup", "parts"];
 /// # Errors
 /// The plugin must use the shared lease.
 pub fn check_named_lease_allowed(plugin: &str) -> Result<(), String> {
-    check_declared_lease(plugin, &Declarations::implied_by(plugin))
+    check_declared_lease(plugin, &Declarations::implied_by(plugin, &[]))
 }
 
 /// The built-in `scrub` reads composites since version 0.1.1. Without that grant, a revision

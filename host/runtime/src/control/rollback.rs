@@ -163,12 +163,17 @@ pub(crate) fn limits_after_rollback(
     if bad.record.canary > 0 || target.removed {
         return earlier;
     }
+    let idempotent = current.idempotent && earlier.idempotent;
     if bad.record.schedule == target.schedule {
-        return current;
+        return RunLimits {
+            idempotent,
+            ..current
+        };
     }
     let both = RunLimits {
         attempts: current.attempts.or(earlier.attempts),
         deadline_ms: current.deadline_ms.or(earlier.deadline_ms),
+        idempotent,
     };
     both.applicable_to(&target.schedule.settings())
 }
@@ -272,7 +277,7 @@ fn find_target(
     }
     let may_run = complete && rights.allow(builtin?) && knows_state(&ModuleRef::Embedded);
     // The built-in module would run on the schedule of each node's own settings.
-    let has_limits = !is_canary && !control::run_limits(state, name, bad.number).is_empty();
+    let has_limits = !is_canary && control::run_limits(state, name, bad.number).can_end_run();
     if !may_run || chosen_schedule.is_some() || has_limits {
         return None;
     }

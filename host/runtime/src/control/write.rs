@@ -12,6 +12,7 @@ use super::local::Source;
 use super::lost_commits::current_wait;
 use super::read::{first_number, read};
 use super::record::Annex;
+use super::repetition;
 use super::run_limits::{inherited, run_limits};
 use super::{
     Action, ChangeError, Damaged, MAX_RECORD_BYTES, MAX_REVISION, Record, Revision, is_plugin_name,
@@ -105,6 +106,8 @@ pub async fn write(
 pub struct WriteOptions<'a> {
     /// The grants that the module requests. By default, an earlier revision supplies them.
     pub requests: Option<&'a [Grant]>,
+    /// Whether the module's manifest says `idempotent`. An earlier revision can supply that too.
+    pub idempotent_module: bool,
     /// Whether to write even unchanged settings, so that the nodes load the module again.
     pub reloads: bool,
     /// For a promotion: what the canary could not exercise.
@@ -183,6 +186,7 @@ pub async fn write_revision(
         requests: requests.as_deref(),
         not_exercised: options.not_exercised,
         run_limits: limits,
+        idempotent_module: options.idempotent_module || repetition::is_stored(state, name, &record),
         group,
     }))?;
     let put = Command::PutKvIfAbsent {
@@ -240,6 +244,7 @@ pub fn check_storable(
     let annex = Annex {
         requests: Some(requests),
         run_limits,
+        idempotent_module: true,
         group,
         ..Annex::default()
     };

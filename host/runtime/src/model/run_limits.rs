@@ -1,4 +1,4 @@
-//! How often, and how late, a scheduled run may be attempted.
+//! How often, and how late, a job's work may be attempted.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -12,7 +12,7 @@ use super::settings::ScheduleSettings;
 const ATTEMPTS: RangeInclusive<u32> = 1..=10_000;
 const DEADLINE: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_hours(365 * 24);
 
-/// The limits of a scheduled run. Without any, it is retried until it succeeds.
+/// The limits of a job's runs. Without any, a scheduled run is retried until it succeeds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
@@ -25,6 +25,9 @@ pub struct RunLimits {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub deadline_ms: Option<u64>,
+    /// Whether the operator has declared that repeating the job's work does no harm.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub idempotent: bool,
 }
 
 /// A run limit that is malformed, out of range or meaningless for its schedule.
@@ -67,9 +70,23 @@ impl RunLimits {
         self.deadline_ms.map(Duration::from_millis)
     }
 
-    /// Whether neither limit is set.
+    /// Whether nothing is set.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
+    }
+
+    /// Whether a scheduled run can be given up.
+    pub fn can_end_run(&self) -> bool {
+        self.attempts.is_some() || self.deadline_ms.is_some()
+    }
+
+    /// These limits as the defaults for `schedule`. A job on demand keeps the attempts of a request.
+    #[must_use]
+    pub fn as_defaults_for(self, schedule: &ScheduleSettings) -> Self {
+        Self {
+            attempts: self.attempts.filter(|_| !schedule.on_demand),
+            ..self
+        }
     }
 
     /// These limits once `schedule` applies, with the values that an operator has typed. `none`
@@ -113,13 +130,7 @@ impl RunLimits {
                 "must be from 1s to 365d, or `none` for no deadline",
             ));
         }
-        let applicable = self.applicable_to(schedule);
-        if applicable.attempts != self.attempts {
-            return Err(RunLimitError::attempts(
-                "it limits scheduled runs, and an on-demand plugin has none; omit it, or set a schedule",
-            ));
-        }
-        if applicable.deadline_ms != self.deadline_ms {
+        if self.applicable_to(schedule) != *self {
             return Err(RunLimitError::deadline(
                 "it counts from a cron time, so it needs a cron schedule; omit it, or set `cron`",
             ));
@@ -130,8 +141,8 @@ impl RunLimits {
     /// The limits that have a meaning for `schedule`.
     pub(crate) fn applicable_to(self, schedule: &ScheduleSettings) -> Self {
         Self {
-            attempts: self.attempts.filter(|_| !schedule.on_demand),
             deadline_ms: self.deadline_ms.filter(|_| schedule.cron.is_some()),
+            ..self
         }
     }
 }
@@ -143,14 +154,15 @@ fn unless_none(text: &str) -> Option<&str> {
 /// For example `attempts 3, deadline 2h`.
 impl fmt::Display for RunLimits {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (
-            self.attempts,
-            self.deadline().map(humantime::format_duration),
-        ) {
-            (Some(count), Some(time)) => write!(f, "attempts {count}, deadline {time}"),
-            (Some(count), None) => write!(f, "attempts {count}"),
-            (None, Some(time)) => write!(f, "deadline {time}"),
-            (None, None) => f.write_str("none"),
+        let deadline = self.deadline().map(humantime::format_duration);
+        let parts = [
+            self.attempts.map(|count| format!("attempts {count}")),
+            deadline.map(|time| format!("deadline {time}")),
+            self.idempotent.then(|| "idempotent".to_owned()),
+        ];
+        match Vec::from_iter(parts.into_iter().flatten()).as_slice() {
+            [] => f.write_str("none"),
+            parts => f.write_str(&parts.join(", ")),
         }
     }
 }

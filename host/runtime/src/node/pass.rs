@@ -334,8 +334,11 @@ async fn lead(
         lease: None,
         stop: stop.clone(),
     };
-    let mut pass = Pass::new(leader, &set, control);
+    let mut pass = Pass::new(leader, &set, !only.is_empty(), control);
     Box::pin(pass.serve_requests()).await.map_err(interrupted)?;
+    Box::pin(pass.follow_schedules())
+        .await
+        .map_err(interrupted)?;
     // Unless every plugin runs, none is expected to handle the marks.
     let until = if only.is_empty() {
         context.deps.log.view().state.next_mark_seq()

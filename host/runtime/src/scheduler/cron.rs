@@ -1,7 +1,7 @@
 //! Cron scheduling that survives a change of leader.
 //!
 //! The time of the last completed run is stored in the replicated map, so the next leader
-//! can detect missed runs. One tick makes up for any number of them.
+//! can detect missed runs. `catch_up` decides what becomes of them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -58,37 +58,6 @@ pub(crate) fn next(cron: &Cron, done: UnixMillis, now: UnixMillis) -> Option<Nex
     })
 }
 
-/// The time of the run that stands for the cron times from `first` up to `now`. Those that are past
-/// their deadline come first, and are missed together.
-pub(super) fn due(
-    cron: &Cron,
-    first: UnixMillis,
-    now: UnixMillis,
-    deadline: Option<Duration>,
-) -> UnixMillis {
-    let deadline_ms = deadline.and_then(|deadline| i64::try_from(deadline.as_millis()).ok());
-    let cutoff = deadline_ms.map(|deadline| UnixMillis(now.0.saturating_sub(deadline)));
-    latest(
-        cron,
-        first,
-        cutoff.filter(|cutoff| first <= *cutoff).unwrap_or(now),
-    )
-}
-
-/// The latest cron time up to `now`, given that `first` is one. A binary search keeps a long outage
-/// cheap.
-fn latest(cron: &Cron, first: UnixMillis, now: UnixMillis) -> UnixMillis {
-    let (mut found, mut bound) = (first, now);
-    while let Some(next) = cron.after(found).filter(|next| *next <= bound) {
-        let middle = UnixMillis(next.0.midpoint(bound.0));
-        (found, bound) = match cron.after(middle).filter(|later| *later <= bound) {
-            Some(later) => (later, bound),
-            None => (next, middle),
-        };
-    }
-    found
-}
-
 /// The recorded time up to which runs have ended, if it is plausible.
 pub(super) fn noted(state: &State, name: &str, now: UnixMillis) -> Option<UnixMillis> {
     let time = UnixMillis(parse_time(state.kv_get(&format!("{DONE_PREFIX}{name}"))?)?);
@@ -137,6 +106,62 @@ pub(crate) fn has_changed(state: &State, loaded: &LoadedPlugin) -> bool {
         .is_some_and(|text| text != loaded.timetable.text().as_bytes())
 }
 
+/// The time up to which the runs of the current schedule have ended, if that is recorded.
+fn last_ended(
+    state: &State,
+    loaded: &LoadedPlugin,
+    cron: &Cron,
+    now: UnixMillis,
+) -> Option<UnixMillis> {
+    let noted = noted(state, loaded.name(), now).filter(|_| !has_changed(state, loaded))?;
+    Some(under_current_rules(state, loaded.name(), cron, noted))
+}
+
+/// The loaded revision and the readable ones before it, newest first.
+fn records(state: &State, loaded: &LoadedPlugin) -> impl Iterator<Item = Record> {
+    let numbers = (1..=loaded.revision.unwrap_or(0)).rev();
+    numbers.map_while(|number| {
+        Some(
+            control::revision(state, loaded.name(), number)?
+                .ok()?
+                .record,
+        )
+    })
+}
+
+/// The periods that have cron times without a run, and that a disable has since followed; newest
+/// first. Each starts after its first time, and includes its second.
+pub(super) fn due_before_disable(
+    state: &State,
+    loaded: &LoadedPlugin,
+    cron: &Cron,
+    now: UnixMillis,
+) -> Vec<(UnixMillis, UnixMillis)> {
+    let ended = last_ended(state, loaded, cron, now);
+    let is_same_schedule = |record: &Record| {
+        !record.removed
+            && record.schedule.cron.is_some()
+            && record.schedule.cron == loaded.settings.schedule.cron
+    };
+    // A canary's schedule is not in force.
+    let in_force = records(state, loaded).filter(|record| record.canary == 0 || !record.enabled);
+    let (mut periods, mut end) = (Vec::new(), None);
+    for record in in_force.take_while(is_same_schedule) {
+        let set = UnixMillis(record.at_ms);
+        if let Some(end) = end.filter(|_| record.enabled) {
+            periods.push((ended.unwrap_or(set).max(set), end));
+        }
+        if end.is_some() || !record.enabled {
+            end = Some(set);
+        }
+        if Some(set) <= ended {
+            break;
+        }
+    }
+    periods.retain(|&(start, end)| cron.after(start).is_some_and(|time| time <= end.min(now)));
+    periods
+}
+
 /// The time up to which no run is owed: the last completed run, or when the schedule was set.
 /// `None` if neither is known.
 pub(crate) fn done(
@@ -145,13 +170,9 @@ pub(crate) fn done(
     cron: &Cron,
     now: UnixMillis,
 ) -> Option<UnixMillis> {
-    let name = loaded.name();
     let changed = has_changed(state, loaded);
-    let noted = noted(state, name, now).filter(|_| !changed);
-    let noted = noted.map(|time| under_current_rules(state, name, cron, time));
-    let numbers = (1..=loaded.revision.unwrap_or(0)).rev();
-    let mut records =
-        numbers.map_while(|number| Some(control::revision(state, name, number)?.ok()?.record));
+    let noted = last_ended(state, loaded, cron, now);
+    let mut records = records(state, loaded);
     // A revision without a schedule says nothing about a change to the node's own settings.
     let set = records
         .next()
@@ -188,8 +209,14 @@ pub(super) fn begin(state: &State, loaded: &LoadedPlugin) -> Option<Command> {
     is_new.then(|| last_run::put(SCHEDULE_PREFIX, name, text))
 }
 
-/// The origin of each directory and built-in plugin, by name. It keeps no module in memory.
-pub(super) type LocalPlugins = BTreeMap<String, String>;
+/// A directory or built-in plugin, without its module.
+#[derive(Debug)]
+pub(super) struct LocalPlugin {
+    origin: String,
+    is_idempotent: bool,
+}
+
+pub(super) type LocalPlugins = BTreeMap<String, LocalPlugin>;
 
 pub(super) fn local(set: &PluginSet) -> impl Iterator<Item = &LoadedPlugin> {
     let plugins = set.plugins.values().map(AsRef::as_ref);
@@ -197,7 +224,13 @@ pub(super) fn local(set: &PluginSet) -> impl Iterator<Item = &LoadedPlugin> {
 }
 
 pub(super) fn local_plugins(set: &PluginSet) -> LocalPlugins {
-    let entry = |plugin: &LoadedPlugin| (plugin.name().to_owned(), plugin.origin.clone());
+    let entry = |plugin: &LoadedPlugin| {
+        let local = LocalPlugin {
+            origin: plugin.origin.clone(),
+            is_idempotent: plugin.is_idempotent(),
+        };
+        (plugin.name().to_owned(), local)
+    };
     local(set).map(entry).collect()
 }
 
@@ -207,8 +240,8 @@ pub(super) fn removed<'a>(
     before: &'a LocalPlugins,
     now: &'a PluginSet,
 ) -> impl Iterator<Item = &'a str> {
-    let is_removed = |&(name, origin): &(&String, &String)| {
-        !now.plugins.contains_key(name) && !has_problem(now, name, origin)
+    let is_removed = |&(name, plugin): &(&String, &LocalPlugin)| {
+        !now.plugins.contains_key(name) && !has_problem(now, name, &plugin.origin)
     };
     before
         .iter()
@@ -248,12 +281,13 @@ pub(super) async fn suspend_inactive<B: Backend>(
                 value: Vec::new(),
             });
         }
-        if timetable.is_none() {
+        if timetable.is_none() && before.get(name).is_some_and(|plugin| plugin.is_idempotent) {
             commands.extend(last_run::forget(&view.state, name));
         }
     }
     for name in removed(before, now) {
-        if view.state.kv_get(&open_run::key(name)).is_some() {
+        // The unfinished run of any other plugin goes on if its file returns.
+        if before[name].is_idempotent && view.state.kv_get(&open_run::key(name)).is_some() {
             commands.extend(open_run::forget(name));
         }
     }
@@ -293,29 +327,6 @@ mod tests {
         let after = next(&hourly, now, now).expect("it comes");
         assert_eq!(after.left, Duration::from_secs(1800));
         assert_eq!((after.slot, after.wait), (None, Duration::from_secs(1620)));
-    }
-
-    #[test]
-    fn one_run_stands_for_the_latest_time_that_has_passed() {
-        const YEAR: i64 = 365 * 86_400;
-        for (text, now, expected) in [
-            ("0 * * * *", 3599, 0),
-            ("0 * * * *", 3600, 3600),
-            ("0,7 0 * * *", YEAR + 5000, YEAR + 420),
-            ("* * * * * *", YEAR + 17, YEAR + 17),
-        ] {
-            let cron = Cron::parse(text).expect("an expression");
-            assert_eq!(latest(&cron, ms(0), ms(now)), ms(expected), "{text}");
-        }
-    }
-
-    #[test]
-    fn times_past_their_deadline_come_before_the_latest() {
-        let cron = Cron::parse("*/10 * * * * *").expect("an expression");
-        for (now, deadline, expected) in [(21, 8, 10), (29, 8, 20), (21, 21, 0), (21, 22, 20)] {
-            let deadline = Some(Duration::from_secs(deadline));
-            assert_eq!(due(&cron, ms(0), ms(now), deadline), ms(expected));
-        }
     }
 
     #[test]

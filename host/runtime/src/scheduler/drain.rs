@@ -16,7 +16,7 @@ use crate::model::timetable::Timetable;
 use crate::source::{LoadedPlugin, PluginSet};
 
 /// A pass gives up on a plugin after this many ticks.
-const MAX_TICKS: u64 = 100_000;
+pub(super) const MAX_TICKS: u64 = 100_000;
 /// The same, if only the plugin says that its ticks do work.
 pub(super) const MAX_UNSEEN_TICKS: u64 = 10_000;
 /// One plugin can create work for another, so all run in rounds. The limit stops two
@@ -40,14 +40,19 @@ pub(crate) struct PluginPass {
 pub(crate) trait Ticker {
     fn tick(&mut self, loaded: &LoadedPlugin) -> impl Future<Output = TickResult> + Send;
 
+    /// Whether to tick the plugin, whatever its schedule.
+    fn is_wanted(&self, _loaded: &LoadedPlugin) -> bool {
+        true
+    }
+
     /// What the plugin has done for a request, if that took the place of its run in this pass.
     fn earlier_activity(&self, _plugin: &str) -> PassActivity {
         PassActivity::default()
     }
 }
 
-/// Whether a pass ticks the plugin, whatever its schedule.
-fn takes_part(loaded: &LoadedPlugin) -> bool {
+/// Whether the plugin can tick without a request.
+fn can_tick(loaded: &LoadedPlugin) -> bool {
     // A canary without a live version does not tick.
     if !loaded.settings.enabled || loaded.canary_only {
         return false;
@@ -73,7 +78,7 @@ pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
     let mut all: Vec<PluginPass> = set
         .plugins
         .values()
-        .filter(|loaded| takes_part(loaded))
+        .filter(|loaded| ticker.is_wanted(loaded) && can_tick(loaded))
         .map(|loaded| PluginPass {
             loaded: loaded.clone(),
             ticks: 0,

@@ -9,13 +9,8 @@ use aedile_state::{Command, State};
 
 use super::TickResult;
 use crate::control::job_health::due::INTERVAL_RUNS as PREFIX;
-use crate::control::read::is_removed_since;
 use crate::control::unchanged::equivalent_revisions;
-use crate::model::run_limits::RunLimits;
 use crate::source::LoadedPlugin;
-
-/// Followed by a revision, this takes the place of the version if the run has used all its attempts.
-const FAILED: &str = "failed ";
 
 /// Shorter intervals are never recorded: a handover takes about as long.
 const MIN_INTERVAL: Duration = Duration::from_secs(10);
@@ -39,7 +34,8 @@ pub(super) fn is_worth_recording(interval: Duration, ticked: &TickResult) -> boo
     is_always_recorded(interval) || (interval >= MIN_INTERVAL && ticked.should_record())
 }
 
-/// Identifies the revision, module and configuration. A change of any ticks at once.
+/// Identifies the revision, module and configuration. After a change of any, an idempotent plugin
+/// ticks at once.
 pub(super) fn version(loaded: &LoadedPlugin) -> String {
     version_as(loaded, loaded.revision.unwrap_or(0))
 }
@@ -55,25 +51,10 @@ pub(super) fn is_version(state: &State, loaded: &LoadedPlugin, recorded: &str) -
         .any(|revision| version_as(loaded, revision) == recorded)
 }
 
-/// What is recorded as the version of a run that became due in `revision`, and has failed.
-pub(super) fn failed_in(revision: u64) -> String {
-    format!("{FAILED}{revision}")
-}
-
-/// Whether the plugin has `attempts`, and its last run on an interval has used them all. No change
-/// then makes it due, because that would be one more attempt under a new id.
-pub fn rests_after_failure(state: &State, name: &str, limits: RunLimits) -> bool {
-    let revision =
-        read_any(state, name).and_then(|(_, version)| version.strip_prefix(FAILED)?.parse().ok());
-    limits.attempts.is_some()
-        && revision.is_some_and(|number| !is_removed_since(state, name, number))
-}
-
-/// The start of the last recorded tick on an interval, if it counts for this version.
+/// The start of this version's last recorded tick on an interval.
 pub(super) fn read(state: &State, loaded: &LoadedPlugin) -> Option<UnixMillis> {
     let (time, recorded) = read_any(state, loaded.name())?;
-    let rests = rests_after_failure(state, loaded.name(), loaded.run_limits);
-    (rests || is_version(state, loaded, recorded)).then_some(time)
+    is_version(state, loaded, recorded).then_some(time)
 }
 
 /// The start of the last recorded tick on an interval, and its version.

@@ -1,7 +1,7 @@
 //! The record of a scheduled run that has not ended.
 //!
-//! It is stored only if the next leader needs it: the plugin has limits, has read the run's id, or
-//! has asked for a delay.
+//! It is stored only if the next leader needs it: the plugin has limits, is not idempotent, has read
+//! the run's id, or has asked for a delay.
 
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use aedile_clock::{Mutant, UnixMillis, mutant};
 use aedile_state::{Command, State};
 use serde::{Deserialize, Serialize};
 
+use super::last_run;
 use super::policy::attempts::{Attempts, Event};
 use super::unsaved::Unsaved;
 use crate::control;
@@ -48,8 +49,15 @@ pub(super) struct OpenRun {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LastTick {
     pub(super) started: i64,
-    /// As in [`super::last_run::version`].
+    /// As in [`last_run::version`].
     pub(super) version: String,
+}
+
+impl LastTick {
+    /// The command that records it as the end of the plugin's last run.
+    pub(super) fn record(&self, plugin: &str) -> Command {
+        last_run::record(plugin, &self.version, UnixMillis(self.started))
+    }
 }
 
 /// The time between a failure and the next attempt.
@@ -165,9 +173,10 @@ impl OpenRun {
         self.last_tick.as_ref().map(|tick| UnixMillis(tick.started))
     }
 
-    /// Whether the plugin still has the schedule of this run, and has not been removed since.
+    /// Whether the plugin still has scheduled runs, and has not been removed since. An idempotent
+    /// one must also have the same schedule, because the first run of a new one does the same work.
     pub(super) fn belongs_to(&self, state: &State, loaded: &LoadedPlugin) -> bool {
-        self.cron == cron_of(loaded)
+        (self.cron == cron_of(loaded) || !loaded.is_idempotent())
             && !matches!(loaded.timetable, Timetable::OnDemand)
             && !control::read::is_removed_since(state, loaded.name(), self.revision)
     }
@@ -179,7 +188,8 @@ impl OpenRun {
 
     /// Whether the run must be seen to its end under its own id, even after a disable.
     pub(super) fn is_tracked(&self, loaded: &LoadedPlugin) -> bool {
-        self.is_read || (self.attempts.has_begun() && !loaded.run_limits.is_empty())
+        let matters = loaded.run_limits.can_end_run() || !loaded.is_idempotent();
+        self.is_read || (self.attempts.has_begun() && matters)
     }
 
     /// Whether the next leader would act differently on the two.
@@ -214,6 +224,8 @@ pub(super) struct Offer {
     pub(super) run: OpenRun,
     /// It may include the end of the previous run, which must not be stored any later.
     pub(super) unsaved: Unsaved,
+    /// Its age, if it may have committed before the metadata lost records.
+    pub(super) replay_age: Option<Duration>,
 }
 
 impl Offer {

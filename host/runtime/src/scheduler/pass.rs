@@ -1,19 +1,23 @@
-//! The live ticks of a single pass: the requested runs, then every plugin until it is idle.
+//! The live ticks of a single pass: the requested runs, the due runs of the jobs that are not
+//! idempotent, and then the other plugins until they are idle.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use aedile_engine::Control;
 
-use super::drain::{MAX_UNSEEN_TICKS, Ticker, drain};
-use super::policy::Queue;
+use super::drain::{MAX_TICKS, MAX_UNSEEN_TICKS, Ticker, drain};
+use super::pass_schedule::{PassSchedule, Standing};
+use super::policy::{Queue, Trigger};
 use super::request_sweep::Sweep;
 use super::rerun::{PassActivity, Rerun};
 use super::runner::{Leader, Runner};
-use super::status::TickStatus;
+use super::status::{TickStatus, Work};
 use super::{TickResult, ownership};
-use crate::backend::BackendError;
+use crate::backend::{Backend as _, BackendError};
 use crate::control::requested::queue::runnable_runs;
+use crate::model::lineage;
+use crate::model::timetable::Timetable;
 use crate::model::trigger::{Items, RunTrigger};
 use crate::source::{LoadedPlugin, PluginSet};
 
@@ -24,8 +28,14 @@ const OWNERSHIP_WAIT: Duration = Duration::from_secs(30);
 pub(crate) struct Pass<'a, C> {
     leader: Leader,
     set: &'a PluginSet,
+    /// Whether the operator has named the plugins of the set, which asks for their runs.
+    are_named: bool,
     control: C,
     runners: BTreeMap<String, Runner>,
+    /// Those of the jobs that are not idempotent.
+    schedules: BTreeMap<String, PassSchedule>,
+    /// Those jobs, and the ones on demand, that had a request or a scheduled run. They get no other.
+    had_run: BTreeSet<String>,
     /// What each plugin has reported, apart from its requested runs.
     items: BTreeMap<String, Items>,
     /// What a plugin has done for requests without an input, if that takes the place of its own run.
@@ -38,12 +48,15 @@ pub(crate) struct Pass<'a, C> {
 }
 
 impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
-    pub(crate) fn new(leader: Leader, set: &'a PluginSet, control: C) -> Self {
+    pub(crate) fn new(leader: Leader, set: &'a PluginSet, are_named: bool, control: C) -> Self {
         Self {
             leader,
             set,
+            are_named,
             control,
             runners: BTreeMap::new(),
+            schedules: BTreeMap::new(),
+            had_run: BTreeSet::new(),
             items: BTreeMap::new(),
             served: BTreeMap::new(),
             ticks: 0,
@@ -59,6 +72,9 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
             let waiting = || runnable_runs(&guards.backend.log.view().state, name);
             if !loaded.settings.enabled || waiting() == 0 {
                 continue;
+            }
+            if !loaded.is_idempotent() || matches!(loaded.timetable, Timetable::OnDemand) {
+                self.had_run.insert(name.clone());
             }
             if !loaded.canary_only && !matches!(guards.is_store_refused().await, Ok(true)) {
                 let served = self.serve_queue(loaded).await;
@@ -80,12 +96,16 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
         let mut activity = PassActivity::default();
         while self.ticks < last_tick {
             self.leader.tasks.guards.authority()?;
+            // A request can take the place of a run that is due.
+            if !loaded.is_idempotent() && self.standing(loaded).await? == Standing::Unknown {
+                break;
+            }
             let runner = self.runner(name);
             if let Queue::Empty | Queue::Delayed(_) = runner.queue(loaded, set).await {
                 break;
             }
-            if runner.claim(loaded, set).await.is_some() {
-                let ticked = self.run_tick(loaded, RunTrigger::Request).await;
+            if let Some(trigger) = runner.claim(loaded, set).await {
+                let ticked = self.run_tick(loaded, RunTrigger::Request, trigger).await;
                 if ticked.end.lost {
                     return Err(BackendError::LeaseLost);
                 }
@@ -106,12 +126,109 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
         Ok(())
     }
 
-    /// Ticks every plugin until nothing is left to do.
+    /// Carries out the scheduled runs that are due, of the jobs that are not idempotent.
+    pub(crate) async fn follow_schedules(&mut self) -> Result<(), BackendError> {
+        let guards = self.leader.tasks.guards.clone();
+        for (name, loaded) in &self.set.plugins {
+            let can_run = loaded.settings.enabled && !loaded.canary_only;
+            if !can_run
+                || loaded.is_idempotent()
+                || matches!(guards.is_store_refused().await, Ok(true))
+            {
+                continue;
+            }
+            let result = self.follow_schedule(loaded).await;
+            self.runner(name).interrupt().await;
+            if let Some(reason) = result? {
+                self.had_run.insert(name.clone());
+                self.failures.push((name.clone(), reason));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns why a run is left for the next pass, if one is.
+    async fn follow_schedule(
+        &mut self,
+        loaded: &LoadedPlugin,
+    ) -> Result<Option<String>, BackendError> {
+        let (name, guards) = (loaded.name(), self.leader.tasks.guards.clone());
+        // The error of the last tick, until its run is given up.
+        let mut error = None;
+        let (first_tick, mut most) = (self.ticks, MAX_TICKS);
+        while self.ticks - first_tick < most {
+            let given_up = self.failures.len();
+            let standing = self.standing(loaded).await?;
+            if self.failures.len() > given_up {
+                error = None;
+            }
+            let obstacle = match standing {
+                Standing::Idle => return Ok(None),
+                Standing::Unknown => Some("its schedule cannot be read"),
+                _ if error.is_some() => return Ok(error),
+                // Such a request may yet take the place of the run.
+                _ if runnable_runs(&guards.backend.latest().state, name) > 0 => return Ok(None),
+                Standing::Delayed if !self.are_named => {
+                    Some("its scheduled run has failed, and waits for its next attempt")
+                }
+                // Every effect would be refused, which would waste the attempts.
+                Standing::Due | Standing::Delayed => {
+                    lineage::why_pending(&guards.backend.latest().state)
+                }
+            };
+            if let Some(obstacle) = obstacle {
+                return Ok(Some(obstacle.to_owned()));
+            }
+            self.had_run.insert(name.to_owned());
+            let ticked = self
+                .run_tick(loaded, RunTrigger::Schedule, Trigger::Schedule)
+                .await;
+            if let Some(failed) = ticked.items().describe_failed() {
+                tracing::warn!(plugin = name, "{failed}");
+            }
+            match ticked.status() {
+                TickStatus::Finished | TickStatus::More(Work::Seen) => most = MAX_TICKS,
+                TickStatus::More(Work::Reported) => most = MAX_UNSEEN_TICKS,
+                TickStatus::More(Work::None) => return Ok(None),
+                TickStatus::Interrupted => return Err(BackendError::LeaseLost),
+                _ => error = Some(ticked.end.text),
+            }
+        }
+        Ok(Some(format!(
+            "the plugin still reports more work after {most} ticks"
+        )))
+    }
+
+    /// Where the schedule of a job that is not idempotent stands.
+    async fn standing(&mut self, loaded: &LoadedPlugin) -> Result<Standing, BackendError> {
+        self.leader.tasks.guards.authority()?;
+        // The holder of its previous lease may still be recording a run.
+        match self.acquire(loaded).await {
+            Err(BackendError::Unavailable(_)) => return Ok(Standing::Unknown),
+            acquired => acquired?,
+        }
+        let name = loaded.name();
+        self.runner(name);
+        let runner = &self.runners[name];
+        let schedule = self.schedules.entry(name.to_owned());
+        let schedule = schedule.or_insert_with(|| PassSchedule::new(runner, loaded));
+        let failures = self.failures.len();
+        let standing = schedule.standing(runner, loaded, &mut self.failures).await;
+        if self.failures.len() > failures {
+            self.had_run.insert(name.to_owned());
+        }
+        Ok(standing)
+    }
+
+    /// Ticks the other plugins until nothing is left to do.
     pub(crate) async fn drain(&mut self) -> Result<(), BackendError> {
         let guards = self.leader.tasks.guards.clone();
         let drained = drain(&guards, self.set, self).await;
         for runner in self.runners.values_mut() {
             runner.interrupt().await;
+        }
+        for (name, schedule) in &mut self.schedules {
+            schedule.recorded.close(&self.set.plugins[name]).await;
         }
         for plugin in drained? {
             let name = plugin.loaded.name();
@@ -133,23 +250,50 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
         Ok(())
     }
 
-    async fn run_tick(&mut self, loaded: &LoadedPlugin, trigger: RunTrigger) -> TickResult {
+    async fn acquire(&mut self, loaded: &LoadedPlugin) -> Result<(), BackendError> {
         let owner = self.leader.queue_owner();
         let acquiring = Box::pin(ownership::acquire(&owner, loaded.name(), &owner.stop));
-        let error = match owner.clock.timeout(OWNERSHIP_WAIT, acquiring).await {
-            Ok(Some(())) => None,
-            Ok(None) => Some(BackendError::LeaseLost),
-            Err(_) => Some(BackendError::Unavailable(
+        match owner.clock.timeout(OWNERSHIP_WAIT, acquiring).await {
+            Ok(Some(())) => Ok(()),
+            Ok(None) => Err(BackendError::LeaseLost),
+            Err(_) => Err(BackendError::Unavailable(
                 "a node runs this plugin under another lease".to_owned(),
             )),
+        }
+    }
+
+    /// Runs one tick. `role` is what it counts as for the schedule, if the pass follows that.
+    async fn run_tick(
+        &mut self,
+        loaded: &LoadedPlugin,
+        trigger: RunTrigger,
+        role: Trigger,
+    ) -> TickResult {
+        let (name, clock) = (loaded.name(), self.leader.queue_owner().clock);
+        let mut ready = self.acquire(loaded).await;
+        let mut schedule = self.schedules.remove(name);
+        if let Some(schedule) = &mut schedule
+            && role == Trigger::Schedule
+            && ready.is_ok()
+            && !schedule.recorded.begin_attempt(loaded).await
+        {
+            ready = Err(BackendError::Unavailable(
+                "its attempt cannot be recorded".to_owned(),
+            ));
+        }
+        let offer = (schedule.as_ref()).and_then(|schedule| schedule.recorded.offer(role));
+        let (control, began) = ((self.control)(), clock.boot());
+        let runner = self.runner(name);
+        let ticked = match ready {
+            Ok(()) => runner.tick(loaded, trigger, offer, control, |_| true).await,
+            Err(error) => TickResult::not_started(clock.unix(), error),
         };
-        let control = (self.control)();
-        let runner = self.runner(loaded.name());
-        let ticked = match error {
-            None => runner.tick(loaded, trigger, None, control, |_| true).await,
-            Some(error) => TickResult::not_started(owner.clock.unix(), error),
-        };
+        if let Some(schedule) = &mut schedule {
+            schedule.ticked(loaded, role, began, &ticked).await;
+        }
         let ended = runner.settle(loaded, &ticked).await;
+        self.schedules
+            .extend(schedule.map(|schedule| (name.to_owned(), schedule)));
         self.ticks += 1;
         let reason = match ticked.end.failure {
             Some(_) if trigger == RunTrigger::Request => Some(ticked.end.text.clone()),
@@ -180,10 +324,25 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
 
 impl<C: Fn() -> Control + Send> Ticker for Pass<'_, C> {
     async fn tick(&mut self, loaded: &LoadedPlugin) -> TickResult {
-        let ticked = self.run_tick(loaded, RunTrigger::Pass).await;
+        let ticked = self
+            .run_tick(loaded, RunTrigger::Pass, Trigger::Request)
+            .await;
         let items = self.items.entry(loaded.name().to_owned()).or_default();
         items.add(ticked.items());
         ticked
+    }
+
+    fn is_wanted(&self, loaded: &LoadedPlugin) -> bool {
+        let is_on_demand = matches!(loaded.timetable, Timetable::OnDemand);
+        if self.are_named {
+            return !self.had_run.contains(loaded.name());
+        }
+        let is_wanted = loaded.is_idempotent() && !is_on_demand;
+        if !is_wanted && loaded.settings.enabled && !self.had_run.contains(loaded.name()) {
+            let text = "skipping plugin: it is neither due, requested nor named in --only";
+            tracing::info!(plugin = loaded.name(), "{text}");
+        }
+        is_wanted
     }
 
     fn earlier_activity(&self, plugin: &str) -> PassActivity {

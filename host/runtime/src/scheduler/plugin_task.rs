@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::backoff::BackoffWatch;
 use super::backups::DecisionWatch;
-use super::policy::attempts::Ending;
+use super::give_up::give_up;
 use super::policy::{
     Due, Inputs, LoadedVersions, MAX_PAUSE_DOUBLINGS, Next, Policy, Queue, ScheduleChange, Ticked,
     Trigger,
@@ -29,11 +29,9 @@ use super::wakeups::Alarm;
 use super::{TermContext, TickResult, ownership, rollout};
 use crate::backend::{Backend as _, ClockJump};
 use crate::control::SHARED_LEASE;
-use crate::control::held::awaits_approval;
 use crate::control::rollback::is_withdrawn;
 use crate::control::stop_file::StopList;
 use crate::control::unchanged::equivalent_revisions;
-use crate::control::unsettled::retry_advice;
 use crate::model::lineage;
 use crate::model::timetable::Timetable;
 use crate::model::trigger::RunTrigger;
@@ -120,7 +118,7 @@ impl PluginTask {
             self.runner.interrupt().await;
             // An outdated version has neither ticked nor read the schedule, and must not judge its run.
             if self.has_caught_up {
-                self.schedule.save(&loaded).await;
+                self.schedule.close(&loaded).await;
                 previous = Some((loaded, policy));
             }
             if ended.is_none() {
@@ -180,7 +178,12 @@ impl PluginTask {
                     self.wait(loaded, Some(until), decisions.as_ref()).await?;
                 }
                 Next::ReadSchedule => policy.set_due(self.schedule.read(loaded).await),
-                Next::GiveUp => self.give_up(policy, loaded).await,
+                Next::GiveUp => {
+                    if let Some((_, due)) = give_up(&self.runner, &mut self.schedule, loaded).await
+                    {
+                        policy.set_due(due);
+                    }
+                }
                 Next::Canary => self.canary_tick(policy, loaded).await,
                 Next::CanaryAsScheduledRun => self.canary_run(policy, loaded).await,
                 Next::Tick(trigger) | Next::CanaryAndTick(trigger) => {
@@ -258,15 +261,16 @@ impl PluginTask {
         policy
     }
 
-    /// Destructive work is refused until the dialect is confirmed. A plugin on an interval then
-    /// catches up at once, unless its attempts are limited.
+    /// Destructive work is refused until the dialect is confirmed. An idempotent plugin on an interval
+    /// then catches up at once, unless its attempts are limited.
     fn follow_dialect(&mut self, policy: &mut Policy, loaded: &LoadedPlugin) {
         let is_confirmed = self.views.borrow_and_update().state.is_dialect_confirmed();
         let awaited = std::mem::replace(&mut self.awaits_dialect, !is_confirmed);
         if awaited
             && is_confirmed
             && loaded.timetable.interval().is_some()
-            && loaded.run_limits.is_empty()
+            && loaded.is_idempotent()
+            && !loaded.run_limits.can_end_run()
             && loaded.manifest().grants.iter().any(Grant::destructive)
         {
             policy.set_due(Due::At(self.term.clock.boot()));
@@ -290,51 +294,6 @@ impl PluginTask {
         } else if let Some(end) = self.schedule.recorded_interval_end(loaded).await {
             policy.bring_forward(end);
         }
-    }
-
-    /// Ends the scheduled run, which has reached one of its limits.
-    async fn give_up(&mut self, policy: &mut Policy, loaded: &LoadedPlugin) {
-        let run = self.schedule.open_run().cloned();
-        let Some((run, (ending, _))) = run.zip(self.schedule.ending(loaded)) else {
-            return;
-        };
-        let (plugin, reason, health) = (&self.name, ending.reason(), &self.runner.health);
-        let error = self.term.stats.run_ended(plugin);
-        let run_id = &run.identity.id;
-        let cause = match (ending, error.or_else(|| health.last_error(Some(run_id)))) {
-            _ if let Some(Waiting { wait, .. }) = &self.runner.waiting
-                && ending != Ending::Exhausted =>
-            {
-                format!("{reason} (it waited for {})", wait.text)
-            }
-            (Ending::Missed, _) => reason.to_owned(),
-            // An earlier leader may have come to this end, too late to record it.
-            (_, Some(error)) if !error.contains(reason) => format!("{error}; {reason}"),
-            _ if run.may_have_committed => reason.to_owned(),
-            _ => format!("{reason}, but may have done some of its work"),
-        };
-        let summary = if run.may_have_committed {
-            // The command comes first, because notifications shorten a reason.
-            format!("{}: {cause}", retry_advice(run_id))
-        } else if awaits_approval(&self.term.backend().latest().state, plugin) {
-            // The plugin's error names the command that helps.
-            cause
-        } else {
-            format!("{cause}; to run the job now, use `aedile plugin run {plugin}`")
-        };
-        health
-            .given_up(loaded, Some(run_id), ending.outcome(), summary.clone())
-            .await;
-        policy.set_due(self.schedule.give_up(loaded, ending).await);
-        if !self.schedule.is_saved() && self.term.guards.authority().is_err() {
-            // The next leader comes to the same end, and records it.
-            return;
-        }
-        tracing::error!(plugin, run_id, "{summary}");
-        let history = self.runner.history();
-        history
-            .given_up(loaded, run, ending.outcome(), summary)
-            .await;
     }
 
     async fn inputs(&mut self, loaded: &LoadedPlugin, set: &PluginSet) -> Inputs {
@@ -427,17 +386,7 @@ impl PluginTask {
             "tick finished"
         );
         term.stats.ended(loaded, &ticked, &term.guards.entropy);
-        let tick = Ticked {
-            trigger: match trigger {
-                Trigger::Request if self.schedule.is_other_run(&ticked) => {
-                    Trigger::RequestWithInput
-                }
-                trigger => trigger,
-            },
-            began,
-            status: ticked.status(),
-            interval_left: loaded.timetable.wait(ticked.took, &term.guards.entropy),
-        };
+        let tick = self.schedule.for_policy(loaded, trigger, began, &ticked);
         let change = policy.ticked(&tick, term.clock.boot());
         let next_run = policy.next_run(self.backoff.ticked(&ticked));
         term.stats.set_next_run(&self.name, next_run);

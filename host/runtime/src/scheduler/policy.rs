@@ -13,6 +13,7 @@
 //! `tests/model` explores the first five rules exhaustively.
 
 pub(super) mod attempts;
+pub(super) mod request_attempts;
 
 use std::time::Duration;
 

@@ -9,14 +9,17 @@ use std::time::Duration;
 
 use aedile_clock::{BootInstant, UnixMillis};
 
+use super::catch_up::CatchUp;
 use super::health_report::HealthReporter;
-use super::open_run::{self, OpenRun, later};
+use super::open_run::{self, LastTick, OpenRun, later};
 use super::policy::Due;
+use super::policy::attempts::Ending;
 use super::probation::{self, ProbationVerdict};
 use super::unsaved::Unsaved;
 use super::{cron, last_run};
 use crate::backend::{Backend as _, BackendError, Live};
 use crate::control::is_healthy;
+use crate::control::job_health::due::last_run_time;
 use crate::guard::Guards;
 use crate::model::run_id::RunIdentity;
 use crate::model::timetable::{Cron, Timetable};
@@ -40,7 +43,14 @@ pub(super) struct RecordedSchedule {
     done: Option<UnixMillis>,
     /// The next cron time for which no run is open, once it is near.
     slot: Option<UnixMillis>,
+    /// When the plugin was disabled, if that time is from before then.
+    disabled_at: Option<UnixMillis>,
+    catch_up: CatchUp,
+    /// The last tick of this task's latest run, which may not be recorded.
+    latest: Option<LastTick>,
     run: Option<OpenRun>,
+    /// Why the run must be given up, whatever its limits.
+    verdict: Option<Ending>,
     /// The end of the run's delay.
     retry_at: Option<BootInstant>,
     /// Whether the run's last tick was this task's, and reported `more`.
@@ -72,6 +82,10 @@ impl RecordedSchedule {
             reading: (clock.unix(), clock.boot()),
             done: None,
             slot: None,
+            disabled_at: None,
+            catch_up: CatchUp::default(),
+            latest: None,
+            verdict: None,
             stored: None,
             run: None,
             retry_at: None,
@@ -116,20 +130,32 @@ impl RecordedSchedule {
     fn review_run(&mut self, loaded: &LoadedPlugin, now: UnixMillis) {
         let (name, state) = (loaded.name(), &self.guards.backend.latest().state);
         // A leader of an earlier release completes a run without removing its record.
-        let is_owed = |run: &OpenRun| match &loaded.timetable {
-            Timetable::Cron(_) if run.is_tracked(loaded) => {
-                run.cron_time() > cron::noted(state, name, now)
+        let is_owed = |run: &OpenRun| match (&loaded.timetable, run.cron_time()) {
+            (_, Some(time)) if run.is_tracked(loaded) => Some(time) > cron::noted(state, name, now),
+            (Timetable::Cron(cron), Some(time)) => {
+                Some(time) > cron::done(state, loaded, cron, now)
             }
-            Timetable::Cron(cron) => run.cron_time() > cron::done(state, loaded, cron, now),
             _ => {
                 let last = last_run::read_any(state, name).map(|(time, _)| time);
                 run.is_read || run.last_started() > last.filter(|time| *time <= now)
             }
         };
-        if let Some(run) = self.run.take_if(|run| !run.belongs_to(state, loaded)) {
+        let is_abandoned = (self.run.as_ref()).is_some_and(|run| !run.belongs_to(state, loaded));
+        if let Some(run) = self.run.take_if(|_| is_abandoned && loaded.is_idempotent()) {
             self.unsaved.extend(run.unsettle(state, name, now));
         }
         self.run.take_if(|run| !(run.has_begun() && is_owed(run)));
+        self.catch_up = CatchUp::of(loaded, state, now);
+        self.verdict = None;
+        if let Some(run) = &mut self.run {
+            let began = run.last_started().or(run.cron_time());
+            if began.is_some_and(|time| self.catch_up.is_in_doubt(time)) {
+                run.may_have_committed = true;
+                self.verdict = Some(Ending::Unrecorded);
+            } else if is_abandoned {
+                self.verdict = Some(Ending::Abandoned);
+            }
+        }
         let is_unchanged = |run: &&OpenRun| {
             (run.last_tick.as_ref())
                 .is_some_and(|tick| last_run::is_version(state, loaded, &tick.version))
@@ -143,21 +169,38 @@ impl RecordedSchedule {
         self.is_mid_attempt = false;
     }
 
-    /// The end of the interval since the last recorded run, or now if there is none.
+    /// The end of the interval since the last run, or now if there is none.
     async fn read_interval(&mut self, loaded: &LoadedPlugin) -> Option<BootInstant> {
-        let Some(last) = last_run::read(&self.guards.backend.latest().state, loaded) else {
+        let Some(last) = self.interval_start(loaded) else {
             return Some(self.boot());
         };
-        // The previous leader may have stopped between its two writes. But a recorded run may have
-        // failed, at one of its limits or in all of its items.
-        let has_succeeded = (loaded.revision).is_none_or(|number| {
-            is_healthy(&self.guards.backend.latest().state, loaded.name(), number)
-        });
-        if loaded.run_limits.is_empty() && (has_succeeded || self.health.has_no_failure().await) {
-            probation::mark_healthy(&self.guards, loaded, ProbationVerdict::Idle).await;
+        if last_run::read(&self.guards.backend.latest().state, loaded).is_some() {
+            self.complete_probation(loaded).await;
         }
         let now = self.read_clock().await?;
         Some(self.interval_end(loaded, last, now).unwrap_or(self.boot()))
+    }
+
+    /// The start of the last run that counts. For an idempotent plugin, only this version's does.
+    fn interval_start(&self, loaded: &LoadedPlugin) -> Option<UnixMillis> {
+        let state = &self.guards.backend.latest().state;
+        if loaded.is_idempotent() {
+            return last_run::read(state, loaded);
+        }
+        let own = self.latest.as_ref().map(|tick| tick.started);
+        last_run_time(state, loaded.name()).max(own).map(UnixMillis)
+    }
+
+    /// The leader that recorded a run of this version may have stopped before it marked it as
+    /// healthy. But that run may have failed, at one of its limits or in all of its items.
+    async fn complete_probation(&self, loaded: &LoadedPlugin) {
+        let has_succeeded = (loaded.revision).is_none_or(|number| {
+            is_healthy(&self.guards.backend.latest().state, loaded.name(), number)
+        });
+        if !loaded.run_limits.can_end_run() && (has_succeeded || self.health.has_no_failure().await)
+        {
+            probation::mark_healthy(&self.guards, loaded, ProbationVerdict::Idle).await;
+        }
     }
 
     /// When the interval ends by the database clock as it is now, if all its runs are recorded.
@@ -167,8 +210,7 @@ impl RecordedSchedule {
     ) -> Option<BootInstant> {
         let is_recorded =
             last_run::is_always_recorded(loaded.timetable.interval()?) && self.is_saved();
-        let last =
-            last_run::read(&self.guards.backend.latest().state, loaded).filter(|_| is_recorded)?;
+        let last = self.interval_start(loaded).filter(|_| is_recorded)?;
         let now = self.read_clock().await?;
         self.interval_end(loaded, last, now)
     }
@@ -194,7 +236,11 @@ impl RecordedSchedule {
         self.done.take_if(|done| {
             cron::has_changed(state, loaded) || !last_run::is_plausible(*done, now)
         });
+        self.catch_up = CatchUp::of(loaded, state, now);
         let known = cron::done(state, loaded, cron, now).max(self.done);
+        let earlier = self.due_before_disable(loaded, cron, known, now);
+        self.disabled_at = earlier.map(|(_, end)| end);
+        let known = earlier.map(|(start, _)| start).or(known);
         let done = *self.done.insert(known.unwrap_or(now));
         let new_schedule = cron::begin(state, loaded);
         // Without a starting point, the next leader could not detect a missed first run.
@@ -215,6 +261,32 @@ impl RecordedSchedule {
         })
     }
 
+    /// The period before a disable whose cron times come next, if it is not made up by a run after
+    /// `done`.
+    fn due_before_disable(
+        &self,
+        loaded: &LoadedPlugin,
+        cron: &Cron,
+        done: Option<UnixMillis>,
+        now: UnixMillis,
+    ) -> Option<(UnixMillis, UnixMillis)> {
+        let is_per_period = self.catch_up.is_per_period;
+        let is_due = done
+            .and_then(|done| cron.after(done))
+            .is_some_and(|time| time <= now);
+        if !self.is_saved() || (!is_per_period && (is_due || loaded.is_idempotent())) {
+            return None;
+        }
+        let periods =
+            cron::due_before_disable(&self.guards.backend.latest().state, loaded, cron, now);
+        let next = if is_per_period {
+            periods.last()
+        } else {
+            periods.first()
+        };
+        next.copied()
+    }
+
     /// Opens a run for the cron times that have come by `at`, unless one has begun.
     pub(super) fn open_due_run(&mut self, loaded: &LoadedPlugin, at: BootInstant) {
         let now = self.time_at(at);
@@ -225,12 +297,9 @@ impl RecordedSchedule {
             return;
         }
         let open = self.run.as_ref().and_then(OpenRun::cron_time);
-        let time = cron::due(
-            cron,
-            open.unwrap_or(slot),
-            now,
-            loaded.run_limits.deadline(),
-        );
+        let until = self.disabled_at.map_or(now, |end| end.min(now));
+        let (time, verdict) = self.catch_up.next(cron, (open.unwrap_or(slot), until), now);
+        self.verdict = verdict;
         if open == Some(time) {
             return;
         }
@@ -245,6 +314,20 @@ impl RecordedSchedule {
         };
         self.run = Some(OpenRun::new(identity, state, loaded));
         self.slot = cron.after(time);
+    }
+
+    /// Saves what the next version needs, once this one has had its last tick.
+    pub(super) async fn close(&mut self, loaded: &LoadedPlugin) {
+        let recorded = last_run::read_any(&self.guards.backend.latest().state, loaded.name())
+            .map(|(time, _)| time.0);
+        if let Some(tick) = &self.latest
+            && !loaded.is_idempotent()
+            && recorded < Some(tick.started)
+            && self.guards.authority().is_ok()
+        {
+            self.unsaved.extend([tick.record(loaded.name())]);
+        }
+        self.save(loaded).await;
     }
 
     pub(super) fn is_saved(&self) -> bool {
@@ -277,7 +360,7 @@ impl RecordedSchedule {
     }
 
     /// The database's time, as estimated from the last reading.
-    fn time_at(&self, at: BootInstant) -> UnixMillis {
+    pub(super) fn time_at(&self, at: BootInstant) -> UnixMillis {
         later(self.reading.0, at.since(self.reading.1))
     }
 

@@ -14,10 +14,11 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use super::TickResult;
-use super::policy::{Queue, Trigger};
+use super::policy::{Queue, Trigger, request_attempts};
 use super::request_sweep::FILE_REMOVED;
 use super::status::Settlement;
 use crate::backend::{Backend as _, Live};
+use crate::control::new_runs::run_in_doubt;
 use crate::control::requested::finish::{KeyWriter, decide};
 use crate::control::requested::lookup::Tables;
 use crate::control::requested::queue::{self, Claim, Pending};
@@ -33,12 +34,8 @@ use crate::source::{LoadedPlugin, PluginSet};
 
 /// Maximum number of requests that one tick serves.
 const MAX_COMBINED: usize = 100;
-/// Attempts in a row without a successful tick after which a request fails.
-const MAX_ATTEMPTS: u32 = 7;
-/// The delay before the second attempt, which then doubles, and before repeating a query.
+/// The first delay after a tick that could not start, and the delay before repeating a query.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// The longest delay that a plugin can ask for.
-const MAX_DELAY: Duration = Duration::from_secs(300);
 
 /// How often the delay doubles while ticks cannot start.
 const MAX_OUTAGE_DOUBLINGS: u32 = 3;
@@ -202,7 +199,7 @@ impl Requests {
         let Some(first) = next.first() else {
             return Queue::Empty;
         };
-        match self.pause(&next).await {
+        match self.pause(loaded, &next).await {
             Some(until) => Queue::Delayed(until),
             None => Queue::Ready(trigger(first)),
         }
@@ -216,14 +213,14 @@ impl Requests {
         set: &PluginSet,
     ) -> Option<Trigger> {
         let mut next = self.next(loaded, set);
-        if self.serving.is_empty() && self.pause(&next).await.is_some() {
+        if self.serving.is_empty() && self.pause(loaded, &next).await.is_some() {
             return None;
         }
         self.is_mid_attempt &= self.is_serving();
         for Pending { progress, .. } in &mut next {
             progress.note_abandoned_claim(loaded.can_commit());
         }
-        self.end_exhausted(&mut next).await;
+        self.end_exhausted(loaded, &mut next).await;
         let mut merged = self.serving.iter().chain(&next);
         let run = merged.find_map(|request| request.progress.run.clone());
         for request in &mut next {
@@ -243,7 +240,7 @@ impl Requests {
         self.serving.retain(|request| {
             let outcome = if let Some(reason) = cancellation(request, &view.state, set) {
                 request.record(RunState::Cancelled, Some(reason))
-            } else if let Some(reason) = refusal(request, loaded) {
+            } else if let Some(reason) = refusal(request, loaded, &view.state) {
                 request.record(RunState::Failed, Some(reason))
             } else {
                 return true;
@@ -281,7 +278,7 @@ impl Requests {
 
     /// Until when these requests must wait, for their backoff or for the holder of the plugin's
     /// previous lease.
-    async fn pause(&mut self, next: &[Pending]) -> Option<BootInstant> {
+    async fn pause(&mut self, loaded: &LoadedPlugin, next: &[Pending]) -> Option<BootInstant> {
         let clock = &self.owner.clock;
         let own = self.own_claim().lease;
         let mut claims = next
@@ -300,7 +297,10 @@ impl Requests {
             .min()??;
         if self.backoff.is_none_or(|(known, _)| known != retry_at) {
             let left = elapsed(self.now().await.0, retry_at);
-            self.backoff = Some((retry_at, clock.boot() + left.min(MAX_DELAY)));
+            self.backoff = Some((
+                retry_at,
+                clock.boot() + left.min(request_attempts::max_delay(loaded)),
+            ));
         }
         self.backoff
             .map(|(_, until)| until)
@@ -311,6 +311,7 @@ impl Requests {
     /// history entry that the tick completed.
     pub(super) async fn settle(
         &mut self,
+        loaded: &LoadedPlugin,
         ticked: &TickResult,
         run: Option<Run>,
     ) -> Vec<RequestedRun> {
@@ -350,7 +351,7 @@ impl Requests {
                 let failed = |request: &Pending| request.record(RunState::Failed, None);
                 return self.end(failed).await;
             }
-            Settlement::Retry(after) => self.retry(after).await,
+            Settlement::Retry(after) => self.retry(loaded, after).await,
             Settlement::Postpone => {
                 let delay = RETRY_DELAY * (1 << (self.not_started - 1).min(MAX_OUTAGE_DOUBLINGS));
                 let retry_at = self.now().await.0 + delay.as_millis() as i64;
@@ -385,8 +386,9 @@ impl Requests {
     }
 
     /// Takes out the requests that have no attempt left, and fails them.
-    async fn end_exhausted(&mut self, requests: &mut Vec<Pending>) {
-        let exhausted = requests.extract_if(.., |request| is_exhausted(request));
+    async fn end_exhausted(&mut self, loaded: &LoadedPlugin, requests: &mut Vec<Pending>) {
+        let limit = request_attempts::limit(loaded);
+        let exhausted = requests.extract_if(.., |request| request.progress.unsuccessful >= limit);
         let outcomes: Vec<_> = exhausted
             .map(|request| (request.key.clone(), give_up(&request)))
             .collect();
@@ -395,13 +397,12 @@ impl Requests {
     }
 
     /// Ends the current attempt. The next one, if any is left, waits at least `after`.
-    async fn retry(&mut self, after: Duration) {
+    async fn retry(&mut self, loaded: &LoadedPlugin, after: Duration) {
         let mut served = std::mem::take(&mut self.serving);
-        self.end_exhausted(&mut served).await;
+        self.end_exhausted(loaded, &mut served).await;
         let now = self.now().await;
         for request in &mut served {
-            let backoff = RETRY_DELAY * (1 << request.progress.unsuccessful.saturating_sub(1));
-            let delay = backoff.max(after).min(MAX_DELAY);
+            let delay = request_attempts::delay(loaded, request.progress.unsuccessful, after, now);
             request.progress.retry_at = Some(now.0 + delay.as_millis() as i64);
             request.progress.claim = None;
         }
@@ -499,22 +500,29 @@ fn completed(request: &Pending) -> RequestedRun {
     }
 }
 
-/// Why a tick would not do what the request asks.
-fn refusal(request: &Pending, loaded: &LoadedPlugin) -> Option<String> {
+/// Why a tick would not do what the request asks, or could do it twice.
+fn refusal(request: &Pending, loaded: &LoadedPlugin, state: &State) -> Option<String> {
     if request.is_damaged {
         return Some("its record cannot be read, so its input is unknown".to_owned());
+    }
+    // It was queued before that run had failed.
+    if request.progress.run.is_none()
+        && !loaded.is_idempotent()
+        && let Some(failed) = run_in_doubt(state, loaded.name())
+        && failed.input == request.stored.input
+    {
+        return Some(failed.refusal());
     }
     let version = &loaded.manifest().version;
     (request.stored.input.is_some() && !reads_input(loaded))
         .then(|| format!("version {version} would ignore the input: it does not request run.input"))
 }
 
-fn is_exhausted(request: &Pending) -> bool {
-    request.progress.unsuccessful >= MAX_ATTEMPTS
-}
-
 fn give_up(request: &Pending) -> RequestedRun {
-    let reason = format!("gave up after {MAX_ATTEMPTS} attempts without a successful tick");
+    let reason = match request.progress.unsuccessful {
+        1 => "gave up after its only attempt".to_owned(),
+        attempts => format!("gave up after {attempts} attempts without a successful tick"),
+    };
     request.record(RunState::Failed, Some(reason))
 }
 

@@ -65,7 +65,7 @@ impl Leader {
 /// The runner of one plugin.
 #[derive(Debug)]
 pub(super) struct Runner {
-    leader: Leader,
+    pub(super) leader: Leader,
     plugin: String,
     runs: RunRecorder,
     tracker: RunTracker,
@@ -163,7 +163,7 @@ impl Runner {
             _ => false,
         };
         Ok(RetryGuard {
-            age: self.requests.retry_age(),
+            age: (self.requests.retry_age()).or(scheduled.and_then(|offer| offer.replay_age)),
             may_repeat_keys,
         })
     }
@@ -294,7 +294,7 @@ impl Runner {
             Some(waiting) if !waiting.is_news() => self.runs.flush().await,
             _ => self.runs.note(loaded, ticked).await,
         };
-        let ended = Box::pin(self.requests.settle(ticked, run)).await;
+        let ended = Box::pin(self.requests.settle(loaded, ticked, run)).await;
         self.report_given_up(loaded, ticked.run.as_ref()).await;
         ended
     }

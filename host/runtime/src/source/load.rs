@@ -10,6 +10,7 @@ use futures_util::{StreamExt as _, stream};
 use super::PluginSettings;
 use super::failure::{LoadFailure, LoadFault, Persistence, backoff};
 use super::shared::SharedModule;
+use crate::control::repetition::Repetition;
 use crate::control::settings::{check_declared_lease, check_scope, grant_argument};
 use crate::control::stand_in::Behaviour;
 use crate::model::error::chain;
@@ -92,6 +93,16 @@ impl LoadedPlugin {
     /// Whether it can delete or send.
     pub(crate) fn has_effects(&self) -> bool {
         self.behaviour().has_effects()
+    }
+
+    /// Whether its work may be done again unasked. That holds for any plugin without effects.
+    pub(crate) fn is_idempotent(&self) -> bool {
+        let repetition = Repetition {
+            has_effects: self.has_effects(),
+            is_declared: self.plugin.declarations().idempotent,
+            is_set: self.run_limits.idempotent,
+        };
+        repetition.is_harmless()
     }
 
     /// Whether it can write to a database.

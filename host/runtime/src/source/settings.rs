@@ -38,8 +38,9 @@ pub enum SettingsError {
 }
 
 /// The top-level keys of a settings file.
-pub const SETTINGS_KEYS: [&str; 8] = [
+pub const SETTINGS_KEYS: [&str; 9] = [
     "enabled",
+    "idempotent",
     "fenced",
     "lease",
     "grants",
@@ -57,7 +58,7 @@ const SCHEDULE: [&str; 6] = [
     "deadline",
 ];
 
-/// Parses a settings file. Its `attempts` and `deadline` are only validated.
+/// Parses a settings file. Its run limits are only validated.
 ///
 /// # Errors
 /// Returns the first error, with its key.
@@ -65,7 +66,7 @@ pub fn parse_settings(text: &str) -> Result<PluginSettings, SettingsError> {
     parse_settings_with_run_limits(text).map(|(settings, _)| settings)
 }
 
-/// Parses a settings file, including its `attempts` and `deadline`.
+/// Parses a settings file, including its `attempts`, `deadline` and `idempotent`.
 ///
 /// # Errors
 /// Returns the first error, with its key.
@@ -163,7 +164,10 @@ pub fn settings_of(
     if let Some(value) = table.get("limits") {
         limits(subtable("limits", value)?, &mut settings.limits)?;
     }
-    let run_limits = run_limits(table, &settings.schedule, defaults)?;
+    let mut run_limits = run_limits(table, &settings.schedule, defaults)?;
+    if let Some(value) = table.get("idempotent") {
+        run_limits.idempotent = boolean("idempotent", value)?;
+    }
     Ok((settings, run_limits))
 }
 
@@ -186,6 +190,7 @@ fn run_limits(
         other => Some(json(other).to_string()),
     };
     defaults
+        .as_defaults_for(schedule)
         .changed(
             schedule,
             text("attempts").as_deref(),

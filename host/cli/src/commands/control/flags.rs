@@ -84,6 +84,7 @@ pub(crate) fn plugin_settings(config: &Config, leaf: &ArgMatches) -> anyhow::Res
     set.jitter = text(settings::JITTER);
     set.attempts = text(settings::ATTEMPTS);
     set.deadline = text(settings::DEADLINE);
+    set.idempotent = switch(settings::IDEMPOTENT)?;
     set.fenced = switch(settings::FENCED)?;
     set.lease = text(settings::LEASE);
     for limit in values(leaf, settings::LIMIT)? {

@@ -36,13 +36,18 @@ pub(crate) async fn run(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Ex
         plugin: name(leaf)?,
         input: config.text(settings::INPUT),
         author: &flags::author(config)?,
+        force: config.switch(settings::FORCE)?,
     };
     report(config, &cluster(config, None)?, target).await
 }
 
 /// `aedile runs repeat`.
 pub(crate) async fn repeat(config: &Config, id: &str) -> anyhow::Result<Exit> {
-    let target = RunTarget::Repeat(id, &flags::author(config)?);
+    let target = RunTarget::Repeat {
+        id,
+        author: &flags::author(config)?,
+        force: config.switch(settings::FORCE)?,
+    };
     report(config, &cluster(config, None)?, target).await
 }
 

@@ -53,13 +53,6 @@ pub(crate) async fn change(
         if needs_consent {
             obtain_consent(&mut draft, !json && output::is_interactive()).await?;
         }
-        if let Some(note) = draft.early_run().map(str::to_owned)
-            && !json
-            && !printed.contains(&note)
-        {
-            output::line(&note);
-            printed.push(note);
-        }
         Box::pin(draft.write()).await
     };
     let mut unmet = None;

@@ -403,7 +403,7 @@ fn with_refusal(progress: Progress, node: &Heartbeat) -> Progress {
 /// Whether a node will tick the subject of a change before `deadline`, in Unix milliseconds.
 fn ticks_before(plugin: &PluginStatus, report: &Report, deadline: i64) -> bool {
     let wanted = plugin.wanted.as_ref().map(|wanted| &wanted.state);
-    let becomes_due = plugin.schedule.starts_with("every") && !report.rests;
+    let becomes_due = plugin.schedule.starts_with("every") && report.rests_since.is_none();
     let starts_at_once = match (wanted, Subject::of(report)) {
         (_, Subject::Live(_)) if plugin.state == PluginState::Absent => return false,
         (_, Subject::Live(_)) => becomes_due && !report.live_changes.is_empty(),

@@ -31,6 +31,10 @@ impl Entry<'_> {
             ("name", json!(self.name)),
             ("module", json!(self.module)),
             ("enabled", json!((!record.enabled).then_some(false))),
+            (
+                "idempotent",
+                json!(self.run_limits.idempotent.then_some(true)),
+            ),
             ("fenced", json!(record.fenced.then_some(true))),
             ("lease", json!(record.lease)),
             ("grants", json!(self.grants)),

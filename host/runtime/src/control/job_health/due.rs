@@ -2,14 +2,17 @@
 //! missing or no node is running. In doubt, the later time applies.
 
 use aedile_clock::UnixMillis;
-use aedile_state::State;
+use aedile_state::{Command, State};
 
 use super::facts::Facts;
 use crate::control::read::{is_removed_since, numbers};
+use crate::control::repetition::Repetition;
+use crate::control::resumable::{OpenRunSummary, open_run_key};
 use crate::control::{Record, Schedule, latest_number, revision};
 use crate::model::timetable::next_cron_runs;
 
-/// Key prefix of the last runs on an interval. A value is `START_MS VERSION`.
+/// Key prefix of the last runs on an interval, and on any schedule if the job is not idempotent. A
+/// value is `START_MS VERSION`.
 pub(crate) const INTERVAL_RUNS: &str = "aedile/plugin-interval/";
 /// Key prefix of each plugin's last completed cron time.
 pub(crate) const CRON_RUNS: &str = "aedile/plugin-cron/";
@@ -39,6 +42,8 @@ impl Facts {
         if self.are_obsolete(state, name) {
             *self = Self::default();
         }
+        let rests = Repetition::of_live(state, name).is_some_and(|live| !live.is_harmless());
+        let rests_since = last_run_time(state, name).filter(|_| rests);
         let record = |number| Some(revision(state, name, number)?.ok()?.record);
         let mut in_force = record(known).map(|record| record.schedule);
         for later in (known.max(latest.saturating_sub(DEPTH)) + 1..=latest).filter_map(record) {
@@ -47,7 +52,7 @@ impl Facts {
             if !later.enabled || later.removed {
                 (self.due, self.waiting) = (None, None);
             } else if !is_canary && !is_unchanged {
-                self.due = first_run(&later, last_run);
+                self.due = first_run(&later, last_run, rests_since);
                 in_force = Some(later.schedule);
             }
         }
@@ -56,22 +61,24 @@ impl Facts {
     }
 }
 
-/// When a revision that starts a schedule is first due after `last_run`.
-fn first_run(record: &Record, last_run: Option<i64>) -> Option<i64> {
+/// When a revision that starts a schedule is first due after `last_run`. An interval also counts from
+/// `rests_since`, although that precedes the revision.
+fn first_run(record: &Record, last_run: Option<i64>, rests_since: Option<i64>) -> Option<i64> {
     let Schedule {
         cron,
         interval_ms,
         jitter_ms,
         on_demand,
     } = &record.schedule;
-    match (cron, last_run.filter(|time| *time >= record.at_ms)) {
+    let last_run = last_run.filter(|time| *time >= record.at_ms);
+    match (cron, last_run.max(rests_since)) {
         _ if *on_demand => None,
-        (Some(cron), last_run) => next_cron_time(cron, last_run.unwrap_or(record.at_ms)),
+        (Some(cron), _) => next_cron_time(cron, last_run.unwrap_or(record.at_ms)),
         (None, None) => Some(record.at_ms),
         // Only a node knows the interval in a manifest.
         (None, Some(time)) => {
             let longest = (*interval_ms)?.saturating_add(jitter_ms.unwrap_or(0));
-            Some(time.saturating_add_unsigned(longest))
+            Some(time.saturating_add_unsigned(longest).max(record.at_ms))
         }
     }
 }
@@ -80,19 +87,39 @@ pub(super) fn next_cron_time(cron: &str, after: i64) -> Option<i64> {
     Some(next_cron_runs(cron, UnixMillis(after), 1).first()?.0)
 }
 
-/// When the job last ran according to the log, unless that is only the start of a cron schedule.
+/// When the job last ran according to the log. The start of a cron schedule does not count.
 pub fn last_run_time(state: &State, name: &str) -> Option<i64> {
-    let time = last_recorded_run(state, name)?;
-    let records = numbers(state, name).filter_map(|number| revision(state, name, number)?.ok());
-    let mut times = records.map(|revision| revision.record.at_ms);
-    (times.find(|&set| set <= time) != Some(time)).then_some(time)
+    let is_run = |time: &i64| {
+        let records = numbers(state, name).filter_map(|number| revision(state, name, number)?.ok());
+        let mut times = records.map(|revision| revision.record.at_ms);
+        times.find(|set| set <= time) != Some(*time)
+    };
+    let by_cron = recorded(state, CRON_RUNS, name).filter(is_run);
+    recorded(state, INTERVAL_RUNS, name).max(by_cron)
+}
+
+/// The same for a job that is being replaced, whose unfinished run counts too.
+pub fn last_begun_time(state: &State, name: &str) -> Option<i64> {
+    let open = state.kv_get(&open_run_key(name));
+    let begun = open.and_then(|run| OpenRunSummary::parse(run)?.identity.scheduled_at);
+    last_run_time(state, name).max(begun)
+}
+
+/// The command that gives a job the last run of one that it replaces, unless its own is later.
+pub fn inherit_last_run(state: &State, heir: &str, former: &str) -> Option<Command> {
+    let time = last_begun_time(state, former)?;
+    (last_run_time(state, heir) < Some(time)).then(|| Command::PutKv {
+        key: format!("{INTERVAL_RUNS}{heir}"),
+        value: format!("{time} {former}").into(),
+    })
 }
 
 /// The time of the job's last run according to the log's schedule records.
 pub(crate) fn last_recorded_run(state: &State, name: &str) -> Option<i64> {
-    let read = |prefix: &str| {
-        let value = std::str::from_utf8(state.kv_get(&format!("{prefix}{name}"))?).ok()?;
-        value.split(' ').next()?.parse().ok()
-    };
-    read(INTERVAL_RUNS).max(read(CRON_RUNS))
+    recorded(state, INTERVAL_RUNS, name).max(recorded(state, CRON_RUNS, name))
+}
+
+fn recorded(state: &State, prefix: &str, name: &str) -> Option<i64> {
+    let value = std::str::from_utf8(state.kv_get(&format!("{prefix}{name}"))?).ok()?;
+    value.split(' ').next()?.parse().ok()
 }

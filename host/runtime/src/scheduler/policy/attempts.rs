@@ -39,6 +39,12 @@ pub(crate) enum Ending {
     Missed,
     /// Its deadline passed before its next attempt.
     Overdue,
+    /// Too many later cron times are due.
+    Displaced,
+    /// It may have happened before the metadata lost records.
+    Unrecorded,
+    /// Its job was removed, or put on demand.
+    Abandoned,
 }
 
 /// How far a scheduled run has come.
@@ -49,9 +55,24 @@ pub(crate) struct Attempts {
     used: u32,
 }
 
+/// The delay after `used` attempts, if the next scheduled time is `until_next` away.
+pub(crate) fn delay(used: u32, until_next: Duration) -> Duration {
+    let factor = (used.checked_sub(1)).map_or(0, |doublings| 2_u32.saturating_pow(doublings));
+    FIRST_DELAY.saturating_mul(factor).min(until_next)
+}
+
 impl Attempts {
     pub(crate) fn has_begun(self) -> bool {
         self.phase != Phase::Due
+    }
+
+    /// The outcome in the history if the run is given up.
+    pub(crate) fn outcome(self) -> RunOutcome {
+        if self.has_begun() {
+            RunOutcome::Failed
+        } else {
+            RunOutcome::Missed
+        }
     }
 
     pub(crate) fn after(self, event: Event, limits: RunLimits) -> Self {
@@ -72,12 +93,7 @@ impl Attempts {
         let Event::Failed(requested) = event else {
             return Duration::ZERO;
         };
-        let factor =
-            (self.used.checked_sub(1)).map_or(0, |doublings| 2_u32.saturating_pow(doublings));
-        FIRST_DELAY
-            .saturating_mul(factor)
-            .min(until_next)
-            .max(requested)
+        delay(self.used, until_next).max(requested)
     }
 
     /// Why the run is given up unless a tick comes first, and how soon. Its scheduled time was `age` ago.
@@ -98,19 +114,20 @@ impl Attempts {
 }
 
 impl Ending {
-    /// The outcome in the history.
-    pub(crate) fn outcome(self) -> RunOutcome {
-        match self {
-            Self::Missed => RunOutcome::Missed,
-            Self::Exhausted | Self::Overdue => RunOutcome::Failed,
-        }
-    }
-
     pub(crate) fn reason(self) -> &'static str {
         match self {
             Self::Exhausted => "the run has no attempt left",
             Self::Missed => "the run could not start before its deadline",
             Self::Overdue => "the run did not succeed before its deadline",
+            Self::Displaced => {
+                "only the latest 100 scheduled times are made up, which leaves out this and any \
+                 earlier ones"
+            }
+            Self::Unrecorded => {
+                "the run may have happened before the metadata was restored or lost commits, and it \
+                 has no key that would prevent a repeat, so check the data"
+            }
+            Self::Abandoned => "the run had not ended when the job was removed or put on demand",
         }
     }
 }
@@ -124,6 +141,7 @@ mod tests {
     const LIMITS: RunLimits = RunLimits {
         attempts: Some(3),
         deadline_ms: Some(100_000),
+        idempotent: false,
     };
 
     fn after(events: &[Event], limits: RunLimits) -> Attempts {

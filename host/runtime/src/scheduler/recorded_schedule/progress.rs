@@ -17,8 +17,9 @@ use crate::model::timetable::Timetable;
 use crate::model::trigger::RunTrigger;
 use crate::scheduler::open_run::{self, LastTick, Offer, OpenRun, later};
 use crate::scheduler::policy::attempts::{Ending, Event, MAX_REQUESTED_DELAY};
-use crate::scheduler::policy::{Due, ScheduleChange, Trigger};
+use crate::scheduler::policy::{Due, ScheduleChange, Ticked, Trigger};
 use crate::scheduler::requests::REPORT_TIMEOUT;
+use crate::scheduler::status::TickStatus;
 use crate::scheduler::{TickResult, cron, last_run};
 use crate::source::LoadedPlugin;
 
@@ -31,6 +32,11 @@ impl RecordedSchedule {
     /// The same with its progress.
     pub(in crate::scheduler) fn open_run(&self) -> Option<&OpenRun> {
         self.run.as_ref()
+    }
+
+    /// Whether each cron time gets a run of its own.
+    pub(crate) fn is_per_period(&self) -> bool {
+        self.catch_up.is_per_period
     }
 
     /// The end of the delay before the run's next attempt.
@@ -49,6 +55,9 @@ impl RecordedSchedule {
     /// Why and when the run is given up, unless a tick comes first.
     pub(crate) fn ending(&self, loaded: &LoadedPlugin) -> Option<(Ending, BootInstant)> {
         let (run, now) = (self.run.as_ref()?, self.boot());
+        if let Some(verdict) = self.verdict {
+            return Some((verdict, now));
+        }
         let age =
             (run.cron_time()).map_or(Duration::ZERO, |time| elapsed(time.0, self.time_at(now).0));
         let (ending, left) = run.attempts.ending(loaded.run_limits, age)?;
@@ -62,7 +71,7 @@ impl RecordedSchedule {
         let (state, clock) = (&guards.backend.latest().state, &guards.backend.clock);
         self.run
             .get_or_insert_with(|| OpenRun::new(RunIdentity::random(clock), state, loaded));
-        if loaded.run_limits.is_empty() || self.is_mid_attempt {
+        if !loaded.run_limits.can_end_run() || self.is_mid_attempt {
             return true;
         }
         let (before, attempt) = (self.run.clone(), nonce(clock));
@@ -86,15 +95,36 @@ impl RecordedSchedule {
             Trigger::Request => needs_own_id(run),
             Trigger::RequestWithInput => false,
         })?;
+        let replayed = run
+            .cron_time()
+            .filter(|time| self.catch_up.may_be_lost(*time));
         Some(Offer {
             run: run.clone(),
+            replay_age: replayed.map(|time| elapsed(time.0, self.time_at(self.boot()).0)),
             unsaved: self.unsaved.clone(),
         })
     }
 
-    /// Whether a tick did its work under another id than the one that the scheduled run needs.
-    pub(crate) fn is_other_run(&self, ticked: &TickResult) -> bool {
-        (self.run.as_ref()).is_some_and(|run| needs_own_id(run) && !includes(run, ticked))
+    /// A tick as the policy sees it. A request is no scheduled run if that needs another id.
+    pub(crate) fn for_policy(
+        &self,
+        loaded: &LoadedPlugin,
+        trigger: Trigger,
+        began: BootInstant,
+        ticked: &TickResult,
+    ) -> Ticked {
+        let is_other_run = |run: &OpenRun| needs_own_id(run) && !includes(run, ticked);
+        Ticked {
+            trigger: match trigger {
+                Trigger::Request if self.run.as_ref().is_some_and(is_other_run) => {
+                    Trigger::RequestWithInput
+                }
+                trigger => trigger,
+            },
+            began,
+            status: ticked.status(),
+            interval_left: loaded.timetable.wait(ticked.took, &self.guards.entropy),
+        }
     }
 
     /// Applies a live tick, and records what the next leader needs to know.
@@ -129,10 +159,15 @@ impl RecordedSchedule {
             }
             self.run = Some(run);
         }
+        let is_whole_run =
+            ticked.status() == TickStatus::Finished && !ticked.had_input && !ticked.is_retry;
+        if let Some(started) = started.filter(|_| is_whole_run) {
+            self.note_latest(loaded, last_tick(loaded, started));
+        }
         if change == ScheduleChange::RunCompleted {
             let is_worth_recording = (loaded.timetable.interval()).is_none_or(|interval| {
                 self.stored.is_some()
-                    || !loaded.run_limits.is_empty()
+                    || loaded.run_limits.can_end_run()
                     || last_run::is_worth_recording(interval, ticked)
             });
             let last = started.filter(|_| is_worth_recording);
@@ -151,6 +186,15 @@ impl RecordedSchedule {
         {
             self.report_interruption(loaded, attempt).await;
         }
+    }
+
+    /// Notes the last tick of a run that has ended. An interval that is set later counts from it,
+    /// unless the plugin is idempotent.
+    fn note_latest(&mut self, loaded: &LoadedPlugin, tick: LastTick) {
+        if !loaded.is_idempotent() && loaded.timetable.interval().is_none() {
+            self.unsaved.extend([tick.record(loaded.name())]);
+        }
+        self.latest = Some(tick);
     }
 
     /// Notes that a tick has asked for the id, and has made or attempted the writes of its [`Offer`].
@@ -172,14 +216,13 @@ impl RecordedSchedule {
 
     /// Records that the run has failed or was missed. Returns when the next one is due.
     pub(crate) async fn give_up(&mut self, loaded: &LoadedPlugin, ending: Ending) -> Due {
+        let last = self.run.as_ref().and_then(|run| run.last_tick.clone());
+        if let Some(tick) = last.clone() {
+            self.note_latest(loaded, tick);
+        }
         // Later cron times have deadlines of their own.
-        let exhausted = self.run.as_ref().filter(|_| ending == Ending::Exhausted);
-        let last = exhausted.and_then(|run| {
-            Some(LastTick {
-                started: run.last_started()?.0,
-                version: last_run::failed_in(run.revision),
-            })
-        });
+        let last =
+            last.filter(|_| ending == Ending::Exhausted || loaded.timetable.interval().is_some());
         self.note_failure(loaded);
         self.end_run(loaded, last.clone());
         self.save(loaded).await;
@@ -201,15 +244,13 @@ impl RecordedSchedule {
     /// before it unless the plugin can tell those apart by their ids.
     fn end_run(&mut self, loaded: &LoadedPlugin, last: Option<LastTick>) {
         let (name, run) = (loaded.name(), self.run.take());
-        (self.slot, self.retry_at, self.is_mid_attempt) = (None, None, false);
+        (self.slot, self.retry_at, self.verdict) = (None, None, None);
+        self.is_mid_attempt = false;
         match (&loaded.timetable, run, last) {
-            (Timetable::Every(_), _, Some(LastTick { started, version })) => {
-                self.unsaved
-                    .extend([last_run::record(name, &version, UnixMillis(started))]);
-            }
+            (Timetable::Every(_), _, Some(tick)) => self.unsaved.extend([tick.record(name)]),
             (Timetable::Cron(cron), Some(run), last) => {
                 let covered = last
-                    .filter(|_| !run.is_read)
+                    .filter(|_| !run.is_read && !self.catch_up.is_per_period)
                     .map(|tick| UnixMillis(tick.started));
                 self.done = covered.max(run.cron_time());
                 self.unsaved.extend(

@@ -1,0 +1,71 @@
+//! Whether Aedile may do a job's work again without being asked.
+//!
+//! A node knows a module's manifest. For everyone else, each revision stores what that declares.
+
+use aedile_engine::{Declarations, Grant};
+use aedile_state::State;
+use serde::Deserialize;
+
+use super::instance::module_of;
+use super::read::numbers;
+use super::stand_in::has_effects;
+use super::versions::Versions;
+use super::{ModuleRef, Record, revision, revision_key, run_limits};
+use crate::model::run_limits::RunLimits;
+
+/// The built-in jobs that are idempotent, which their revisions before Aedile 0.2.0 do not store.
+const IDEMPOTENT_JOBS: [&str; 3] = ["notify", "pagerduty", "row-ttl"];
+
+/// What a job's manifest, grants and settings say about repeating its work.
+#[derive(Clone, Copy, Debug)]
+pub struct Repetition {
+    /// Whether it can delete or send.
+    pub has_effects: bool,
+    /// Whether its manifest says `idempotent`.
+    pub is_declared: bool,
+    /// Whether its settings do.
+    pub is_set: bool,
+}
+
+impl Repetition {
+    /// Whether a change, a pass or a request may run the job again, whatever it has done before.
+    pub fn is_harmless(self) -> bool {
+        !self.has_effects || self.is_declared || self.is_set
+    }
+
+    /// That of a version, as far as the log shows.
+    pub fn of(state: &State, name: &str, record: &Record, limits: RunLimits) -> Self {
+        Self {
+            has_effects: has_effects(record),
+            is_declared: is_stored(state, name, record) || is_implied(name, record),
+            is_set: limits.idempotent,
+        }
+    }
+
+    /// That of the live version; `None` if the job has no revision.
+    pub fn of_live(state: &State, name: &str) -> Option<Self> {
+        let live = Versions::of(state, name, None).live?;
+        let limits = run_limits(state, name, live.number);
+        Some(Self::of(state, name, &live.record, limits))
+    }
+}
+
+/// Whether the latest revision with the module of `record` says that its manifest has `idempotent`.
+pub(super) fn is_stored(state: &State, name: &str, record: &Record) -> bool {
+    #[derive(Deserialize)]
+    struct Stored {
+        idempotent_module: bool,
+    }
+    let has_module = |number: &u64| matches!(revision(state, name, *number), Some(Ok(found)) if found.record.module.digest() == record.module.digest());
+    let number = numbers(state, name).find(has_module);
+    let value = number.and_then(|number| state.kv_get(&revision_key(name, number)));
+    let stored = value.and_then(|value| serde_json::from_slice::<Stored>(value).ok());
+    stored.is_some_and(|stored| stored.idempotent_module)
+}
+
+fn is_implied(name: &str, record: &Record) -> bool {
+    let module = module_of(name);
+    let grants: Vec<Grant> = record.grants.iter().flat_map(|text| text.parse()).collect();
+    (record.module == ModuleRef::Embedded && IDEMPOTENT_JOBS.contains(&module))
+        || Declarations::implied_by(module, &grants).idempotent
+}

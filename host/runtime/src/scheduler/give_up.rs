@@ -1,0 +1,67 @@
+//! Ends a scheduled run that has failed or was missed, and reports it.
+
+use super::open_run::OpenRun;
+use super::policy::Due;
+use super::policy::attempts::Ending;
+use super::recorded_schedule::RecordedSchedule;
+use super::runner::Runner;
+use super::waiting::Waiting;
+use crate::backend::Backend as _;
+use crate::control::held::awaits_approval;
+use crate::control::unsettled::retry_advice;
+use crate::model::outcome::RunOutcome;
+use crate::source::LoadedPlugin;
+
+/// Gives up the open run, if it has reached its end. Returns why, and when the next one is due.
+pub(super) async fn give_up(
+    runner: &Runner,
+    schedule: &mut RecordedSchedule,
+    loaded: &LoadedPlugin,
+) -> Option<(String, Due)> {
+    let (run, (ending, _)) = (schedule.open_run()?.clone(), schedule.ending(loaded)?);
+    let (plugin, run_id, outcome) = (loaded.name(), &run.identity.id, run.attempts.outcome());
+    let guards = &runner.leader.tasks.guards;
+    let cause = cause(runner, plugin, &run, ending);
+    let summary = if run.may_have_committed {
+        // The command comes first, because notifications shorten a reason.
+        format!("{}: {cause}", retry_advice(run_id))
+    } else if awaits_approval(&guards.backend.latest().state, plugin) {
+        // The plugin's error names the command that helps.
+        cause
+    } else if schedule.is_per_period() {
+        format!("{cause}; to run it for its time, use `aedile runs retry {run_id}`")
+    } else {
+        format!("{cause}; to run the job now, use `aedile plugin run {plugin}`")
+    };
+    let health = &runner.health;
+    health
+        .given_up(loaded, Some(run_id), outcome, summary.clone())
+        .await;
+    let due = schedule.give_up(loaded, ending).await;
+    // Otherwise the next leader comes to the same end, and records it.
+    if schedule.is_saved() || guards.authority().is_ok() {
+        tracing::error!(plugin, run_id, "{summary}");
+        runner
+            .history()
+            .given_up(loaded, run, outcome, summary.clone())
+            .await;
+    }
+    Some((summary, due))
+}
+
+fn cause(runner: &Runner, plugin: &str, run: &OpenRun, ending: Ending) -> String {
+    let reason = ending.reason();
+    let error = runner.leader.stats.run_ended(plugin);
+    match error.or_else(|| runner.health.last_error(Some(&run.identity.id))) {
+        _ if let Some(Waiting { wait, .. }) = &runner.waiting
+            && matches!(ending, Ending::Missed | Ending::Overdue) =>
+        {
+            format!("{reason} (it waited for {})", wait.text)
+        }
+        _ if run.attempts.outcome() == RunOutcome::Missed => reason.to_owned(),
+        // An earlier leader may have come to this end, too late to record it.
+        Some(error) if !error.contains(reason) => format!("{error}; {reason}"),
+        _ if run.may_have_committed => reason.to_owned(),
+        _ => format!("{reason}, but may have done some of its work"),
+    }
+}
