@@ -343,10 +343,11 @@ settings! {
         "They become orphans, which the orphans plugin can delete later.";
     UNTIL_IDLE = "until-idle", "AEDILE_UNTIL_IDLE", None, file: false, secret: false,
         "Run one pass of the jobs, then exit",
-        "Exits 0 if no work remains, or 7 if only conflicts and parked objects remain, which \
-         another pass would not resolve.";
+        "A job that is not idempotent runs only if it is due or requested. Exits 0 if no work \
+         remains, or 7 if only conflicts and parked objects remain, which another pass would not \
+         resolve.";
     ONLY = "only", "AEDILE_ONLY", Some("NAMES"), file: false, secret: false,
-        "With --until-idle, run only these plugins",
+        "With --until-idle, run only these plugins, even if they are not due",
         "A comma-separated list. The other plugins and their requested runs are left alone. An \
          optional maintenance job also needs --enable, as in `--enable scrub --only scrub`.";
     WAIT = "wait", "AEDILE_WAIT", Some("DURATION"), file: false, secret: false,

@@ -30,6 +30,7 @@ mod parked;
 mod plugin_files;
 mod plugin_state;
 mod previews;
+mod repeats;
 mod requested;
 mod retries;
 mod rollbacks;

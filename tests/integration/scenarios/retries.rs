@@ -1,4 +1,4 @@
-//! A run is repeated under its id, and a change that repeats one early says so.
+//! A run is repeated under its id.
 
 use aedile_log::{Log, NodeRecord};
 use aedile_state::Dialect::Base;
@@ -6,7 +6,7 @@ use aedile_tests_support::guests::modules::Module;
 use aedile_tests_support::picomq::assert_contains;
 use serde_json::json;
 
-use crate::cluster::{Cluster, secs};
+use crate::cluster::Cluster;
 
 fn deploy(cluster: &mut Cluster, module: &Module, flags: &str) {
     let file = cluster.module(module);
@@ -78,24 +78,4 @@ fn only_a_failed_run_can_be_retried() {
         cluster.aedile(2, &format!("runs retry {run}"));
     }
     assert_eq!(cluster.last_row(), rows);
-}
-
-#[test]
-fn a_change_says_when_it_repeats_a_job_with_effects_early() {
-    for (flags, warns) in [
-        ("--every 24h --grant http.send", true),
-        ("--every 24h", false),
-        ("--cron @daily --grant http.send", false),
-    ] {
-        let mut cluster = Cluster::new(Base, 4);
-        cluster.leading("anna", "");
-        deploy_sound(&mut cluster, &format!("{flags} --wait"));
-        cluster.advance(secs(10));
-        let change = r#"plugin set job --plugin-config {"days":365} --dry-run"#;
-        let notes = cluster.json(0, change)["notes"].to_string();
-        assert_eq!(notes.contains("last ran at"), warns, "{flags}: {notes}");
-        cluster.aedile(0, "plugin set job --cron @yearly --wait");
-        let notes = cluster.json(0, "plugin set job --every 24h")["notes"].to_string();
-        assert_eq!(notes.contains("last ran at"), warns, "{flags}: {notes}");
-    }
 }

@@ -195,13 +195,13 @@ fn no_revision_repeats_a_failed_run_on_an_interval() {
     cluster.leading("a", "");
     let deploy = |cluster: &mut Cluster, then| {
         let file = cluster.module(&job(then));
-        let flags = "--grant commands.put-kv --every 5m --attempts 3 --force";
+        let flags = "--grant commands.put-kv,http.send --every 5m --attempts 3 --force";
         cluster.aedile(0, &format!("plugin deploy {file} {flags}"));
     };
     deploy(&mut cluster, "");
     cluster.wait_for_key(&key("job", "id"));
     deploy(&mut cluster, "unreachable");
-    cluster.advance(secs(100));
+    cluster.advance(secs(400));
     assert_eq!(cluster.newest("job").unwrap().record.of, Some(1));
     let report = cluster.json(0, "plugin set job --fenced --wait");
     assert!(report["notes"].to_string().contains("plugin run job"));

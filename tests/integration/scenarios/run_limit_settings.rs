@@ -81,7 +81,7 @@ fn limits_end_when_cleared_or_without_their_schedule() {
     for (command, left) in [
         ("set job --attempts none --deadline None", json!({})),
         ("set job --every 1h", json!({"attempts": 3})),
-        ("set job --on-demand", json!({})),
+        ("set job --on-demand", json!({"attempts": 3})),
         ("remove job", json!({})),
     ] {
         let mut cluster = limited();
@@ -100,7 +100,6 @@ fn bad_limits_change_nothing() {
         "--attempts 1.5",
         "--attempts 10001",
         "--attempts 4294967297",
-        "--attempts 2 --on-demand",
         "--deadline 0s",
         "--deadline 999ms",
         "--deadline 30",
@@ -114,7 +113,6 @@ fn bad_limits_change_nothing() {
         "attempts = 0",
         "attempts = 2.5",
         "attempts = true",
-        "attempts = 2, on-demand = true",
         "deadline = '1h'",
         "deadline = 60, cron = '@daily'",
     ] {

@@ -27,6 +27,9 @@ struct Manifest {
     #[serde(default)]
     #[allow(dead_code)]
     shared_lease: bool,
+    #[serde(default)]
+    #[allow(dead_code)]
+    idempotent: bool,
     #[allow(dead_code)]
     randomness: Option<Randomness>,
 }

@@ -128,6 +128,11 @@ impl<'a> Rules<'a> {
         matches!(self.era.job.schedule, Schedule::Cron(_))
     }
 
+    /// No job is declared idempotent.
+    fn has_effects(&self) -> bool {
+        self.era.job.kind.effect.is_some()
+    }
+
     /// The latest cron time that has come.
     pub(super) fn cron_time(&self, now: Time) -> Option<Time> {
         self.is_cron()
@@ -397,10 +402,7 @@ impl Rules<'_> {
                 new.at <= tick.began && old.live != new.live && tick.version == new.live
             })
         };
-        let applies = match expected.reason {
-            Reason::Exhausted => false,
-            reason => reason.is_delay() || !self.is_cron(),
-        };
+        let applies = expected.reason.is_delay() || !(self.is_cron() || self.has_effects());
         self.era
             .changes_in(expected.since..now)
             .filter(move |(old, new)| applies && new.differs_from(old) && !has_run(old, new))
@@ -424,7 +426,7 @@ impl Rules<'_> {
         let outlasts_disable = expected
             .open
             .as_ref()
-            .is_some_and(|run| has_limits || run.id.is_some());
+            .is_some_and(|run| has_limits || self.has_effects() || run.id.is_some());
         let restarts = self.restarts(expected, now);
         let mut all: Vec<_> = restarts
             .map(|new| expected.brought_forward(new.at.max(expected.since)))

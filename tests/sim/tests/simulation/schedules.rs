@@ -241,14 +241,15 @@ fn only_a_new_schedule_cancels_a_run_that_is_due() {
 }
 
 #[test]
-fn a_destructive_plugin_ticks_as_soon_as_the_dialect_is_verified() {
+fn an_idempotent_destructive_plugin_ticks_as_soon_as_the_dialect_is_verified() {
     let mut sim = crate::cluster();
     sim.stall_picomq();
     sim.commit(3);
     let grants = ["commands.put-kv", "storage.delete-orphan"];
     let code = aedile_tests_support::guests::modules::noter("sweeper", "ran", "yes");
-    let module =
-        aedile_tests_support::guests::modules::Module::of("sweeper", "1.0.0", &grants, &code);
+    let module = aedile_tests_support::guests::modules::Module::idempotent(
+        "sweeper", "1.0.0", &grants, &code,
+    );
     sim.deploy(&module, |record| {
         record.schedule.interval_ms = Some(3_600_000)
     });

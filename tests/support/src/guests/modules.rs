@@ -21,13 +21,22 @@ impl Module {
     /// Builds a module that ticks every 100 ms, from guest source in the text format of
     /// this crate.
     pub fn of(name: &str, version: &str, grants: &[&str], text: &str) -> Self {
+        Self::with_fields(name, version, grants, "", text)
+    }
+
+    /// The same with `idempotent` in its manifest.
+    pub fn idempotent(name: &str, version: &str, grants: &[&str], text: &str) -> Self {
+        Self::with_fields(name, version, grants, r#""idempotent":true,"#, text)
+    }
+
+    fn with_fields(name: &str, version: &str, grants: &[&str], fields: &str, text: &str) -> Self {
         let listed = grants
             .iter()
             .map(|grant| format!("\"{grant}\""))
             .collect::<Vec<_>>()
             .join(",");
         let manifest = format!(
-            r#"{{"name":"{name}","version":"{version}","grants":[{listed}],"schedule":{{"interval":"100ms"}}}}"#
+            r#"{{"name":"{name}","version":"{version}","grants":[{listed}],{fields}"schedule":{{"interval":"100ms"}}}}"#
         );
         let text = format!(";; manifest: {manifest}\n{text}");
         Self {
