@@ -59,6 +59,8 @@ export class FakeHost {
   input;
   /** @type {import('aedile:maintenance/run@0.1.0').Info} The run of every tick. Change its `id` to start another. */
   currentRun = { id: 'dry-run', trigger: 'schedule', scheduledAt: this.now };
+  /** @type {import('aedile:maintenance/run@0.1.0').AttemptInfo} What `run.attempt` returns. */
+  currentAttempt = { isIdempotent: false, retry: undefined, hasEarlierEffects: false, hasSent: false, isStopping: false };
   #nextId = 0n;
   #drawn = 0;
   /** @type {View | undefined} */
@@ -81,7 +83,12 @@ export class FakeHost {
         cpuLeftMs: () => 5000n,
         wallLeftMs: () => 60_000n,
       },
-      run: { input: () => this.input, current: () => ({ ...this.currentRun }), currentTrigger: () => this.currentRun.trigger },
+      run: {
+        input: () => this.input,
+        current: () => ({ ...this.currentRun }),
+        currentTrigger: () => this.currentRun.trigger,
+        attempt: () => ({ ...this.currentAttempt }),
+      },
       logging: { log: (level, message) => this.log.push(`${level}: ${message}`) },
       metrics: {
         gauge: (metric, value) => (this.metrics[metric] = value),

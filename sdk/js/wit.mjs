@@ -11,8 +11,17 @@ import { GRANTS } from './grants.mjs';
 
 /** It needs no grant. The build adds it to the grants of a project that uses it. */
 export const CURRENT_RUN = 'run.current';
-/** @type {typeof GRANTS} The other two need the same release, so they come and go with it. */
-const NEEDS = { ...GRANTS, [CURRENT_RUN]: CURRENT_RUN, 'run.current-trigger': CURRENT_RUN, 'job.random': CURRENT_RUN };
+/** The same, but it needs a later release. */
+export const RUN_ATTEMPT = 'run.attempt';
+export const ON_USE = [CURRENT_RUN, RUN_ATTEMPT];
+/** @type {typeof GRANTS} Two others need the release of `run.current`, so they come and go with it. */
+const NEEDS = {
+  ...GRANTS,
+  [CURRENT_RUN]: CURRENT_RUN,
+  'run.current-trigger': CURRENT_RUN,
+  'job.random': CURRENT_RUN,
+  [RUN_ATTEMPT]: RUN_ATTEMPT,
+};
 
 /**
  * The grant that a function needs, if any.

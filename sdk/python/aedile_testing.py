@@ -20,7 +20,7 @@ from aedile_fake import cluster, files, keys, outbound, streams
 from aedile_fake.streams import Partition, canonical
 from wit_world.imports.health import Condition, JobHealth
 from wit_world.imports.records import NewRecord, RecordHeader, StreamRecord
-from wit_world.imports.run import Info, Trigger
+from wit_world.imports.run import AttemptInfo, Info, Trigger
 from wit_world.imports.streams import StreamDescription
 
 _Result = TypeVar("_Result")
@@ -122,6 +122,9 @@ class FakeHost:
         self.commands = 0
         self.input: str | None = None
         self.current_run = Info("dry-run", Trigger.SCHEDULE, self.now)
+        self.current_attempt = AttemptInfo(
+            is_idempotent=False, retry=None, has_earlier_effects=False, has_sent=False, is_stopping=False
+        )
         self.functions = _functions
         _functions.clear()
         _functions.update(
@@ -139,6 +142,7 @@ class FakeHost:
                 "run.input": lambda: self.input,
                 "run.current": lambda: replace(self.current_run),
                 "run.current_trigger": lambda: self.current_run.trigger,
+                "run.attempt": lambda: replace(self.current_attempt),
                 "logging.log": lambda level, message: self.log.append(f"{level.name}: {message}"),
                 "metrics.gauge": self.metrics.__setitem__,
                 "metrics.count": self._count,

@@ -73,6 +73,8 @@ pub struct Error {
     pub sqlstate: Option<String>,
     /// MySQL's error number, or SQLite's extended result code.
     pub code: Option<u32>,
+    /// Whether the server has said that it could not roll back every change.
+    pub is_rollback_incomplete: bool,
 }
 
 impl Error {
@@ -83,6 +85,7 @@ impl Error {
             message: message.into(),
             sqlstate: None,
             code: None,
+            is_rollback_incomplete: false,
         }
     }
 

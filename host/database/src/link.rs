@@ -239,11 +239,15 @@ impl Open {
             return Ok(Reply::RolledBack);
         }
         let was_sound = std::mem::take(&mut self.is_sound);
-        let result = self.dispatch(operation, limit).await;
+        let mut result = self.dispatch(operation, limit).await;
         self.is_sound = was_sound && result.is_ok();
         self.is_rolled_back = result.is_err();
         if self.is_rolled_back {
             self.connection.rollback().await;
+        }
+        if let (true, Err(error)) = (self.connection.take_incomplete_rollback(), &mut result) {
+            error.is_rollback_incomplete = true;
+            error.message += "; the rollback was incomplete, because a table has no transactions";
         }
         result
     }

@@ -27,8 +27,8 @@ pub(crate) mod generated {
     });
 }
 
-/// The types of the package `aedile:maintenance`, named as in `wit/`. Those of `run` and `sql`
-/// have a prefix, as does `http.options`.
+/// The types of the package `aedile:maintenance`, named as in `wit/`. Those of `sql` have a prefix,
+/// as do `run.info`, `run.trigger` and `http.options`.
 pub mod wit {
     pub use super::generated::aedile::maintenance::backup::Archive;
     pub use super::generated::aedile::maintenance::bucket::{BucketEntry, Copied};
@@ -46,7 +46,9 @@ pub mod wit {
     pub use super::generated::aedile::maintenance::records::{
         AppendError, NewRecord, RecordHeader, RecordPage, StreamRecord,
     };
-    pub use super::generated::aedile::maintenance::run::{Info as RunInfo, Trigger as RunTrigger};
+    pub use super::generated::aedile::maintenance::run::{
+        AttemptInfo, Declaration, Info as RunInfo, OperatorRetry, Trigger as RunTrigger,
+    };
     pub use super::generated::aedile::maintenance::sql::{
         Column as SqlColumn, ResultSet as SqlResultSet, SqlError, SqlErrorKind, Start as SqlStart,
         Value as SqlValue,

@@ -131,6 +131,7 @@ pub(crate) const FUNCTIONS: &[Function] = &[
     row("run.input",                    Access::Function,    Effects::No,  WrongTime::Risky),
     row("run.current",                  Access::Free,        Effects::No,  WrongTime::Safe),
     row("run.current-trigger",          Access::Free,        Effects::No,  WrongTime::Safe),
+    row("run.attempt",                  Access::Free,        Effects::No,  WrongTime::Safe),
     row("records.read",                 Access::Function,    Effects::No,  WrongTime::Risky),
     row("records.append",               Access::Scoped,      Effects::Yes, WrongTime::Risky),
     row("records.create",   Access::SameAs("records.append"), Effects::Yes, WrongTime::Risky),

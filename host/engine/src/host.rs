@@ -7,7 +7,7 @@ use async_trait::async_trait;
 
 use crate::sql::{SqlReply, SqlRequest};
 use crate::wit::{
-    Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
+    Answer, AppendError, Archive, AttemptInfo, BucketEntry, CallError, Compaction, Copied, Counts,
     DeleteOutcome, ErrorKind, Exchanged, Extent, HostError, HttpOptions, JobHealth, KvEntry, Level,
     Mark, NewRecord, Node, NodeStatus, Object, Put, ReadableStream, ReclaimedParts, RecordPage,
     Request, Reservation, Response, RunInfo, RunTrigger, SqlError, SqlErrorKind, Stored, Stream,
@@ -352,6 +352,17 @@ pub trait Host: Any + Send {
     /// `run.current-trigger`. By default, every run is scheduled.
     fn current_trigger(&mut self) -> RunTrigger {
         RunTrigger::Schedule
+    }
+
+    /// `run.attempt`. By default, every attempt is the first.
+    fn current_attempt(&mut self) -> AttemptInfo {
+        AttemptInfo {
+            is_idempotent: false,
+            retry: None,
+            has_earlier_effects: false,
+            has_sent: false,
+            is_stopping: false,
+        }
     }
 
     /// `streams.readable`.

@@ -151,7 +151,7 @@ pub mod internal {
     pub use crate::control::requested::finish::{cancel_run, record_cancellations};
     pub use crate::control::requested::lookup::{RequestFilter, Tables};
     pub use crate::control::requested::plugin_of;
-    pub use crate::control::requested::queue::{RetriedRun, waiting_runs};
+    pub use crate::control::requested::queue::{Declared, RetriedRun, waiting_runs};
     pub use crate::control::requested::suspension::{resume_run, suspend_runs};
     pub use crate::control::resumable::{RunOrigin, RunStage, UnfinishedRun, continuation};
     pub use crate::control::run_now::submit_run;

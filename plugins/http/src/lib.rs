@@ -2,6 +2,7 @@
 
 mod config;
 mod excerpt;
+mod once;
 mod pause;
 mod status;
 #[cfg(test)]
@@ -11,7 +12,8 @@ use std::time::Duration;
 
 use aedile_endpoint::DRY_RUN;
 use aedile_plugin::{
-    CallError, ErrorKind, Failure, Host, HttpOptions, Plugin, Redirects, Report, Retry, duration,
+    CallError, Declaration, ErrorKind, Failure, Host, HttpOptions, Plugin, Redirects, Report,
+    Request, Retry, duration,
 };
 
 pub use crate::config::Config;
@@ -38,45 +40,87 @@ impl Plugin for HttpJob {
 
     fn tick(host: &mut impl Host, config: &Config) -> Result<Report, Failure> {
         let wall = host.wall_left();
-        let started = Duration::from_millis(host.now().try_into().unwrap_or_default());
-        let origin = aedile_endpoint::origin(config.url()).unwrap_or_default();
-        let run = host.current_run()?;
-        let is_dry_run = run.id == DRY_RUN;
-        if is_dry_run {
-            // A pause must not fail the preflight of a change.
+        let (run, attempt) = (host.current_run()?, host.current_attempt());
+        let call = Call {
+            config,
+            request: config.request(&run.id),
+            origin: aedile_endpoint::origin(config.url()).unwrap_or_default(),
+            is_dry_run: run.id == DRY_RUN,
+            started: Duration::from_millis(host.now().try_into().unwrap_or_default()),
+            wall,
+        };
+        if call.is_dry_run {
             review(host, config, wall)?;
-        } else {
-            pause::observe(host, origin, started)?;
         }
+        if attempt.retry.and_then(|retry| retry.declared) == Some(Declaration::Done) {
+            return Ok(once::declare_done(host, &run.id, &call));
+        }
+        if !attempt.is_idempotent && matches!(&*call.request.method, "POST" | "PATCH") {
+            return once::send(host, &run.id, &call);
+        }
+        call.observe_pause(host)?;
+        call.send(host).map_err(|failed| failed.failure)
+    }
+}
 
-        let request = config.request(&run.id);
+aedile_plugin::export!(HttpJob);
+
+/// A run's request.
+struct Call<'a> {
+    config: &'a Config,
+    request: Request,
+    origin: &'a str,
+    is_dry_run: bool,
+    /// The tick's time since the Unix epoch, and what its wall limit left then.
+    started: Duration,
+    wall: Duration,
+}
+
+/// A request that has not succeeded.
+struct Failed {
+    /// The end of the tick, if the request may be repeated.
+    failure: Failure,
+    /// The status of its response, if it got one.
+    status: Option<u16>,
+}
+
+impl Call<'_> {
+    fn target(&self) -> String {
+        format!("{} {}", self.request.method, self.origin)
+    }
+
+    /// A pause must not fail the preflight of a change.
+    fn observe_pause(&self, host: &impl Host) -> Result<(), Failure> {
+        if self.is_dry_run {
+            return Ok(());
+        }
+        pause::observe(host, self.origin, self.started)
+    }
+
+    fn send(&self, host: &mut impl Host) -> Result<Report, Failed> {
+        let (config, request) = (self.config, &self.request);
         let response = if config.reads_body() {
-            let exchanged = host.http_exchange(&request, READABLE_BODY);
+            let exchanged = host.http_exchange(request, READABLE_BODY);
             exchanged.map(|exchanged| exchanged.response)
         } else {
-            host.http_send(&request)
+            host.http_send(request)
         };
-        let response = response.map_err(name_timeout)?;
-        let now = started + wall.saturating_sub(host.wall_left());
-        let target = format!("{} {origin}", config.method());
-        let answer = format!("{target} answered {}", response.status);
-        let is_invented = is_dry_run && response.body.is_empty();
+        let response = response.map_err(|error| Failed {
+            failure: name_timeout(error).into(),
+            status: None,
+        })?;
+        let now = self.started + self.wall.saturating_sub(host.wall_left());
+        let answer = format!("{} answered {}", self.target(), response.status);
+        let is_invented = self.is_dry_run && response.body.is_empty();
         let mut failure = match status::judge(&response, &config.accepted_statuses, now) {
             Verdict::Success if !is_invented && config.misses_text(&response.body) => {
                 Failure::Reject(format!("{answer}, but the body lacks `expect-text`"))
             }
-            Verdict::Success => {
-                return Ok(Report {
-                    summary: if is_dry_run {
-                        format!("would send {target}")
-                    } else {
-                        answer
-                    },
-                    done: 1,
-                    ..Report::idle()
-                });
+            Verdict::Success if self.is_dry_run => {
+                return Ok(success(format!("would send {}", self.target())));
             }
-            Verdict::RetryAfter(length) => pause::begin(host, origin, now, length, &answer),
+            Verdict::Success => return Ok(success(answer)),
+            Verdict::RetryAfter(length) => pause::begin(host, self.origin, now, length, &answer),
             Verdict::Retry => Failure::retry(Duration::ZERO, answer),
             Verdict::Reject => {
                 Failure::Reject(format!("{answer}, which is not in `accepted-statuses`"))
@@ -84,13 +128,20 @@ impl Plugin for HttpJob {
         };
         if config.show_response {
             let (Failure::Reject(reason) | Failure::Retry(Retry { reason, .. })) = &mut failure;
-            *reason += &excerpt::describe(&request, &response.body);
+            *reason += &excerpt::describe(request, &response.body);
         }
-        Err(failure)
+        let status = Some(response.status);
+        Err(Failed { failure, status })
     }
 }
 
-aedile_plugin::export!(HttpJob);
+fn success(summary: String) -> Report {
+    Report {
+        summary,
+        done: 1,
+        ..Report::idle()
+    }
+}
 
 fn name_timeout(mut error: CallError) -> CallError {
     if error.kind == ErrorKind::Timeout {

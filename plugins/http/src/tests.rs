@@ -1,3 +1,5 @@
+mod once;
+
 use std::time::Duration;
 
 use aedile_plugin::testing::Host;
@@ -225,7 +227,7 @@ fn show_response_adds_one_short_line_without_the_requests_credentials() {
             let failure = tick(&mut live_host(), &config, with_body(status, &*body));
             let text = failure.expect_err("a failure").to_string();
             assert_eq!(text.contains("no index products"), shows, "{text}");
-            assert!(!text.contains("s3cret") && text.len() < 450, "{text}");
+            assert!(!text.contains("s3cret") && text.len() < 550, "{text}");
         }
     }
     let report = tick(&mut live_host(), &config, with_body(200, *b"done \xff"));

@@ -1,22 +1,28 @@
 //! `sql`: runs the statements in its configuration.
 //!
 //! By default they form one transaction whose key is the run's id, so a run that is repeated after a
-//! failover changes nothing. The other modes use no key.
+//! failover changes nothing. The other modes use no key, and `autocommit` marks its progress instead.
 
 mod autocommit;
 mod config;
 mod keywords;
+mod one_by_one;
+mod outcome;
+mod progress;
 mod remedy;
 mod repeat;
 mod results;
 mod run;
+mod step;
 #[cfg(test)]
 mod tests;
 
+use aedile_marks::Marker;
 use aedile_plugin::{Failure, Host, Plugin, Report, sql};
 
 pub use crate::config::Config;
-use crate::config::Mode;
+use crate::config::{Mode, Statement};
+use crate::progress::{Plan, Progress};
 use crate::results::Count;
 use crate::run::Run;
 
@@ -37,11 +43,11 @@ impl Plugin for SqlJob {
 
     fn tick(host: &mut impl Host, config: &Config) -> Result<Report, Failure> {
         let run = Run::current(host, config)?;
-        let mut report = match config.mode {
-            Mode::Transaction => once(host, config, &run),
-            Mode::Repeat => repeat::until_unchanged(host, config, &run),
-            Mode::Autocommit => one_by_one(host, config, &run),
-        }?;
+        let mut report = if run.id == DRY_RUN {
+            from_first(host, config, &run)?
+        } else {
+            without_repeat(host, config, &run)?
+        };
         // The counts of a dry run are invented.
         if run.id == DRY_RUN {
             report.summary = format!("would run {}", statements(config));
@@ -54,7 +60,78 @@ impl Plugin for SqlJob {
 
 aedile_plugin::export!(SqlJob);
 
-fn once(host: &mut impl Host, config: &Config, run: &Run) -> Result<Report, Failure> {
+/// Why statements have not succeeded.
+enum Failed {
+    Statement(sql::Error),
+    Other(Failure),
+}
+
+impl From<sql::Error> for Failed {
+    fn from(error: sql::Error) -> Self {
+        Self::Statement(error)
+    }
+}
+
+impl From<Failure> for Failed {
+    fn from(failure: Failure) -> Self {
+        Self::Other(failure)
+    }
+}
+
+impl From<Failed> for Failure {
+    fn from(failed: Failed) -> Self {
+        match failed {
+            Failed::Statement(error) => error.into(),
+            Failed::Other(failure) => failure,
+        }
+    }
+}
+
+/// Runs the statements that the run's earlier attempts have left.
+fn without_repeat(host: &mut impl Host, config: &Config, run: &Run) -> Result<Report, Failure> {
+    let attempt = host.current_attempt();
+    let mut marker = Marker::<Progress>::open(host, &run.id);
+    let steps = step::classify(config.statements());
+    let progress = match progress::plan(config, &steps, &marker, &attempt) {
+        Plan::Continue(progress) => progress,
+        Plan::Finished(progress, summary) => {
+            marker.finish(host, &progress);
+            return Ok(Report {
+                summary: summary.to_owned(),
+                ..completed(config, 0)
+            });
+        }
+        Plan::GiveUp(progress, reason) => return Err(marker.give_up(host, &progress, reason)),
+        Plan::Refuse(reason) => return Err(Failure::Reject(reason.to_owned())),
+    };
+    if config.mode == Mode::Autocommit && (!attempt.is_idempotent || progress.next() > 0) {
+        return one_by_one::continue_at(host, config, run, &steps, marker, progress);
+    }
+    marker.release(host)?;
+    from_first(host, config, run).map_err(|failed| match failed {
+        Failed::Statement(error) if outcome::is_rollback_incomplete(&error) => {
+            let reason = format!("{error}; {}", progress::REPAIR_RUN);
+            marker.give_up(host, &Progress::UNKNOWN, reason)
+        }
+        failed => failed.into(),
+    })
+}
+
+fn from_first(host: &mut impl Host, config: &Config, run: &Run) -> Result<Report, Failed> {
+    let database = sql::database(&config.database);
+    match config.mode {
+        Mode::Transaction => Ok(once(host, config, run)?),
+        Mode::Repeat => repeat::until_unchanged(host, config, run),
+        Mode::Autocommit => {
+            let changed = execute_all(config, run, |text, values| {
+                database.autocommit(host, text, values)
+            })?;
+            Ok(completed(config, changed))
+        }
+    }
+}
+
+fn once(host: &mut impl Host, config: &Config, run: &Run) -> Result<Report, sql::Error> {
     let outcome = sql::database(&config.database).once(host, &run.id, |transaction| {
         execute_all(config, run, |text, values| {
             transaction.execute_returning(text, values)
@@ -67,30 +144,28 @@ fn once(host: &mut impl Host, config: &Config, run: &Run) -> Result<Report, Fail
     Ok(report)
 }
 
-fn one_by_one(host: &mut impl Host, config: &Config, run: &Run) -> Result<Report, Failure> {
-    let database = sql::database(&config.database);
-    let changed = execute_all(config, run, |text, values| {
-        database.autocommit(host, text, values)
-    })?;
-    Ok(completed(config, changed))
-}
-
 /// Executes the statements in order, and returns the number of rows that they changed.
 fn execute_all(
     config: &Config,
     run: &Run,
     mut execute: impl FnMut(&str, Vec<sql::Value>) -> Result<sql::Rows, sql::Error>,
 ) -> Result<u64, sql::Error> {
-    let mut changed = 0;
-    for (statement, number) in config.statements().iter().zip(1..) {
-        let text = statement.text();
-        changed += execute(text, run.values(statement))
-            .and_then(|rows| {
-                results::check_pragma(text, &rows).map(|()| results::changed(text, &rows))
-            })
-            .map_err(|error| remedy::explain(error, number, text))?;
-    }
-    Ok(changed)
+    let statements = config.statements().iter().enumerate();
+    statements
+        .map(|(index, statement)| execute_one(index, statement, run, &mut execute))
+        .sum()
+}
+
+fn execute_one(
+    index: usize,
+    statement: &Statement,
+    run: &Run,
+    execute: impl FnOnce(&str, Vec<sql::Value>) -> Result<sql::Rows, sql::Error>,
+) -> Result<u64, sql::Error> {
+    let text = statement.text();
+    execute(text, run.values(statement))
+        .and_then(|rows| results::check_pragma(text, &rows).map(|()| results::changed(text, &rows)))
+        .map_err(|error| remedy::explain(error, index + 1, text))
 }
 
 /// Counts the statements as the items, so that a run which changes no row is recorded too.

@@ -3,7 +3,7 @@
 use aedile_plugin::sql::{Error, ErrorKind};
 
 pub(crate) const AUTOCOMMIT: &str = "set mode = \"autocommit\", in which the statements commit one \
-    by one, and at least once instead of exactly once";
+    by one";
 
 const ISOLATION: &str = "a job's transaction has begun before its first statement, so set the \
     level for the login (PostgreSQL: ALTER ROLE … SET default_transaction_isolation) or the \
@@ -15,7 +15,7 @@ const LIST: &str =
 const MYSQL_PARSE_ERROR: u32 = 1064;
 
 /// Adds the statement's number and a remedy.
-pub(crate) fn explain(mut error: Error, number: u32, statement: &str) -> Error {
+pub(crate) fn explain(mut error: Error, number: usize, statement: &str) -> Error {
     if error.kind != ErrorKind::UnlistedDatabase {
         let remedy = remedy(&error, statement).map(|remedy| format!("; {remedy}"));
         let remedy = remedy.unwrap_or_default();

@@ -6,9 +6,10 @@ use aedile_plugin::{Failure, Host, Report, sql};
 use aedile_turns::{SLEEP, Stopwatch, Turns};
 use serde::{Deserialize, Serialize};
 
+use crate::outcome::probe;
 use crate::results::Count;
 use crate::run::Run;
-use crate::{Config, count, execute_all};
+use crate::{Config, Failed, count, execute_all};
 
 const PROGRESS_KEY: &str = "batches";
 
@@ -55,15 +56,12 @@ impl<'a> Rests<'a> {
         Ok(())
     }
 
-    /// Asking for the dialect would need the grant `sql.query`, which deployed jobs lack. Only
-    /// SQLite gives an expression no type.
     fn is_sqlite(&mut self, host: &mut impl Host) -> Result<bool, sql::Error> {
         if let Some(known) = self.is_sqlite {
             return Ok(known);
         }
-        let rows = self.database.autocommit(host, "SELECT 1", ())?;
-        let is_untyped = matches!(rows.columns(), [column] if column.type_name.is_empty());
-        Ok(*self.is_sqlite.insert(is_untyped))
+        let is_sqlite = probe(host, self.database)? == sql::Dialect::Sqlite;
+        Ok(*self.is_sqlite.insert(is_sqlite))
     }
 }
 
@@ -71,7 +69,7 @@ pub(crate) fn until_unchanged(
     host: &mut impl Host,
     config: &Config,
     current: &Run,
-) -> Result<Report, Failure> {
+) -> Result<Report, Failed> {
     let run = current.id.clone();
     let stored = host.get_json::<Progress>(PROGRESS_KEY).ok().flatten();
     let earlier = stored
@@ -130,7 +128,8 @@ pub(crate) fn until_unchanged(
                 "the statements still change rows after {} batches; make sure that they skip the \
                  rows that are done, or raise `max-batches`",
                 config.max_batches()
-            )));
+            ))
+            .into());
         }
     };
     if more {

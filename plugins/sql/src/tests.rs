@@ -1,3 +1,5 @@
+mod one_by_one;
+
 use std::time::Duration;
 
 use aedile_plugin::sql::{Column, Error, ErrorKind, ResultSet, Value as SqlValue, instant};

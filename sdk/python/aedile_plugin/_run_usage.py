@@ -1,6 +1,6 @@
-"""Finds out whether a project uses ``run.current``, ``run.current_trigger`` or ``job.random``.
+"""Finds out whether a project uses ``run.current``, ``run.current_trigger``, ``job.random`` or ``run.attempt``.
 
-They need no grant, so the manifest does not say. Nodes before 0.1.4 refuse a module
+They need no grant, so the manifest does not say. Older nodes refuse a module
 that imports them, so the build leaves them out unless the source names one.
 """
 
@@ -22,6 +22,7 @@ _USE = re.compile(
     rb"\brun\.current\b|\bcurrent\(\s*\)|\brun import (?:\([^)]*|.*)\bcurrent\b"
     rb"|\bcurrent_trigger\b|\bjob\.random\b|\bjob import (?:\([^)]*|.*)\brandom\b"
 )
+_ATTEMPT_USE = re.compile(rb"\brun\.attempt\b|\brun import (?:\([^)]*|.*)\battempt\b")
 _SDK = re.compile(rb"\b(aedile_plugin|wit_world)\b")
 
 
@@ -46,5 +47,10 @@ def _sources(entry: Path) -> Iterator[bytes]:
 
 
 def uses_current_run(entry: Path) -> bool:
-    """Whether the plugin in ``entry`` names one of the functions."""
+    """Whether the plugin in ``entry`` names one of the first three."""
     return any(map(_USE.search, _sources(entry)))
+
+
+def uses_attempt(entry: Path) -> bool:
+    """Whether it names ``run.attempt``."""
+    return any(map(_ATTEMPT_USE.search, _sources(entry)))

@@ -16,7 +16,9 @@ from _grants import GRANTS
 CURRENT_RUN = "run.current"
 # The other two need the same release, so they come and go with it.
 _ON_USE = (CURRENT_RUN, "run.current-trigger", "job.random")
-_NEEDS = {**GRANTS, **dict.fromkeys(_ON_USE, CURRENT_RUN)}
+# The same, but it needs a later release.
+RUN_ATTEMPT = "run.attempt"
+_NEEDS = {**GRANTS, **dict.fromkeys(_ON_USE, CURRENT_RUN), RUN_ATTEMPT: RUN_ATTEMPT}
 INTERFACES = sorted({function.partition(".")[0] for function in GRANTS})
 
 

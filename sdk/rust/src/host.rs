@@ -13,7 +13,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::{
-    Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
+    Answer, AppendError, Archive, AttemptInfo, BucketEntry, CallError, Compaction, Copied, Counts,
     DeleteOutcome, ErrorKind, Exchanged, Extent, Failure, HostError, HttpOptions, JobHealth,
     KvEntry, Level, LogIndex, Mark, NewRecord, NewRecords, Node, NodeId, NodeStatus, Object,
     ObjectId, Put, ReadableStream, ReclaimedParts, RecordPage, Request, Reservation, Response,
@@ -61,6 +61,10 @@ pub trait Job {
     /// What started that run. Unlike [`Job::current_run`], it stores nothing. Needs Aedile 0.1.4.
     fn current_trigger(&self) -> RunTrigger {
         RunTrigger::Schedule
+    }
+    /// What the tick needs in order to do nothing twice. Needs Aedile 0.2.0.
+    fn current_attempt(&self) -> AttemptInfo {
+        AttemptInfo::FIRST
     }
     /// The current value of a secret that the node lists for this plugin. A dry run gets
     /// `dry-run-secret-NAME`. Needs the grant `secrets.get`, and Aedile 0.1.4.

@@ -8,7 +8,7 @@ use crate::bindings::aedile::maintenance::{
 };
 use crate::host::{Commands, Job, Logging, Metrics, State, Storage};
 use crate::{
-    Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
+    Answer, AppendError, Archive, AttemptInfo, BucketEntry, CallError, Compaction, Copied, Counts,
     DeleteOutcome, Exchanged, Extent, HostError, HttpOptions, JobHealth, KvEntry, Level, LogIndex,
     Mark, NewRecord, Node, NodeId, NodeStatus, Object, ObjectId, Put, ReadableStream,
     ReclaimedParts, RecordPage, Request, Reservation, Response, RunInfo, RunTrigger, Stored,
@@ -35,6 +35,9 @@ impl Job for Imports {
     }
     fn current_trigger(&self) -> RunTrigger {
         run::current_trigger()
+    }
+    fn current_attempt(&self) -> AttemptInfo {
+        run::attempt()
     }
     fn secret(&self, name: &str) -> Result<String, CallError> {
         secrets::get(name)

@@ -87,7 +87,9 @@ pub use bindings::aedile::maintenance::nodes::NodeStatus;
 pub use bindings::aedile::maintenance::records::{
     AppendError, NewRecord, RecordHeader, RecordPage, StreamRecord,
 };
-pub use bindings::aedile::maintenance::run::{Info as RunInfo, Trigger as RunTrigger};
+pub use bindings::aedile::maintenance::run::{
+    AttemptInfo, Declaration, Info as RunInfo, OperatorRetry, Trigger as RunTrigger,
+};
 pub use bindings::aedile::maintenance::state::{
     Counts, KvEntry, Mark, Node, Object, ObjectKind, Reservation, Stream, StreamCursor,
     StreamObject,

@@ -76,9 +76,9 @@ async function checkRunPage() {
   await shoot('run');
 
   // A clipped row keeps the warning.
-  const advised = 'a run may have committed, so settle it with `aedile runs retry 1`: cause';
+  const advised = 'a run may have taken effect, so settle it with `aedile runs retry 1`: cause';
   const reordered = await page.evaluate(async (text) => (await import('/assets/health.js')).causeFirst(text), advised);
-  assert.match(reordered, /^may have committed: cause; settle/);
+  assert.match(reordered, /^may have taken effect: cause; settle/);
 
   // A mark of an older version has only its time.
   const { jobs } = await (await page.request.get(`${new URL('/api/v1/jobs?search=totals', page.url())}`)).json();

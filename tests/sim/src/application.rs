@@ -165,6 +165,10 @@ impl Application {
             session.busy_until = now + nanos(length);
             return Ok(Reply::Sleep(length));
         }
+        // The job `sql` connects with it.
+        if text == "SELECT 1" {
+            return Ok(Reply::changed(0));
+        }
         if text == CHARGE {
             if self.lacks_table {
                 return Err(Failure::Sqlstate("42P01"));

@@ -107,7 +107,7 @@ function cautions(details, current) {
     changed: current && first < current
       && `The job has changed since: this run had revision ${first}. The job's SQL and settings are now those of revision ${current}.`,
     keyless: details.some((detail) => detail.has_keyless_write)
-      && 'This run has written without a transaction key. A retry repeats whatever it has committed, so check the data first.',
+      && 'This run has written without a transaction key. The job `sql` skips the statements that have committed, but another plugin may repeat them.',
   };
 }
 

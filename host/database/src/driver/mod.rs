@@ -95,6 +95,11 @@ pub(crate) trait Connection: Send {
     /// Rolls back any open transaction. If that fails, the connection is no longer ready.
     async fn rollback(&mut self);
 
+    /// Whether the server has warned, since the last call, that a rollback has left changes behind.
+    fn take_incomplete_rollback(&mut self) -> bool {
+        false
+    }
+
     /// Removes all that a tick has left in the session. Returns whether it is now as good as new.
     async fn reset(&mut self) -> bool {
         false

@@ -14,6 +14,7 @@ use aedile_log::internal::{Condition, RowKind, RunHistory};
 use aedile_log::{LogError, Reader, RunRecord};
 use aedile_runtime::control;
 pub use aedile_runtime::control::{RequestedRun, RunState, WaitKind, WaitReason};
+pub use aedile_runtime::internal::Declared;
 use aedile_runtime::internal::Heartbeat;
 
 pub use self::approve::{approve, held, held_in_group};

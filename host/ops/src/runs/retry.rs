@@ -1,13 +1,14 @@
-//! Runs a failed run again under its id, so that its keys settle whether it had committed.
+//! Runs a failed run again under its id, so that its keys or its mark keep it from being applied twice.
 
 mod decide;
 
 use aedile_clock::SharedClock;
 use aedile_log::Log;
 use aedile_log::internal::RunHistory;
-use aedile_runtime::control::{self, RequestedRun};
+use aedile_runtime::control::{self, ModuleRef, RequestedRun};
 use aedile_runtime::internal::{
-    RECENT_ENTRIES, RunOrigin, Tables, UnsettledRun, cancel_run, continuation, latest_number,
+    Declared, RECENT_ENTRIES, Repetition, RunOrigin, Tables, UnsettledRun, cancel_run,
+    continuation, latest_number, module_of,
 };
 use aedile_state::State;
 
@@ -17,6 +18,9 @@ use super::search::{RunSearch, latest_entries};
 use super::{RunQueue, is_id};
 use crate::change::older_nodes;
 use crate::{Editor, Error};
+
+/// The built-in jobs that repeat nothing unasked, and obey an operator's declaration.
+const MARKING_JOBS: [&str; 2] = ["http", "sql"];
 
 /// The retry of a run, which has been found but not yet checked or queued.
 #[derive(Debug)]
@@ -60,7 +64,13 @@ impl Retry {
         let due = unsettled.as_ref().map(|run| run.began);
         let revision = latest_number(state, &plugin);
         let latest = control::revision(state, &plugin, revision).and_then(Result::ok);
+        let is_embedded =
+            (latest.as_ref()).is_some_and(|latest| latest.record.module == ModuleRef::Embedded);
         let evidence = Evidence {
+            is_marking: is_embedded && MARKING_JOBS.contains(&module_of(&plugin)),
+            is_idempotent: Repetition::of_live(state, &plugin).is_some_and(Repetition::is_promised),
+            declared: None,
+            repeating_node: older_nodes::repeating_node(log).await,
             continuation: continuation(state, &plugin, &run_id),
             recent: HistoryEntry::all(latest_entries(history, &plugin, RECENT_ENTRIES).await?),
             revision_when_due: due.map(|due| revision_at(state, &plugin, due)),
@@ -74,6 +84,13 @@ impl Retry {
             request,
         };
         Ok(Self { evidence })
+    }
+
+    /// Adds what the operator has found out about the statement or request whose outcome is unknown.
+    #[must_use]
+    pub fn declaring(mut self, declared: Option<Declared>) -> Self {
+        self.evidence.declared = declared;
+        self
     }
 
     /// The run's plugin.

@@ -51,6 +51,7 @@ pub(crate) mod requested;
 pub(crate) mod resumable;
 pub(crate) mod rollback;
 mod run_limits;
+pub(crate) mod run_mark;
 pub(crate) mod run_now;
 pub(crate) mod settings;
 pub(crate) mod stand_in;

@@ -6,7 +6,9 @@ use aedile_state::State;
 use serde::Deserialize;
 
 use super::read::was_granted_writes;
+use super::repetition::Repetition;
 use super::requested::queue::{self, Pending};
+use super::run_mark::may_have_acted;
 use crate::model::run_id::RunIdentity;
 use crate::model::run_phase::Phase;
 
@@ -99,9 +101,17 @@ impl UnfinishedRun {
         plugin: &'a str,
         stage: RunStage,
     ) -> impl Iterator<Item = Self> + 'a {
+        let may_have_acted = move |run: &Self| {
+            !Repetition::of_live(state, plugin).is_some_and(Repetition::is_promised)
+                && may_have_acted(
+                    state,
+                    plugin,
+                    Some(&run.id),
+                    was_granted_writes(state, plugin),
+                )
+        };
         Self::all(state, plugin).filter(move |run| {
-            run.stage >= RunStage::Continuing
-                || (run.stage >= stage && was_granted_writes(state, plugin))
+            run.stage >= RunStage::Continuing || (run.stage >= stage && may_have_acted(run))
         })
     }
 

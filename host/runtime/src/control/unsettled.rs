@@ -1,5 +1,5 @@
 //! The runs that have ended, but of which it is unknown whether they are applied. A retry under the
-//! same id settles each, because a keyed transaction commits once.
+//! same id settles each, because a keyed transaction commits once, and a marked run skips what it has done.
 //!
 //! The key `aedile/plugin-unsettled/NAME/RUN` holds an [`UnsettledRun`] until that run succeeds.
 
@@ -52,10 +52,7 @@ pub struct UnsettledRun {
 
 /// The advice for a run that may have committed. The `notify` job searches for the command in it.
 pub fn retry_advice(run_id: &str) -> String {
-    format!(
-        "a run may have committed, so settle it with `aedile runs retry {run_id}` (check the data \
-         first if it wrote without a key, as `autocommit` does)"
-    )
+    format!("a run may have taken effect, so settle it with `aedile runs retry {run_id}`")
 }
 
 fn key(plugin: &str, run_id: &str) -> String {

@@ -11,7 +11,7 @@ use super::PluginHost;
 use super::notes::{CallRecord, Impact};
 use super::outside::{DryAnswer, Needs, Returned, Service};
 pub(super) use crate::backend::http::LastRedirect;
-use crate::backend::http::{CheckedRequest, HTTP_REQUEST, Handling, decode_scripted};
+use crate::backend::http::{CheckedRequest, Delivery, HTTP_REQUEST, Handling, decode_scripted};
 use crate::backend::{Backend, Dry, Evidence};
 use crate::guard::Item;
 use crate::model::not_exercised::{DataSource, NotExercised};
@@ -32,6 +32,7 @@ impl Http {
         options: HttpOptions,
         max_redirects: usize,
         max_bytes: usize,
+        delivery: &Delivery,
     ) -> Self {
         let timeout = Duration::from_millis(request.timeout_ms.into());
         Self {
@@ -40,6 +41,7 @@ impl Http {
                 max_redirects,
                 max_bytes,
                 timeout,
+                delivery: delivery.clone(),
             },
             is_accepted: false,
         }
@@ -52,7 +54,13 @@ impl<B: Backend> PluginHost<B> {
             redirects: Redirects::Follow,
             decompress: false,
         };
-        let mut http = Http::new(&request, options, SEND_REDIRECTS, max_bytes);
+        let mut http = Http::new(
+            &request,
+            options,
+            SEND_REDIRECTS,
+            max_bytes,
+            &self.notes.delivery,
+        );
         let result = self.call_service(&mut http, request).await?;
         Ok(result.map(|exchanged| exchanged.response))
     }
@@ -63,7 +71,13 @@ impl<B: Backend> PluginHost<B> {
         options: HttpOptions,
         max_bytes: usize,
     ) -> Reply<Exchanged> {
-        let mut http = Http::new(&request, options, EXCHANGE_REDIRECTS, max_bytes);
+        let mut http = Http::new(
+            &request,
+            options,
+            EXCHANGE_REDIRECTS,
+            max_bytes,
+            &self.notes.delivery,
+        );
         self.call_service(&mut http, request).await
     }
 }
@@ -172,7 +186,18 @@ fn scripted(dry: &Dry, request: &CheckedRequest, handling: &Handling) -> Option<
         let result = responses.answer(request);
         Some(result.ok_or_else(|| responses.describe(request)))
     });
-    Some(match scripted? {
+    let scripted = scripted?;
+    match &scripted {
+        Ok(Ok(response)) => handling
+            .delivery
+            .begin(&request.method)
+            .answered(response.status),
+        Ok(Err(error)) if error.kind == ErrorKind::Timeout => {
+            handling.delivery.begin(&request.method);
+        }
+        _ => {}
+    }
+    Some(match scripted {
         Ok(Ok(response)) if response.body.len() > max_bytes => {
             let text = format!("the scripted response exceeds the limit of {max_bytes} bytes");
             Err(CallError::new(ErrorKind::ResponseTooLarge, text))

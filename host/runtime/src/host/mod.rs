@@ -30,7 +30,7 @@ use std::time::Duration;
 use aedile_clock::BootInstant;
 use aedile_engine::internal::WaitedTime;
 use aedile_engine::wit::{
-    Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
+    Answer, AppendError, Archive, AttemptInfo, BucketEntry, CallError, Compaction, Copied, Counts,
     DeleteOutcome, Exchanged, Extent, HostError, HttpOptions, JobHealth, KvEntry, Level, Mark,
     NewRecord, Node, NodeStatus, Object, Put, ReadableStream, ReclaimedParts, RecordPage, Request,
     Reservation, Response, RunInfo, RunTrigger, SqlError, Stored, Stream, StreamAt, StreamCursor,
@@ -72,6 +72,8 @@ pub(crate) struct PluginHost<B: Backend> {
     pub(crate) input: Option<String>,
     /// The tick's run; `None` for a dry run that mirrors none.
     pub(crate) run: Option<Arc<run::CurrentRun>>,
+    /// Whether its work may be done again unasked.
+    pub(crate) is_idempotent: bool,
     /// Cancelled when the tick is asked to return.
     pub(crate) stop: CancellationToken,
     pub(crate) keys: KeyRule,
@@ -131,6 +133,7 @@ impl<B: Backend> PluginHost<B> {
             now,
             input: None,
             run: None,
+            is_idempotent: false,
             stop: CancellationToken::new(),
             keys: KeyRule::new(plugin, settings.kv_prefixes.clone()),
             quota: KvQuota::new(settings.limits.kv_bytes),
@@ -535,6 +538,10 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
 
     fn current_trigger(&mut self) -> RunTrigger {
         self.trigger()
+    }
+
+    fn current_attempt(&mut self) -> AttemptInfo {
+        self.attempt()
     }
 
     async fn write_backup(&mut self, snapshot: bool) -> Reply<Archive> {

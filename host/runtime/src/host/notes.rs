@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use super::log_buffer::LogBuffer;
 use super::sql::tally::STATEMENT;
+use crate::backend::http::Delivery;
+use crate::control::run_mark::RunMark;
 use crate::guard::Item;
 use crate::model::activity::{LogLine, LogPosition};
 use crate::model::run_detail::{IdRange, RunDetail};
@@ -81,6 +83,12 @@ pub(crate) struct TickRecord {
     /// The shortest retention of the keys that its transactions had.
     key_retention: Option<Duration>,
     has_keyless_write: bool,
+    /// Whether it has sent a POST or PATCH that may have been carried out.
+    has_sent: bool,
+    /// Whether its run may have taken effect, if that is known better than its calls tell.
+    verdict: Option<bool>,
+    /// Whether its job has said that only an operator can continue the run.
+    pub(crate) is_given_up: bool,
     /// Why a backup that was due could not be stored.
     pub(crate) failed_backup: Option<String>,
     /// The rows that those commits have changed.
@@ -197,11 +205,22 @@ impl TickRecord {
             .any(|answers| answers.contains_key(Item::APPLIED))
     }
 
-    /// Whether a new run could apply its writes to a database a second time. A commit without a key
-    /// or a changed row may be no more than a setting.
+    /// Applies what is known about the run after the tick.
+    pub(crate) fn conclude(&mut self, is_idempotent: bool, mark: Option<&RunMark>) {
+        self.is_given_up = mark.is_some_and(RunMark::is_given_up);
+        self.verdict = if is_idempotent {
+            Some(false)
+        } else {
+            mark.map(|mark| mark.has_effect)
+        };
+    }
+
+    /// Whether a new run could do the tick's work a second time. A commit without a key or a changed
+    /// row may be no more than a setting.
     pub(crate) fn may_have_committed(&self) -> bool {
         let has_keyed_commit = self.has_commit && self.key_retention.is_some();
-        self.has_unknown_commit || has_keyed_commit || self.changed_rows > 0
+        let has_written = self.has_unknown_commit || has_keyed_commit || self.changed_rows > 0;
+        self.verdict.unwrap_or(has_written || self.has_sent)
     }
 
     /// Store reads as call, outcome and count.
@@ -249,6 +268,7 @@ pub(crate) struct TickRecorder {
     record: Mutex<TickRecord>,
     /// Absent in a dry run and in a single pass.
     buffer: OnceLock<Arc<LogBuffer>>,
+    pub(super) delivery: Delivery,
 }
 
 impl TickRecorder {
@@ -370,7 +390,10 @@ impl TickRecorder {
 
     /// Takes the record, leaving it empty.
     pub(crate) fn take(&self) -> TickRecord {
-        std::mem::take(&mut *self.noted())
+        TickRecord {
+            has_sent: self.delivery.may_be_carried_out(),
+            ..std::mem::take(&mut *self.noted())
+        }
     }
 }
 

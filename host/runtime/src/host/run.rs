@@ -1,4 +1,4 @@
-//! Implements `run.current`, which stores a run's id before it first returns it.
+//! Implements `run.current`, which stores a run's id before it first returns it, and `run.attempt`.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -8,6 +8,8 @@ use aedile_state::Command;
 
 use super::PluginHost;
 use crate::backend::{Backend, BackendError};
+use crate::control::requested::queue::{Declared, RetriedRun};
+use crate::control::run_mark::RunMark;
 use crate::guard::Guards;
 use crate::model::lock;
 use crate::model::run_id::RunIdentity;
@@ -35,12 +37,16 @@ pub(crate) struct CurrentRun {
 }
 
 /// What keeps a retry or a further attempt from applying its run twice.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct RetryGuard {
     /// How old the run was when the retry was requested.
     pub(crate) age: Option<Duration>,
     /// Whether a write without a key is denied if the run has committed one.
     pub(crate) may_repeat_keys: bool,
+    /// As in [`wit::AttemptInfo`].
+    pub(crate) has_earlier_effects: bool,
+    /// The operator's retry that the tick serves, with the id of its request.
+    pub(crate) retried: Option<(String, RetriedRun)>,
 }
 
 impl CurrentRun {
@@ -113,6 +119,34 @@ impl<B: Backend> PluginHost<B> {
 
     pub(super) fn trigger(&self) -> wit::RunTrigger {
         self.run_or_dry().info().trigger
+    }
+
+    pub(super) fn attempt(&self) -> wit::AttemptInfo {
+        let guard = &self.run_or_dry().retry;
+        let retry = guard.retried.as_ref().map(|(id, run)| wit::OperatorRetry {
+            id: id.clone(),
+            declared: run.declared.map(|declared| match declared {
+                Declared::Done => wit::Declaration::Done,
+                Declared::NotDone => wit::Declaration::NotDone,
+            }),
+            is_lost: run.is_lost,
+        });
+        wit::AttemptInfo {
+            is_idempotent: self.is_idempotent,
+            retry,
+            has_earlier_effects: guard.has_earlier_effects,
+            has_sent: self.notes.delivery.may_be_carried_out(),
+            is_stopping: self.stop.is_cancelled(),
+        }
+    }
+
+    /// Whether ending the tick now would lose nothing. A job that marks its run expects that.
+    pub(super) fn can_start_again(&self) -> bool {
+        let state = &self.guards.backend.latest().state;
+        let is_marked =
+            |run: &Arc<CurrentRun>| RunMark::find(state, &self.plugin, &run.identity.id).is_some();
+        self.notes.has_only_read()
+            || (!self.notes.has_acted_outside() && self.run.as_ref().is_some_and(is_marked))
     }
 
     pub(super) async fn read_run(&self) -> Reply<wit::RunInfo> {

@@ -301,6 +301,7 @@ pub(crate) async fn tick_on<B: Backend + std::fmt::Debug>(
     let mut host = PluginHost::new(tasks, name, &loaded.settings, view, now.0);
     let stop = control.stop.clone();
     host.stop = stop.clone();
+    host.is_idempotent = loaded.is_idempotent();
     host.file_bytes = file_bytes(guards.services.file_bytes, &loaded.manifest().grants);
     host.randomness = loaded.plugin.declarations().randomness;
     host.mask_listed_secrets().await;

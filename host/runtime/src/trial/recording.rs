@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aedile_engine::wit::{
-    Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
+    Answer, AppendError, Archive, AttemptInfo, BucketEntry, CallError, Compaction, Copied, Counts,
     DeleteOutcome, ErrorKind, Exchanged, Extent, HttpOptions, JobHealth, KvEntry, Level, Mark,
     NewRecord, Node, NodeStatus, Object, Put, ReadableStream, ReclaimedParts, RecordPage, Request,
     Reservation, Response, RunInfo, RunTrigger, SqlError, SqlErrorKind, Stored, Stream, StreamAt,
@@ -578,6 +578,10 @@ impl<H: Host> Host for RecordingHost<H> {
 
     fn current_trigger(&mut self) -> RunTrigger {
         self.reads("run.current-trigger", 0, H::current_trigger)
+    }
+
+    fn current_attempt(&mut self) -> AttemptInfo {
+        self.reads("run.attempt", 0, H::current_attempt)
     }
 
     async fn write_backup(&mut self, snapshot: bool) -> Reply<Archive> {

@@ -2,13 +2,13 @@
 //! does.
 
 use aedile_engine::wit::{
-    Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, Counts,
+    Answer, AppendError, Archive, AttemptInfo, BucketEntry, CallError, Compaction, Copied, Counts,
     DeleteOutcome, Exchanged, Extent, Header, HostError, Incident, JobHealth, KvEntry, Mark,
-    NewRecord, Node, NodeStatus, Object, Put, ReadableStream, ReclaimedParts, RecordHeader,
-    RecordPage, Refusal, Request, Reservation, Response, Rollback, RunInfo, RunTrigger, SqlColumn,
-    SqlError, SqlResultSet, SqlStart, SqlValue, Stored, Stream, StreamAt, StreamDescription,
-    StreamEnd, StreamObject, StreamRecord, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage,
-    Version, VersionPage,
+    NewRecord, Node, NodeStatus, Object, OperatorRetry, Put, ReadableStream, ReclaimedParts,
+    RecordHeader, RecordPage, Refusal, Request, Reservation, Response, Rollback, RunInfo,
+    RunTrigger, SqlColumn, SqlError, SqlResultSet, SqlStart, SqlValue, Stored, Stream, StreamAt,
+    StreamDescription, StreamEnd, StreamObject, StreamRecord, StreamUsage, Sweep, Transfer, Trim,
+    Upload, UploadPage, Version, VersionPage,
 };
 use aedile_engine::{Fatal, SqlCall, SqlReply, SqlRequest};
 
@@ -82,6 +82,7 @@ macro_rules! records {
 
 records! {
     Archive: problem;
+    AttemptInfo: retry;
     BucketEntry: key;
     CallError: message;
     Compaction: objects;
@@ -92,6 +93,7 @@ records! {
     KvEntry: key, value;
     NewRecord: key, headers, body;
     Node: http_address;
+    OperatorRetry: id;
     Put: key, value;
     ReadableStream: usage;
     ReclaimedParts: problem;

@@ -22,6 +22,12 @@ declare module 'aedile:maintenance/run@0.1.0' {
    * Since Aedile 0.1.4.
    */
   export function currentTrigger(): Trigger;
+  /**
+   * The tick's attempt, as it is now. It stores nothing, and needs no grant.
+   * 
+   * Since Aedile 0.2.0.
+   */
+  export function attempt(): AttemptInfo;
   export type CallError = import('aedile:maintenance/types@0.1.0').CallError;
   /**
    * What started a run.
@@ -58,5 +64,58 @@ declare module 'aedile:maintenance/run@0.1.0' {
      * requests and passes have none.
      */
     scheduledAt?: bigint,
+  }
+  /**
+   * What an operator has found out about work whose outcome was unknown.
+   * # Variants
+   * 
+   * ## `"done"`
+   * 
+   * It has taken effect, and must not be done again.
+   * ## `"not-done"`
+   * 
+   * It has not, and is to be done.
+   */
+  export type Declaration = 'done' | 'not-done';
+  /**
+   * An operator's `aedile runs retry`.
+   */
+  export interface OperatorRetry {
+    /**
+     * The same in all attempts of this retry, and in no other retry.
+     */
+    id: string,
+    /**
+     * The flag `--done` or `--not-done`.
+     */
+    declared?: Declaration,
+    /**
+     * Whether the run had succeeded before the metadata lost commits, so that the plugin's
+     * keys may show less than it has done.
+     */
+    isLost: boolean,
+  }
+  /**
+   * What a tick needs in order to do nothing twice.
+   */
+  export interface AttemptInfo {
+    /**
+     * Whether the manifest or the job's settings say `idempotent`.
+     */
+    isIdempotent: boolean,
+    /**
+     * The retry that the tick serves, if any.
+     */
+    retry?: OperatorRetry,
+    /**
+     * Whether an earlier attempt may have taken effect without a mark from this version of the
+     * job: under other settings, under an earlier release, or before the run was retried.
+     */
+    hasEarlierEffects: boolean,
+    /**
+     * Whether this tick has sent a POST or PATCH that may have been carried out. That is any
+     * which got a connection, unless it was answered with 307, 308, 503, or a 4xx other than 409.
+     */
+    hasSent: boolean,
   }
 }

@@ -321,8 +321,14 @@ impl Commands for Host {
     }
 
     fn http_send(&mut self, request: &Request) -> Result<Response, CallError> {
-        self.check()?;
-        Ok(self.external().respond(request))
+        let result = self.check().map(|()| self.external().respond(request));
+        let may_be_carried_out = match &result {
+            Ok(response) => !matches!(response.status, 307 | 308 | 400..=408 | 410..=499 | 503),
+            Err(error) => error.kind == ErrorKind::Timeout,
+        };
+        self.current_attempt.has_sent |=
+            may_be_carried_out && matches!(&*request.method, "POST" | "PATCH");
+        result
     }
 
     fn http_exchange(

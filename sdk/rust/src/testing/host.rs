@@ -9,8 +9,8 @@ use super::{External, Model, SqlDatabase};
 use crate::guest::parse;
 use crate::host::{Job, Logging, Metrics};
 use crate::{
-    Answer, CallError, DeleteOutcome, ErrorKind, Failure, HostError, Level, ObjectId, Plugin,
-    Report, RunInfo, RunTrigger, Stored, StreamId, Sweep, TimestampMs, checkpoint,
+    Answer, AttemptInfo, CallError, DeleteOutcome, ErrorKind, Failure, HostError, Level, ObjectId,
+    Plugin, Report, RunInfo, RunTrigger, Stored, StreamId, Sweep, TimestampMs, checkpoint,
 };
 
 /// A recorded call to a host function that has side effects.
@@ -86,6 +86,8 @@ pub struct Host {
     /// The run of every tick. Change its id to start another. At first it has the id `dry-run`,
     /// and is scheduled for the time at which the clock begins.
     pub current_run: RunInfo,
+    /// The attempt of every tick. Requests set its `has_sent`, and a new tick clears that.
+    pub current_attempt: AttemptInfo,
     pub(super) errors: BTreeMap<usize, HostError>,
     pub(super) external: RefCell<External>,
     pub(super) databases: RefCell<BTreeMap<String, SqlDatabase>>,
@@ -128,6 +130,7 @@ impl Host {
                 trigger: RunTrigger::Schedule,
                 scheduled_at: Some(now),
             },
+            current_attempt: AttemptInfo::FIRST,
             external: RefCell::default(),
             databases: RefCell::default(),
             view: Model::default(),
@@ -168,6 +171,7 @@ impl Host {
     /// Pins the view to the current state, and ends the sessions on databases, as a new tick does.
     pub fn pin(&mut self) {
         self.view = self.state.clone();
+        self.current_attempt.has_sent = false;
         self.backed_off.append(&mut self.failed);
         for database in self.databases.get_mut().values_mut() {
             database.end_session();
@@ -225,6 +229,12 @@ impl Job for Host {
     }
     fn current_trigger(&self) -> RunTrigger {
         self.current_run.trigger
+    }
+    fn current_attempt(&self) -> AttemptInfo {
+        AttemptInfo {
+            is_stopping: self.current_attempt.is_stopping || self.should_stop(),
+            ..self.current_attempt.clone()
+        }
     }
     fn secret(&self, name: &str) -> Result<String, CallError> {
         self.check()?;

@@ -1,5 +1,7 @@
 //! The job `http` against a real socket.
 
+mod once;
+
 use aedile_tests_support::binary::Node;
 use aedile_tests_support::databases::Kind;
 use aedile_tests_support::environment::BOUND;
@@ -88,9 +90,10 @@ async fn an_instances_own_origin_takes_precedence_over_the_pattern() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_next_leader_repeats_a_request_with_the_same_key() {
+async fn the_next_leader_repeats_an_idempotent_request_with_the_same_key() {
     let api = Api::start();
     let project = deployed(&api, "on-demand = true").await;
+    project.plugin(&["set", JOB, "--idempotent"]);
     let mut first = project.site.leader("a").await;
     let request = project.request(JOB);
     let unanswered = api.receive(&[]).await;

@@ -1,5 +1,7 @@
 //! The job `sql` on each database.
 
+mod once;
+
 use aedile_tests_support::databases::{Database, Kind, Raw};
 use aedile_tests_support::environment::BOUND;
 use aedile_tests_support::ledger::Ledger;
@@ -233,7 +235,7 @@ async fn a_retry_has_the_time_and_the_id_of_its_run(kind: Kind) {
     );
     fixture.ledger.0.run(&tables).await.unwrap();
     let file = format!(
-        "[[job]]\nname = '{JOB}'\nschedule.on-demand = true\n\
+        "[[job]]\nname = '{JOB}'\nschedule.on-demand = true\nidempotent = true\n\
          config = {{ database = 'app', mode = 'autocommit', statements = [{{ sql = \
          'INSERT INTO seen VALUES ({values})', with = ['scheduled-time', 'run-id'] }}, \
          'INSERT INTO busy VALUES (1)'] }}"

@@ -61,6 +61,7 @@ pub(crate) struct Mysql {
     warnings: Warnings,
     /// Whether the last statement was a plugin's. The next exchange then asks for its warnings.
     has_unread_warnings: bool,
+    is_rollback_incomplete: bool,
 }
 
 impl Mysql {
@@ -96,6 +97,7 @@ impl Mysql {
             is_ready: true,
             warnings: Warnings::default(),
             has_unread_warnings: false,
+            is_rollback_incomplete: false,
         })
     }
 
@@ -115,6 +117,15 @@ impl Mysql {
         let shown = self.connection.fetch_all(AssertSqlSafe(text)).await;
         let shown = self.settle(shown.map_err(convert))?;
         warnings::count(&shown, &mut self.warnings);
+        Ok(())
+    }
+
+    /// Runs statements of the host, and notes if one of them lists the warning of an incomplete rollback.
+    async fn check_rollback(&mut self, text: String) -> Result<(), Error> {
+        self.is_ready = false;
+        let listed = self.connection.fetch_all(AssertSqlSafe(text)).await;
+        let listed = self.settle(listed.map_err(convert))?;
+        self.is_rollback_incomplete |= warnings::has_incomplete_rollback(&listed);
         Ok(())
     }
 
@@ -360,16 +371,29 @@ impl Connection for Mysql {
     }
 
     async fn rollback(&mut self) {
-        let rollback = match self.transaction.take() {
-            Some(Transaction::Xa) if self.is_ready => {
-                // This fails after a deadlock, which has already ended the transaction.
+        let transaction = self.transaction.take();
+        if !self.is_ready || self.read_warnings().await.is_err() {
+            self.is_ready = false;
+            return;
+        }
+        // After a deadlock, the server has rolled back by itself, and has warned with the error.
+        let rollback = if transaction == Some(Transaction::Xa) {
+            let _ = self.check_rollback(warnings::LIST.to_owned()).await;
+            // This fails after a deadlock.
+            if self.is_ready {
                 let _ = self.script(format!("XA END {}", self.token)).await;
-                format!("XA ROLLBACK {}", self.token)
             }
-            _ => "ROLLBACK".to_owned(),
+            format!("XA ROLLBACK {}", self.token)
+        } else {
+            format!("{}; ROLLBACK", warnings::LIST)
         };
-        let rollback = format!("{rollback}{}; {}", self.idle_limit.1, warnings::CLEAR);
-        self.is_ready = self.is_ready && self.script(rollback).await.is_ok();
+        let (list, after) = (warnings::LIST, &self.idle_limit.1);
+        let rollback = format!("{rollback}; {list}{after}; {}", warnings::CLEAR);
+        self.is_ready = self.is_ready && self.check_rollback(rollback).await.is_ok();
+    }
+
+    fn take_incomplete_rollback(&mut self) -> bool {
+        std::mem::take(&mut self.is_rollback_incomplete)
     }
 
     async fn close(mut self: Box<Self>) {

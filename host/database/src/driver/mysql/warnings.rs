@@ -8,11 +8,25 @@ use crate::{Rows, Warnings};
 /// Their number, and as many of them as the server keeps.
 pub(super) const SHOW: &str = "SHOW COUNT(*) WARNINGS; SHOW WARNINGS";
 
+/// Only the list.
+pub(super) const LIST: &str = "SHOW WARNINGS";
+
 /// MariaDB keeps warnings and errors until a statement uses a table.
 pub(super) const CLEAR: &str = "DO (SELECT 1 FROM (SELECT 1) t)";
 
 /// The note in which MySQL returns the query that `EXPLAIN` has rewritten. It warns of nothing.
 const REWRITTEN_QUERY: u64 = 1003;
+
+/// Changes to tables without transactions could not be rolled back.
+const INCOMPLETE_ROLLBACK: u64 = 1196;
+
+/// Whether the result of [`LIST`] has that warning.
+pub(super) fn has_incomplete_rollback(listed: &[MySqlRow]) -> bool {
+    let code = |warning: &MySqlRow| warning.try_get_unchecked::<u64, _>(1).ok();
+    listed
+        .iter()
+        .any(|warning| code(warning) == Some(INCOMPLETE_ROLLBACK))
+}
 
 /// Counts the result of [`SHOW`].
 pub(super) fn count(shown: &[MySqlRow], warnings: &mut Warnings) {

@@ -1,7 +1,7 @@
 //! The `run` interface.
 
 use super::reply::Returned;
-use crate::bindings::generated::aedile::maintenance::run::{Host, Info, Trigger};
+use crate::bindings::generated::aedile::maintenance::run::{AttemptInfo, Host, Info, Trigger};
 use crate::run::context::Context;
 
 impl Host for Context {
@@ -15,5 +15,9 @@ impl Host for Context {
 
     fn current_trigger(&mut self) -> wasmtime::Result<Trigger> {
         Ok(self.read("run.current-trigger", |host| host.current_trigger())?)
+    }
+
+    fn attempt(&mut self) -> wasmtime::Result<AttemptInfo> {
+        Ok(self.read("run.attempt", |host| host.current_attempt())?)
     }
 }

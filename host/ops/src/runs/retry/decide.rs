@@ -3,7 +3,7 @@
 use aedile_log::RunRecord;
 use aedile_runtime::control::{RequestedRun, RunState};
 use aedile_runtime::internal::{
-    Doubt, Items, RetriedRun, RunDetail, RunOrigin, RunOutcome, RunTrigger, UnsettledRun,
+    Declared, Doubt, Items, RetriedRun, RunDetail, RunOrigin, RunOutcome, RunTrigger, UnsettledRun,
 };
 use aedile_runtime::runs;
 
@@ -50,6 +50,12 @@ pub(super) struct Evidence {
     /// Its revision when the unsettled run was requested or became due; zero if that is not kept.
     pub(super) revision_when_due: Option<u64>,
     pub(super) is_removed: bool,
+    /// Whether the job keeps marks of what its runs have done.
+    pub(super) is_marking: bool,
+    pub(super) is_idempotent: bool,
+    pub(super) declared: Option<Declared>,
+    /// The description of a live node that knows neither marks nor declarations.
+    pub(super) repeating_node: Option<String>,
     pub(super) now: i64,
 }
 
@@ -123,7 +129,18 @@ pub(super) fn decide(evidence: &Evidence) -> Result<Decision, String> {
             evidence.plugin
         ));
     }
+    if evidence.declared.is_some() && !evidence.is_marking {
+        return Err(
+            "--done and --not-done apply only to the built-in jobs `sql` and `http`".to_owned(),
+        );
+    }
     match &evidence.continuation {
+        Some(RunOrigin::Retry(id)) if evidence.declared.is_some() => {
+            return Err(format!(
+                "{id} is already a retry of this run, and would ignore this declaration; wait for \
+                 it, or use `aedile runs cancel {id}`"
+            ));
+        }
         Some(RunOrigin::Retry(id)) => return Ok(Decision::Existing(id.clone())),
         Some(_) => return Err(STILL_OPEN.to_owned()),
         None => {}
@@ -157,6 +174,14 @@ pub(super) fn decide(evidence: &Evidence) -> Result<Decision, String> {
             format::time(began),
             evidence.plugin
         ));
+    }
+    let has_keyless_writes =
+        run.may_have_committed && evidence.details().any(|detail| detail.has_keyless_write);
+    let needs_mark = evidence.is_marking && !evidence.is_idempotent && has_keyless_writes;
+    if let Some(node) = &evidence.repeating_node
+        && (needs_mark || run.declared.is_some())
+    {
+        return Err(format!("{node} first"));
     }
     let notes = notes(evidence, &run);
     Ok(Decision::Queue { run, input, notes })
@@ -193,12 +218,19 @@ fn retried_run(evidence: &Evidence) -> RetriedRun {
     run.may_have_committed = unsettled.is_some_and(|run| run.doubt == Doubt::MayHaveCommitted)
         || request.is_some_and(|request| request.may_have_committed);
     run.revision = evidence.earliest_revision();
+    let may_have_written = unsettled.is_some()
+        || run.may_have_committed
+        || evidence.details().any(|detail| detail.has_keyless_write);
+    run.is_keyed = evidence.is_keyed() || !may_have_written;
+    run.is_lost = !run.is_keyed && unsettled.is_some_and(|run| run.doubt == Doubt::LostSuccess);
+    run.declared = evidence.declared;
     run
 }
 
 fn notes(evidence: &Evidence, run: &RetriedRun) -> Vec<String> {
     let mut notes = Vec::new();
-    if run.began.is_some() && !evidence.is_keyed() {
+    let may_repeat = !(evidence.is_marking || evidence.is_idempotent || evidence.is_keyed());
+    if run.began.is_some() && may_repeat {
         notes.push(
             "the run is not known to have had a transaction key for every write; whatever it has \
              committed without one, or sent, is repeated"
@@ -307,6 +339,25 @@ mod tests {
             };
             assert_eq!(retried_run(&evidence).revision, revision);
             assert_eq!(evidence.is_keyed(), is_keyed);
+        }
+    }
+
+    #[test]
+    fn a_declaration_needs_a_job_and_nodes_that_obey_it() {
+        let older = Some("node a is older".to_owned());
+        for (is_marking, repeating_node, declared, expected) in [
+            (true, None, Some(Declared::Done), Some(0)),
+            (false, None, Some(Declared::Done), None),
+            (true, older.clone(), Some(Declared::Done), None),
+            (true, older, None, Some(0)),
+        ] {
+            let evidence = Evidence {
+                is_marking,
+                repeating_node,
+                declared,
+                ..run(&["retry", "failed"], None)
+            };
+            assert_eq!(warnings(&evidence), expected, "{evidence:?}");
         }
     }
 

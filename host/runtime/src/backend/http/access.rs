@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use aedile_clock::SharedClock;
 use reqwest::{Client, Url};
+use tower::util::MapFutureLayer;
 
 use super::proxy::{HttpProxy, Server};
 use super::secret::{Secret, Secrets};
@@ -177,6 +178,7 @@ impl Rule {
         let mut builder = super::direct_client()
             .resolve_to_addrs(&peer.host, &route.addresses)
             .user_agent(concat!("aedile/", env!("CARGO_PKG_VERSION")))
+            .connector_layer(MapFutureLayer::new(super::delivery::connect))
             // Without retries, a connection that the server has closed would fail a request.
             .pool_max_idle_per_host(0);
         if let Some(proxy) = proxy {

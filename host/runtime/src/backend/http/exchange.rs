@@ -11,6 +11,7 @@ use reqwest::header::{self, HeaderValue};
 use reqwest::{Client, StatusCode, Url};
 
 use super::access::{HttpAccess, Origin, Policy, Route, Rule};
+use super::delivery::Delivery;
 use super::protected::Protected;
 use super::proxy::HttpProxy;
 use super::redirect::{LastRedirect, Redirect};
@@ -26,6 +27,8 @@ pub(crate) struct Handling {
     pub(crate) max_redirects: usize,
     pub(crate) max_bytes: usize,
     pub(crate) timeout: Duration,
+    /// Learns what becomes of each request.
+    pub(crate) delivery: Delivery,
 }
 
 /// A node's HTTP policy for one state of the catalog.
@@ -289,10 +292,16 @@ impl<L: Fn() -> bool> Exchange<'_, L> {
         if !(self.has_lease)() {
             return Err(failed(origin, "the lease has ended"));
         }
-        let sent = client.execute(build(request, self.secrets, self.handling));
-        let response = sent
-            .await
-            .map_err(|error| transport(origin, error, &outbound.route_note(origin)))?;
+        let pending = self.handling.delivery.begin(&request.method);
+        let send = async {
+            client
+                .execute(build(request, self.secrets, self.handling))
+                .await
+        };
+        let sent = pending.during(send).await;
+        let response =
+            sent.map_err(|error| transport(origin, error, &outbound.route_note(origin)))?;
+        pending.answered(response.status().as_u16());
         match outbound.proxy.server(origin) {
             Some(proxy) if response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED => {
                 let reason = format!("the proxy {} needs a valid login", proxy.origin);

@@ -4,6 +4,7 @@
 //! plugin therefore cannot open a destination, or name a file to read as a secret.
 
 mod access;
+mod delivery;
 mod encoding;
 mod exchange;
 mod protected;
@@ -17,6 +18,7 @@ mod secret;
 mod tests;
 
 pub use self::access::{HttpAccess, set_http_proxy};
+pub(crate) use self::delivery::Delivery;
 pub(crate) use self::exchange::{Handling, Outbound};
 pub use self::proxy::HttpProxy;
 pub(crate) use self::redirect::LastRedirect;

@@ -46,7 +46,7 @@ pub(super) enum Chooser {
 
 /// A well-formed request. It does not implement `Debug`, because any part can be a secret.
 pub(crate) struct CheckedRequest {
-    pub(super) method: Method,
+    pub(crate) method: Method,
     /// Its host is spelled as in `origin`.
     pub(super) url: Url,
     pub(super) origin: Origin,

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{RequestedRun, RunState};
 use crate::control::key_subject::{Topic, subject};
 use crate::control::read::read;
+use crate::control::run_mark::may_have_acted;
 use crate::control::unsettled::retry_advice;
 use crate::control::{Action, ChangeError, PREFIX, revision_key};
 use crate::model::run_id::RunIdentity;
@@ -63,6 +64,26 @@ pub struct RetriedRun {
     /// The earliest revision that it can have had; zero if that is unknown.
     #[serde(default)]
     pub revision: u64,
+    /// Whether all that it may have committed had a key.
+    #[serde(default)]
+    pub is_keyed: bool,
+    /// Whether it had succeeded before the metadata lost commits.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_lost: bool,
+    /// What the operator has declared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub declared: Option<Declared>,
+}
+
+/// What an operator has found out about a statement or request whose outcome was unknown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "kebab-case")]
+pub enum Declared {
+    /// It has taken effect, so the run continues after it.
+    Done,
+    /// It has not, so the run does it again.
+    NotDone,
 }
 
 impl RetriedRun {
@@ -74,6 +95,9 @@ impl RetriedRun {
             began: None,
             may_have_committed: false,
             revision: 0,
+            is_keyed: false,
+            is_lost: false,
+            declared: None,
         }
     }
 }
@@ -111,6 +135,9 @@ pub(crate) struct RequestProgress {
     /// Whether any of its ticks may have committed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) may_have_committed: bool,
+    /// Whether every attempt had a leader that knows the marks of runs. An earlier release drops it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) knows_marks: bool,
     /// Whether a restore has suspended it. This outlasts the suspension.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) restored: bool,
@@ -126,6 +153,7 @@ impl RequestProgress {
 
     /// The attempt counts from now, because a crash leaves no other trace.
     pub(crate) fn begin_attempt(&mut self, claim: Claim) {
+        self.knows_marks |= self.attempts == 0;
         self.attempts = self.attempts.saturating_add(1);
         self.unsuccessful = self.unsuccessful.saturating_add(1);
         self.retry_at = None;
@@ -133,8 +161,10 @@ impl RequestProgress {
     }
 
     /// A term that has left its claim could not record how its tick ended.
-    pub(crate) fn note_abandoned_claim(&mut self, can_commit: bool) {
-        self.may_have_committed |= self.claim.is_some() && can_commit;
+    pub(crate) fn note_abandoned_claim(&mut self, state: &State, plugin: &str, can_commit: bool) {
+        let run_id = self.run.as_ref().map(|run| run.id.as_str());
+        self.may_have_committed |=
+            self.claim.is_some() && may_have_acted(state, plugin, run_id, can_commit);
     }
 
     /// Takes back the current attempt, which was interrupted.
@@ -326,6 +356,23 @@ impl Pending {
     /// Whether it is known to be no more than a new run without an input.
     pub(crate) fn is_plain(&self) -> bool {
         self.stored.input.is_none() && self.stored.retry.is_none() && !self.is_damaged
+    }
+
+    /// Its id and the run that it retries, unless an earlier release may have used up that permission.
+    pub(crate) fn retried(&self) -> Option<(String, RetriedRun)> {
+        let run = self.stored.retry.clone()?;
+        self.progress.knows_marks.then(|| (self.id.clone(), run))
+    }
+
+    /// Whether its run may have taken effect without a mark. The job may have `changed` since it began.
+    pub(crate) fn has_unmarked_effects(&self, has_changed: bool) -> bool {
+        let progress = &self.progress;
+        let is_earlier_release = progress.run.is_some() && !progress.knows_marks;
+        is_earlier_release
+            || match &self.stored.retry {
+                Some(run) => run.began.is_some() && !run.is_keyed,
+                None => has_changed && progress.may_have_committed,
+            }
     }
 
     /// Its interruptions, latest first.

@@ -6,6 +6,9 @@ use aedile_engine::wit::{SqlColumn, SqlError, SqlErrorKind, SqlResultSet, SqlSta
 
 use super::Response;
 
+/// MySQL's number for the warning that a rollback has left changes behind.
+pub(super) const INCOMPLETE_ROLLBACK: u32 = 1196;
+
 pub(super) fn statement(text: String, values: Vec<SqlValue>) -> Statement {
     Statement::new(text, values.into_iter().map(parameter).collect())
 }
@@ -66,6 +69,15 @@ pub(super) fn reply(response: Response) -> SqlReply {
         Response::Session(Reply::Redundant(stored)) => SqlReply::Start(SqlStart::Redundant(stored)),
         Response::Session(_) => SqlReply::Ended,
     }
+}
+
+/// No attempt may follow such an error, whatever its cause.
+pub(super) fn incomplete_rollback(mut cause: Error) -> SqlError {
+    if cause.kind.is_temporary() {
+        cause.kind = ErrorKind::Statement;
+    }
+    cause.code = Some(INCOMPLETE_ROLLBACK);
+    error(cause)
 }
 
 pub(super) fn error(error: Error) -> SqlError {

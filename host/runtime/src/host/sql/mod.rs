@@ -167,6 +167,9 @@ impl Sql {
         };
         Ok(match result {
             Ok(answer) => Ok((Response::Session(answer.reply), answer.origin)),
+            Err(error) if error.is_rollback_incomplete && !host.is_idempotent => {
+                Err(convert::incomplete_rollback(error))
+            }
             Err(error) => Err(open.error(error)),
         })
     }

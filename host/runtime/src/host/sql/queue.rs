@@ -27,8 +27,8 @@ impl Sql {
         position: usize,
         budget: Budget,
     ) -> Result<Result<(), Error>, Fatal> {
-        let can_restart = host.notes.has_only_read()
-            && self.databases.iter().all(|open| open.session.needs_turn());
+        let can_restart =
+            self.databases.iter().all(|open| open.session.needs_turn()) && host.can_start_again();
         let open = &mut self.databases[position];
         let Some(database) = &open.database else {
             return Ok(Ok(()));

@@ -5,6 +5,7 @@ use aedile_engine::SqlCall;
 use aedile_engine::wit::{SqlError, SqlErrorKind};
 
 use super::Response;
+use super::convert::INCOMPLETE_ROLLBACK;
 use crate::guard::Item;
 use crate::host::notes::{CallRecord, Impact};
 
@@ -79,10 +80,16 @@ impl Tally {
             },
             (
                 _,
-                Some(Err(SqlError {
-                    kind: SqlErrorKind::OutcomeUnknown,
-                    ..
-                })),
+                Some(Err(
+                    SqlError {
+                        kind: SqlErrorKind::OutcomeUnknown,
+                        ..
+                    }
+                    | SqlError {
+                        code: Some(INCOMPLETE_ROLLBACK),
+                        ..
+                    },
+                )),
             )
             | (CallKind::Commit | CallKind::Autocommit, None) => {
                 (Item::UNKNOWN, Impact::UnknownCommit)

@@ -30,6 +30,32 @@ class Info:
     trigger: Trigger
     scheduled_at: Optional[int]
 
+class Declaration(Enum):
+    """
+    What an operator has found out about work whose outcome was unknown.
+    """
+    DONE = 0
+    NOT_DONE = 1
+
+@dataclass
+class OperatorRetry:
+    """
+    An operator's `aedile runs retry`.
+    """
+    id: str
+    declared: Optional[Declaration]
+    is_lost: bool
+
+@dataclass
+class AttemptInfo:
+    """
+    What a tick needs in order to do nothing twice.
+    """
+    is_idempotent: bool
+    retry: Optional[OperatorRetry]
+    has_earlier_effects: bool
+    has_sent: bool
+
 
 def input() -> Optional[str]:
     """
@@ -56,5 +82,12 @@ def current_trigger() -> Trigger:
     it appends nothing to the log. Needs no grant.
     
     Since Aedile 0.1.4.
+    """
+    raise NotImplementedError
+def attempt() -> AttemptInfo:
+    """
+    The tick's attempt, as it is now. It stores nothing, and needs no grant.
+    
+    Since Aedile 0.2.0.
     """
     raise NotImplementedError

@@ -1,0 +1,113 @@
+//! A POST is not sent again once it may have arrived.
+
+use aedile_tests_support::port::Port;
+
+use super::*;
+
+fn has_failed(shown: &Value) -> bool {
+    shown["request"]["state"] == "failed"
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn after_a_crash_only_a_retry_sends_the_request_again() {
+    let api = Api::start();
+    let project = deployed(&api, "on-demand = true").await;
+    let mut first = project.site.leader("a").await;
+    let request = project.request(JOB);
+    let unanswered = api.receive(&[]).await;
+    let _second = project.site.node("b");
+    first.crash();
+    let failed = project.outcome(6, &request);
+    assert_eq!(failed["request"]["may_have_committed"], true);
+    project.site.command(2, &["plugin", "run", JOB]);
+
+    let retry = project.site.command(0, &["runs", "retry", &request]);
+    let repeated = api.receive(&[]).await;
+    assert_eq!(key_of(&repeated), key_of(&unanswered));
+    repeated.reply("504 Gateway Timeout").await;
+    project.outcome(6, retry["request"]["id"].as_str().unwrap());
+
+    let declare = ["runs", "retry", &request, "--done", "--wait=2m"];
+    project.site.command(0, &declare);
+    assert_eq!(project.plugin(&["show", JOB])["health"]["state"], "ok");
+    api.assert_idle();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_answer_to_the_request_itself_decides_whether_it_is_in_doubt() {
+    let api = Api::start();
+    let project = deployed(&api, "on-demand = true, attempts = 1").await;
+    let _leader = project.site.leader("a").await;
+    for (answers, is_in_doubt) in [
+        (&["401 Unauthorized"][..], false),
+        (&["503 Unavailable"], false),
+        (&["307 Moved\r\nLocation: /other", "429 Slow Down"], false),
+        (
+            &["303 See Other\r\nLocation: /result", "503 Unavailable"],
+            true,
+        ),
+        (&["409 Conflict"], true),
+    ] {
+        let queued = project.plugin(&["run", JOB, "--force"]);
+        for answer in answers {
+            api.receive(&[]).await.reply(answer).await;
+        }
+        let failed = project.outcome(6, queued["request"]["id"].as_str().unwrap());
+        let found = &failed["request"]["may_have_committed"];
+        assert_eq!(*found, is_in_doubt, "{answers:?}");
+    }
+    api.assert_idle();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_that_gets_no_connection_is_retried() {
+    let (closed, silent) = (Port::reserve().unwrap(), Port::reserve().unwrap());
+    // It accepts connections, but never begins TLS.
+    let _listener = silent.listen().unwrap();
+    let origins = [
+        format!("http://{}", closed.address()),
+        format!("https://{}", silent.address()),
+    ];
+    let rules = origins.clone().map(|origin| format!("http.*={origin}"));
+    let project = Project::new(Kind::Sqlite, &format!("http-allow = {rules:?}")).await;
+    let _leader = project.site.leader("a").await;
+    for origin in origins {
+        let file = format!(
+            "[[job]]\nname = '{JOB}'\nschedule.on-demand = true\n\
+             config = {{ url = '{origin}', method = 'POST', timeout = '1s' }}"
+        );
+        project.apply(0, &file, &["--yes"]);
+        let request = project.request(JOB);
+        let is_decided =
+            |shown: &Value| has_failed(shown) || shown["request"]["attempts"].as_u64() >= Some(2);
+        let shown = project.await_request(&request, "a retry", is_decided).await;
+        assert!(!has_failed(&shown), "{shown}");
+        project.site.command(0, &["runs", "cancel", &request]);
+        let cancelled = project.outcome(6, &request);
+        assert_eq!(cancelled["request"]["may_have_committed"], false);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_scheduled_run_in_doubt_ends_even_without_a_limit_on_attempts() {
+    let api = Api::start();
+    let project = deployed(&api, "interval = '1h'").await;
+    project.plugin(&["set", JOB, "--attempts=none"]);
+    let _leader = project.site.leader("a").await;
+    let sent = api.receive(&[]).await;
+    let run_id = key_of(&sent);
+    sent.reply("502 Bad Gateway").await;
+    let has_ended = async || {
+        let runs = project.site.command(0, &["runs", "--plugin", JOB]);
+        (runs["runs"][0]["outcome"] == "failed").then_some(())
+    };
+    until("the end of the run", BOUND, has_ended).await;
+    let health = &project.plugin(&["show", JOB])["health"];
+    assert_eq!(health["state"], "failing");
+    assert!(health["reason"].as_str().unwrap().contains(&run_id));
+
+    let retry = project.site.command(0, &["runs", "retry", &run_id]);
+    api.receive(&[&run_id]).await.reply("200 OK").await;
+    project.outcome(0, retry["request"]["id"].as_str().unwrap());
+    api.assert_idle();
+}
