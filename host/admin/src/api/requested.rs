@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aedile_ops::Author;
 use aedile_ops::internal::{Effect, RequestPage, Retried, Retry, request_page};
-use aedile_ops::runs::{HeldRun, RequestedRun, RunQueue, RunState, input_to_repeat};
+use aedile_ops::runs::{Declared, HeldRun, RequestedRun, RunQueue, RunState, input_to_repeat};
 use aedile_runtime::internal::RequestFilter;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
@@ -49,7 +49,20 @@ pub(super) struct RunAgain {
     force: bool,
 }
 
-/// A request to retry or resume a run.
+/// A request to run a failed run again.
+#[derive(Debug, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub(super) struct RetryRun {
+    /// The name to record in the history: 1 to 128 characters.
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    who: Option<String>,
+    /// Whether the statement or request of unknown outcome has taken effect.
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    declare: Option<Declared>,
+}
+
+/// A request to resume a run.
 #[derive(Debug, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -152,10 +165,11 @@ fn queued(app: &AppState, request: RequestedRun, notes: Vec<String>) -> Json<Que
 pub(super) async fn retry(
     State(app): App,
     Name(run): Name,
-    Json(body): Json<RepeatRun>,
+    Json(body): Json<RetryRun>,
 ) -> Result<Json<QueuedRun>, Problem> {
     let author = author(body.who, String::new(), None)?;
     let retry = Retry::find(app.observer.log(), &run).await?;
+    let retry = retry.declaring(body.declare);
     let editor = editor(&app, retry.plugin(), &author)?;
     let Retried { request, notes, .. } = retry.submit(&editor, &app.clock).await?;
     Ok(queued(&app, request, notes))

@@ -484,7 +484,7 @@ fn requested_runs() -> Vec<Route> {
         route(
             "/api/v1/runs/{run}/retry",
             requested::retry,
-            Op::post::<requested::RepeatRun, requested::QueuedRun>(
+            Op::post::<requested::RetryRun, requested::QueuedRun>(
                 "retryRun",
                 "Run a failed run again under its id",
             )

@@ -1,6 +1,6 @@
 //! The `usage`, `runs`, `explain` and `hold` commands.
 
-use clap::{Arg, Command};
+use clap::{Arg, ArgAction, Command};
 
 use super::control::wait_for_run;
 use super::help::only_in_long_help;
@@ -88,14 +88,28 @@ fn retry() -> Command {
         .about("Run a failed run again under its id, so that it is applied once")
         .long_about(
             "Run a failed or missed run again with its id, scheduled time and input. If it had \
-             committed a keyed transaction, that is not applied again. The schedule is left as it \
-             is. Exits 2 if the run is unknown, has not failed, or is older than its keys.",
+             committed a keyed transaction or a statement of the job `sql`, that is not applied \
+             again. The job `http` sends its request once more. The schedule is left as it is. \
+             Exits 2 if the run is unknown, has not failed, or is older than its keys.",
         )
         .arg(
             Arg::new("run")
                 .value_name("RUN")
                 .required(true)
                 .help("Run number from `aedile runs`, or the id of a run or requested run"),
+        )
+        .arg(
+            Arg::new("done")
+                .long("done")
+                .action(ArgAction::SetTrue)
+                .help("Declare that the statement or request of unknown outcome has taken effect"),
+        )
+        .arg(
+            Arg::new("not-done")
+                .long("not-done")
+                .action(ArgAction::SetTrue)
+                .conflicts_with("done")
+                .help("Declare that it has not, so that it runs again"),
         )
         .arg(wait_for_run())
         .after_long_help("Example:\n  aedile runs retry 1204 --wait")

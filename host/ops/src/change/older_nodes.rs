@@ -73,6 +73,12 @@ pub(crate) async fn add_to_written(
     result
 }
 
+/// Describes a node on which a retry would repeat all of its run, if there is one.
+pub(crate) async fn repeating_node(log: &Log) -> Option<String> {
+    let gap = (IDEMPOTENCE, "would repeat all of the run if it leads");
+    read_and_describe(log, &[gap]).await.into_iter().next()
+}
+
 /// One note for each node that does not know retries.
 pub(crate) async fn retry_notes(log: &Log) -> Vec<String> {
     read_and_describe(log, &[(RETRIES, "leaves a retry waiting while it leads")]).await

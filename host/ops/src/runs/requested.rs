@@ -49,7 +49,7 @@ pub enum RunTarget<'a> {
         force: bool,
     },
     /// A failed one again, under its id. See [`Retry::find`] for the ways to name it.
-    Retry(&'a str, &'a Author),
+    Retry(&'a str, &'a Author, Option<super::Declared>),
     /// The one with this id.
     Existing(&'a str),
     /// The same, which is resumed if it is suspended.
@@ -425,8 +425,8 @@ pub async fn follow_request(
                 let input = input_to_repeat(&earlier)?;
                 submit(cluster, log, &earlier.plugin, author, input, force).await?
             }
-            RunTarget::Retry(run, author) => {
-                let retry = Retry::find(log, run).await?;
+            RunTarget::Retry(run, author, declared) => {
+                let retry = Retry::find(log, run).await?.declaring(declared);
                 let editor = editor(cluster, log, retry.plugin(), author)?;
                 let retried = retry.submit(&editor, &cluster.clock).await?;
                 notes = retried.notes;

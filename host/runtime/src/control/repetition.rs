@@ -30,7 +30,12 @@ pub struct Repetition {
 impl Repetition {
     /// Whether a change, a pass or a request may run the job again, whatever it has done before.
     pub fn is_harmless(self) -> bool {
-        !self.has_effects || self.is_declared || self.is_set
+        !self.has_effects || self.is_promised()
+    }
+
+    /// Whether it says `idempotent`. Unlike a revoked grant, that also covers what it has done before.
+    pub fn is_promised(self) -> bool {
+        self.is_declared || self.is_set
     }
 
     /// That of a version, as far as the log shows.

@@ -14,6 +14,7 @@ use super::policy::attempts::{Attempts, Event};
 use super::unsaved::Unsaved;
 use crate::control;
 pub(super) use crate::control::resumable::open_run_key as key;
+use crate::control::run_mark::may_have_acted;
 use crate::control::unsettled::{Doubt, UnsettledRun};
 use crate::model::elapsed;
 use crate::model::run_id::RunIdentity;
@@ -43,6 +44,9 @@ pub(super) struct OpenRun {
     /// Whether any of its ticks may have committed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) may_have_committed: bool,
+    /// Whether every attempt had a leader that knows the marks of runs. An earlier release drops it.
+    #[serde(default)]
+    knows_marks: bool,
 }
 
 /// The latest tick of a run.
@@ -117,6 +121,7 @@ impl OpenRun {
             last_tick: None,
             delay: None,
             may_have_committed: false,
+            knows_marks: true,
         }
     }
 
@@ -138,7 +143,8 @@ impl OpenRun {
                 Event::Failed(Duration::ZERO)
             };
             run.apply(event, loaded, started);
-            run.may_have_committed |= loaded.can_commit();
+            run.may_have_committed |= !loaded.is_idempotent()
+                && may_have_acted(state, plugin, Some(&run.identity.id), loaded.can_commit());
         }
         Some(run)
     }
@@ -236,6 +242,12 @@ impl Offer {
     /// The earliest revision that the run can have had, if a tick has read its id.
     pub(super) fn begun_with(&self) -> Option<u64> {
         self.run.is_read.then_some(self.run.revision)
+    }
+
+    /// Whether the run may have taken effect without a mark. The job may have changed since it began.
+    pub(super) fn has_unmarked_effects(&self, has_changed: bool) -> bool {
+        let run = &self.run;
+        run.is_read && (!run.knows_marks || (has_changed && run.may_have_committed))
     }
 
     /// The identity for a tick that starts at `now`, and the writes after which the run keeps it.

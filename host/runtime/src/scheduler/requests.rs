@@ -170,6 +170,11 @@ impl Requests {
         begun.map(revision).min()
     }
 
+    /// The requests that the current run serves.
+    pub(super) fn serving(&self) -> &[Pending] {
+        &self.serving
+    }
+
     /// The writes after which the current run's requests keep this identity.
     pub(super) fn pin(&self, identity: &RunIdentity) -> impl Iterator<Item = Command> {
         let lacking = (self.serving.iter())
@@ -217,8 +222,11 @@ impl Requests {
             return None;
         }
         self.is_mid_attempt &= self.is_serving();
-        for Pending { progress, .. } in &mut next {
-            progress.note_abandoned_claim(loaded.can_commit());
+        if !loaded.is_idempotent() {
+            let state = &self.owner.log().view().state;
+            for Pending { progress, .. } in &mut next {
+                progress.note_abandoned_claim(state, &self.plugin, loaded.can_commit());
+            }
         }
         self.end_exhausted(loaded, &mut next).await;
         let mut merged = self.serving.iter().chain(&next);

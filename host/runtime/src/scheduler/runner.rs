@@ -21,8 +21,10 @@ use super::requests::{QueueOwner, Requests};
 use super::runs::RunRecorder;
 use super::waiting::Waiting;
 use super::{LeaderIdentity, PluginStats, TickResult, tick};
-use crate::backend::{BackendError, Live};
+use crate::backend::{Backend as _, BackendError, Live};
 use crate::control::RequestedRun;
+use crate::control::requested::queue::Pending;
+use crate::control::run_mark::RunMark;
 use crate::host::PluginHost;
 use crate::host::run::{CurrentRun, IdUse, RetryGuard};
 use crate::model::error::chain;
@@ -162,7 +164,18 @@ impl Runner {
             }
             _ => false,
         };
+        let (served, has_changed) = (
+            self.requests.serving(),
+            loaded.revision.filter(has_changed).is_some(),
+        );
+        let has_earlier_effects = scheduled
+            .is_some_and(|offer| offer.has_unmarked_effects(has_changed))
+            || served
+                .iter()
+                .any(|request| request.has_unmarked_effects(has_changed));
         Ok(RetryGuard {
+            has_earlier_effects,
+            retried: served.first().and_then(Pending::retried),
             age: (self.requests.retry_age()).or(scheduled.and_then(|offer| offer.replay_age)),
             may_repeat_keys,
         })
@@ -191,7 +204,7 @@ impl Runner {
         let identity = self.identity(scheduled.as_ref().map(Offer::identity));
         let scheduled = scheduled.filter(|offer| *offer.identity() == identity);
         let guard = Box::pin(self.retry_guard(loaded, &identity, scheduled.as_ref())).await;
-        let retry = guard.as_ref().copied().unwrap_or_default();
+        let retry = guard.as_ref().cloned().unwrap_or_default();
         let (current, account) = (OnceLock::new(), OnceLock::new());
         let resumed = CancellationToken::new();
         let mut earlier = self.waiting.take();
@@ -258,6 +271,8 @@ impl Runner {
             Some(run) => (Some(run.identity.clone()), run.id_use()),
             None => (Some(identity.clone()), IdUse::Unread),
         };
+        let mark = RunMark::find(&guards.backend.latest().state, &self.plugin, &identity.id);
+        ticked.noted.conclude(loaded.is_idempotent(), mark.as_ref());
         requests.attribute(&mut ticked);
         tracker.tick_ended(&ticked);
         let turn = account.get().and_then(|account| account.waits.take_turn());

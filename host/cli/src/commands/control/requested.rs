@@ -4,7 +4,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use aedile_ops::internal::{RunTarget, follow_request};
-use aedile_ops::runs::{self, Requested, RequestedRun, RunState, WaitKind, WaitReason};
+use aedile_ops::runs::{self, Declared, Requested, RequestedRun, RunState, WaitKind, WaitReason};
 use aedile_ops::{Cluster, format};
 use aedile_runtime::internal::Items;
 use clap::ArgMatches;
@@ -52,8 +52,11 @@ pub(crate) async fn repeat(config: &Config, id: &str) -> anyhow::Result<Exit> {
 }
 
 /// `aedile runs retry`.
-pub(crate) async fn retry(config: &Config, run: &str) -> anyhow::Result<Exit> {
-    let target = RunTarget::Retry(run, &flags::author(config)?);
+pub(crate) async fn retry(config: &Config, run: &str, leaf: &ArgMatches) -> anyhow::Result<Exit> {
+    let flags = [("done", Declared::Done), ("not-done", Declared::NotDone)];
+    let declared = flags.into_iter().find(|(flag, _)| leaf.get_flag(flag));
+    let declared = declared.map(|(_, declared)| declared);
+    let target = RunTarget::Retry(run, &flags::author(config)?, declared);
     report(config, &cluster(config, None)?, target).await
 }
 

@@ -87,6 +87,11 @@ impl Attempts {
         Self { phase, used }
     }
 
+    /// Leaves the run no attempt, even if it has no limit.
+    pub(crate) fn give_up(&mut self) {
+        self.used = u32::MAX;
+    }
+
     /// The delay that every leader keeps after `event`, which this state includes. The next scheduled
     /// time is `until_next` away.
     pub(crate) fn delay(self, event: Event, until_next: Duration) -> Duration {
@@ -98,7 +103,7 @@ impl Attempts {
 
     /// Why the run is given up unless a tick comes first, and how soon. Its scheduled time was `age` ago.
     pub(crate) fn ending(self, limits: RunLimits, age: Duration) -> Option<(Ending, Duration)> {
-        if limits.attempts.is_some_and(|limit| self.used >= limit) {
+        if self.used >= limits.attempts.unwrap_or(u32::MAX) {
             return Some((Ending::Exhausted, Duration::ZERO));
         }
         let deadline = limits

@@ -152,6 +152,9 @@ impl RecordedSchedule {
                 let ended = later(start, ticked.took);
                 run.last_tick = Some(last_tick(loaded, start));
                 run.apply(event, loaded, ended);
+                if event == Event::Rejected && ticked.noted.is_given_up {
+                    run.attempts.give_up();
+                }
                 self.retry_at = run.delay.map(|delay| self.boot() + delay.left(ended));
                 self.is_mid_attempt = event == Event::More;
             } else if event != Event::NotStarted {
