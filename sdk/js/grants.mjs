@@ -72,6 +72,7 @@ export const GRANTS = {
   'run.input': 'run.input',
   'run.current': undefined,
   'run.current-trigger': undefined,
+  'run.attempt': undefined,
   'records.read': 'records.read',
   'records.append': 'records.append',
   'records.create': 'records.append',

@@ -241,6 +241,9 @@ extern void __wasm_import_aedile_maintenance_run_current(uint8_t *);
 __attribute__((__import_module__("aedile:maintenance/run@0.1.0"), __import_name__("current-trigger")))
 extern int32_t __wasm_import_aedile_maintenance_run_current_trigger(void);
 
+__attribute__((__import_module__("aedile:maintenance/run@0.1.0"), __import_name__("attempt")))
+extern void __wasm_import_aedile_maintenance_run_attempt(uint8_t *);
+
 // Imported Functions from `aedile:maintenance/records@0.1.0`
 
 __attribute__((__import_module__("aedile:maintenance/records@0.1.0"), __import_name__("read")))
@@ -1230,6 +1233,26 @@ void plugin_option_s64_free(plugin_option_s64_t *ptr) {
 void aedile_maintenance_run_info_free(aedile_maintenance_run_info_t *ptr) {
   plugin_string_free(&ptr->id);
   plugin_option_s64_free(&ptr->scheduled_at);
+}
+
+void aedile_maintenance_run_option_declaration_free(aedile_maintenance_run_option_declaration_t *ptr) {
+  if (ptr->is_some) {
+  }
+}
+
+void aedile_maintenance_run_operator_retry_free(aedile_maintenance_run_operator_retry_t *ptr) {
+  plugin_string_free(&ptr->id);
+  aedile_maintenance_run_option_declaration_free(&ptr->declared);
+}
+
+void aedile_maintenance_run_option_operator_retry_free(aedile_maintenance_run_option_operator_retry_t *ptr) {
+  if (ptr->is_some) {
+    aedile_maintenance_run_operator_retry_free(&ptr->val);
+  }
+}
+
+void aedile_maintenance_run_attempt_info_free(aedile_maintenance_run_attempt_info_t *ptr) {
+  aedile_maintenance_run_option_operator_retry_free(&ptr->retry);
 }
 
 void aedile_maintenance_run_result_info_call_error_free(aedile_maintenance_run_result_info_call_error_t *ptr) {
@@ -3745,6 +3768,49 @@ bool aedile_maintenance_run_current(aedile_maintenance_run_info_t *ret, aedile_m
 aedile_maintenance_run_trigger_t aedile_maintenance_run_current_trigger(void) {
   int32_t ret = __wasm_import_aedile_maintenance_run_current_trigger();
   return ret;
+}
+
+void aedile_maintenance_run_attempt(aedile_maintenance_run_attempt_info_t *ret) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(6*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_run_attempt(ptr);
+  aedile_maintenance_run_option_operator_retry_t option0;
+  switch ((int32_t) *((uint8_t*) (ptr + sizeof(void*)))) {
+    case 0: {
+      option0.is_some = false;
+      break;
+    }
+    case 1: {
+      option0.is_some = true;
+      aedile_maintenance_run_option_declaration_t option;
+      switch ((int32_t) *((uint8_t*) (ptr + (4*sizeof(void*))))) {
+        case 0: {
+          option.is_some = false;
+          break;
+        }
+        case 1: {
+          option.is_some = true;
+          option.val = (int32_t) *((uint8_t*) (ptr + (1+4*sizeof(void*))));
+          break;
+        }
+      }
+
+      option0.val = (aedile_maintenance_run_operator_retry_t) {
+        (plugin_string_t) (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) },
+        (aedile_maintenance_run_option_declaration_t) option,
+        (bool) (int32_t) *((uint8_t*) (ptr + (2+4*sizeof(void*)))),
+      };
+      break;
+    }
+  }
+  *ret = (aedile_maintenance_run_attempt_info_t) {
+    (bool) (int32_t) *((uint8_t*) (ptr + 0)),
+    (aedile_maintenance_run_option_operator_retry_t) option0,
+    (bool) (int32_t) *((uint8_t*) (ptr + (5*sizeof(void*)))),
+    (bool) (int32_t) *((uint8_t*) (ptr + (1+5*sizeof(void*)))),
+    (bool) (int32_t) *((uint8_t*) (ptr + (2+5*sizeof(void*)))),
+  };
 }
 
 bool aedile_maintenance_records_read(aedile_maintenance_records_stream_id_t id, uint64_t offset, uint32_t limit, aedile_maintenance_records_record_page_t *ret, aedile_maintenance_records_call_error_t *err) {

@@ -1155,6 +1155,52 @@ typedef struct aedile_maintenance_run_info_t {
   plugin_option_s64_t   scheduled_at;
 } aedile_maintenance_run_info_t;
 
+// What an operator has found out about work whose outcome was unknown.
+typedef uint8_t aedile_maintenance_run_declaration_t;
+
+// It has taken effect, and must not be done again.
+#define AEDILE_MAINTENANCE_RUN_DECLARATION_DONE 0
+// It has not, and is to be done.
+#define AEDILE_MAINTENANCE_RUN_DECLARATION_NOT_DONE 1
+
+typedef struct {
+  bool is_some;
+  aedile_maintenance_run_declaration_t val;
+} aedile_maintenance_run_option_declaration_t;
+
+// An operator's `aedile runs retry`.
+typedef struct aedile_maintenance_run_operator_retry_t {
+  // The same in all attempts of this retry, and in no other retry.
+  plugin_string_t   id;
+  // The flag `--done` or `--not-done`.
+  aedile_maintenance_run_option_declaration_t   declared;
+  // Whether the run had succeeded before the metadata lost commits, so that the plugin's
+  // keys may show less than it has done.
+  bool   is_lost;
+} aedile_maintenance_run_operator_retry_t;
+
+typedef struct {
+  bool is_some;
+  aedile_maintenance_run_operator_retry_t val;
+} aedile_maintenance_run_option_operator_retry_t;
+
+// What a tick needs in order to do nothing twice.
+typedef struct aedile_maintenance_run_attempt_info_t {
+  // Whether the manifest or the job's settings say `idempotent`.
+  bool   is_idempotent;
+  // The retry that the tick serves, if any.
+  aedile_maintenance_run_option_operator_retry_t   retry;
+  // Whether an earlier attempt may have taken effect without a mark from this version of the
+  // job: under other settings, under an earlier release, or before the run was retried.
+  bool   has_earlier_effects;
+  // Whether this tick has sent a POST or PATCH that may have been carried out. That is any
+  // which got a connection, unless it was answered with 307, 308, 503, or a 4xx other than 409.
+  bool   has_sent;
+  // Whether the host is ending the tick, and will repeat it if it reports `more`. Unlike
+  // `job.should-stop`, it ignores the tick's limits.
+  bool   is_stopping;
+} aedile_maintenance_run_attempt_info_t;
+
 typedef struct {
   bool is_err;
   union {
@@ -1962,6 +2008,10 @@ extern bool aedile_maintenance_run_current(aedile_maintenance_run_info_t *ret, a
 // 
 // Since Aedile 0.1.4.
 extern aedile_maintenance_run_trigger_t aedile_maintenance_run_current_trigger(void);
+// The tick's attempt, as it is now. It stores nothing, and needs no grant.
+// 
+// Since Aedile 0.2.0.
+extern void aedile_maintenance_run_attempt(aedile_maintenance_run_attempt_info_t *ret);
 
 // Imported Functions from `aedile:maintenance/records@0.1.0`
 // Read up to `limit` records, from `offset` or from the stream's start if that is later. A
@@ -2287,6 +2337,14 @@ void aedile_maintenance_run_call_error_free(aedile_maintenance_run_call_error_t 
 void plugin_option_s64_free(plugin_option_s64_t *ptr);
 
 void aedile_maintenance_run_info_free(aedile_maintenance_run_info_t *ptr);
+
+void aedile_maintenance_run_option_declaration_free(aedile_maintenance_run_option_declaration_t *ptr);
+
+void aedile_maintenance_run_operator_retry_free(aedile_maintenance_run_operator_retry_t *ptr);
+
+void aedile_maintenance_run_option_operator_retry_free(aedile_maintenance_run_option_operator_retry_t *ptr);
+
+void aedile_maintenance_run_attempt_info_free(aedile_maintenance_run_attempt_info_t *ptr);
 
 void aedile_maintenance_run_result_info_call_error_free(aedile_maintenance_run_result_info_call_error_t *ptr);
 

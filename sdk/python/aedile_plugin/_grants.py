@@ -72,6 +72,7 @@ GRANTS = {
     "run.input": "run.input",
     "run.current": None,
     "run.current-trigger": None,
+    "run.attempt": None,
     "records.read": "records.read",
     "records.append": "records.append",
     "records.create": "records.append",

@@ -117,5 +117,10 @@ declare module 'aedile:maintenance/run@0.1.0' {
      * which got a connection, unless it was answered with 307, 308, 503, or a 4xx other than 409.
      */
     hasSent: boolean,
+    /**
+     * Whether the host is ending the tick, and will repeat it if it reports `more`. Unlike
+     * `job.should-stop`, it ignores the tick's limits.
+     */
+    isStopping: boolean,
   }
 }

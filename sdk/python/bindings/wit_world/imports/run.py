@@ -55,6 +55,7 @@ class AttemptInfo:
     retry: Optional[OperatorRetry]
     has_earlier_effects: bool
     has_sent: bool
+    is_stopping: bool
 
 
 def input() -> Optional[str]:
