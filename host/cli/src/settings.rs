@@ -137,8 +137,8 @@ settings! {
         scope: Pass, heading: "Plugins",
         "File that lists plugins to stop on this node [default: none]",
         "One plugin name per line, or * for all. While the file exists, these plugins do not \
-         run on this node, and a running tick is asked to stop. Works without the database. The \
-         file must be owned by Aedile's user or root, and be writable only by its owner.";
+         run on this node, and a running tick is asked to stop. Works without the database. A \
+         file that the node may not read stops every plugin.";
     ROLL_BACK_AFTER = "roll-back-after", "AEDILE_ROLL_BACK_AFTER", Some("FAILURES"), file: true, secret: false,
         scope: Node, heading: "Plugins",
         "Roll back a new revision after this many failed ticks in a row [default: 3]",

@@ -1,9 +1,7 @@
 //! A simulated cluster whose nodes and commands are started with command lines.
 
 use std::collections::BTreeMap;
-use std::fs::Permissions;
 use std::ops::{Deref, DerefMut};
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -156,8 +154,6 @@ impl Cluster {
         let (path, staged) = (self.path(name), self.path(".staged"));
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(&staged, contents).unwrap();
-        // Whatever the umask, a stop file must be private.
-        std::fs::set_permissions(&staged, Permissions::from_mode(0o600)).unwrap();
         std::fs::rename(staged, path).unwrap();
     }
 

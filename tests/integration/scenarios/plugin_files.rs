@@ -179,17 +179,9 @@ fn a_stop_file_stops_on_this_node_without_the_log() {
         "{before:?} {after:?}"
     );
 
-    // A file that others may write stops nothing.
     fs::set_permissions(&file, fs::Permissions::from_mode(0o666)).unwrap();
-    cluster.plugin_on(&node, "noter", |plugin| plugin.ticks > before[0]);
-    let problem = cluster
-        .status(node.machine)
-        .unwrap()
-        .stop_file
-        .unwrap()
-        .problem;
-    assert_contains(&problem.unwrap(), "chmod go-w");
-    cluster.logged(&node, "is ignored");
+    cluster.advance(secs(30));
+    assert_eq!(ticks(&cluster)[0], before[0], "the mode does not matter");
 
     // With all plugins stopped, the node gives up the lease.
     cluster.write("stop", "*\n");

@@ -2,7 +2,8 @@
 //!
 //! While the file exists, the listed plugins do not tick. A running tick is asked to end,
 //! and interrupted if it does not. The file must work when the log is poisoned or the
-//! database is unreachable, so it has no effect on other nodes.
+//! database is unreachable, so it has no effect on other nodes. Stopping is the safe reading of
+//! the file, so its owner and its mode do not matter.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read as _};
@@ -23,7 +24,7 @@ const ALL: &str = "*";
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StopList {
     pub(crate) names: BTreeSet<String>,
-    /// Why all or part of the file is ignored.
+    /// Why all or part of the file could not be read.
     pub(crate) problem: Option<String>,
     /// Whether the file exists.
     pub(crate) exists: bool,
@@ -35,19 +36,30 @@ impl StopList {
         self.names.contains(name) || self.names.contains(ALL)
     }
 
-    /// Reads the file. A missing file stops nothing.
+    /// Reads the file. A missing file stops nothing, and one whose names cannot be read stops everything.
     fn read(path: &Path) -> Self {
-        match text(path) {
-            Ok(None) => Self::default(),
-            Ok(Some(text)) => Self::parse(&text),
-            Err(error) => Self {
-                problem: Some(format!(
-                    "the stop file {} is ignored: {error}",
-                    path.display()
-                )),
-                exists: true,
-                ..Self::default()
-            },
+        let error = match text(path) {
+            Ok(None) => return Self::default(),
+            Ok(Some(text)) => return Self::parse(&text),
+            Err(error) => error,
+        };
+        let is_closed = matches!(
+            error.kind(),
+            io::ErrorKind::PermissionDenied | io::ErrorKind::FileTooLarge
+        );
+        let has_contents =
+            std::fs::metadata(path).is_ok_and(|file| file.is_file() && file.len() > 0);
+        let (names, effect) = if is_closed && has_contents {
+            (ALL, "cannot be read, so it stops every plugin")
+        } else {
+            ("", "is ignored")
+        };
+        Self {
+            problem: Some(format!(
+                "the stop file {} {effect}: {error}",
+                path.display()
+            )),
+            ..Self::parse(names)
         }
     }
 
@@ -77,7 +89,7 @@ impl StopList {
     }
 }
 
-/// Reads a file that only its owner can have written. `None` if it does not exist.
+/// Reads a regular file. `None` if it does not exist.
 fn text(path: &Path) -> io::Result<Option<String>> {
     let mut file = match open(path) {
         Ok(file) => file,
@@ -89,16 +101,13 @@ fn text(path: &Path) -> io::Result<Option<String>> {
     if !metadata.is_file() {
         return Err(io::Error::other("it is not a regular file"));
     }
-    trusted(&metadata)?;
     if metadata.len() > MAX_BYTES {
-        return Err(io::Error::other(format!(
-            "it has {} bytes; the limit is {MAX_BYTES}",
-            metadata.len()
-        )));
+        let reason = format!("it has {} bytes; the limit is {MAX_BYTES}", metadata.len());
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, reason));
     }
-    let mut text = String::new();
-    file.by_ref().take(MAX_BYTES).read_to_string(&mut text)?;
-    Ok(Some(text))
+    let mut bytes = Vec::new();
+    file.by_ref().take(MAX_BYTES).read_to_end(&mut bytes)?;
+    Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
 }
 
 #[cfg(unix)]
@@ -112,31 +121,6 @@ fn open(path: &Path) -> io::Result<std::fs::File> {
 #[cfg(not(unix))]
 fn open(path: &Path) -> io::Result<std::fs::File> {
     std::fs::File::open(path)
-}
-
-#[cfg(unix)]
-fn trusted(metadata: &std::fs::Metadata) -> io::Result<()> {
-    use std::os::unix::fs::MetadataExt as _;
-    let owner = metadata.uid();
-    let own = rustix::process::geteuid().as_raw();
-    if owner != own && owner != 0 {
-        return Err(io::Error::other(format!(
-            "it is owned by user {owner}; it must be owned by root or by user {own}, who runs \
-             Aedile"
-        )));
-    }
-    let mode = metadata.mode() & 0o777;
-    if mode & 0o022 != 0 {
-        return Err(io::Error::other(format!(
-            "its mode is {mode:o}, so other users can write to it; run `chmod go-w` on it"
-        )));
-    }
-    Ok(())
-}
-
-#[cfg(not(unix))]
-fn trusted(_: &std::fs::Metadata) -> io::Result<()> {
-    Ok(())
 }
 
 /// Reads the stop file, if one is configured.
@@ -207,27 +191,30 @@ mod tests {
     }
 
     #[test]
-    fn a_stop_file_writable_by_others_is_ignored() {
+    fn a_stop_file_is_obeyed_whatever_its_mode() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("stop");
         assert_eq!(StopList::read(&path), StopList::default());
-        std::fs::write(&path, "*\n").expect("written");
-        for (mode, honoured) in [(0o600, true), (0o644, true), (0o664, false), (0o646, false)] {
+        std::fs::write(&path, b"cleaner # caf\xe9\n").expect("written");
+        for mode in [0o600, 0o644, 0o664, 0o666, 0o200, 0o000] {
             std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).expect("set");
             let stops = StopList::read(&path);
-            assert_eq!(stops.stops("cleaner"), honoured, "{mode:o}");
-            assert_eq!(stops.problem.is_some(), !honoured, "{mode:o}: {stops:?}");
-            assert!(stops.exists);
+            assert!(stops.exists && stops.stops("cleaner"), "{mode:o}");
+            // Root can read it in any mode.
+            let is_closed = std::fs::read(&path).is_err();
+            assert_eq!(stops.stops("expiry"), is_closed, "{mode:o}");
+            assert_eq!(stops.problem.is_some(), is_closed, "{mode:o}");
         }
     }
 
     #[test]
-    fn a_directory_or_oversized_stop_file_is_ignored() {
+    fn a_directory_stops_nothing_and_an_oversized_file_everything() {
         let dir = tempfile::tempdir().expect("a directory");
         let stops = StopList::read(dir.path());
-        assert!(stops.problem.expect("named").contains("is ignored"));
+        assert!(stops.names.is_empty() && stops.problem.is_some());
         std::fs::write(dir.path().join("large"), vec![b'#'; 70_000]).expect("written");
         let stops = StopList::read(&dir.path().join("large"));
+        assert!(stops.stops("cleaner"));
         assert!(stops.problem.expect("named").contains("70000 bytes"));
     }
 }
