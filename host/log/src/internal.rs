@@ -9,6 +9,8 @@ use aedile_state::{Action, Command, Entry};
 use crate::store::{self, Access, SqlBackend};
 use crate::{Log, LogError, LogOptions, MetaUrl, RUNS_KEPT, Reader, RunRecord, View, schema};
 
+pub use aedile_sql::internal::{FormerFile, former_sqlite_file};
+
 pub use crate::activity::{ActivityLink, activity_table};
 pub use crate::health::{HealthRow, HealthRows, HealthTable, health_rows, health_table};
 pub use crate::history::index::{IndexState, index_history};

@@ -49,7 +49,9 @@ pub mod internal {
     pub use crate::exposure::{Grantee, TableAccess};
     pub use crate::locate::{metadata_server, primary_server};
     pub use crate::mysql_session::{MysqlSession, login_warning};
-    pub use crate::names::{PostgresSession, mariadb_name, postgres_names, sqlite_names};
+    pub use crate::names::{
+        FormerFile, PostgresSession, former_sqlite_file, mariadb_name, postgres_names, sqlite_names,
+    };
     pub use crate::postgres::named_schema;
     pub use crate::privileges::other_roles;
     pub use crate::redact::{mariadb_message, metadata_message, postgres_message};

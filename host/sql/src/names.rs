@@ -73,6 +73,39 @@ pub fn sqlite_names(path: &Path) -> Vec<String> {
     names
 }
 
+/// What is now at the path where a SQLite database used to be.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FormerFile {
+    /// Nothing, or the database that asks.
+    #[default]
+    Gone,
+    /// A file that may be any database.
+    Replaced,
+    /// The file that was there.
+    InPlace,
+}
+
+/// Looks for the file that had the `former` [names](sqlite_names), on behalf of a database whose names
+/// are `own`. It is recognised after a restart too, which can change the number of its device.
+pub fn former_sqlite_file(former: &[String], own: &[String]) -> FormerFile {
+    let inode_and_age = |name: &str| {
+        let (_boot, rest) = name.strip_prefix("sqlite-file:")?.split_once('/')?;
+        rest.split_once('/').map(|(_device, rest)| rest.to_owned())
+    };
+    let known: Vec<_> = (former.iter().filter_map(|name| inode_and_age(name))).collect();
+    let look = |name: &String| {
+        let (path, _machine) = name.strip_prefix("sqlite:")?.rsplit_once(" on ")?;
+        let names = sqlite_names(Path::new(path));
+        let file = names.get(1).filter(|file| !own.contains(file))?;
+        Some(if known.contains(&inode_and_age(file)?) {
+            FormerFile::InPlace
+        } else {
+            FormerFile::Replaced
+        })
+    };
+    former.iter().filter_map(look).max().unwrap_or_default()
+}
+
 enum Server {
     /// An address that means something else on another machine.
     Local(String),
@@ -127,6 +160,23 @@ fn machine() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_copy_finds_its_original_and_a_moved_file_does_not() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let [first, copy, moved] = ["on on.db", "copy", "moved"].map(|name| dir.path().join(name));
+        fs::write(&first, "rows").expect("written");
+        let former = sqlite_names(&first);
+        let seen_from = |path: &Path| former_sqlite_file(&former, &sqlite_names(path));
+        fs::copy(&first, &copy).expect("copied");
+        assert_eq!(seen_from(&first), FormerFile::Gone);
+        assert_eq!(seen_from(&copy), FormerFile::InPlace);
+        fs::rename(&first, &moved).expect("moved");
+        assert_eq!(seen_from(&moved), FormerFile::Gone);
+        assert_eq!(seen_from(&copy), FormerFile::Gone);
+        fs::write(&first, "other rows").expect("written");
+        assert_eq!(seen_from(&moved), FormerFile::Replaced);
+    }
 
     fn names(url: &str) -> Vec<String> {
         let session = PostgresSession {

@@ -221,6 +221,56 @@ async fn a_copy_that_has_fallen_behind_fails_its_check_without_advice_to_take_ov
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copied_directory_leads_once_it_is_confirmed_or_its_original_has_gone() {
+    const PASS: &str = "run --until-idle";
+    let mut shell = Shell::new(&Module::noter("job", "1.0.0", "key", "value"));
+    let enter = |shell: &mut Shell, name: &str| select(shell, name, &format!("{name}/store"));
+    enter(&mut shell, "original");
+    shell.aedile(0, "run --standalone --until-idle");
+    let mut node = shell.node("a", "");
+    logged(&node, "leading").await;
+    assert_eq!(node.stop(), Some(0));
+    for name in ["confirmed", "waiting"] {
+        shell.copy("original", name);
+        enter(&mut shell, name);
+        assert_eq!(refusal(&shell), "stale-store");
+        shell.aedile(5, PASS);
+    }
+    let waiting = shell.node("b", "");
+    logged(&waiting, "still in place").await;
+
+    enter(&mut shell, "confirmed");
+    for line in ["store confirm", PASS, "check"] {
+        shell.aedile(0, line);
+    }
+    shell.copy("confirmed", "second-hand");
+    enter(&mut shell, "second-hand");
+    shell.aedile(5, PASS);
+
+    let root = shell.dir.path().to_owned();
+    fs::rename(root.join("original"), root.join("moved")).unwrap();
+    logged(&waiting, "leading").await;
+    // Another cluster in its former place is no original.
+    enter(&mut shell, "original");
+    shell.aedile(0, "run --standalone --until-idle");
+    enter(&mut shell, "moved");
+    shell.aedile(0, PASS);
+}
+
+#[test]
+fn a_copied_database_with_the_same_store_leads_once_it_is_confirmed() {
+    let mut shell = cluster();
+    shell.copy("original", "copy");
+    select(&mut shell, "copy", "store");
+    assert_eq!(refusal(&shell), "copy");
+    shell.aedile(5, "run --until-idle");
+    shell.aedile(0, "store confirm");
+    shell.aedile(0, "run --until-idle");
+    select(&mut shell, "original", "store");
+    assert_eq!(refusal(&shell), "superseded");
+}
+
 #[test]
 fn an_interrupted_uninstall_is_finished_and_frees_the_store() {
     let shell = cluster();

@@ -1,8 +1,11 @@
 //! The addresses at which nodes have verified a standalone database. A copy carries the original's,
 //! so it can be told from it without the store.
 
+use std::time::Duration;
+
+use aedile_clock::SharedClock;
 use aedile_log::Log;
-use aedile_log::internal::addresses_of_log;
+use aedile_log::internal::{FormerFile, addresses_of_log, former_sqlite_file};
 use aedile_state::{Command, State};
 
 use crate::control::confirmed_write::record_decision;
@@ -47,6 +50,20 @@ fn verified(state: &State) -> Vec<String> {
 fn is_elsewhere(state: &State, own: &[String]) -> bool {
     let verified = verified(state);
     !verified.is_empty() && !own.iter().any(|address| verified.contains(address))
+}
+
+/// Looks for a SQLite file that this database may be a copy of. A path that does not answer is no evidence.
+pub(super) async fn former_file(state: &State, own: &[String], clock: &SharedClock) -> FormerFile {
+    const LIMIT: Duration = Duration::from_secs(5);
+    if !is_elsewhere(state, own) {
+        return FormerFile::Gone;
+    }
+    let (former, own) = (verified(state), own.to_vec());
+    let search = clock
+        .workers()
+        .run(move || former_sqlite_file(&former, &own));
+    let found = clock.timeout(LIMIT, search).await;
+    found.ok().and_then(Result::ok).unwrap_or_default()
 }
 
 /// The command that records a node's addresses, unless they are recorded. Without other nodes the

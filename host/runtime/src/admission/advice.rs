@@ -50,6 +50,23 @@ impl Refusal {
         )
     }
 
+    pub(super) fn copied_directory() -> Self {
+        RefusalKind::StaleStore.because(format!(
+            "the database and the store are copies, and their originals are still in place on this \
+             machine, so every job would run twice. To move the cluster here, stop its nodes and \
+             rename the original directory. To run the jobs from both, run `aedile store confirm` \
+             here. {STAGING_ADVICE}"
+        ))
+    }
+
+    pub(super) fn copied_database() -> Self {
+        RefusalKind::Copy.because(format!(
+            "the database is a copy, and its original is still in place on this machine; correct \
+             --meta-url. To move the cluster here, stop its nodes, and rename the original or run \
+             `aedile store confirm`. {STAGING_ADVICE}"
+        ))
+    }
+
     pub(super) fn second_store() -> Self {
         RefusalKind::StaleStore.because(
             "the cluster's running nodes use a store at another address, and have not been seen to \

@@ -1,8 +1,10 @@
 //! An operator's decision that a standalone database and a store are the cluster.
 
+use aedile_log::internal::FormerFile;
 use aedile_state::{Command, State};
 use aedile_storage::{StorageError, Store};
 
+use super::address;
 use super::facts::{Asker, Facts};
 use super::id::{KEY, Pairing, READ_ONLY_KEY, StoreId, random_token};
 use super::judge::{AdmissionVerdict, judge};
@@ -28,9 +30,23 @@ pub(crate) async fn review(
     }
 }
 
+/// Makes the database and the store the cluster's originals. Returns the commands that record it.
+pub(crate) async fn make_original(
+    store: &Store,
+    state: &State,
+    facts: &Facts,
+    is_alias: bool,
+) -> Result<Vec<Command>, RuntimeError> {
+    let mut commands = renew_id(store, state, facts, is_alias).await?;
+    if facts.former_file != FormerFile::Gone {
+        commands.extend(address::note(state, &facts.addresses, false));
+    }
+    Ok(commands)
+}
+
 /// Gives the store an id that no other copy of it or of the database has. Returns the commands that
 /// give it to the database.
-pub(crate) async fn renew_id(
+async fn renew_id(
     store: &Store,
     state: &State,
     facts: &Facts,

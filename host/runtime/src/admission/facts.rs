@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use aedile_log::internal::FormerFile;
+
 use super::contents::Contents;
 use super::id::Pairing;
 use super::judge::AdmissionVerdict;
@@ -80,6 +82,8 @@ pub(crate) struct Facts {
     pub(crate) contents: Option<Contents>,
     /// Whether another directory, at a recorded address, still has the same id.
     pub(crate) has_original: bool,
+    /// What is where nodes have verified the database, if it is elsewhere now.
+    pub(crate) former_file: FormerFile,
     /// Whether the store is known to accept files. Tried only if it lacks an id and a backup.
     pub(crate) is_writable: bool,
 }
@@ -124,6 +128,11 @@ impl Facts {
 
     pub(super) fn is_elsewhere(&self) -> bool {
         matches!(self.recorded, Recorded::OtherStore(_))
+    }
+
+    /// Whether the database and the store are both copies of originals that are still in their places.
+    pub(super) fn is_copied_directory(&self) -> bool {
+        self.has_original && self.former_file != FormerFile::Gone
     }
 
     /// Whether the file's author has recently used this database.

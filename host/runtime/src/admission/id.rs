@@ -19,7 +19,7 @@ use crate::model::cluster_id;
 use crate::model::entropy::nonce;
 use crate::model::error::RuntimeError;
 use crate::model::refusal::Refusal;
-use crate::model::store_record::Record;
+use crate::model::store_record::{Record, VERIFIED_ADDRESSES};
 
 /// The database's copy of the id. In the control range, which no plugin can write.
 pub(crate) const KEY: &str = "aedile/store-id";
@@ -195,7 +195,7 @@ pub async fn assign_new_id(log: &Log, store: &Store) -> Result<(), RuntimeError>
     let location = location.map_err(|error| RuntimeError::Storage(error.to_string()))?;
     let view = log.view();
     let inherited = view.state.kv_scan(ARCHIVE_KEYS, None).map(|(key, _)| key);
-    let inherited = inherited.chain([KEY, READ_ONLY_KEY, cluster_id::KEY]);
+    let inherited = inherited.chain([KEY, READ_ONLY_KEY, VERIFIED_ADDRESSES, cluster_id::KEY]);
     let mut commands: Vec<Command> = inherited
         .filter(|key| view.state.kv_get(key).is_some())
         .map(str::to_owned)

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use aedile_log::internal::FormerFile;
+
 use super::contents::{Backups, Contents};
 use super::facts::{Asker, Continuity, Facts, Sighting};
 use super::id::Pairing;
@@ -80,6 +82,9 @@ fn by_evidence(facts: &Facts) -> AdmissionVerdict {
     ) {
         return store;
     }
+    if facts.is_copied_directory() {
+        return AdmissionVerdict::Refused(Refusal::copied_directory());
+    }
     let has_lost_backup = facts.node().is_some_and(|node| node.has_lost_backup);
     match (rival(facts), &facts.continuity) {
         // A copy falls behind too, but restoring it is the wrong advice.
@@ -89,6 +94,9 @@ fn by_evidence(facts: &Facts) -> AdmissionVerdict {
         },
         (_, Continuity::Diverges(reason)) => AdmissionVerdict::Refused(Refusal::outdated(reason)),
         (Some(rival), _) => rival,
+        (None, _) if facts.former_file == FormerFile::InPlace => {
+            AdmissionVerdict::Refused(Refusal::copied_database())
+        }
         (None, Continuity::Unknown) if has_lost_backup => {
             AdmissionVerdict::Doubtful(Refusal::lost_backup())
         }

@@ -3,8 +3,8 @@
 //! `id` and `presence` are the two files in the store. `contents` is what else the store has of the
 //! cluster, and `occupancy` whether nodes use the database. `survey` gathers these as `facts`, and the
 //! pure function `judge` decides. `confirm` lets an operator overrule it. `lost_commits` decides what
-//! follows from rows that an accepted database has lost. `address` tells a copy from its original while
-//! the store does not answer.
+//! follows from rows that an accepted database has lost. `address` tells a copy from its original
+//! without the store.
 
 pub(crate) mod address;
 mod advice;

@@ -9,6 +9,7 @@ use aedile_state::internal::Mode;
 use aedile_storage::internal::{accepts_files, clock};
 use aedile_storage::{StorageError, Store};
 
+use super::address::former_file;
 use super::contents::{Contents, LastBackup, last_backup};
 use super::facts::{Asker, Continuity, Facts, Sighting};
 use super::id::{Pairing, StoreId, has_original};
@@ -149,6 +150,7 @@ impl<'a> Survey<'a> {
             addresses: self.database.addresses(),
             ..Facts::default()
         };
+        facts.former_file = former_file(&view.state, &facts.addresses, clock).await;
         let reading = Box::pin(self.read_files(&view, &mut facts));
         let read = clock.timeout(ANSWER_LIMIT, reading).await;
         let is_admitted = facts.node().is_some_and(|node| node.admitted.is_some());

@@ -17,7 +17,7 @@ pub enum RefusalKind {
     Outdated,
     /// An operator has confirmed another database.
     Superseded,
-    /// The nodes of another database use the store.
+    /// The nodes of another database use the store, or the database is a copy of a file that is in place.
     Copy,
 }
 

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::evidence::storage_error;
 use super::verdict::{Evidence, Finding, sizes_contradict};
-use crate::admission::confirm::{renew_id, review};
+use crate::admission::confirm::{make_original, review};
 use crate::archive::chain::Chain;
 use crate::archive::head::Head;
 use crate::archive::{ArchiveError, fork_record};
@@ -129,7 +129,7 @@ pub async fn confirm_store(
     decisions.push(record.replace());
     if let Some(facts) = &facts {
         // In one row, so that no node sees a part of the decision.
-        decisions.extend(renew_id(store, &after.state, facts, request.alias).await?);
+        decisions.extend(make_original(store, &after.state, facts, request.alias).await?);
         record_decision(log, decisions).await?;
     } else {
         for decision in decisions {
