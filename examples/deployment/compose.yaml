@@ -41,8 +41,9 @@ x-node: &node
     timeout: 6s
     start_period: 5m
   restart: unless-stopped
-  # Shutdown waits for running ticks to finish.
-  stop_grace_period: 90s
+  # A stop takes seconds, unless it lets a POST or a statement without a key finish.
+  # Keep this above your jobs' longest `wall` limit.
+  stop_grace_period: 3h
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

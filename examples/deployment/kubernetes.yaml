@@ -39,8 +39,9 @@ spec:
       automountServiceAccountToken: false
       # Otherwise a Service named aedile would inject variables that look like settings.
       enableServiceLinks: false
-      # Shutdown waits for running ticks to finish.
-      terminationGracePeriodSeconds: 90
+      # A stop takes seconds, unless it lets a POST or a statement without a key finish.
+      # Keep this above your jobs' longest `wall` limit.
+      terminationGracePeriodSeconds: 10800
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532

@@ -341,7 +341,7 @@ async fn the_admin_listener_is_refused_and_a_request_ends_with_the_lease() {
     write(
         &pico,
         "hook.toml",
-        "grants = ['http.send']\nlimits.wall = '10m'",
+        "grants = ['http.send']\nidempotent = true\nlimits.wall = '10m'",
     );
     let dir = pico.dir().to_str().unwrap();
     let flags = ["--plugin-dir", dir, "--admin=127.0.0.1:0", &allow(&server)];

@@ -9,7 +9,7 @@ use std::time::Duration;
 use aedile_admin::Listener;
 use aedile_ops::internal::{Listing, Subject};
 use aedile_ops::{Logins, Node};
-use aedile_runtime::internal::{PassReport, run_pass};
+use aedile_runtime::internal::{PassReport, StopProgress, run_pass};
 use aedile_runtime::plan::LeftObject;
 use aedile_runtime::{Observer, Outcome, Parts, Reclaimed, Runtime, RuntimeOptions};
 use aedile_storage::StoreOptions;
@@ -104,6 +104,7 @@ pub(crate) async fn run(config: &Config, leaf: &clap::ArgMatches) -> anyhow::Res
 struct Supervision {
     hangup: Option<Signal>,
     watchdog: Option<watchdog::Watchdog>,
+    progress: StopProgress,
 }
 
 impl Supervision {
@@ -112,9 +113,11 @@ impl Supervision {
         if crate::simulation::process().is_some() {
             return Ok(Self::default());
         }
+        let progress = StopProgress::default();
         Ok(Self {
             hangup: Some(signals::notifications()?),
-            watchdog: Some(watchdog::Watchdog::start(stop.clone())?),
+            watchdog: Some(watchdog::Watchdog::start(stop.clone(), progress.clone())?),
+            progress,
         })
     }
 
@@ -147,6 +150,7 @@ async fn serve(
     let json = config.switch(settings::JSON)?;
     let mut setup = node(config)?;
     setup.standalone = config.is_standalone()?;
+    setup.services.stop_progress = supervision.progress.clone();
     if until_idle && !setup.runtime.contends {
         let reason =
             "cannot be combined with --until-idle, because a pass needs the lease".to_owned();

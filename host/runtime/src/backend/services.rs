@@ -15,6 +15,7 @@ use crate::control::listings::Listings;
 use crate::control::{NodeConfig, builtin_record};
 use crate::model::options::{Builtin, RuntimeOptions};
 use crate::model::run_limits::RunLimits;
+use crate::model::stop_progress::StopProgress;
 use crate::model::trash::Delays;
 
 /// A node's optional outside services and further settings. The default has no service.
@@ -52,6 +53,9 @@ pub struct Services {
     /// In the preflight of a jobs file, what its other jobs will have.
     #[doc(hidden)]
     pub proposed_configs: Arc<ProposedConfigs>,
+    /// Lets a watchdog tell a slow stop from one that hangs.
+    #[doc(hidden)]
+    pub stop_progress: StopProgress,
     /// Set in dry runs that may lack the nodes' settings, where an absent one is no error.
     pub(crate) assume_configured: bool,
     /// Set in a dry run that has the plugin's [`Services::databases`] all the same.

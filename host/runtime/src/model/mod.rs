@@ -28,6 +28,7 @@ pub(crate) mod schedule;
 pub(crate) mod schema;
 pub(crate) mod settings;
 pub mod status;
+pub(crate) mod stop_progress;
 pub(crate) mod store_record;
 pub(crate) mod tick;
 pub(crate) mod tick_report;

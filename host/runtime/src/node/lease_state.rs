@@ -56,6 +56,13 @@ impl LeaseState {
         lock(&self.active).remove(lease);
     }
 
+    /// Declares that the terms in progress end because the node stops.
+    pub(crate) fn begin_handovers(&self) {
+        for tasks in lock(&self.active).values() {
+            tasks.handover.begin();
+        }
+    }
+
     /// The number of terms that this process has begun.
     pub(crate) fn term_count(&self) -> u64 {
         self.term_count.load(Ordering::Relaxed)

@@ -123,6 +123,7 @@ impl Supervisor {
                 () = clock.sleep(POLL_INTERVAL) => {}
             }
         }
+        self.context.leases.begin_handovers();
         // Holds decide whether the lease is reserved, so pick up any that were just added.
         if self.takes_over {
             let _ = self.context.deps.log.catch_up(POLL_INTERVAL).await;

@@ -22,9 +22,10 @@ use crate::guard::Guards;
 use crate::model::watchdog::Watchdog;
 use crate::source::PluginSet;
 use crate::tasks::TermTasks;
+use crate::tasks::handover::RECORDING_LIMIT;
 use crate::tasks::health::HealthCache;
 
-/// How long a tick may continue after it is asked to stop.
+/// How long a tick may continue after it is asked to stop, unless a handover spares it.
 pub(super) const GRACE: Duration = Duration::from_secs(2);
 /// Delay before restarting a failed task or retrying the log.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -208,6 +209,10 @@ async fn run(term: &Arc<TermContext>, set: &mut watch::Receiver<Arc<PluginSet>>)
             }
         }
     }
+    let handover = &term.tasks.handover;
+    if term.step_down.get().is_some() {
+        handover.begin();
+    }
     term.soft.cancel();
     let joined = async {
         while tasks.join_next().await.is_some() {}
@@ -217,7 +222,15 @@ async fn run(term: &Arc<TermContext>, set: &mut watch::Receiver<Arc<PluginSet>>)
     };
     tokio::pin!(joined);
     // A lost lease interrupts at once: the engine reads the authority itself.
-    let has_joined = term.clock.timeout(GRACE, &mut joined).await.is_ok();
+    let mut has_joined = term.clock.timeout(GRACE, &mut joined).await.is_ok();
+    let progress = &term.guards.services.stop_progress;
+    if !has_joined && handover.finish_calls(&term.clock, progress).await {
+        has_joined = term
+            .clock
+            .timeout(RECORDING_LIMIT, &mut joined)
+            .await
+            .is_ok();
+    }
     let last_set = set.borrow().clone();
     backups::before_stop(term, &last_set).await;
     if !has_joined {

@@ -4,6 +4,7 @@
 
 pub(crate) mod backup;
 pub(crate) mod files;
+pub(crate) mod handover;
 pub(crate) mod health;
 pub(crate) mod picomq;
 
@@ -11,6 +12,7 @@ use std::sync::Arc;
 
 use self::backup::ArchiveWriter;
 use self::files::FileTotals;
+use self::handover::Handover;
 use self::health::HealthCache;
 use self::picomq::orphans::OrphanSweeper;
 use self::picomq::parts::LeakedParts;
@@ -24,6 +26,7 @@ pub(crate) struct TermTasks<B> {
     pub(crate) parts: LeakedParts,
     pub(crate) archive: ArchiveWriter,
     pub(crate) file_totals: FileTotals,
+    pub(crate) handover: Arc<Handover>,
     /// `None` in a dry run.
     pub(crate) health: Option<Arc<HealthCache>>,
 }
@@ -36,6 +39,7 @@ impl<B> TermTasks<B> {
             parts: LeakedParts::default(),
             archive: ArchiveWriter::default(),
             file_totals: FileTotals::default(),
+            handover: Arc::default(),
             health: None,
         }
     }

@@ -14,6 +14,7 @@ mod previews;
 mod proxy;
 mod receivers;
 mod sql;
+mod stops;
 mod terminal;
 
 use std::fs;

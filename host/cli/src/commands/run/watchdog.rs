@@ -7,6 +7,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use aedile_runtime::Observer;
+use aedile_runtime::internal::StopProgress;
 use tokio_util::sync::CancellationToken;
 
 use crate::exit::Exit;
@@ -15,7 +16,7 @@ use crate::output::stderr;
 const POLL: Duration = Duration::from_secs(1);
 /// Polls for which a stall must last. Counting polls ignores time in which the process was paused.
 const STALL_POLLS: u32 = 10;
-/// Polls for which a shutdown may last.
+/// Polls for which a shutdown may last, after any call that it lets finish.
 const SHUTDOWN_POLLS: u32 = 30;
 
 /// The watchdog's thread, which is joined on drop.
@@ -23,7 +24,7 @@ pub(super) struct Watchdog(Option<(mpsc::Sender<Observer>, JoinHandle<()>)>);
 
 impl Watchdog {
     /// Starts the thread. A shutdown begins when `stop` is cancelled.
-    pub(super) fn start(stop: CancellationToken) -> std::io::Result<Self> {
+    pub(super) fn start(stop: CancellationToken, progress: StopProgress) -> std::io::Result<Self> {
         let (sender, nodes) = mpsc::channel::<Observer>();
         let watch = move || {
             let mut node = None;
@@ -35,6 +36,7 @@ impl Watchdog {
                     Err(RecvTimeoutError::Disconnected) => return,
                 }
                 let stall = node.as_ref().and_then(Observer::stall);
+                polls.note_progress(progress.count());
                 if let Some((exit, reason)) = polls.judge(stall, stop.is_cancelled()) {
                     stderr::exit(exit.code().into(), format!("exiting: {reason}"));
                 }
@@ -67,9 +69,17 @@ impl Drop for Watchdog {
 struct Polls {
     stalled: u32,
     stopping: u32,
+    progress: u64,
 }
 
 impl Polls {
+    /// Starts the shutdown's time again if it has waited for a call since the last poll.
+    fn note_progress(&mut self, count: u64) {
+        if std::mem::replace(&mut self.progress, count) != count {
+            self.stopping = 0;
+        }
+    }
+
     /// Counts a poll. Returns the exit code and the reason if the process must end.
     fn judge(&mut self, stall: Option<String>, stopping: bool) -> Option<(Exit, String)> {
         self.stalled = stall.as_ref().map_or(0, |_| self.stalled + 1);
@@ -96,6 +106,16 @@ mod tests {
             let (exit, _) = polls.judge(stalled.then(String::new), stopping)?;
             Some((number, exit))
         })
+    }
+
+    #[test]
+    fn the_time_of_a_shutdown_counts_from_the_end_of_its_last_call() {
+        let mut polls = Polls::default();
+        let exit = (1..1000).find(|&number| {
+            polls.note_progress(number.min(500));
+            polls.judge(None, true).is_some()
+        });
+        assert_eq!(exit, Some(499 + u64::from(SHUTDOWN_POLLS)));
     }
 
     #[test]

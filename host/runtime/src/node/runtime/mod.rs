@@ -111,10 +111,12 @@ impl Runtime {
             let views = log.views();
             let follow = sources.follow(context.plugins.set.clone(), views, stop.clone(), path);
             let follow = tokio::spawn(follow);
+            // The stop file also ends a call that delays the stop.
+            let ticks_ended = CancellationToken::new();
             let stops = context.deps.options.stop_file.clone().map(|path| {
                 let stops = context.plugins.stops.clone();
                 let clock = context.deps.clock.clone();
-                tokio::spawn(stop_file::follow(path, stops, clock, stop.clone()))
+                tokio::spawn(stop_file::follow(path, stops, clock, ticks_ended.clone()))
             });
             let freezes = tokio::spawn(stop.clone().run_until_cancelled_owned({
                 let context = context.clone();
@@ -122,12 +124,19 @@ impl Runtime {
             }));
             let supervisor = Supervisor::new(context.clone(), keeper, status);
             let stopping = stop.clone();
-            let ended = stop.clone().drop_guard();
+            let ended = (stop.clone().drop_guard(), ticks_ended.drop_guard());
             let store = context.deps.store.clone();
             let clock = context.deps.clock.clone();
             let watchdog = context.watchdog.clone();
+            let progress = context.deps.services.stop_progress.clone();
             let work = tokio::spawn(async move {
-                let supervised = supervisor.run(stopping);
+                let supervised = async {
+                    tokio::select! {
+                        biased;
+                        () = supervisor.run(stopping) => {}
+                        never = progress.follow() => match never {},
+                    }
+                };
                 watchdog.register("the scheduler").run(supervised).await;
                 // Stop the other tasks even if the supervisor ended on its own.
                 drop(ended);
@@ -313,7 +322,7 @@ impl RuntimeHandle {
     }
 
     /// Ends the ticks, releases the lease and closes the log. Every task has been joined on
-    /// return.
+    /// return. A call that cannot be repeated may first finish, within its tick's time limit.
     pub async fn stop(mut self) {
         self.stop.cancel();
         if let Some(work) = self.work.take()
