@@ -104,6 +104,10 @@ impl Service for Http {
         Needs::MetadataInUse
     }
 
+    fn is_unrepeatable(request: &CheckedRequest) -> bool {
+        request.is_post_or_patch()
+    }
+
     async fn send<B: Backend>(
         &mut self,
         host: &PluginHost<B>,

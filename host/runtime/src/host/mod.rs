@@ -56,6 +56,7 @@ use crate::host::picomq::streams::names::{self, StreamNames};
 use crate::host::picomq::streams::usage;
 use crate::model::settings::PluginSettings;
 use crate::tasks::TermTasks;
+use crate::tasks::handover::Reprieve;
 
 /// The host for one tick of one plugin.
 #[derive(Debug)]
@@ -76,6 +77,8 @@ pub(crate) struct PluginHost<B: Backend> {
     pub(crate) is_idempotent: bool,
     /// Cancelled when the tick is asked to return.
     pub(crate) stop: CancellationToken,
+    /// Lets a call that cannot be repeated outlast a stop or a step-down.
+    pub(crate) reprieve: Arc<Reprieve>,
     pub(crate) keys: KeyRule,
     /// The prefixes of the stream names that the plugin may create and append to.
     append_prefixes: Vec<String>,
@@ -135,6 +138,7 @@ impl<B: Backend> PluginHost<B> {
             run: None,
             is_idempotent: false,
             stop: CancellationToken::new(),
+            reprieve: Arc::default(),
             keys: KeyRule::new(plugin, settings.kv_prefixes.clone()),
             quota: KvQuota::new(settings.limits.kv_bytes),
             append_prefixes: settings

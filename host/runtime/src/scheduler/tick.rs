@@ -30,6 +30,7 @@ use crate::model::trigger::{Items, RunTrigger};
 use crate::source::LoadedPlugin;
 use crate::tasks::TermTasks;
 use crate::tasks::files::file_bytes;
+use crate::tasks::handover::Reprieve;
 
 /// The node and epoch of the current term.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -302,6 +303,8 @@ pub(crate) async fn tick_on<B: Backend + std::fmt::Debug>(
     let stop = control.stop.clone();
     host.stop = stop.clone();
     host.is_idempotent = loaded.is_idempotent();
+    host.reprieve = Reprieve::new(&tasks.handover, loaded.is_idempotent());
+    let control = host.reprieve.confine(control);
     host.file_bytes = file_bytes(guards.services.file_bytes, &loaded.manifest().grants);
     host.randomness = loaded.plugin.declarations().randomness;
     host.mask_listed_secrets().await;

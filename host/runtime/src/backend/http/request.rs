@@ -82,6 +82,10 @@ impl CheckedRequest {
         })
     }
 
+    pub(crate) fn is_post_or_patch(&self) -> bool {
+        matches!(self.method, Method::POST | Method::PATCH)
+    }
+
     /// Describes the request for a dry run.
     pub(crate) fn effect(&self) -> Effect {
         let detail = format!(

@@ -55,6 +55,11 @@ pub(super) trait Service {
 
     fn needs(request: &Self::Checked) -> Needs;
 
+    /// Whether sending the call again could apply it twice.
+    fn is_unrepeatable(_request: &Self::Checked) -> bool {
+        false
+    }
+
     /// Makes a live call. The future can be dropped at any time.
     async fn send<B: Backend>(
         &mut self,
@@ -75,7 +80,11 @@ pub(super) trait Service {
 
     /// Resolves when a call in progress must be abandoned, which ends its tick.
     async fn interrupted<B: Backend>(host: &PluginHost<B>) {
-        host.guards.backend.over().await;
+        tokio::select! {
+            biased;
+            () = host.guards.backend.over() => {}
+            () = host.reprieve.interrupted() => {}
+        }
     }
 
     /// What to count for the last call. An abandoned one has no result.
@@ -114,6 +123,10 @@ impl<B: Backend> PluginHost<B> {
                 Err(refusal) => refusal,
             }
         } else {
+            let is_unrepeatable = S::is_unrepeatable(&request);
+            let _open = is_unrepeatable
+                .then(|| self.reprieve.begin_call())
+                .transpose()?;
             match self.admit_call(S::needs(&request)).await? {
                 Ok(()) => return service.send(self, request).await,
                 Err(refusal) => refusal,

@@ -21,6 +21,7 @@ use super::PluginHost;
 use super::notes::CallRecord;
 use super::outside::{Account, DryAnswer, Needs, Returned, Service};
 use crate::backend::{Backend, Dry};
+use crate::control;
 use crate::model::lock;
 
 /// The grace period for a call after a stop request, which a blocked plugin cannot check for.
@@ -239,6 +240,10 @@ impl Service for Sql {
         }
     }
 
+    fn is_unrepeatable(request: &Checked) -> bool {
+        CallKind::of(&request.call) == CallKind::Autocommit
+    }
+
     async fn send<B: Backend>(
         &mut self,
         host: &PluginHost<B>,
@@ -278,7 +283,17 @@ impl Service for Sql {
     /// The engine drops a SQL call when the lease ends, which saves a timer for each.
     async fn interrupted<B: Backend>(host: &PluginHost<B>) {
         host.stop.cancelled().await;
-        host.guards.backend.clock().sleep(STOP_GRACE).await;
+        let backend = &host.guards.backend;
+        let is_switched_off = || {
+            let latest = control::latest(&backend.latest().state, &host.plugin);
+            matches!(latest, Some(Ok(last)) if last.record.removed || !last.record.enabled)
+        };
+        loop {
+            backend.clock().sleep(STOP_GRACE).await;
+            if !host.reprieve.is_awaited() || is_switched_off() {
+                return;
+            }
+        }
     }
 
     fn entries(&mut self, result: Option<&Returned<Self>>) -> impl Iterator<Item = CallRecord> {
