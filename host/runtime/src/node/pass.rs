@@ -1,5 +1,6 @@
 //! A single live pass: acquire the lease, drain the backlog, release the lease.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -8,8 +9,9 @@ use aedile_engine::Control;
 use aedile_lease::{Authority, Keeper, Leadership, Term};
 use tokio_util::sync::CancellationToken;
 
-use crate::backend::{BackendError, Live};
+use crate::backend::{Backend as _, BackendError, Live};
 use crate::control::lease_history::{add_problems, record};
+use crate::control::open_terms::SINCE;
 use crate::control::requested::queue::runnable_runs;
 use crate::guard::update_parked;
 use crate::model::error::RuntimeError;
@@ -21,6 +23,7 @@ use crate::node::lease_state::{PICOMQ_HOLDER_HINT, frozen_message};
 use crate::node::{admission_monitor, presence, truncation};
 use crate::scheduler::{Leader, LeaderIdentity, Pass, left_over};
 use crate::tasks::TermTasks;
+use crate::tasks::handover::RECORDING_LIMIT;
 
 /// The result of a single pass, with what the released [`Outcome`] has no field for.
 #[derive(Debug)]
@@ -118,7 +121,13 @@ async fn run_admitted(
     let clock = &context.deps.clock;
     let term = held.term.clone();
     let new_record = || record(None, node, &term.holder, term.epoch, clock.unix());
-    context.leases.history.enqueue(new_record());
+    // A pass has no heartbeat, so this shows a command which changes it has seen.
+    let mut began = new_record();
+    if let Ok(now) = context.deps.log.database_now().await {
+        began.detail[SINCE] = now.0.into();
+    }
+    context.leases.history.enqueue(began);
+    context.leases.history.write(&context.deps.log, clock).await;
     let work = Box::pin(lead(context, &held.tasks, &held.term, stop));
     let work = async {
         let outcome = truncation::during_pass(context, &held.tasks, stop, work).await;
@@ -127,6 +136,7 @@ async fn run_admitted(
     };
     let outcome = tokio::select! {
         biased;
+        never = held.follow_stop(stop) => match never {},
         outcome = work => outcome,
         never = context.job_health.sync() => match never {},
     };
@@ -155,7 +165,7 @@ async fn run_admitted(
 /// Fails if the pass is limited to a plugin that it would not run.
 fn check_selection(context: &NodeContext) -> Result<(), RuntimeError> {
     let only = &context.deps.services.only_plugins;
-    let set = context.plugins.for_single_pass(only);
+    let set = (context.plugins).for_single_pass(&context.deps.log.view().state, only);
     let runs = |name: &String| {
         set.plugins
             .get(name)
@@ -202,10 +212,26 @@ impl AcquiredTerm {
         }
         keeper.set_eligible(Ok(()));
         let (term, authority) = acquire(context, wait, stop).await?;
-        // Once asked to stop, the pass sends no further requests.
-        let hard = stop.child_token();
+        let hard = CancellationToken::new();
         let tasks = context.tasks(&term, authority, hard.clone());
         Ok(Self { tasks, term, hard })
+    }
+
+    /// Once asked to stop, the pass sends no further requests, unless a tick is in a call that cannot be
+    /// repeated. That one may finish, and record its outcome.
+    async fn follow_stop(&self, stop: &CancellationToken) -> Infallible {
+        stop.cancelled().await;
+        let (handover, guards) = (&self.tasks.handover, &self.tasks.guards);
+        let clock = &guards.backend.clock;
+        handover.begin();
+        if handover
+            .finish_calls(clock, &guards.services.stop_progress)
+            .await
+        {
+            clock.sleep(RECORDING_LIMIT).await;
+        }
+        self.hard.cancel();
+        std::future::pending().await
     }
 
     /// Stop, join what is in flight, then release.
@@ -274,7 +300,10 @@ async fn lead(
 ) -> Result<(Outcome, Vec<String>), RuntimeError> {
     let guards = &tasks.guards;
     let only = &context.deps.services.only_plugins;
-    let set = context.plugins.for_single_pass(only);
+    // A plugin may have been disabled during the wait for the lease.
+    let view = guards.backend.fresh().await;
+    let view = view.unwrap_or_else(|_| context.deps.log.view());
+    let set = context.plugins.for_single_pass(&view.state, only);
     let all = context.plugins.set.borrow().clone();
     for (name, loaded) in &all.plugins {
         if let Some(lease) = loaded.settings.lease.as_ref()
@@ -298,13 +327,10 @@ async fn lead(
     });
     let control = || {
         let authority = guards.backend.authority.clone();
-        let stop = stop.clone();
+        let hard = guards.backend.stop.clone();
         Control {
-            authority: Arc::new({
-                let stop = stop.clone();
-                move || !stop.is_cancelled() && authority.holds()
-            }),
-            stop,
+            authority: Arc::new(move || !hard.is_cancelled() && authority.holds()),
+            stop: stop.clone(),
         }
     };
     if let Err(error) = update_parked(guards)

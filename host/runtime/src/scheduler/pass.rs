@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use aedile_engine::Control;
+use aedile_state::State;
 
 use super::drain::{MAX_TICKS, MAX_UNSEEN_TICKS, Ticker, drain};
 use super::pass_schedule::{PassSchedule, Standing};
@@ -16,6 +17,7 @@ use super::status::{TickStatus, Work};
 use super::{TickResult, ownership};
 use crate::backend::{Backend as _, BackendError};
 use crate::control::requested::queue::runnable_runs;
+use crate::control::rollback::is_withdrawn;
 use crate::model::lineage;
 use crate::model::timetable::Timetable;
 use crate::model::trigger::{Items, RunTrigger};
@@ -270,7 +272,14 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
         role: Trigger,
     ) -> TickResult {
         let (name, clock) = (loaded.name(), self.leader.queue_owner().clock);
+        let may_start = |state: &State| !is_withdrawn(state, name, loaded.revision);
         let mut ready = self.acquire(loaded).await;
+        if self.leader.stop.is_cancelled() {
+            ready = Err(BackendError::LeaseLost);
+        } else if !may_start(&self.leader.tasks.guards.backend.latest().state) {
+            let reason = "it was disabled, removed or rolled back during the pass";
+            ready = Err(BackendError::Unavailable(reason.to_owned()));
+        }
         let mut schedule = self.schedules.remove(name);
         if let Some(schedule) = &mut schedule
             && role == Trigger::Schedule
@@ -285,7 +294,11 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
         let (control, began) = ((self.control)(), clock.boot());
         let runner = self.runner(name);
         let ticked = match ready {
-            Ok(()) => runner.tick(loaded, trigger, offer, control, |_| true).await,
+            Ok(()) => {
+                runner
+                    .tick(loaded, trigger, offer, control, may_start)
+                    .await
+            }
             Err(error) => TickResult::not_started(clock.unix(), error),
         };
         if let Some(schedule) = &mut schedule {
