@@ -221,7 +221,7 @@ impl<'a> Absentees<'a> {
         if job.belongs_to(self.group) {
             "add --prune".to_owned()
         } else {
-            format!("first run `aedile plugin remove {} --wait`", job.name)
+            format!("first run `aedile plugin remove {}`", job.name)
         }
     }
 

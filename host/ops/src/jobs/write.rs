@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::draft::JobStep;
 use super::{Job, JobOutcome, JobsPlan, Removal};
-use crate::change::rollout::{Rollout, Verdict, wait_for_all};
+use crate::change::rollout::{Rollout, Verdict, await_stops, wait_for_all};
 use crate::connection::Connection;
 use crate::standalone::admission::notices::{Effect, log_notice};
 use crate::{Author, Cluster, Editor, Error, ErrorKind, Outcome, Report};
@@ -52,11 +52,14 @@ pub enum Ending {
     Stopped,
     /// A node may still be running a removed job, so nothing was deployed.
     RemovalPending,
+    /// Every change is written, but a node may still be running a disabled job.
+    DisablePending,
 }
 
 impl JobsPlan {
     /// Writes the removals, awaits the end of their ticks, and then writes the jobs that change, in the
-    /// file's order but with archives first. It notes each outcome. `stop` ends it between two writes.
+    /// file's order but with archives first. Then it awaits the end of the disabled jobs' ticks. It notes
+    /// each outcome. `stop` ends it between two writes.
     ///
     /// # Errors
     /// [`Self::check`] fails, a job was changed concurrently, or the database or the store fails. The
@@ -83,8 +86,8 @@ impl JobsPlan {
             if !self.removals.is_empty() {
                 on_progress(Progress::AwaitsRemovals);
             }
-            let waiting = Box::pin(self.await_removals(cluster, log));
-            match stop.run_until_cancelled(waiting).await.transpose()? {
+            let waiting = Box::pin(self.await_removals(log));
+            match stop.run_until_cancelled(waiting).await {
                 Some(Ending::Complete) => {}
                 other => return Ok(other.unwrap_or(Ending::Stopped)),
             }
@@ -95,7 +98,8 @@ impl JobsPlan {
                 Box::pin(deploy(cluster, log, job, author)).await?;
                 on_progress(Progress::Deployed(job));
             }
-            Ok(Ending::Complete)
+            let waiting = stop.run_until_cancelled(Box::pin(self.await_disabled(log)));
+            Ok(waiting.await.unwrap_or(Ending::Stopped))
         };
         let written = written.await;
         if has_changes {
@@ -111,12 +115,12 @@ impl JobsPlan {
     }
 
     /// An earlier command's removal joins this one's if it has yet to take effect.
-    async fn await_removals(&mut self, cluster: &Cluster, log: &Log) -> Result<Ending, Error> {
+    async fn await_removals(&mut self, log: &Log) -> Ending {
         let removals = self.removals.iter().chain(&self.earlier_removals);
         let changes: Vec<_> = removals
             .map(|removal| (&*removal.report, removal.revision))
             .collect();
-        let mut rollouts = wait_for_all(cluster, log, &changes, self.removal_timeout).await?;
+        let mut rollouts = await_stops(log, &changes, self.removal_timeout).await;
         for removal in self.removals.iter_mut().chain(&mut self.earlier_removals) {
             removal.rollout = rollouts.remove(&removal.plugin);
         }
@@ -124,10 +128,31 @@ impl JobsPlan {
         let earlier = self.earlier_removals.drain(..);
         self.removals.extend(earlier.filter(is_pending));
         if self.removals.iter().any(is_pending) {
-            Ok(Ending::RemovalPending)
+            Ending::RemovalPending
         } else {
-            Ok(Ending::Complete)
+            Ending::Complete
         }
+    }
+
+    /// Includes the unchanged jobs, which an earlier command may have failed to wait for.
+    async fn await_disabled(&mut self, log: &Log) -> Ending {
+        let changes: Vec<_> = (self.jobs.iter())
+            .filter_map(|job| match &job.step {
+                JobStep::Await(report) if report.had_live_version && !report.record.enabled => {
+                    Some((&**report, job.revision.filter(|number| *number > 0)?))
+                }
+                _ => None,
+            })
+            .collect();
+        let mut pending = await_stops(log, &changes, self.removal_timeout).await;
+        pending.retain(|_, rollout| !rollout.succeeded());
+        if pending.is_empty() {
+            return Ending::Complete;
+        }
+        for job in &mut self.jobs {
+            job.rollout = pending.remove(&job.plugin);
+        }
+        Ending::DisablePending
     }
 
     /// Waits up to `timeout` for the nodes, and notes each job's rollout and result.

@@ -192,10 +192,20 @@ impl<'a> Request<'a> {
             Ending::Complete => {}
             Ending::RemovalPending => {
                 if !self.json {
-                    render::pending_removals(plan);
+                    render::pending_stops(plan);
                 }
                 let text = "a removed job may still be running, so no job was deployed";
                 output::stderr::line(&format!("error: {text}; {}", render::interruption(plan)));
+                return Ok(Exit::Plugin);
+            }
+            Ending::DisablePending => {
+                if !self.json {
+                    render::pending_stops(plan);
+                }
+                output::stderr::line(
+                    "error: every change is written, but a disabled job may still be running; repeat \
+                     the command to wait longer",
+                );
                 return Ok(Exit::Plugin);
             }
             _ => {

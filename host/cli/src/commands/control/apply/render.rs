@@ -150,15 +150,13 @@ pub(super) fn interruption(plan: &JobsPlan) -> String {
     format!("stopped, having {written}; repeat the command to complete it")
 }
 
-/// Prints what holds up the removals.
-pub(super) fn pending_removals(plan: &JobsPlan) {
-    for removal in &plan.removals {
-        if let Some(rollout) = removal
-            .rollout
-            .as_ref()
-            .filter(|rollout| !rollout.succeeded())
-        {
-            line(&removal.plugin);
+/// Prints what holds up the removed and the disabled jobs.
+pub(super) fn pending_stops(plan: &JobsPlan) {
+    let removed = plan.removals.iter().map(|job| (&job.plugin, &job.rollout));
+    let disabled = plan.jobs.iter().map(|job| (&job.plugin, &job.rollout));
+    for (name, rollout) in removed.chain(disabled) {
+        if let Some(rollout) = rollout.as_ref().filter(|rollout| !rollout.succeeded()) {
+            line(name);
             render::pending_nodes(&rollout.nodes);
         }
     }
