@@ -167,7 +167,9 @@ pub mod internal {
     pub use crate::control::job_health::facts::{Attempt, RunResult};
     pub use crate::control::job_health::roster::KnownFacts;
     pub use crate::control::job_health::{HealthState, JobHealth};
+    pub use crate::control::open_terms::{OpenTerm, TermWatch};
     pub use crate::model::heartbeat::{ArchiveHealth, Heartbeat, Permissions, latest_leader};
+    pub use crate::model::stop_progress::StopProgress;
     pub use crate::node::observer::{
         archive_health, are_parts_blocked, is_loaded, known_facts, own_heartbeat, own_run_limits,
         own_store, refresh_facts,

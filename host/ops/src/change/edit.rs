@@ -72,7 +72,8 @@ impl<'a> Editor<'a> {
         }
     }
 
-    /// Writes the edit as a new revision, unless it changes nothing.
+    /// Writes the edit as a new revision, unless it changes nothing. After a disable or a removal,
+    /// [`await_stop_on`](crate::rollout::await_stop_on) waits for a tick in progress.
     ///
     /// # Errors
     /// The edit is invalid for this plugin, conflicts with another, or cannot be written.

@@ -39,6 +39,7 @@ mod local;
 pub(crate) mod lost_commits;
 pub(crate) mod new_runs;
 pub(crate) mod node_config;
+pub(crate) mod open_terms;
 pub(crate) mod pattern;
 pub(crate) mod picomq;
 pub(crate) mod probation;
