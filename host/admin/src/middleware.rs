@@ -64,7 +64,7 @@ async fn run_limited(app: &Arc<AppState>, request: Request, next: Next) -> Respo
         metrics::count_rejection("busy");
         return Problem::busy().into_response();
     }
-    let limit = if task {
+    let limit = if task || awaits_ticks(&request) {
         program::LIMIT
     } else {
         REQUEST_TIMEOUT
@@ -140,6 +140,13 @@ fn admit(app: &AppState, request: &Request) -> Result<(), Refused> {
 /// restarts the node, which a request flood must not be able to cause.
 pub(crate) fn is_unlimited(path: &str) -> bool {
     path == "/livez"
+}
+
+/// Whether the request stops jobs, and waits for the end of their ticks.
+fn awaits_ticks(request: &Request) -> bool {
+    let path = request.uri().path();
+    let disables = path.starts_with("/api/v1/plugins/") && path.ends_with("/disable");
+    *request.method() == Method::POST && (disables || path == "/api/v1/lease/freeze")
 }
 
 /// Whether the request runs in a child process, with higher time and size limits.

@@ -154,7 +154,8 @@ fn run() -> Command {
             "Start a node that runs the jobs while it holds the lease. Run it on two or more \
              machines: if the leader fails, another node takes over within seconds.\n\n\
              On SIGTERM or SIGINT the node stops its ticks and releases the lease for an \
-             immediate handover. A second signal exits at once and leaves the lease to expire. \
+             immediate handover. It first lets a POST, a PATCH or a statement without a key \
+             finish, unless its job is idempotent. A second signal exits at once and leaves the lease to expire. \
              Logs go to standard error.",
         )
         .after_long_help(
@@ -259,8 +260,9 @@ fn lease() -> Command {
                     "Pause all jobs by blocking all leases until `aedile lease unfreeze` or \
                      --until. Released PicoMQ keeps running its own cleaner unless Aedile had \
                      taken over its lease; the output says which applies.\n\n\
-                     The leader stops at its next renewal, or at the latest when its lease \
-                     expires. The freeze is stored in the database, so it also applies to nodes \
+                     The command succeeds once no tick is running: after the leader's next \
+                     renewal, or at the latest when its lease expires. It exits 6 if that takes \
+                     over 90s. The freeze is stored in the database, so it also applies to nodes \
                      that start later. Nodes report it in their logs, status and metrics.",
                 )
                 .after_long_help(
@@ -283,7 +285,8 @@ fn lease() -> Command {
             .about("Ask the leader to release the lease")
             .long_about(
                 "Ask the leader to stop its ticks and release the lease, for example before a \
-                 reboot. The request is stored in the metadata and applies only to the current \
+                 reboot. It first lets a call that cannot be repeated finish, and the command \
+                 does not wait for that. The request is stored in the metadata and applies only to the current \
                  holder. If no other node is running, there is no leader until the cool-down \
                  ends.",
             )

@@ -163,7 +163,7 @@ impl From<ErrorKind> for Exit {
             ErrorKind::Database => Self::Database,
             ErrorKind::Content => Self::Content,
             ErrorKind::Storage => Self::Storage,
-            ErrorKind::Plugin => Self::Plugin,
+            ErrorKind::Plugin | ErrorKind::NotStopped => Self::Plugin,
             ErrorKind::Conflict => Self::Conflict,
             _ => Self::Internal,
         }

@@ -14,6 +14,7 @@ use std::time::Duration;
 use aedile_clock::SharedClock;
 
 use crate::holder::{frozen, frozen_by, is_native};
+use crate::options::TTL;
 use crate::protocol::{Claim, Request, Row};
 use crate::store::{self, Session, StoreError};
 use crate::url::mask;
@@ -27,6 +28,8 @@ const LOGIN_LIMIT: Duration = Duration::from_secs(10);
 const TOTAL_LIMIT: Duration = Duration::from_secs(30);
 /// The maximum number of attempts when the row changes concurrently.
 const ATTEMPTS: usize = 10;
+/// How many of them give way to a renewal, in order to learn the exact end of the holder's lease.
+const EXACT_ATTEMPTS: usize = 3;
 
 /// Freezes and unfreezes the leases of a database.
 #[derive(Clone)]
@@ -48,6 +51,8 @@ pub struct Frozen {
     /// When the freeze ends, in Unix milliseconds on the database clock, or `None` if it is
     /// indefinite.
     pub until_ms: Option<i64>,
+    /// The row that [`Freezer::freeze`] has replaced. Its holder can act until that row's expiry.
+    pub replaced: Option<Row>,
 }
 
 impl Frozen {
@@ -69,6 +74,7 @@ impl Frozen {
             by: by.to_owned(),
             epoch: row.epoch,
             until_ms: Self::until(row.expires_at_ms, row.now_ms),
+            replaced: None,
         })
     }
 }
@@ -171,20 +177,29 @@ impl Freezer {
         wanted: impl Fn(&Row) -> bool,
     ) -> Result<Option<Frozen>, LeaseError> {
         let mut session = self.session(name, holder, length).await?;
-        for _ in 0..ATTEMPTS {
+        for attempt in 0..ATTEMPTS {
             let Some(seen) = read(session.as_mut()).await?.filter(&wanted) else {
                 return Ok(None);
             };
+            let not_after_ms = seen.now_ms.saturating_add(LIMIT.as_millis() as i64);
+            let mut replaced = seen.clone();
+            let claim = if attempt < EXACT_ATTEMPTS {
+                Claim::Unchanged
+            } else {
+                replaced.expires_at_ms = not_after_ms.saturating_add(TTL.1.as_millis() as i64);
+                Claim::Native
+            };
             let request = Request::Acquire {
-                claim: Claim::Native,
+                claim,
                 floor: seen.epoch,
-                not_after_ms: seen.now_ms.saturating_add(LIMIT.as_millis() as i64),
+                not_after_ms,
                 seen,
             };
             // A refusal means that the row changed since the read, so retry.
             let row = session.perform(&request).await.map_err(unchanged)?;
             if let Some(frozen) = row.as_ref().and_then(Frozen::of) {
-                return Ok(Some(frozen));
+                let replaced = Some(replaced);
+                return Ok(Some(Frozen { replaced, ..frozen }));
             }
         }
         Err(LeaseError::Unchanged(

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::LeaseError;
 
 /// The minimum and maximum TTL.
-const TTL: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(300));
+pub(crate) const TTL: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(300));
 /// The longest name of a node or a lease, in bytes.
 const NAME_LIMIT: usize = 128;
 

@@ -22,6 +22,7 @@ use crate::change::report::VersionRole;
 use crate::change::settings::add_missing;
 use crate::change::version_settings::VersionSettings;
 use crate::connection::{with_log, with_reader};
+use crate::controls::STOP_TIMEOUT;
 use crate::inspect::in_force::Nodes;
 use crate::node::review;
 use crate::{Author, Change, Editor, Error, Report, check_name};
@@ -109,7 +110,8 @@ impl Cluster {
     }
 
     /// Validates a change and writes it as a new revision. Use [`rollout::wait`](crate::rollout::wait)
-    /// to wait for the nodes to apply it.
+    /// to wait for the nodes to apply it. If it disables or removes a plugin, it succeeds only once none
+    /// of that plugin's ticks is running.
     ///
     /// If it gives a plugin that can delete or send another configuration, the report has the
     /// [preflight](Report::preflight) of that configuration, or a note that says why not.
@@ -118,9 +120,12 @@ impl Cluster {
     /// process. Use a separate process for modules that you do not trust.
     ///
     /// # Errors
-    /// The change is invalid or conflicts with another, or the database or store fails.
+    /// The change is invalid or conflicts with another, or the database or store fails. After
+    /// [`Error::NotStopped`], it has been written.
     pub async fn apply(&self, change: Change, author: &Author) -> Result<Report, Error> {
-        Draft::new(self, change, author).await?.write().await
+        let report = Draft::new(self, change, author).await?.write().await?;
+        Box::pin(crate::rollout::await_stop(self, &report, STOP_TIMEOUT)).await?;
+        Ok(report)
     }
 
     /// Validates a change and reports its effect without writing it.

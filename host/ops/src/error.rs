@@ -99,6 +99,9 @@ pub enum Error {
         rights = .0.still_granted.join(" ")
     )]
     StillGranted(Box<Report>),
+    /// A freeze, a disable or a removal is stored, but a tick may still be running.
+    #[error("{0}")]
+    NotStopped(String),
     /// A hold was recorded, but PicoMQ's own cleaner can delete what it covers for good.
     #[error(
         "the hold is recorded and binds Aedile, but PicoMQ's own cleaner can still delete the data, \
@@ -150,6 +153,7 @@ impl Error {
             Self::NotFrozen(error) => ErrorKind::of(error).unwrap_or(ErrorKind::Internal),
             Self::Refused { source, .. } => ErrorKind::of(&**source).unwrap_or(ErrorKind::Plugin),
             Self::StillGranted(_) => ErrorKind::Plugin,
+            Self::NotStopped(_) => ErrorKind::NotStopped,
             Self::Stale { .. } | Self::Conflict(_) | Self::HoldChanged { .. } => {
                 ErrorKind::Conflict
             }
@@ -227,6 +231,8 @@ pub enum ErrorKind {
     Plugin,
     /// Another writer changed the plugin; nothing was written.
     Conflict,
+    /// The change is stored, but a tick that it stops may still be running.
+    NotStopped,
     /// Any other failure.
     Internal,
 }

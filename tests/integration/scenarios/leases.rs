@@ -19,10 +19,7 @@ fn freeze_stops_all_nodes_until_it_is_lifted() {
         json!([frozen["outcome"], frozen["by"], frozen["until"]]),
         json!(["frozen", "ann (OPS-7)", null])
     );
-    assert!(
-        frozen["quiet_in_ms"].as_u64().unwrap() <= 10_000,
-        "{frozen}"
-    );
+    assert_eq!(frozen["quiet_in_ms"], 0);
     cluster.logged(&anna, "ALL MAINTENANCE IS FROZEN");
     for command in ["status", "lease ls", "lease show"] {
         assert_contains(&cluster.aedile(0, command), "FROZEN by ann (OPS-7)");
@@ -46,7 +43,7 @@ fn freeze_stops_all_nodes_until_it_is_lifted() {
     assert_contains(&cluster.aedile(0, "lease history"), "frozen by ann (OPS-7)");
 
     cluster.aedile(0, "lease freeze --until 30s");
-    cluster.advance(secs(29));
+    cluster.advance(secs(26));
     assert_ne!(cluster.status(bert.machine).unwrap().role, Role::Holder);
     cluster.wait_for_role(&bert, Role::Holder);
 }

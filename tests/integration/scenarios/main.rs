@@ -40,6 +40,7 @@ mod scheduling;
 mod settings;
 mod shared_modules;
 mod status;
+mod stops;
 mod store;
 mod swaps;
 mod truncation;

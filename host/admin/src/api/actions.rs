@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use aedile_ops::controls::STOP_TIMEOUT;
 use aedile_ops::internal::{Effect, change_notice, no_preview, previewed_revision};
+use aedile_ops::rollout::await_stop_on;
 use aedile_ops::task::{Failure, Task};
 use aedile_ops::{Author, Change, Difference, Edit, Editor, Error, Outcome};
 use aedile_runtime::control;
@@ -212,6 +214,7 @@ pub(super) fn editor<'a>(
 async fn apply(app: &AppState, name: &str, edit: Edit, body: EditRequest) -> ApiResult {
     let author = body.author_of_write()?;
     let report = editor(app, name, &author)?.apply(&edit).await?;
+    Box::pin(await_stop_on(app.observer.log(), &report, STOP_TIMEOUT)).await?;
     let outcome = match report.outcome {
         Outcome::Written => "written",
         _ => "unchanged",

@@ -36,7 +36,7 @@ pub(super) fn command() -> Command {
         .about("List, read, set and delete a plugin's own keys")
         .long_about(
             "List, read, set and delete the keys below aedile/kv/NAME/. A tick in progress can \
-             overwrite a change, so first run `aedile plugin disable NAME --wait`.",
+             overwrite a change, so first run `aedile plugin disable NAME`.",
         )
         .subcommand_required(true)
         .arg_required_else_help(true)

@@ -8,10 +8,12 @@ use aedile_log::{LogError, PICOMQ_LEASE, RunRecord, add_record};
 use aedile_runtime::LeaseStatus;
 use aedile_runtime::compat::picomq_lease;
 use aedile_runtime::control::{self, COOL_DOWN, SHARED_LEASE};
+use aedile_runtime::internal::{OpenTerm, TermWatch};
 use aedile_runtime::status::lease_statuses;
 use aedile_state::State;
 use aedile_state::internal::Mode;
 
+use super::stopping::{LeaseTables, Patience, STOP_TIMEOUT};
 use super::{Access, Controls, log_error};
 use crate::Error;
 use crate::connection::with_reader;
@@ -60,8 +62,6 @@ pub struct Frozen {
     pub stops_picomq: Option<bool>,
     /// The same as a sentence.
     pub scope: &'static str,
-    /// The leases whose holders stop at their next renewal.
-    pub ending: Vec<LeaseStatus>,
 }
 
 /// The result of lifting a freeze.
@@ -101,8 +101,16 @@ fn holder(lease: &LeaseStatus, if_epoch: Option<u64>) -> Result<String, String> 
     }
 }
 
+fn describe_open(term: &OpenTerm, now: i64) -> String {
+    let left = crate::format::span(Duration::from_millis(term.until.abs_diff(now)));
+    format!(
+        "{} has not reported the end of its term, and can act for another {left}",
+        term.holder
+    )
+}
+
 impl Controls<'_> {
-    /// Asks the holder of a lease to finish its ticks and release it.
+    /// Asks the holder of a lease to finish its ticks and release it. It does not wait for that.
     ///
     /// # Errors
     /// No Aedile node holds the lease at the expected epoch, or the database fails.
@@ -123,13 +131,25 @@ impl Controls<'_> {
         self.close(&log, result.await).await
     }
 
-    /// Stops all maintenance for `length`, or until [`Controls::unfreeze`].
+    /// Stops all maintenance for `length`, or until [`Controls::unfreeze`]. On success, no tick is running.
     ///
     /// # Errors
-    /// No lease exists, the freeze could stop PicoMQ's failover, or the database fails.
+    /// No lease exists, the freeze could stop PicoMQ's failover, or the database fails. After
+    /// [`Error::NotStopped`], the freeze has been stored.
     pub async fn freeze(&self, length: Option<Duration>) -> Result<Frozen, Error> {
-        let mut ending = self.leases().await.map_err(log_error)?;
-        let exists = |name| find_lease(&ending, name).is_ok();
+        let frozen = self.store_freeze(length).await?;
+        self.await_freeze(&frozen).await?;
+        Ok(frozen)
+    }
+
+    /// The first half of [`Controls::freeze`]. Not a stable interface.
+    ///
+    /// # Errors
+    /// Nothing was frozen.
+    #[doc(hidden)]
+    pub async fn store_freeze(&self, length: Option<Duration>) -> Result<Frozen, Error> {
+        let before = self.leases().await.map_err(log_error)?;
+        let exists = |name| find_lease(&before, name).is_ok();
         if !exists(SHARED_LEASE) {
             let text =
                 "no lease exists yet, so there is nothing to freeze; `aedile run` creates it";
@@ -149,7 +169,6 @@ impl Controls<'_> {
         let after = after.as_deref();
         let stops_picomq =
             after.map(|all| picomq_lease(all).is_some_and(|row| row.frozen.is_some()));
-        ending.retain(|row| row.holder.is_some() && (stops_picomq == Some(true) || !row.native));
         let unknown = "`aedile lease ls` shows whether PicoMQ is stopped too";
         Ok(Frozen {
             freeze,
@@ -158,8 +177,50 @@ impl Controls<'_> {
                 Some(mode) if !mode.has_streams() => "no job runs",
                 _ => after.map_or(unknown, control::freeze_scope),
             },
-            ending,
         })
+    }
+
+    /// The second half: waits until every term has ended. Not a stable interface.
+    ///
+    /// # Errors
+    /// [`Error::NotStopped`].
+    #[doc(hidden)]
+    pub async fn await_freeze(&self, frozen: &Frozen) -> Result<(), Error> {
+        let patience = Patience::new(self.clock(), STOP_TIMEOUT);
+        let mut watch = TermWatch::after(&frozen.freeze);
+        loop {
+            let obstacle = match patience.poll(Box::pin(self.lease_tables())).await {
+                Ok(tables) if tables.leases.iter().all(|row| row.frozen.is_none()) => {
+                    let text = "the freeze has expired or been lifted before the jobs were seen to \
+                                stop, so they may be running; freeze again, for longer than the lease's TTL";
+                    return Err(Error::NotStopped(text.to_owned()));
+                }
+                Ok(LeaseTables {
+                    now,
+                    leases,
+                    history,
+                }) => match watch.look(now, &leases, &history).first() {
+                    Some(term) => describe_open(term, now),
+                    None => return Ok(()),
+                },
+                Err(reason) => reason,
+            };
+            if !patience.pause().await {
+                return Err(Error::NotStopped(format!(
+                    "the leases are frozen, but a tick may still be running: {obstacle}. To wait \
+                     longer, repeat the freeze"
+                )));
+            }
+        }
+    }
+
+    async fn lease_tables(&self) -> Result<LeaseTables, LogError> {
+        match self.access {
+            Access::Database(cluster) => {
+                with_reader(cluster.reader(), LeaseTables::of_reader).await
+            }
+            Access::Node(node) => LeaseTables::of_log(node.log()).await,
+        }
     }
 
     /// Lets the nodes contend again. This works even if the log is unreadable.

@@ -3,6 +3,7 @@
 mod confirm;
 mod holds;
 mod leases;
+pub(crate) mod stopping;
 
 use aedile_clock::SharedClock;
 use aedile_log::Reader;
@@ -13,6 +14,7 @@ use aedile_runtime::parked::{self, Asked, ParkedList};
 
 pub use self::holds::{Held, Released};
 pub use self::leases::{Frozen, StepDown, SteppedDown, Unfrozen, find_lease};
+pub use self::stopping::STOP_TIMEOUT;
 use crate::connection::with_reader;
 use crate::standalone::admission::notices::{Effect, log_notice};
 use crate::{Author, Cluster, Error};

@@ -11,6 +11,7 @@ use aedile_log::RunRecord;
 use aedile_state::State;
 
 use crate::control::lease_history::{outcome, record};
+use crate::control::open_terms::OpenTerm;
 use crate::control::picomq::compat::{LeasePolicy, picomq_lease};
 use crate::control::picomq::hold;
 use crate::model::status::LeaseStatus;
@@ -57,6 +58,9 @@ pub async fn freeze(
     let mut entry = record(None, "", &frozen.by, frozen.epoch, clock.unix());
     entry.outcome = outcome::FROZEN.to_owned();
     entry.detail["until"] = frozen.until_ms.into();
+    if let Some(term) = OpenTerm::displaced_by(&frozen) {
+        term.add_to(&mut entry);
+    }
     Ok((frozen, entry))
 }
 

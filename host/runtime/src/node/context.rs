@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use aedile_clock::{SharedClock, UnixMillis, watch};
 use aedile_lease::{Authority, Freezer, Term};
 use aedile_log::Log;
+use aedile_state::State;
 use aedile_storage::Store;
 use tokio_util::sync::CancellationToken;
 
@@ -17,6 +18,7 @@ use crate::backend::services::Services;
 use crate::backend::{ClockGuard, Live, fence};
 use crate::control::picomq::hold::{self, LostHolds};
 use crate::control::picomq::parked::ParkedIndex;
+use crate::control::rollback::is_withdrawn;
 use crate::control::stop_file::{self, StopList};
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust, Window};
 use crate::model::entropy::Entropy;
@@ -66,13 +68,15 @@ impl Plugins {
         }
     }
 
-    /// The plugins under the shared lease that the stop file does not stop. If `only` names any, the
-    /// others are left out.
-    pub(crate) fn for_single_pass(&self, only: &[String]) -> PluginSet {
+    /// The plugins under the shared lease that neither the stop file nor a later revision stops. If
+    /// `only` names any, the others are left out.
+    pub(crate) fn for_single_pass(&self, state: &State, only: &[String]) -> PluginSet {
         let mut set = PluginSet::clone(&self.set.borrow());
         let stops = self.stops.borrow().clone();
-        set.plugins
-            .retain(|name, loaded| loaded.settings.lease.is_none() && !stops.stops(name));
+        set.plugins.retain(|name, loaded| {
+            let is_stopped = stops.stops(name) || is_withdrawn(state, name, loaded.revision);
+            loaded.settings.lease.is_none() && !is_stopped
+        });
         if !only.is_empty() {
             set.plugins.retain(|name, _| only.contains(name));
             set.problems.retain(|problem| {

@@ -9,6 +9,7 @@ use aedile_log::NodeRecord;
 use aedile_state::internal::Mode;
 use tokio_util::sync::CancellationToken;
 
+use crate::control;
 use crate::control::listings::Listings;
 use crate::model::activity::Activity;
 use crate::model::error::chain;
@@ -56,6 +57,8 @@ struct Summary {
     reloads: u64,
     named_leases: Vec<(String, Role, u64)>,
     plugins: Vec<PluginSummary>,
+    /// A command waits for a heartbeat after a removal, even of a plugin that the node never had.
+    revisions: usize,
     problems: usize,
     stop_file: Option<StopFile>,
     store_suspect: Option<String>,
@@ -340,6 +343,7 @@ fn summarize(context: &NodeContext, status: &Status) -> Summary {
         reloads: aedile_log::internal::reloads(&context.deps.log),
         named_leases: named.collect(),
         plugins: plugins.collect(),
+        revisions: (context.deps.log.view().state.kv_scan(control::PREFIX, None)).count(),
         problems: status.problems.len(),
         listings: context.deps.services.listings(),
         stop_file: status.stop_file.clone(),

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use aedile_ops::controls::STOP_TIMEOUT;
 use aedile_ops::internal::{Draft, split_grants};
 use aedile_ops::rollout;
 use aedile_ops::{Change, Edit, Error, Grants};
@@ -79,9 +80,17 @@ pub(crate) async fn change(
         report.notes.retain(|note| !printed.contains(note));
         render::report(&report, cron, clock.unix());
     }
+    let started = clock.boot();
+    let is_given = config.text(settings::WAIT).is_some() && !timeout.is_zero();
+    let limit = if is_given { timeout } else { STOP_TIMEOUT };
+    let stopping = Box::pin(rollout::await_stop(&cluster, &report, limit));
+    let stopped = progress::during(clock, "waiting for the tick to end", stopping, || None).await;
+    if let Err(error) = stopped {
+        unmet = Some(error.to_string());
+    }
     if report.revision > Some(0) && !timeout.is_zero() {
-        let started = clock.boot();
-        let wait = rollout::wait(&cluster, &report, timeout);
+        let left = timeout.saturating_sub(clock.boot().since(started));
+        let wait = rollout::wait(&cluster, &report, left);
         let rollout = progress::during(clock, "waiting for the nodes", wait, || None).await?;
         if !rollout.succeeded() {
             exit = Exit::Plugin;

@@ -10,7 +10,7 @@ use crate::commands::control::author;
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
-use crate::output::{self, format};
+use crate::output::{self, format, progress};
 use crate::settings;
 
 /// The JSON output.
@@ -21,6 +21,7 @@ enum Done {
         by: String,
         epoch: u64,
         until: Option<i64>,
+        /// Zero, because the command has waited.
         quiet_in_ms: u64,
         stops_picomq: bool,
     },
@@ -32,7 +33,7 @@ enum Done {
     },
 }
 
-/// Blocks all leases.
+/// Blocks all leases, and waits until no tick is running.
 pub(crate) async fn freeze(config: &Config) -> anyhow::Result<Exit> {
     let author = author(config, settings::WHY)?;
     let cluster = commands::database(config)?;
@@ -40,41 +41,42 @@ pub(crate) async fn freeze(config: &Config) -> anyhow::Result<Exit> {
     let now = controls.now().await?;
     let until = config.until(settings::UNTIL, now)?;
     let length = until.map(|until| Duration::from_millis(until.abs_diff(now)));
-    let Frozen {
-        freeze,
-        stops_picomq,
-        scope,
-        ending,
-        ..
-    } = controls.freeze(length).await?;
-    if config.switch(settings::JSON)? {
-        output::json(&Done::Frozen {
-            by: freeze.by,
-            epoch: freeze.epoch,
-            until: freeze.until_ms,
-            quiet_in_ms: ending.iter().map(|row| row.left_ms).max().unwrap_or(0),
-            stops_picomq: stops_picomq == Some(true),
-        })?;
-        return Ok(Exit::Ok);
+    let json = config.switch(settings::JSON)?;
+    let frozen = controls.store_freeze(length).await?;
+    if !json {
+        announce(&frozen);
     }
+    let waiting = Box::pin(controls.await_freeze(&frozen));
+    progress::during(
+        &cluster.clock,
+        "waiting for the ticks to end",
+        waiting,
+        || None,
+    )
+    .await?;
+    if json {
+        output::json(&Done::Frozen {
+            by: frozen.freeze.by,
+            epoch: frozen.freeze.epoch,
+            until: frozen.freeze.until_ms,
+            quiet_in_ms: 0,
+            stops_picomq: frozen.stops_picomq == Some(true),
+        })?;
+    } else {
+        output::line("  no tick is running");
+    }
+    Ok(Exit::Ok)
+}
+
+fn announce(Frozen { freeze, scope, .. }: &Frozen) {
     let until = match freeze.until_ms {
         Some(until) => format!("until {}", format::time(until)),
         None => "until `aedile lease unfreeze`".to_owned(),
     };
-    let style = Style::stdout();
-    output::line(&style.warn(&format!(
+    output::line(&Style::stdout().warn(&format!(
         "frozen: no Aedile node does any maintenance {until}; {scope}. Backups pause too, so run \
          `aedile backup now` after a change"
     )));
-    for row in ending {
-        output::line(&format!(
-            "  {} held lease {} and stops at its next renewal, within {}",
-            row.holder.as_deref().unwrap_or_default(),
-            row.name,
-            format::span(Duration::from_millis(row.left_ms))
-        ));
-    }
-    Ok(Exit::Ok)
 }
 
 /// Let the nodes contend again.

@@ -2,6 +2,7 @@
 //!
 //! A node of another version that does not report a readable state counts as still waiting.
 
+mod stop;
 mod wait;
 
 use std::time::Duration;
@@ -19,6 +20,8 @@ use aedile_state::State;
 use serde::Serialize;
 use serde_json::Value;
 
+pub(crate) use self::stop::await_stops;
+pub use self::stop::{await_stop, await_stop_on};
 pub use self::wait::wait;
 pub(crate) use self::wait::wait_for_all;
 use crate::change::nodes::LiveNode;

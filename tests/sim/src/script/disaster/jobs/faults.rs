@@ -69,8 +69,9 @@ impl Script<'_> {
     pub(super) fn freeze(&mut self, length: Duration) {
         let began = self.now();
         self.note(format!("freeze for {length:.3?}"));
-        let freeze =
-            async move |cluster: Cluster| cluster.controls(&author()).freeze(Some(length)).await;
+        let freeze = async move |cluster: Cluster| {
+            cluster.controls(&author()).store_freeze(Some(length)).await
+        };
         self.scenario.command(freeze).expect("a freeze");
         self.disturb(began, length, Harm::Fence);
     }
