@@ -175,6 +175,7 @@ SELECT cron.schedule('poll', '0 0 1 1 *', 'SELECT 1');
 SELECT cron.schedule('six', '0 0 1 1 *', $$INSERT INTO totals VALUES (0, 'index concurrently'); SELECT 1$$);
 SELECT cron.schedule('weekend', '0 0 * * sat-sun', E'-- weekly\nVACUUM sales');
 SELECT cron.schedule('remote', '0 0 1 1 *', 'SELECT 1');
+SELECT cron.schedule('either', '0 3 1-7 1 1', 'SELECT 1');
 UPDATE cron.job SET nodename = '127.0.0.1';
 UPDATE cron.job SET schedule = '30 2 1 1 * *' WHERE jobname = 'six';
 UPDATE cron.job SET nodeport = 9 WHERE jobname = 'remote';
@@ -191,5 +192,6 @@ expect_one_tick_a_minute() {
         aedile plugin run sql.vacuum-sales-job-2 --wait &&
         aedile plugin run sql.job-5 --wait &&
         aedile export sql.six | grep -c -F -e 'GMT 30 2 1 1 *"' -e 'mode = "transaction"' | grep -x 2 &&
+        aedile export sql.either | grep -F 'GMT 0 3 +1-7 1 1"' &&
         aedile export | grep -c '^enabled = false' | grep -x 4
 }

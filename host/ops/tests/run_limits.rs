@@ -69,7 +69,7 @@ mod released {
 #[tokio::test]
 async fn release_973eee0_reads_a_revision_with_run_limits() -> Result<(), Box<dyn std::error::Error>>
 {
-    const DOUBTFUL: &str = "0 3 * * ? *";
+    const EITHER_DAY: &str = "0 3 +1-7 * MON";
     let directory = tempfile::tempdir()?;
     let url = format!("sqlite:{}/meta.db", directory.path().display());
     let cluster = Cluster::new(url.parse()?);
@@ -77,11 +77,9 @@ async fn release_973eee0_reads_a_revision_with_run_limits() -> Result<(), Box<dy
         .await?
         .close()
         .await;
-    let settings = json!({"cron": DOUBTFUL, "attempts": 3, "deadline": "2h"});
+    let settings = json!({"cron": EITHER_DAY, "attempts": 3, "deadline": "2h"});
     let change = Change::Set("cleaner".to_owned(), serde_json::from_value(settings)?);
-    let report = cluster.apply(change, &Author::new("test", "")).await?;
-    let warning = aedile_runtime::cron_warning(DOUBTFUL).ok_or("no warning")?;
-    assert!(report.notes.contains(&warning));
+    cluster.apply(change, &Author::new("test", "")).await?;
 
     let log = cluster.open_log().await?;
     let state = log.view().state.clone();
@@ -94,7 +92,7 @@ async fn release_973eee0_reads_a_revision_with_run_limits() -> Result<(), Box<dy
     let record: released::Record = serde_json::from_slice(stored)?;
     assert_eq!(
         (record.v, record.schedule.cron.as_deref()),
-        (1, Some(DOUBTFUL))
+        (1, Some(EITHER_DAY))
     );
     Ok(())
 }

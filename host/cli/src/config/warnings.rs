@@ -23,7 +23,6 @@ impl Config {
         let text = self.text(setting)?;
         match setting {
             settings::META_URL => Some(self.meta_url().ok()?.warnings().to_vec()),
-            settings::CRON => Some(vec![aedile_runtime::cron_warning(text)?]),
             Setting {
                 value: Some("DURATION" | "TIME"),
                 ..

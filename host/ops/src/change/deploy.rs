@@ -8,7 +8,7 @@ use aedile_runtime::control::{self, Action, ModuleRef, Record};
 use aedile_runtime::internal::{
     Lineage, REHEARSAL, instance_name, instance_of, state_version, waiting_runs,
 };
-use aedile_runtime::{RunLimits, ScheduleSettings, cron_warning};
+use aedile_runtime::{RunLimits, ScheduleSettings};
 use aedile_storage::Store;
 use aedile_supply::{Bundle, SupplyError, check_signature_text, sha256_hex};
 
@@ -20,6 +20,7 @@ use crate::change::nodes::LiveNodes;
 use crate::change::preflight::try_once;
 use crate::change::report::{VersionRole, added_destructive};
 use crate::change::rollout;
+use crate::change::schedule::{Origin, UnclearSchedule};
 use crate::change::version_settings::VersionSettings;
 use crate::standalone::admission::check_upload;
 use crate::{Cluster, Deploy, Editor, Error, Grants, Import, Outcome, Report};
@@ -245,13 +246,9 @@ impl Upload {
         let file = self.request.settings_file.as_ref();
         let file = file.filter(|file| file.applies(editor, before));
         let next = self.settings(editor, base.as_ref(), file)?;
+        self.check_schedule(editor, before, &next.record)?;
         let previous = latest.filter(|_| current.previous > 0);
         let mut report = Report::draft(name, current.previous, previous, next);
-        let cron = match &self.imported {
-            Some(imported) => &imported.schedule.cron,
-            None => &self.request.settings.cron,
-        };
-        report.notes.extend(cron.as_deref().and_then(cron_warning));
         let missing = control::missing_grants(requested, &report.record);
         report.needs_approval = Some(missing.iter().map(ToString::to_string).collect());
         report.settings_file = file.map(|file| file.path.display().to_string());
@@ -341,6 +338,24 @@ impl Upload {
         Ok(next)
     }
 
+    /// Refuses an unclear schedule, unless the live version has it, or the one that the deploy starts from.
+    fn check_schedule(
+        &self,
+        editor: &Editor<'_>,
+        base: Option<&Record>,
+        record: &Record,
+    ) -> Result<(), Error> {
+        let live = editor.versions().live.map(|live| live.record);
+        let stored = live.iter().chain(base).map(|stored| &stored.schedule);
+        let origin = match (&self.imported, &self.request.settings.cron) {
+            (Some(_), _) => Origin::Bundle,
+            (None, Some(_)) => Origin::Setting,
+            (None, None) => Origin::File,
+        };
+        UnclearSchedule::of(self.name(), record, &Vec::from_iter(stored))
+            .map_or(Ok(()), |unclear| Err(unclear.into_error(origin)))
+    }
+
     /// Has the module validate a record, without a tick.
     pub(crate) async fn validate(&self, cluster: &Cluster, record: &Record) -> Result<(), Error> {
         let workers = cluster.clock.workers();
@@ -399,14 +414,14 @@ impl Upload {
     }
 }
 
-/// The new revision's canary ticks. `next` still has the count of `before`.
+/// The new revision's canary runs. `next` still has the count of `before`.
 fn canary(
     ticks: Option<u32>,
     before: Option<&VersionSettings>,
     next: &VersionSettings,
 ) -> Result<u32, String> {
     match (ticks, before) {
-        (Some(0 | 10_001..), _) => Err("must be from 1 to 10000 ticks".to_owned()),
+        (Some(0 | 10_001..), _) => Err("must be from 1 to 10000 runs".to_owned()),
         (Some(_), None) => Err("a first deploy cannot be a canary; omit this setting".to_owned()),
         // The module is already running, or is already the canary.
         (_, Some(before)) if next.same_setting(before) => Ok(before.record.canary),

@@ -20,6 +20,7 @@ pub(crate) mod request;
 pub(crate) mod revoke;
 pub(crate) mod rollback;
 pub mod rollout;
+pub(crate) mod schedule;
 pub mod schema;
 pub(crate) mod set;
 pub(crate) mod settings;

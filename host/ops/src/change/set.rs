@@ -1,11 +1,11 @@
 //! Drafts a change of settings, and has the modules of the live version and the candidate validate it.
 
 use aedile_runtime::control::{Action, ModuleRef, Record};
-use aedile_runtime::cron_warning;
 use aedile_runtime::internal::{LoadFault, Persistence};
 
 use crate::change::difference::dropped_keys;
 use crate::change::report::{Refusal, VersionRole};
+use crate::change::schedule::{Origin, UnclearSchedule};
 use crate::change::unconfigured;
 use crate::change::validate::{NotAccepted, revalidate};
 use crate::error::Cause;
@@ -39,14 +39,16 @@ impl Cluster {
         editor: &Editor<'_>,
         settings: &Settings,
     ) -> Result<Report, Error> {
-        let mut report = editor.draft(Action::Set, |next| settings.apply(editor.name, next))?;
+        let mut report = editor.draft(Action::Set, |next| {
+            let stored = next.record.schedule.clone();
+            settings.apply(editor.name, next)?;
+            UnclearSchedule::of(editor.name, &next.record, &[&stored])
+                .map_or(Ok(()), |unclear| Err(unclear.into_error(Origin::Setting)))
+        })?;
         if *settings == Settings::default() {
             let text = "nothing to set: give a schedule, limit, fencing, lease or configuration";
             return Err(Error::Invalid(text.to_owned()));
         }
-        report
-            .notes
-            .extend(settings.cron.as_deref().and_then(cron_warning));
         let before = report.previous.clone().flatten();
         let latest = self
             .validate(editor, settings, before.as_ref(), &mut report.record)

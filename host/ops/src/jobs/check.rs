@@ -11,6 +11,7 @@ use super::{ApplyOptions, JobEntry, JobsFile, Mistake, Modules};
 use crate::Error;
 use crate::change::decisions::{History, permissions};
 use crate::change::module::Module;
+use crate::change::schedule::{Origin, UnclearSchedule};
 
 /// What can be known of a file without a cluster.
 #[derive(Debug, Serialize)]
@@ -24,7 +25,7 @@ pub struct CheckedFile {
     pub mistakes: Vec<Mistake>,
 }
 
-/// A job that a new cluster would accept, unless its preflight fails.
+/// A job that a cluster would accept, unless its preflight fails or a note says otherwise.
 #[derive(Debug, Serialize)]
 #[non_exhaustive]
 pub struct CheckedJob {
@@ -57,19 +58,35 @@ impl CheckedFile {
                 let module = modules.of(entry)?;
                 let record = check_entry(entry, &module, file.group.as_deref())?;
                 check_listed(&first_grants(entry, &module, options))?;
-                Ok::<_, Fault>(module.validate(&entry.name, &record, workers).await?)
+                module.validate(&entry.name, &record, workers).await?;
+                Ok::<_, Fault>(notes(entry, &module))
             };
             match Box::pin(valid).await {
-                Ok(()) => checked.jobs.push(CheckedJob {
+                Ok(notes) => checked.jobs.push(CheckedJob {
                     plugin: entry.name.clone(),
                     line: entry.lines.line("name"),
-                    notes: entry.warnings.clone(),
+                    notes,
                 }),
                 Err(fault) => checked.mistakes.push(fault.locate(entry)),
             }
         }
         Ok(checked)
     }
+}
+
+/// An entry's warnings. Only a cluster knows whether an unclear schedule is new, and so refused.
+fn notes(entry: &JobEntry, module: &Module) -> Vec<String> {
+    let mut record = entry.record();
+    record.module = module.reference();
+    let mut notes = entry.warnings.clone();
+    if let Some(unclear) = UnclearSchedule::of(&entry.name, &record, &[]) {
+        let refusal = unclear.into_error(Origin::File).to_string();
+        notes.retain(|note| *note != refusal);
+        notes.push(format!(
+            "`apply` refuses this, unless the job is already deployed so: {refusal}"
+        ));
+    }
+    notes
 }
 
 /// Checks an entry's name, lease and size, and returns its settings. The size bounds all later work.

@@ -36,18 +36,12 @@ pub(crate) async fn change(
     let drafting = Box::pin(Draft::new(&cluster, change, &author));
     let drafted = progress::during(clock, "checking the change", drafting, || None).await;
     let mut draft = drafted.map_err(locate(config))?;
-    // The warnings about flags have been printed already.
-    let cron = config.text(settings::CRON);
-    let mut printed: Vec<_> = cron
-        .and_then(aedile_runtime::cron_warning)
-        .into_iter()
-        .collect();
+    let mut printed = Vec::new();
     let result = if dry_run {
         draft.dry_run().await
     } else {
         if let Some(preview) = draft.preview().filter(|_| !json) {
             let mut preview = masked(preview.clone());
-            preview.notes.retain(|note| !printed.contains(note));
             render::preview(&preview);
             printed.append(&mut preview.notes);
         }
@@ -78,7 +72,7 @@ pub(crate) async fn change(
     }
     if !json {
         report.notes.retain(|note| !printed.contains(note));
-        render::report(&report, cron, clock.unix());
+        render::report(&report, config.text(settings::CRON), clock.unix());
     }
     let started = clock.boot();
     let is_given = config.text(settings::WAIT).is_some() && !timeout.is_zero();

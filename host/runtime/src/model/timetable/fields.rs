@@ -65,6 +65,17 @@ impl Field {
         self.names().any(|(name, _)| text.contains(name))
     }
 
+    /// `text` with this field's names as the numbers that the parser makes of them.
+    pub(super) fn with_numbers(self, text: &str) -> String {
+        let text = match self {
+            Self::Weekday => text.replace("-SUN", "-7"),
+            _ => text.to_owned(),
+        };
+        self.names().fold(text, |text, (name, number)| {
+            text.replace(name, &number.to_string())
+        })
+    }
+
     fn names(self) -> impl Iterator<Item = (&'static str, usize)> {
         let names: &[&str] = match self {
             Self::Month => &MONTHS,
@@ -115,6 +126,7 @@ impl<'a> Item<'a> {
 }
 
 /// The text of each field in upper case. The seconds are empty if they were omitted.
+#[derive(Clone)]
 pub(super) struct Fields([String; 6]);
 
 impl Fields {

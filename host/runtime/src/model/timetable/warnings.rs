@@ -1,16 +1,25 @@
 //! Valid cron expressions that probably do not mean what their author intended.
 //!
-//! Stored schedules depend on an expression's meaning, so these are never errors. Each rule
-//! corrects the fields for the next one, so that one suggestion answers every warning.
+//! Stored schedules depend on an expression's meaning, so these still parse, and only a command that
+//! sets one refuses it. Each rule corrects the fields for the next one, so that one suggestion answers
+//! every doubt.
 
 use super::cron::{Cron, cron_zone, interval_spelling};
 use super::fields::Field::{self, Day, Hour, Minute, Month, Second, Weekday};
 use super::fields::{Fields, Item, WEEKDAYS};
 
-/// A warning if a valid expression probably does not mean what was intended, with the spelling
-/// that does. For example, `0 3 */1 * 0` runs daily, and Quartz numbers the weekdays differently.
+/// Before the days of the month, it says that they are in addition to the weekdays. Every release
+/// reads it as the sign of a number, so it changes no expression's times.
+const EITHER_DAY: char = '+';
+
+/// Why a valid expression probably does not mean what was intended, with a plain spelling of each
+/// reading. For example, `0 3 */1 * 0` runs daily, and Quartz numbers the weekdays differently.
 pub fn cron_warning(text: &str) -> Option<String> {
-    let Warnings { mut reasons, meant } = warnings(text)?;
+    let Warnings {
+        mut reasons,
+        meant,
+        literal,
+    } = warnings(text)?;
     reasons.extend(meant.map(|meant| match meant {
         Meant::Cron(cron) => format!("you probably meant `{cron}`"),
         Meant::Interval(interval) => format!(
@@ -18,6 +27,7 @@ pub fn cron_warning(text: &str) -> Option<String> {
             interval_spelling(&interval)
         ),
     }));
+    reasons.push(format!("for the times that it has now, write `{literal}`"));
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     Some(format!("`{text}`: {}", reasons.join("; ")))
 }
@@ -25,8 +35,10 @@ pub fn cron_warning(text: &str) -> Option<String> {
 #[derive(Debug)]
 struct Warnings {
     reasons: Vec<String>,
-    /// `None` if the corrections give no valid expression.
+    /// `None` if the corrections give no other schedule that is plain.
     meant: Option<Meant>,
+    /// A plain expression with the same times.
+    literal: String,
 }
 
 /// The schedule that was probably meant.
@@ -43,33 +55,71 @@ fn warnings(text: &str) -> Option<Warnings> {
     if text.len() > MAX_BYTES {
         return None;
     }
-    let mut fields = Fields::split(&Cron::parse(text).ok()?.text)?;
-    let mut reasons = Vec::from_iter(trailing_year(&mut fields));
-    reasons.extend(misplaced_name(&mut fields, Weekday));
-    reasons.extend(misplaced_name(&mut fields, Month));
-    reasons.extend(quartz_weekdays(&mut fields));
-    reasons.extend(either_day(&mut fields));
+    let written = Fields::split(&Cron::parse(text).ok()?.text)?;
+    let mut fields = written.clone();
+    let (reasons, interval) = correct(&mut fields);
+    if reasons.is_empty() {
+        return None;
+    }
+    let in_zone = |fields: &Fields| match cron_zone(text) {
+        Some(zone) => format!("CRON_TZ={zone} {fields}"),
+        None => fields.to_string(),
+    };
+    let (corrected, literal) = (in_zone(&fields), in_zone(&spell_out(written)));
+    let is_plain = Cron::parse(&corrected).is_ok() && correct(&mut fields).0.is_empty();
+    let meant = match interval {
+        Some(interval) if interval.exceeds_field || corrected == literal => {
+            Some(Meant::Interval(interval.text))
+        }
+        _ => (is_plain && corrected != literal).then_some(Meant::Cron(corrected)),
+    };
+    Some(Warnings {
+        reasons,
+        meant,
+        literal,
+    })
+}
+
+/// Applies every rule. Returns their reasons, and the interval that a step stands for.
+fn correct(fields: &mut Fields) -> (Vec<String>, Option<StepInterval>) {
+    let mut reasons = Vec::from_iter(trailing_year(fields));
+    reasons.extend(misplaced_name(fields, Weekday));
+    reasons.extend(misplaced_name(fields, Month));
+    reasons.extend(quartz_weekdays(fields));
+    reasons.extend(either_day(fields));
     let mut interval = None;
     for field in Field::ALL {
-        while let Some(step) = long_step(&mut fields, field) {
+        while let Some(step) = long_step(fields, field) {
             reasons.push(step.reason);
             interval = step.interval.or(interval);
         }
     }
-    if reasons.is_empty() {
-        return None;
+    (reasons, interval)
+}
+
+/// The fields as the parser reads them, in a spelling that no rule doubts.
+fn spell_out(mut fields: Fields) -> Fields {
+    for field in Field::ALL {
+        fields[field] = fields[field].replace('?', "*");
+        for home in [Weekday, Month].into_iter().filter(|home| *home != field) {
+            fields[field] = home.with_numbers(&fields[field]);
+        }
+        while cut_long_step(&mut fields, field).is_some() {}
     }
-    let corrected = match cron_zone(text) {
-        Some(zone) => format!("CRON_TZ={zone} {fields}"),
-        None => fields.to_string(),
-    };
-    let meant = match interval {
-        Some(interval) => Some(Meant::Interval(interval)),
-        None => Cron::parse(&corrected)
-            .is_ok()
-            .then_some(Meant::Cron(corrected)),
-    };
-    Some(Warnings { reasons, meant })
+    let is_doubtful = |fields: &Fields| either_day(&mut fields.clone()).is_some();
+    if !is_doubtful(&fields) {
+        return fields;
+    }
+    if fields.matches_all(Day) || fields.matches_all(Weekday) {
+        (fields[Day], fields[Weekday]) = ("*".to_owned(), "*".to_owned());
+        return fields;
+    }
+    fields[Day] = fields[Day].replace('*', "1-31");
+    fields[Weekday] = fields[Weekday].replace('*', "0-6");
+    if fields[Day].starts_with(|first: char| first.is_ascii_digit()) {
+        fields[Day].insert(0, EITHER_DAY);
+    }
+    fields
 }
 
 /// Amazon EventBridge's form also has six fields, but starts with minutes and ends with the year.
@@ -140,7 +190,8 @@ fn weekday_names(days: Vec<usize>, nth: Option<&str>) -> Option<String> {
 /// Two day fields add up, unless one is exactly a wildcard. In a crontab, both must match if one
 /// merely starts with `*`.
 fn either_day(fields: &mut Fields) -> Option<String> {
-    if fields.is_wildcard(Day) || fields.is_wildcard(Weekday) {
+    let is_explicit = fields[Day].starts_with(EITHER_DAY);
+    if is_explicit || fields.is_wildcard(Day) || fields.is_wildcard(Weekday) {
         return None;
     }
     let either = format!(
@@ -184,27 +235,41 @@ fn nth_weekdays(fields: &Fields) -> Option<String> {
 /// A step that leaves its range at once, such as `*/90` for minutes.
 struct LongStep {
     reason: String,
-    /// The interval that it stands for, if no expression does.
-    interval: Option<String>,
+    /// The interval that it stands for, unless a step in a larger field does.
+    interval: Option<StepInterval>,
 }
 
-/// Replaces the first such step in a field by the only value that it matches.
-fn long_step(fields: &mut Fields, field: Field) -> Option<LongStep> {
+/// A step as a duration.
+struct StepInterval {
+    text: String,
+    /// Whether it is longer than its whole field, so that no expression has it.
+    exceeds_field: bool,
+}
+
+/// Replaces the first long step in a field by the only value that it matches. Returns the reason and
+/// the step.
+fn cut_long_step(fields: &mut Fields, field: Field) -> Option<(String, usize)> {
     let mut items: Vec<_> = fields[field].split(',').map(str::to_owned).collect();
-    let (text, first, step) = items.iter_mut().find_map(|text| {
-        let Item { range, step, .. } = Item::parse(field, text)?;
-        let first = *range.start();
+    let (text, only, step) = items.iter_mut().find_map(|text| {
+        let Item { range, step, nth } = Item::parse(field, text)?;
+        let nth = nth.map(|nth| format!("#{nth}")).unwrap_or_default();
+        let only = format!("{}{nth}", range.start());
         // A step of one cycle, such as `*/60` or `30/60`, means what it says.
         let is_long = step > field.cycle() || (step < field.cycle() && step > range.count());
-        is_long.then_some((text, first, step))
+        is_long.then_some((text, only, step))
     })?;
     let reason = format!(
-        "a step does not continue past the end of its range, so `{text}` matches only {} {first}",
+        "a step does not continue past the end of its range, so `{text}` matches only {} {only}",
         field.name()
     );
-    *text = first.to_string();
+    *text = only;
     fields[field] = items.join(",");
+    Some((reason, step))
+}
 
+/// Cuts the first long step in a field, and moves it to a larger field if that can have it.
+fn long_step(fields: &mut Fields, field: Field) -> Option<LongStep> {
+    let (reason, step) = cut_long_step(fields, field)?;
     let unit = match field {
         Second => Some("s"),
         Minute => Some("m"),
@@ -216,8 +281,11 @@ fn long_step(fields: &mut Fields, field: Field) -> Option<LongStep> {
     let mut interval = None;
     if let Some((larger, step)) = larger_step(fields, field, step) {
         fields[larger] = format!("*/{step}");
-    } else if step > field.cycle() {
-        interval = unit.map(|unit| format!("{step}{unit}"));
+    } else {
+        interval = unit.map(|unit| StepInterval {
+            text: format!("{step}{unit}"),
+            exceeds_field: step > field.cycle(),
+        });
     }
     Some(LongStep { reason, interval })
 }
@@ -270,7 +338,6 @@ mod tests {
             ("0 3 * * JUL", "0 3 * JUL *", "07-02 03"),
             ("0 3 * MON FEB", "0 3 * FEB MON", "02-08 03"),
             ("*/120 * * * *", "0 */2 * * *", "01-01 04"),
-            ("0 9-17/12 * * *", "0 9 * * *", "01-02 09"),
             ("*/120 * */1 MON *", "0 */2 * * MON", "01-04 02"),
             ("0 3 */1 * 0 Japan", "CRON_TZ=Japan 0 3 * * 0", "01-10 03"),
         ] {
@@ -293,12 +360,58 @@ mod tests {
             ("*/90 * * * *", "90m"),
             ("0-59/90 * * * *", "90m"),
             ("0 0/48 * * *", "48h"),
+            ("0 9-17/12 * * *", "12h"),
             ("0 0 */45 * *", "45d"),
             ("0 0 * * */14", "14d"),
         ] {
             let found = warnings(text).expect(text).meant;
             assert_eq!(found, Some(Meant::Interval(interval.to_owned())));
         }
+    }
+
+    #[test]
+    fn the_literal_reading_is_spelt_out() {
+        for (text, literal) in [
+            ("0 3 1-7 * MON", "0 3 +1-7 * MON"),
+            ("0 3 */2 * 1", "0 3 +1-31/2 * 1"),
+            ("0 3 L * */2", "0 3 L * 0-6/2"),
+            ("0 3 */1 * 0", "0 3 * * *"),
+            ("0 0 12 ? * 6", "0 0 12 * * 6"),
+            ("0 3 * * ? *", "0 3 * * * *"),
+            ("*/90 * * * *", "0 * * * *"),
+            ("0 3 * MON * Japan", "CRON_TZ=Japan 0 3 * 1 *"),
+        ] {
+            assert_eq!(warnings(text).expect(text).literal, literal);
+            let warning = cron_warning(text).expect(text);
+            assert!(warning.contains(&format!("`{literal}`")), "{warning}");
+        }
+    }
+
+    #[test]
+    fn both_readings_are_plain_and_the_literal_one_keeps_the_times() {
+        let times = ["0 3", "*/90 ?", "0 9-17/12", "0 0 ?", "MON 0 3"];
+        let days = "* ? */1 */2 ?/2 */45 1-7 1-31 */100,1-7 8-14 L 15W,*/3 TUE";
+        let weekdays = "* ? 6 MON */2 */6 */14 0-7 5-6/3#2 FRI-SUN 6L JUL";
+        let mut doubtful = 0;
+        for (time, month) in times.into_iter().zip(["*", "?", "MON", "*/13", "FEB"]) {
+            for (day, weekday) in days
+                .split(' ')
+                .flat_map(|day| weekdays.split(' ').map(move |weekday| (day, weekday)))
+            {
+                let text = format!("{time} {day} {month} {weekday}");
+                let Some(Warnings { meant, literal, .. }) = warnings(&text) else {
+                    continue;
+                };
+                doubtful += 1;
+                assert_eq!(cron_warning(&literal), None, "{text}");
+                let runs = |text| next_cron_runs(text, NOW, 40);
+                assert_eq!(runs(&literal), runs(&text), "{text} as {literal}");
+                if let Some(Meant::Cron(meant)) = meant {
+                    assert_eq!((check_cron(&meant), cron_warning(&meant)), (Ok(()), None));
+                }
+            }
+        }
+        assert!(doubtful > 500, "{doubtful}");
     }
 
     #[test]
@@ -333,6 +446,7 @@ mod tests {
             "0 3 */2 * *",
             "0 3 */1 * */1",
             "0 3 1,15 * FRI",
+            "0 3 +1-7 * MON",
             "0 3 15W,L JAN-JUL *",
             "0 3 * * 5L",
             "0 3 * * * Europe/Monaco",
