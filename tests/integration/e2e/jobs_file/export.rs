@@ -111,7 +111,7 @@ fn work() -> impl Strategy<Value = (&'static str, Value)> {
 fn other_keys() -> impl Strategy<Value = String> {
     let one_of = |lines: &'static [&'static str]| select(lines);
     let schedule = one_of(&[
-        "",
+        "schedule.cron = '0 3 +1-7 * MON'",
         "schedule.on-demand = true",
         "schedule = { interval = '1h30m', jitter = '1500ms' }",
         "schedule = { interval = '2 months', attempts = 'none' }",
@@ -236,6 +236,7 @@ async fn what_commands_have_set_is_exported_or_named() {
             "deploy",
             "http",
             "--force",
+            "--on-demand",
             "--instance",
             instance,
             &config,

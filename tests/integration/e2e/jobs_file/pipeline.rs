@@ -159,7 +159,9 @@ async fn a_huge_entry_is_refused_with_its_line() {
         (6, format!("config.{long_key} = [{}]", "1,".repeat(50_000))),
         (6, format!("config.{long_key} = {{ {keys} z = 1 }}")),
     ] {
-        let text = format!("[[job]]\nname = 'sql.a'\nconfig.database = 'app'\n{addition}");
+        let text = format!(
+            "[[job]]\nname = 'sql.a'\nschedule.on-demand = true\nconfig.database = 'app'\n{addition}"
+        );
         let refused = project.apply(code, &text, &["--dry-run"]);
         assert_eq!(each(&refused["mistakes"], "plugin"), json!(["sql.a"]));
     }

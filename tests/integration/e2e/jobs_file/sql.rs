@@ -194,7 +194,8 @@ async fn a_preview_names_what_it_cannot_promise_and_respects_a_revocation() {
     fixture.ledger.0.run(tighten).await.unwrap();
     let preview = |code, statements: &[&str]| {
         let file = format!(
-            "[[job]]\nname = '{JOB}'\nconfig = {{ database = 'app', statements = {statements:?} }}"
+            "[[job]]\nname = '{JOB}'\nschedule.on-demand = true\n\
+             config = {{ database = 'app', statements = {statements:?} }}"
         );
         let report = fixture.project.apply(code, &file, &["--dry-run", GRANT]);
         report["jobs"][0].clone()

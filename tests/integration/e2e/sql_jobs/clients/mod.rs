@@ -176,7 +176,7 @@ async fn run_job(
     let (name, flag) = (format!("sql.j{number}"), site.config_flag());
     let file = tempfile::NamedTempFile::new().unwrap();
     let job = format!(
-        "[[job]]\nname = '{name}'\n\
+        "[[job]]\nname = '{name}'\nschedule.interval = '1h'\n\
          config = {{ database = 'd{number}', mode = '{}', statements = {} }}",
         format!("{:?}", case.mode).to_lowercase(),
         json!(case.statements)
