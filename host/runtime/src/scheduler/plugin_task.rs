@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::backoff::BackoffWatch;
 use super::backups::DecisionWatch;
+use super::canary::progress::Occasion;
 use super::give_up::give_up;
 use super::policy::{
     Due, Inputs, LoadedVersions, MAX_PAUSE_DOUBLINGS, Next, Policy, Queue, ScheduleChange, Ticked,
@@ -184,7 +185,7 @@ impl PluginTask {
                         policy.set_due(due);
                     }
                 }
-                Next::Canary => self.canary_tick(policy, loaded).await,
+                Next::Canary => self.canary_tick(policy, loaded, Occasion::Alone).await,
                 Next::CanaryAsScheduledRun => self.canary_run(policy, loaded).await,
                 Next::Tick(trigger) | Next::CanaryAndTick(trigger) => {
                     let trigger = match trigger {
@@ -194,7 +195,7 @@ impl PluginTask {
                     drop(set);
                     let Some(trigger) = trigger else { continue };
                     if matches!(next, Next::CanaryAndTick(_)) {
-                        self.canary_tick(policy, loaded).await;
+                        self.canary_tick(policy, loaded, Occasion::LiveTick).await;
                     }
                     // An operator may have been told by now that this version has stopped.
                     if !Arc::ptr_eq(&self.current()?.0, loaded) {
@@ -400,6 +401,7 @@ impl PluginTask {
             return None;
         }
         rollout::judge(&term, loaded, &ticked, &self.stop).await;
+        rollout::count_canary_run(&term, self.runner.history(), loaded, &ticked, &self.stop).await;
         Some(())
     }
 
@@ -444,18 +446,24 @@ impl PluginTask {
         ticking.await
     }
 
-    async fn canary_tick(&mut self, policy: &mut Policy, loaded: &LoadedPlugin) {
+    async fn canary_tick(
+        &mut self,
+        policy: &mut Policy,
+        loaded: &LoadedPlugin,
+        occasion: Occasion,
+    ) {
         let (history, mirror) = (
             self.runner.history(),
             self.runner.mirror(self.schedule.identity()),
         );
-        let status = rollout::canary_tick(&self.term, history, loaded, mirror, &self.stop).await;
+        let status =
+            rollout::canary_tick(&self.term, history, loaded, mirror, occasion, &self.stop).await;
         policy.canary_ticked(status, self.term.clock.boot());
     }
 
     /// Lets a canary tick take the place of a scheduled run.
     async fn canary_run(&mut self, policy: &mut Policy, loaded: &LoadedPlugin) {
-        self.canary_tick(policy, loaded).await;
+        self.canary_tick(policy, loaded, Occasion::Alone).await;
         let guards = &self.term.guards;
         let now = self.term.clock.boot();
         let tick = Ticked {

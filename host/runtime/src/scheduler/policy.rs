@@ -91,6 +91,8 @@ pub enum CanaryStatus {
     Retry(Duration),
     /// The canary has failed.
     Failed,
+    /// The canary has made all its runs, and only an operator can promote it.
+    AwaitsPromotion,
 }
 
 /// What a decision depends on, apart from earlier ticks.
@@ -364,6 +366,7 @@ impl Policy {
                 Canary::Due(now + after.clamp(MIN_CANARY_DELAY, MAX_CANARY_DELAY))
             }
             CanaryStatus::Failed => Canary::Failed,
+            CanaryStatus::AwaitsPromotion => Canary::None,
         };
     }
 

@@ -142,7 +142,9 @@ impl Runner {
                 .map(|time| CurrentRun::dry(RunTrigger::Schedule, Some(time))),
         };
         let input = self.requests.input();
-        Mirror { input, run }
+        let open = self.requests.identity(scheduled).or(scheduled.cloned());
+        let run_id = open.map(|run| run.id);
+        Mirror { input, run, run_id }
     }
 
     /// What keeps the next tick from applying its run twice.

@@ -54,8 +54,8 @@ pub(crate) struct LoadedPlugin {
 #[derive(Clone, Debug)]
 pub(crate) struct Canary {
     pub(crate) revision: u64,
-    /// Dry-run ticks required for promotion.
-    pub(crate) ticks: u32,
+    /// Runs required for promotion.
+    pub(crate) runs: u32,
     pub(crate) loaded: Arc<LoadedPlugin>,
 }
 

@@ -249,6 +249,12 @@ fn a_request_waits_for_a_live_version_and_speeds_up_the_canary() {
         (Due::Never, CanaryStatus::Ended, idle, Next::Wait(None)),
         (Due::Never, CanaryStatus::Ended, asked, Next::Canary),
         (Due::Never, CanaryStatus::Failed, asked, Next::Wait(None)),
+        (
+            Due::Never,
+            CanaryStatus::AwaitsPromotion,
+            asked,
+            Next::Wait(None),
+        ),
         (due, CanaryStatus::Ended, asked, Next::CanaryAsScheduledRun),
     ] {
         let mut policy = policy(LoadedVersions::CanaryOnly, None, schedule);

@@ -257,7 +257,7 @@ impl Deployment {
             loaded.canary = canary.map(|canary| {
                 Arc::new(Canary {
                     revision: canary.revision.unwrap_or(self.head),
-                    ticks: self.entries.first().map_or(0, RevisionEntry::canary),
+                    runs: self.entries.first().map_or(0, RevisionEntry::canary),
                     loaded: canary,
                 })
             });
@@ -452,6 +452,7 @@ fn wanted(name: &str, newest: &RevisionEntry) -> WantedState {
             of: newest.canary(),
             differing: 0,
             last: None,
+            awaits_promotion: None,
         },
         LoadState::Ready(_) => WantedState::Running,
         LoadState::NeedsApproval(missing) | LoadState::Revoked(missing) => {

@@ -73,7 +73,7 @@ impl RevisionEntry {
         )
     }
 
-    /// The number of canary ticks; 0 unless this is an active canary.
+    /// The number of canary runs; 0 unless this is an active canary.
     pub(super) fn canary(&self) -> u32 {
         match &self.record {
             Ok(record) if record.enabled && !record.removed => record.canary,
