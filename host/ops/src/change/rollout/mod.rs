@@ -10,8 +10,8 @@ use std::time::Duration;
 use aedile_log::{Log, NodeRecord};
 use aedile_runtime::control::{self, Action, Record, Revision};
 use aedile_runtime::internal::{
-    Heartbeat, KnownFacts, NO_STAND_IN, RunOutcome, Versions, awaits_approval, may_roll_back,
-    withheld_rollback,
+    Heartbeat, KnownFacts, NO_STAND_IN, RunOutcome, Versions, awaited_promotion, awaits_approval,
+    may_roll_back, withheld_rollback,
 };
 use aedile_runtime::plan::NotExercised;
 use aedile_runtime::status::is_gone;
@@ -68,6 +68,8 @@ pub enum Verdict {
     RolledBack(String),
     /// Another change replaced it before it was decided.
     Superseded,
+    /// It is a canary that only an operator may promote, for this reason.
+    AwaitsPromotion(String),
 }
 
 /// The result of waiting for a change.
@@ -410,7 +412,14 @@ fn ticks_before(plugin: &PluginStatus, report: &Report, deadline: i64) -> bool {
     let starts_at_once = match (wanted, Subject::of(report)) {
         (_, Subject::Live(_)) if plugin.state == PluginState::Absent => return false,
         (_, Subject::Live(_)) => becomes_due && !report.live_changes.is_empty(),
-        (Some(WantedState::Canary { done, .. }), _) => *done == 0,
+        (
+            Some(WantedState::Canary {
+                done,
+                awaits_promotion,
+                ..
+            }),
+            _,
+        ) => *done == 0 && awaits_promotion.is_none(),
         (Some(state), _) if cannot_load(state) => return false,
         _ => becomes_due,
     };
@@ -441,6 +450,26 @@ impl Poll<'_> {
         let is_due = plugin.next.is_some_and(|next| next <= self.deadline);
         (is_recent || is_due) && may_roll_back(self.state, &plugin.name)
     }
+}
+
+/// Why the canary of revision `number` waits for an operator, and whether it has made all its runs.
+fn unproven_canary(report: &Report, number: u64, poll: &Poll<'_>) -> Option<(String, bool)> {
+    let plugins = (poll.nodes.iter()).filter_map(|node| node.plugin(&report.plugin));
+    let reports = plugins.filter_map(|plugin| {
+        let wanted = plugin.wanted.as_ref()?;
+        match &wanted.state {
+            WantedState::Canary {
+                done,
+                of,
+                awaits_promotion: Some(reason),
+                ..
+            } if wanted.number == number => {
+                Some((awaited_promotion(&report.plugin, reason), done >= of))
+            }
+            _ => None,
+        }
+    });
+    reports.max_by_key(|(_, is_complete)| *is_complete)
 }
 
 /// The state of a rollout, and whether waiting any longer could change it.
@@ -500,6 +529,14 @@ fn assess(course: &Course, report: &Report, poll: &Poll<'_>) -> (Rollout, bool) 
         }
         let node = node.clone();
         nodes.push(NodeProgress { node, progress });
+    }
+    if verdict == Verdict::Undecided
+        && Subject::of(report) == Subject::Latest
+        && let Some((awaited, is_complete)) = unproven_canary(report, number, poll)
+    {
+        verdict = Verdict::AwaitsPromotion(format!("the canary waits for {awaited}"));
+        let is_loading = |node: &NodeProgress| matches!(node.progress, Progress::Waiting(_));
+        pending &= !is_complete || nodes.iter().any(is_loading);
     }
     if let Some((attempt, error)) = stored_failure.filter(|_| verdict == Verdict::Undecided) {
         verdict = Verdict::Failing(explain_failure(report, course, &attempt.node, error));
